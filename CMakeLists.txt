@@ -28,6 +28,8 @@ if((CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
 endif()
 option(PARTITA_WERROR "Treat compiler warnings as errors" ${testedCompiler})
 option(PARTITA_PCH "Precompile the MLIR headers most rooms include" ON)
+option(PARTITA_UNITY
+  "Compile libraries as one source each: a faster first build, slower edits" ON)
 set(PARTITA_SANITIZE "" CACHE STRING
   "Sanitizer to build with: empty, address (with undefined) or thread")
 set_property(CACHE PARTITA_SANITIZE PROPERTY STRINGS "" address thread)
@@ -51,3 +53,5 @@ if(PARTITA_BUILD_TESTS)
   enable_testing()
   add_subdirectory(test)
 endif()
+
+include(PartitaBuildTime)

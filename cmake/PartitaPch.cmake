@@ -12,10 +12,7 @@ if(NOT PARTITA_PCH)
   return()
 endif()
 
-file(WRITE "${PROJECT_BINARY_DIR}/PartitaPch.cpp" "")
-add_library(PartitaPch OBJECT "${PROJECT_BINARY_DIR}/PartitaPch.cpp")
-target_link_libraries(PartitaPch PRIVATE PartitaCompilerFlags)
-target_precompile_headers(PartitaPch PRIVATE
+set(mlirHeaders
   <map> <memory> <optional> <string> <vector>
   <llvm/ADT/STLExtras.h>
   <llvm/ADT/SmallVector.h>
@@ -34,6 +31,21 @@ target_precompile_headers(PartitaPch PRIVATE
   <mlir/IR/PatternMatch.h>
   <mlir/Interfaces/InferTypeOpInterface.h>
   <mlir/Interfaces/SideEffectInterfaces.h>)
+file(CONFIGURE OUTPUT "${PROJECT_BINARY_DIR}/PartitaPch.cpp" CONTENT "")
+foreach(name IN ITEMS PartitaPch PartitaDialectsPch)
+  add_library(${name} OBJECT "${PROJECT_BINARY_DIR}/PartitaPch.cpp")
+  target_link_libraries(${name} PRIVATE PartitaCompilerFlags)
+  target_precompile_headers(${name} PRIVATE ${mlirHeaders})
+  partita_optimize(-O1 ${name})
+endforeach()
+# For targets that link the nn dialect, directly or not.
+target_precompile_headers(PartitaDialectsPch PRIVATE
+  <dialects/NN/IR/NNOps.h>
+  <dialects/SPMD/IR/SPMDDialect.h>
+  <mlir/Dialect/Func/IR/FuncOps.h>
+  <mlir/Pass/Pass.h>)
+add_dependencies(PartitaDialectsPch
+  PartitaNNIncGen PartitaDistIncGen PartitaSPMDIncGen)
 # What lets ccache keep objects compiled with the header.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   target_compile_options(PartitaCompilerFlags INTERFACE

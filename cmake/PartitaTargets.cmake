@@ -15,14 +15,42 @@ function(partita_add_room room)
   endif()
 endfunction()
 
+# partita_optimize(FLAG target...): replaces the -O3 of a release build, where
+# the time to compile counts for more than the time to run. The last call wins.
+function(partita_optimize flag)
+  foreach(name IN LISTS ARGN)
+    if(TARGET ${name})
+      target_compile_options(${name} PRIVATE
+        $<$<AND:$<CONFIG:Release>,$<COMPILE_LANGUAGE:CXX>>:${flag}>)
+    endif()
+  endforeach()
+endfunction()
+
+# Gives a target the largest precompiled header that its link list allows.
+function(partita_reuse_pch name)
+  set(pch PartitaPch)
+  get_target_property(libraries ${name} LINK_LIBRARIES)
+  foreach(library IN LISTS libraries)
+    set(theirs "")
+    if(TARGET ${library})
+      get_target_property(theirs ${library} PRECOMPILE_HEADERS_REUSE_FROM)
+    endif()
+    if(library STREQUAL "PartitaNN" OR theirs STREQUAL "PartitaDialectsPch")
+      set(pch PartitaDialectsPch)
+    endif()
+  endforeach()
+  target_precompile_headers(${name} REUSE_FROM ${pch})
+endfunction()
+
 # What libraries and programs of the compiler have in common.
 function(partita_set_up_compiler_target name exceptions)
   target_link_libraries(${name} PRIVATE PartitaCompilerFlags)
+  partita_optimize(-O1 ${name})
   if(exceptions)
     target_compile_options(${name} PRIVATE
       $<$<COMPILE_LANGUAGE:CXX>:-fexceptions>)
   elseif(PARTITA_PCH)
-    target_precompile_headers(${name} REUSE_FROM PartitaPch)
+    partita_reuse_pch(${name})
   endif()
 endfunction()
 
@@ -74,6 +102,7 @@ function(partita_add_unit_test name)
     target_link_libraries(${name} PRIVATE MLIR LLVM)
     partita_set_up_compiler_target(${name} "${arg_EXCEPTIONS}")
   endif()
+  partita_optimize(-Og ${name})
   set_target_properties(${name} PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/test/bin")
   if(NOT arg_TIMEOUT)

@@ -71,6 +71,11 @@ def first_that(condition, candidates):
     return next((c for c in candidates if condition(c)), None)
 
 
+# Long tests: tools/run-tests --full, or lit --param full=1.
+if lit.util.pythonize_bool(lit_config.params.get("full")):
+    config.available_features.add("full")
+    lit_config.maxIndividualTestTime = 3600
+
 haveMpi = shutil.which("mpirun") and shutil.which("mpicxx")
 if haveMpi:
     config.available_features.add("mpi")

@@ -1,0 +1,47 @@
+#===- PartitaBuildTime.cmake - what keeps a clean build short -------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# Optimisation levels and unity builds, set when all targets exist. Most of the
+# time of a source goes into templates that its neighbours instantiate too.
+#
+#===----------------------------------------------------------------------===#
+
+# The search and the simulator are the compiler's hot loops.
+partita_optimize(-O2 PartitaSearch PartitaCost PartitaPlanner PartitaCheck)
+partita_optimize(-O1 PartitaReport PartitaOnnxProto PartitaEmulation
+  PartitaEmulatedRuntime PartitaChannelCases HandWrittenMlp MpiChannelTest)
+
+# partita_unity_build(NAME [source...]): compiles a target as one translation
+# unit, except the listed sources, whose local names collide with others'.
+function(partita_unity_build name)
+  if(NOT PARTITA_UNITY OR NOT TARGET ${name})
+    return()
+  endif()
+  set_target_properties(${name} PROPERTIES
+    UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
+  # GCC takes an included source for a header, where local types are suspect.
+  target_compile_options(${name} PRIVATE
+    $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
+  get_target_property(folder ${name} SOURCE_DIR)
+  foreach(source IN LISTS ARGN)
+    set_source_files_properties("${folder}/${source}" TARGET_DIRECTORY ${name}
+      PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+  endforeach()
+endfunction()
+
+partita_unity_build(PartitaCertificate)
+partita_unity_build(PartitaCheck)
+partita_unity_build(PartitaCodegenEmit Schedule.cpp)
+partita_unity_build(PartitaCodegenProgram)
+partita_unity_build(PartitaCompare)
+partita_unity_build(PartitaCost
+  Calibration.cpp MachineAttribute.cpp MachineReader.cpp)
+partita_unity_build(PartitaDist)
+partita_unity_build(PartitaPublished BytePS.cpp Poseidon.cpp)
+partita_unity_build(PartitaReport)
+partita_unity_build(PartitaSchedule GroupStatistics.cpp)
+partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp Solvers.cpp)
+partita_unity_build(PartitaSPMD)
+partita_unity_build(PartitaVerify)
