@@ -1,0 +1,108 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""What partita_torch.export writes, as onnx and onnxruntime see it."""
+
+import copy
+import json
+
+import numpy as np
+import onnx
+import onnxruntime
+import pytest
+import torch
+from modules import Dropouts, PartlyTrained
+from partita_torch import InputError, export
+from torch import nn
+
+
+@pytest.fixture
+def path(tmp_path):
+    torch.manual_seed(0)
+    onnxruntime.set_seed(0)
+    return tmp_path / "model.onnx"
+
+
+def evaluate(path, **inputs):
+    # By default onnxruntime removes Dropout.
+    session = onnxruntime.InferenceSession(
+        path, disabled_optimizers=["EliminateDropout"]
+    )
+    return session.run(None, {k: v.numpy() for k, v in inputs.items()})
+
+
+def test_names_and_metadata(path):
+    module = PartlyTrained().eval()
+    before = copy.deepcopy(module.state_dict())
+    export(module, torch.randint(7, (1, 5)), path)
+
+    torch.testing.assert_close(module.state_dict(), before, rtol=0, atol=0)
+    assert not any(each.training for each in module.modules())
+    assert module(torch.randint(7, (3, 5))).shape == (3, 7)
+    onnx.checker.check_model(path)
+    model = onnx.load(path)
+    said = {each.key: each.value for each in model.metadata_props}
+    tied = ["embed.weight", "head.weight"]
+    assert json.loads(said["partita.tied"]) == [tied]
+    assert json.loads(said["partita.frozen"]) == [
+        "frozen.weight",
+        "frozen.bias",
+    ]
+    assert {each.name for each in model.graph.initializer} | {*tied} == {
+        *before
+    }
+    assert [each.name for each in model.graph.output] == ["logits"]
+    assert evaluate(path, tokens=torch.randint(7, (3, 5)))[0].shape == (3, 7)
+    content = path.read_bytes()
+    assert b"stack_trace" not in content and b"modules.py" not in content
+    assert b"BUFFER_MUTATION" in content
+    assert content.count(b"target=torch.ops.aten.detach") == 2
+
+
+@pytest.mark.parametrize("dropout", [True, False])
+def test_dropout(path, dropout):
+    x = torch.rand(2000, 2, 1, 3) + 1
+    export(Dropouts().eval(), x[:2], path, dropout=dropout)
+    outputs = evaluate(path, x=x)
+    assert len(outputs) == 4
+    keep = 0.75 if dropout else 1
+    for output in outputs:
+        kept = output != 0
+        assert kept.mean() == pytest.approx(keep, abs=0.05 if dropout else 0)
+        np.testing.assert_allclose(output, kept * x.numpy() / keep, rtol=1e-5)
+
+
+def test_keep_modes(path):
+    module = nn.Sequential(nn.Linear(3, 3), nn.BatchNorm1d(3).eval())
+    export(module, torch.rand(2, 3), path, keep_modes=True)
+    assert b"BUFFER_MUTATION" not in path.read_bytes()
+
+
+def test_custom_backward_gets_a_warning(path):
+    class Reverse(torch.autograd.Function):
+        forward = staticmethod(lambda _, x: x.clone())
+        backward = staticmethod(lambda _, gradient: -gradient)
+
+    class Adversary(nn.Linear):
+        def forward(self, x):
+            return Reverse.apply(super().forward(x))
+
+    with pytest.warns(UserWarning, match="custom Reverse"):
+        export(Adversary(3, 3), torch.rand(2, 3), path)
+
+
+@pytest.mark.parametrize(
+    "module, inputs, message",
+    [
+        (nn.Linear(3, 2), torch.ones(2, 4), "cannot export Linear"),
+        (nn.Linear(3, 2), {"x": torch.ones(2, 3)}, "do not fit"),
+        (nn.Linear(3, 2), np.ones((2, 3)), "not a tensor"),
+        (nn.Bilinear(1, 1, 1), [torch.ones(2, 1), torch.ones(3, 1)], "sizes"),
+        (nn.AlphaDropout(), torch.ones(2, 3), "alpha dropout"),
+    ],
+)
+def test_a_refusal_changes_nothing(path, module, inputs, message):
+    path.write_text("earlier")
+    with pytest.raises(InputError, match=message):
+        export(module.eval(), inputs, path)
+    assert path.read_text() == "earlier" and not module.training
+    assert list(path.parent.iterdir()) == [path]

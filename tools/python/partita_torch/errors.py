@@ -1,0 +1,12 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""The error that the package raises for input it cannot use."""
+
+
+class InputError(ValueError):
+    """A model or file cannot be used; the message says why and what to try."""
+
+
+def summary(error: BaseException) -> str:
+    """The first line of a library's error, which may run to pages."""
+    return str(error).strip().partition("\n")[0] or type(error).__name__

@@ -1,0 +1,254 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Exports a torch.nn.Module to ONNX with nothing lost for training."""
+
+import contextlib
+import inspect
+import json
+import os
+import warnings
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import onnx_ir as ir
+import torch
+
+from .dropout import bernoulli_as_dropout, check_masks, set_dropout
+from .errors import InputError, summary
+from .gradients import detach_no_grad_results, warn_of_custom_backward
+from .staging import staged
+
+# Fixed, so that attention is translated the way set_dropout expects.
+_OPSET = 20
+
+
+def export(
+    module: torch.nn.Module,
+    inputs: torch.Tensor | Sequence[torch.Tensor] | Mapping[str, torch.Tensor],
+    path: str | os.PathLike[str],
+    *,
+    input_names: Sequence[str] | None = None,
+    output_names: Sequence[str] | None = None,
+    dropout: bool = True,
+    dynamic_batch: bool = True,
+    keep_modes: bool = False,
+) -> None:
+    """Writes `module` to `path`, and its weights to `path` + ".data".
+
+    Args:
+        module: Left unchanged. Parameters keep their state_dict names.
+        inputs: An example batch, as positional or keyword arguments of
+            `forward`. The first dimension of each tensor is the batch.
+        path: The ONNX file.
+        input_names: Default: the names of `forward`'s arguments.
+        output_names: Names for the tensors that `forward` returns or, if it
+            returns a mapping, the keys to export. Default: "logits" for one
+            tensor or a mapping with that key, otherwise every tensor.
+        dropout: False switches off dropout and stochastic depth.
+        dynamic_batch: False fixes the batch size at the example's.
+        keep_modes: True skips `module.train()`, so that submodules in eval
+            mode, such as a frozen batch norm, stay so.
+
+    Raises:
+        InputError: The module cannot be exported with these inputs.
+    """
+    path = Path(path)
+    if path.is_dir():
+        raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
+    args, kwargs = _examples(module, inputs, dynamic_batch)
+    shapes = torch.export.ShapesCollection()
+    for tensor in (*args, *kwargs.values()):
+        shapes[tensor] = {0: torch.export.Dim.DYNAMIC} if dynamic_batch else {}
+    names: list[str] = []
+
+    def select(_module: object, _args: object, result: object) -> object:
+        outputs = _outputs(result, output_names)
+        names[:] = outputs
+        warn_of_custom_backward(outputs.values())
+        return tuple(outputs.values())
+
+    with staged(path.parent) as scratch:
+        # A hook, since a wrapper module would prefix every parameter's name.
+        with (
+            _training(module, keep_modes),
+            module.register_forward_hook(select),
+            _explain_failure(module),
+        ):
+            traced = torch.export.export(
+                module, args, kwargs, dynamic_shapes=shapes, strict=False
+            )
+            detach_no_grad_results(traced)
+            program = torch.onnx.export(
+                traced,
+                input_names=input_names,
+                output_names=names,
+                opset_version=_OPSET,
+                optimize=False,
+                verbose=False,
+                custom_translation_table={
+                    torch.ops.aten.bernoulli.p: bernoulli_as_dropout
+                },
+            )
+        assert program is not None and program.exported_program is not None
+        check_masks(program.exported_program.graph)
+        set_dropout(program.model.graph, enabled=dropout)
+        _name_batch(program.model.graph)
+        _add_unused(program.model.graph, module)
+        _write_metadata(program.model, module)
+        program.save(scratch / path.name, external_data=True)
+
+
+def _examples(
+    module: torch.nn.Module, inputs: Any, dynamic_batch: bool
+) -> tuple[tuple[torch.Tensor, ...], dict[str, torch.Tensor]]:
+    """Checks `inputs` and copies them into arguments of `forward`."""
+    sizes = set()
+
+    def copy(name: object, value: object) -> torch.Tensor:
+        if not isinstance(value, torch.Tensor) or not any(value.shape[:1]):
+            raise InputError(
+                f"input {name!r} is not a tensor with a batch dimension; give "
+                "other arguments a default value in forward()"
+            )
+        sizes.add(len(value))
+        # torch.export takes a dimension of size 1 for a constant.
+        repeats = 2 if dynamic_batch and len(value) == 1 else 1
+        return torch.cat([value.detach()] * repeats)
+
+    args: tuple[torch.Tensor, ...] = ()
+    kwargs = {}
+    if isinstance(inputs, Mapping):
+        kwargs = {name: copy(name, value) for name, value in inputs.items()}
+    else:
+        values = inputs if isinstance(inputs, Sequence) else [inputs]
+        args = tuple(copy(*each) for each in enumerate(values))
+    if len(sizes) != 1:
+        raise InputError(
+            f"the inputs have the batch sizes {sorted(sizes)}, expected one; "
+            "register a tensor that all samples share as a buffer"
+        )
+    try:
+        inspect.signature(module.forward).bind(*args, **kwargs)
+    except TypeError as error:
+        raise InputError(f"the inputs do not fit forward(): {error}") from None
+    return args, kwargs
+
+
+def _outputs(
+    result: object, names: Sequence[str] | None
+) -> dict[str, torch.Tensor]:
+    """Names the tensors to export among what `forward` returned."""
+    if isinstance(result, Mapping):
+        found = {k: v for k, v in result.items() if torch.is_tensor(v)}
+        names = names or (["logits"] if "logits" in found else list(found))
+        if not names or not set(names) <= set(found):
+            raise InputError(
+                f"output_names is {names}, but forward() returns {list(found)}"
+            )
+        return {name: found[name] for name in names}
+    tensors = list(_tensors(result))
+    numbered = [f"output_{i}" for i in range(len(tensors))]
+    names = names or (numbered if len(tensors) > 1 else ["logits"])
+    if len(names) != len(tensors):
+        raise InputError(
+            f"output_names is {names}, but forward() returns {len(tensors)} "
+            "tensors; return a tensor, or a tuple or dict of tensors"
+        )
+    return dict(zip(names, tensors, strict=True))
+
+
+def _tensors(result: object) -> Iterator[torch.Tensor]:
+    if isinstance(result, torch.Tensor):
+        yield result
+    elif isinstance(result, tuple | list):
+        for each in result:
+            yield from _tensors(each)
+
+
+class _ZeroLayerDrop:
+    """A rate of 0 that answers `torch.rand([]) < rate` while being traced."""
+
+    def __gt__(self, draw: object) -> bool:
+        return False
+
+
+@contextlib.contextmanager
+def _training(module: torch.nn.Module, keep_modes: bool) -> Iterator[None]:
+    """Puts `module` into training mode for the length of the block."""
+    with contextlib.ExitStack() as undo, torch.enable_grad():
+        for each in module.modules():
+            undo.callback(setattr, each, "training", each.training)
+            # transformers branches on a random number even at a rate of 0.
+            if vars(each).get("layerdrop") == 0:
+                undo.callback(setattr, each, "layerdrop", each.layerdrop)
+                vars(each)["layerdrop"] = _ZeroLayerDrop()
+        if not keep_modes:
+            idle = [
+                name for name, m in module.named_modules() if not m.training
+            ]
+            if module.training and idle:
+                warnings.warn(
+                    f"'{idle[0]}' is in eval mode and is exported as train() "
+                    "leaves it; pass keep_modes=True to keep it in eval mode",
+                    stacklevel=4,
+                )
+            module.train()
+        yield
+
+
+@contextlib.contextmanager
+def _explain_failure(module: torch.nn.Module) -> Iterator[None]:
+    try:
+        yield
+    except InputError:
+        raise
+    except Exception as error:
+        raise InputError(
+            f"PyTorch cannot export {type(module).__name__}: "
+            f"{summary(error.__cause__ or error)}; check that forward() runs "
+            "on the example inputs and does not branch on tensor values, or "
+            "try a fixed batch size"
+        ) from error
+
+
+def _name_batch(graph: ir.Graph) -> None:
+    """Gives the inputs' first dimensions one name; tracing gives each its own."""
+    symbols = {value.shape[0] for value in graph.inputs if value.shape}
+    results = (value for node in graph.all_nodes() for value in node.outputs)
+    for value in (*graph.inputs, *results):
+        if value.shape is not None:
+            value.shape = ir.Shape(
+                "batch" if d in symbols and not isinstance(d, int) else d
+                for d in value.shape
+            )
+
+
+def _state(module: torch.nn.Module) -> dict[torch.Tensor, list[str]]:
+    """Each tensor of the state dict, with all its names."""
+    names: dict[torch.Tensor, list[str]] = {}
+    for name, value in module.state_dict(keep_vars=True).items():
+        if torch.is_tensor(value):
+            names.setdefault(value, []).append(name)
+    return names
+
+
+def _add_unused(graph: ir.Graph, module: torch.nn.Module) -> None:
+    """Adds what no output needs, so that a whole state dict can come back."""
+    taken = set(ir.convenience.create_value_mapping(graph))
+    for tensor, names in _state(module).items():
+        if taken.isdisjoint(names):
+            value = ir.tensor(tensor.detach(), name=names[0])
+            graph.register_initializer(ir.val(names[0], const_value=value))
+
+
+def _write_metadata(model: ir.Model, module: torch.nn.Module) -> None:
+    # Stack traces hold paths of this machine.
+    for graph in (model.graph, *(f.graph for f in model.functions.values())):
+        for node in graph.all_nodes():
+            node.metadata_props.pop("pkg.torch.onnx.stack_trace", None)
+    parameters = module.named_parameters(remove_duplicate=False)
+    frozen = [name for name, value in parameters if not value.requires_grad]
+    tied = [names for names in _state(module).values() if len(names) > 1]
+    model.metadata_props["partita.frozen"] = json.dumps(frozen)
+    model.metadata_props["partita.tied"] = json.dumps(tied)

@@ -1,0 +1,18 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Writes files so that a failure leaves earlier results as they were."""
+
+import contextlib
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+
+@contextlib.contextmanager
+def staged(folder: Path) -> Iterator[Path]:
+    """Yields a scratch folder whose files move into `folder` on success."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=folder, prefix=".partita-") as scratch:
+        yield Path(scratch)
+        for file in list(Path(scratch).iterdir()):
+            file.replace(folder / file.name)
