@@ -10,6 +10,12 @@
 
 # The search and the simulator are the compiler's hot loops.
 partita_optimize(-O2 PartitaSearch PartitaCost PartitaPlanner PartitaCheck)
+# GCC 12 crashes at -O2 on a header that was precompiled at -O1.
+foreach(name IN ITEMS PartitaCost PartitaPlanner PartitaSearch)
+  if(TARGET ${name})
+    set_target_properties(${name} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+  endif()
+endforeach()
 partita_optimize(-O1 PartitaReport PartitaOnnxProto PartitaEmulation
   PartitaEmulatedRuntime PartitaChannelCases HandWrittenMlp MpiChannelTest)
 
@@ -45,3 +51,14 @@ partita_unity_build(PartitaSchedule GroupStatistics.cpp)
 partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp Solvers.cpp)
 partita_unity_build(PartitaSPMD)
 partita_unity_build(PartitaVerify)
+
+foreach(name IN ITEMS EmulationTest PartitaCompareTests PartitaPlanTests
+    PartitaPublishedTests PartitaReportTests PartitaScheduleTests
+    PartitaSearchTests RuntimeCoreTest codegen-emit)
+  partita_unity_build(${name})
+endforeach()
+partita_unity_build(EmulatedKernelTests ../unit/kernels/PoolTest.cpp)
+partita_unity_build(PartitaCostTests
+  MachineTest.cpp MemoryCurveTest.cpp SimulatorTest.cpp)
+partita_unity_build(PartitaDistTests LayoutTest.cpp)
+partita_unity_build(PartitaKernelTests PoolTest.cpp)
