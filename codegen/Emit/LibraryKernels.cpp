@@ -50,6 +50,8 @@ public:
   FailureOr<LibraryKernel> crossEntropyGrad();
   FailureOr<LibraryKernel> lookUp(StringRef className, const Buffer &table,
                                   const Buffer &indices, StringRef suffix);
+  FailureOr<LibraryKernel> scatterReduce();
+  FailureOr<LibraryKernel> topK();
   FailureOr<LibraryKernel> transpose();
   FailureOr<LibraryKernel> slice();
   FailureOr<LibraryKernel> pad();
@@ -86,8 +88,18 @@ private:
     }
     return kernel;
   }
-  /// Outer, middle and inner sizes around a dimension.
-  FailureOr<std::array<std::string, 3>> around(const Buffer &x);
+  /// Outer, middle and inner sizes around a dimension, without the first
+  /// `batchDims` dimensions.
+  FailureOr<std::array<std::string, 3>> around(const Buffer &x,
+                                               int64_t batchDims = 0);
+  /// Kernels that copy words of 4 bytes see an i64 as a last dimension of two.
+  /// Appends `last`, that dimension's entry, where there is one.
+  Dims inWords(ArrayRef<Number> entries, int64_t last) const {
+    Dims all(entries);
+    if (launch.input(0).elementType.isInteger(64))
+      all.push_back(Number(launch.numClasses(), last));
+    return all;
+  }
 
   const Launch &launch;
   NumberTable &numbers;
@@ -207,7 +219,8 @@ FailureOr<LibraryKernel> Builder::matmul() {
   return kernel;
 }
 
-FailureOr<std::array<std::string, 3>> Builder::around(const Buffer &x) {
+FailureOr<std::array<std::string, 3>> Builder::around(const Buffer &x,
+                                                      int64_t batchDims) {
   auto axis = launch.integer("axis");
   if (failed(axis))
     return failure();
@@ -216,8 +229,11 @@ FailureOr<std::array<std::string, 3>> Builder::around(const Buffer &x) {
   if (at < 0 || at >= static_cast<int64_t>(shape.size()))
     return launch.op().emitError() << "axis " << at << " is not one of "
                                    << shape.size() << " dimensions";
-  return std::array<std::string, 3>{size(shape.take_front(at)), size(shape[at]),
-                                    size(shape.drop_front(at + 1))};
+  if (batchDims < 0 || batchDims > at)
+    return launch.op().emitError("batch dimensions must lie before the axis");
+  return std::array<std::string, 3>{
+      size(shape.slice(batchDims, at - batchDims)), size(shape[at]),
+      size(shape.drop_front(at + 1))};
 }
 
 FailureOr<LibraryKernel> Builder::lrn(StringRef className, StringRef suffix) {
@@ -304,13 +320,19 @@ FailureOr<LibraryKernel> Builder::lookUp(StringRef className,
                                          const Buffer &table,
                                          const Buffer &indices,
                                          StringRef suffix) {
-  auto sizes = around(table);
+  auto batchDims = launch.integer("batch_dims", 0);
+  if (failed(batchDims))
+    return failure();
+  ArrayRef<Number> places = indices.shape;
+  ArrayRef<Number> batch = places.take_front(batchDims->front());
+  auto sizes = around(table, batchDims->front());
   auto axis = launch.integer("axis"), limit = launch.integer("limit");
   auto start = launch.integer("start", 0);
   if (failed(sizes) || failed(axis) || failed(limit) || failed(start))
     return failure();
   std::vector<std::string> args = {(*sizes)[0], (*sizes)[1], (*sizes)[2],
-                                   size(indices.shape), size(*limit)};
+                                   size(places.drop_front(batch.size())),
+                                   size(*limit)};
   // Ranks of one class hold different rows of the whole table.
   std::string begin = size(*start);
   SmallVector<int64_t> dims(table.shape.size(), 1);
@@ -323,8 +345,10 @@ FailureOr<LibraryKernel> Builder::lookUp(StringRef className,
   Cut cut = cutsOf(grid, layout, dims)[axis->front()];
   if (!cut.axes.empty())
     begin = (begin == "0" ? "" : begin + " + ") + splits.begin(cut);
-  if (begin != "0")
+  if (begin != "0" || !batch.empty())
     args.push_back(begin);
+  if (!batch.empty())
+    args.push_back(size(batch));
   LibraryKernel kernel{className.str(),
                        {"GatherSizes{" + llvm::join(args, ", ") + "}"},
                        suffix.str()};
@@ -334,12 +358,31 @@ FailureOr<LibraryKernel> Builder::lookUp(StringRef className,
   return kernel;
 }
 
+FailureOr<LibraryKernel> Builder::scatterReduce() {
+  auto kind = launch.keyword("kind");
+  auto kernel =
+      lookUp("ScatterReduce", launch.output(0), launch.input(1), "Scatter");
+  if (failed(kind) || failed(kernel))
+    return failure();
+  kernel->arguments.push_back("ReduceKind::" + *kind);
+  return kernel;
+}
+
+FailureOr<LibraryKernel> Builder::topK() {
+  auto result = around(launch.output(0));
+  if (failed(result))
+    return failure();
+  return alongAxis("TopK", "TopK",
+                   {(*result)[1], flag(launch.has("smallest"))});
+}
+
 FailureOr<LibraryKernel> Builder::transpose() {
   auto permutation = launch.integers("permutation");
   if (failed(permutation))
     return failure();
   return LibraryKernel{"Transpose",
-                       {list(launch.input(0).shape), list(*permutation)},
+                       {list(inWords(launch.input(0).shape, 2)),
+                        list(inWords(*permutation, permutation->size()))},
                        "Transpose"};
 }
 
@@ -350,8 +393,10 @@ FailureOr<LibraryKernel> Builder::slice() {
     return failure();
   bool isShort = launch.input(0).elementType.getIntOrFloatBitWidth() == 16;
   return LibraryKernel{isShort ? "HalfSlice" : "Slice",
-                       {list(launch.input(0).shape), list(*starts, "Start"),
-                        list(*sizes), list(*steps, "Step")},
+                       {list(inWords(launch.input(0).shape, 2)),
+                        list(inWords(*starts, 0), "Start"),
+                        list(inWords(*sizes, 2)),
+                        list(inWords(*steps, 1), "Step")},
                        "Slice"};
 }
 
@@ -379,9 +424,9 @@ FailureOr<LibraryKernel> Builder::concat() {
            << "axis " << at << " is not one of " << y.size() << " dimensions";
   Dims parts;
   for (unsigned i = 0; i < launch.numInputs(); ++i)
-    parts.push_back(
-        product(ArrayRef<Number>(launch.input(i).shape).drop_front(at),
-                launch.numClasses()));
+    parts.push_back(product(
+        inWords(ArrayRef<Number>(launch.input(i).shape).drop_front(at), 2),
+        launch.numClasses()));
   return LibraryKernel{
       "Concat", {size(y.take_front(at)), list(parts)}, "Concat"};
 }
@@ -428,7 +473,7 @@ FailureOr<LibraryKernel> Builder::iota() {
 }
 
 FailureOr<LibraryKernel> Builder::fill() {
-  if (failed(launch.real("value")))
+  if (launch.kernel() == "nn.fill" && failed(launch.real("value")))
     return failure();
   return LibraryKernel{"Fill", {size(launch.output(0).shape)}, "Fill"};
 }
@@ -457,6 +502,8 @@ enum class Elements {
   labelled,
   indexed,
   indexedAny,
+  f32OrI64,
+  /// Or i64, as two words.
   fourBytes,
   /// Or halves.
   sliced,
@@ -483,10 +530,14 @@ LogicalResult checkTypes(const Launch &launch, Elements elements) {
     if (isSecond && takesIndices)
       return checkType(launch, buffer, type.isInteger(64) || type.isInteger(32),
                        "indices of i64 or i32");
+    if (elements == Elements::f32OrI64)
+      return checkType(launch, buffer, type.isF32() || type.isInteger(64),
+                       "f32 or i64");
     bool isHalf = type.isBF16() || type.isF16();
     if (elements == Elements::fourBytes || elements == Elements::sliced)
       return checkType(launch, buffer,
                        type.isF32() || type.isInteger(32) ||
+                           type.isInteger(64) ||
                            (isHalf && elements == Elements::sliced),
                        "elements of 4 bytes");
     bool takesAny =
@@ -578,7 +629,10 @@ const llvm::StringMap<Entry> &kernelTable() {
         [](B &b, L &) { return b.normalize("NormalizeGrad", "Grad"); }}},
       {"nn.softmax",
        {1, 1, 1, E::f32,
-        [](B &b, L &) { return b.alongAxis("Softmax", "", {"false"}); }}},
+        [](B &b, L &l) {
+          return l.has("safe") ? b.alongAxis("Softmax", "", {"false", "true"})
+                               : b.alongAxis("Softmax", "", {"false"});
+        }}},
       {"nn.log_softmax",
        {1, 1, 1, E::f32,
         [](B &b, L &) { return b.alongAxis("Softmax", "", {"true"}); }}},
@@ -597,6 +651,8 @@ const llvm::StringMap<Entry> &kernelTable() {
         [](B &b, L &) { return b.alongAxis("CrossEntropy", "CrossEntropy"); }}},
       {"nn.cross_entropy_grad",
        {2, 2, 1, E::labelled, [](B &b, L &) { return b.crossEntropyGrad(); }}},
+      {"nn.label_weight",
+       {0, 0, 1, E::f32, [](B &b, L &) { return b.fill(); }}},
       {"nn.correct",
        {2, 2, 1, E::labelled,
         [](B &b, L &) { return b.alongAxis("Correct", "Correct"); }}},
@@ -610,6 +666,9 @@ const llvm::StringMap<Entry> &kernelTable() {
         [](B &b, L &l) {
           return b.lookUp("ScatterAdd", l.output(0), l.input(1), "Grad");
         }}},
+      {"nn.scatter_reduce", {2, 2, 1, E::indexed, [](B &b, L &) { return b.scatterReduce(); }}},
+      {"nn.cumsum", {1, 1, 1, E::f32OrI64, [](B &b, L &l) { return b.alongAxis("CumSum", "CumSum", {flag(l.has("reverse"))}); }}},
+      {"nn.top_k", {1, 1, 1, E::f32OrI64, [](B &b, L &) { return b.topK(); }}},
       {"nn.transpose",
        {1, 1, 1, E::fourBytes, [](B &b, L &) { return b.transpose(); }}},
       {"nn.iota", {0, 0, 1, E::f32, [](B &b, L &) { return b.iota(); }}},
@@ -661,10 +720,14 @@ callArguments(const Launch &launch, NumberTable &numbers,
     args = {"{" + llvm::join(args, ", ") + "}"};
   if (kernel == "nn.dropout_mask")
     args = {"rank.seed", "rank.stepIndex"};
+  if (kernel == "nn.label_weight")
+    args = {"rank.labelWeight"};
   if (kernel == "nn.fill")
     args = {numbers.real(*launch.real("value"), "value")};
   for (unsigned i = 0; i < launch.numOutputs(); ++i)
     args.push_back(written(launch.output(i)));
+  if (launch.has("reweighted"))
+    args.push_back("rank.labelWeight");
   return args;
 }
 

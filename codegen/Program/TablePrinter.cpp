@@ -19,6 +19,18 @@ using namespace mlir;
 
 namespace partita::codegen {
 
+/// Whether predictions read an input, and nothing else does.
+static bool onlyPredicts(const Schedule &schedule, StringRef input) {
+  bool predicts = false, trains = false;
+  for (const Group &group : schedule.groups)
+    for (const Phase &phase : group.phases)
+      for (const Buffer &buffer : phase.buffers)
+        if (buffer.purpose() == spmd::Purpose::input &&
+            buffer.name() == input && buffer.uses > 0)
+          (phase.name == "predict" ? predicts : trains) = true;
+  return predicts && !trains;
+}
+
 namespace {
 
 std::string braces(ArrayRef<int64_t> values) {
@@ -272,6 +284,22 @@ void TablePrinter::printRow(raw_ostream &os, StringRef head,
   printList(os, head, {text}, head.ends_with("(") ? ");" : ";", 6);
 }
 
+/// The other forms in which weights files hold a variable.
+static void printStoredForms(raw_ostream &os, nn::VariableOp op) {
+  std::string name = stringLiteral(op.getSymName());
+  if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
+    printList(os, "  setSavedShape(", {"p", name, braces(shape.asArrayRef())},
+              ");", 6);
+  if (!op->hasAttr(nn::kOnnxNamesAttr))
+    return;
+  SmallVector<StringRef> names = nn::namesOf(op);
+  printList(os, "  setOnnxName(",
+            {"p", name, stringLiteral(names.size() > 1 ? names[1] : ""),
+             op->hasAttr(nn::kOnnxTransposedAttr) ? "/*transposed=*/true"
+                                                  : "/*transposed=*/false"},
+            ");", 6);
+}
+
 LogicalResult TablePrinter::print(raw_ostream &os) {
   if (failed(collect()))
     return failure();
@@ -329,15 +357,22 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   if (auto lr = module->getAttrOfType<FloatAttr>("partita.lr"))
     os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
 
-  os << "\n  // Inputs: tensor, whether it is a label, limit of its values.\n";
+  os << "\n  // Inputs: tensor, whether it is a label, limit of values, ignore "
+        "index.\n";
+  if (StringRef tokens = text(nn::kTokenInputAttr, ""); !tokens.empty())
+    os << "  p.tokenInput = " << stringLiteral(tokens) << ";\n";
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.op;
     auto limit = op->getAttrOfType<IntegerAttr>("limit");
     std::string tail = std::string(op->hasAttr("label") ? "true" : "false") +
                        ", " + std::to_string(limit ? limit.getInt() : 0);
+    if (auto ignored = op->getAttrOfType<IntegerAttr>("ignore_index"))
+      tail += ", " + std::to_string(ignored.getInt());
     printList(os, "  addInput(p, ",
               {tensor(place, op.getName(), wholeType(op), layoutOf(op)), tail},
               ");", 8);
+    if (onlyPredicts(schedule, op.getName()))
+      os << "  p.inputs.back().onlyPredicts = true;\n";
   }
   os << "\n  // Parameters start as weights.safetensors says, and so do "
         "variables "
@@ -359,6 +394,8 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
         tensor(place, row.op.getSymName(), type, layoutOf(op))};
     printList(os, "  addVariable(", args, ");", 14);
   }
+  for (ProgramVariable &row : *rows)
+    printStoredForms(os, row.op);
   for (auto [attribute, member] : {std::pair(nn::kLossScaleAttr, "lossScale"),
                                    std::pair(nn::kUnscaleAttr, "unscale")})
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
@@ -392,9 +429,11 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
       printRow(os, "  p.evalLoss = ", place);
     else if (op.getName() == "hits")
       printRow(os, "  p.evalCorrect = ", place);
+    else if (op.getName() == "weights")
+      printRow(os, "  p.evalWeights = ", place);
     else
       return op.emitError() << "result '" << op.getName()
-                            << "' of eval: expected losses or hits";
+                            << "' of eval: expected losses, hits or weights";
   }
   os << "}\n";
   return success();

@@ -156,7 +156,11 @@ void PhaseText::print(llvm::raw_ostream &os) {
 
 void PhaseText::printInputs(llvm::raw_ostream &os) const {
   auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
+  auto owner = SymbolTable::lookupNearestSymbolFrom<spmd::ClassOp>(
+      module, function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr));
+  int64_t rank = owner.getRanks().front();
   bool isFirst = true;
+  llvm::DenseSet<StringRef> stated;
   for (spmd::BufferOp buffer : buffers) {
     auto whole = buffer.getGlobal()
                      ? dyn_cast<RankedTensorType>(*buffer.getGlobal())
@@ -167,11 +171,18 @@ void PhaseText::printInputs(llvm::raw_ostream &os) const {
     if (buffer.getPurpose() != spmd::Purpose::input || !whole || !layout ||
         whole.getRank() == 0 || !batch || whole.getDimSize(0) != batch.getInt())
       continue;
+    // Later buffers of an input are reshaped views of it.
+    if (!stated.insert(buffer.getName()).second)
+      continue;
     SmallVector<StringAttr> axes;
     dist::Layout parts = dist::toLayout(grid, layout);
     for (int axis : parts.dims[0].axes)
       axes.push_back(grid.getAxes()[axis]);
-    auto type = cast<MemRefType>(buffer.getBuffer().getType());
+    // A buffer may be a reshaped view of the input's shard.
+    auto type = cast<ShapedType>(buffer.getBuffer().getType());
+    RankedTensorType shard = dist::localType(grid, layout, whole, rank);
+    if (type.getNumElements() == shard.getNumElements() || type.getRank() == 0)
+      type = shard;
     os << (isFirst ? "\n " : ",\n ") << "{\"name\":" << quoted(buffer.getName())
        << ",\"samples\":" << type.getDimSize(0)
        << ",\"axes\":" << axesText(axes) << "}";

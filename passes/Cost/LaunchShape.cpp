@@ -15,6 +15,7 @@
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "passes/Cost/Curves.h"
 #include "llvm/ADT/STLExtras.h"
+#include <cmath>
 #include <map>
 
 using namespace mlir;
@@ -46,6 +47,13 @@ double operationsOf(const LaunchShape &shape) {
   if (outputs.empty())
     return 0;
   double result = outputs.front().elements();
+  if (kernel == "nn.top_k" && !inputs.empty()) {
+    // A partial sort compares each element with about log k others.
+    ArrayRef<int64_t> dims = outputs.front().dims;
+    auto axis = static_cast<size_t>(shape.number("axis"));
+    double k = axis < dims.size() ? double(dims[axis]) : 1;
+    return inputs[0].elements() * std::log2(1 + k);
+  }
   if (inputs.size() < 2)
     return result;
   if (kernel == "nn.conv")
@@ -70,12 +78,14 @@ double operationsOf(const LaunchShape &shape) {
 std::vector<LaunchParam> paramsOf(DictionaryAttr attributes) {
   constexpr StringRef kPlaces[] = {"limit", "start", "starts", "stream",
                                    "global_shape"};
+  constexpr StringRef kFreeFlags[] = {"reweighted", "safe"};
   std::vector<LaunchParam> params;
   if (!attributes)
     return params;
   for (NamedAttribute attribute : attributes) {
     StringRef name = attribute.getName();
-    if (llvm::is_contained(kPlaces, name) || name.contains('.'))
+    if (llvm::is_contained(kPlaces, name) || name.contains('.') ||
+        llvm::is_contained(kFreeFlags, name))
       continue;
     LaunchParam param{name.str(), {}};
     Attribute value = attribute.getValue();

@@ -156,8 +156,12 @@ private:
     auto split = op->getAttrOfType<SplitAttr>(kSplitAttr);
     if (!split)
       split = gradients.find(op);
-    bool allOpen = llvm::all_of(op->getOperands(),
-                                [&](Value operand) { return isOpen(operand); });
+    // Masks computed from a table of positions are made in shards, too.
+    bool allOpen = llvm::all_of(op->getOperands(), [&](Value operand) {
+      return isOpen(operand) ||
+             (operand.getDefiningOp<nn::ConstantOp>() &&
+              nn::tensorType(op->getResult(0)).getElementType().isIntOrIndex());
+    });
     if (!split && allOpen && canStayOpen(op))
       return success();
     nn::IterationSpace space = partitionable.getIterationSpace();
@@ -227,7 +231,7 @@ private:
           continue;
         // A dimension that has become too small for all its parts is gathered.
         int64_t parts = grid.partsOf(cut.axes);
-        if (dim.size < parts && shape[d] >= parts)
+        if (dim.size < parts && shape[d] / cut.block >= parts)
           continue;
         std::optional<DimCut> followed = followCut(map, cut, dim.size);
         if (!followed)

@@ -165,12 +165,12 @@ std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess) {
               {},
               {},
               {}});
-  auto open = [&](const std::string &folder, bool withLabels) {
+  auto open = [&](const std::string &folder, bool withLabels, bool predicts) {
     return folder.empty() ? makeSynthetic(program, options.seed)
-                          : openFolder(program, folder, withLabels);
+                          : openFolder(program, folder, withLabels, predicts);
   };
   if (options.trains()) {
-    job->training = open(options.data, /*withLabels=*/true);
+    job->training = open(options.data, /*withLabels=*/true, /*predicts=*/false);
     StepPlan plan =
         planSteps(options, job->training.samples, program.globalBatch);
     bool asksForSteps =
@@ -185,7 +185,7 @@ std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess) {
   if (options.eval || !options.predict.empty()) {
     job->evaluation =
         open(options.evalData.empty() ? options.data : options.evalData,
-             /*withLabels=*/options.eval);
+             /*withLabels=*/options.eval, !options.predict.empty());
     if (job->evaluation.samples == 0)
       throw Error(job->evaluation.name + " has no samples to evaluate");
   }

@@ -46,15 +46,22 @@ struct DataSet {
   std::string name;
 };
 
+/// Element `index` of an array of integers or booleans, which may be unaligned.
+std::int64_t integerAt(const std::byte *array, DType type, std::int64_t index);
+
+/// The same of an array that may also hold f32 or f64.
+double numberAt(const std::byte *array, DType type, std::int64_t index);
+
 /// The file name that an input is read from.
 std::string dataFileOf(const Program &program, const Input &input);
 
 /// Opens the .npy files of a folder: NAME.npy per input, labels.npy for the
 /// labels, or one file per label when there are several. Labels are left out
-/// when `withLabels` is not set. Throws one `Error` that lists every file that
+/// when `withLabels` is not set; inputs that only predictions read may be
+/// missing unless `predicts` is. Throws one `Error` that lists every file that
 /// is missing or does not fit.
 DataSet openFolder(const Program &program, const std::string &folder,
-                   bool withLabels);
+                   bool withLabels, bool predicts = true);
 
 /// Samples made of random numbers, functions of seed, sample and element.
 /// Where a sample has one label, its other inputs depend on the label, so that

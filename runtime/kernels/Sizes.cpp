@@ -199,6 +199,7 @@ void kernels::checkGather(const char *kernel, const GatherSizes &sizes,
                           std::size_t elementBytes) {
   checkShape(kernel, {sizes.outer, sizes.rows, sizes.inner, sizes.count,
                       sizes.limit, sizes.start});
+  checkShape(kernel, {sizes.batch});
   if (sizes.start + sizes.rows > sizes.limit)
     refuse(kernel, "found the rows " + std::to_string(sizes.start) + " to " +
                        std::to_string(sizes.start + sizes.rows) +
@@ -208,6 +209,15 @@ void kernels::checkGather(const char *kernel, const GatherSizes &sizes,
       elementBytes != 8)
     refuse(kernel, "found elements of " + std::to_string(elementBytes) +
                        " bytes, expected 1, 2, 4 or 8");
+}
+
+void kernels::checkTopK(std::int64_t outer, std::int64_t axis,
+                        std::int64_t inner, std::int64_t k) {
+  checkShape("top_k", {outer, axis, inner});
+  if (k < 0 || k > axis || axis > INT32_MAX)
+    refuse("top_k", "found k = " + std::to_string(k) + " of " +
+                        std::to_string(axis) +
+                        " elements, expected 0 <= k <= elements < 2^31");
 }
 
 std::string kernels::indexComplaint(const GatherSizes &sizes) {

@@ -38,6 +38,9 @@ void checkPermutation(const char *kernel, const Dims &perm, std::size_t rank);
 /// The rows held lie inside the limit, and elements have 1, 2, 4 or 8 bytes.
 void checkGather(const char *kernel, const GatherSizes &sizes,
                  std::size_t elementBytes = 4);
+/// k lies in [0, axis], and the axis has less than 2^31 elements.
+void checkTopK(std::int64_t outer, std::int64_t axis, std::int64_t inner,
+               std::int64_t k);
 /// What an index outside the limit is told by.
 std::string indexComplaint(const GatherSizes &sizes);
 /// Every element of the slice lies inside the shape.

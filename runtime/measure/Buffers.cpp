@@ -63,10 +63,15 @@ Image imageOfValues(std::size_t bytes) {
   return image;
 }
 
+bool isScatter(const LaunchSpec &launch) {
+  return launch.kernel == "nn.scatter_add" ||
+         launch.kernel == "nn.scatter_reduce";
+}
+
 /// Labels and indices are those of a class or a row that there is.
 Image imageOfIndices(const LaunchSpec &launch, const TensorSpec &tensor) {
   const TensorSpec &table =
-      launch.kernel == "nn.scatter_add" ? launch.output(0) : launch.input(0);
+      isScatter(launch) ? launch.output(0) : launch.input(0);
   std::size_t axis = static_cast<std::size_t>(launch.number("axis", 1));
   std::int64_t rows = axis < table.dims.size() ? table.dims[axis] : 1;
   std::minstd_rand generator(1);
@@ -86,8 +91,7 @@ Image imageOfIndices(const LaunchSpec &launch, const TensorSpec &tensor) {
 
 Image imageOf(const LaunchSpec &launch, std::size_t index) {
   const TensorSpec &tensor = launch.inputs[index];
-  bool isLookUp =
-      launch.kernel == "nn.gather" || launch.kernel == "nn.scatter_add";
+  bool isLookUp = launch.kernel == "nn.gather" || isScatter(launch);
   if ((index == 1 && isLookUp) || tensor.elementBytes == 8)
     return imageOfIndices(launch, tensor);
   Image image = imageOfValues(tensor.bytes());

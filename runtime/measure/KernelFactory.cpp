@@ -239,15 +239,19 @@ LaunchCall correct(Device &device, const LaunchSpec &l) {
 }
 
 /// Of a launch whose indices lie in all rows of the table.
-template <typename K, typename... Sizes>
+template <typename K, typename... More>
 LaunchCall lookUp(Device &device, const LaunchSpec &l, const TensorSpec &table,
-                  Sizes... elementBytes) {
+                  More... more) {
   Around sizes = around(l, table.dims);
-  auto kernel =
-      std::make_shared<K>(device,
-                          GatherSizes{sizes.outer, sizes.axis, sizes.inner,
-                                      l.input(1).elements(), sizes.axis, 0},
-                          elementBytes...);
+  std::int64_t batch = 1;
+  for (std::int64_t i = 0; i < l.number("batch_dims", 0); ++i)
+    batch *= table.dims.at(i);
+  std::int64_t entries = std::max<std::int64_t>(batch, 1);
+  auto kernel = std::make_shared<K>(
+      device,
+      GatherSizes{sizes.outer / entries, sizes.axis, sizes.inner,
+                  l.input(1).elements() / entries, sizes.axis, 0, batch},
+      more...);
   bool isWide = l.input(1).elementBytes == 8;
   return [=](Stream &stream, void *const *b) {
     if (isWide)
@@ -263,6 +267,35 @@ LaunchCall gather(Device &device, const LaunchSpec &l) {
 }
 LaunchCall scatterAdd(Device &device, const LaunchSpec &l) {
   return lookUp<ScatterAdd>(device, l, l.output(0));
+}
+LaunchCall scatterReduce(Device &device, const LaunchSpec &l) {
+  return lookUp<ScatterReduce>(device, l, l.output(0), ReduceKind::sum);
+}
+
+LaunchCall cumSum(Device &device, const LaunchSpec &l) {
+  Around x = around(l, l.input(0).dims);
+  auto kernel = std::make_shared<CumSum>(device, x.outer, x.axis, x.inner,
+                                         /*reverse=*/false);
+  if (l.input(0).elementBytes != 8)
+    return unary(l, kernel);
+  return [=](Stream &stream, void *const *b) {
+    (*kernel)(stream, static_cast<const std::int64_t *>(b[0]),
+              static_cast<std::int64_t *>(b[1]));
+  };
+}
+
+LaunchCall topK(Device &device, const LaunchSpec &l) {
+  Around x = around(l, l.input(0).dims);
+  auto kernel = std::make_shared<TopK>(device, x.outer, x.axis, x.inner,
+                                       around(l, l.output(0).dims).axis,
+                                       /*smallest=*/false);
+  return [=](Stream &stream, void *const *b) {
+    auto *indices = static_cast<std::int64_t *>(b[1]);
+    if (l.input(0).elementBytes == 8)
+      (*kernel)(stream, static_cast<const std::int64_t *>(b[0]), indices);
+    else
+      (*kernel)(stream, in(b, 0), indices);
+  };
 }
 
 LaunchCall transpose(Device &device, const LaunchSpec &l) {
@@ -391,6 +424,9 @@ const std::map<std::string, Make> &kernelTable() {
       {"nn.correct", correct},
       {"nn.gather", gather},
       {"nn.scatter_add", scatterAdd},
+      {"nn.scatter_reduce", scatterReduce},
+      {"nn.cumsum", cumSum},
+      {"nn.top_k", topK},
       {"nn.transpose", transpose},
       {"nn.slice", slice},
       {"nn.pad", pad},
@@ -398,6 +434,7 @@ const std::map<std::string, Make> &kernelTable() {
       {"nn.dropout_mask", dropoutMask},
       {"nn.iota", iota},
       {"nn.fill", fill},
+      {"nn.label_weight", fill},
       {"copy_boxes", copyBoxes},
       {"copy", copy},
       {"stream", copy}};

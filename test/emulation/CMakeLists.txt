@@ -156,6 +156,7 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/ConvTest.cpp"
   "${kernels}/CopyBoxesTest.cpp"
   "${kernels}/GatherTest.cpp"
+  "${kernels}/IndexingTest.cpp"
   "${kernels}/MovementTest.cpp"
   "${kernels}/NormalizeTest.cpp"
   "${kernels}/PoolTest.cpp"

@@ -57,6 +57,18 @@ std::string addInit(StringRef given, nn::ImportOptions &options) {
   return "";
 }
 
+std::string parseInteger(StringRef given, std::optional<int64_t> &value) {
+  int32_t parsed = 0;
+  if (given.getAsInteger(10, parsed))
+    return "an integer of 32 bits";
+  value = parsed;
+  return "";
+}
+
+bool takesClassLabels(StringRef loss) {
+  return loss == "cross_entropy" || loss == "causal_lm";
+}
+
 /// Bytes with an optional K, M or G.
 std::string parseBytes(StringRef given, int64_t &bytes) {
   int64_t unit = 1;
@@ -148,6 +160,10 @@ void partita::driver::addModelOptions(Arguments &arguments,
   arguments.custom(
       {"--dim", "NAME=N", "size of a symbolic dimension; may be repeated",
        [&import](StringRef given) { return addDim(given, import); }});
+  arguments.toggle("--strict",
+                   "refuse a model whose export removed something that "
+                   "training needs (default: warn)",
+                   import.strict);
   arguments.toggle("--train-constants",
                    "train floating-point Constant and ConstantOfShape nodes",
                    import.trainConstants);
@@ -168,26 +184,32 @@ void partita::driver::addModelOptions(Arguments &arguments,
                    "Dropout nodes: as the file says (default), all, or none",
                    options.dropout);
   arguments.heading("Training");
-  arguments.custom({"--loss", "cross_entropy|mse|output:NAME",
-                    "loss over the model's output (default cross_entropy with "
-                    "integer labels), or an output that is the loss",
-                    [&pipeline](StringRef given) -> std::string {
-                      if (given != "cross_entropy" && given != "mse" &&
-                          !(given.starts_with("output:") && given.size() > 7))
-                        return "cross_entropy, mse or output:NAME";
-                      pipeline.loss = given.str();
-                      return "";
-                    }});
+  arguments.custom(
+      {"--loss", "LOSS",
+       "cross_entropy (default; integer labels), causal_lm (labels are the "
+       "next tokens of the input), bce (binary cross-entropy), mse, or "
+       "output:NAME for an output that is the loss",
+       [&pipeline](StringRef given) -> std::string {
+         if (!takesClassLabels(given) && given != "bce" && given != "mse" &&
+             !(given.starts_with("output:") && given.size() > 7))
+           return "cross_entropy, causal_lm, bce, mse or output:NAME";
+         pipeline.loss = given.str();
+         return "";
+       }});
   arguments.text("--output", "NAME",
                  "the output the loss is taken of (default: the first)",
                  pipeline.output);
   arguments.custom({"--class-axis", "N",
-                    "class dimension of cross_entropy (default 1; negative "
-                    "counts from the end)",
-                    [&pipeline](StringRef given) -> std::string {
-                      return given.getAsInteger(10, pipeline.classAxis)
-                                 ? "an integer"
-                                 : "";
+                    "class dimension of the output (default 1, for causal_lm "
+                    "the last; negative counts from the end)",
+                    [&pipeline](StringRef given) {
+                      return parseInteger(given, pipeline.classAxis);
+                    }});
+  arguments.custom({"--ignore-index", "N",
+                    "the label that cross_entropy and causal_lm leave out of "
+                    "loss and accuracy (default -100)",
+                    [&pipeline](StringRef given) {
+                      return parseInteger(given, pipeline.ignoreIndex);
                     }});
   arguments.choice("--optimizer", {"sgd", "adam", "adamw"}, "default sgd",
                    pipeline.optimizer);
@@ -229,7 +251,8 @@ void partita::driver::addModelOptions(Arguments &arguments,
                  "(convolutions as domain+batch, products as model+batch)",
                  pipeline.grid);
   arguments.custom({"--split", "PATTERN=SPLIT",
-                    "how layers are split: ONNX node names (with * and ?), "
+                    "how layers are split: names of ONNX nodes or else of "
+                    "parameters (with * and ?), "
                     "then what over which axes, for example "
                     "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; "
                     "may be repeated, later ones win; see below",
@@ -317,6 +340,10 @@ std::string partita::driver::finishModelOptions(ModelOptions &options) {
                            : options.dropout == "off" ? nn::DropoutMode::off
                                                       : nn::DropoutMode::asFile;
   const PipelineOptions &pipeline = options.pipeline;
+  if (pipeline.ignoreIndex && !takesClassLabels(pipeline.loss))
+    return "--ignore-index belongs to --loss cross_entropy and causal_lm, not "
+           "to " +
+           pipeline.loss;
   bool isSgd = pipeline.optimizer == "sgd";
   if (!isSgd && (pipeline.momentum != 0.0 || pipeline.nesterov))
     return "--momentum and --nesterov belong to --optimizer sgd; " +
@@ -356,6 +383,9 @@ Model partita::driver::readModel(MLIRContext &context, StringRef path,
                                  ModelOptions &options) {
   Model model;
   if (!path.ends_with(".mlir")) {
+    StringRef loss = options.pipeline.loss;
+    options.import.trainedOutput =
+        loss.consume_front("output:") ? loss.str() : options.pipeline.output;
     model.module = nn::importOnnx(context, path, options.import, model.report);
     return model;
   }

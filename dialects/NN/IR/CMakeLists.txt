@@ -15,6 +15,8 @@ add_public_tablegen_target(PartitaNNIncGen)
 partita_add_library(PartitaNN
   NNDialect.cpp
   NNOps.cpp
+  AxisOps.cpp
+  Factors.cpp
   FusedOp.cpp
   GatherOps.cpp
   InferTypes.cpp
@@ -22,6 +24,7 @@ partita_add_library(PartitaNN
   LayerGradients.cpp
   LocalAttributes.cpp
   PointwiseOps.cpp
+  TensorBytes.cpp
   TensorGradients.cpp
   Verifiers.cpp
   VariableVerifiers.cpp

@@ -14,5 +14,6 @@ include "NNVariableOps.td"
 include "NNPointwiseOps.td"
 include "NNLayerOps.td"
 include "NNTensorOps.td"
+include "NNIndexingOps.td"
 
 #endif // PARTITA_DIALECTS_NN_IR_NNOPS_TD

@@ -26,6 +26,9 @@ def NN_MulOp : NN_BinaryOp<"mul", [Commutative]> {
 def NN_DivOp : NN_BinaryOp<"div"> {
   let summary = "a / b; integers truncate towards zero";
 }
+def NN_RemOp : NN_BinaryOp<"rem"> {
+  let summary = "remainder of a / b with the sign of a; 0 for the integer b = 0";
+}
 def NN_PowOp : NN_BinaryOp<"pow"> { let summary = "a to the power b"; }
 def NN_MaxOp : NN_BinaryOp<"max"> {
   let summary = "the larger operand; NaN if either is NaN";
@@ -36,6 +39,24 @@ def NN_MaxOp : NN_BinaryOp<"max"> {
 }
 def NN_MinOp : NN_BinaryOp<"min"> {
   let summary = "the smaller operand; NaN if either is NaN";
+}
+
+class NN_BitwiseOp<string mnemonic>
+    : NN_PointwiseOp<mnemonic, [NN_InferType]> {
+  let summary = "bitwise " # mnemonic;
+  let arguments = (ins StaticShapeTensorOf<[I8, I16, I32, I64]>:$a,
+                       StaticShapeTensorOf<[I8, I16, I32, I64]>:$b);
+  let results = (outs NN_Tensor:$y);
+  let assemblyFormat = "$a `,` $b attr-dict `:` type($a) `,` type($b)";
+}
+def NN_AndOp : NN_BitwiseOp<"and">;
+def NN_OrOp : NN_BitwiseOp<"or">;
+def NN_XorOp : NN_BitwiseOp<"xor">;
+def NN_ShiftLeftOp : NN_BitwiseOp<"shift_left"> {
+  let summary = "a shifted by b bits, 0 <= b < width";
+}
+def NN_ShiftRightOp : NN_BitwiseOp<"shift_right"> {
+  let summary = "arithmetic shift of a by b bits, 0 <= b < width";
 }
 
 def NN_CompareOp : NN_PointwiseOp<"compare", [NN_InferType]> {
@@ -84,6 +105,16 @@ def NN_ErfOp : NN_UnaryOp<"erf"> { let summary = "error function"; }
 def NN_TanhOp : NN_UnaryOp<"tanh"> { let summary = "hyperbolic tangent"; }
 def NN_SinOp : NN_UnaryOp<"sin"> { let summary = "sine"; }
 def NN_CosOp : NN_UnaryOp<"cos"> { let summary = "cosine"; }
+def NN_AsinOp : NN_UnaryOp<"asin"> { let summary = "inverse sine"; }
+def NN_AcosOp : NN_UnaryOp<"acos"> { let summary = "inverse cosine"; }
+def NN_AtanOp : NN_UnaryOp<"atan"> { let summary = "inverse tangent"; }
+def NN_SinhOp : NN_UnaryOp<"sinh"> { let summary = "hyperbolic sine"; }
+def NN_CoshOp : NN_UnaryOp<"cosh"> { let summary = "hyperbolic cosine"; }
+def NN_AsinhOp : NN_UnaryOp<"asinh"> { let summary = "inverse of sinh"; }
+def NN_AcoshOp : NN_UnaryOp<"acosh"> { let summary = "inverse of cosh"; }
+def NN_AtanhOp : NN_UnaryOp<"atanh"> { let summary = "inverse of tanh"; }
+def NN_Log1pOp : NN_UnaryOp<"log1p"> { let summary = "log(1 + x)"; }
+def NN_Expm1Op : NN_UnaryOp<"expm1"> { let summary = "exp(x) - 1"; }
 def NN_SigmoidOp : NN_UnaryOp<"sigmoid"> {
   let summary = "1 / (1 + exp(-x))";
 }

@@ -180,15 +180,20 @@ def NN_GatherOp : NN_TensorOp<"gather", [NN_InferType,
     result. Ranks of one class hold different rows of tables of one size: with
     `layout`, the layout of the whole table, each finds its own start.
 
-    Constraints: (C1) axis is a dimension of the table; (C2) start is not
+    The first `batch_dims` dimensions are shared by the table and the indices:
+    y[b, c0, i..., c1] = table[b, c0, indices[b, i...], c1].
+
+    Constraints: (C1) axis is a dimension of the table, behind the batch
+    dimensions, on which the table and the indices agree; (C2) start is not
     negative and the rows held lie inside the limit.
   }];
   let arguments = (ins NN_Tensor:$table, NN_IndexTensor:$indices,
     I64Attr:$axis, I64Attr:$limit, DefaultValuedAttr<I64Attr, "0">:$start,
-    OptionalAttr<AnyAttr>:$layout);
+    OptionalAttr<AnyAttr>:$layout, OptionalAttr<I64Attr>:$batch_dims);
   let results = (outs NN_Tensor:$y);
   let builders = [OpBuilder<(ins "::mlir::Value":$table,
-    "::mlir::Value":$indices, "int64_t":$axis)>];
+    "::mlir::Value":$indices, "int64_t":$axis,
+    CArg<"int64_t", "0">:$batchDims)>];
   let assemblyFormat = [{
     $table `,` $indices attr-dict `:` type($table) `,` type($indices)
   }];
@@ -200,7 +205,7 @@ def NN_ScatterAddOp : NN_TensorOp<"scatter_add", [PartitionablePlaced,
   let summary = "sums of rows by index: the gradient of nn.gather";
   let description = [{
     Row v of the result is the sum of all dy whose index is v, in the order of
-    the indices; rows without one are 0. `axis`, `limit`, `start` and `layout`
+    the indices; rows without one are 0. The attributes
     are those of the gather, whose table is the result here; dy of rows held
     elsewhere are left out.
 
@@ -213,7 +218,7 @@ def NN_ScatterAddOp : NN_TensorOp<"scatter_add", [PartitionablePlaced,
   }];
   let arguments = (ins NN_FloatTensor:$dy, NN_IndexTensor:$indices,
     I64Attr:$axis, I64Attr:$limit, DefaultValuedAttr<I64Attr, "0">:$start,
-    OptionalAttr<AnyAttr>:$layout);
+    OptionalAttr<AnyAttr>:$layout, OptionalAttr<I64Attr>:$batch_dims);
   let results = (outs NN_FloatTensor:$dtable);
   let assemblyFormat = [{
     $dy `,` $indices attr-dict
@@ -235,7 +240,13 @@ class NN_SoftmaxLikeOp<string mnemonic> : NN_TensorOp<mnemonic, [
 }
 def NN_SoftmaxOp : NN_SoftmaxLikeOp<"softmax"> {
   let summary = "exp(x) / sum exp(x) along `axis`";
-  let description = "Constraints: (C1) axis is a dimension of x.";
+  let description = [{
+    A row that is -infinity throughout gives NaN, or zeros with `safe`, as a
+    fully masked row does in PyTorch's attention.
+
+    Constraints: (C1) axis is a dimension of x.
+  }];
+  let arguments = (ins NN_FloatTensor:$x, I64Attr:$axis, UnitAttr:$safe);
 }
 def NN_LogSoftmaxOp : NN_SoftmaxLikeOp<"log_softmax"> {
   let summary = "x - log(sum exp(x)) along `axis`";
@@ -263,13 +274,14 @@ def NN_CrossEntropyOp : NN_TensorOp<"cross_entropy", [NN_InferType,
   let summary = "-log softmax(logits)[label] at every position";
   let description = [{
     `axis` is the class dimension; `labels` and the result have the logits'
-    shape without it. A label outside [0, classes) stops the program.
+    shape without it. A negative label is ignored: its loss and gradient are 0.
+    With `reweighted` the result is multiplied by nn.label_weight.
 
     Constraints: (C1) axis is a dimension of the logits; (C2) the labels have
     the logits' shape without the axis.
   }];
   let arguments = (ins NN_FloatTensor:$logits, NN_IndexTensor:$labels,
-                       I64Attr:$axis);
+                       I64Attr:$axis, UnitAttr:$reweighted);
   let results = (outs NN_FloatTensor:$losses);
   let assemblyFormat = [{
     $logits `,` $labels attr-dict `:` type($logits) `,` type($labels)
@@ -281,17 +293,30 @@ def NN_CrossEntropyGradOp : NN_TensorOp<"cross_entropy_grad", [
     AllTypesMatch<["logits", "dlogits"]>, PartitionableMethods]> {
   let summary = "scale * (softmax(logits) - onehot(labels))";
   let description = [{
-    The gradient of scale * sum of nn.cross_entropy.
+    The gradient of scale * sum of nn.cross_entropy, `reweighted` as there.
 
     Constraints: (C1), (C2) as nn.cross_entropy.
   }];
   let arguments = (ins NN_FloatTensor:$logits, NN_IndexTensor:$labels,
-                       I64Attr:$axis, F64Attr:$scale);
+                       I64Attr:$axis, F64Attr:$scale, UnitAttr:$reweighted);
   let results = (outs NN_FloatTensor:$dlogits);
   let assemblyFormat = [{
     $logits `,` $labels attr-dict `:` type($logits) `,` type($labels)
   }];
   let hasVerifier = 1;
+}
+
+def NN_LabelWeightOp : NN_TensorOp<"label_weight", [PartitionableMethods]> {
+  let summary = "labels of the global batch / those that are not ignored";
+  let description = [{
+    Turns a mean over all positions into the mean over the counted ones. The
+    runtime knows it from the data before the step, on every rank, so it costs
+    no collective. It is 1 where all labels are ignored.
+
+        %w = nn.label_weight : tensor<f32>
+  }];
+  let results = (outs NN_FloatTensor:$y);
+  let assemblyFormat = "attr-dict `:` type($y)";
 }
 
 def NN_CorrectOp : NN_TensorOp<"correct", [NN_InferType,

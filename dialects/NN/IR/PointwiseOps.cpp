@@ -38,11 +38,27 @@ public:
     return scalarConstant(builder, loc, tensorType(like).getElementType(),
                           value);
   }
+  Value onePlusSquare(Value x) {
+    Value square = mul(x, x);
+    return add(scalar(x, 1.0), square);
+  }
+  Value oneMinusSquare(Value x) {
+    Value square = mul(x, x);
+    return sub(scalar(x, 1.0), square);
+  }
   Value compare(Predicate predicate, Value a, Value b) {
     return make<CompareOp>(predicate, a, b);
   }
   Value select(Value condition, Value a, Value b) {
     return make<SelectOp>(condition, a, b);
+  }
+  /// `value`, but 0 where `x` is 0, even if it is no number there.
+  Value zeroWhereZero(Value x, Value value) {
+    Value zero = scalar(x, 0.0);
+    return select(compare(Predicate::eq, x, zero), zero, value);
+  }
+  Value zerosLike(Value x) {
+    return make<BroadcastOp>(x.getType(), scalar(x, 0.0));
   }
   /// `grad` summed down to the shape of `operand`.
   Value fit(Value grad, Value operand) {
@@ -56,6 +72,33 @@ private:
 
 bool isFloat(Value value) {
   return isa<FloatType>(getElementTypeOrSelf(value.getType()));
+}
+
+/// Whether `value` is a constant, or kept from 0 by an epsilon as in a
+/// normalization. Gradients spend no guard on such a divisor.
+bool avoidsZero(Value value) {
+  if (auto root = value.getDefiningOp<SqrtOp>())
+    value = root.getX();
+  if (auto sum = value.getDefiningOp<AddOp>()) {
+    constexpr double kLargestEpsilon = 1e-2;
+    double epsilon = splatValue(sum.getB()).value_or(0);
+    return epsilon > 0 && epsilon <= kLargestEpsilon;
+  }
+  return splatValue(value).value_or(0) != 0;
+}
+
+/// `grad`, computed from `g` by a slope that is infinite where `x` is 0.
+/// Exporters guard such points by a Where or Max behind them, which makes `g`
+/// 0 there; the product must not become NaN.
+Value guardPole(Rule &rule, Value x, Value g, Value grad) {
+  return avoidsZero(x) ? grad : rule.zeroWhereZero(g, grad);
+}
+
+/// g * factor, where the factor may be the infinite logarithm in 0 * log(0).
+Value timesFactor(Rule &rule, Value g, Value factor) {
+  Value grad = rule.mul(g, factor);
+  auto log = factor.getDefiningOp<LogOp>();
+  return log ? guardPole(rule, log.getX(), g, grad) : grad;
 }
 
 using Grads = SmallVectorImpl<Value>;
@@ -129,8 +172,8 @@ LogicalResult MulOp::buildVjp(OpBuilder &b, ValueRange dy,
                               ArrayRef<bool> wanted, Grads &grads) {
   return binaryVjp(
       *this, b, dy, wanted, grads,
-      [&](Rule &r, Value g) { return r.mul(g, getB()); },
-      [&](Rule &r, Value g) { return r.mul(g, getA()); });
+      [&](Rule &r, Value g) { return timesFactor(r, g, getB()); },
+      [&](Rule &r, Value g) { return timesFactor(r, g, getA()); });
 }
 
 Value DivOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
@@ -140,8 +183,50 @@ LogicalResult DivOp::buildVjp(OpBuilder &b, ValueRange dy,
                               ArrayRef<bool> wanted, Grads &grads) {
   return binaryVjp(
       *this, b, dy, wanted, grads,
-      [&](Rule &r, Value g) { return r.div(g, getB()); },
-      [&](Rule &r, Value g) { return r.neg(r.div(r.mul(g, getY()), getB())); });
+      [&](Rule &r, Value g) {
+        return guardPole(r, getB(), g, r.div(g, getB()));
+      },
+      [&](Rule &r, Value g) {
+        return guardPole(r, getB(), g, r.neg(r.div(r.mul(g, getY()), getB())));
+      });
+}
+
+Value RemOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  if (isFloat(v[0]))
+    return b.create<arith::RemFOp>(loc, v[0], v[1]);
+  // The divisors 0 and -1 can trap; 1 leaves the remainder 0, too.
+  Value one = scalarLiteral(b, loc, v[1].getType(), 1.0), divisor = v[1];
+  for (double trap : {0.0, -1.0}) {
+    Value traps =
+        b.create<arith::CmpIOp>(loc, arith::CmpIPredicate::eq, v[1],
+                                scalarLiteral(b, loc, v[1].getType(), trap));
+    divisor = b.create<arith::SelectOp>(loc, traps, one, divisor);
+  }
+  return b.create<arith::RemSIOp>(loc, v[0], divisor);
+}
+LogicalResult RemOp::buildVjp(OpBuilder &b, ValueRange dy,
+                              ArrayRef<bool> wanted, Grads &grads) {
+  return binaryVjp(
+      *this, b, dy, wanted, grads, [](Rule &, Value g) { return g; },
+      [&](Rule &r, Value g) {
+        return r.mul(g, r.make<RoundOp>(r.div(r.sub(getY(), getA()), getB())));
+      });
+}
+
+Value AndOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  return b.create<arith::AndIOp>(loc, v[0], v[1]);
+}
+Value OrOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  return b.create<arith::OrIOp>(loc, v[0], v[1]);
+}
+Value XorOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  return b.create<arith::XOrIOp>(loc, v[0], v[1]);
+}
+Value ShiftLeftOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  return b.create<arith::ShLIOp>(loc, v[0], v[1]);
+}
+Value ShiftRightOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
+  return b.create<arith::ShRSIOp>(loc, v[0], v[1]);
 }
 
 Value PowOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
@@ -152,12 +237,13 @@ LogicalResult PowOp::buildVjp(OpBuilder &b, ValueRange dy,
   return binaryVjp(
       *this, b, dy, wanted, grads,
       [&](Rule &r, Value g) {
-        // b * a^(b-1), and 0 for b = 0, where a^(b-1) may be infinite.
-        Value zero = r.scalar(getB(), 0.0);
-        Value less = r.sub(getB(), r.scalar(getB(), 1.0));
-        Value slope = r.mul(getB(), r.make<PowOp>(getA(), less));
-        return r.mul(
-            g, r.select(r.compare(Predicate::eq, getB(), zero), zero, slope));
+        // b * a^(b-1). Where a^(b-1) may be infinite it is 0: for b = 0, and
+        // for the root of a p-norm at 0.
+        Value one = r.scalar(getB(), 1.0);
+        Value slope = r.mul(getB(), r.make<PowOp>(getA(), r.sub(getB(), one)));
+        Value isRoot = r.compare(Predicate::lt, getB(), one);
+        slope = r.select(isRoot, r.zeroWhereZero(getA(), slope), slope);
+        return r.mul(g, r.zeroWhereZero(getB(), slope));
       },
       [&](Rule &r, Value g) {
         // a^b * log a, and 0 for a = 0, the limit for positive exponents.
@@ -329,10 +415,14 @@ UNARY(
     { return r.mul(g, y); })
 UNARY(
     LogOp, { return b.create<math::LogOp>(loc, v[0]); },
-    { return r.div(g, x); })
+    { return guardPole(r, x, g, r.div(g, x)); })
 UNARY(
     SqrtOp, { return b.create<math::SqrtOp>(loc, v[0]); },
-    { return r.div(r.mul(g, r.scalar(g, 0.5)), y); })
+    {
+      // 0 at 0, the subgradient that PyTorch takes for norms and deviations.
+      Value grad = r.div(r.mul(g, r.scalar(g, 0.5)), y);
+      return avoidsZero(x) ? grad : r.zeroWhereZero(y, grad);
+    })
 UNARY(
     ErfOp, { return b.create<math::ErfOp>(loc, v[0]); },
     {
@@ -352,6 +442,36 @@ UNARY(
 UNARY(
     CosOp, { return b.create<math::CosOp>(loc, v[0]); },
     { return r.neg(r.mul(g, r.make<SinOp>(x))); })
+UNARY(
+    AsinOp, { return b.create<math::AsinOp>(loc, v[0]); },
+    { return r.div(g, r.make<SqrtOp>(r.oneMinusSquare(x))); })
+UNARY(
+    AcosOp, { return b.create<math::AcosOp>(loc, v[0]); },
+    { return r.neg(r.div(g, r.make<SqrtOp>(r.oneMinusSquare(x)))); })
+UNARY(
+    AtanOp, { return b.create<math::AtanOp>(loc, v[0]); },
+    { return r.zeroWhereZero(g, r.div(g, r.onePlusSquare(x))); })
+UNARY(
+    SinhOp, { return b.create<math::SinhOp>(loc, v[0]); },
+    { return r.mul(g, r.make<CoshOp>(x)); })
+UNARY(
+    CoshOp, { return b.create<math::CoshOp>(loc, v[0]); },
+    { return r.mul(g, r.make<SinhOp>(x)); })
+UNARY(
+    AsinhOp, { return b.create<math::AsinhOp>(loc, v[0]); },
+    { return r.div(g, r.make<SqrtOp>(r.onePlusSquare(x))); })
+UNARY(
+    AcoshOp, { return b.create<math::AcoshOp>(loc, v[0]); },
+    { return r.div(g, r.make<SinhOp>(y)); })
+UNARY(
+    AtanhOp, { return b.create<math::AtanhOp>(loc, v[0]); },
+    { return r.div(g, r.oneMinusSquare(x)); })
+UNARY(
+    Log1pOp, { return b.create<math::Log1pOp>(loc, v[0]); },
+    { return r.div(g, r.add(x, r.scalar(g, 1.0))); })
+UNARY(
+    Expm1Op, { return b.create<math::ExpM1Op>(loc, v[0]); },
+    { return r.mul(g, r.add(y, r.scalar(g, 1.0))); })
 UNARY(
     SigmoidOp,
     {
@@ -390,13 +510,13 @@ UNARY(
     })
 UNARY(
     FloorOp, { return b.create<math::FloorOp>(loc, v[0]); },
-    { return r.mul(g, r.scalar(g, 0.0)); })
+    { return r.zerosLike(g); })
 UNARY(
     CeilOp, { return b.create<math::CeilOp>(loc, v[0]); },
-    { return r.mul(g, r.scalar(g, 0.0)); })
+    { return r.zerosLike(g); })
 UNARY(
     RoundOp, { return b.create<math::RoundEvenOp>(loc, v[0]); },
-    { return r.mul(g, r.scalar(g, 0.0)); })
+    { return r.zerosLike(g); })
 UNARY(
     SignOp,
     {
@@ -421,7 +541,7 @@ UNARY(
       Value low = b.create<arith::SelectOp>(loc, below, minusOne, v[0]);
       return b.create<arith::SelectOp>(loc, above, one, low);
     },
-    { return r.mul(g, r.scalar(g, 0.0)); })
+    { return r.zerosLike(g); })
 #undef UNARY
 
 Value NotOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {

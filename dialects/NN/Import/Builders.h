@@ -24,6 +24,8 @@ llvm::LogicalResult buildSub(NodeContext &c);
 llvm::LogicalResult buildMul(NodeContext &c);
 llvm::LogicalResult buildDiv(NodeContext &c);
 llvm::LogicalResult buildMod(NodeContext &c);
+llvm::LogicalResult buildBitwise(NodeContext &c);
+llvm::LogicalResult buildBitShift(NodeContext &c);
 llvm::LogicalResult buildPow(NodeContext &c);
 llvm::LogicalResult buildSum(NodeContext &c);
 llvm::LogicalResult buildMean(NodeContext &c);
@@ -42,6 +44,7 @@ llvm::LogicalResult buildWhere(NodeContext &c);
 llvm::LogicalResult buildCast(NodeContext &c);
 llvm::LogicalResult buildCastLike(NodeContext &c);
 llvm::LogicalResult buildIsNaN(NodeContext &c);
+llvm::LogicalResult buildIsInf(NodeContext &c);
 llvm::LogicalResult buildClipByAttributes(NodeContext &c);
 llvm::LogicalResult buildClip(NodeContext &c);
 
@@ -120,7 +123,6 @@ llvm::LogicalResult buildTrilu(NodeContext &c);
 // Slicing.cpp: what takes parts or adds borders.
 llvm::LogicalResult buildSlice(NodeContext &c);
 llvm::LogicalResult buildSplit(NodeContext &c);
-llvm::LogicalResult buildPad(NodeContext &c);
 llvm::LogicalResult buildGather(NodeContext &c);
 
 // Constants.cpp: values from shapes and attributes.
@@ -129,6 +131,7 @@ llvm::LogicalResult buildConstantOfShape(NodeContext &c);
 llvm::LogicalResult buildShape(NodeContext &c);
 llvm::LogicalResult buildSize(NodeContext &c);
 llvm::LogicalResult buildRange(NodeContext &c);
+llvm::LogicalResult buildEyeLike(NodeContext &c);
 
 // Resize.cpp.
 llvm::LogicalResult buildUpsample(NodeContext &c);
@@ -150,6 +153,64 @@ llvm::LogicalResult buildReduceL2(NodeContext &c);
 llvm::LogicalResult buildReduceSumSquare(NodeContext &c);
 llvm::LogicalResult buildReduceLogSum(NodeContext &c);
 llvm::LogicalResult buildReduceLogSumExp(NodeContext &c);
+
+// Attention.cpp.
+llvm::LogicalResult buildAttention(NodeContext &c);
+llvm::LogicalResult buildRotaryEmbedding(NodeContext &c);
+
+// ControlFlow.cpp.
+llvm::LogicalResult buildIf(NodeContext &c);
+llvm::LogicalResult buildLoop(NodeContext &c);
+llvm::LogicalResult buildScan(NodeContext &c);
+llvm::LogicalResult buildSequenceMap(NodeContext &c);
+
+// Cumulative.cpp.
+llvm::LogicalResult buildCumulative(NodeContext &c);
+llvm::LogicalResult buildLogCumSumExp(NodeContext &c);
+
+// Einsum.cpp.
+llvm::LogicalResult buildEinsum(NodeContext &c);
+
+// GridSample.cpp.
+llvm::LogicalResult buildGridSample(NodeContext &c);
+llvm::LogicalResult buildAffineGrid(NodeContext &c);
+
+// Indexing.cpp.
+llvm::LogicalResult buildGatherND(NodeContext &c);
+llvm::LogicalResult buildGatherElements(NodeContext &c);
+llvm::LogicalResult buildScatterND(NodeContext &c);
+llvm::LogicalResult buildScatterElements(NodeContext &c);
+llvm::LogicalResult buildTensorScatter(NodeContext &c);
+llvm::LogicalResult buildReverseSequence(NodeContext &c);
+llvm::LogicalResult buildOneHot(NodeContext &c);
+
+// Padding.cpp.
+llvm::LogicalResult buildPad(NodeContext &c);
+llvm::LogicalResult buildCenterCropPad(NodeContext &c);
+
+// Ranking.cpp.
+llvm::LogicalResult buildTopK(NodeContext &c);
+llvm::LogicalResult buildArgExtremum(NodeContext &c);
+llvm::LogicalResult buildHardmax(NodeContext &c);
+
+// Recurrent.cpp.
+llvm::LogicalResult buildRecurrent(NodeContext &c);
+
+// Sequences.cpp.
+llvm::LogicalResult buildSequenceConstruct(NodeContext &c);
+llvm::LogicalResult buildSequenceInsert(NodeContext &c);
+llvm::LogicalResult buildSequenceErase(NodeContext &c);
+llvm::LogicalResult buildSequenceAt(NodeContext &c);
+llvm::LogicalResult buildSequenceLength(NodeContext &c);
+llvm::LogicalResult buildConcatFromSequence(NodeContext &c);
+llvm::LogicalResult buildSplitToSequence(NodeContext &c);
+llvm::LogicalResult buildOptional(NodeContext &c);
+llvm::LogicalResult buildOptionalHasElement(NodeContext &c);
+llvm::LogicalResult buildOptionalGetElement(NodeContext &c);
+/// Result `index` is `values` joined along an axis of theirs, or a new one.
+llvm::LogicalResult setConcatenation(NodeContext &c, unsigned index,
+                                     const OnnxValues &values, int64_t axis,
+                                     bool isNewAxis);
 
 } // namespace partita::nn::importer
 

@@ -8,30 +8,55 @@ target_link_libraries(PartitaOnnxProto PUBLIC protobuf::libprotobuf-lite)
 target_compile_options(PartitaOnnxProto PRIVATE -w)
 
 partita_add_library(PartitaNNImport
+  ApplyRestoration.cpp
+  Attention.cpp
   Constant.cpp
   Constants.cpp
+  ControlFlow.cpp
+  Cumulative.cpp
   DataInputs.cpp
+  Einsum.cpp
   Evaluate.cpp
   ExportOnnx.cpp
+  ExportStateDict.cpp
+  Expr.cpp
   ExternalData.cpp
+  Fold.cpp
   Functions.cpp
   Graph.cpp
+  GraphEditor.cpp
+  GridSample.cpp
   Importer.cpp
+  IndexMap.cpp
+  Indexing.cpp
   InitialValues.cpp
   InputLimits.cpp
   Layers.cpp
   Losses.cpp
   ModelWriter.cpp
   Movement.cpp
+  NeededOutputs.cpp
   NodeContext.cpp
   Normalization.cpp
   OperatorTable.cpp
+  Padding.cpp
   Pointwise.cpp
+  Ranking.cpp
+  Recurrent.cpp
   Reductions.cpp
   Resize.cpp
+  Restoration.cpp
+  RestoreParameters.cpp
+  RestoreTorchScript.cpp
+  RestoreTrainingMode.cpp
   Safetensors.cpp
+  Sequences.cpp
   Slicing.cpp
+  Subgraphs.cpp
   TensorData.cpp
+  TorchMetadata.cpp
+  TrainedModel.cpp
+  Unfold.cpp
   WireFormat.cpp
   LINK PartitaNN PartitaOnnxProto
   DEPENDS PartitaNNIncGen)

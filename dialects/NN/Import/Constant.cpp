@@ -106,6 +106,26 @@ Constant Constant::ofShape(MLIRContext *context, ArrayRef<int64_t> values) {
   return ofInts(type, values.vec());
 }
 
+Constant Constant::concatenated(RankedTensorType type, ArrayRef<Constant> parts,
+                                int64_t axis) {
+  Constant result;
+  result.type = type;
+  if (result.size() == 0)
+    return result;
+  int64_t outer = ShapedType::getNumElements(type.getShape().take_front(axis));
+  for (int64_t row = 0; row < outer; ++row)
+    for (const Constant &part : parts) {
+      int64_t length = part.size() / outer;
+      for (int64_t k = row * length; k < (row + 1) * length; ++k) {
+        if (part.isFloat())
+          result.floats.push_back(part.floatAt(k));
+        else
+          result.ints.push_back(part.intAt(k));
+      }
+    }
+  return result;
+}
+
 double Constant::numberAt(int64_t index) const {
   if (isFloat())
     return floatAt(index);

@@ -29,6 +29,9 @@ namespace partita::nn::importer {
 /// unless all their elements are equal.
 constexpr int64_t kConstantLimit = 4096;
 
+/// Ranges and integer vectors made of them are folded up to this length.
+constexpr int64_t kVectorLimit = int64_t(1) << 16;
+
 class Constant {
 public:
   Constant() = default;
@@ -44,6 +47,10 @@ public:
   /// An int64 vector, the usual form of a shape.
   static Constant ofShape(mlir::MLIRContext *context,
                           llvm::ArrayRef<int64_t> values);
+
+  /// `parts` one after the other along `axis` of `type`.
+  static Constant concatenated(mlir::RankedTensorType type,
+                               llvm::ArrayRef<Constant> parts, int64_t axis);
 
   mlir::RankedTensorType getType() const { return type; }
   llvm::ArrayRef<int64_t> getShape() const { return type.getShape(); }

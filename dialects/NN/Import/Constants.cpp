@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
 
 #include "llvm/ADT/STLExtras.h"
@@ -126,6 +127,21 @@ LogicalResult buildSize(NodeContext &c) {
   return success();
 }
 
+LogicalResult buildEyeLike(NodeContext &c) {
+  int64_t dataType = c.intAttribute("dtype", dataTypeOf(c.elementType(0)));
+  int64_t diagonal =
+      std::clamp(c.intAttribute("k", 0), -kElementLimit, kElementLimit);
+  Type type = elementTypeOf(c.builder.getContext(), static_cast<int>(dataType));
+  if (!type || type.isUnsignedInteger())
+    return c.error(
+        "attribute 'dtype' is " + Twine(dataType) +
+        ", expected floating-point numbers, signed integers or booleans");
+  if (failed(c.requireRank(0, 2, 2)))
+    return failure();
+  Expr row = Expr::iota(c, c.shape(0)[0], /*trailing=*/1) + diagonal;
+  return (row == Expr::iota(c, c.shape(0)[1])).cast(type).setResult();
+}
+
 LogicalResult buildRange(NodeContext &c) {
   c.ignoreAttribute("stash_type");
   const Constant *parts[3];
@@ -144,9 +160,18 @@ LogicalResult buildRange(NodeContext &c) {
     return c.error("a range from " + std::to_string(start) + " to " +
                    std::to_string(limit) + " by " + std::to_string(delta));
   count = std::max(count, 0.0);
-  if (count > static_cast<double>(kConstantLimit))
-    return c.error("a range of more than " + Twine(kConstantLimit) +
+  if (count > static_cast<double>(kPositionLimit))
+    return c.error("a range of more than " + Twine(kPositionLimit) +
                    " numbers");
+  if (count > static_cast<double>(kVectorLimit)) {
+    Expr range =
+        Expr::iota(c, static_cast<int64_t>(count)).cast(c.elementType(0));
+    if (delta != 1.0)
+      range = range * Expr(c, c.literal(parts[2]->reshaped({})));
+    if (start != 0.0)
+      range = range + Expr(c, c.literal(parts[0]->reshaped({})));
+    return range.setResult();
+  }
   auto type = vectorType(static_cast<size_t>(count), c.elementType(0));
   std::vector<int64_t> ints;
   std::vector<double> floats;

@@ -203,6 +203,9 @@ DataInputs Resolver::resolve(const Graph &graph) {
   bindBatch(graph);
   for (const ValueInfoProto *input : graph.getInputs())
     resolveInput(*input);
+  for (const ValueInfoProto *input : graph.getDroppedInputs())
+    for (int i = 0; i < input->type().tensor_type().shape().dim_size(); ++i)
+      known.insert(readDimension(*input, i).name);
   reportUnbound();
   reportUnused();
 

@@ -68,7 +68,6 @@ std::optional<int64_t> compute(Arithmetic op, int64_t a, int64_t b,
     if (isUnsigned)
       return static_cast<int64_t>(ua / ub);
     return b == -1 ? wrapSub(0, a) : a / b;
-  case Arithmetic::mod:
   case Arithmetic::fmod: {
     if (b == 0)
       return std::nullopt;
@@ -76,11 +75,7 @@ std::optional<int64_t> compute(Arithmetic op, int64_t a, int64_t b,
       return static_cast<int64_t>(ua % ub);
     if (b == -1)
       return 0;
-    int64_t rest = a % b;
-    // Mod has the sign of the divisor, fmod that of the dividend.
-    if (op == Arithmetic::mod && rest != 0 && (rest < 0) != (b < 0))
-      rest += b;
-    return rest;
+    return a % b;
   }
   case Arithmetic::pow:
     return intPower(a, b);
@@ -102,7 +97,6 @@ double compute(Arithmetic op, double a, double b) {
     return a * b;
   case Arithmetic::div:
     return a / b;
-  case Arithmetic::mod:
   case Arithmetic::fmod:
     return std::fmod(a, b);
   case Arithmetic::pow:

@@ -21,7 +21,7 @@
 
 namespace partita::nn::importer {
 
-enum class Arithmetic { add, sub, mul, div, mod, fmod, pow, max, min };
+enum class Arithmetic { add, sub, mul, div, fmod, pow, max, min };
 enum class Function {
   abs,
   neg,

@@ -14,6 +14,7 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Evaluate.h"
+#include "dialects/NN/Import/Expr.h"
 
 #include <cmath>
 
@@ -51,9 +52,14 @@ compose(NodeContext &c,
   Value x = c.operand(0);
   if (!x)
     return failure();
-  c.set(0, formula(x, [&](double number) {
-          return c.scalar(c.elementType(0), number);
-        }));
+  Value y = formula(
+      x, [&](double number) { return c.scalar(c.elementType(0), number); });
+  // The gated units multiply their activation by a second input.
+  if (c.has(1))
+    return succeeded(c.requireLike(1, c.shape(0)))
+               ? (Expr(c, y) * Expr::input(c, 1)).setResult()
+               : failure();
+  c.set(0, y);
   return success();
 }
 
@@ -61,7 +67,7 @@ compose(NodeContext &c,
 /// below 0.
 Value exponentialBranch(NodeContext &c, Value x, double scale, double width) {
   Type type = c.elementType(0);
-  Value y = c.create<MinOp>(x, c.scalar(type, 0.0));
+  Value y = c.create<ClipOp>(x, FloatAttr(), c.builder.getF64FloatAttr(0.0));
   if (width != 1.0)
     y = c.create<DivOp>(y, c.scalar(type, width));
   y = c.create<ExpOp>(y);
@@ -174,7 +180,7 @@ LogicalResult buildCelu(NodeContext &c) {
 LogicalResult buildLeakyRelu(NodeContext &c) {
   double alpha = c.floatAttribute("alpha", 0.01f);
   return compose(c, [&](Value x, auto number) {
-    Value isNegative = c.create<CompareOp>(Predicate::lt, x, number(0.0));
+    Value isNegative = c.create<CompareOp>(Predicate::le, x, number(0.0));
     Value scaled = c.create<MulOp>(x, number(alpha));
     return c.create<SelectOp>(isNegative, scaled, x);
   });
@@ -191,7 +197,7 @@ LogicalResult buildPRelu(NodeContext &c) {
   if (!x || !slope)
     return failure();
   Value isNegative =
-      c.create<CompareOp>(Predicate::lt, x, c.scalar(c.elementType(0), 0.0));
+      c.create<CompareOp>(Predicate::le, x, c.scalar(c.elementType(0), 0.0));
   c.set(0, c.create<SelectOp>(isNegative, c.create<MulOp>(x, slope), x));
   return success();
 }

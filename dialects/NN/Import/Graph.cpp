@@ -22,25 +22,121 @@ using namespace onnx;
 namespace partita::nn::importer {
 namespace {
 
-/// Function bodies can call each other so that the number of nodes explodes.
-constexpr size_t kNodeLimit = 1000000;
-
 std::string functionKey(StringRef domain, StringRef name, StringRef overload) {
   return (canonicalDomain(domain) + "::" + name + ":" + overload).str();
+}
+
+std::vector<StringRef> capturesOf(const GraphProto &graph);
+
+std::vector<StringRef> readsOf(const NodeProto &node) {
+  std::vector<StringRef> names;
+  for (const std::string &input : node.input())
+    if (!input.empty())
+      names.push_back(input);
+  for (const AttributeProto &attribute : node.attribute())
+    if (attribute.has_g())
+      llvm::append_range(names, capturesOf(attribute.g()));
+  return names;
+}
+
+/// The names that a subgraph reads and does not define.
+std::vector<StringRef> capturesOf(const GraphProto &graph) {
+  StringSet<> defined;
+  std::vector<StringRef> names;
+  for (const ValueInfoProto &input : graph.input())
+    defined.insert(input.name());
+  for (const TensorProto &tensor : graph.initializer())
+    defined.insert(tensor.name());
+  for (const NodeProto &node : graph.node()) {
+    defined.insert(node.output().begin(), node.output().end());
+    llvm::append_range(names, readsOf(node));
+  }
+  for (const ValueInfoProto &output : graph.output())
+    names.push_back(output.name());
+  llvm::erase_if(names, [&](StringRef name) { return defined.contains(name); });
+  return names;
+}
+
+/// Gives a node of a function, and its subgraphs, the names and attributes of a
+/// call.
+void instantiate(NodeProto &node,
+                 function_ref<std::string(const std::string &)> rename,
+                 const StringMap<const AttributeProto *> &attributes) {
+  for (std::string &name : *node.mutable_input())
+    name = rename(name);
+  for (std::string &name : *node.mutable_output())
+    name = rename(name);
+  auto renameAll = [&](auto *values) {
+    for (auto &value : *values)
+      value.set_name(rename(value.name()));
+  };
+  google::protobuf::RepeatedPtrField<AttributeProto> written;
+  written.Swap(node.mutable_attribute());
+  for (AttributeProto &attribute : written) {
+    if (attribute.has_g()) {
+      GraphProto &body = *attribute.mutable_g();
+      renameAll(body.mutable_input());
+      renameAll(body.mutable_output());
+      renameAll(body.mutable_initializer());
+      for (NodeProto &inner : *body.mutable_node())
+        instantiate(inner, rename, attributes);
+    }
+    // An attribute the call does not give is absent inside as well.
+    const AttributeProto *given =
+        attribute.ref_attr_name().empty()
+            ? &attribute
+            : attributes.lookup(attribute.ref_attr_name());
+    // Graphs passed on into subgraphs could nest without bound.
+    if (!given || (given != &attribute && given->has_g()))
+      continue;
+    AttributeProto &copy = *node.add_attribute();
+    copy = *given;
+    copy.set_name(attribute.name());
+  }
 }
 
 } // namespace
 
 Graph::Graph(const ModelProto &model, Reporter &reporter)
-    : model(model), reporter(reporter) {
+    : graph(model.graph()), reporter(reporter) {
   for (const FunctionProto &function : model.functions()) {
     std::string key =
         functionKey(function.domain(), function.name(), function.overload());
     if (!functions.try_emplace(key, &function).second)
       reporter.error("the function " + quote(key) + " is defined twice");
   }
-  Opsets opsets = readOpsets(model.opset_import());
-  for (const NodeProto &node : model.graph().node())
+  build(readOpsets(model.opset_import()), "");
+}
+
+Graph::Graph(const Graph &parent, const GraphNode &owner,
+             const GraphProto &body, Reporter &reporter)
+    : graph(body), reporter(reporter), functions(parent.functions),
+      isSubgraph(true) {
+  for (StringRef name : capturesOf(body))
+    producers[name] = -1;
+  build({{"", owner.opset}}, owner.name + "/");
+}
+
+Graph Graph::restrictedTo(ArrayRef<const ValueInfoProto *> wanted) const {
+  Graph part = *this;
+  part.outputs = wanted;
+  part.needed.clear();
+  part.reads.clear();
+  part.dropUnneeded();
+  auto unread = std::stable_partition(part.inputs.begin(), part.inputs.end(),
+                                      [&](const ValueInfoProto *input) {
+                                        return part.isNeeded(input->name());
+                                      });
+  // Some input has to say what the batch is.
+  if (unread != part.inputs.begin()) {
+    part.droppedInputs.assign(unread, part.inputs.end());
+    part.inputs.erase(unread, part.inputs.end());
+  }
+  return part;
+}
+
+void Graph::build(const Opsets &opsets, StringRef prefix) {
+  for (const NodeProto &node : graph.node())
     expand(node, opsets, /*depth=*/0);
   nodeCount = static_cast<int64_t>(nodes.size());
   if (nodes.size() + inlined.size() > kNodeLimit) {
@@ -48,7 +144,7 @@ Graph::Graph(const ModelProto &model, Reporter &reporter)
                    " nodes after inlining the model's functions");
     return;
   }
-  nameNodes();
+  nameNodes(prefix);
   collectValues();
   if (reporter.failed())
     return;
@@ -90,6 +186,7 @@ void Graph::expand(const NodeProto &node, const Opsets &opsets,
     GraphNode entry;
     entry.proto = &node;
     entry.opset = opsets.lookup(canonicalDomain(node.domain()));
+    entry.reads = readsOf(node);
     nodes.push_back(entry);
     return;
   }
@@ -148,29 +245,12 @@ void Graph::expandCall(const NodeProto &call, const FunctionProto &function,
         call.name().empty() ? StringRef(prefix) : StringRef(call.name());
     if (!node.name().empty())
       node.set_name((callName + "/" + node.name()).str());
-    for (std::string &name : *node.mutable_input())
-      name = rename(name);
-    for (std::string &name : *node.mutable_output())
-      name = rename(name);
-    node.clear_attribute();
-    for (const AttributeProto &attribute : original.attribute()) {
-      if (attribute.ref_attr_name().empty()) {
-        *node.add_attribute() = attribute;
-        continue;
-      }
-      // An attribute the call does not give is absent inside as well.
-      if (const AttributeProto *given =
-              attributes.lookup(attribute.ref_attr_name())) {
-        AttributeProto &copy = *node.add_attribute();
-        copy = *given;
-        copy.set_name(attribute.name());
-      }
-    }
+    instantiate(node, rename, attributes);
     expand(node, opsets, depth);
   }
 }
 
-void Graph::nameNodes() {
+void Graph::nameNodes(StringRef prefix) {
   StringMap<unsigned> taken;
   for (auto [index, node] : llvm::enumerate(nodes)) {
     std::string name = node.proto->name();
@@ -181,6 +261,7 @@ void Graph::nameNodes() {
       name = node.proto->op_type() + "_of_" +
              (result == results.end() ? std::to_string(index) : *result);
     }
+    name.insert(0, prefix.str());
     node.name = name;
     while (taken.contains(node.name))
       node.name = name + "#" + std::to_string(++taken[name]);
@@ -189,7 +270,6 @@ void Graph::nameNodes() {
 }
 
 void Graph::collectValues() {
-  const GraphProto &graph = model.graph();
   for (const TensorProto &tensor : graph.initializer()) {
     if (tensor.name().empty())
       reporter.error("an initializer without a name");
@@ -228,8 +308,8 @@ void Graph::collectValues() {
     }
   }
   for (const GraphNode &node : nodes)
-    for (const std::string &input : node.proto->input())
-      if (!input.empty() && !producers.contains(input))
+    for (StringRef input : node.reads)
+      if (!producers.contains(input))
         reporter.error(node.describe() + " reads " + quote(input) +
                        ", which nothing defines");
   StringSet<> outputNames;
@@ -237,7 +317,7 @@ void Graph::collectValues() {
     if (output.name().empty() || !producers.contains(output.name()))
       reporter.error("the output " + quote(output.name()) +
                      " is defined by nothing");
-    else if (!outputNames.insert(output.name()).second)
+    else if (!isSubgraph && !outputNames.insert(output.name()).second)
       reporter.error("the output " + quote(output.name()) + " is listed twice");
     outputs.push_back(&output);
   }
@@ -252,8 +332,8 @@ void Graph::order() {
   std::vector<std::vector<unsigned>> readers(nodes.size());
   std::priority_queue<unsigned, std::vector<unsigned>, std::greater<>> ready;
   for (auto [index, node] : llvm::enumerate(nodes)) {
-    for (const std::string &input : node.proto->input()) {
-      int producer = input.empty() ? -1 : producers.lookup(input);
+    for (StringRef input : node.reads) {
+      int producer = producers.lookup(input);
       if (producer < 0)
         continue;
       readers[producer].push_back(index);
@@ -297,9 +377,7 @@ void Graph::dropUnneeded() {
         }))
       continue;
     kept.push_back(node);
-    for (const std::string &input : node.proto->input()) {
-      if (input.empty())
-        continue;
+    for (StringRef input : node.reads) {
       needed.insert(input);
       ++reads[input];
     }

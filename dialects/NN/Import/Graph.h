@@ -26,10 +26,13 @@ namespace partita::nn::importer {
 
 /// Opset versions that the operator table covers.
 constexpr int64_t kOldestOpset = 7;
-constexpr int64_t kNewestOpset = 28;
+constexpr int64_t kNewestOpset = 29;
 
 /// Calls of functions nested deeper than this are refused.
 constexpr unsigned kCallLimit = 32;
+
+/// Functions and loops can make the number of nodes explode.
+constexpr size_t kNodeLimit = 1000000;
 
 /// The canonical name of the standard domain is the empty one.
 inline llvm::StringRef canonicalDomain(llvm::StringRef domain) {
@@ -43,6 +46,8 @@ struct GraphNode {
   std::string name;
   /// Version of the node's domain.
   int64_t opset = 0;
+  /// Its inputs, and what its subgraphs take from around them.
+  std::vector<llvm::StringRef> reads;
 
   /// "node '/conv1/Conv' (Conv)".
   std::string describe() const {
@@ -54,6 +59,18 @@ class Graph {
 public:
   /// Check and order the graph of `model`; faults go to the reporter.
   Graph(const ::onnx::ModelProto &model, Reporter &reporter);
+  /// The same for a subgraph of the node `owner`.
+  Graph(const Graph &parent, const GraphNode &owner,
+        const ::onnx::GraphProto &body, Reporter &reporter);
+
+  /// The nodes and inputs that some of the outputs need. This graph must
+  /// outlive the result.
+  Graph
+  restrictedTo(llvm::ArrayRef<const ::onnx::ValueInfoProto *> wanted) const;
+  /// The inputs that a restriction left out.
+  const std::vector<const ::onnx::ValueInfoProto *> &getDroppedInputs() const {
+    return droppedInputs;
+  }
 
   /// The nodes that an output needs, in an order in which definitions come
   /// before reads: the file's order where that is one.
@@ -85,24 +102,26 @@ private:
               unsigned depth);
   void expandCall(const ::onnx::NodeProto &call,
                   const ::onnx::FunctionProto &function, unsigned depth);
-  void nameNodes();
+  void build(const Opsets &opsets, llvm::StringRef prefix);
+  void nameNodes(llvm::StringRef prefix);
   void collectValues();
   void order();
   void dropUnneeded();
 
-  const ::onnx::ModelProto &model;
+  const ::onnx::GraphProto &graph;
   Reporter &reporter;
   llvm::StringMap<const ::onnx::FunctionProto *> functions;
   /// Nodes made by inlining; a deque keeps their addresses.
   std::deque<::onnx::NodeProto> inlined;
   std::vector<GraphNode> nodes;
   int64_t nodeCount = 0;
-  std::vector<const ::onnx::ValueInfoProto *> inputs, outputs;
+  std::vector<const ::onnx::ValueInfoProto *> inputs, outputs, droppedInputs;
   llvm::StringMap<const ::onnx::TensorProto *> initializers;
   /// Index into `nodes` of what produces a value; -1 for inputs.
   llvm::StringMap<int> producers;
   llvm::StringMap<unsigned> reads;
   llvm::StringSet<> needed;
+  bool isSubgraph = false;
   bool reportedDepth = false;
 };
 

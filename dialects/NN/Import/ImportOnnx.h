@@ -60,6 +60,11 @@ struct ImportOptions {
   /// global batch, nodes exported for inference stay frozen.
   std::optional<BatchNormMode> batchNorm;
   DropoutMode dropout = DropoutMode::asFile;
+  /// Refuse a model from which the exporter removed something training needs.
+  bool strict = false;
+  /// The output that training needs, "" for the default one. Other outputs that
+  /// cannot be imported are then left out. Unset: every output is needed.
+  std::optional<std::string> trainedOutput;
 };
 
 /// What an import did.

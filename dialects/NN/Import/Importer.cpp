@@ -47,6 +47,9 @@ Importer::Importer(const ModelFile &file, const Graph &graph,
 //===----------------------------------------------------------------------===//
 
 std::shared_ptr<OnnxValue> Importer::lookup(StringRef name) {
+  for (const Scope &scope : llvm::reverse(scopes))
+    if (auto inner = scope.values.find(name); inner != scope.values.end())
+      return inner->second;
   auto known = values.find(name);
   if (known != values.end())
     return known->second;
@@ -66,15 +69,17 @@ std::shared_ptr<OnnxValue> Importer::lookup(StringRef name) {
     value->type = *type;
     // Rank-0 initializers are parts of formulas (an epsilon, a scale) that an
     // exporter happened to write as initializers.
+    const ModuleTensor *known = file.restoration.find(name);
     value->trainable = isa<FloatType>(type->getElementType()) &&
-                       (type->getRank() > 0 || options.trainConstants);
+                       (type->getRank() > 0 || options.trainConstants ||
+                        (known && known->isParameter));
   }
   values[name] = value;
   return value;
 }
 
 void Importer::define(StringRef name, std::shared_ptr<OnnxValue> value) {
-  values[name] = std::move(value);
+  (scopes.empty() ? values : scopes.back().values)[name] = std::move(value);
 }
 
 const Constant *Importer::evaluate(OnnxValue &value) {
@@ -111,6 +116,7 @@ Value Importer::readVariable(const OnnxValue &value, StringRef symbol,
   builder.setInsertionPoint(function);
   auto variable =
       builder.create<VariableOp>(loc, symbol, role, value.type, initial);
+  restoreVariable(variable, value, file);
   variableIndex[symbol] = variables.size();
   variables.push_back({variable, purpose});
   if (lastRead)
@@ -124,6 +130,12 @@ Value Importer::readVariable(const OnnxValue &value, StringRef symbol,
 }
 
 Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
+  if (value.kind != ValueKind::tensor) {
+    reporter.error(quote(value.name) + " from " + value.origin +
+                   " is a sequence or an empty optional value, expected a "
+                   "tensor");
+    return Value();
+  }
   if (value.type.getElementType().isUnsignedInteger()) {
     reporter.error("tensor " + quote(value.name) + " from " + value.origin +
                    " has unsigned elements where a value of the training "
@@ -140,8 +152,7 @@ Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
     return value.value;
   }
   if (!value.trainable) {
-    bool isSplat = value.constant && value.constant->isSplat();
-    if (isSplat || value.type.getNumElements() <= kConstantLimit) {
+    if (value.constant || value.type.getNumElements() <= kConstantLimit) {
       const Constant *constant = evaluate(value);
       if (!constant)
         return Value();
@@ -159,9 +170,9 @@ Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
 // The phases of an import
 //===----------------------------------------------------------------------===//
 
-bool Importer::checkSupport() {
+bool Importer::checkSupport(const Graph &checked) {
   int64_t before = reporter.count();
-  for (const GraphNode &node : graph.getNodes()) {
+  for (const GraphNode &node : checked.getNodes()) {
     StringRef domain = canonicalDomain(node.proto->domain());
     StringRef opType = node.proto->op_type();
     if (!domain.empty()) {
@@ -230,15 +241,20 @@ void Importer::createFunction() {
 
 void Importer::importNode(const GraphNode &node) {
   NodeContext context(*this, node);
-  for (const std::string &input : node.proto->input()) {
+  for (StringRef input : node.reads) {
     // A node before this one failed and has said why.
-    if (!input.empty() && !lookup(input))
+    if (!lookup(input))
       return;
   }
   const Operator *op = findOperator(node.proto->op_type(), node.opset);
+  if (!takesSequences(op->name))
+    for (unsigned i = 0, e = context.numInputs(); i < e; ++i)
+      if (context.has(i) && failed(context.requireKind(i, ValueKind::tensor)))
+        return;
   bool built = succeeded(op->build(context)) && !context.hasFailed();
   if (!built)
     return;
+  restoreGradientStops(context);
   if (std::string name = context.unreadAttribute(); !name.empty()) {
     (void)context.error("unknown attribute " + quote(name));
     return;
@@ -249,7 +265,8 @@ void Importer::importNode(const GraphNode &node) {
                           " is not available in a training program");
       return;
     }
-  ++(context.isRepresented() ? report.represented : report.folded);
+  if (!isInSubgraph())
+    ++(context.isRepresented() ? report.represented : report.folded);
 }
 
 void Importer::finishFunction() {
@@ -279,6 +296,11 @@ void Importer::finishFunction() {
                                            ValueRange(results).getTypes()));
   for (auto [index, name] : llvm::enumerate(names))
     function.setResultAttr(index, "nn.name", builder.getStringAttr(name));
+  // Folding and decompositions leave operations behind that nothing reads.
+  for (Operation &op :
+       llvm::make_early_inc_range(llvm::reverse(function.front())))
+    if (!isa<ReadOp>(op) && isOpTriviallyDead(&op))
+      op.erase();
   limitInputs(function);
 }
 
@@ -328,19 +350,12 @@ void Importer::writeFindings() {
                        "nothing; --dropout=training turns them on (" +
                        shown + ")");
   }
-  // PyTorch's exporter numbers the weights that it made itself.
-  std::vector<std::string> folded;
-  for (Variable &variable : variables)
-    if (variable.op.getSymName().starts_with("onnx::Conv_"))
-      folded.push_back(variable.op.getSymName().str());
-  if (!folded.empty())
-    reporter.finding(Twine(folded.size()) +
-                     " weights were made by the exporter, which folds "
-                     "BatchNormalization into convolutions when it exports "
-                     "for inference; export with TrainingMode.TRAINING and "
-                     "do_constant_folding=False to train these layers as they "
-                     "were (" +
-                     listNames(folded) + ")");
+  if (std::string losses = file.restoration.describeLosses(); !losses.empty()) {
+    if (options.strict)
+      reporter.error(losses);
+    else
+      emitWarning(reporter.getFileLoc()) << losses;
+  }
   if (data.replacedBatch != 0)
     reporter.finding("the file's fixed batch " + Twine(data.replacedBatch) +
                      " was replaced by " + Twine(data.batch));
@@ -353,6 +368,7 @@ void Importer::writeFindings() {
     const OnnxValue *value = entry.second.get();
     if (value && value->tensor && value->value && !value->trainable &&
         value->type.getRank() == 0 && graph.getInitializer(value->name) &&
+        !file.restoration.untrained.contains(value->name) &&
         isa<FloatType>(value->type.getElementType()))
       constantScalars.insert(value->name);
   }
@@ -366,7 +382,7 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   report.nodes = graph.getNodeCount();
   report.folded =
       graph.getNodeCount() - static_cast<int64_t>(graph.getNodes().size());
-  bool supported = checkSupport();
+  bool supported = checkSupport(graph);
   data = resolveInputs(graph, options, reporter);
   if (!supported || reporter.failed())
     return nullptr;
@@ -387,6 +403,12 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   createFunction();
   for (const GraphNode &node : graph.getNodes())
     importNode(node);
+  if (reporter.failed() && data.replacedBatch != 0)
+    reporter.error("the file was exported for a fixed batch of " +
+                   Twine(data.replacedBatch) +
+                   ", which its shapes may rely on; export it with a dynamic "
+                   "batch dimension or with a batch of " +
+                   Twine(data.batch));
   if (reporter.failed())
     return nullptr;
   finishFunction();
@@ -426,11 +448,16 @@ OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
     reporter.error(toString(file.takeError()));
     return nullptr;
   }
+  restoreModule(**file);
   Graph graph((*file)->getModel(), reporter);
   if (reporter.failed() && graph.getNodes().empty())
     return nullptr;
-  return Importer(**file, graph, options, reporter, report)
-      .run(modelNameOf(path));
+  return importNeededOutputs(
+      graph, options, reporter, report,
+      [&](const Graph &part, Reporter &errors, ImportReport &counts) {
+        return Importer(**file, part, options, errors, counts)
+            .run(modelNameOf(path));
+      });
 }
 
 } // namespace partita::nn

@@ -55,6 +55,21 @@ void applyInitRules(llvm::MutableArrayRef<Variable> variables,
 /// may be: the attribute `nn.limit` of the argument, the size of the table.
 void limitInputs(mlir::func::FuncOp function);
 
+using ImportGraph = llvm::function_ref<mlir::OwningOpRef<mlir::ModuleOp>(
+    const Graph &, Reporter &, ImportReport &)>;
+
+/// Calls `import` for the trained output (ImportOptions::trainedOutput) and
+/// those others that do not stand in the way of training.
+mlir::OwningOpRef<mlir::ModuleOp>
+importNeededOutputs(const Graph &graph, const ImportOptions &options,
+                    Reporter &reporter, ImportReport &report,
+                    ImportGraph import);
+
+/// Apply the file's Restoration to a new variable, and to a node's result.
+void restoreVariable(VariableOp variable, const OnnxValue &value,
+                     const ModelFile &file);
+void restoreGradientStops(NodeContext &c);
+
 /// The stem of a model's file name.
 llvm::StringRef modelNameOf(llvm::StringRef path);
 
@@ -81,6 +96,20 @@ public:
   /// are not known, after an error when they cannot be read.
   const Constant *evaluate(OnnxValue &value);
 
+  /// See NodeContext::inlineGraph.
+  std::optional<OnnxValues> inlineGraph(NodeContext &c,
+                                        const ::onnx::AttributeProto &body,
+                                        const OnnxValues &arguments,
+                                        size_t results);
+  bool isInSubgraph() const { return !scopes.empty(); }
+  const Graph &currentGraph() const {
+    return scopes.empty() ? graph : *scopes.back().graph;
+  }
+  /// A name of the current graph, made distinct from those of other graphs.
+  std::string qualify(const std::string &name) const {
+    return scopes.empty() ? name : scopes.back().prefix + name;
+  }
+
   const ModelFile &file;
   const Graph &graph;
   const ImportOptions &options;
@@ -98,7 +127,16 @@ public:
   llvm::StringSet<> statisticResults;
 
 private:
-  bool checkSupport();
+  /// A subgraph and the values that it defines.
+  struct Scope {
+    std::shared_ptr<const Graph> graph;
+    std::string prefix;
+    llvm::StringMap<std::shared_ptr<OnnxValue>> values;
+  };
+
+  /// The scope with which each import of a subgraph begins.
+  const Scope &prepareScope(NodeContext &c, const ::onnx::AttributeProto &body);
+  bool checkSupport(const Graph &checked);
   void createFunction();
   void importNode(const GraphNode &node);
   void finishFunction();
@@ -111,6 +149,10 @@ private:
   /// The last nn.read; reads stand together at the function's begin.
   mlir::Operation *lastRead = nullptr;
   llvm::StringMap<std::shared_ptr<OnnxValue>> values;
+  /// The subgraphs under import, outermost first.
+  std::vector<Scope> scopes;
+  std::map<const ::onnx::AttributeProto *, Scope> preparedScopes;
+  size_t inlinedNodes = 0;
   llvm::StringMap<mlir::Value> reads;
   std::vector<Variable> variables;
   llvm::StringMap<size_t> variableIndex;

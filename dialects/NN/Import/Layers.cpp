@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Importer.h"
 
 #include "llvm/ADT/STLExtras.h"
 
@@ -407,20 +408,27 @@ LogicalResult buildGemm(NodeContext &c) {
   double beta = c.floatAttribute("beta", 1.0);
   bool transA = c.intAttribute("transA", 0) != 0;
   bool transB = c.intAttribute("transB", 0) != 0;
-  if (failed(c.requireRank(0, 2, 2)) || failed(c.requireRank(1, 2, 2)) ||
-      failed(c.requireFloat(0)) || failed(c.requireSameElements(0, 1)))
+  // From opset 29 on, A may be a vector or a batch of matrices.
+  bool takesAnyRank = c.opset() >= 29 && c.rank(0) > 0;
+  if ((!takesAnyRank && failed(c.requireRank(0, 2, 2))) ||
+      failed(c.requireRank(1, 2, 2)) || failed(c.requireFloat(0)) ||
+      failed(c.requireSameElements(0, 1)))
     return failure();
-  int64_t m = c.shape(0)[transA], k = c.shape(0)[!transA];
+  SmallVector<int64_t> product(c.shape(0));
+  transA &= c.rank(0) > 1;
+  if (transA)
+    std::swap(product.back(), product[c.rank(0) - 2]);
+  int64_t k = product.back();
   int64_t n = c.shape(1)[!transB], otherK = c.shape(1)[transB];
   if (k != otherK)
     return c.error("A, " + c.describe(0) + ", has " + Twine(k) +
                    " columns after transposition, but B, " + c.describe(1) +
                    ", has " + Twine(otherK) + " rows");
-  if (!c.resultType({m, n}, c.elementType(0)))
+  product.back() = n;
+  if (!c.resultType(product, c.elementType(0)))
     return failure();
   bool addsC = c.has(2) && beta != 0.0;
   if (c.has(2)) {
-    SmallVector<int64_t> product = {m, n};
     std::optional<SmallVector<int64_t>> sum =
         broadcastShapes(product, c.shape(2));
     if (!sum || *sum != product)
@@ -434,7 +442,10 @@ LogicalResult buildGemm(NodeContext &c) {
   Value b = c.operand(1, transB ? Purpose::outByIn : Purpose::inByOut);
   if (!a || !b)
     return failure();
-  Value y = c.create<MatmulOp>(a, b, transA, transB, llvm::APFloat(alpha));
+  if (c.rank(0) == 1)
+    a = c.reshape(a, {1, k});
+  Value y = c.reshape(
+      c.create<MatmulOp>(a, b, transA, transB, llvm::APFloat(alpha)), product);
   if (addsC) {
     Value bias = c.operand(2, Purpose::shift);
     if (!bias)
@@ -478,10 +489,25 @@ LogicalResult buildMatMul(NodeContext &c) {
   Value a = c.operand(0), b = c.operand(1, Purpose::inByOut);
   if (!a || !b)
     return failure();
-  a = c.reshape(a, left);
-  b = c.reshape(b, right);
-  Value y = c.create<MatmulOp>(a, b, /*transpose_a=*/false,
-                               /*transpose_b=*/false, llvm::APFloat(1.0));
+  // Kernels repeat an operand along all leading dimensions or along none.
+  auto expand = [&](Value value, ArrayRef<int64_t> own) {
+    value = c.reshape(value, own);
+    int64_t matrices = ShapedType::getNumElements(own.drop_back(2));
+    if (matrices == 1 || matrices == ShapedType::getNumElements(*shape))
+      return value;
+    SmallVector<int64_t> full = *shape;
+    llvm::append_range(full, own.take_back(2));
+    return c.create<BroadcastOp>(tensorType(value).clone(full), value);
+  };
+  a = expand(a, left);
+  b = expand(b, right);
+  auto transpose = b.getDefiningOp<TransposeOp>();
+  bool absorbs =
+      transpose && c.getImporter().file.restoration.transposes.contains(
+                       c.node.proto->input(1));
+  Value y =
+      c.create<MatmulOp>(a, absorbs ? transpose.getX() : b,
+                         /*transpose_a=*/false, absorbs, llvm::APFloat(1.0));
   c.set(0, c.reshape(y, result));
   return success();
 }

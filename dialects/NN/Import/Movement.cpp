@@ -12,6 +12,7 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Evaluate.h"
+#include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
 
 #include "llvm/ADT/STLExtras.h"
@@ -63,7 +64,9 @@ LogicalResult transposeTo(NodeContext &c, Value x,
                           ArrayRef<int64_t> permutation, Value &y) {
   if (!x)
     return failure();
-  y = c.create<TransposeOp>(x, permutation);
+  Expr moved(c, x);
+  y = moved.isFloat() ? c.create<TransposeOp>(x, permutation)
+                      : moved.transpose(permutation).value();
   return success();
 }
 
@@ -252,38 +255,21 @@ LogicalResult buildConcat(NodeContext &c) {
     return success();
   }
   auto type = RankedTensorType::get(shape, c.elementType(0));
-  if (allKnown && type.getNumElements() <= kConstantLimit) {
-    std::vector<int64_t> ints;
-    std::vector<double> floats;
-    int64_t outer = countOf(ArrayRef<int64_t>(shape).take_front(*axis));
-    for (int64_t row = 0; row < outer; ++row)
-      for (unsigned i = 0; i < count; ++i) {
-        const Constant &part = *c.constant(i);
-        int64_t length = countOf(c.shape(i).drop_front(*axis));
-        for (int64_t k = row * length; k < (row + 1) * length; ++k) {
-          if (part.isFloat())
-            floats.push_back(part.floatAt(k));
-          else
-            ints.push_back(part.intAt(k));
-        }
-      }
-    if (c.isFloat(0))
-      c.set(0, Constant::ofFloats(type, std::move(floats)));
-    else
-      c.set(0, Constant::ofInts(type, std::move(ints)));
+  bool isIndexVector = shape.size() == 1 && !c.isFloat(0);
+  if (allKnown && type.getNumElements() <=
+                      (isIndexVector ? kVectorLimit : kConstantLimit)) {
+    std::vector<Constant> known;
+    for (unsigned i = 0; i < count; ++i)
+      known.push_back(*c.constant(i));
+    c.set(0, Constant::concatenated(type, known, *axis));
     return success();
   }
-  SmallVector<Value> parts;
-  for (unsigned i = 0; i < count; ++i) {
+  SmallVector<Expr> parts;
+  for (unsigned i = 0; i < count; ++i)
     // Parts without elements add nothing.
-    if (c.type(i).getNumElements() == 0 && type.getNumElements() != 0)
-      continue;
-    parts.push_back(c.operand(i));
-    if (!parts.back())
-      return failure();
-  }
-  c.set(0, c.create<ConcatOp>(parts, *axis));
-  return success();
+    if (c.type(i).getNumElements() != 0 || type.getNumElements() == 0)
+      parts.push_back(Expr::input(c, i));
+  return Expr::concat(parts, *axis).setResult();
 }
 
 LogicalResult buildExpand(NodeContext &c) {
@@ -468,27 +454,11 @@ LogicalResult buildTrilu(NodeContext &c) {
     return success();
   }
   // The triangle is where the column's number reaches the row's.
-  if (rows > kConstantLimit || columns > kConstantLimit)
-    return c.error("the matrices of " + c.describe(0) + " have more than " +
-                   Twine(kConstantLimit) + " rows or columns");
-  auto numbers = [&](ArrayRef<int64_t> shape, int64_t count, int64_t from) {
-    std::vector<int64_t> values;
-    for (int64_t i = 0; i < count; ++i)
-      values.push_back(i + from);
-    return c.literal(
-        Constant::ofInts(RankedTensorType::get(shape, c.builder.getI64Type()),
-                         std::move(values)));
-  };
-  Value x = c.operand(0);
-  if (!x)
-    return failure();
-  Value row = numbers({rows, 1}, rows, diagonal);
-  Value column = numbers({1, columns}, columns, 0);
-  Value mask =
-      c.create<CompareOp>(upper ? Predicate::ge : Predicate::le, column, row);
-  Value zero = c.scalar(c.elementType(0), 0.0);
-  c.set(0, c.create<SelectOp>(mask, x, zero));
-  return success();
+  Expr row = Expr::iota(c, rows, /*trailing=*/1) + diagonal;
+  Expr column = Expr::iota(c, columns);
+  return Expr::input(c, 0)
+      .where(upper ? column >= row : column <= row, 0)
+      .setResult();
 }
 
 } // namespace partita::nn::importer

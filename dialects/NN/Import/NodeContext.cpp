@@ -12,6 +12,7 @@
 
 #include "dialects/NN/Import/NodeContext.h"
 
+#include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/Importer.h"
 #include "llvm/ADT/STLExtras.h"
 
@@ -51,9 +52,29 @@ RankedTensorType NodeContext::type(unsigned index) const {
 }
 
 Value NodeContext::operand(unsigned index, Purpose purpose) {
-  Value value = importer.materialize(input(index), purpose, loc);
-  failed |= !value;
-  return value;
+  return materialize(input(index), purpose);
+}
+
+Value NodeContext::materialize(OnnxValue &value, Purpose purpose) {
+  Value made = importer.materialize(value, purpose, loc);
+  failed |= !made;
+  return made;
+}
+
+std::shared_ptr<OnnxValue> NodeContext::inputValue(unsigned index) const {
+  return importer.lookup(node.proto->input(index));
+}
+
+std::optional<OnnxValues> NodeContext::inputValues(unsigned first) {
+  OnnxValues values;
+  for (unsigned i = first, e = numInputs(); i < e; ++i) {
+    if (!has(i)) {
+      (void)error("input " + Twine(i) + " is missing");
+      return std::nullopt;
+    }
+    values.push_back(inputValue(i));
+  }
+  return values;
 }
 
 Value NodeContext::statistic(unsigned index, Purpose purpose, bool updated) {
@@ -65,6 +86,11 @@ Value NodeContext::statistic(unsigned index, Purpose purpose, bool updated) {
                 " is computed, so that running statistics cannot be updated; "
                 "expected an initializer; freeze the statistics with "
                 "--batch-norm=frozen");
+    return Value();
+  }
+  if (updated && importer.isInSubgraph()) {
+    (void)error("running statistics are not updated inside If, Loop or Scan; "
+                "freeze them with --batch-norm=frozen");
     return Value();
   }
   // A tensor that something else reads, too, must not change with the
@@ -112,6 +138,15 @@ std::optional<SmallVector<int64_t>> NodeContext::fixedInts(unsigned index) {
     return std::nullopt;
   }
   return value->getInts();
+}
+
+std::optional<int64_t> NodeContext::fixedInt(unsigned index) {
+  std::optional<SmallVector<int64_t>> values = fixedInts(index);
+  if (values && values->size() == 1)
+    return values->front();
+  if (values)
+    (void)error(describe(index) + " is no scalar");
+  return std::nullopt;
 }
 
 std::optional<double> NodeContext::fixedNumber(unsigned index) {
@@ -205,6 +240,25 @@ NodeContext::floatsAttribute(StringRef name) {
                              attribute->floats().end());
 }
 
+std::optional<SmallVector<StringRef>>
+NodeContext::stringsAttribute(StringRef name) {
+  const AttributeProto *attribute = findTyped(name, AttributeProto::STRINGS);
+  if (!attribute)
+    return std::nullopt;
+  return SmallVector<StringRef>(attribute->strings().begin(),
+                                attribute->strings().end());
+}
+
+std::string NodeContext::choiceAttribute(StringRef name,
+                                         ArrayRef<StringRef> choices) {
+  std::string given = stringAttribute(name, choices.front());
+  if (llvm::is_contained(choices, given))
+    return given;
+  (void)error("attribute " + quote(name) + " is " + quote(given) +
+              ", expected one of " + llvm::join(choices, ", "));
+  return choices.front().str();
+}
+
 const onnx::TensorProto *NodeContext::tensorAttribute(StringRef name) {
   const AttributeProto *attribute = findTyped(name, AttributeProto::TENSOR);
   return attribute ? &attribute->t() : nullptr;
@@ -252,7 +306,7 @@ unsigned NodeContext::numOutputs() const { return node.proto->output_size(); }
 
 bool NodeContext::wants(unsigned index) const {
   return index < numOutputs() && !node.proto->output(index).empty() &&
-         importer.graph.isNeeded(node.proto->output(index));
+         importer.currentGraph().isNeeded(node.proto->output(index));
 }
 
 void NodeContext::bind(unsigned index, std::shared_ptr<OnnxValue> value) {
@@ -267,13 +321,33 @@ void NodeContext::set(unsigned index, Value value) {
   }
   if (index >= numOutputs())
     return;
-  auto result = std::make_shared<OnnxValue>();
+  std::shared_ptr<OnnxValue> result = makeValue(value);
   result->name = node.proto->output(index);
+  bind(index, std::move(result));
+}
+
+std::shared_ptr<OnnxValue> NodeContext::makeValue(Value value) {
+  auto result = std::make_shared<OnnxValue>();
+  result->name = node.name;
   result->type = tensorType(value);
   result->origin = node.describe();
   result->value = value;
-  represented = true;
-  bind(index, std::move(result));
+  if (std::optional<Constant> known = constantOf(value))
+    result->constant = std::make_shared<const Constant>(std::move(*known));
+  else
+    represented = true;
+  return result;
+}
+
+std::shared_ptr<OnnxValue> NodeContext::makeSequence(OnnxValues elements) {
+  auto result = std::make_shared<OnnxValue>();
+  result->name = numOutputs() == 1 ? node.proto->output(0) : node.name;
+  result->type = RankedTensorType::get(static_cast<int64_t>(elements.size()),
+                                       builder.getI1Type());
+  result->origin = node.describe();
+  result->kind = ValueKind::sequence;
+  result->elements = std::move(elements);
+  return result;
 }
 
 void NodeContext::set(unsigned index, Constant constant) {
@@ -294,13 +368,13 @@ void NodeContext::setWeight(unsigned index,
   if (index >= numOutputs())
     return;
   auto result = std::make_shared<OnnxValue>();
-  result->name = node.proto->output(index);
+  result->name = importer.qualify(node.proto->output(index));
   result->type = type;
   result->origin = node.describe();
   result->constant = std::move(constant);
   result->tensor = tensor;
   // Single numbers are parts of formulas, not weights.
-  result->trainable = options.trainConstants &&
+  result->trainable = options.trainConstants && !importer.isInSubgraph() &&
                       isa<FloatType>(type.getElementType()) &&
                       type.getNumElements() > 1;
   bind(index, std::move(result));
@@ -313,6 +387,18 @@ void NodeContext::forward(unsigned index, unsigned input) {
 //===----------------------------------------------------------------------===//
 // Building
 //===----------------------------------------------------------------------===//
+
+std::optional<OnnxValues> NodeContext::inlineGraph(StringRef attribute,
+                                                   const OnnxValues &arguments,
+                                                   size_t results) {
+  const AttributeProto *body = findTyped(attribute, AttributeProto::GRAPH);
+  if (!body) {
+    (void)error("attribute " + quote(attribute) + " is missing");
+    return std::nullopt;
+  }
+  represented = true;
+  return importer.inlineGraph(*this, *body, arguments, results);
+}
 
 Value NodeContext::scalar(Type elementType, double value) {
   return literal(
@@ -376,6 +462,43 @@ LogicalResult NodeContext::requireSameElements(unsigned a, unsigned b) {
   stream << elementType(a) << " and " << elementType(b);
   return error(describe(a) + " and " + describe(b) +
                " have different elements, " + text);
+}
+
+LogicalResult NodeContext::requireKind(unsigned index, ValueKind kind) {
+  if (input(index).kind == kind)
+    return success();
+  return error("input " + quote(node.proto->input(index)) + " from " +
+               input(index).origin + " is no " +
+               (kind == ValueKind::tensor ? "tensor" : "sequence"));
+}
+
+LogicalResult NodeContext::requireElements(unsigned index) {
+  if (type(index).getNumElements() > 0)
+    return success();
+  return error(describe(index) + " has no elements");
+}
+
+LogicalResult NodeContext::requireShape(unsigned index,
+                                        ArrayRef<int64_t> expected) {
+  if (shape(index) == expected)
+    return success();
+  return error(describe(index) +
+               " does not fit the other inputs, expected the shape " +
+               shapeText(expected));
+}
+
+LogicalResult NodeContext::requireLike(unsigned index,
+                                       ArrayRef<int64_t> expected) {
+  return success(succeeded(requireShape(index, expected)) &&
+                 succeeded(requireSameElements(0, index)));
+}
+
+LogicalResult NodeContext::requireIndices(unsigned index,
+                                          std::optional<int64_t> length) {
+  if (!elementType(index).isInteger(32) && !elementType(index).isInteger(64))
+    return error("the indices, " + describe(index) +
+                 ", must be integers of 32 or 64 bits");
+  return length ? requireShape(index, *length) : success();
 }
 
 void NodeContext::finding(const Twine &what) {

@@ -41,6 +41,15 @@ enum class Purpose {
   outByIn
 };
 
+/// Iterations of a loop, and tensors of a sequence.
+constexpr size_t kTripLimit = 16384;
+
+/// `nothing` is an empty optional value.
+enum class ValueKind { tensor, sequence, nothing };
+
+struct OnnxValue;
+using OnnxValues = std::vector<std::shared_ptr<OnnxValue>>;
+
 /// A value of the ONNX graph. Names that are equal by construction (Identity)
 /// share one.
 struct OnnxValue {
@@ -56,6 +65,10 @@ struct OnnxValue {
   bool trainable = false;
   /// The value in the IR, once something needed it.
   mlir::Value value;
+  /// For other kinds than tensors `type` is a placeholder.
+  ValueKind kind = ValueKind::tensor;
+  /// Of a sequence.
+  OnnxValues elements;
 };
 
 /// One node under import. Getters report what is wrong and return something
@@ -89,6 +102,11 @@ public:
   bool isFloat(unsigned index) const {
     return mlir::isa<mlir::FloatType>(elementType(index));
   }
+  std::shared_ptr<OnnxValue> inputValue(unsigned index) const;
+  /// The inputs from `first` on; an error when one is absent.
+  std::optional<OnnxValues> inputValues(unsigned first);
+  /// Any value of the model in the IR; null after an error.
+  mlir::Value materialize(OnnxValue &value, Purpose purpose);
   /// The value in the IR.
   mlir::Value operand(unsigned index, Purpose purpose = Purpose::other);
   /// A running statistic: a read of a variable of role `state`, or of role
@@ -103,6 +121,8 @@ public:
   /// Elements of an integer input that shapes depend on; an error when they
   /// are not known at compile time.
   std::optional<llvm::SmallVector<int64_t>> fixedInts(unsigned index);
+  /// The same for a single integer.
+  std::optional<int64_t> fixedInt(unsigned index);
   /// A floating-point scalar that must be known at compile time.
   std::optional<double> fixedNumber(unsigned index);
   /// "input 'x' of shape 2x3 from node 'y' (Conv)".
@@ -117,6 +137,11 @@ public:
   std::optional<llvm::SmallVector<int64_t>> intsAttribute(llvm::StringRef name);
   std::optional<llvm::SmallVector<double>>
   floatsAttribute(llvm::StringRef name);
+  std::optional<llvm::SmallVector<llvm::StringRef>>
+  stringsAttribute(llvm::StringRef name);
+  /// One of `choices`, by default the first.
+  std::string choiceAttribute(llvm::StringRef name,
+                              llvm::ArrayRef<llvm::StringRef> choices);
   const ::onnx::TensorProto *tensorAttribute(llvm::StringRef name);
   /// Accept an attribute that changes nothing here.
   void ignoreAttribute(llvm::StringRef name) { find(name); }
@@ -142,6 +167,10 @@ public:
   void setWeight(unsigned index, std::shared_ptr<const Constant> constant,
                  const ::onnx::TensorProto *tensor,
                  mlir::RankedTensorType type);
+  void bind(unsigned index, std::shared_ptr<OnnxValue> value);
+  /// Values of this node that are not bound to a result yet.
+  std::shared_ptr<OnnxValue> makeValue(mlir::Value value);
+  std::shared_ptr<OnnxValue> makeSequence(OnnxValues elements);
   /// Result `index` is input `input`.
   void forward(unsigned index, unsigned input);
   /// Whether a result is computed by operations (and not folded).
@@ -152,6 +181,10 @@ public:
   template <typename Op, typename... Args> mlir::Value create(Args &&...args) {
     return builder.create<Op>(loc, std::forward<Args>(args)...);
   }
+  /// Imports the subgraph in an attribute once; nothing after an error.
+  std::optional<OnnxValues> inlineGraph(llvm::StringRef attribute,
+                                        const OnnxValues &arguments,
+                                        size_t results);
   /// A rank-0 constant.
   mlir::Value scalar(mlir::Type elementType, double value);
   mlir::Value literal(const Constant &constant);
@@ -167,6 +200,17 @@ public:
   llvm::LogicalResult requireFloat(unsigned index);
   llvm::LogicalResult requireRank(unsigned index, int64_t least, int64_t most);
   llvm::LogicalResult requireSameElements(unsigned a, unsigned b);
+  llvm::LogicalResult requireKind(unsigned index, ValueKind kind);
+  /// The tensor is not empty.
+  llvm::LogicalResult requireElements(unsigned index);
+  llvm::LogicalResult requireShape(unsigned index,
+                                   llvm::ArrayRef<int64_t> expected);
+  /// That shape, and the element type of input 0.
+  llvm::LogicalResult requireLike(unsigned index,
+                                  llvm::ArrayRef<int64_t> expected);
+  /// Integers of 32 or 64 bits; with `length`, a vector of so many.
+  llvm::LogicalResult
+  requireIndices(unsigned index, std::optional<int64_t> length = std::nullopt);
   bool hasFailed() const { return failed; }
   /// Note something the user should know about this node.
   void finding(const llvm::Twine &what);
@@ -178,7 +222,6 @@ private:
   const ::onnx::AttributeProto *
   findTyped(llvm::StringRef name, ::onnx::AttributeProto::AttributeType type);
   OnnxValue &input(unsigned index) const;
-  void bind(unsigned index, std::shared_ptr<OnnxValue> value);
 
   Importer &importer;
   llvm::StringSet<> readAttributes;

@@ -12,7 +12,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/Importer.h"
+#include "dialects/NN/Import/TorchMetadata.h"
 
 #include "llvm/ADT/STLExtras.h"
 #include <cmath>
@@ -97,7 +99,10 @@ BatchNormMode batchNormMode(NodeContext &c) {
     return *c.options.batchNorm;
   if (trains)
     return BatchNormMode::global;
-  c.getImporter().inferenceNodes["BatchNormalization"].push_back(c.node.name);
+  std::shared_ptr<OnnxValue> mean =
+      c.getImporter().lookup(c.node.proto->input(3));
+  if (mean->tensor || mean->constant)
+    c.getImporter().inferenceNodes["BatchNormalization"].push_back(c.node.name);
   return BatchNormMode::frozen;
 }
 
@@ -150,9 +155,23 @@ LogicalResult buildBatchNorm(NodeContext &c) {
   Value variance = c.statistic(4, Purpose::scale, updated);
   if (c.hasFailed())
     return failure();
+  // Statistics that the graph computes need their gradients, too.
+  if (!isa_and_nonnull<ReadOp>(mean.getDefiningOp()) ||
+      !isa_and_nonnull<ReadOp>(variance.getDefiningOp())) {
+    SmallVector<int64_t> shape(c.rank(0) - 1, 1);
+    shape[0] = channels;
+    Value centred = c.create<SubOp>(x, c.reshape(mean, shape));
+    Value deviation = c.create<SqrtOp>(
+        c.create<AddOp>(variance, c.scalar(c.elementType(0), *epsilon)));
+    c.set(0, scaleAndShift(
+                 c, c.create<DivOp>(centred, c.reshape(deviation, shape)), 1, 2,
+                 shape, shape));
+    return success();
+  }
+  bool unbiased = updated && c.getImporter().file.restoration.isFromPyTorch;
   c.set(0, c.create<BatchNormOp>(x, gamma, beta, mean, variance,
                                  llvm::APFloat(*epsilon),
-                                 llvm::APFloat(momentum), mode));
+                                 llvm::APFloat(momentum), mode, unbiased));
   return success();
 }
 
@@ -316,10 +335,14 @@ LogicalResult buildMeanVarianceNorm(NodeContext &c) {
   Value x = c.operand(0);
   if (!x)
     return failure();
-  // The operator's definition adds 1e-9 to the deviation; under the root the
-  // gradient stays finite.
-  constexpr double kEpsilon = 1e-18;
-  c.set(0, standardize(c, x, *axes, kEpsilon));
+  if (axes->empty())
+    axes = axesFrom(0, c.rank(0));
+  // Keeps the gradient of the root finite.
+  constexpr double kTiny = 1e-30;
+  Expr centred(c, c.create<SubOp>(x, meanOver(c, x, *axes)));
+  Expr variance(c, meanOver(c, (centred * centred).value(), *axes));
+  Expr deviation = (variance + kTiny).apply<SqrtOp>();
+  c.set(0, (centred / (deviation + c.floatAttribute("epsilon", 1e-9))).value());
   return success();
 }
 
@@ -408,7 +431,12 @@ template <typename Op> static LogicalResult buildAxisSoftmax(NodeContext &c) {
   Value x = c.operand(0);
   if (!x)
     return failure();
-  c.set(0, c.create<Op>(x, *axis));
+  Value y = c.create<Op>(x, *axis);
+  // PyTorch's attention gives zeros for a fully masked row.
+  if (auto softmax = y.getDefiningOp<SoftmaxOp>())
+    softmax.setSafe(FxNode(*c.node.proto).target ==
+                    "scaled_dot_product_attention");
+  c.set(0, y);
   return success();
 }
 

@@ -15,6 +15,7 @@
 #include "dialects/NN/Import/OperatorTable.h"
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Expr.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSwitch.h"
 
@@ -25,18 +26,31 @@ namespace {
 
 constexpr int64_t kNow = kNewestOpset;
 
-// Name, since, until, least inputs, most inputs, most outputs, builder.
+template <typename Op> LogicalResult buildUnary(NodeContext &c) {
+  if (failed(c.requireFloat(0)))
+    return failure();
+  return Expr::input(c, 0).apply<Op>().setResult();
+}
+
+// Name, since, until, least inputs, most inputs, most outputs, builder, note.
 constexpr Operator kOperators[] = {
     // Layers
     {"Conv", 1, kNow, 2, 3, 1, buildConv},
     {"ConvTranspose", 1, kNow, 2, 3, 1, buildConvTranspose},
-    {"MaxPool", 1, kNow, 1, 1, 2, buildMaxPool},
+    {"MaxPool", 1, kNow, 1, 1, 2, buildMaxPool, "without the output Indices"},
     {"AveragePool", 1, kNow, 1, 1, 1, buildAveragePool},
     {"GlobalAveragePool", 1, kNow, 1, 1, 1, buildGlobalAveragePool},
     {"GlobalMaxPool", 1, kNow, 1, 1, 1, buildGlobalMaxPool},
     {"Gemm", 7, 10, 3, 3, 1, buildGemm},
     {"Gemm", 11, kNow, 2, 3, 1, buildGemm},
     {"MatMul", 1, kNow, 2, 2, 1, buildMatMul},
+    {"Einsum", 12, kNow, 1, kVariadic, 1, buildEinsum, "at most 64 operands"},
+    {"Attention", 23, kNow, 3, 7, 4, buildAttention,
+     "rows without an unmasked key give zeros"},
+    {"RotaryEmbedding", 23, kNow, 3, 4, 1, buildRotaryEmbedding},
+    {"LSTM", 7, kNow, 3, 8, 3, buildRecurrent, "unrolled"},
+    {"GRU", 7, kNow, 3, 6, 2, buildRecurrent, "unrolled"},
+    {"RNN", 7, kNow, 3, 6, 2, buildRecurrent, "unrolled"},
 
     // Normalisation
     {"BatchNormalization", 7, 13, 5, 5, 5, buildBatchNorm},
@@ -69,6 +83,8 @@ constexpr Operator kOperators[] = {
     {"Swish", 24, kNow, 1, 1, 1, buildSwish},
     {"Mish", 18, kNow, 1, 1, 1, buildMish},
     {"Gelu", 20, kNow, 1, 1, 1, buildGelu},
+    {"SwiGLU", 28, kNow, 2, 2, 1, buildSwish},
+    {"GeGLU", 29, kNow, 2, 2, 1, buildGelu},
     {"Softsign", 1, kNow, 1, 1, 1, buildSoftsign},
     {"Softplus", 1, kNow, 1, 1, 1, buildSoftplus},
     {"Sigmoid", 6, kNow, 1, 1, 1, buildSigmoid},
@@ -84,6 +100,16 @@ constexpr Operator kOperators[] = {
     {"Sin", 7, kNow, 1, 1, 1, buildSin},
     {"Cos", 7, kNow, 1, 1, 1, buildCos},
     {"Tan", 7, kNow, 1, 1, 1, buildTan},
+    {"Asin", 7, kNow, 1, 1, 1, buildUnary<AsinOp>},
+    {"Acos", 7, kNow, 1, 1, 1, buildUnary<AcosOp>},
+    {"Atan", 7, kNow, 1, 1, 1, buildUnary<AtanOp>},
+    {"Sinh", 9, kNow, 1, 1, 1, buildUnary<SinhOp>},
+    {"Cosh", 9, kNow, 1, 1, 1, buildUnary<CoshOp>},
+    {"Asinh", 9, kNow, 1, 1, 1, buildUnary<AsinhOp>},
+    {"Acosh", 9, kNow, 1, 1, 1, buildUnary<AcoshOp>},
+    {"Atanh", 9, kNow, 1, 1, 1, buildUnary<AtanhOp>},
+    {"Log1p", 29, kNow, 1, 1, 1, buildUnary<Log1pOp>},
+    {"Expm1", 29, kNow, 1, 1, 1, buildUnary<Expm1Op>},
     {"Floor", 6, kNow, 1, 1, 1, buildFloor},
     {"Ceil", 6, kNow, 1, 1, 1, buildCeil},
     {"Round", 11, kNow, 1, 1, 1, buildRound},
@@ -116,6 +142,12 @@ constexpr Operator kOperators[] = {
     {"Cast", 6, kNow, 1, 1, 1, buildCast},
     {"CastLike", 15, kNow, 2, 2, 1, buildCastLike},
     {"IsNaN", 9, kNow, 1, 1, 1, buildIsNaN},
+    {"IsInf", 10, kNow, 1, 1, 1, buildIsInf},
+    {"BitwiseAnd", 18, kNow, 2, 2, 1, buildBitwise},
+    {"BitwiseOr", 18, kNow, 2, 2, 1, buildBitwise},
+    {"BitwiseXor", 18, kNow, 2, 2, 1, buildBitwise},
+    {"BitwiseNot", 18, kNow, 1, 1, 1, buildBitwise},
+    {"BitShift", 28, kNow, 2, 2, 1, buildBitShift},
 
     // Movement
     {"Identity", 1, kNow, 1, 1, 1, buildIdentity},
@@ -139,12 +171,54 @@ constexpr Operator kOperators[] = {
     {"Pad", 2, 10, 1, 1, 1, buildPad},
     {"Pad", 11, 17, 2, 3, 1, buildPad},
     {"Pad", 18, kNow, 2, 4, 1, buildPad},
+    {"CenterCropPad", 18, kNow, 2, 2, 1, buildCenterCropPad},
     {"Gather", 1, kNow, 2, 2, 1, buildGather},
 
     {"Upsample", 7, 8, 1, 1, 1, buildUpsample},
     {"Upsample", 9, 9, 2, 2, 1, buildUpsample},
     {"Resize", 10, 10, 2, 2, 1, buildResize10},
-    {"Resize", 11, kNow, 1, 4, 1, buildResize},
+    {"Resize", 11, kNow, 1, 4, 1, buildResize, "without tf_crop_and_resize"},
+    {"GridSample", 16, kNow, 2, 2, 1, buildGridSample,
+     "1 to 3 spatial dimensions"},
+    {"AffineGrid", 20, kNow, 2, 2, 1, buildAffineGrid},
+
+    // Indexing
+    {"GatherElements", 11, kNow, 2, 2, 1, buildGatherElements},
+    {"GatherND", 11, kNow, 2, 2, 1, buildGatherND},
+    {"Scatter", 9, 10, 3, 3, 1, buildScatterElements},
+    {"ScatterElements", 11, kNow, 3, 3, 1, buildScatterElements},
+    {"ScatterND", 11, kNow, 3, 3, 1, buildScatterND},
+    {"TensorScatter", 24, kNow, 2, 3, 1, buildTensorScatter},
+    {"ReverseSequence", 10, kNow, 2, 2, 1, buildReverseSequence},
+    {"OneHot", 9, kNow, 3, 3, 1, buildOneHot, "depth known at compile time"},
+    {"TopK", 1, 9, 1, 1, 2, buildTopK},
+    {"TopK", 10, kNow, 2, 2, 2, buildTopK, "k known at compile time"},
+    {"ArgMax", 1, kNow, 1, 1, 1, buildArgExtremum},
+    {"ArgMin", 1, kNow, 1, 1, 1, buildArgExtremum},
+    {"Hardmax", 1, kNow, 1, 1, 1, buildHardmax},
+    {"CumSum", 11, kNow, 2, 2, 1, buildCumulative},
+    {"CumProd", 26, kNow, 2, 2, 1, buildCumulative},
+    {"LogCumSumExp", 29, kNow, 1, 1, 1, buildLogCumSumExp},
+
+    // Control flow, sequences, optional values
+    {"If", 1, kNow, 1, 1, kVariadic, buildIf,
+     "condition known at compile time"},
+    {"Loop", 1, kNow, 0, kVariadic, kVariadic, buildLoop,
+     "unrolled; trip count known at compile time"},
+    {"Scan", 9, kNow, 1, kVariadic, kVariadic, buildScan, "unrolled"},
+    {"SequenceMap", 17, kNow, 1, kVariadic, kVariadic, buildSequenceMap,
+     "unrolled"},
+    {"SequenceEmpty", 11, kNow, 0, 0, 1, buildSequenceConstruct},
+    {"SequenceConstruct", 11, kNow, 1, kVariadic, 1, buildSequenceConstruct},
+    {"SequenceInsert", 11, kNow, 2, 3, 1, buildSequenceInsert},
+    {"SequenceErase", 11, kNow, 1, 2, 1, buildSequenceErase},
+    {"SequenceAt", 11, kNow, 2, 2, 1, buildSequenceAt},
+    {"SequenceLength", 11, kNow, 1, 1, 1, buildSequenceLength},
+    {"SplitToSequence", 11, kNow, 1, 2, 1, buildSplitToSequence},
+    {"ConcatFromSequence", 11, kNow, 1, 1, 1, buildConcatFromSequence},
+    {"Optional", 15, kNow, 0, 1, 1, buildOptional},
+    {"OptionalHasElement", 15, kNow, 0, 1, 1, buildOptionalHasElement},
+    {"OptionalGetElement", 15, kNow, 1, 1, 1, buildOptionalGetElement},
 
     // Losses
     {"SoftmaxCrossEntropyLoss", 12, kNow, 2, 3, 2,
@@ -157,7 +231,8 @@ constexpr Operator kOperators[] = {
     {"ConstantOfShape", 9, kNow, 1, 1, 1, buildConstantOfShape},
     {"Shape", 1, kNow, 1, 1, 1, buildShape},
     {"Size", 1, kNow, 1, 1, 1, buildSize},
-    {"Range", 11, kNow, 3, 3, 1, buildRange},
+    {"Range", 11, kNow, 3, 3, 1, buildRange, "bounds known at compile time"},
+    {"EyeLike", 9, kNow, 1, 1, 1, buildEyeLike},
 
     // Reductions
     {"ReduceSum", 1, 12, 1, 1, 1, buildReduceSum},
@@ -191,30 +266,34 @@ const Operator *findOperator(StringRef name, int64_t opset) {
   return op == std::end(kOperators) ? nullptr : op;
 }
 
-std::vector<StringRef> operatorNames() {
-  std::vector<StringRef> names;
-  for (const Operator &op : kOperators)
-    names.push_back(op.name);
-  llvm::sort(names);
-  names.erase(std::unique(names.begin(), names.end()), names.end());
-  return names;
+void printOperatorTable(raw_ostream &os) {
+  std::map<StringRef, Operator> merged;
+  for (const Operator &op : kOperators) {
+    Operator &row = merged.try_emplace(op.name, op).first->second;
+    row.until = op.until;
+    row.note = op.note;
+  }
+  os << "| operator | opsets | notes |\n|---|---|---|\n";
+  for (const auto &[name, op] : merged)
+    os << "| " << name << " | " << std::max(op.since, kOldestOpset) << "-"
+       << op.until << " | " << op.note << " |\n";
+}
+
+bool takesSequences(StringRef name) {
+  return name == "Identity" || name == "Loop" || name == "ConcatFromSequence" ||
+         name.starts_with("Optional") ||
+         (name.starts_with("Sequence") && name != "SequenceConstruct");
 }
 
 StringRef adviceFor(StringRef name) {
   return StringSwitch<StringRef>(name)
-      .Cases("If", "Loop", "Scan",
-             "a training program has a fixed order of layers; export the model "
-             "with fixed control flow (traced, loops unrolled)")
       .Cases("QuantizeLinear", "DequantizeLinear", "QLinearConv",
              "QLinearMatMul",
              "quantized models are for inference; export the model before "
              "quantization")
-      .Cases("LSTM", "GRU", "RNN",
-             "recurrent layers are not available; export the model with "
-             "unrolled cells")
-      .Cases("ArgMax", "ArgMin", "TopK", "NonMaxSuppression", "NonZero",
-             "its result has no gradient; export the model without "
-             "post-processing")
+      .Cases("NonMaxSuppression", "NonZero", "Unique", "Compress",
+             "the shape of its result depends on the data; use a mask instead, "
+             "or choose an output before it with --output")
       .Default("");
 }
 

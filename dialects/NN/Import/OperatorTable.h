@@ -28,6 +28,8 @@ struct Operator {
   /// Inputs: the first `minInputs` must be present. Outputs: at most.
   unsigned minInputs, maxInputs, maxOutputs;
   Builder build;
+  /// For the documentation.
+  llvm::StringRef note = "";
 };
 
 /// No limit to the number of inputs or outputs.
@@ -36,8 +38,11 @@ constexpr unsigned kVariadic = ~0u;
 /// The entry for an operator of the standard domain, or null.
 const Operator *findOperator(llvm::StringRef name, int64_t opset);
 
-/// The names in the table, each once, in alphabetical order.
-std::vector<llvm::StringRef> operatorNames();
+/// The table of docs/operators.md.
+void printOperatorTable(llvm::raw_ostream &os);
+
+/// Whether inputs of the operator may be other values than tensors.
+bool takesSequences(llvm::StringRef name);
 
 /// What to do about an operator that the table lacks, or empty.
 llvm::StringRef adviceFor(llvm::StringRef name);

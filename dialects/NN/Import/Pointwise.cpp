@@ -12,6 +12,7 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Evaluate.h"
+#include "dialects/NN/Import/Expr.h"
 #include "dialects/NN/Import/TensorData.h"
 
 #include "llvm/ADT/STLExtras.h"
@@ -225,17 +226,52 @@ LogicalResult buildDiv(NodeContext &c) {
 
 LogicalResult buildMod(NodeContext &c) {
   bool likeC = c.intAttribute("fmod", 0) != 0;
-  const Constant *a = c.constant(0), *b = c.constant(1);
-  if (failed(c.requireSameElements(0, 1)))
+  if (failed(c.requireSameElements(0, 1)) || failed(requireBroadcast(c, 0, 1)))
     return failure();
-  if (a && b)
-    if (std::optional<Constant> value =
-            evaluate(likeC ? Arithmetic::fmod : Arithmetic::mod, *a, *b)) {
-      c.set(0, std::move(*value));
-      return success();
-    }
-  return c.error("Mod is evaluated at compile time only, and its inputs are "
-                 "not known then; export the model without it");
+  Expr a = Expr::input(c, 0), b = Expr::input(c, 1), rest = a.apply<RemOp>(b);
+  if (likeC)
+    return rest.setResult();
+  // The result takes the sign of the divisor.
+  Expr hasOtherSign = (rest > 0).where(b < 0, rest < 0);
+  return (rest + b.where(hasOtherSign, 0)).setResult();
+}
+
+LogicalResult buildBitwise(NodeContext &c) {
+  // Exporters write these for booleans, too.
+  StringRef name = c.opType().drop_front(StringRef("Bitwise").size());
+  if (c.isFloat(0))
+    return c.error(c.describe(0) + " has no integer elements");
+  if (name == "Not")
+    return c.elementType(0).isInteger(1)
+               ? buildNot(c)
+               : Expr::input(c, 0).apply<XorOp>(-1).setResult();
+  if (c.elementType(0).isInteger(1))
+    return name == "And"  ? buildAnd(c)
+           : name == "Or" ? buildOr(c)
+                          : buildXor(c);
+  if (failed(c.requireSameElements(0, 1)) || failed(requireBroadcast(c, 0, 1)))
+    return failure();
+  Expr a = Expr::input(c, 0), b = Expr::input(c, 1);
+  if (name == "And")
+    return a.apply<AndOp>(b).setResult();
+  return (name == "Or" ? a.apply<OrOp>(b) : a.apply<XorOp>(b)).setResult();
+}
+
+LogicalResult buildBitShift(NodeContext &c) {
+  if (!c.hasAttribute("direction"))
+    return c.error("attribute 'direction' is missing");
+  bool isLeft = c.choiceAttribute("direction", {"LEFT", "RIGHT"}) == "LEFT";
+  if (c.isFloat(0) || c.elementType(0).isInteger(1))
+    return c.error(c.describe(0) + " has no integer elements");
+  if (failed(c.requireSameElements(0, 1)) || failed(requireBroadcast(c, 0, 1)))
+    return failure();
+  Expr x = Expr::input(c, 0), bits = Expr::input(c, 1);
+  unsigned width = x.type().getIntOrFloatBitWidth();
+  Expr isLegal = (bits >= 0) & (bits < width);
+  bits = bits.where(isLegal, width - 1);
+  return (isLeft ? x.apply<ShiftLeftOp>(bits).where(isLegal, 0)
+                 : x.apply<ShiftRightOp>(bits))
+      .setResult();
 }
 
 LogicalResult buildPow(NodeContext &c) {
@@ -249,8 +285,15 @@ LogicalResult buildPow(NodeContext &c) {
         c.set(0, std::move(*value));
         return success();
       }
-  if (failed(c.requireFloat(0)))
-    return failure();
+  if (!c.isFloat(0)) {
+    Type common =
+        c.isFloat(1) ? Type(c.builder.getF64Type()) : c.builder.getI64Type();
+    return Expr::input(c, 0)
+        .cast(common)
+        .apply<PowOp>(Expr::input(c, 1).cast(common))
+        .cast(c.elementType(0))
+        .setResult();
+  }
   // A fixed exponent is a part of the formula even when it is an initializer.
   // Small ones become products, whose gradients exist at 0 and below.
   bool isScalar = c.type(1).getNumElements() == 1 && c.rank(1) <= c.rank(0);
@@ -410,6 +453,16 @@ LogicalResult buildIsNaN(NodeContext &c) {
   return success();
 }
 
+LogicalResult buildIsInf(NodeContext &c) {
+  if (failed(c.requireFloat(0)))
+    return failure();
+  // Nothing equals NaN.
+  double low = c.intAttribute("detect_negative", 1) ? -INFINITY : NAN;
+  double high = c.intAttribute("detect_positive", 1) ? INFINITY : NAN;
+  Expr x = Expr::input(c, 0), isLow = x == low;
+  return isLow.where(isLow, x == high).setResult();
+}
+
 LogicalResult buildClipByAttributes(NodeContext &c) {
   // The defaults are the largest numbers, which limit nothing.
   std::optional<double> low, high;
@@ -444,23 +497,14 @@ LogicalResult buildClip(NodeContext &c) {
     return buildLimits(c, low, high);
   }
   // Bounds that are computed, or integers, which doubles cannot all hold.
-  Value result = c.operand(0);
-  for (unsigned i : {1u, 2u}) {
-    if (!c.has(i))
-      continue;
-    Value bound = c.operand(i);
-    if (!result || !bound)
-      return failure();
-    bound = c.reshape(bound, {});
-    result = i == 1 ? c.create<MaxOp>(result, bound)
-                    : c.create<MinOp>(result, bound);
-  }
-  if (!c.has(1) && !c.has(2)) {
-    c.forward(0, 0);
-    return success();
-  }
-  c.set(0, result);
-  return success();
+  if (!c.has(1) && !c.has(2))
+    return buildIdentity(c);
+  Expr result = Expr::input(c, 0);
+  if (c.has(1))
+    result = result.apply<MaxOp>(Expr::input(c, 1).reshape({}));
+  if (c.has(2))
+    result = result.apply<MinOp>(Expr::input(c, 2).reshape({}));
+  return result.setResult();
 }
 
 } // namespace partita::nn::importer

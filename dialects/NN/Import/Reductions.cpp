@@ -13,8 +13,10 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Evaluate.h"
+#include "dialects/NN/Import/Expr.h"
 
 #include "llvm/ADT/STLExtras.h"
+#include <cmath>
 
 using namespace llvm;
 using namespace mlir;
@@ -66,17 +68,35 @@ std::optional<Reduction> readReduction(NodeContext &c, int64_t axesInputSince) {
   }
   if (!keepDims)
     reduction.shape = withoutAxes(c.shape(0), reduction.axes);
-  if (reduction.count == 0) {
-    (void)c.error("a reduction over no elements: " + c.describe(0));
+  if (!c.resultType(reduction.shape, c.elementType(0)))
     return std::nullopt;
-  }
   return reduction;
+}
+
+Constant neutralOf(ReduceKind kind, RankedTensorType type) {
+  bool isMin = kind == ReduceKind::min;
+  if (!isMin && kind != ReduceKind::max)
+    return Constant::splat(type, kind == ReduceKind::prod);
+  if (isa<FloatType>(type.getElementType()))
+    return Constant::splat(type, isMin ? INFINITY : -INFINITY);
+  int64_t width = type.getElementTypeBitWidth();
+  if (width == 1)
+    return Constant::splatInt(type, isMin);
+  return Constant::splatInt(type, isMin ? maxIntN(width) : minIntN(width));
 }
 
 Value reduce(NodeContext &c, const Reduction &reduction, ReduceKind kind,
              Value x, double scale = 1.0) {
   if (reduction.axes.empty())
     return c.reshape(x, reduction.shape);
+  Expr terms(c, x);
+  if (reduction.count == 0)
+    return c.literal(
+        neutralOf(kind, RankedTensorType::get(reduction.shape, terms.type())));
+  if (!terms.isFloat()) {
+    Expr y = terms.reduce(kind, reduction.axes).reshape(reduction.shape);
+    return (scale == 1.0 ? y : y / reduction.count).value();
+  }
   Value y = c.create<ReduceOp>(kind, x, reduction.axes, llvm::APFloat(scale),
                                /*local=*/false);
   return c.reshape(y, reduction.shape);
@@ -87,21 +107,21 @@ LogicalResult buildPlain(NodeContext &c, ReduceKind kind,
   std::optional<Reduction> reduction = readReduction(c, axesInputSince);
   if (!reduction)
     return failure();
-  if (c.elementType(0).isInteger(1))
+  if (mean && reduction->count == 0)
+    return c.error("a reduction over no elements: " + c.describe(0));
+  if (c.elementType(0).isInteger(1) && kind == ReduceKind::sum)
     return c.error(c.describe(0) + " has boolean elements");
   if (reduction->isNone) {
     c.forward(0, 0);
     return success();
   }
   double scale = mean ? 1.0 / static_cast<double>(reduction->count) : 1.0;
-  if (const Constant *x = c.constant(0))
+  if (const Constant *x = c.constant(0); x && x->size() > 0)
     if (std::optional<Constant> value =
             evaluateReduce(kind, *x, reduction->axes, scale)) {
       c.set(0, value->reshaped(reduction->shape));
       return success();
     }
-  if (mean && failed(c.requireFloat(0)))
-    return failure();
   Value x = c.operand(0);
   if (!x)
     return failure();
@@ -173,6 +193,10 @@ LogicalResult buildReduceLogSumExp(NodeContext &c) {
   for (int64_t axis : kept.axes)
     kept.shape[axis] = 1;
   Value largest = reduce(c, kept, ReduceKind::max, x);
+  // An infinity taken out of itself would leave NaN.
+  constexpr double kFinite = std::numeric_limits<float>::max();
+  largest = c.create<ClipOp>(largest, c.builder.getF64FloatAttr(-kFinite),
+                             c.builder.getF64FloatAttr(kFinite));
   Value terms = c.create<ExpOp>(c.create<SubOp>(x, largest));
   Value sum = c.create<LogOp>(reduce(c, kept, ReduceKind::sum, terms));
   Value y = c.create<AddOp>(sum, largest);

@@ -6,11 +6,12 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Slice, Split, Pad and Gather.
+// Slice, Split and Gather.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Expr.h"
 
 #include "llvm/ADT/STLExtras.h"
 
@@ -42,11 +43,9 @@ LogicalResult takePart(NodeContext &c, unsigned index, const Part &part) {
     }));
     return success();
   }
-  Value x = c.operand(0);
-  if (!x)
-    return failure();
-  c.set(index, c.create<SliceOp>(x, part.starts, part.sizes, part.steps));
-  return success();
+  return Expr::input(c, 0)
+      .slice(part.starts, part.sizes, part.steps)
+      .setResult(index);
 }
 
 /// Narrow `part` along `axis` by ONNX's rules for Slice.
@@ -180,88 +179,20 @@ LogicalResult buildSplit(NodeContext &c) {
   return success();
 }
 
-LogicalResult buildPad(NodeContext &c) {
-  std::string mode = c.stringAttribute("mode", "constant");
-  std::optional<SmallVector<int64_t>> pads;
-  double value = 0.0;
-  if (c.opset() < 11) {
-    pads = c.intsAttribute("pads");
-    value = c.floatAttribute("value", 0.0);
-    if (!pads)
-      return c.error("attribute 'pads' is missing");
-  } else {
-    pads = c.fixedInts(1);
-    if (c.has(2)) {
-      std::optional<double> given = c.fixedNumber(2);
-      if (!given)
-        return failure();
-      value = *given;
-    }
-  }
-  if (!pads)
-    return failure();
-  int64_t rank = c.rank(0);
-  SmallVector<int64_t> axes = llvm::to_vector(llvm::seq<int64_t>(0, rank));
-  if (c.opset() >= 18 && c.has(3)) {
-    std::optional<SmallVector<int64_t>> given = c.fixedInts(3);
-    if (!given || !c.normalizeAxes(*given, rank))
-      return failure();
-    axes = *given;
-    for (int64_t &axis : axes)
-      axis = axis < 0 ? axis + rank : axis;
-  }
-  if (pads->size() != 2 * axes.size())
-    return c.error("the pads have " + Twine(pads->size()) +
-                   " entries, expected " + Twine(2 * axes.size()));
-  if (llvm::all_of(*pads, [](int64_t pad) { return pad == 0; })) {
-    c.forward(0, 0);
-    return success();
-  }
-  if (mode != "constant")
-    return c.error("mode " + quote(mode) +
-                   " of Pad is not available, expected constant");
-  SmallVector<int64_t> low(rank, 0), high(rank, 0), shape(c.shape(0));
-  constexpr int64_t kLimit = int64_t(1) << 40;
-  for (auto [i, axis] : llvm::enumerate(axes)) {
-    low[axis] = (*pads)[i];
-    high[axis] = (*pads)[axes.size() + i];
-    if (std::abs(low[axis]) > kLimit || std::abs(high[axis]) > kLimit)
-      return c.error("the pads are too large");
-    shape[axis] += low[axis] + high[axis];
-    if (shape[axis] < 0)
-      return c.error("the pads cut more than dimension " + Twine(axis) +
-                     " of " + c.describe(0));
-  }
-  if (!c.resultType(shape, c.elementType(0)))
-    return failure();
-  Value x = c.operand(0);
-  if (!x)
-    return failure();
-  SmallVector<int64_t> interior(rank, 0);
-  c.set(0, c.create<PadOp>(x, low, interior, high, llvm::APFloat(value)));
-  return success();
-}
-
 namespace {
 
 /// Rows of input 0 along `axis` at indices that are part of the data, or that
 /// are many: one look-up.
 LogicalResult lookUp(NodeContext &c, int64_t axis, ArrayRef<int64_t> result) {
-  Type element = c.elementType(1);
-  if (!element.isInteger(32) && !element.isInteger(64))
-    return c.error("the indices, " + c.describe(1) +
-                   ", must be integers of 32 or 64 bits");
+  if (failed(c.requireIndices(1)))
+    return failure();
   RankedTensorType type = c.resultType(result, c.elementType(0));
   if (!type)
     return failure();
   if (c.shape(0)[axis] == 0)
     return c.error("dimension " + Twine(axis) + " of " + c.describe(0) +
                    " has no rows to look up");
-  Value table = c.operand(0), indices = c.operand(1);
-  if (!table || !indices)
-    return failure();
-  c.set(0, c.create<GatherOp>(table, indices, axis));
-  return success();
+  return Expr::input(c, 0).gather(Expr::input(c, 1), axis).setResult();
 }
 
 /// The rows as runs of equal steps along `axis`; nothing when there are more
@@ -300,7 +231,7 @@ LogicalResult buildGather(NodeContext &c) {
   SmallVector<int64_t> result(c.shape(0).take_front(*axis));
   llvm::append_range(result, c.shape(1));
   llvm::append_range(result, c.shape(0).drop_front(*axis + 1));
-  const Constant *indices = c.fixedInput(1);
+  const Constant *indices = c.constant(1);
   if (!indices || !indices->isSmall())
     return lookUp(c, *axis, result);
   int64_t size = c.shape(0)[*axis];
@@ -330,16 +261,11 @@ LogicalResult buildGather(NodeContext &c) {
   std::optional<SmallVector<Part>> runs = runsOf(rows, c.shape(0), *axis);
   if (!runs)
     return lookUp(c, *axis, result);
-  Value x = c.operand(0);
-  if (!x)
-    return failure();
-  SmallVector<Value> parts;
+  Expr x = Expr::input(c, 0);
+  SmallVector<Expr> parts;
   for (const Part &run : *runs)
-    parts.push_back(c.create<SliceOp>(x, run.starts, run.sizes, run.steps));
-  Value joined =
-      parts.size() == 1 ? parts[0] : c.create<ConcatOp>(parts, *axis);
-  c.set(0, c.reshape(joined, result));
-  return success();
+    parts.push_back(x.slice(run.starts, run.sizes, run.steps));
+  return Expr::concat(parts, *axis).reshape(result).setResult();
 }
 
 } // namespace partita::nn::importer

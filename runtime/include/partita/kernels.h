@@ -310,10 +310,11 @@ public:
 //===----------------------------------------------------------------------===//
 
 /// Softmax (or, with log, log-softmax) over the middle of [outer, axis, inner].
+/// With `safe`, the softmax of a row that is -infinity throughout is 0.
 class Softmax : public Kernel {
 public:
   Softmax(Device &device, std::int64_t outer, std::int64_t axis,
-          std::int64_t inner, bool log);
+          std::int64_t inner, bool log, bool safe = false);
   void operator()(Stream &stream, const float *x, float *y) const;
 };
 
@@ -330,23 +331,25 @@ public:
 /// losses[outer, inner] = -log softmax(logits)[label] over the middle of
 /// logits [outer, classes, inner]; labels are [outer, inner]. A label outside
 /// [0, classes) gives loss 0 (the data reader has refused it before, unless it
-/// is the padding of a last batch).
+/// is to be ignored). Losses are multiplied by `weight`.
 class CrossEntropy : public Kernel {
 public:
   CrossEntropy(Device &device, std::int64_t outer, std::int64_t classes,
                std::int64_t inner);
   void operator()(Stream &stream, const float *logits,
-                  const std::int64_t *labels, float *losses) const;
+                  const std::int64_t *labels, float *losses,
+                  float weight = 1.0f) const;
 };
 
-/// dlogits = scale * (softmax(logits) - onehot(label)); 0 where the label is
-/// outside [0, classes).
+/// dlogits = weight * scale * (softmax(logits) - onehot(label)); 0 where the
+/// label is outside [0, classes).
 class CrossEntropyGrad : public Kernel {
 public:
   CrossEntropyGrad(Device &device, std::int64_t outer, std::int64_t classes,
                    std::int64_t inner, float scale);
   void operator()(Stream &stream, const float *logits,
-                  const std::int64_t *labels, float *dlogits) const;
+                  const std::int64_t *labels, float *dlogits,
+                  float weight = 1.0f) const;
 };
 
 /// hits[outer, inner] = 1 where the first maximum over the classes is the
@@ -365,7 +368,8 @@ public:
 
 /// The rows of table [outer, rows, inner] at `count` indices. The table holds
 /// the rows [start, start + rows) of a whole one of `limit` rows; an index that
-/// is negative counts from the end of the whole table.
+/// is negative counts from the end of the whole table. Every tensor of a
+/// call, the indices too, holds `batch` independent look-ups in a row.
 struct GatherSizes {
   std::int64_t outer = 0;
   std::int64_t rows = 0;
@@ -373,6 +377,7 @@ struct GatherSizes {
   std::int64_t count = 0;
   std::int64_t limit = 0;
   std::int64_t start = 0;
+  std::int64_t batch = 1;
 };
 
 /// y[outer, count, inner]: y[o, j, i] = table[o, indices[j] - start, i], and 0
@@ -399,6 +404,43 @@ public:
                   float *dtable) const;
   void operator()(Stream &stream, const float *dy, const std::int32_t *indices,
                   float *dtable) const;
+};
+
+/// ScatterAdd for any reduction; rows without an update get its neutral value.
+/// An index outside [-limit, limit) is an `Error`, as for Gather.
+class ScatterReduce : public Kernel {
+public:
+  ScatterReduce(Device &device, const GatherSizes &sizes, ReduceKind kind);
+  void operator()(Stream &stream, const float *updates,
+                  const std::int64_t *indices, float *y) const;
+  void operator()(Stream &stream, const float *updates,
+                  const std::int32_t *indices, float *y) const;
+};
+
+//===----------------------------------------------------------------------===//
+// Prefix sums and top-k
+//===----------------------------------------------------------------------===//
+
+/// Inclusive prefix sums over the middle of [outer, axis, inner]; with
+/// `reverse` from its end. Integers wrap around.
+class CumSum : public Kernel {
+public:
+  CumSum(Device &device, std::int64_t outer, std::int64_t axis,
+         std::int64_t inner, bool reverse);
+  void operator()(Stream &stream, const float *x, float *y) const;
+  void operator()(Stream &stream, const std::int64_t *x, std::int64_t *y) const;
+};
+
+/// indices[outer, k, inner] of the k largest (or smallest) elements over the
+/// middle of x [outer, axis, inner], in that order. Of equal elements the first
+/// comes first; NaN is larger than every number.
+class TopK : public Kernel {
+public:
+  TopK(Device &device, std::int64_t outer, std::int64_t axis,
+       std::int64_t inner, std::int64_t k, bool smallest);
+  void operator()(Stream &stream, const float *x, std::int64_t *indices) const;
+  void operator()(Stream &stream, const std::int64_t *x,
+                  std::int64_t *indices) const;
 };
 
 //===----------------------------------------------------------------------===//

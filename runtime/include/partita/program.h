@@ -109,7 +109,13 @@ struct Input {
   bool isLabel = false;
   /// For integers: labels lie in [0, limit), other values index something of
   /// this size and lie in [-limit, limit); 0 means that any value goes.
+  /// Floating-point labels with limit 2 are probabilities of two classes.
   std::int64_t limit = 0;
+  /// Set for class numbers of which some may be ignored: they lie in
+  /// [0, limit) or are this value. In labels, kernels see -1 in its place.
+  std::optional<std::int64_t> ignoreIndex = std::nullopt;
+  /// Only outputs beside the trained one read it: training needs no file.
+  bool onlyPredicts = false;
 };
 
 /// What a variable is for.
@@ -126,6 +132,14 @@ struct Variable {
   Role role = Role::parameter;
   /// The start value of every element; without it the weights file is read.
   std::optional<double> fill = std::nullopt;
+  /// The shape in weights files, where it is not that of `tensor`.
+  std::optional<Dims> savedDims = std::nullopt;
+  /// Weights files may instead hold the ONNX initializer of this name, which
+  /// the exporter made of the variable. Empty: the exporter dropped it, and
+  /// files may lack it.
+  std::optional<std::string> onnxName = std::nullopt;
+  /// Whether that initializer is the transpose.
+  bool onnxTransposed = false;
 };
 
 /// A variable that servers own.
@@ -208,6 +222,13 @@ struct Program {
   /// Makes the program of one rank; called once on each rank's own thread.
   std::function<std::unique_ptr<RankProgram>(Rank &)> make;
 
+  /// For a causal language model, the input whose next tokens are the labels;
+  /// empty where labels are read from a file.
+  std::string tokenInput;
+  /// Shaped as evalLoss: the sum of the losses is divided by the sum of these.
+  /// Absent: by the number of positions whose label is not ignored.
+  std::optional<Tensor> evalWeights;
+
   int workers() const;
   int ranks() const { return workers() + servers; }
   /// "rank 3", of a server "rank 5 (server 1)".
@@ -235,6 +256,9 @@ public:
 
   /// The learning rate of this step.
   float lr = 0;
+  /// The labels of this step's global batch, divided by those that are not
+  /// ignored; 1 where all are.
+  float labelWeight = 1;
   /// 1 in the first training step; counts on over epochs.
   std::int64_t stepIndex = 0;
   /// The same without steps that were skipped, as those do not move Adam's

@@ -22,6 +22,7 @@ partita_add_runtime_library(PartitaKernelsCpu
   ConvLoops.cpp
   Convolution.cpp
   CopyBoxes.cpp
+  CumSum.cpp
   DropoutMask.cpp
   Gather.cpp
   KernelState.cpp
@@ -36,6 +37,7 @@ partita_add_runtime_library(PartitaKernelsCpu
   Reduce.cpp
   Slice.cpp
   Softmax.cpp
+  TopK.cpp
   Transpose.cpp
   Window.cpp
   LINK PartitaKernelSizes)

@@ -12,6 +12,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "../Elements.h"
 #include "KernelState.h"
 #include "Parallel.h"
 
@@ -25,6 +26,7 @@ namespace {
 struct GatherState final : Kernel::State {
   GatherSizes sizes;
   std::size_t elementBytes = 4;
+  ReduceKind kind = ReduceKind::sum;
 
   /// The row of the table that an index means; outside [0, rows) when the
   /// table does not hold it.
@@ -41,21 +43,29 @@ struct GatherState final : Kernel::State {
 constexpr std::int64_t kStrip = 64;
 
 template <typename Index>
+void checkIndices(const char *kernel, const GatherState &state,
+                  const Index *indices) {
+  const GatherSizes &sizes = state.sizes;
+  for (std::int64_t j = 0; j < sizes.batch * sizes.count; ++j)
+    if (!state.isLegal(indices[j]))
+      refuse(kernel, "found the index " + std::to_string(indices[j]) +
+                         " at place " + std::to_string(j) + ", " +
+                         indexComplaint(sizes));
+}
+
+template <typename Index>
 void gather(const GatherState &state, const std::byte *table,
             const Index *indices, std::byte *y) {
   const GatherSizes &sizes = state.sizes;
-  for (std::int64_t j = 0; j < sizes.count; ++j)
-    if (!state.isLegal(indices[j]))
-      refuse("gather", "found the index " + std::to_string(indices[j]) +
-                           " at place " + std::to_string(j) + ", " +
-                           indexComplaint(sizes));
+  checkIndices("gather", state, indices);
   auto bytes = static_cast<std::size_t>(sizes.inner) * state.elementBytes;
   parallelFor(
-      sizes.outer * sizes.count, sizes.inner,
+      sizes.batch * sizes.outer * sizes.count, sizes.inner,
       [&](std::int64_t begin, std::int64_t end, int) {
         for (std::int64_t at = begin; at < end; ++at) {
           std::int64_t outer = at / sizes.count;
-          std::int64_t row = state.rowOf(indices[at - outer * sizes.count]);
+          const Index *own = indices + outer / sizes.outer * sizes.count;
+          std::int64_t row = state.rowOf(own[at - outer * sizes.count]);
           std::byte *to = y + at * bytes;
           // Rows without elements may have no address.
           if (bytes == 0)
@@ -108,9 +118,46 @@ private:
   }
 };
 
+/// Scatters single elements, for which sorting would cost more than all the
+/// rest.
 template <typename Index>
-void scatterAdd(const GatherState &state, const float *dy, const Index *indices,
-                float *dtable) {
+void scatterElements(const GatherState &state, const float *dy,
+                     const Index *indices, float *dtable) {
+  const GatherSizes &sizes = state.sizes;
+  ThreadSpace space(sizes.rows * sizeof(double));
+  parallelFor(
+      sizes.batch * sizes.outer, sizes.rows + sizes.count,
+      [&](std::int64_t begin, std::int64_t end, int thread) {
+        auto *sums = reinterpret_cast<double *>(space.of(thread));
+        for (std::int64_t at = begin; at < end; ++at) {
+          const Index *own = indices + at / sizes.outer * sizes.count;
+          std::fill_n(sums, sizes.rows, neutralOf(state.kind));
+          for (std::int64_t j = 0; j < sizes.count; ++j)
+            if (std::int64_t row = state.rowOf(own[j]); state.isHeld(row))
+              sums[row] =
+                  reducePair(state.kind, sums[row], dy[at * sizes.count + j]);
+          for (std::int64_t row = 0; row < sizes.rows; ++row)
+            dtable[at * sizes.rows + row] = static_cast<float>(sums[row]);
+        }
+      });
+}
+
+void reduceStrip(ReduceKind kind, double *sums, const float *term,
+                 std::int64_t width) {
+  if (kind != ReduceKind::sum) {
+    for (std::int64_t w = 0; w < width; ++w)
+      sums[w] = reducePair(kind, sums[w], term[w]);
+    return;
+  }
+#pragma omp simd
+  for (std::int64_t w = 0; w < width; ++w)
+    sums[w] += term[w];
+}
+
+/// Scatters the rows of one entry of the batch.
+template <typename Index>
+void scatterRows(const GatherState &state, const float *dy,
+                 const Index *indices, float *dtable) {
   const GatherSizes &sizes = state.sizes;
   PlacesByRow sorted(state, indices);
   std::int64_t inner = sizes.inner;
@@ -127,19 +174,30 @@ void scatterAdd(const GatherState &state, const float *dy, const Index *indices,
                   float *to = dtable + at * inner;
                   for (std::int64_t i = 0; i < inner; i += kStrip) {
                     std::int64_t width = std::min(kStrip, inner - i);
-                    double sums[kStrip] = {};
+                    double sums[kStrip];
+                    std::fill_n(sums, kStrip, neutralOf(state.kind));
                     for (std::int64_t k = sorted.begins[row];
                          k < sorted.begins[row + 1]; ++k) {
                       const float *term = from + sorted.places[k] * inner + i;
-#pragma omp simd
-                      for (std::int64_t w = 0; w < width; ++w)
-                        sums[w] += term[w];
+                      reduceStrip(state.kind, sums, term, width);
                     }
                     for (std::int64_t w = 0; w < width; ++w)
                       to[i + w] = static_cast<float>(sums[w]);
                   }
                 }
               });
+}
+
+template <typename Index>
+void scatter(const GatherState &state, const float *dy, const Index *indices,
+             float *dtable) {
+  const GatherSizes &sizes = state.sizes;
+  if (sizes.inner == 1)
+    return scatterElements(state, dy, indices, dtable);
+  std::int64_t row = sizes.outer * sizes.inner;
+  for (std::int64_t b = 0; b < sizes.batch; ++b)
+    scatterRows(state, dy + b * sizes.count * row, indices + b * sizes.count,
+                dtable + b * sizes.rows * row);
 }
 
 } // namespace
@@ -154,9 +212,13 @@ static std::unique_ptr<GatherState> prepare(const char *kernel,
   return state;
 }
 
-static std::unique_ptr<Kernel::State> prepareScatter(const GatherSizes &sizes) {
-  auto state = prepare("scatter_add", sizes);
-  state->workspace = PlacesByRow::bytes(sizes);
+static std::unique_ptr<Kernel::State>
+prepareScatter(const char *kernel, const GatherSizes &sizes, ReduceKind kind) {
+  auto state = prepare(kernel, sizes);
+  state->kind = kind;
+  state->workspace = sizes.inner == 1
+                         ? ThreadSpace::total(sizes.rows * sizeof(double))
+                         : PlacesByRow::bytes(sizes);
   return reserved(std::move(state));
 }
 
@@ -183,13 +245,13 @@ void Gather::operator()(Stream &stream, const void *table,
 }
 
 ScatterAdd::ScatterAdd(Device &, const GatherSizes &sizes)
-    : Kernel(prepareScatter(sizes)) {}
+    : Kernel(prepareScatter("scatter_add", sizes, ReduceKind::sum)) {}
 
 template <typename Index>
 static void runScatter(const GatherState &state, Stream &stream,
                        const float *dy, const Index *indices, float *dtable) {
   stream.run("scatter_add", [&state, dy, indices, dtable] {
-    scatterAdd(state, dy, indices, dtable);
+    scatter(state, dy, indices, dtable);
   });
 }
 
@@ -201,4 +263,27 @@ void ScatterAdd::operator()(Stream &stream, const float *dy,
 void ScatterAdd::operator()(Stream &stream, const float *dy,
                             const std::int32_t *indices, float *dtable) const {
   runScatter(as<GatherState>(state), stream, dy, indices, dtable);
+}
+
+ScatterReduce::ScatterReduce(Device &, const GatherSizes &sizes,
+                             ReduceKind kind)
+    : Kernel(prepareScatter("scatter_reduce", sizes, kind)) {}
+
+template <typename Index>
+static void runChecked(const GatherState &state, Stream &stream,
+                       const float *updates, const Index *indices, float *y) {
+  stream.run("scatter_reduce", [&state, updates, indices, y] {
+    checkIndices("scatter_reduce", state, indices);
+    scatter(state, updates, indices, y);
+  });
+}
+
+void ScatterReduce::operator()(Stream &stream, const float *updates,
+                               const std::int64_t *indices, float *y) const {
+  runChecked(as<GatherState>(state), stream, updates, indices, y);
+}
+
+void ScatterReduce::operator()(Stream &stream, const float *updates,
+                               const std::int32_t *indices, float *y) const {
+  runChecked(as<GatherState>(state), stream, updates, indices, y);
 }

@@ -16,6 +16,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   Convolution.cpp
   CopyBoxes.cu
   CudnnConv.cpp
+  CumSum.cu
   DropoutMask.cu
   Gather.cu
   HalfConv.cpp
@@ -32,6 +33,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   Relayout.cu
   Slice.cu
   Softmax.cu
+  TopK.cu
   Transpose.cu
   Window.cpp
   LINK PartitaDeviceCuda PartitaKernelSizes)

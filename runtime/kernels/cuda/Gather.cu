@@ -14,6 +14,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "../Elements.h"
 #include "KernelState.h"
 #include "device/cuda/CudaDevice.h"
 
@@ -31,8 +32,8 @@ constexpr std::int64_t kNone = std::numeric_limits<std::int64_t>::min();
 /// host looks at it when it waits for the GPU.
 class IndexWatch final : public CudaDevice::Watched {
 public:
-  IndexWatch(CudaDevice &device, const GatherSizes &sizes)
-      : device(device), sizes(sizes) {
+  IndexWatch(CudaDevice &device, const char *kernel, const GatherSizes &sizes)
+      : device(device), kernel(kernel), sizes(sizes) {
     void *memory = nullptr;
     PARTITA_CHECK(
         cudaHostAlloc(&memory, sizeof(std::int64_t), cudaHostAllocDefault));
@@ -50,8 +51,8 @@ public:
   void poll() override {
     std::int64_t index = *static_cast<volatile std::int64_t *>(found);
     if (index != kNone)
-      refuse("gather", "found the index " + std::to_string(index) + ", " +
-                           indexComplaint(sizes));
+      refuse(kernel, "found the index " + std::to_string(index) + ", " +
+                         indexComplaint(sizes));
   }
   void abandon() noexcept override {}
 
@@ -60,6 +61,7 @@ public:
 
 private:
   CudaDevice &device;
+  const char *kernel;
   GatherSizes sizes;
   std::int64_t *found = nullptr;
 };
@@ -71,7 +73,11 @@ struct GatherState final : Kernel::State {
 };
 
 struct ScatterState final : Kernel::State {
+  const char *name = nullptr;
   GatherSizes sizes;
+  ReduceKind kind = ReduceKind::sum;
+  /// Null where a gather has checked the indices.
+  std::unique_ptr<IndexWatch> watch;
 };
 
 /// The row of the table that an index means; outside [0, rows) when the table
@@ -92,7 +98,8 @@ __global__ void gatherKernel(GatherSizes sizes, std::int64_t elements,
        i += cuda::indexStride()) {
     std::int64_t at = i / sizes.inner, within = i - at * sizes.inner;
     std::int64_t outer = at / sizes.count;
-    std::int64_t index = indices[at - outer * sizes.count];
+    std::int64_t index =
+        indices[outer / sizes.outer * sizes.count + at - outer * sizes.count];
     std::int64_t row = rowOf(sizes, index);
     bool legal = isLegal(sizes, index);
     if (!legal)
@@ -110,7 +117,8 @@ __global__ void gatherKernel(GatherSizes sizes, std::int64_t elements,
 /// Elements that a block sorts by counting.
 constexpr int kTile = cuda::kThreads;
 
-/// The row of each place; places whose row the table does not hold come last.
+/// The row of each place, counted through the whole batch; places whose row the
+/// table does not hold come last.
 struct Sorted {
   int *rows;
   int *places;
@@ -119,17 +127,21 @@ struct Sorted {
 /// Sorts each tile of kTile places by their row, equal ones by place.
 template <typename Index>
 __global__ void sortTilesKernel(GatherSizes sizes, const Index *indices,
-                                Sorted to) {
+                                Sorted to, std::int64_t *found) {
   __shared__ int rows[kTile];
   std::int64_t begin = static_cast<std::int64_t>(blockIdx.x) * kTile;
-  std::int64_t left = sizes.count - begin;
+  std::int64_t left = sizes.batch * sizes.count - begin;
   int size = left < kTile ? static_cast<int>(left) : kTile;
   int own = static_cast<int>(threadIdx.x);
   if (own < size) {
     std::int64_t index = indices[begin + own];
     std::int64_t row = rowOf(sizes, index);
     bool held = isLegal(sizes, index) && row >= 0 && row < sizes.rows;
-    rows[own] = static_cast<int>(held ? row : sizes.rows);
+    if (found && !isLegal(sizes, index))
+      *found = index;
+    rows[own] =
+        static_cast<int>(held ? (begin + own) / sizes.count * sizes.rows + row
+                              : sizes.batch * sizes.rows);
   }
   __syncthreads();
   if (own >= size)
@@ -184,17 +196,27 @@ __global__ void beginsKernel(const int *sorted, std::int64_t count,
         countBefore(sorted, count, static_cast<int>(v), /*equalToo=*/false));
 }
 
-__global__ void sumRowsKernel(GatherSizes sizes, std::int64_t elements,
-                              const int *begins, const int *places,
-                              const float *dy, float *dtable) {
+/// In a batch `begins` would be as large as the table, so rows are searched
+/// for.
+__global__ void reduceRowsKernel(GatherSizes sizes, ReduceKind kind,
+                                 std::int64_t elements, const int *begins,
+                                 Sorted sorted, const float *dy,
+                                 float *dtable) {
+  std::int64_t count = sizes.batch * sizes.count;
   for (std::int64_t i = cuda::firstIndex(); i < elements;
        i += cuda::indexStride()) {
     std::int64_t at = i / sizes.inner, within = i - at * sizes.inner;
-    std::int64_t outer = at / sizes.rows, row = at - outer * sizes.rows;
-    double sum = 0.0;
-    for (int k = begins[row]; k < begins[row + 1]; ++k)
-      sum += dy[(outer * sizes.count + places[k]) * sizes.inner + within];
-    dtable[i] = static_cast<float>(sum);
+    std::int64_t outer = at / sizes.rows, entry = outer / sizes.outer;
+    auto row = static_cast<int>(at - (outer - entry) * sizes.rows);
+    std::int64_t k = sizes.batch == 1 ? begins[row]
+                                      : countBefore(sorted.rows, count, row,
+                                                    /*equalToo=*/false);
+    double value = neutralOf(kind);
+    for (; k < count && sorted.rows[k] == row; ++k) {
+      std::int64_t place = (outer - entry) * sizes.count + sorted.places[k];
+      value = reducePair(kind, value, dy[place * sizes.inner + within]);
+    }
+    dtable[i] = static_cast<float>(value);
   }
 }
 
@@ -204,7 +226,7 @@ struct Space {
   int *begins;
 
   static std::size_t bytes(const GatherSizes &sizes) {
-    return 4 * aligned(sizes.count * sizeof(int)) +
+    return 4 * aligned(sizes.batch * sizes.count * sizeof(int)) +
            aligned((sizes.rows + 1) * sizeof(int));
   }
 
@@ -215,10 +237,10 @@ struct Space {
       at += aligned(count * sizeof(int));
       return part;
     };
-    now.rows = take(sizes.count);
-    now.places = take(sizes.count);
-    next.rows = take(sizes.count);
-    next.places = take(sizes.count);
+    now.rows = take(sizes.batch * sizes.count);
+    now.places = take(sizes.batch * sizes.count);
+    next.rows = take(sizes.batch * sizes.count);
+    next.places = take(sizes.batch * sizes.count);
     begins = take(sizes.rows + 1);
   }
 };
@@ -236,8 +258,8 @@ static std::unique_ptr<Kernel::State> prepareGather(Device &device,
   auto state = std::make_unique<GatherState>();
   state->sizes = sizes;
   state->elementBytes = elementBytes;
-  state->watch =
-      std::make_unique<IndexWatch>(static_cast<CudaDevice &>(device), sizes);
+  state->watch = std::make_unique<IndexWatch>(static_cast<CudaDevice &>(device),
+                                              "gather", sizes);
   return state;
 }
 
@@ -245,7 +267,7 @@ template <typename Word, typename Index>
 static void launchGather(const GatherState &gather, Stream &stream,
                          const void *table, const Index *indices, void *y) {
   const GatherSizes &sizes = gather.sizes;
-  std::int64_t elements = sizes.outer * sizes.count * sizes.inner;
+  std::int64_t elements = sizes.batch * sizes.outer * sizes.count * sizes.inner;
   cuda::launch(gatherKernel<Word, Index>, cuda::blocksFor(elements),
                cuda::kThreads, 0, stream, sizes, elements,
                static_cast<const Word *>(table), indices,
@@ -287,46 +309,53 @@ void Gather::operator()(Stream &stream, const void *table,
 // Scatter-add
 //===----------------------------------------------------------------------===//
 
-static std::unique_ptr<Kernel::State> prepareScatter(Device &device,
-                                                     const GatherSizes &sizes) {
-  checkGather("scatter_add", sizes);
+static std::unique_ptr<ScatterState> prepareScatter(const char *kernel,
+                                                    const GatherSizes &sizes) {
+  checkGather(kernel, sizes);
   constexpr std::int64_t kMost = std::numeric_limits<int>::max();
-  if (sizes.count > kMost || sizes.rows >= kMost)
-    refuse("scatter_add", "found " + std::to_string(sizes.count) +
-                              " indices and " + std::to_string(sizes.rows) +
-                              " rows, expected less than 2^31 of both");
+  std::int64_t count = sizes.batch * sizes.count,
+               rows = sizes.batch * sizes.rows;
+  if (count > kMost || rows >= kMost)
+    refuse(kernel, "found " + std::to_string(count) + " indices and " +
+                       std::to_string(rows) +
+                       " rows, expected less than 2^31 of both");
   auto state = std::make_unique<ScatterState>();
+  state->name = kernel;
   state->sizes = sizes;
   state->workspace = Space::bytes(sizes);
-  return reserved(device, std::move(state));
+  return state;
 }
 
 template <typename Index>
 static void runScatter(const ScatterState &scatter, Stream &stream,
                        const float *dy, const Index *indices, float *dtable) {
-  stream.run("scatter_add", [&] {
+  stream.run(scatter.name, [&] {
     const GatherSizes &sizes = scatter.sizes;
+    std::int64_t count = sizes.batch * sizes.count;
     Space space(sizes, workspace(stream, scatter.workspace));
-    auto tiles = static_cast<unsigned>((sizes.count + kTile - 1) / kTile);
+    auto tiles = static_cast<unsigned>((count + kTile - 1) / kTile);
     cuda::launch(sortTilesKernel<Index>, tiles, kTile, 0, stream, sizes,
-                 indices, space.now);
-    for (std::int64_t width = kTile; width < sizes.count; width *= 2) {
-      cuda::launch(mergeKernel, cuda::blocksFor(sizes.count), cuda::kThreads, 0,
-                   stream, space.now, space.next, sizes.count, width);
+                 indices, space.now,
+                 scatter.watch ? scatter.watch->word() : nullptr);
+    for (std::int64_t width = kTile; width < count; width *= 2) {
+      cuda::launch(mergeKernel, cuda::blocksFor(count), cuda::kThreads, 0,
+                   stream, space.now, space.next, count, width);
       std::swap(space.now, space.next);
     }
-    cuda::launch(beginsKernel, cuda::blocksFor(sizes.rows + 1), cuda::kThreads,
-                 0, stream, space.now.rows, sizes.count, sizes.rows,
-                 space.begins);
-    std::int64_t elements = sizes.outer * sizes.rows * sizes.inner;
-    cuda::launch(sumRowsKernel, cuda::blocksFor(elements), cuda::kThreads, 0,
-                 stream, sizes, elements, space.begins, space.now.places, dy,
-                 dtable);
+    if (sizes.batch == 1)
+      cuda::launch(beginsKernel, cuda::blocksFor(sizes.rows + 1),
+                   cuda::kThreads, 0, stream, space.now.rows, count, sizes.rows,
+                   space.begins);
+    std::int64_t elements =
+        sizes.batch * sizes.outer * sizes.rows * sizes.inner;
+    cuda::launch(reduceRowsKernel, cuda::blocksFor(elements), cuda::kThreads, 0,
+                 stream, sizes, scatter.kind, elements, space.begins, space.now,
+                 dy, dtable);
   });
 }
 
 ScatterAdd::ScatterAdd(Device &device, const GatherSizes &sizes)
-    : Kernel(prepareScatter(device, sizes)) {}
+    : Kernel(reserved(device, prepareScatter("scatter_add", sizes))) {}
 
 void ScatterAdd::operator()(Stream &stream, const float *dy,
                             const std::int64_t *indices, float *dtable) const {
@@ -336,4 +365,27 @@ void ScatterAdd::operator()(Stream &stream, const float *dy,
 void ScatterAdd::operator()(Stream &stream, const float *dy,
                             const std::int32_t *indices, float *dtable) const {
   runScatter(as<ScatterState>(state), stream, dy, indices, dtable);
+}
+
+static std::unique_ptr<Kernel::State>
+prepareChecked(Device &device, const GatherSizes &sizes, ReduceKind kind) {
+  auto state = prepareScatter("scatter_reduce", sizes);
+  state->kind = kind;
+  state->watch = std::make_unique<IndexWatch>(static_cast<CudaDevice &>(device),
+                                              state->name, sizes);
+  return reserved(device, std::move(state));
+}
+
+ScatterReduce::ScatterReduce(Device &device, const GatherSizes &sizes,
+                             ReduceKind kind)
+    : Kernel(prepareChecked(device, sizes, kind)) {}
+
+void ScatterReduce::operator()(Stream &stream, const float *updates,
+                               const std::int64_t *indices, float *y) const {
+  runScatter(as<ScatterState>(state), stream, updates, indices, y);
+}
+
+void ScatterReduce::operator()(Stream &stream, const float *updates,
+                               const std::int32_t *indices, float *y) const {
+  runScatter(as<ScatterState>(state), stream, updates, indices, y);
 }

@@ -63,6 +63,9 @@ public:
     correct(compute, x, labels, loss);
     gather(compute, x, labels, y);
     scatterAdd(compute, x, labels, y);
+    scatterMax(compute, x, labels, y);
+    cumSum(compute, x, y);
+    topK(compute, x, reinterpret_cast<std::int64_t *>(y));
     transpose(compute, x, y);
     slice(compute, x, y);
     pad(compute, x, y);
@@ -114,6 +117,9 @@ private:
   GatherSizes gatherOf{1, kBatch, kClasses, kBatch, /*limit=*/kBatch};
   Gather gather{device, gatherOf};
   ScatterAdd scatterAdd{device, gatherOf};
+  ScatterReduce scatterMax{device, gatherOf, ReduceKind::max};
+  CumSum cumSum{device, kBatch, kClasses, 1, /*reverse=*/false};
+  TopK topK{device, kBatch, kClasses, 1, /*k=*/2, /*smallest=*/false};
   Transpose transpose{device, {kBatch, kClasses}, {1, 0}};
   Slice slice{device, {kBatch, kClasses}, {0, 1}, {kBatch, 2}, {1, 3}};
   Pad pad{device, {kBatch, kClasses}, {0, 1}, {0, 0}, {0, 1}, 0.0f};

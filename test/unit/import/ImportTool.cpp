@@ -84,8 +84,7 @@ int main(int argc, char **argv) {
   InitLLVM init(argc, argv);
   cl::ParseCommandLineOptions(argc, argv, "import ONNX models\n");
   if (operators)
-    for (StringRef name : importer::operatorNames())
-      outs() << name << "\n";
+    importer::printOperatorTable(outs());
   ImportOptions options;
   if (!readOptions(options)) {
     errs() << "error: --dim takes NAME=N\n";

@@ -9,6 +9,7 @@ partita_add_unit_test(PartitaKernelTests
   ConvTest.cpp
   CopyBoxesTest.cpp
   GatherTest.cpp
+  IndexingTest.cpp
   MovementTest.cpp
   NormalizeTest.cpp
   PoolTest.cpp

@@ -330,8 +330,8 @@ def a18_if_is_refused():
     m.node("If", ["cond"], ["y"], name="branch", then_branch=then,
            else_branch=then)
     m.output("y")
-    return [Variant("if", m, errors=["unsupported op If (node branch)",
-                                     "fixed control flow"])]
+    return [Variant("if", m, errors=["node 'branch' (If): the condition",
+                                     "known at compile time"])]
 
 
 @case

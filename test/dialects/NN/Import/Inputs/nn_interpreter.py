@@ -326,7 +326,21 @@ def matmul(operands, a):
     return product * alpha if alpha != 1.0 else product
 
 
-def gather(table, indices, axis):
+def scatter_reduce(updates, indices, a, shape):
+    y = torch.zeros(shape, dtype=updates.dtype).flatten()
+    places = gather(torch.arange(len(y)).reshape(shape), indices, a["axis"],
+                    a.get("batch_dims", 0))
+    kind, neutral = {"sum": ("sum", 0), "prod": ("prod", 1),
+                     "max": ("amax", -torch.inf),
+                     "min": ("amin", torch.inf)}[a["kind"]]
+    return (y + neutral).scatter_reduce(0, places.flatten(), updates.flatten(),
+                                        kind).reshape(shape)
+
+
+def gather(table, indices, axis, batch_dims):
+    if batch_dims:
+        return torch.stack([gather(t, i, axis - 1, batch_dims - 1)
+                            for t, i in zip(table, indices, strict=True)])
     rows = table.shape[axis]
     flat = torch.where(indices < 0, indices + rows, indices).reshape(-1)
     shape = [*table.shape[:axis], *indices.shape, *table.shape[axis + 1:]]
@@ -379,11 +393,15 @@ UNARY = {
     "softplus": lambda x: torch.logaddexp(x, torch.zeros_like(x)),
     "relu": torch.relu, "floor": torch.floor, "ceil": torch.ceil,
     "round": torch.round, "sign": torch.sign, "not": torch.logical_not,
+    "asin": torch.asin, "acos": torch.acos, "atan": torch.atan,
+    "sinh": torch.sinh, "cosh": torch.cosh, "asinh": torch.asinh,
+    "acosh": torch.acosh, "atanh": torch.atanh,
     "dropout": lambda x: x,
 }
 BINARY = {
     "add": torch.add, "sub": torch.sub, "mul": torch.mul, "div": divide,
     "pow": torch.pow, "max": torch.maximum, "min": torch.minimum,
+    "rem": torch.fmod,
 }
 
 
@@ -414,8 +432,17 @@ def evaluate(name, operands, a, result):
     if name == "concat":
         return torch.cat(operands, a["axis"])
     if name == "gather":
-        return gather(*operands, a["axis"])
+        return gather(*operands, a["axis"], a.get("batch_dims", 0))
+    if name == "scatter_reduce":
+        return scatter_reduce(*operands, a, result.shape)
     x = operands[0]
+    if name == "cumsum":
+        flipped = [a["axis"]] if a.get("reverse") else []
+        return x.flip(flipped).cumsum(a["axis"]).flip(flipped)
+    if name == "top_k":
+        order = x.sort(dim=a["axis"], descending=not a.get("smallest"),
+                       stable=True).indices
+        return order.narrow(a["axis"], 0, result.shape[a["axis"]])
     if name == "max_pool":
         return max_pool(x, a, result)
     if name == "avg_pool":

@@ -1,0 +1,104 @@
+//===- NeededOutputs.cpp - Outputs beside the trained one -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Other outputs are kept for predictions, unless they cannot be computed.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Import/Importer.h"
+
+using namespace llvm;
+using namespace mlir;
+
+namespace partita::nn::importer {
+namespace {
+
+using onnx::ValueInfoProto;
+using Outputs = std::vector<const ValueInfoProto *>;
+
+/// Finding the outputs at fault takes an import each; those beyond this many
+/// are left out untried.
+constexpr size_t kTrialLimit = 16;
+
+/// As the loss chooses: by name, or the first with floating-point elements.
+const ValueInfoProto *findTrained(const Graph &graph, StringRef name,
+                                  MLIRContext *context) {
+  for (const ValueInfoProto *output : graph.getOutputs()) {
+    if (name.empty() && !output->has_type())
+      return nullptr;
+    Type type =
+        elementTypeOf(context, output->type().tensor_type().elem_type());
+    if (name.empty() ? isa_and_nonnull<FloatType>(type)
+                     : output->name() == name)
+      return output;
+  }
+  return nullptr;
+}
+
+/// The first error of an import, which stays unseen; empty when it succeeds.
+std::string firstError(const Graph &graph, MLIRContext *context,
+                       ImportGraph import) {
+  std::string error;
+  ScopedDiagnosticHandler quiet(context, [&](Diagnostic &diagnostic) {
+    if (error.empty() && diagnostic.getSeverity() == DiagnosticSeverity::Error)
+      error = diagnostic.str();
+    return success();
+  });
+  ImportReport report;
+  Reporter reporter(context, "", report.findings);
+  import(graph, reporter, report);
+  return error;
+}
+
+} // namespace
+
+OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
+                                          const ImportOptions &options,
+                                          Reporter &reporter,
+                                          ImportReport &report,
+                                          ImportGraph import) {
+  MLIRContext *context = reporter.getContext();
+  const ValueInfoProto *trained =
+      options.trainedOutput
+          ? findTrained(graph, *options.trainedOutput, context)
+          : nullptr;
+  if (!trained || reporter.failed())
+    return import(graph, reporter, report);
+  Graph least = graph.restrictedTo(trained);
+  if (graph.getOutputs().size() == 1 ||
+      !firstError(least, context, import).empty())
+    return import(least, reporter, report);
+
+  auto obstacle = [&](const Outputs &outputs) {
+    Graph part = graph.restrictedTo(outputs);
+    for (const ValueInfoProto *input : least.getDroppedInputs())
+      if (part.isNeeded(input->name()) &&
+          input->type().tensor_type().shape().dim_size() == 0)
+        return "it needs the input " + quote(input->name()) +
+               ", which has no batch dimension";
+    return firstError(part, context, import);
+  };
+  Outputs kept = graph.getOutputs();
+  std::string common = obstacle(kept);
+  for (auto [i, output] : llvm::enumerate(graph.getOutputs())) {
+    if (common.empty() || output == trained)
+      continue;
+    std::string why = i < kTrialLimit ? obstacle({trained, output}) : common;
+    if (why.empty())
+      continue;
+    llvm::erase(kept, output);
+    (emitWarning(reporter.getFileLoc())
+     << "output " << quote(output->name())
+     << " is left out of predictions; training needs " << quote(trained->name())
+     << " only")
+            .attachNote()
+        << why;
+  }
+  return import(graph.restrictedTo(kept), reporter, report);
+}
+
+} // namespace partita::nn::importer
