@@ -1,6 +1,7 @@
 partita_add_library(PartitaPipelines
   Pipelines.cpp
   LINK PartitaTrain PartitaPlan PartitaPartition PartitaSchedule PartitaVerify
+    PartitaSimplify
   DEPENDS PartitaTrainPassIncGen PartitaPlanPassIncGen
     PartitaPartitionPassIncGen PartitaSchedulePassIncGen
-    PartitaVerifyPassIncGen)
+    PartitaVerifyPassIncGen PartitaSimplifyPassIncGen)

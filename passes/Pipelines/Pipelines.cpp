@@ -20,7 +20,9 @@
 #include "mlir/Transforms/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Plan/Passes.h"
+#include "passes/Plan/PlanReader.h"
 #include "passes/Schedule/Passes.h"
+#include "passes/Simplify/Passes.h"
 #include "passes/Train/Passes.h"
 #include "passes/Verify/Passes.h"
 
@@ -54,12 +56,54 @@ const PhaseEntry &entryOf(Phase phase) {
 // Train
 //===----------------------------------------------------------------------===//
 
+/// Whether a --split rule names dimensions, which are those of the graph as it
+/// was exported.
+bool namesDimensions(StringRef text) {
+  std::string error;
+  std::optional<plan::SplitRule> rule = plan::parseSplitRule(text, error);
+  return rule && !llvm::all_of(rule->items, [](const plan::SplitItem &item) {
+           return plan::isRole(item.what) && item.sizes.empty();
+         });
+}
+
+/// Faults of the options are left to the plan phase, which reports them.
+void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
+  std::string error;
+  plan::GridStyle style = plan::parseGrid(options.grid, options.ranks, error)
+                              .value_or(plan::GridText())
+                              .style;
+  bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
+  // The gradient of a split projection is no single matmul of two factors.
+  bool splits = mayRewrite &&
+                (style == plan::GridStyle::model ||
+                 style == plan::GridStyle::modelAndBatch) &&
+                llvm::none_of(options.syncs, [](StringRef rule) {
+                  return rule.ends_with("factor_broadcast");
+                });
+  std::optional<plan::PlanText> file;
+  if (!options.planFile.empty())
+    file = plan::readPlanFile(options.planFile, [](auto, const auto &) {});
+  auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
+    if (file ? StringRef(file->rewrites).contains(pass->getArgument())
+             : byDefault)
+      manager.addPass(std::move(pass));
+  };
+  add(createFoldTransposes(), mayRewrite);
+  add(createSplitProjections(), splits);
+  add(createUnmergeBatch(), mayRewrite);
+}
+
 void addTrain(OpPassManager &manager, const PipelineOptions &options) {
+  manager.addPass(createDowncastDoubles());
+  addRewrites(manager, options);
+  // Before gradients are taken of what overflows.
+  manager.addPass(createStabilizeNumerics());
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
   loss.loss = options.loss;
   loss.output = options.output;
-  loss.classAxis = options.classAxis;
+  loss.classAxis = options.classAxis.value_or(loss.classAxis);
+  loss.ignoreIndex = options.ignoreIndex.value_or(loss.ignoreIndex);
   manager.addPass(createAppendLoss(loss));
   // Training statistics and masks before gradients are taken of them.
   manager.addPass(createExpandTraining());
@@ -205,6 +249,7 @@ void partita::registerAllPartitaDialects(DialectRegistry &registry) {
 }
 
 void partita::registerAllPartitaPasses() {
+  registerSimplifyPasses();
   registerTrainPasses();
   registerPlanPasses();
   registerPartitionPasses();

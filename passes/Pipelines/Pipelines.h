@@ -31,12 +31,14 @@ std::optional<Phase> parsePhase(llvm::StringRef name);
 
 /// What the phases need to know.
 struct PipelineOptions {
-  /// cross_entropy, mse or output:NAME.
+  /// cross_entropy, causal_lm, bce, mse or output:NAME.
   std::string loss = "cross_entropy";
   /// The model result the loss is taken of; empty: the first.
   std::string output;
-  /// Class dimension of cross_entropy.
-  int64_t classAxis = 1;
+  /// Class dimension of cross_entropy and causal_lm; none: 1 and the last.
+  std::optional<int64_t> classAxis;
+  /// The label that these two ignore; none: -100.
+  std::optional<int64_t> ignoreIndex;
   /// sgd, adam or adamw.
   std::string optimizer = "sgd";
   double lr = 0.01;

@@ -16,6 +16,8 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Plan/Passes.h"
 
+#include <limits>
+
 using namespace mlir;
 using namespace partita;
 using namespace partita::dist;
@@ -113,6 +115,19 @@ public:
     return equals(index, kept, /*isFull=*/true);
   }
 
+  /// Whether the label of a position is not ignored.
+  Value isCounted(Value logits, Value labels) {
+    Value numbers = asNumbers(labels, logits);
+    return builder.create<nn::CompareOp>(loc, nn::Predicate::ge, numbers,
+                                         scalar(logits, 0));
+  }
+
+  Value reweighted(Value x) {
+    Value weight = builder.create<nn::LabelWeightOp>(
+        loc, RankedTensorType::get({}, nn::tensorType(x).getElementType()));
+    return positions<nn::MulOp>({x, weight});
+  }
+
   OpBuilder builder;
   Location loc;
 
@@ -127,6 +142,18 @@ Value expandSoftmax(Expansion &e, Value x) {
   Value sum = e.reduce(nn::ReduceKind::sum, powers);
   Value kept = e.keepAxis(sum);
   return e.full<nn::DivOp>({powers, kept});
+}
+
+/// A fully masked row has the maximum -infinity and the sum 0; any other row
+/// has a sum of at least 1.
+Value expandSafeSoftmax(Expansion &e, Value x) {
+  Value largest = e.reduce(nn::ReduceKind::max, x);
+  Value lowest = e.scalar(x, std::numeric_limits<float>::lowest());
+  Value shift = e.positions<nn::MaxOp>({largest, lowest});
+  Value powers = e.full<nn::ExpOp>(e.full<nn::SubOp>({x, e.keepAxis(shift)}));
+  Value sum = e.reduce(nn::ReduceKind::sum, powers);
+  Value divisor = e.positions<nn::MaxOp>({sum, e.scalar(x, 1)});
+  return e.full<nn::DivOp>({powers, e.keepAxis(divisor)});
 }
 
 Value expandLogSoftmax(Expansion &e, Value x) {
@@ -153,7 +180,8 @@ Value expandLogSoftmaxGrad(Expansion &e, Value y, Value dy) {
   return e.full<nn::SubOp>({dy, scaled});
 }
 
-Value expandCrossEntropy(Expansion &e, Value logits, Value labels) {
+Value expandCrossEntropy(Expansion &e, nn::CrossEntropyOp op) {
+  Value logits = op.getLogits(), labels = op.getLabels();
   Value shifted = e.shifted(logits);
   Value sum = e.sumOfExp(shifted);
   Value log = e.positions<nn::LogOp>(sum);
@@ -161,18 +189,25 @@ Value expandCrossEntropy(Expansion &e, Value logits, Value labels) {
   Value zero = e.scalar(logits, 0);
   Value chosen = e.full<nn::SelectOp>({isLabel, shifted, zero});
   Value picked = e.reduce(nn::ReduceKind::sum, chosen);
-  return e.positions<nn::SubOp>({log, picked});
+  Value losses = e.positions<nn::SubOp>({log, picked});
+  if (op.getReweighted())
+    losses = e.reweighted(losses);
+  return e.positions<nn::SelectOp>({e.isCounted(logits, labels), losses, zero});
 }
 
-Value expandCrossEntropyGrad(Expansion &e, Value logits, Value labels,
-                             double scale) {
+Value expandCrossEntropyGrad(Expansion &e, nn::CrossEntropyGradOp op) {
+  Value logits = op.getLogits(), labels = op.getLabels();
+  Value factor = e.scalar(logits, op.getScale().convertToDouble());
+  if (op.getReweighted())
+    factor = e.reweighted(factor);
+  Value isCounted = e.isCounted(logits, e.keepAxis(labels));
   Value probabilities = expandSoftmax(e, logits);
   Value isLabel = e.isLabel(logits, labels);
   Value one = e.scalar(logits, 1), zero = e.scalar(logits, 0);
   Value hot = e.full<nn::SelectOp>({isLabel, one, zero});
   Value difference = e.full<nn::SubOp>({probabilities, hot});
-  Value factor = e.scalar(logits, scale);
-  return e.full<nn::MulOp>({difference, factor});
+  Value scaled = e.full<nn::MulOp>({difference, factor});
+  return e.full<nn::SelectOp>({isCounted, scaled, zero});
 }
 
 Value expandCorrect(Expansion &e, Value logits, Value labels, int64_t count) {
@@ -234,19 +269,19 @@ private:
              << " that numbers of type " << nn::tensorType(x).getElementType()
              << " can tell apart; leave this dimension whole";
     Value result;
-    if (isa<nn::SoftmaxOp>(op))
-      result = expandSoftmax(e, x);
+    if (auto softmax = dyn_cast<nn::SoftmaxOp>(op))
+      result =
+          softmax.getSafe() ? expandSafeSoftmax(e, x) : expandSoftmax(e, x);
     else if (isa<nn::LogSoftmaxOp>(op))
       result = expandLogSoftmax(e, x);
     else if (isa<nn::SoftmaxGradOp>(op))
       result = expandSoftmaxGrad(e, x, op->getOperand(1));
     else if (isa<nn::LogSoftmaxGradOp>(op))
       result = expandLogSoftmaxGrad(e, x, op->getOperand(1));
-    else if (isa<nn::CrossEntropyOp>(op))
-      result = expandCrossEntropy(e, x, op->getOperand(1));
+    else if (auto loss = dyn_cast<nn::CrossEntropyOp>(op))
+      result = expandCrossEntropy(e, loss);
     else if (auto grad = dyn_cast<nn::CrossEntropyGradOp>(op))
-      result = expandCrossEntropyGrad(e, x, op->getOperand(1),
-                                      grad.getScale().convertToDouble());
+      result = expandCrossEntropyGrad(e, grad);
     else if (isa<nn::CorrectOp>(op))
       result = expandCorrect(e, x, op->getOperand(1), classes);
     else

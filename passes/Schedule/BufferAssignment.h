@@ -113,8 +113,8 @@ struct Storage {
   int64_t groupOffset = 0;
   mlir::Type global;
   dist::LayoutAttr layout;
-  bool isLabel = false;
-  int64_t limit = 0;
+  /// What the buffer of an input says about its values.
+  mlir::DictionaryAttr inputAttributes;
 
   bool isFixed() const { return offset >= 0; }
 };

@@ -360,9 +360,11 @@ void ClassMemory::placeInputs(ArrayRef<func::FuncOp> functions) {
       storage.name = it->first;
       storage.bytes = nn::byteSize(type);
       storage.offset = take(storage.bytes);
-      storage.isLabel = static_cast<bool>(function.getArgAttr(i, "nn.label"));
-      if (auto limit = function.getArgAttrOfType<IntegerAttr>(i, "nn.limit"))
-        storage.limit = limit.getInt();
+      NamedAttrList attributes;
+      for (StringRef name : {"label", "limit", "ignore_index"})
+        if (Attribute value = function.getArgAttr(i, ("nn." + name).str()))
+          attributes.append(name, value);
+      storage.inputAttributes = attributes.getDictionary(type.getContext());
       if (auto global = function.getArgAttrOfType<TypeAttr>(i, "spmd.global"))
         storage.global = global.getValue();
       storage.layout =

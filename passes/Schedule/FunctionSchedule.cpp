@@ -96,7 +96,8 @@ private:
 
   Value declare(spmd::Purpose purpose, StringRef name, int64_t offset,
                 MemRefType type, const Storage *storage) {
-    std::string key;
+    // The empty shards of a parameter and its gradient agree in all else.
+    std::string key = purpose == spmd::Purpose::gradient ? "gradient " : "";
     llvm::raw_string_ostream(key) << offset << ' ' << type << ' ' << name;
     auto it = declared.find(key);
     if (it != declared.end())
@@ -114,10 +115,8 @@ private:
         spmd::PurposeAttr::get(builder.getContext(), purpose),
         builder.getStringAttr(name), builder.getI64IntegerAttr(offset), global,
         layout);
-    if (storage && storage->isLabel)
-      buffer->setAttr("label", builder.getUnitAttr());
-    if (storage && storage->limit > 0)
-      buffer->setAttr("limit", builder.getI64IntegerAttr(storage->limit));
+    if (storage && storage->inputAttributes)
+      buffer->setDiscardableAttrs(storage->inputAttributes);
     declared[key] = buffer;
     declaredNames.insert({purpose, name.str()});
     return buffer;
@@ -128,6 +127,10 @@ private:
     if (storage.purpose == spmd::Purpose::variable ||
         storage.purpose == spmd::Purpose::gradient)
       awaitBucket(classMemory.bucketOf(storage.name));
+    // The certificate counts samples in an input's first buffer.
+    if (auto view = value.getDefiningOp<nn::ReshapeOp>();
+        view && storage.purpose == spmd::Purpose::input)
+      bufferOf(view.getX(), id);
     auto type = nn::tensorType(value);
     return declare(storage.purpose, storage.name, memory.offsetOf(id),
                    MemRefType::get(type.getShape(), type.getElementType()),

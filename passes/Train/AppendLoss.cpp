@@ -30,6 +30,85 @@ namespace {
 constexpr StringLiteral kName = "nn.name";
 constexpr StringLiteral kBatchDim = "nn.batch_dim";
 
+bool holdsIndices(Value value) {
+  Type type = tensorType(value).getElementType();
+  return type.isInteger(32) || type.isInteger(64);
+}
+
+Value withoutReshapes(Value value) {
+  while (auto reshape = value.getDefiningOp<ReshapeOp>())
+    value = reshape.getX();
+  return value;
+}
+
+std::optional<unsigned> findArgument(func::FuncOp function, StringRef name) {
+  for (unsigned i = 0; i < function.getNumArguments(); ++i)
+    if (auto own = function.getArgAttrOfType<StringAttr>(i, kName);
+        own && own == name)
+      return i;
+  return std::nullopt;
+}
+
+/// The argument whose next elements a causal language model predicts.
+FailureOr<unsigned> findTokens(func::FuncOp forward) {
+  if (findArgument(forward, "decoder_input_ids"))
+    return forward.emitError(
+        "causal_lm is for decoder-only models, and this one takes "
+        "'decoder_input_ids'; give the targets as labels with --loss "
+        "cross_entropy --class-axis -1");
+  if (std::optional<unsigned> named = findArgument(forward, "input_ids"))
+    return *named;
+  constexpr StringRef kNoTokens[] = {"attention_mask", "position_ids",
+                                     "token_type_ids"};
+  SmallVector<unsigned> candidates;
+  for (auto [i, argument] : llvm::enumerate(forward.getArguments())) {
+    auto name = forward.getArgAttrOfType<StringAttr>(i, kName);
+    if (name && holdsIndices(argument) &&
+        !llvm::is_contained(kNoTokens, name.getValue()))
+      candidates.push_back(i);
+  }
+  if (candidates.size() == 1)
+    return candidates.front();
+  return forward.emitError()
+         << "causal_lm needs one input of integer tokens, found "
+         << candidates.size()
+         << "; name the tokens 'input_ids' and their mask 'attention_mask'";
+}
+
+/// Whether a linear layer or a softmax over the last dimension gives `value`.
+bool hasClassesLast(Value value) {
+  Operation *op = withoutReshapes(value).getDefiningOp();
+  if (isa_and_nonnull<AddOp>(op))
+    return llvm::any_of(
+               op->getOperands(),
+               [](Value term) {
+                 return withoutReshapes(term).getDefiningOp<MatmulOp>();
+               }) &&
+           shapeOf(op->getResult(0)).back() == shapeOf(value).back();
+  if (isa_and_nonnull<SoftmaxOp, LogSoftmaxOp>(op))
+    return op->getAttrOfType<IntegerAttr>("axis").getInt() + 1 ==
+           tensorType(value).getRank();
+  return isa_and_nonnull<MatmulOp>(op) &&
+         shapeOf(op->getResult(0)).back() == shapeOf(value).back();
+}
+
+Value reshaped(OpBuilder &builder, Location loc, Value x,
+               ArrayRef<int64_t> shape) {
+  return builder.createOrFold<ReshapeOp>(loc, tensorType(x).clone(shape), x);
+}
+
+/// The mean over the dimensions from `first` on.
+Value meanFrom(OpBuilder &builder, Location loc, Value x, int64_t first) {
+  ArrayRef<int64_t> shape = shapeOf(x);
+  if (first >= static_cast<int64_t>(shape.size()))
+    return x;
+  int64_t count = ShapedType::getNumElements(shape.drop_front(first));
+  SmallVector<int64_t> axes =
+      llvm::to_vector(llvm::seq<int64_t>(first, shape.size()));
+  return builder.create<ReduceOp>(loc, ReduceKind::sum, x, axes,
+                                  1.0 / std::max<int64_t>(count, 1));
+}
+
 struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
   using AppendLossBase::AppendLossBase;
 
@@ -47,12 +126,15 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
     bool perSample = hasSamples(forward.getResultTypes()[resultIndex]);
     if (!perSample && failed(checkBatchLoss(forward)))
       return signalPassFailure();
+    if (failed(checkLabels(forward)))
+      return signalPassFailure();
     OpBuilder builder(forward);
-    func::FuncOp step = clone(builder, forward, "step");
-    if (failed(finishStep(step)))
-      return signalPassFailure();
-    if (perSample && failed(finishEval(clone(builder, forward, "eval"))))
-      return signalPassFailure();
+    finishStep(clone(builder, forward, "step"));
+    func::FuncOp eval = clone(builder, forward, "eval");
+    if (perSample)
+      finishEval(eval);
+    else
+      finishBatchEval(eval);
     finishPredict(clone(builder, forward, "predict"));
     forward.erase();
     module->setAttr("partita.loss", builder.getStringAttr(loss));
@@ -60,8 +142,20 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
 
 private:
   unsigned resultIndex = 0;
+  /// The class dimension of that result.
+  int64_t axis = 0;
+  /// Whether @eval could not take the model's own loss apart into samples.
+  bool evaluatesBatches = false;
   /// Samples in the batch; none where no argument has a batch dimension.
   std::optional<int64_t> batch;
+
+  bool hasClassLabels() const {
+    return loss == "cross_entropy" || loss == "causal_lm";
+  }
+
+  Value chosenResult(func::FuncOp function) const {
+    return function.front().getTerminator()->getOperand(resultIndex);
+  }
 
   static func::FuncOp clone(OpBuilder &builder, func::FuncOp forward,
                             StringRef name) {
@@ -112,9 +206,10 @@ private:
     bool isOutputLoss = named.consume_front("output:");
     if (isOutputLoss)
       wanted = named;
-    if (!isOutputLoss && loss != "cross_entropy" && loss != "mse")
-      return forward.emitError() << "unknown loss '" << loss
-                                 << "'; use cross_entropy, mse or output:NAME";
+    if (!isOutputLoss && !hasClassLabels() && loss != "bce" && loss != "mse")
+      return forward.emitError()
+             << "unknown loss '" << loss
+             << "'; use cross_entropy, causal_lm, bce, mse or output:NAME";
     std::string names;
     for (unsigned i = 0, e = forward.getNumResults(); i < e; ++i) {
       StringRef name = resultName(forward, i);
@@ -139,8 +234,8 @@ private:
 
   /// The value a loss starts from: the chosen result, before a softmax that
   /// the cross-entropy contains anyway.
-  Value lossOperand(func::FuncOp function, int64_t axis) {
-    Value value = function.front().getTerminator()->getOperand(resultIndex);
+  Value lossOperand(func::FuncOp function) {
+    Value value = chosenResult(function);
     if (auto softmax = value.getDefiningOp<SoftmaxOp>();
         softmax && static_cast<int64_t>(softmax.getAxis()) == axis)
       return softmax.getX();
@@ -150,30 +245,114 @@ private:
     return value;
   }
 
-  FailureOr<int64_t> findClassAxis(func::FuncOp function) {
-    auto type = cast<RankedTensorType>(function.getResultTypes()[resultIndex]);
-    int64_t axis = classAxis < 0 ? classAxis + type.getRank() : classAxis;
-    if (type.getRank() < 2 || axis < 1 || axis >= type.getRank())
-      return function.emitError()
-             << "cross-entropy over class axis " << int64_t(classAxis)
-             << " of output '" << resultName(function, resultIndex)
-             << "' with type " << type
-             << "; the class axis must be a dimension after the batch, choose "
-                "it by --class-axis";
-    return axis;
+  LogicalResult checkLabels(func::FuncOp forward) {
+    if (!hasClassLabels())
+      return success();
+    if (failed(findClassAxis(forward)))
+      return failure();
+    if (loss == "causal_lm")
+      return chooseTokens(forward);
+    adviseOnClasses(forward);
+    return success();
+  }
+
+  LogicalResult findClassAxis(func::FuncOp function) {
+    auto type = tensorType(chosenResult(function));
+    int64_t wanted = classAxis;
+    if (wanted == kDefaultClassAxis)
+      wanted = loss == "causal_lm" ? -1 : 1;
+    axis = wanted < 0 ? wanted + type.getRank() : wanted;
+    if (axis >= 1 && axis < type.getRank())
+      return success();
+    return function.emitError()
+           << "cross-entropy over class axis " << wanted << " of output '"
+           << resultName(function, resultIndex) << "' with type " << type
+           << "; the class axis must be a dimension after the batch, choose "
+              "it by --class-axis"
+           << (type.getRank() == 1
+                   ? "; one number per sample takes --loss bce or mse"
+                   : "");
+  }
+
+  /// Points out a cross-entropy that is valid but hardly what was meant.
+  void adviseOnClasses(func::FuncOp forward) {
+    Value result = chosenResult(forward);
+    ArrayRef<int64_t> shape = shapeOf(result);
+    StringRef name = resultName(forward, resultIndex);
+    if (classAxis == kDefaultClassAxis && shape.size() > 2 &&
+        hasClassesLast(result)) {
+      // With equal sizes the shape of the labels will not reveal the mistake.
+      InFlightDiagnostic advice = llvm::all_equal(shape.drop_front())
+                                      ? emitWarning(forward.getLoc())
+                                      : emitRemark(forward.getLoc());
+      advice << "dimension 1 of output '" << name << "' with type "
+             << result.getType()
+             << " is taken for the classes, but they seem to come last";
+      advice.attachNote() << "choose by --class-axis -1 or --class-axis 1, or "
+                             "predict next tokens by --loss causal_lm";
+    } else if (shape[axis] == 1) {
+      emitWarning(forward.getLoc())
+          << "output '" << name
+          << "' has one class, so its cross-entropy is always 0; use --loss "
+             "bce for a yes/no target or --loss mse for a number";
+    }
+  }
+
+  /// Notes which input the runtime makes the labels of causal_lm from.
+  LogicalResult chooseTokens(func::FuncOp forward) {
+    FailureOr<unsigned> index = findTokens(forward);
+    if (failed(index))
+      return failure();
+    auto name = forward.getArgAttrOfType<StringAttr>(*index, kName);
+    Value tokens = forward.getArgument(*index), logits = chosenResult(forward);
+    ArrayRef<int64_t> shape = shapeOf(tokens);
+    if (!holdsIndices(tokens) || shape.size() != 2 || shape[1] < 2 ||
+        !llvm::equal(shape, withoutAxes(shapeOf(logits), axis)))
+      return forward.emitError()
+             << "causal_lm needs integer tokens [batch, sequence], at least 2 "
+                "in a sequence, and logits [batch, sequence, vocabulary]; "
+                "found input '"
+             << name.getValue() << "' with type " << tokens.getType()
+             << " and output '" << resultName(forward, resultIndex)
+             << "' with type " << logits.getType()
+             << "; choose the logits by --output";
+    std::optional<unsigned> mask = findArgument(forward, "attention_mask");
+    if (mask && shapeOf(forward.getArgument(*mask)) != shape)
+      return forward.emitError()
+             << "causal_lm needs an 'attention_mask' shaped as the tokens, "
+             << tokens.getType() << ", found "
+             << forward.getArgumentTypes()[*mask]
+             << "; give the targets as labels with --loss cross_entropy "
+                "--class-axis -1";
+    for (unsigned i = 0; !mask && i < forward.getNumArguments(); ++i)
+      if (auto other = forward.getArgAttrOfType<StringAttr>(i, kName);
+          other && other.getValue().contains_insensitive("mask"))
+        emitWarning(forward.getLoc())
+            << "causal_lm does not read padding from input '"
+            << other.getValue()
+            << "'; add attention_mask.npy to the data, 0 at padding, or name "
+               "the padding token by --ignore-index";
+    getOperation()->setAttr(kTokenInputAttr, name);
+    return success();
   }
 
   /// Appends the labels argument of the given type.
-  static Value addLabels(func::FuncOp function, RankedTensorType type,
-                         int64_t limit) {
+  Value addLabels(func::FuncOp function, RankedTensorType type, int64_t limit) {
     OpBuilder builder(function.getContext());
+    // A model that takes the labels itself gets them as they are in the file.
+    std::string name = "labels";
+    while (findArgument(function, name))
+      name += "_";
     SmallVector<NamedAttribute> attributes = {
-        builder.getNamedAttr(kName, builder.getStringAttr("labels")),
+        builder.getNamedAttr(kName, builder.getStringAttr(name)),
         builder.getNamedAttr(kBatchDim, builder.getI64IntegerAttr(0)),
         builder.getNamedAttr("nn.label", builder.getUnitAttr())};
     if (limit > 0)
       attributes.push_back(
           builder.getNamedAttr("nn.limit", builder.getI64IntegerAttr(limit)));
+    if (hasClassLabels())
+      attributes.push_back(builder.getNamedAttr(
+          kIgnoreIndexAttr, builder.getI64IntegerAttr(ignoreIndex)));
     function.insertArgument(function.getNumArguments(), type,
                             builder.getDictionaryAttr(attributes),
                             function.getLoc());
@@ -194,89 +373,135 @@ private:
     function.setResAttrsAttr(builder.getArrayAttr(attributes));
   }
 
-  /// Per-position losses at the end of `function` and, for cross-entropy, the
+  /// Per-position losses at the end of `function` and, for classes, the
   /// operands that tell right from wrong predictions.
   struct Positions {
     Value losses;
-    Value logits;
-    Value labels;
-    int64_t axis = 0;
+    Value logits = {};
+    Value labels = {};
   };
-  FailureOr<Positions> buildLosses(func::FuncOp function) {
+  Positions buildLosses(func::FuncOp function) {
     OpBuilder builder(function.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    Positions result;
-    if (loss == "cross_entropy") {
-      FailureOr<int64_t> axis = findClassAxis(function);
-      if (failed(axis))
-        return failure();
-      Value logits = lossOperand(function, *axis);
+    if (hasClassLabels()) {
+      Value logits = lossOperand(function);
       auto type = tensorType(logits);
-      auto labelType = RankedTensorType::get(
-          withoutAxes(type.getShape(), *axis), builder.getI64Type());
-      result.logits = logits;
-      result.axis = *axis;
-      result.labels = addLabels(function, labelType, type.getDimSize(*axis));
-      result.losses = builder.create<CrossEntropyOp>(
-          loc, logits, result.labels, builder.getI64IntegerAttr(*axis));
-      return result;
+      auto labelType = RankedTensorType::get(withoutAxes(type.getShape(), axis),
+                                             builder.getI64Type());
+      Value labels = addLabels(function, labelType, type.getDimSize(axis));
+      Value losses = builder.create<CrossEntropyOp>(
+          loc, logits, labels, axis,
+          /*reweighted=*/function.getName() == "step");
+      return {losses, logits, labels};
     }
-    Value value = function.front().getTerminator()->getOperand(resultIndex);
+    Value value = chosenResult(function);
+    if (loss == "bce") {
+      if (auto sigmoid = withoutReshapes(value).getDefiningOp<SigmoidOp>())
+        value = reshaped(builder, loc, sigmoid.getX(), shapeOf(value));
+      Value target = addLabels(function, tensorType(value), /*limit=*/2);
+      // (1 - t) x + softplus(-x), which overflows for no logit.
+      Value one =
+          scalarConstant(builder, loc, tensorType(value).getElementType(), 1);
+      Value linear = builder.create<MulOp>(
+          loc, builder.create<SubOp>(loc, one, target), value);
+      Value soft = builder.create<SoftplusOp>(
+          loc, builder.create<NegOp>(loc, value).getY());
+      return {builder.create<AddOp>(loc, linear, soft), value, target};
+    }
     if (loss == "mse") {
       Value target = addLabels(function, tensorType(value), /*limit=*/0);
       Value difference = builder.create<SubOp>(loc, value, target);
-      result.losses = builder.create<MulOp>(loc, difference, difference);
-      return result;
+      return {builder.create<MulOp>(loc, difference, difference)};
     }
-    result.losses = value;
-    return result;
+    return {value};
   }
 
-  LogicalResult finishStep(func::FuncOp step) {
-    FailureOr<Positions> positions = buildLosses(step);
-    if (failed(positions))
-      return failure();
+  void finishStep(func::FuncOp step) {
+    Value losses = buildLosses(step).losses;
     OpBuilder builder(step.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    auto type = tensorType(positions->losses);
-    SmallVector<int64_t> axes =
-        llvm::to_vector(llvm::seq<int64_t>(0, type.getRank()));
-    Value mean = positions->losses;
-    if (!axes.empty())
-      mean = builder.create<ReduceOp>(
-          loc, ReduceKind::sum, positions->losses, axes,
-          1.0 / std::max<int64_t>(type.getNumElements(), 1));
-    setResults(step, mean, {"loss"});
-    return success();
+    setResults(step, meanFrom(builder, loc, losses, 0), {"loss"});
   }
 
-  LogicalResult finishEval(func::FuncOp eval) {
-    FailureOr<Positions> positions = buildLosses(eval);
-    if (failed(positions))
-      return failure();
+  Value buildHits(OpBuilder &builder, Location loc,
+                  const Positions &positions) {
+    if (hasClassLabels())
+      return builder.create<CorrectOp>(loc, positions.logits, positions.labels,
+                                       axis);
+    auto type = tensorType(positions.logits);
+    auto isAbove = [&](Value x, double bound) -> Value {
+      return builder.create<CompareOp>(
+          loc, Predicate::gt, x,
+          scalarConstant(builder, loc, type.getElementType(), bound));
+    };
+    Value predicted = isAbove(positions.logits, 0);
+    Value actual = isAbove(positions.labels, 0.5);
+    Value agree =
+        builder.create<CompareOp>(loc, Predicate::eq, predicted, actual);
+    return builder.create<CastOp>(loc, type, agree);
+  }
+
+  void finishEval(func::FuncOp eval) {
+    Positions positions = buildLosses(eval);
     OpBuilder builder(eval.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    if (positions->logits) {
-      Value hits =
-          builder.create<CorrectOp>(loc, positions->logits, positions->labels,
-                                    builder.getI64IntegerAttr(positions->axis));
-      setResults(eval, {positions->losses, hits}, {"losses", "hits"});
-      return success();
-    }
+    if (positions.logits)
+      return setResults(eval,
+                        {positions.losses, buildHits(builder, loc, positions)},
+                        {"losses", "hits"});
     // One number per sample: the mean over what belongs to it.
-    auto type = tensorType(positions->losses);
-    Value losses = positions->losses;
-    if (type.getRank() > 1) {
-      SmallVector<int64_t> axes =
-          llvm::to_vector(llvm::seq<int64_t>(1, type.getRank()));
-      int64_t count = 1;
-      for (int64_t axis : axes)
-        count *= type.getDimSize(axis);
-      losses = builder.create<ReduceOp>(loc, ReduceKind::sum, losses, axes,
-                                        1.0 / std::max<int64_t>(count, 1));
+    setResults(eval, meanFrom(builder, loc, positions.losses, 1), {"losses"});
+  }
+
+  /// The sum that makes the one number `value` of rows for each sample, or
+  /// null.
+  ReduceOp sumOverSamples(Value value) const {
+    auto sum = withoutReshapes(value).getDefiningOp<ReduceOp>();
+    if (!sum || sum.getKind() != ReduceKind::sum ||
+        tensorType(value).getNumElements() != 1)
+      return {};
+    ArrayRef<int64_t> shape = shapeOf(sum.getX());
+    return !shape.empty() && *batch > 0 && shape[0] % *batch == 0 ? sum
+                                                                  : ReduceOp();
+  }
+
+  /// Evaluates a loss that the model reduces over the batch. Its terms are
+  /// returned by sample where they can be found, so that the mean over a data
+  /// set does not depend on how that falls into batches.
+  void finishBatchEval(func::FuncOp eval) {
+    OpBuilder builder(eval.front().getTerminator());
+    Location loc = NameLoc::get(builder.getStringAttr("loss"));
+    // Numbers whose mean is the sum.
+    auto bySample = [&](ReduceOp sum) -> Value {
+      int64_t terms = tensorType(sum.getX()).getNumElements();
+      Value rows = reshaped(builder, loc, sum.getX(), {*batch, terms / *batch});
+      Value means = meanFrom(builder, loc, rows, 1);
+      double scale = sum.getScale().convertToDouble() * terms;
+      return builder.create<MulOp>(
+          loc, means,
+          scalarConstant(builder, loc, tensorType(rows).getElementType(),
+                         scale));
+    };
+    Value value = withoutReshapes(chosenResult(eval));
+    if (ReduceOp sum = sumOverSamples(value))
+      return setResults(eval, bySample(sum), {"losses"});
+    if (auto mean = value.getDefiningOp<DivOp>()) {
+      Value divisor = mean.getB();
+      // The importer's guard against a batch without labels.
+      if (auto guard = divisor.getDefiningOp<SelectOp>();
+          guard && guard.getLoc() == mean.getLoc())
+        divisor = guard.getB();
+      ReduceOp losses = sumOverSamples(mean.getA());
+      ReduceOp weights = sumOverSamples(divisor);
+      if (losses && weights)
+        return setResults(eval, {bySample(losses), bySample(weights)},
+                          {"losses", "weights"});
     }
-    setResults(eval, losses, {"losses"});
-    return success();
+    evaluatesBatches = true;
+    Value mean = meanFrom(builder, loc, value, 0);
+    Value each = builder.create<BroadcastOp>(
+        loc, tensorType(mean).clone(ArrayRef<int64_t>(*batch)), mean);
+    setResults(eval, each, {"losses"});
   }
 
   /// Leaves out of @predict what has no row per sample: it would be another
@@ -295,10 +520,11 @@ private:
           << " is left out of predictions: its first dimension is not the "
              "batch of "
           << *batch << " samples";
-      if (i == resultIndex)
+      if (i == resultIndex && evaluatesBatches)
         warning.attachNote()
-            << "it is the loss of a whole batch, not of each sample, so that "
-               "the program cannot evaluate (--eval)";
+            << "it is no plain sum or mean over samples, so --eval averages "
+               "the losses of whole batches and fills the last one with "
+               "samples from the beginning";
     }
     exit->eraseOperands(left);
     predict.eraseResults(left);

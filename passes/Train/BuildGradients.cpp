@@ -30,6 +30,13 @@ bool isFloat(Value value) {
   return isa<FloatType>(tensorType(value).getElementType());
 }
 
+bool isSumOfMatmuls(Value value) {
+  Operation *op = value.getDefiningOp();
+  while (isa_and_nonnull<ReshapeOp, TransposeOp, AddOp>(op))
+    op = op->getOperand(0).getDefiningOp();
+  return isa_and_nonnull<MatmulOp>(op);
+}
+
 /// The gradient of the loss by every value that depends on a parameter.
 class ReverseSweep {
 public:
@@ -77,7 +84,7 @@ private:
         auto variable = SymbolTable::lookupNearestSymbolFrom<VariableOp>(
             read, read.getVariableAttr());
         depends = variable && variable.getRole() == Role::parameter;
-      } else {
+      } else if (!isa<StopGradientOp>(op)) {
         depends = llvm::any_of(op.getOperands(), [&](Value operand) {
           return dependents.contains(operand);
         });
@@ -122,6 +129,15 @@ private:
 
   void accumulate(OpBuilder &builder, Value value, Value gradient) {
     Value &sum = gradients[value];
+    // Under tensor parallelism matmuls give partial sums. Added to each other
+    // before the residual, they need one all-reduce instead of one each.
+    auto earlier = sum ? sum.getDefiningOp<AddOp>() : AddOp();
+    if (earlier && earlier->use_empty() && isSumOfMatmuls(gradient) &&
+        isSumOfMatmuls(earlier.getB()) && !isSumOfMatmuls(earlier.getA())) {
+      gradient =
+          builder.create<AddOp>(gradient.getLoc(), earlier.getB(), gradient);
+      sum = earlier.getA();
+    }
     sum = sum ? builder.create<AddOp>(gradient.getLoc(), sum, gradient)
               : gradient;
   }
@@ -191,6 +207,7 @@ struct BuildGradientsPass
       appendUpdate(step, name, gradient);
     numParameters = sweep.getParameterGradients().size();
     freezeUnreached(module, sweep);
+    eraseGradientStops(module);
     eraseDead(step);
     OpBuilder builder(module.getContext());
     module->setAttr("partita.optimizer", builder.getStringAttr(optimizer));
@@ -278,6 +295,19 @@ private:
                                 "value";
       variable.setRole(Role::constant);
     }
+  }
+
+  static void eraseGradientStops(ModuleOp module) {
+    module.walk([](Operation *op) {
+      // A select between a value and its stopped twin only masked a gradient.
+      auto select = dyn_cast<SelectOp>(op);
+      bool isTwin = select && select.getA() == select.getB() &&
+                    select.getA().getType() == select.getType();
+      if (!isTwin && !isa<StopGradientOp>(op))
+        return;
+      op->getResult(0).replaceAllUsesWith(op->getOperands().back());
+      op->erase();
+    });
   }
 
   /// Gradient rules may build values that nobody needs.

@@ -7,5 +7,6 @@ partita_add_library(PartitaTrain
   BuildGradients.cpp
   ExpandTraining.cpp
   NarrowProducts.cpp
+  StabilizeNumerics.cpp
   LINK PartitaNN
   DEPENDS PartitaTrainPassIncGen)

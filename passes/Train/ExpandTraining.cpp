@@ -51,15 +51,16 @@ Statistics buildStatistics(OpBuilder &builder, Location loc, Value x,
   return statistics;
 }
 
-/// running = running * momentum + batch * (1 - momentum)
+/// running = running * momentum + batch * (1 - momentum) * correction
 void updateRunning(OpBuilder &builder, Location loc, Value running, Value batch,
-                   double momentum) {
+                   double momentum, double correction = 1.0) {
   auto read = running.getDefiningOp<ReadOp>();
   Type element = tensorType(running).getElementType();
   Value kept = builder.create<MulOp>(
       loc, running, scalarConstant(builder, loc, element, momentum));
   Value added = builder.create<MulOp>(
-      loc, batch, scalarConstant(builder, loc, element, 1.0 - momentum));
+      loc, batch,
+      scalarConstant(builder, loc, element, (1.0 - momentum) * correction));
   Value next = builder.create<AddOp>(loc, kept, added);
   builder.create<AssignOp>(loc, read.getVariableAttr(), next);
 }
@@ -85,7 +86,10 @@ Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training) {
   Value y = normalize(builder, op, used.mean, used.variance);
   double momentum = op.getMomentum().convertToDouble();
   updateRunning(builder, loc, op.getMean(), kept.mean, momentum);
-  updateRunning(builder, loc, op.getVariance(), kept.variance, momentum);
+  auto count = static_cast<double>(
+      ShapedType::getNumElements(withoutAxes(shapeOf(op.getX()), {1})));
+  updateRunning(builder, loc, op.getVariance(), kept.variance, momentum,
+                op.getUnbiased() && count > 1 ? count / (count - 1) : 1.0);
   return y;
 }
 

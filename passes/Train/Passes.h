@@ -18,6 +18,9 @@
 
 namespace partita {
 
+/// The class axis where the user has named none.
+inline constexpr int64_t kDefaultClassAxis = INT64_MIN;
+
 #define GEN_PASS_DECL
 #include "passes/Train/Passes.h.inc"
 

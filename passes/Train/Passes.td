@@ -13,24 +13,67 @@
 
 include "mlir/Pass/PassBase.td"
 
+def StabilizeNumerics : Pass<"partita-stabilize-numerics", "::mlir::ModuleOp"> {
+  let summary = "replace exported formulas by forms that stay finite";
+  let description = [{
+    What: a softmax whose NaN are replaced by 0 becomes a `safe` one; where it
+    was `safe` before, it is PyTorch's attention with a boolean mask, which
+    then adds -infinity. The softmax of a batched matmul plus a mask is `safe`,
+    too. log(sigmoid(x)) and log(exp(x) + exp(y)) are computed
+    by softplus, and atan(y / x) from x / y where that is smaller.
+    Operations that become unused are left to CSE.
+
+    Needs: a module after import.
+
+    Holds afterwards: these formulas and their gradients are finite wherever
+    those of the PyTorch functions that they stand for are.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<4x3xf32>) -> tensor<4x3xf32> {
+      %p = nn.sigmoid %x : tensor<4x3xf32>
+      %y = nn.log %p : tensor<4x3xf32>
+      return %y : tensor<4x3xf32>
+    }
+    ```
+    becomes
+    ```mlir
+    func.func @forward(%x: tensor<4x3xf32>) -> tensor<4x3xf32> {
+      %p = nn.sigmoid %x : tensor<4x3xf32>
+      %n = nn.neg %x : tensor<4x3xf32>
+      %s = nn.softplus %n : tensor<4x3xf32>
+      %y = nn.neg %s : tensor<4x3xf32>
+      return %y : tensor<4x3xf32>
+    }
+    ```
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
   let summary = "make @step, @eval and @predict of @forward";
   let description = [{
     What: replaces `@forward` by three copies. `@step` returns the mean loss
     over the global batch, `@eval` the loss of every sample and position and,
-    for cross-entropy, whether it was predicted right; `@predict` returns the
-    model's results. Labels become an argument named `labels`. A softmax that
-    ends the model is left out of the loss, which contains it.
+    for classes, whether it was predicted right; `@predict` returns the
+    model's results. Labels become an argument named `labels`; for causal_lm
+    the runtime fills it from the input that `partita.token_input` names. A
+    softmax or, for bce, a sigmoid that ends the model is left out of the loss,
+    which contains it.
 
     The batch is the first argument's dimension `nn.batch_dim`. A result whose
     first dimension is not as long has no row per sample: `@predict` leaves it
-    out, with a warning. Where it is the loss (output:NAME), there is no
-    `@eval`.
+    out, with a warning. Where it is the loss (output:NAME), `@eval` returns
+    the terms of its final sum or mean, or else the batch's loss for each
+    sample.
 
     Needs: a module after import.
 
-    Holds afterwards: `@step`, `@predict` and, where the loss is one per sample,
-    `@eval`; no `@forward`. Results of `@predict` begin with the batch.
+    Holds afterwards: `@step`, `@eval` and `@predict`; no `@forward`. Results
+    of the last two begin with the batch.
 
     Example (loss=cross_entropy):
 
@@ -45,7 +88,7 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     ```mlir
     func.func @step(%x: tensor<4x3xf32> {...}, %labels: tensor<4xi64> {...}) -> tensor<f32> {
       %y = nn.relu %x : tensor<4x3xf32>
-      %l = nn.cross_entropy %y, %labels {axis = 1 : i64} : tensor<4x3xf32>, tensor<4xi64>
+      %l = nn.cross_entropy %y, %labels {axis = 1 : i64, reweighted} : tensor<4x3xf32>, tensor<4xi64>
       %m = nn.reduce sum %l {axes = array<i64: 0>, scale = 2.500000e-01 : f64} : tensor<4xf32>
       return %m : tensor<f32>
     }
@@ -53,15 +96,18 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
 
     Refuses: a model without a floating-point result, a class axis that is no
     dimension of it, an unknown loss, an output name that does not exist,
-    labels for a result that does not begin with the batch.
+    labels for a result that does not begin with the batch, causal_lm without a
+    token input that fits the result.
   }];
   let options = [
     Option<"loss", "loss", "std::string", "\"cross_entropy\"",
-           "cross_entropy, mse or output:NAME">,
+           "cross_entropy, causal_lm, bce, mse or output:NAME">,
     Option<"output", "output", "std::string", "\"\"",
            "the result the loss is taken of; default: the first">,
-    Option<"classAxis", "class-axis", "int64_t", "1",
-           "the class dimension of cross_entropy; negative counts from the end">
+    Option<"classAxis", "class-axis", "int64_t", "::partita::kDefaultClassAxis",
+           "the class dimension; default: 1, for causal_lm the last">,
+    Option<"ignoreIndex", "ignore-index", "int64_t", "-100",
+           "the label that cross_entropy and causal_lm ignore">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }

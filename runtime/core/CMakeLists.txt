@@ -13,6 +13,7 @@ partita_add_runtime_library(PartitaRuntimeCore
   Failure.cpp
   File.cpp
   Json.cpp
+  Labels.cpp
   Loader.cpp
   NpyFile.cpp
   Options.cpp

@@ -13,6 +13,7 @@
 
 #include "core/Options.h"
 
+#include "core/Labels.h"
 #include "core/Samples.h"
 
 #include <algorithm>
@@ -339,15 +340,19 @@ std::string partita::helpText(const Program &program,
           " --data DIR ...   ranks are processes\n\n";
   text += "Files in DIR, one row per sample:\n";
   for (const Input &input : program.inputs) {
+    if (isNextTokens(program, input))
+      continue;
     Dims dims(input.tensor.dims.begin() + 1, input.tensor.dims.end());
     std::string shape = toString(dims);
     shape.insert(1, dims.empty() ? "samples" : "samples, ");
     text += "  " + dataFileOf(program, input) + "  " + shape + " of " +
             nameOf(input.tensor.type);
-    if (input.tensor.type == DType::f32)
+    if (input.tensor.type == DType::f32 && !isBinaryTarget(input))
       text += " (u8 is divided by 255)";
     if (input.limit > 0)
       text += ", values 0 to " + std::to_string(input.limit - 1);
+    if (input.ignoreIndex)
+      text += ", " + std::to_string(*input.ignoreIndex) + " is ignored";
     text += "\n";
   }
   for (const OptionGroup &group : optionTable(program)) {

@@ -113,6 +113,7 @@ int RankRun::run() {
     metrics = std::make_unique<Metrics>(job.options.metrics);
   if (talks())
     greet();
+  scanLabels();
   if (job.options.trains())
     train();
   if (job.options.checkReplicas)
@@ -173,6 +174,43 @@ void RankRun::greet() const {
 // Training
 //===----------------------------------------------------------------------===//
 
+void RankRun::scanLabels() {
+  const Options &options = job.options;
+  auto inFileOrder = [](std::int64_t place) { return place; };
+  std::int64_t samples = job.training.samples, batch = program.globalBatch;
+  if (options.trains() && samples >= batch) {
+    StepPlan plan = planSteps(options, samples, batch);
+    // A short run does not wait for all labels of a large data set.
+    bool isShort = plan.all < plan.perEpoch;
+    SampleOrder order(options.seed, 0, samples, isShort && options.shuffle);
+    signal = trainingLabels.scan(
+        program, job.training, isShort ? plan.all * batch : samples,
+        [&](std::int64_t place) { return order.at(place); }, world, log);
+  }
+  if (options.eval && !signal)
+    signal =
+        evaluationLabels.scan(program, job.evaluation, job.evaluation.samples,
+                              inFileOrder, world, log);
+}
+
+void RankRun::weighLabels(std::int64_t step, std::int64_t perEpoch,
+                          ProgressLine &progress) {
+  std::int64_t batch = program.globalBatch;
+  std::int64_t begin = (step - 1) % perEpoch * batch;
+  SampleOrder order(job.options.seed, (step - 1) / perEpoch,
+                    job.training.samples, job.options.shuffle);
+  double share = trainingLabels.countedShare(
+      batch, [&](std::int64_t place) { return order.at(begin + place); });
+  rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
+  if (share > 0 || !first() || std::exchange(warnedOfIgnoredBatch, true))
+    return;
+  progress.finish();
+  std::fprintf(stderr,
+               "warning: all labels of step %lld are ignored; such steps have "
+               "loss 0 and gradients 0\n",
+               static_cast<long long>(step));
+}
+
 void RankRun::train() {
   const Options &options = job.options;
   std::int64_t samples = job.training.samples, batch = program.globalBatch;
@@ -212,6 +250,7 @@ void RankRun::train() {
     log.beginStep(step);
     if (loader)
       takeInputs(*loader);
+    weighLabels(step, plan.perEpoch, progress);
     rank.stepIndex = step;
     ++rank.updateIndex;
     if (usesGraphs)
@@ -522,7 +561,10 @@ void RankRun::evaluate() {
   forEvaluationBatches(
       [&](std::int64_t number) { issue("eval", number, &RankProgram::eval); },
       [&](std::int64_t, std::int64_t counting) {
-        add(*program.evalLoss, counting, sums[0], &sums[2]);
+        add(*program.evalLoss, counting, sums[0],
+            program.evalWeights ? nullptr : &sums[2]);
+        if (program.evalWeights)
+          add(*program.evalWeights, counting, sums[2], nullptr);
         if (program.evalCorrect)
           add(*program.evalCorrect, counting, sums[1], nullptr);
       });
@@ -532,6 +574,11 @@ void RankRun::evaluate() {
   world.sum(sums, 3);
   if (!first())
     return;
+  sums[2] -= double(evaluationLabels.ignored());
+  if (sums[2] == 0)
+    std::fprintf(stderr,
+                 "warning: all labels of %s are ignored; it has no mean loss\n",
+                 job.evaluation.name.c_str());
   double loss = sums[0] / sums[2], accuracy = sums[1] / sums[2];
   metrics->evaluation(stepsDone, loss, accuracy,
                       program.evalCorrect.has_value(), job.evaluation.samples);

@@ -14,6 +14,7 @@
 #ifndef PARTITA_CORE_RANKRUN_H
 #define PARTITA_CORE_RANKRUN_H
 
+#include "core/Labels.h"
 #include "core/Loader.h"
 #include "core/Options.h"
 #include "core/RankLog.h"
@@ -84,6 +85,11 @@ private:
   void greet() const;
   /// Whether the device is to keep the work of a step and repeat it.
   bool repeatsSteps() const;
+  /// Checks and counts the labels of all samples that this run will use.
+  void scanLabels();
+  /// Sets the label weight of a step, which counts from 1.
+  void weighLabels(std::int64_t step, std::int64_t perEpoch,
+                   ProgressLine &progress);
   void train();
   /// Ends the run where `loss`, which all workers have, is no finite number.
   void checkLoss(float loss, std::int64_t step, std::int64_t perEpoch) const;
@@ -153,6 +159,8 @@ private:
   Event signalsAnswered;
   std::int64_t signalOfRanks = 0;
   std::unique_ptr<Metrics> metrics;
+  LabelCounts trainingLabels, evaluationLabels;
+  bool warnedOfIgnoredBatch = false;
   std::int64_t stepsDone = 0;
   bool usesGraphs = false;
   /// What the loss of the next step is multiplied by, where it is scaled.

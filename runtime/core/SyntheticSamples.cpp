@@ -14,6 +14,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "core/Labels.h"
 #include "core/Purposes.h"
 #include "core/Samples.h"
 #include "partita/philox.h"
@@ -100,6 +101,8 @@ private:
   /// Writes `count` values from element `first` of a sample on to `out`.
   void make(std::int64_t id, const Windows &windows, std::int64_t first,
             std::int64_t count, std::byte *out) const {
+    if (isBinaryTarget(input))
+      return putIntegers<float>(id, first, count, out);
     switch (input.tensor.type) {
     case DType::i32:
       return putIntegers<std::int32_t>(id, first, count, out);
@@ -191,12 +194,14 @@ DataSet partita::makeSynthetic(const Program &program, std::uint64_t seed) {
     const SyntheticSource *made = make(i);
     bool onePerSample =
         elementsOf(input.tensor.dims) == input.tensor.dims[0] &&
-        (input.tensor.type == DType::i64 || input.tensor.type == DType::i32);
+        (input.tensor.type == DType::i64 || input.tensor.type == DType::i32 ||
+         isBinaryTarget(input));
     if (onePerSample && !labels)
       labels = made;
   }
   for (std::size_t i = 0; i < program.inputs.size(); ++i)
     if (!program.inputs[i].isLabel)
       make(i);
+  prepareLabels(program, data);
   return data;
 }

@@ -23,8 +23,9 @@ Tensor partita::tensor(const Program &p, const char *name, DType type,
   return t;
 }
 
-void partita::addInput(Program &p, Tensor t, bool isLabel, std::int64_t limit) {
-  p.inputs.push_back({std::move(t), isLabel, limit});
+void partita::addInput(Program &p, Tensor t, bool isLabel, std::int64_t limit,
+                       std::optional<std::int64_t> ignoreIndex) {
+  p.inputs.push_back({std::move(t), isLabel, limit, ignoreIndex});
 }
 
 void partita::addVariable(Program &p, Role role, std::optional<double> fill,
@@ -38,6 +39,22 @@ void partita::addParameter(Program &p, const char *name, DType type,
                            std::vector<Split> splits) {
   addVariable(p, Role::parameter, {},
               tensor(p, name, type, dims, offsets, std::move(splits)));
+}
+
+void partita::setSavedShape(Program &p, const char *name,
+                            std::initializer_list<std::int64_t> dims) {
+  for (Variable &variable : p.variables)
+    if (variable.tensor.name == name)
+      variable.savedDims = dims;
+}
+
+void partita::setOnnxName(Program &p, const char *name, const char *onnxName,
+                          bool transposed) {
+  for (Variable &variable : p.variables)
+    if (variable.tensor.name == name) {
+      variable.onnxName = onnxName;
+      variable.onnxTransposed = transposed;
+    }
 }
 
 void partita::addGradient(Program &p, const char *name, DType type,

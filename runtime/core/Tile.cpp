@@ -285,6 +285,10 @@ public:
       check(*program.evalCorrect);
       checkSamples(*program.evalCorrect);
     }
+    if (program.evalWeights) {
+      check(*program.evalWeights);
+      checkSamples(*program.evalWeights);
+    }
     for (const Tensor &prediction : program.predictions) {
       check(prediction);
       checkSamples(prediction);

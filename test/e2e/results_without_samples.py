@@ -75,7 +75,7 @@ def expect_near(what, found, expected):
         sys.exit("%s: relative error %.2e" % (what, error))
 
 
-def expect_warnings(text, left_out, evaluates):
+def expect_warnings(text, left_out):
     """One warning for each result left out, and nothing else of the kind."""
     for name, shape in left_out:
         start = ("partita: warning: 'model': output '%s' with type"
@@ -85,9 +85,6 @@ def expect_warnings(text, left_out, evaluates):
             sys.exit("expected once '%s', found\n%s" % (start, text))
     if text.count(": warning: ") != len(left_out):
         sys.exit("expected %d warnings, found\n%s" % (len(left_out), text))
-    cannot = "so that the program cannot evaluate (--eval)\n"
-    if text.count(cannot) != (not evaluates):
-        sys.exit("whether it can evaluate: found\n%s" % text)
 
 
 def check(partita, workdir, name, model, ranks):
@@ -112,7 +109,7 @@ def check(partita, workdir, name, model, ranks):
         [partita, "compile", file, "--loss", model["loss"], "--lr", str(RATE)]
         + ["--ranks", str(ranks), "-o", program]
     ).stderr
-    expect_warnings(text, model["left out"], model["evaluates"])
+    expect_warnings(text, model["left out"])
 
     # What PyTorch says.
     at = {k: torch.tensor(v, dtype=torch.float64) for k, v in weights.items()}
@@ -146,14 +143,12 @@ def check(partita, workdir, name, model, ranks):
     for key, value in read_safetensors(parameters).items():
         expect_near(label + key, value, at[key].detach().numpy())
 
-    if model["evaluates"]:
-        said = start("--eval").stdout
-        if "evaluation  " not in said:
-            sys.exit("expected an evaluation, found\n" + said)
-    else:
-        said = start("--eval", status=2).stderr
-        if "--eval: this program cannot evaluate" not in said:
-            sys.exit("expected a refusal of --eval, found\n" + said)
+    start("--weights", parameters, "--epochs", "0", "--eval",
+          "--metrics", metrics)
+    with open(metrics) as lines:
+        evaluated = json.loads(lines.readlines()[-1])["eval_loss"]
+    expect_near(label + "evaluation", np.array(evaluated),
+                model["torch"](at)[0].item())
     predicted = os.path.join(folder, "predicted")
     if model["predicts"]:
         start("--weights", parameters, "--predict", predicted)
@@ -205,21 +200,21 @@ def main():
             "results": [("y", shape), ("mean", [1, 1])],
             "loss": "mse", "labels": True, "torch": normalized,
             "left out": [("mean", "1x1xf32")],
-            "evaluates": True, "predicts": True, "ranks": [1],
+            "predicts": True, "ranks": [1],
         },
         "cost": {
             "nodes": [half, *cost], "weights": {},
             "results": [("y", shape), ("cost", [])],
             "loss": "output:cost", "labels": False, "torch": costly,
             "left out": [("cost", "f32")],
-            "evaluates": False, "predicts": True, "ranks": [1, 2],
+            "predicts": True, "ranks": [1, 2],
         },
         "cost-alone": {
             "nodes": [half, *cost], "weights": {},
             "results": [("cost", [])],
             "loss": "output:cost", "labels": False, "torch": costly,
             "left out": [("cost", "f32")],
-            "evaluates": False, "predicts": False, "ranks": [1],
+            "predicts": False, "ranks": [1],
         },
     }
     for name, model in models.items():

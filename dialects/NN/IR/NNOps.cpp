@@ -125,6 +125,15 @@ Value partita::nn::scalarLiteral(OpBuilder &builder, Location loc, Type type,
   return builder.create<arith::ConstantOp>(loc, attr);
 }
 
+SmallVector<StringRef> partita::nn::namesOf(VariableOp variable) {
+  SmallVector<StringRef> names = {variable.getSymName()};
+  if (auto others = variable->getAttrOfType<ArrayAttr>(kOnnxNamesAttr))
+    for (Attribute other : others)
+      if (auto name = dyn_cast<StringAttr>(other))
+        names.push_back(name.getValue());
+  return names;
+}
+
 bool partita::nn::isUpdate(Operation *op) { return isa<SgdOp, AdamOp>(op); }
 
 StringRef partita::nn::updatedVariable(Operation *update) {
@@ -152,4 +161,13 @@ DictionaryAttr partita::nn::updateParameters(Operation *update) {
     if (!isa<FlatSymbolRefAttr>(attribute.getValue()))
       parameters.append(attribute);
   return parameters.getDictionary(update->getContext());
+}
+
+std::optional<double> partita::nn::splatValue(Value value) {
+  auto constant = value.getDefiningOp<ConstantOp>();
+  auto elements = constant ? dyn_cast<DenseFPElementsAttr>(constant.getValue())
+                           : DenseFPElementsAttr();
+  if (!elements || !elements.isSplat())
+    return std::nullopt;
+  return elements.getSplatValue<APFloat>().convertToDouble();
 }

@@ -133,12 +133,34 @@ llvm::StringRef updatedVariable(mlir::Operation *update);
 /// The state variables of an update, in the order of its attributes.
 llvm::SmallVector<llvm::StringRef> updatedStates(mlir::Operation *update);
 
+/// Attributes of a variable that the ONNX file holds in another form: the names
+/// of the initializers it stands for (none for a bias that the exporter
+/// dropped), and whether the first of them is its transpose. Plans, patterns
+/// and weights may use those names.
+inline constexpr llvm::StringLiteral kOnnxNamesAttr = "nn.onnx_names";
+inline constexpr llvm::StringLiteral kOnnxTransposedAttr = "nn.onnx_transposed";
+/// The shape of a variable in weights files, where a pass has reshaped it.
+inline constexpr llvm::StringLiteral kSavedShapeAttr = "nn.saved_shape";
+
+/// The symbol of `variable`, followed by its `nn.onnx_names`.
+llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);
+
 /// Attributes of a module whose loss is scaled: the variables with the scale,
 /// with what updates multiply gradients by, and with the number of steps since
 /// the scale last changed.
 inline constexpr llvm::StringLiteral kLossScaleAttr = "partita.loss_scale";
 inline constexpr llvm::StringLiteral kUnscaleAttr = "partita.unscale";
 inline constexpr llvm::StringLiteral kGoodStepsAttr = "partita.good_steps";
+
+/// Attribute of an argument that holds class labels: the value to ignore.
+inline constexpr llvm::StringLiteral kIgnoreIndexAttr = "nn.ignore_index";
+
+/// Attribute of a module whose labels are the next tokens of the named input.
+inline constexpr llvm::StringLiteral kTokenInputAttr = "partita.token_input";
+
+/// The number that all elements of a floating-point nn.constant are, if
+/// `value` is one.
+std::optional<double> splatValue(mlir::Value value);
 
 /// The variable by which an update multiplies gradients of a scaled loss; empty
 /// where the loss is not scaled.

@@ -233,7 +233,7 @@ LogicalResult CrossEntropyOp::buildVjp(OpBuilder &b, ValueRange dy,
     return success();
   Value unit = b.create<CrossEntropyGradOp>(
       getLoc(), getLogits().getType(), getLogits(), getLabels(), getAxisAttr(),
-      b.getF64FloatAttr(1.0));
+      b.getF64FloatAttr(1.0), getReweightedAttr());
   // A uniform gradient, as a mean gives it, goes into the kernel's scale; of a
   // loss that is scaled, too, the constant factor.
   if (auto broadcast = dy[0].getDefiningOp<BroadcastOp>()) {

@@ -57,7 +57,10 @@ void limitInputs(func::FuncOp function) {
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
     if (!isa<IntegerType>(tensorType(argument).getElementType()))
       continue;
-    if (int64_t limit = smallestTable(argument))
+    // A loss may have limited the same input as its labels.
+    auto classes = function.getArgAttrOfType<IntegerAttr>(i, "nn.limit");
+    int64_t limit = smallestTable(argument);
+    if (limit > 0 && (!classes || limit < classes.getInt()))
       function.setArgAttr(i, "nn.limit", builder.getI64IntegerAttr(limit));
   }
 }

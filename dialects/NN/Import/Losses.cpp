@@ -12,7 +12,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/TorchMetadata.h"
 
+#include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "llvm/ADT/STLExtras.h"
 
 using namespace llvm;
@@ -20,6 +22,36 @@ using namespace mlir;
 
 namespace partita::nn::importer {
 namespace {
+
+/// Has the program check `labels` as it reads them, which names file and
+/// sample. False where they are no plain input.
+bool limitLabelInput(Value labels, int64_t classes, int64_t ignored) {
+  while (isa_and_nonnull<ReshapeOp, TransposeOp>(labels.getDefiningOp()))
+    labels = labels.getDefiningOp()->getOperand(0);
+  auto argument = dyn_cast<BlockArgument>(labels);
+  if (!argument)
+    return false;
+  auto function = cast<func::FuncOp>(argument.getOwner()->getParentOp());
+  unsigned index = argument.getArgNumber();
+  if (function.getArgAttr(index, kIgnoreIndexAttr))
+    return false;
+  mlir::Builder builder(function.getContext());
+  function.setArgAttr(index, "nn.limit", builder.getI64IntegerAttr(classes));
+  function.setArgAttr(index, kIgnoreIndexAttr,
+                      builder.getI64IntegerAttr(ignored));
+  return true;
+}
+
+/// The `label_smoothing` of PyTorch's cross_entropy, which its exporter drops.
+double labelSmoothing(const NodeContext &c) {
+  constexpr size_t kArgument = 5;
+  FxNode call(*c.node.proto);
+  double smoothing = 0;
+  if (call.target != "cross_entropy_loss" ||
+      call.argument(kArgument).getAsDouble(smoothing))
+    return 0;
+  return smoothing;
+}
 
 /// The parts of a loss before it is reduced.
 class Loss {
@@ -30,22 +62,27 @@ public:
   /// The losses by position, from logits or from logarithms of probabilities.
   Value byPosition(bool fromLogits);
   /// Weighs and reduces.
-  LogicalResult finish(Value losses);
+  LogicalResult finish(Value losses, double smoothing = 0);
 
 private:
   /// Whether the label of a position is the class, [n, classes, d...].
   Value isLabel();
-  /// Factors by position, or null when all are one.
+  /// The weight of each position.
   Value factors();
+  Value integer(int64_t value);
+  /// `x` where the label counts, else `otherwise`.
+  Value whereCounted(Value x, Value otherwise);
+  /// Mixes the loss against the uniform distribution into weighted `losses`.
+  Value smoothed(Value losses, double smoothing);
 
   NodeContext &c;
   Type type;
   std::string reduction;
   Value scores, labels;
-  /// Labels with ignored ones replaced by a valid class.
-  Value safeLabels;
-  /// 1 where a label counts, or null when all do.
+  /// Whether a label counts, or null when all do.
   Value counted;
+  /// Whether the program checks the labels as it reads them.
+  bool isChecked = false;
 };
 
 LogicalResult Loss::read() {
@@ -77,26 +114,31 @@ LogicalResult Loss::read() {
   bool ignores = c.hasAttribute("ignore_index");
   int64_t ignored = c.intAttribute("ignore_index", 0);
   scores = c.operand(0);
-  labels = safeLabels = c.operand(1);
+  labels = c.operand(1);
   if (!scores || !labels)
     return failure();
-  if (!ignores)
-    return success();
-  auto scalarType = RankedTensorType::get({}, labelType);
-  Value index = c.literal(Constant::splatInt(scalarType, ignored));
-  Value counts = c.create<CompareOp>(Predicate::ne, labels, index);
-  Value zero = c.literal(Constant::splatInt(scalarType, 0));
-  safeLabels = c.create<SelectOp>(counts, labels, zero);
-  counted = c.create<CastOp>(RankedTensorType::get(c.shape(1), type), counts);
+  isChecked = ignores && limitLabelInput(labels, classes, ignored);
+  if (!labelType.isInteger(64))
+    labels = c.create<CastOp>(c.type(1).clone(c.builder.getI64Type()), labels);
+  if (ignores)
+    counted = c.create<CompareOp>(Predicate::ne, labels, integer(ignored));
   return success();
+}
+
+Value Loss::integer(int64_t value) {
+  return c.literal(Constant::splatInt(
+      RankedTensorType::get({}, c.builder.getI64Type()), value));
+}
+
+Value Loss::whereCounted(Value x, Value otherwise) {
+  return counted ? c.create<SelectOp>(counted, x, otherwise) : x;
 }
 
 Value Loss::isLabel() {
   int64_t classes = c.shape(0)[1];
   if (classes > kConstantLimit) {
     (void)c.error(Twine(classes) + " classes, expected at most " +
-                  Twine(kConstantLimit) +
-                  "; use SoftmaxCrossEntropyLoss without class weights");
+                  Twine(kConstantLimit) + "; use SoftmaxCrossEntropyLoss");
     return Value();
   }
   std::vector<int64_t> numbers(classes);
@@ -106,15 +148,18 @@ Value Loss::isLabel() {
   classShape[0] = classes;
   labelShape[1] = 1;
   Value known = c.literal(Constant::ofInts(
-      RankedTensorType::get(classShape, c.elementType(1)), std::move(numbers)));
-  return c.create<CompareOp>(Predicate::eq, c.reshape(safeLabels, labelShape),
-                             known);
+      RankedTensorType::get(classShape, c.builder.getI64Type()),
+      std::move(numbers)));
+  return c.create<CompareOp>(
+      Predicate::eq, c.reshape(whereCounted(labels, integer(-1)), labelShape),
+      known);
 }
 
 Value Loss::byPosition(bool fromLogits) {
   constexpr int64_t kClassAxis = 1;
   if (fromLogits)
-    return c.create<CrossEntropyOp>(scores, safeLabels, kClassAxis);
+    return c.create<CrossEntropyOp>(scores, whereCounted(labels, integer(-1)),
+                                    kClassAxis);
   Value zero = c.scalar(type, 0.0);
   Value mask = isLabel();
   if (!mask)
@@ -127,33 +172,51 @@ Value Loss::byPosition(bool fromLogits) {
 }
 
 Value Loss::factors() {
-  if (!c.has(2))
-    return counted;
-  Value weights = c.operand(2);
+  if (isChecked && !c.has(2))
+    return c.create<CastOp>(RankedTensorType::get(c.shape(1), type), counted);
+  // The look-up stops the program at a label that is no class, which is why
+  // it is made of weights of 1, too.
+  int64_t classes = c.shape(0)[1];
+  Value weights =
+      c.has(2) ? c.operand(2)
+               : c.create<BroadcastOp>(RankedTensorType::get({classes}, type),
+                                       c.scalar(type, 1.0));
   if (!weights)
     return Value();
-  SmallVector<int64_t> shape(c.rank(0) - 1, 1);
-  shape[0] = c.shape(0)[1];
-  weights = c.reshape(weights, shape);
-  Value zero = c.scalar(type, 0.0);
-  Value mask = isLabel();
-  if (!mask)
-    return Value();
-  Value chosen = c.create<SelectOp>(mask, weights, zero);
+  // A negative index would count from the end.
+  Value zero = integer(0);
+  Value isNegative = c.create<CompareOp>(Predicate::lt, labels, zero);
+  Value index = c.create<SelectOp>(isNegative, integer(-classes - 1), labels);
   Value factor =
-      c.create<ReduceOp>(ReduceKind::sum, chosen, SmallVector<int64_t>{1},
-                         llvm::APFloat(1.0), /*local=*/false);
-  return counted ? c.create<MulOp>(factor, counted) : factor;
+      c.create<GatherOp>(weights, whereCounted(index, zero), int64_t(0));
+  return whereCounted(factor, c.scalar(type, 0.0));
 }
 
-LogicalResult Loss::finish(Value losses) {
+Value Loss::smoothed(Value losses, double smoothing) {
+  SmallVector<int64_t> shape(c.rank(0) - 1, 1);
+  shape[0] = c.shape(0)[1];
+  Value terms = c.create<LogSoftmaxOp>(scores, int64_t(1));
+  if (c.has(2))
+    terms = c.create<MulOp>(terms, c.reshape(c.operand(2), shape));
+  Value uniform =
+      c.create<ReduceOp>(ReduceKind::sum, terms, SmallVector<int64_t>{1},
+                         llvm::APFloat(1.0 / static_cast<double>(shape[0])),
+                         /*local=*/false);
+  uniform = c.create<MulOp>(uniform, c.scalar(type, -smoothing));
+  uniform = whereCounted(uniform, c.scalar(type, 0.0));
+  return c.create<AddOp>(c.create<MulOp>(losses, c.scalar(type, 1 - smoothing)),
+                         uniform);
+}
+
+LogicalResult Loss::finish(Value losses, double smoothing) {
   if (!losses)
     return failure();
   Value factor = factors();
-  if (c.hasFailed())
+  if (!factor)
     return failure();
-  if (factor)
-    losses = c.create<MulOp>(losses, factor);
+  losses = c.create<MulOp>(losses, factor);
+  if (smoothing > 0)
+    losses = smoothed(losses, smoothing);
   if (reduction == "none") {
     c.set(0, losses);
     return success();
@@ -166,12 +229,19 @@ LogicalResult Loss::finish(Value losses) {
   };
   // The mean of weighted losses is taken over the weights.
   int64_t count = c.type(1).getNumElements();
-  double scale = reduction == "mean" && !factor
+  bool isWeighted = counted || c.has(2);
+  double scale = reduction == "mean" && !isWeighted
                      ? 1.0 / static_cast<double>(std::max<int64_t>(count, 1))
                      : 1.0;
   Value total = sum(losses, scale);
-  if (reduction == "mean" && factor)
-    total = c.create<DivOp>(total, sum(factor, 1.0));
+  if (reduction == "mean" && isWeighted) {
+    // A batch whose labels are all ignored has the loss 0.
+    Value weight = sum(factor, 1.0);
+    Value isEmpty =
+        c.create<CompareOp>(Predicate::eq, weight, c.scalar(type, 0.0));
+    total = c.create<DivOp>(
+        total, c.create<SelectOp>(isEmpty, c.scalar(type, 1.0), weight));
+  }
   c.set(0, total);
   return success();
 }
@@ -184,7 +254,7 @@ LogicalResult buildSoftmaxCrossEntropyLoss(NodeContext &c) {
     return failure();
   if (c.wants(1))
     c.set(1, c.create<LogSoftmaxOp>(c.operand(0), int64_t(1)));
-  return loss.finish(loss.byPosition(/*fromLogits=*/true));
+  return loss.finish(loss.byPosition(/*fromLogits=*/true), labelSmoothing(c));
 }
 
 LogicalResult buildNegativeLogLikelihoodLoss(NodeContext &c) {

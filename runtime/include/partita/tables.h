@@ -29,7 +29,8 @@ Tensor tensor(const Program &p, const char *name, DType type,
               std::initializer_list<std::int64_t> offsets,
               std::vector<Split> splits = {});
 
-void addInput(Program &p, Tensor t, bool isLabel, std::int64_t limit);
+void addInput(Program &p, Tensor t, bool isLabel, std::int64_t limit,
+              std::optional<std::int64_t> ignoreIndex = std::nullopt);
 
 /// A parameter whose start value is in the weights file.
 void addParameter(Program &p, const char *name, DType type,
@@ -44,6 +45,14 @@ void addGradient(Program &p, const char *name, DType type,
 
 /// Without `fill` the start value is in the weights file.
 void addVariable(Program &p, Role role, std::optional<double> fill, Tensor t);
+
+/// Sets Variable::savedDims of the variable `name`.
+void setSavedShape(Program &p, const char *name,
+                   std::initializer_list<std::int64_t> dims);
+
+/// Sets Variable::onnxName of the variable `name`.
+void setOnnxName(Program &p, const char *name, const char *onnxName,
+                 bool transposed);
 
 } // namespace partita
 

@@ -32,8 +32,15 @@ constexpr std::int64_t kChunk = 256;
 
 struct SoftmaxState final : Kernel::State {
   std::int64_t outer = 0, axis = 0, inner = 0;
-  bool log = false;
+  bool log = false, safe = false;
   float scale = 1.0f;
+
+  bool isClass(std::int64_t label) const { return label >= 0 && label < axis; }
+
+  bool anyIsClass(const std::int64_t *labels, std::int64_t count) const {
+    return std::any_of(labels, labels + count,
+                       [this](std::int64_t label) { return isClass(label); });
+  }
 
   /// Calls visit(offset of the strip in x, offset in the reduced result,
   /// positions) for every strip.
@@ -127,6 +134,12 @@ static void spreadOf(const SoftmaxState &sizes, const float *x,
     spread.sum[i] = static_cast<float>(sums[i]);
 }
 
+/// Writes zeros along the axis of one position.
+static void clearRow(const SoftmaxState &sizes, float *y) {
+  for (std::int64_t c = 0; c < sizes.axis; ++c)
+    y[c * sizes.inner] = 0.0f;
+}
+
 /// y = value(x - maximum, other) over a strip; maximum and other are given per
 /// position.
 template <typename Value>
@@ -154,8 +167,9 @@ static void walkStrip(const SoftmaxState &sizes, const float *x, float *y,
 //===----------------------------------------------------------------------===//
 
 Softmax::Softmax(Device &, std::int64_t outer, std::int64_t axis,
-                 std::int64_t inner, bool log)
+                 std::int64_t inner, bool log, bool safe)
     : Kernel(prepare("softmax", outer, axis, inner)) {
+  static_cast<SoftmaxState &>(*state).safe = safe;
   static_cast<SoftmaxState &>(*state).log = log;
 }
 
@@ -177,6 +191,9 @@ void Softmax::operator()(Stream &stream, const float *x, float *y) const {
                 [](float shifted, float inverse) {
                   return fastExp(shifted) * inverse;
                 });
+      for (std::int64_t i = 0; sizes.safe && i < width; ++i)
+        if (spread.maximum[i] == -std::numeric_limits<float>::infinity())
+          clearRow(sizes, y + offset + i);
     });
   });
 }
@@ -246,23 +263,26 @@ CrossEntropy::CrossEntropy(Device &, std::int64_t outer, std::int64_t classes,
     : Kernel(prepare("cross_entropy", outer, classes, inner)) {}
 
 void CrossEntropy::operator()(Stream &stream, const float *logits,
-                              const std::int64_t *labels, float *losses) const {
+                              const std::int64_t *labels, float *losses,
+                              float weight) const {
   const auto &sizes = as<SoftmaxState>(state);
-  stream.run("cross_entropy", [&sizes, logits, labels, losses] {
-    sizes.forEachStrip(
-        [&](std::int64_t offset, std::int64_t position, std::int64_t width) {
-          Spread spread;
-          spreadOf(sizes, logits + offset, width, spread);
-          for (std::int64_t i = 0; i < width; ++i) {
-            std::int64_t label = labels[position + i];
-            bool counts = label >= 0 && label < sizes.axis;
-            losses[position + i] =
-                counts ? std::log(spread.sum[i]) +
-                             (spread.maximum[i] -
-                              logits[offset + label * sizes.inner + i])
-                       : 0.0f;
-          }
-        });
+  stream.run("cross_entropy", [&sizes, logits, labels, losses, weight] {
+    sizes.forEachStrip([&](std::int64_t offset, std::int64_t position,
+                           std::int64_t width) {
+      std::fill_n(losses + position, width, 0.0f);
+      if (!sizes.anyIsClass(labels + position, width))
+        return;
+      Spread spread;
+      spreadOf(sizes, logits + offset, width, spread);
+      for (std::int64_t i = 0; i < width; ++i) {
+        std::int64_t label = labels[position + i];
+        if (!sizes.isClass(label))
+          continue;
+        float logit = logits[offset + label * sizes.inner + i];
+        losses[position + i] =
+            weight * (std::log(spread.sum[i]) + (spread.maximum[i] - logit));
+      }
+    });
   });
 }
 
@@ -274,28 +294,30 @@ CrossEntropyGrad::CrossEntropyGrad(Device &, std::int64_t outer,
 }
 
 void CrossEntropyGrad::operator()(Stream &stream, const float *logits,
-                                  const std::int64_t *labels,
-                                  float *dlogits) const {
+                                  const std::int64_t *labels, float *dlogits,
+                                  float weight) const {
   const auto &sizes = as<SoftmaxState>(state);
-  stream.run("cross_entropy_grad", [&sizes, logits, labels, dlogits] {
+  float scale = sizes.scale * weight;
+  stream.run("cross_entropy_grad", [&sizes, logits, labels, dlogits, scale] {
     sizes.forEachStrip(
         [&](std::int64_t offset, std::int64_t position, std::int64_t width) {
-          Spread spread;
-          spreadOf(sizes, logits + offset, width, spread);
-          float factor[kStrip] = {};
-          for (std::int64_t i = 0; i < width; ++i) {
-            std::int64_t label = labels[position + i];
-            bool counts = label >= 0 && label < sizes.axis;
-            factor[i] = counts ? sizes.scale / spread.sum[i] : 0.0f;
+          if (sizes.anyIsClass(labels + position, width)) {
+            Spread spread;
+            spreadOf(sizes, logits + offset, width, spread);
+            float factor[kStrip] = {};
+            for (std::int64_t i = 0; i < width; ++i)
+              factor[i] = scale / spread.sum[i];
+            walkStrip(sizes, logits + offset, dlogits + offset, width,
+                      spread.maximum, factor, [](float shifted, float factor) {
+                        return fastExp(shifted) * factor;
+                      });
           }
-          walkStrip(sizes, logits + offset, dlogits + offset, width,
-                    spread.maximum, factor, [](float shifted, float factor) {
-                      return fastExp(shifted) * factor;
-                    });
           for (std::int64_t i = 0; i < width; ++i) {
             std::int64_t label = labels[position + i];
-            if (label >= 0 && label < sizes.axis)
-              dlogits[offset + label * sizes.inner + i] -= sizes.scale;
+            if (sizes.isClass(label))
+              dlogits[offset + label * sizes.inner + i] -= scale;
+            else
+              clearRow(sizes, dlogits + offset + i);
           }
         });
   });

@@ -36,7 +36,7 @@ struct Positions {
 
 struct SoftmaxState final : Kernel::State {
   Positions positions;
-  bool log = false;
+  bool log = false, safe = false;
   float scale = 1.0f;
 };
 
@@ -78,18 +78,19 @@ __device__ Spread spreadOf(const Positions &positions, const float *x,
 }
 
 template <int kLanes>
-__global__ void softmaxKernel(Positions positions, bool log, const float *x,
-                              float *y) {
+__global__ void softmaxKernel(Positions positions, bool log, bool safe,
+                              const float *x, float *y) {
   for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
        p += positionStride<kLanes>()) {
     std::int64_t offset = positions.offset(p);
     Spread spread = spreadOf<kLanes>(positions, x, offset);
     float other = log ? logf(spread.sum) : 1.0f / spread.sum;
+    bool isMasked = safe && spread.maximum == -INFINITY;
     for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis;
          c += kLanes) {
       std::int64_t at = offset + c * positions.inner;
       float shifted = x[at] - spread.maximum;
-      y[at] = log ? shifted - other : expf(shifted) * other;
+      y[at] = log ? shifted - other : isMasked ? 0.0f : expf(shifted) * other;
     }
   }
 }
@@ -116,7 +117,8 @@ __global__ void softmaxGradKernel(Positions positions, bool log, const float *y,
 }
 
 template <int kLanes>
-__global__ void crossEntropyKernel(Positions positions, const float *logits,
+__global__ void crossEntropyKernel(Positions positions, float weight,
+                                   const float *logits,
                                    const std::int64_t *labels, float *losses) {
   for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
        p += positionStride<kLanes>()) {
@@ -126,10 +128,10 @@ __global__ void crossEntropyKernel(Positions positions, const float *logits,
       continue;
     std::int64_t label = labels[p];
     bool counts = label >= 0 && label < positions.axis;
-    losses[p] =
-        counts ? logf(spread.sum) +
-                     (spread.maximum - logits[offset + label * positions.inner])
-               : 0.0f;
+    losses[p] = counts ? weight * (logf(spread.sum) +
+                                   (spread.maximum -
+                                    logits[offset + label * positions.inner]))
+                       : 0.0f;
   }
 }
 
@@ -222,14 +224,16 @@ static void launchWalk(Kernel byThread, Kernel byWarp, Stream &stream,
 }
 
 Softmax::Softmax(Device &, std::int64_t outer, std::int64_t axis,
-                 std::int64_t inner, bool log)
-    : Kernel(prepare("softmax", outer, axis, inner, log)) {}
+                 std::int64_t inner, bool log, bool safe)
+    : Kernel(prepare("softmax", outer, axis, inner, log)) {
+  static_cast<SoftmaxState &>(*state).safe = safe;
+}
 
 void Softmax::operator()(Stream &stream, const float *x, float *y) const {
   const auto &softmax = as<SoftmaxState>(state);
   stream.run("softmax", [&] {
     launchWalk(softmaxKernel<1>, softmaxKernel<kWarp>, stream,
-               softmax.positions, softmax.log, x, y);
+               softmax.positions, softmax.log, softmax.safe, x, y);
   });
 }
 
@@ -251,11 +255,12 @@ CrossEntropy::CrossEntropy(Device &, std::int64_t outer, std::int64_t classes,
     : Kernel(prepare("cross_entropy", outer, classes, inner)) {}
 
 void CrossEntropy::operator()(Stream &stream, const float *logits,
-                              const std::int64_t *labels, float *losses) const {
+                              const std::int64_t *labels, float *losses,
+                              float weight) const {
   const auto &softmax = as<SoftmaxState>(state);
   stream.run("cross_entropy", [&] {
     launchWalk(crossEntropyKernel<1>, crossEntropyKernel<kWarp>, stream,
-               softmax.positions, logits, labels, losses);
+               softmax.positions, weight, logits, labels, losses);
   });
 }
 
@@ -266,12 +271,13 @@ CrossEntropyGrad::CrossEntropyGrad(Device &, std::int64_t outer,
                      /*log=*/false, scale)) {}
 
 void CrossEntropyGrad::operator()(Stream &stream, const float *logits,
-                                  const std::int64_t *labels,
-                                  float *dlogits) const {
+                                  const std::int64_t *labels, float *dlogits,
+                                  float weight) const {
   const auto &softmax = as<SoftmaxState>(state);
   stream.run("cross_entropy_grad", [&] {
     launchWalk(crossEntropyGradKernel<1>, crossEntropyGradKernel<kWarp>, stream,
-               softmax.positions, softmax.scale, logits, labels, dlogits);
+               softmax.positions, softmax.scale * weight, logits, labels,
+               dlogits);
   });
 }
 

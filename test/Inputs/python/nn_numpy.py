@@ -454,7 +454,8 @@ OPERATIONS = {
     "concat": lambda o, a, s: np.concatenate(o, a["axis"]),
     "gather": lambda o, a, s: gather(*o, a),
     "scatter_add": lambda o, a, s: scatter_add(*o, a, s),
-    "softmax": lambda o, a, s: softmax(o[0], a["axis"]),
+    "softmax": lambda o, a, s: np.where(
+        np.isneginf(o[0]) & ("safe" in a), 0.0, softmax(o[0], a["axis"])),
     "log_softmax": lambda o, a, s: log_softmax(o[0], a["axis"]),
     "softmax_grad": lambda o, a, s: o[0] * (
         o[1] - (o[0] * o[1]).sum(a["axis"], keepdims=True)),
@@ -462,7 +463,10 @@ OPERATIONS = {
         a["axis"], keepdims=True),
     "cross_entropy": lambda o, a, s: cross_entropy(*o, a["axis"]),
     "cross_entropy_grad": lambda o, a, s: a["scale"] * (
-        softmax(o[0], a["axis"]) - one_hot(o[1], o[0], a["axis"])),
+        softmax(o[0], a["axis"]) - one_hot(o[1], o[0], a["axis"]))
+    * np.expand_dims(o[1] >= 0, a["axis"]),
+    # What the runtime supplies for a batch without ignored labels.
+    "label_weight": lambda o, a, s: np.ones(s),
     "correct": lambda o, a, s: correct(*o, a["axis"]),
     "compare": lambda o, a, s: COMPARE[a["predicate"]](*o),
     "select": lambda o, a, s: np.where(*o),

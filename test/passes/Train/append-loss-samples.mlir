@@ -1,5 +1,5 @@
 // Results without a row per sample are left out of predictions, with a warning;
-// one that is the loss leaves no evaluation.
+// one that is the loss is evaluated by its terms, or else by batch.
 // RUN: split-file %s %t
 // RUN: partita-opt %t/predict.mlir -split-input-file -verify-diagnostics -partita-append-loss | FileCheck %t/predict.mlir
 // RUN: partita-opt %t/loss.mlir -split-input-file -verify-diagnostics -partita-append-loss=loss=output:cost | FileCheck %t/loss.mlir
@@ -48,11 +48,12 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x"}, %w: tensor<3xf32> {nn.na
 // CHECK-LABEL: func.func @step(
 // CHECK: %[[C:.*]] = nn.reduce sum
 // CHECK: return %[[C]] : tensor<f32>
-// CHECK-NOT: @eval
+// CHECK-LABEL: func.func @eval(
+// CHECK: nn.reduce sum %{{.*}} {axes = array<i64: 1>, scale = 0.33333333333333331 : f64}
+// CHECK: nn.constant dense<1.200000e+01>
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: -> (tensor<4x3xf32> {nn.name = "y"})
-// expected-warning @+2 {{output 'cost' with type 'tensor<f32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
-// expected-note @+1 {{it is the loss of a whole batch, not of each sample, so that the program cannot evaluate (--eval)}}
+// expected-warning @+1 {{output 'cost' with type 'tensor<f32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<f32> {nn.name = "cost"}) {
   %y = nn.relu %x : tensor<4x3xf32>
   %c = nn.reduce sum %y {axes = array<i64: 0, 1>} : tensor<4x3xf32>
@@ -66,12 +67,13 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) 
 // CHECK: %[[C:.*]] = nn.reduce sum %{{.*}} {axes = array<i64: 0>}
 // CHECK: %[[M:.*]] = nn.reduce sum %[[C]] {axes = array<i64: 0>, scale = 0.33333333333333331 : f64}
 // CHECK: return %[[M]] : tensor<f32>
-// CHECK-NOT: @eval
+// CHECK-LABEL: func.func @eval(
+// CHECK: nn.broadcast %{{.*}} : tensor<f32> -> tensor<4xf32>
 // CHECK-LABEL: func.func @predict(
 // CHECK-NOT: ->
 // CHECK: return{{$}}
 // expected-warning @+2 {{output 'cost' with type 'tensor<3xf32>' is left out}}
-// expected-note @+1 {{it is the loss of a whole batch}}
+// expected-note @+1 {{--eval averages the losses of whole batches}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<3xf32> {nn.name = "cost"}) {
   %c = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4x3xf32>
   return %c : tensor<3xf32>

@@ -2,9 +2,9 @@
 
 // CHECK: module attributes {partita.loss = "cross_entropy"}
 // CHECK-LABEL: func.func @step(
-// CHECK-SAME: %[[X:[a-z0-9]+]]: tensor<4x3xf32> {nn.batch_dim = 0 : i64, nn.name = "x"}, %[[L:[a-z0-9]+]]: tensor<4xi64> {nn.batch_dim = 0 : i64, nn.label, nn.limit = 3 : i64, nn.name = "labels"}) -> (tensor<f32> {nn.name = "loss"})
+// CHECK-SAME: %[[X:[a-z0-9]+]]: tensor<4x3xf32> {nn.batch_dim = 0 : i64, nn.name = "x"}, %[[L:[a-z0-9]+]]: tensor<4xi64> {nn.batch_dim = 0 : i64, nn.ignore_index = -100 : i64, nn.label, nn.limit = 3 : i64, nn.name = "labels"}) -> (tensor<f32> {nn.name = "loss"})
 // CHECK-NEXT: %[[Y:.*]] = nn.relu %[[X]]
-// CHECK-NEXT: %[[C:.*]] = nn.cross_entropy %[[Y]], %[[L]] {axis = 1 : i64} : tensor<4x3xf32>, tensor<4xi64>
+// CHECK-NEXT: %[[C:.*]] = nn.cross_entropy %[[Y]], %[[L]] {axis = 1 : i64, reweighted} : tensor<4x3xf32>, tensor<4xi64>
 // CHECK-NEXT: %[[M:.*]] = nn.reduce sum %[[C]] {axes = array<i64: 0>, scale = 2.500000e-01 : f64} : tensor<4xf32>
 // CHECK-NEXT: return %[[M]] : tensor<f32>
 // CHECK-LABEL: func.func @eval(
@@ -67,8 +67,8 @@ func.func @forward(%x: tensor<4x3x5xf32> {nn.name = "x", nn.batch_dim = 0 : i64}
 
 // A label per position; the mean is over samples and positions: 1 / (4 * 5).
 // CHECK-LABEL: func.func @step
-// CHECK-SAME: tensor<4x5xi64> {nn.batch_dim = 0 : i64, nn.label, nn.limit = 3 : i64, nn.name = "labels"}
-// CHECK: nn.cross_entropy %{{.*}}, %{{.*}} {axis = 1 : i64} : tensor<4x3x5xf32>, tensor<4x5xi64>
+// CHECK-SAME: tensor<4x5xi64> {nn.batch_dim = 0 : i64, nn.ignore_index = -100 : i64, nn.label, nn.limit = 3 : i64, nn.name = "labels"}
+// CHECK: nn.cross_entropy %{{.*}}, %{{.*}} {axis = 1 : i64, reweighted} : tensor<4x3x5xf32>, tensor<4x5xi64>
 // CHECK: nn.reduce sum %{{.*}} {axes = array<i64: 0, 1>, scale = 5.000000e-02 : f64} : tensor<4x5xf32>
 // CHECK-LABEL: func.func @eval
 // CHECK: return %{{.*}}, %{{.*}} : tensor<4x5xf32>, tensor<4x5xf32>

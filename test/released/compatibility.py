@@ -1,0 +1,125 @@
+#===- compatibility - files of a release still work ----------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+"""Uses the flags and files of a released commit with today's build.
+
+usage: compatibility.py RELEASE MODEL BUILD WORKDIR CHECK...
+
+RELEASE is a directory that the released commit wrote for MODEL. Its files are
+never regenerated: a failure here is a fault of the product.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+
+OPTIMIZER = ["--optimizer", "adam", "--lr", "0.003"]
+RELEASE, MODEL, BUILD, WORKDIR = map(Path, sys.argv[1:5])
+
+
+def run(*command):
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True,
+                          check=True).stdout
+
+
+def read_metrics(path):
+    rows = [json.loads(line) for line in Path(path).read_text().splitlines()]
+    return ({key for row in rows for key in row},
+            [row["loss"] for row in rows if "loss" in row])
+
+
+def expect_released_metrics(program):
+    run(program, "--data", "data", "--epochs", "3", "--no-shuffle",
+        "--metrics", "today.jsonl")
+    keys, losses = read_metrics("today.jsonl")
+    released_keys, released_losses = read_metrics("metrics.jsonl")
+    assert not released_keys - keys, released_keys - keys
+    np.testing.assert_allclose(losses, released_losses, rtol=1e-4)
+
+
+def planned_program():
+    if not Path("planned").exists():
+        run("partita", "compile", MODEL.name, "--batch", "8", *OPTIMIZER,
+            "--plan", "plan.json", "--machine", "machine.yaml", "-o", "planned")
+    return "./planned"
+
+
+def stored_ir():
+    """The arguments that compile the IR of each phase."""
+    paths = sorted(Path("ir").glob("*.mlir"))
+    assert len(paths) == 5, paths
+    for path in paths:
+        # The IR refers to the model beside it.
+        yield [shutil.copy(path, "."),
+               *(OPTIMIZER if path.stem.endswith("import") else [])]
+
+
+def check_plan():
+    expect_released_metrics(planned_program())
+
+
+def check_flags():
+    for line in Path("flags.txt").read_text().splitlines():
+        name, *flags = line.split()
+        tool = [planned_program()] if name == "PROGRAM" else ["partita", name]
+        words = set(re.findall(r"[\w-]+", run(*tool, "--help")))
+        assert words.issuperset(flags), (name, set(flags) - words)
+
+
+def check_weights():
+    run(planned_program(), "--data", "data", "--predict", "today.npy",
+        "--weights", "saved/parameters.safetensors")
+    np.testing.assert_allclose(np.load("today.npy"),
+                               np.load("predictions.npy"), atol=1e-5)
+    run("partita", "export", MODEL.name, "--weights", "saved", "-o", "new.onnx")
+    last_weights = Path("saved/parameters.safetensors").read_bytes()[-24:]
+    assert last_weights in Path("new.onnx").read_bytes()
+
+
+def check_calibration():
+    Path("measured.yaml").write_text(
+        Path("machine.yaml").read_text() + "calibration: calibration.json\n")
+    run("partita", "plan", MODEL.name, "--batch", "8",
+        "--machine", "measured.yaml")
+
+
+def check_certificate():
+    assert "proved" in run("partita", "check", "train.src/certificate.json")
+
+
+def check_ir_lowers():
+    for arguments in stored_ir():
+        run("partita", "compile", *arguments, "--emit=source", "-o", "lowered")
+        assert "proved" in run("partita", "check", "lowered/certificate.json")
+        shutil.rmtree("lowered")
+
+
+def check_ir_trains():
+    for arguments in stored_ir():
+        run("partita", "compile", *arguments, "-o", "resumed")
+        expect_released_metrics("./resumed")
+
+
+def check_source():
+    run("cmake", "-S", "train.src", "-B", "built", f"-DPARTITA_RUNTIME={BUILD}")
+    run("cmake", "--build", "built")
+    shutil.copy("built/train", "train")
+    expect_released_metrics("./train")
+
+
+if __name__ == "__main__":
+    shutil.rmtree(WORKDIR, ignore_errors=True)
+    os.chdir(shutil.copytree(RELEASE, WORKDIR))
+    shutil.copy(MODEL, ".")
+    for check in sys.argv[5:]:
+        print(check, flush=True)
+        globals()["check_" + check]()
