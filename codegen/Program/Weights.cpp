@@ -11,11 +11,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/Weights.h"
+#include "dialects/NN/IR/TensorBytes.h"
 #include "partita/philox.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/Endian.h"
 #include "llvm/Support/FileSystem.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/raw_ostream.h"
 
 #include <cmath>
@@ -27,65 +27,6 @@ namespace partita::codegen {
 namespace {
 
 constexpr size_t kBufferBytes = size_t(1) << 20;
-
-StringRef safetensorsType(Type type) {
-  if (type.isF32())
-    return "F32";
-  if (type.isF64())
-    return "F64";
-  if (type.isF16())
-    return "F16";
-  if (type.isBF16())
-    return "BF16";
-  switch (type.getIntOrFloatBitWidth()) {
-  case 1:
-    return "BOOL";
-  case 8:
-    return "I8";
-  case 16:
-    return "I16";
-  case 32:
-    return "I32";
-  default:
-    return "I64";
-  }
-}
-
-int64_t bytesOf(RankedTensorType type) {
-  return type.getNumElements() * ((type.getElementTypeBitWidth() + 7) / 8);
-}
-
-std::string headerOf(ArrayRef<ProgramVariable> variables) {
-  std::string text;
-  llvm::raw_string_ostream os(text);
-  llvm::json::OStream json(os);
-  int64_t begin = 0;
-  json.object([&] {
-    for (const ProgramVariable &variable : variables) {
-      if (variable.fill)
-        continue;
-      nn::VariableOp op = variable.op;
-      RankedTensorType type = op.getTensorType();
-      int64_t end = begin + bytesOf(type);
-      json.attributeObject(llvm::json::fixUTF8(op.getSymName()), [&] {
-        json.attribute("dtype", safetensorsType(type.getElementType()));
-        json.attributeArray("shape", [&] {
-          for (int64_t size : type.getShape())
-            json.value(size);
-        });
-        json.attributeArray("data_offsets", [&] {
-          json.value(begin);
-          json.value(end);
-        });
-      });
-      begin = end;
-    }
-  });
-  json.flush();
-  // The data begin at a multiple of eight.
-  text.resize((text.size() + 7) / 8 * 8, ' ');
-  return text;
-}
 
 LogicalResult copyFile(nn::VariableOp op, nn::FileAttr file,
                        llvm::raw_ostream &os) {
@@ -121,6 +62,25 @@ LogicalResult copyFile(nn::VariableOp op, nn::FileAttr file,
   }
   (void)fs::closeFile(*handle);
   return result;
+}
+
+/// Holds one tensor in memory where the file has it in another form.
+LogicalResult writeFile(nn::VariableOp op, nn::FileAttr file,
+                        llvm::raw_ostream &os) {
+  if (!file.getElement() && !file.getTransposed())
+    return copyFile(op, file, os);
+  std::string bytes;
+  llvm::raw_string_ostream stream(bytes);
+  if (failed(copyFile(op, file, stream)))
+    return failure();
+  RankedTensorType type = op.getTensorType();
+  if (file.getElement())
+    bytes = nn::convertFloats(bytes, file.getElement(), type.getElementType());
+  if (file.getTransposed())
+    bytes = nn::transposeBytes(bytes, type.getShape().back(),
+                               (type.getElementTypeBitWidth() + 7) / 8);
+  os << bytes;
+  return success();
 }
 
 /// Element `index` of a random variable, for scale 1.
@@ -209,11 +169,16 @@ LogicalResult writeDense(nn::VariableOp op, DenseElementsAttr dense,
 
 LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
                            llvm::raw_ostream &os) {
-  std::string header = headerOf(variables);
-  char length[8];
-  llvm::support::endian::write64le(length, header.size());
-  os.write(length, sizeof(length));
-  os << header;
+  SmallVector<std::pair<StringRef, RankedTensorType>> tensors;
+  for (ProgramVariable variable : variables) {
+    RankedTensorType type = variable.op.getTensorType();
+    if (auto shape =
+            variable.op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
+      type = type.clone(shape.asArrayRef());
+    if (!variable.fill)
+      tensors.emplace_back(variable.op.getSymName(), type);
+  }
+  nn::writeSafetensorsHeader(tensors, os);
   for (const ProgramVariable &variable : variables) {
     if (variable.fill)
       continue;
@@ -221,7 +186,7 @@ LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
     Attribute initial = op.getInitial();
     LogicalResult result = failure();
     if (auto file = dyn_cast<nn::FileAttr>(initial))
-      result = copyFile(op, file, os);
+      result = writeFile(op, file, os);
     else if (auto random = dyn_cast<nn::RandomAttr>(initial))
       result = writeRandom(op, random, os);
     else if (auto dense = dyn_cast<DenseElementsAttr>(initial))

@@ -14,6 +14,7 @@
 
 #include "core/ServerGroups.h"
 
+#include <algorithm>
 #include <cstring>
 #include <filesystem>
 #include <map>
@@ -27,12 +28,48 @@ std::string partita::ownWeightsPath() {
   return self.string() + ".src/weights.safetensors";
 }
 
+static const Dims &savedDims(const Program &program, const Tensor &tensor) {
+  for (const Variable &variable : program.variables)
+    if (variable.savedDims && variable.tensor.name == tensor.name)
+      return *variable.savedDims;
+  return tensor.dims;
+}
+
+void StartValues::adoptOnnxForm(const Variable &variable, const Dims &dims) {
+  const Safetensors::Entry *stored = chosen->find(*variable.onnxName);
+  if (!stored)
+    return;
+  Safetensors::Entry &entry = adopted[variable.tensor.name] = *stored;
+  if (variable.onnxTransposed && entry.dims.size() == 2) {
+    std::vector<std::byte> &copy = transposes.emplace_back(entry.bytes);
+    std::size_t width = sizeOf(entry.type);
+    std::int64_t rows = entry.dims[0], columns = entry.dims[1];
+    for (std::int64_t i = 0; i < rows; ++i)
+      for (std::int64_t j = 0; j < columns; ++j)
+        std::memcpy(&copy[(j * rows + i) * width],
+                    entry.data + (i * columns + j) * width, width);
+    entry.data = copy.data();
+    entry.dims = {columns, rows};
+  } else if (elementsOf(entry.dims) == elementsOf(dims)) {
+    entry.dims = dims;
+  } else {
+    throw Error("'" + *variable.onnxName + "' in '" + chosen->path() +
+                "' has shape " + toString(entry.dims) + " and does not fit '" +
+                variable.tensor.name + "' of shape " + toString(dims) +
+                "; put these weights into the model with partita export and "
+                "compile the result");
+  }
+}
+
 StartValues::StartValues(const Program &program, const std::string &weights) {
   if (!weights.empty())
     chosen = std::make_unique<Safetensors>(weights);
   bool complete = true;
-  for (const Variable &variable : program.variables)
-    complete &= variable.fill || (chosen && chosen->find(variable.tensor.name));
+  for (const Variable &variable : program.variables) {
+    if (chosen && variable.onnxName && !chosen->find(variable.tensor.name))
+      adoptOnnxForm(variable, savedDims(program, variable.tensor));
+    complete &= variable.fill || find(variable.tensor.name);
+  }
   if (!complete && !fileExists(ownWeightsPath()))
     throw Error("the start values '" + ownWeightsPath() +
                 "' are missing, which the compiler wrote beside this program; "
@@ -49,17 +86,19 @@ StartValues::StartValues(const Program &program, const std::string &weights) {
     const Tensor &tensor = variable.tensor;
     // A file of the user's may lack constants, not what was trained.
     if (chosen && variable.role == Role::parameter &&
-        !chosen->find(tensor.name)) {
+        !chosen->find(tensor.name) && !adopted.count(tensor.name) &&
+        variable.onnxName != "") {
       complain(tensor, "is missing in '" + chosen->path() + "'");
       continue;
     }
     const Safetensors::Entry *entry = find(tensor.name);
     if (!entry && !variable.fill)
       complain(tensor, "is missing in '" + own->path() + "'");
-    if (entry && (entry->dims != tensor.dims || entry->type != tensor.type))
+    const Dims &dims = savedDims(program, tensor);
+    if (entry && (entry->dims != dims || entry->type != tensor.type))
       complain(tensor, "has shape " + toString(entry->dims) + " of " +
                            nameOf(entry->type) + " in the weights file, " +
-                           "expected " + toString(tensor.dims) + " of " +
+                           "expected " + toString(dims) + " of " +
                            nameOf(tensor.type));
   }
   if (!complaints.empty())
@@ -67,6 +106,8 @@ StartValues::StartValues(const Program &program, const std::string &weights) {
 }
 
 const Safetensors::Entry *StartValues::find(const std::string &name) const {
+  if (auto found = adopted.find(name); found != adopted.end())
+    return &found->second;
   const Safetensors::Entry *entry = chosen ? chosen->find(name) : nullptr;
   if (!entry && own)
     entry = own->find(name);
@@ -161,11 +202,16 @@ void partita::saveTensors(const Program &program,
   SafetensorsWriter writer;
   if (world.rank == 0) {
     for (const Tensor *tensor : tensors)
-      writer.announce(prefix + tensor->name, tensor->type, tensor->dims);
+      writer.announce(prefix + tensor->name, tensor->type,
+                      savedDims(program, *tensor));
     writer.note("producer", "partita");
     writer.note("program", program.name);
     if (!program.modelHash.empty())
       writer.note("model", program.modelHash);
+    // Tells partita export that these are not the ONNX file's initializers.
+    if (std::any_of(program.variables.begin(), program.variables.end(),
+                    [](const Variable &each) { return each.onnxName; }))
+      writer.note("names", "module");
     writer.begin(path);
   }
   for (const Tensor *tensor : tensors) {

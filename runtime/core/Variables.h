@@ -34,6 +34,11 @@ public:
   const Safetensors::Entry *find(const std::string &name) const;
 
 private:
+  /// Takes `variable` from the chosen file under its ONNX name, if it is there.
+  void adoptOnnxForm(const Variable &variable, const Dims &dims);
+
+  std::map<std::string, Safetensors::Entry> adopted;
+  std::vector<std::vector<std::byte>> transposes;
   std::unique_ptr<Safetensors> chosen;
   std::unique_ptr<Safetensors> own;
 };

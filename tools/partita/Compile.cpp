@@ -43,6 +43,8 @@ struct CompileOptions {
   std::string unproven = "refuse";
   bool quiet = false;
   bool verbose = false;
+  /// Generate the source and throw it away.
+  bool isRehearsal = false;
 };
 
 constexpr StringLiteral kSplitHelp =
@@ -138,8 +140,10 @@ public:
     std::unique_ptr<MLIRContext> context = makeContext();
     DiagnosticPrinter diagnostics(context.get(), options.verbose);
     Model model = readModel(*context, input, options.model);
-    if (!model.module)
-      return kFailure;
+    return model.module ? run(model, input) : kFailure;
+  }
+
+  int run(const Model &model, StringRef input) {
     module = *model.module;
     bool isText = input.ends_with(".mlir");
     if (!isText)
@@ -311,6 +315,10 @@ private:
         options.target == "cuda" ? codegen::Target::cuda : codegen::Target::cpu;
     if (!options.archs.empty())
       emit.archs = splitList(options.archs);
+    if (options.isRehearsal)
+      return failed(codegen::printProgram(module, emit, llvm::nulls()))
+                 ? kFailure
+                 : kSuccess;
     if (!plan.empty())
       emit.extraFiles.push_back({"plan.json", plan});
     emit.extraFiles.push_back({"certificate.json", *certificate});
@@ -344,6 +352,17 @@ private:
 };
 
 } // namespace
+
+LogicalResult partita::driver::rehearseCompile(const ModelOptions &options,
+                                               const Model &model,
+                                               StringRef path) {
+  CompileOptions rehearsal;
+  rehearsal.model = options;
+  rehearsal.model.forGpus = options.pipeline.precision != "fp32";
+  rehearsal.target = rehearsal.model.forGpus ? "cuda" : "cpu";
+  rehearsal.quiet = rehearsal.isRehearsal = true;
+  return success(Compilation(rehearsal).run(model, path) == kSuccess);
+}
 
 int partita::driver::runCompile(ArrayRef<const char *> given) {
   CompileOptions options;

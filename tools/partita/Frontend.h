@@ -99,6 +99,11 @@ llvm::LogicalResult runPhase(const ModelOptions &options, mlir::ModuleOp module,
 llvm::LogicalResult scheduleModel(const ModelOptions &options,
                                   const Model &model);
 
+/// Does all that partita compile does with `model`, but writes and builds
+/// nothing.
+llvm::LogicalResult rehearseCompile(const ModelOptions &options,
+                                    const Model &model, llvm::StringRef path);
+
 /// Writes a file, complete or not at all; prints an error where it cannot.
 bool writeFile(const std::string &path,
                llvm::function_ref<void(llvm::raw_ostream &)> write);

@@ -15,7 +15,6 @@
 #include "Subcommands.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "mlir/Pass/PassManager.h"
 
 using namespace mlir;
 using namespace partita;
@@ -82,11 +81,9 @@ int partita::driver::runLint(ArrayRef<const char *> given) {
                     "--train-constants\n";
     return kFailure;
   }
-  PassManager manager(context.get());
-  addPhase(manager, Phase::import, options.pipeline);
-  addPhase(manager, Phase::train, options.pipeline);
-  if (failed(manager.run(*model.module))) {
-    llvm::outs() << "cannot be trained: " << diagnostics.getNumErrors()
+  if (failed(rehearseCompile(options, model, arguments.getPositional()[0]))) {
+    llvm::outs() << "cannot be trained: "
+                 << std::max<int64_t>(diagnostics.getNumErrors(), 1)
                  << " problem(s), listed above\n";
     return kFailure;
   }

@@ -15,6 +15,7 @@
 #include "PlanReport.h"
 #include "PlanSearch.h"
 #include "Subcommands.h"
+#include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/PlanReader.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -450,6 +451,11 @@ int partita::driver::runExplain(ArrayRef<const char *> given) {
     if (!llvm::is_contained(names, anchor.layer))
       names.push_back(anchor.layer);
   std::vector<std::string> wanted = layersNamed(layer, names);
+  if (wanted.empty())
+    for (const std::string &name :
+         plan::layersMatching(plan::layersOf(*model->module), layer))
+      if (llvm::is_contained(names, name))
+        wanted.push_back(name);
   if (wanted.empty()) {
     llvm::errs() << "partita: error: --layer " << plan::quoted(layer)
                  << ": no layer that decides about its split has this name; "

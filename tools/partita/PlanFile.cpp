@@ -15,6 +15,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/SyncText.h"
+#include "passes/Simplify/Rewrites.h"
 #include "llvm/Support/JSON.h"
 
 using namespace mlir;
@@ -59,6 +60,8 @@ std::string partita::driver::planAsJson(ModuleOp module) {
       json.attribute("bucket_bytes", bytes.getInt());
     if (auto semantics = module->getAttrOfType<StringAttr>("partita.semantics"))
       json.attribute("semantics", semantics.getValue());
+    if (StringRef rewrites = simplify::rewritesOf(module); !rewrites.empty())
+      json.attribute("rewrites", rewrites);
     json.attributeObject("layers", [&] { writeLayers(json, module); });
     json.attributeObject("parameters", [&] {
       for (auto variable : module.getOps<nn::VariableOp>())

@@ -11,6 +11,7 @@
 
 #include "PlanSearch.h"
 #include "PlayedPlans.h"
+#include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/PlanReader.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -54,12 +55,17 @@ std::optional<Said> readSaid(const PipelineOptions &pipeline) {
   return said;
 }
 
-planner::Constraints constraintsOf(const Said &said) {
+planner::Constraints constraintsOf(const Said &said, ModuleOp module) {
+  std::vector<std::set<std::string>> matches;
+  for (const plan::SplitRule &rule : said.splits)
+    matches.push_back(
+        plan::layersMatching(plan::layersOf(module), rule.pattern));
   planner::Constraints constraints;
   constraints.splitOf =
-      [said](const planner::Anchor &anchor) -> std::optional<plan::SplitItems> {
-    for (const plan::SplitRule &rule : llvm::reverse(said.splits))
-      if (plan::matchesPattern(rule.pattern, anchor.layer))
+      [said, matches](
+          const planner::Anchor &anchor) -> std::optional<plan::SplitItems> {
+    for (auto [rule, layers] : llvm::reverse(llvm::zip(said.splits, matches)))
+      if (layers.count(anchor.layer))
         return rule.items;
     if (said.file)
       for (const plan::PlanLayer &layer : said.file->layers)
@@ -175,7 +181,7 @@ partita::driver::searchPlan(const ModelOptions &options, ModuleOp module,
   planner::PlannerOptions planner;
   planner.ranks = ranks;
   planner.grid = gridOf(options.pipeline, *said);
-  planner.constraints = constraintsOf(*said);
+  planner.constraints = constraintsOf(*said, module);
   planner.bucketBytes = options.pipeline.bucketBytes;
   if (planner.bucketBytes == 0 && said->file)
     planner.bucketBytes = said->file->bucketBytes;

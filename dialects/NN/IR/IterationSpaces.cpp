@@ -446,6 +446,10 @@ IterationSpace DropoutOp::getIterationSpace() {
   return pointwiseSpace(getOperation());
 }
 
+IterationSpace StopGradientOp::getIterationSpace() {
+  return pointwiseSpace(getOperation());
+}
+
 IterationSpace DropoutMaskOp::getIterationSpace() {
   return pointwiseSpace(getOperation());
 }
@@ -608,6 +612,9 @@ SOFTMAX_SPACE(LogSoftmaxGradOp, getDx(), 2)
 
 IterationSpace CrossEntropyOp::getIterationSpace() {
   return labelSpace(getLogits(), getAxis(), /*givesPositions=*/true);
+}
+IterationSpace LabelWeightOp::getIterationSpace() {
+  return pointwiseSpace(getOperation());
 }
 IterationSpace CorrectOp::getIterationSpace() {
   return labelSpace(getLogits(), getAxis(), /*givesPositions=*/true);

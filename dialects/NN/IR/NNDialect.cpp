@@ -39,7 +39,12 @@ void NNDialect::initialize() {
 }
 
 LogicalResult FileAttr::verify(function_ref<InFlightDiagnostic()> emitError,
-                               StringRef path, int64_t offset, int64_t length) {
+                               StringRef path, int64_t offset, int64_t length,
+                               Type element, bool) {
+  if (element &&
+      !llvm::isa<Float16Type, BFloat16Type, Float32Type, Float64Type>(element))
+    return emitError() << "file reference has elements " << element
+                       << ", expected f16, bf16, f32 or f64";
   // C1
   if (path.empty())
     return emitError() << "file reference needs a path";

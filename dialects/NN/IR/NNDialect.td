@@ -98,14 +98,23 @@ def NN_FileAttr : AttrDef<NN_Dialect, "File"> {
     compiler's memory grows with the model.
 
         #nn.file<"lenet5.onnx", 1184, 600>
+        #nn.file<"bert.onnx.data", 0, 2048, element = f16, transposed = true>
+
+    `element` is the floating-point type in the file where it is not the
+    variable's; with `transposed` the file holds the transpose of the variable,
+    seen as a matrix whose columns are its last dimension.
 
     Constraints: (C1) the path is not empty; (C2) offset and length are not
     negative; (C3) when it initialises a variable, the length is the size of
-    the variable's tensor in bytes.
+    the variable's tensor in bytes, with the file's element type.
   }];
   let parameters = (ins StringRefParameter<"path as the user named it">:$path,
-                        "int64_t":$offset, "int64_t":$length);
-  let assemblyFormat = "`<` $path `,` $offset `,` $length `>`";
+                        "int64_t":$offset, "int64_t":$length,
+                        OptionalParameter<"::mlir::Type">:$element,
+                        DefaultValuedParameter<"bool", "false">:$transposed);
+  let assemblyFormat = [{
+    `<` $path `,` $offset `,` $length (`,` struct($element, $transposed)^)? `>`
+  }];
   let genVerifyDecl = 1;
 }
 

@@ -211,7 +211,8 @@ def NN_BatchNormOp : NN_TensorOp<"batch_norm", [PartitionableMethods,
     batch statistics (mode `global` or `local`) and updates the running ones;
     @eval, @predict and the mode `frozen` normalise with `mean` and
     `variance`. `momentum` is ONNX's: running = running * momentum + batch *
-    (1 - momentum), with the population variance.
+    (1 - momentum), with the population variance; with `unbiased` the running
+    variance takes the sample variance, as in PyTorch.
 
     Constraints: (C1) x has rank 2 or more; (C2) gamma, beta, mean and
     variance are [channels]; (C3) eps is positive, momentum in [0, 1];
@@ -219,7 +220,8 @@ def NN_BatchNormOp : NN_TensorOp<"batch_norm", [PartitionableMethods,
   }];
   let arguments = (ins NN_FloatTensor:$x, NN_FloatTensor:$gamma,
     NN_FloatTensor:$beta, NN_FloatTensor:$mean, NN_FloatTensor:$variance,
-    F64Attr:$eps, F64Attr:$momentum, NN_BatchNormModeAttr:$mode);
+    F64Attr:$eps, F64Attr:$momentum, NN_BatchNormModeAttr:$mode,
+    UnitAttr:$unbiased);
   let results = (outs NN_FloatTensor:$y);
   let assemblyFormat = [{
     $mode $x `,` $gamma `,` $beta `,` $mean `,` $variance attr-dict
@@ -345,6 +347,17 @@ def NN_DropoutOp : NN_TensorOp<"dropout", [SameOperandsAndResultType,
   let results = (outs NN_FloatTensor:$y);
   let assemblyFormat = "$x attr-dict `:` type($x)";
   let hasVerifier = 1;
+}
+
+def NN_StopGradientOp : NN_TensorOp<"stop_gradient", [
+    SameOperandsAndResultType, PartitionableMethods]> {
+  let summary = "x, through which no gradient flows";
+  let description = [{
+    PyTorch's `detach`. Removed once the gradients are built.
+  }];
+  let arguments = (ins NN_FloatTensor:$x);
+  let results = (outs NN_FloatTensor:$y);
+  let assemblyFormat = "$x attr-dict `:` type($x)";
 }
 
 def NN_DropoutMaskOp : NN_TensorOp<"dropout_mask", [PartitionablePlaced]> {

@@ -86,10 +86,19 @@ LogicalResult VariableOp::verify() {
                          << getType();
   // C2
   if (auto file = dyn_cast<FileAttr>(getInitial())) {
-    if (file.getLength() != byteSize(type))
+    if (file.getElement() && !isa<FloatType>(type.getElementType()))
+      return emitOpError() << "is initialised by floating-point numbers, but "
+                              "has type "
+                           << type;
+    if (file.getTransposed() && type.getRank() < 2)
+      return emitOpError() << "is stored transposed, but " << type
+                           << " is no matrix";
+    RankedTensorType stored =
+        file.getElement() ? type.clone(file.getElement()) : type;
+    if (file.getLength() != byteSize(stored))
       return emitOpError() << "is initialised by " << file.getLength()
-                           << " bytes of a file, but " << type << " takes "
-                           << byteSize(type);
+                           << " bytes of a file, but " << stored << " takes "
+                           << byteSize(stored);
   } else if (isa<RandomAttr>(getInitial())) {
     if (!isa<FloatType>(type.getElementType()))
       return emitOpError() << "has a random initial value but no "
@@ -104,6 +113,11 @@ LogicalResult VariableOp::verify() {
                             "rule or dense elements, found "
                          << getInitial();
   }
+  if (auto saved = (*this)->getAttrOfType<DenseI64ArrayAttr>(kSavedShapeAttr))
+    if (llvm::any_of(saved.asArrayRef(), [](int64_t n) { return n < 0; }) ||
+        ShapedType::getNumElements(saved.asArrayRef()) != type.getNumElements())
+      return emitOpError() << "is saved with shape " << saved
+                           << ", which does not hold " << type;
   // C3
   if (getRole() == Role::parameter && !isa<FloatType>(type.getElementType()))
     return emitOpError() << "is a parameter of type " << type

@@ -13,15 +13,14 @@
 
 #include "dialects/NN/Import/ExportOnnx.h"
 
+#include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/ModelWriter.h"
 #include "dialects/NN/Import/Safetensors.h"
 #include "dialects/NN/Import/TensorData.h"
+#include "dialects/NN/Import/TrainedModel.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSet.h"
-#include "llvm/ADT/StringSwitch.h"
-#include "llvm/Support/FileSystem.h"
-#include "llvm/Support/Path.h"
 
 using namespace llvm;
 using namespace onnx;
@@ -29,24 +28,6 @@ using namespace onnx;
 namespace partita::nn {
 namespace importer {
 namespace {
-
-int dataTypeOfStored(StringRef type) {
-  return StringSwitch<int>(type)
-      .Case("F64", TensorProto::DOUBLE)
-      .Case("F32", TensorProto::FLOAT)
-      .Case("F16", TensorProto::FLOAT16)
-      .Case("BF16", TensorProto::BFLOAT16)
-      .Case("I64", TensorProto::INT64)
-      .Case("I32", TensorProto::INT32)
-      .Case("I16", TensorProto::INT16)
-      .Case("I8", TensorProto::INT8)
-      .Case("U64", TensorProto::UINT64)
-      .Case("U32", TensorProto::UINT32)
-      .Case("U16", TensorProto::UINT16)
-      .Case("U8", TensorProto::UINT8)
-      .Case("BOOL", TensorProto::BOOL)
-      .Default(TensorProto::UNDEFINED);
-}
 
 void clearData(TensorProto &tensor) {
   tensor.clear_raw_data();
@@ -82,7 +63,11 @@ private:
   void collectPayloads();
   void embedTensors(google::protobuf::RepeatedPtrField<NodeProto> &nodes);
   void embed(TensorProto &tensor);
-  TensorProto *addInitializer(StringRef name, const StoredTensor &stored);
+  TensorProto *addInitializer(StringRef name, const StoredTensor &stored,
+                              int dataType);
+  /// Gives `tensor` trained values, in its own floating-point type. False if
+  /// the types do not convert.
+  bool setTrained(const TensorProto &tensor, const StoredTensor &stored);
 
   const ModelFile &file;
   const SafetensorsFile &weights;
@@ -94,20 +79,37 @@ private:
   StringSet<> used;
   StringMap<StringRef> trained;
   std::vector<StringRef> payloads;
+  /// Payloads that are in no file as they are needed.
+  std::deque<std::string> converted;
   /// Results that nodes of training had and those of inference lack.
   StringSet<> lost;
   /// Inputs of nodes that are gone.
   StringSet<> released;
 };
 
+bool Exporter::setTrained(const TensorProto &tensor,
+                          const StoredTensor &stored) {
+  mlir::Type from = typeOf(file.getContext(), stored).getElementType();
+  mlir::Type to = storedTypeOf(file.getContext(), tensor.data_type());
+  if (from == to)
+    trained[tensor.name()] = stored.bytes;
+  else if (from.isF32() && isa_and_present<mlir::FloatType>(to))
+    trained[tensor.name()] =
+        converted.emplace_back(convertFloats(stored.bytes, from, to));
+  return trained.contains(tensor.name());
+}
+
 TensorProto *Exporter::addInitializer(StringRef name,
-                                      const StoredTensor &stored) {
+                                      const StoredTensor &stored,
+                                      int dataType) {
   TensorProto *tensor = graph.add_initializer();
   tensor->set_name(name.str());
-  tensor->set_data_type(dataTypeOfStored(stored.type));
+  tensor->set_data_type(dataType);
   for (int64_t size : stored.shape)
     tensor->add_dims(size);
-  trained[name] = stored.bytes;
+  if (!setTrained(*tensor, stored))
+    reporter.error("weight " + quote(name) + " is " + stored.type +
+                   ", expected " + dataTypeName(dataType) + " as in the model");
   used.insert(name);
   ++report.replaced;
   return tensor;
@@ -129,8 +131,11 @@ void Exporter::separateStatistics() {
         continue;
       for (int i = 0; i < graph.node_size(); ++i)
         if (&file.getModel().graph().node(i) == node.proto) {
+          const TensorProto *shared =
+              original.getInitializer(node.proto->input(input));
           if (!used.contains(name))
-            addInitializer(name, stored->second);
+            addInitializer(name, stored->second,
+                           shared ? shared->data_type() : TensorProto::FLOAT);
           graph.mutable_node(i)->set_input(input, name);
         }
     }
@@ -145,7 +150,7 @@ void Exporter::replaceInitializers() {
     const StoredTensor &stored = entry->second;
     ArrayRef<int64_t> shape(tensor.dims().data(), tensor.dims_size());
     used.insert(tensor.name());
-    if (dataTypeOfStored(stored.type) != tensor.data_type() ||
+    if (!setTrained(tensor, stored) ||
         ArrayRef<int64_t>(stored.shape) != shape) {
       reporter.error("weight " + quote(tensor.name()) + " is " + stored.type +
                      " of shape " + shapeText(stored.shape) + ", expected " +
@@ -155,7 +160,6 @@ void Exporter::replaceInitializers() {
       continue;
     }
     clearData(tensor);
-    trained[tensor.name()] = stored.bytes;
     ++report.replaced;
   }
 }
@@ -175,7 +179,10 @@ void Exporter::replaceConstantNodes() {
     }
     for (const std::string &input : node.input())
       released.insert(input);
-    addInitializer(node.output(0), stored->second);
+    bool hasValue = node.attribute_size() == 1 && node.attribute(0).has_t();
+    addInitializer(node.output(0), stored->second,
+                   hasValue ? node.attribute(0).t().data_type()
+                            : TensorProto::FLOAT);
   }
   graph.mutable_node()->Swap(&kept);
 }
@@ -338,6 +345,15 @@ void Exporter::collectPayloads() {
       payloads.push_back(entry->second);
       continue;
     }
+    if (file.isTransposed(tensor)) {
+      if (Error error =
+              file.getBytes(tensor).moveInto(converted.emplace_back()))
+        reporter.error("tensor " + quote(tensor.name()) + ": " +
+                       toString(std::move(error)));
+      clearData(tensor);
+      payloads.push_back(converted.back());
+      continue;
+    }
     if (!tensor.has_segment() &&
         tensor.data_location() != TensorProto::EXTERNAL) {
       payloads.emplace_back();
@@ -404,23 +420,18 @@ LogicalResult exportTrained(mlir::MLIRContext &context, StringRef modelPath,
   using namespace importer;
   report = ExportReport();
   Reporter reporter(&context, modelPath, report.findings);
-  Expected<std::unique_ptr<ModelFile>> file =
-      ModelFile::open(modelPath, &context);
-  if (!file) {
-    reporter.error(toString(file.takeError()));
+  std::optional<TrainedModel> model =
+      TrainedModel::open(modelPath, weightsPath, reporter);
+  if (!model)
     return failure();
-  }
-  SmallString<128> path(weightsPath);
-  if (sys::fs::is_directory(path))
-    sys::path::append(path, "parameters.safetensors");
-  Reporter weightsReporter(&context, path, report.findings);
-  Expected<std::unique_ptr<SafetensorsFile>> weights =
-      SafetensorsFile::open(path);
-  if (!weights) {
-    weightsReporter.error(toString(weights.takeError()));
-    return failure();
-  }
-  Exporter(**file, **weights, reporter, report).run(outPath);
+  // Weights go back into the graph that they were trained in.
+  if (!model->hasModuleWeights())
+    if (Error error =
+            ModelFile::open(modelPath, &context).moveInto(model->file)) {
+      reporter.error(toString(std::move(error)));
+      return failure();
+    }
+  Exporter(*model->file, *model->weights, reporter, report).run(outPath);
   return failure(reporter.failed());
 }
 

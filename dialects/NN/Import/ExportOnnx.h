@@ -47,6 +47,14 @@ llvm::LogicalResult exportTrained(mlir::MLIRContext &context,
                                   llvm::StringRef outPath,
                                   ExportReport &report);
 
+/// Write the same weights as a PyTorch state dict in safetensors format.
+/// `basePath`, if not empty, is the state dict that the model was exported
+/// from, which supplies whatever the exporter left out.
+llvm::LogicalResult
+exportStateDict(mlir::MLIRContext &context, llvm::StringRef modelPath,
+                llvm::StringRef weightsPath, llvm::StringRef basePath,
+                llvm::StringRef outPath, ExportReport &report);
+
 } // namespace partita::nn
 
 #endif // PARTITA_DIALECTS_NN_IMPORT_EXPORTONNX_H

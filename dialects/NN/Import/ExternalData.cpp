@@ -28,6 +28,19 @@ Error fail(const Twine &what) {
   return createStringError(inconvertibleErrorCode(), what);
 }
 
+/// Whether the model and the side file are both links to regular files of one
+/// directory, as in the Hugging Face cache. The side file then lies beside the
+/// real model, which could name it directly.
+bool liesBesideLinkedModel(StringRef modelPath, StringRef path) {
+  SmallString<128> realModel, realPath;
+  return sys::fs::is_symlink_file(modelPath) &&
+         !sys::fs::real_path(modelPath, realModel) &&
+         !sys::fs::real_path(path, realPath) &&
+         sys::path::parent_path(realModel) ==
+             sys::path::parent_path(realPath) &&
+         sys::fs::is_regular_file(realPath);
+}
+
 /// The path of the side file `location` of the model at `modelPath`.
 Expected<std::string> confine(StringRef modelPath, StringRef location) {
   auto refuse = [&](const Twine &why) {
@@ -51,8 +64,11 @@ Expected<std::string> confine(StringRef modelPath, StringRef location) {
     sys::fs::file_status status;
     if (std::error_code error = sys::fs::status(path, status, /*follow=*/false))
       return refuse(error.message());
-    if (status.type() == sys::fs::file_type::symlink_file)
-      return refuse("'" + part + "' is a symbolic link");
+    if (status.type() != sys::fs::file_type::symlink_file)
+      continue;
+    if (part.end() == location.end() && liesBesideLinkedModel(modelPath, path))
+      return std::string(path);
+    return refuse("'" + part + "' is a symbolic link");
   }
   // The two canonical paths agree whatever the file system made of the name.
   SmallString<128> realFolder, realPath;

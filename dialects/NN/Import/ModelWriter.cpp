@@ -215,4 +215,12 @@ Expected<std::string> writeModel(const ModelProto &model,
   return sidePath;
 }
 
+Error writeComplete(StringRef path, function_ref<void(raw_ostream &)> write) {
+  PendingFile file(path);
+  if (Error error = file.open())
+    return error;
+  write(file.out());
+  return file.commit();
+}
+
 } // namespace partita::nn::importer

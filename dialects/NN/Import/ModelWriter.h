@@ -35,6 +35,10 @@ writeModel(const ::onnx::ModelProto &model,
            const std::vector<llvm::StringRef> &payloads, llvm::StringRef path,
            uint64_t limit = kMessageLimit);
 
+/// Write any file the same way: complete or not at all.
+llvm::Error writeComplete(llvm::StringRef path,
+                          llvm::function_ref<void(llvm::raw_ostream &)> write);
+
 } // namespace partita::nn::importer
 
 #endif // PARTITA_DIALECTS_NN_IMPORT_MODELWRITER_H

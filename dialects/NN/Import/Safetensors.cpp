@@ -108,6 +108,8 @@ SafetensorsFile::open(StringRef path) {
   const json::Object *entries = header->getAsObject();
   if (!entries)
     return fail("has a header that is no JSON object");
+  if (const json::Object *metadata = entries->getObject("__metadata__"))
+    file->moduleNames = metadata->getString("names") == "module";
   StringRef data = bytes.substr(kLengthBytes + length);
   for (const auto &[key, value] : *entries) {
     StringRef name = key;

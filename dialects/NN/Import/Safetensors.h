@@ -43,7 +43,17 @@ public:
     return tensors;
   }
 
+  /// Whether a program saved the tensors of the restored PyTorch module, where
+  /// these are not the initializers of the ONNX file.
+  bool hasModuleNames() const { return moduleNames; }
+
+  const StoredTensor *find(const std::string &name) const {
+    auto found = tensors.find(name);
+    return found == tensors.end() ? nullptr : &found->second;
+  }
+
 private:
+  bool moduleNames = false;
   std::unique_ptr<llvm::MemoryBuffer> buffer;
   std::map<std::string, StoredTensor> tensors;
 };

@@ -13,6 +13,7 @@
 #include "dialects/NN/Import/TensorData.h"
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/ExternalData.h"
 #include "dialects/NN/Import/WireFormat.h"
 #include "llvm/ADT/APFloat.h"
@@ -116,7 +117,7 @@ size_t elementBytes(Type elementType) {
 
 } // namespace
 
-Type elementTypeOf(MLIRContext *context, int dataType) {
+Type storedTypeOf(MLIRContext *context, int dataType) {
   Builder builder(context);
   switch (dataType) {
   case TensorProto::FLOAT:
@@ -150,10 +151,16 @@ Type elementTypeOf(MLIRContext *context, int dataType) {
   }
 }
 
+Type elementTypeOf(MLIRContext *context, int dataType) {
+  bool isHalf =
+      dataType == TensorProto::FLOAT16 || dataType == TensorProto::BFLOAT16;
+  return storedTypeOf(context, isHalf ? TensorProto::FLOAT : dataType);
+}
+
 int dataTypeOf(Type elementType) {
   for (int dataType = TensorProto::DataType_MIN;
        dataType <= TensorProto::DataType_MAX; ++dataType)
-    if (elementTypeOf(elementType.getContext(), dataType) == elementType)
+    if (storedTypeOf(elementType.getContext(), dataType) == elementType)
       return dataType;
   return TensorProto::UNDEFINED;
 }
@@ -220,6 +227,23 @@ Expected<RankedTensorType> ModelFile::getType(const TensorProto &tensor) const {
       ArrayRef<int64_t>(tensor.dims().data(), tensor.dims_size()), elementType);
 }
 
+RankedTensorType ModelFile::asStored(const TensorProto &tensor,
+                                     RankedTensorType type) const {
+  return type.clone(storedTypeOf(context, tensor.data_type()));
+}
+
+Expected<std::string> ModelFile::getBytes(const TensorProto &tensor) const {
+  Expected<RankedTensorType> type = getType(tensor);
+  if (!type)
+    return type.takeError();
+  RankedTensorType stored = asStored(tensor, *type);
+  Expected<std::string> bytes = readBytes(tensor, stored);
+  if (!bytes || !isTransposed(tensor))
+    return bytes;
+  return transposeBytes(*bytes, stored.getShape().back(),
+                        elementBytes(stored.getElementType()));
+}
+
 Expected<std::optional<Extent>> ModelFile::locate(const TensorProto &tensor,
                                                   RankedTensorType type) const {
   int64_t expected = byteSize(type);
@@ -283,10 +307,10 @@ Expected<Constant> ModelFile::getConstant(const TensorProto &tensor) const {
                 " elements where a value known at compile time is needed; at "
                 "most " +
                 Twine(kConstantLimit) + " are evaluated");
-  Expected<std::string> bytes = readBytes(tensor, *type);
+  Expected<std::string> bytes = getBytes(tensor);
   if (!bytes)
     return bytes.takeError();
-  Type elementType = type->getElementType();
+  Type elementType = asStored(tensor, *type).getElementType();
   size_t width = elementBytes(elementType);
   std::vector<int64_t> ints;
   std::vector<double> floats;
@@ -317,8 +341,8 @@ Expected<StringRef> ModelFile::mapBytes(const TensorProto &tensor) const {
   Expected<RankedTensorType> type = getType(tensor);
   if (!type)
     return type.takeError();
-  Expected<Extent> extent =
-      locateExternalData(path, tensor.external_data(), byteSize(*type));
+  Expected<Extent> extent = locateExternalData(
+      path, tensor.external_data(), byteSize(asStored(tensor, *type)));
   if (!extent)
     return extent.takeError();
   std::unique_ptr<MemoryBuffer> &side = sideFiles[extent->path];
@@ -342,16 +366,21 @@ ModelFile::getInitialValue(const TensorProto &tensor) const {
   if (!type)
     return type.takeError();
   Type elementType = type->getElementType();
-  Expected<std::optional<Extent>> extent = locate(tensor, *type);
+  RankedTensorType stored = asStored(tensor, *type);
+  Expected<std::optional<Extent>> extent = locate(tensor, stored);
   if (!extent)
     return extent.takeError();
   // Booleans are packed differently in attributes and files.
   if (*extent && !elementType.isInteger(1))
     return FileAttr::get(context, (*extent)->path, (*extent)->offset,
-                         (*extent)->length);
-  Expected<std::string> bytes = readBytes(tensor, *type);
+                         (*extent)->length,
+                         stored == *type ? Type() : stored.getElementType(),
+                         isTransposed(tensor));
+  Expected<std::string> bytes = getBytes(tensor);
   if (!bytes)
     return bytes.takeError();
+  if (stored != *type)
+    *bytes = convertFloats(*bytes, stored.getElementType(), elementType);
   if (elementType.isInteger(1)) {
     SmallVector<bool> values;
     for (char byte : *bytes)

@@ -17,10 +17,12 @@
 #define PARTITA_DIALECTS_NN_IMPORT_TENSORDATA_H
 
 #include "dialects/NN/Import/Constant.h"
+#include "dialects/NN/Import/Restoration.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/BuiltinTypes.h"
 #include "onnx.pb.h"
 #include "llvm/ADT/StringMap.h"
+#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/Error.h"
 #include "llvm/Support/MemoryBuffer.h"
 #include <memory>
@@ -41,6 +43,9 @@ struct Extent {
 
 /// The element type of the ONNX enumeration value `dataType`, or null when
 /// Partita has none for it.
+mlir::Type storedTypeOf(mlir::MLIRContext *context, int dataType);
+
+/// The type that `dataType` is imported as: 16-bit floats become f32.
 mlir::Type elementTypeOf(mlir::MLIRContext *context, int dataType);
 
 /// The ONNX enumeration value of an element type.
@@ -61,6 +66,19 @@ public:
   open(llvm::StringRef path, mlir::MLIRContext *context);
 
   const ::onnx::ModelProto &getModel() const { return model; }
+  ::onnx::ModelProto &getModel() { return model; }
+  mlir::MLIRContext *getContext() const { return context; }
+
+  /// Says that the data of the matrix `tensor` are those of its transpose.
+  void setTransposed(const ::onnx::TensorProto &tensor) {
+    transposed.insert(tensor.name());
+  }
+  bool isTransposed(const ::onnx::TensorProto &tensor) const {
+    return tensor.dims_size() == 2 && transposed.contains(tensor.name());
+  }
+
+  /// A copy of the elements, row by row, in the type that the file has.
+  llvm::Expected<std::string> getBytes(const ::onnx::TensorProto &tensor) const;
 
   /// The type of `tensor`.
   llvm::Expected<mlir::RankedTensorType>
@@ -79,10 +97,15 @@ public:
   llvm::Expected<llvm::StringRef>
   mapBytes(const ::onnx::TensorProto &tensor) const;
 
+  /// Empty until restoreModule has run.
+  Restoration restoration;
+
 private:
   ModelFile(llvm::StringRef path, mlir::MLIRContext *context)
       : path(path.str()), context(context) {}
 
+  mlir::RankedTensorType asStored(const ::onnx::TensorProto &tensor,
+                                  mlir::RankedTensorType type) const;
   /// Where the elements lie; nothing when they are in the message itself.
   llvm::Expected<std::optional<Extent>>
   locate(const ::onnx::TensorProto &tensor, mlir::RankedTensorType type) const;
@@ -94,6 +117,7 @@ private:
   mlir::MLIRContext *context;
   std::unique_ptr<llvm::MemoryBuffer> buffer;
   ::onnx::ModelProto model;
+  llvm::StringSet<> transposed;
   /// Side files that were mapped, by path.
   mutable llvm::StringMap<std::unique_ptr<llvm::MemoryBuffer>> sideFiles;
 };

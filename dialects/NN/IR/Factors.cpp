@@ -1,0 +1,95 @@
+//===- Factors.cpp - Following an index through reshapes ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A reshape keeps the stride of a factor; all other operations carry it by
+// their iteration space.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/NNOps.h"
+
+using namespace mlir;
+
+namespace partita::nn {
+
+static std::optional<Factor> throughReshape(ReshapeOp op, Factor factor) {
+  ArrayRef<int64_t> from = shapeOf(op.getX()), to = shapeOf(op.getY());
+  if (llvm::is_contained(from, 0))
+    return std::nullopt;
+  int64_t stride = factor.inner *
+                   ShapedType::getNumElements(from.drop_front(factor.dim + 1));
+  for (auto [dim, size] : llvm::enumerate(to)) {
+    int64_t step = ShapedType::getNumElements(to.drop_front(dim + 1));
+    int64_t inner = stride / step;
+    if (stride % step == 0 && size % (inner * factor.size) == 0)
+      return Factor{static_cast<int>(dim), size / (inner * factor.size),
+                    factor.size, inner};
+  }
+  return std::nullopt;
+}
+
+static bool isOneToOne(const DimMap &map) {
+  return map.dim >= 0 && map.kind == DimMap::direct && map.block == 1;
+}
+
+std::optional<Factor> followFactor(OpOperand &operand, Factor factor) {
+  if (auto reshape = dyn_cast<ReshapeOp>(operand.getOwner()))
+    return throughReshape(reshape, factor);
+  auto op = dyn_cast<PartitionableOp>(operand.getOwner());
+  if (!op)
+    return std::nullopt;
+  IterationSpace space = op.getIterationSpace();
+  const DimMap &read = space.operands[operand.getOperandNumber()][factor.dim];
+  for (auto [dim, written] : llvm::enumerate(space.results.front()))
+    if (isOneToOne(read) && isOneToOne(written) && written.dim == read.dim) {
+      factor.dim = static_cast<int>(dim);
+      return factor;
+    }
+  return std::nullopt;
+}
+
+BatchFactors::BatchFactors(FunctionOpInterface function) {
+  for (BlockArgument argument : function.getArguments()) {
+    auto dim = function.getArgAttrOfType<IntegerAttr>(argument.getArgNumber(),
+                                                      "nn.batch_dim");
+    if (dim && dim.getInt() >= 0 &&
+        dim.getInt() < tensorType(argument).getRank())
+      factors[argument] = {static_cast<int>(dim.getInt()), 1,
+                           shapeOf(argument)[dim.getInt()], 1};
+  }
+  for (Operation &op : function.front())
+    for (OpOperand &operand : op.getOpOperands()) {
+      std::optional<Factor> factor = of(operand.get());
+      if (factor)
+        factor = followFactor(operand, *factor);
+      if (factor) {
+        factors[op.getResult(0)] = *factor;
+        break;
+      }
+    }
+}
+
+std::optional<Factor> BatchFactors::of(Value value) const {
+  auto found = factors.find(value);
+  return found == factors.end() ? std::nullopt : std::optional(found->second);
+}
+
+std::optional<Factor> BatchFactors::inLoopsOf(Operation *op) const {
+  auto partitionable = dyn_cast<PartitionableOp>(op);
+  std::optional<Factor> factor =
+      partitionable ? of(op->getResult(0)) : std::nullopt;
+  if (!factor)
+    return std::nullopt;
+  DimMap map = partitionable.getIterationSpace().results.front()[factor->dim];
+  if (!isOneToOne(map))
+    return std::nullopt;
+  factor->dim = map.dim;
+  return factor;
+}
+
+} // namespace partita::nn

@@ -1,0 +1,94 @@
+//===- Restoration.cpp - Undoing what an exporter did ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Tells PyTorch's two exporters apart, and reads the metadata that Partita's
+// Python package adds.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Import/Restoration.h"
+#include "dialects/NN/Import/GraphEditor.h"
+#include "dialects/NN/Import/Reporter.h"
+#include "dialects/NN/Import/RestorePasses.h"
+#include "llvm/Support/JSON.h"
+
+using namespace llvm;
+using namespace onnx;
+
+namespace partita::nn::importer {
+
+/// The JSON list under `key`; empty where there is none.
+static json::Array listOf(const ModelProto &model, StringRef key) {
+  StringRef text = metadataOf(model, key);
+  // The parser recurses, and these lists are two levels deep.
+  constexpr size_t kMostLists = 4096;
+  if (text.count('[') + text.count('{') > kMostLists)
+    return {};
+  std::optional<json::Value> value = expectedToStdOptional(json::parse(text));
+  return value && value->getAsArray() ? *value->getAsArray() : json::Array();
+}
+
+static std::vector<std::string> stringsOf(const json::Array &list) {
+  std::vector<std::string> strings;
+  for (const json::Value &entry : list)
+    if (std::optional<StringRef> text = entry.getAsString())
+      strings.push_back(text->str());
+  return strings;
+}
+
+static void readPackageMetadata(const ModelProto &model, Restoration &result) {
+  for (const std::string &name : stringsOf(listOf(model, "partita.frozen")))
+    result.untrained.insert(name);
+  for (const json::Value &group : listOf(model, "partita.tied")) {
+    if (!group.getAsArray())
+      continue;
+    std::vector<std::string> names = stringsOf(*group.getAsArray());
+    for (const std::string &name : names)
+      if (auto found = result.tensors.find(name); found != result.tensors.end())
+        found->second.ties = names;
+  }
+}
+
+void restoreModule(ModelFile &file) {
+  Restoration &result = file.restoration;
+  const ModelProto &model = file.getModel();
+  Signature signature(model.graph());
+  result.isFromPyTorch =
+      !signature.empty() || model.producer_name() == "pytorch";
+  if (!result.isFromPyTorch)
+    return;
+  GraphEditor editor(file, result);
+  if (signature.empty()) {
+    restoreTorchScriptParameters(editor);
+  } else {
+    restoreParameters(editor, signature);
+    restoreTrainingMode(editor, signature);
+  }
+  editor.finish();
+  readPackageMetadata(model, result);
+}
+
+std::string Restoration::describeLosses() const {
+  if (lost.empty())
+    return "";
+  constexpr size_t kShown = 3;
+  SmallVector<std::string> parts;
+  for (const auto &[what, names] : lost) {
+    std::string shown =
+        join(map_range(ArrayRef(names).take_front(kShown), quote), ", ");
+    if (names.size() > kShown)
+      shown += " and " + std::to_string(names.size() - kShown) + " more";
+    parts.push_back(what + " (" + shown + ")");
+  }
+  return "the export " + join(parts, ", and ") +
+         ", so training will differ from PyTorch's; export with "
+         "partita_torch.export(model, ...) or torch.onnx.export(model.train(), "
+         "..., "
+         "dynamo=True, optimize=False)";
+}
+
+} // namespace partita::nn::importer

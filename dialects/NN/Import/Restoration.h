@@ -1,0 +1,72 @@
+//===- Restoration.h - Undoing what an exporter did -------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// PyTorch's exporters write models for inference. Before a model is imported or
+// exported, its graph is rewritten so that each parameter of the module is one
+// initializer with PyTorch's name and orientation. The result is still an ONNX
+// model; what ONNX cannot say is recorded beside it.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_IMPORT_RESTORATION_H
+#define PARTITA_DIALECTS_NN_IMPORT_RESTORATION_H
+
+#include "llvm/ADT/StringMap.h"
+#include "llvm/ADT/StringSet.h"
+#include <map>
+#include <string>
+#include <vector>
+
+namespace partita::nn::importer {
+
+class ModelFile;
+
+/// An initializer that is a parameter or buffer of the PyTorch module.
+struct ModuleTensor {
+  /// Initializers of the file that it replaces; the first gave its values.
+  std::vector<std::string> sources;
+  /// Whether the file had no initializer of this name.
+  bool isNew = false;
+  bool isParameter = false;
+  /// The state dict entry, where the file holds only some of its rows.
+  std::string rowsOf;
+  /// Other state dict names of the same tensor.
+  std::vector<std::string> ties;
+};
+
+struct Restoration {
+  bool isFromPyTorch = false;
+  std::map<std::string, ModuleTensor> tensors;
+  /// Buffers, frozen parameters and constants.
+  llvm::StringSet<> untrained;
+  /// Initializers that the exporter had also used for an equal constant.
+  llvm::StringSet<> sharedWithConstants;
+  /// Results of added Transpose nodes, which matmuls absorb.
+  llvm::StringSet<> transposes;
+  /// Values through which no gradient flows.
+  llvm::StringSet<> detached;
+  /// By the result of a Gather node: the row that gets no gradient from it.
+  llvm::StringMap<int64_t> paddingRows;
+  /// What cannot be undone: the names concerned, by what happened to them.
+  std::map<std::string, std::vector<std::string>> lost;
+
+  const ModuleTensor *find(llvm::StringRef name) const {
+    auto found = tensors.find(name.str());
+    return found == tensors.end() ? nullptr : &found->second;
+  }
+
+  /// One sentence on all that is lost and how to export instead, or "".
+  std::string describeLosses() const;
+};
+
+/// Rewrites the model of `file` and fills its `restoration`. Whatever is
+/// malformed is left as it is, for the importer to report.
+void restoreModule(ModelFile &file);
+
+} // namespace partita::nn::importer
+
+#endif // PARTITA_DIALECTS_NN_IMPORT_RESTORATION_H

@@ -1,0 +1,45 @@
+//===- TrainedModel.h - A model and its trained weights ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The inputs of both formats of export.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_IMPORT_TRAINEDMODEL_H
+#define PARTITA_DIALECTS_NN_IMPORT_TRAINEDMODEL_H
+
+#include "dialects/NN/Import/Reporter.h"
+#include "dialects/NN/Import/Safetensors.h"
+#include "dialects/NN/Import/TensorData.h"
+
+namespace partita::nn::importer {
+
+mlir::RankedTensorType typeOf(mlir::MLIRContext *context,
+                              const StoredTensor &tensor);
+
+/// Opens `path`, or `fileName` in it if it is a directory. Null after an error.
+std::unique_ptr<SafetensorsFile> openWeights(mlir::MLIRContext *context,
+                                             llvm::StringRef path,
+                                             llvm::StringRef fileName);
+
+struct TrainedModel {
+  /// Opens both and restores the model. Nothing after an error.
+  static std::optional<TrainedModel> open(llvm::StringRef modelPath,
+                                          llvm::StringRef weightsPath,
+                                          Reporter &reporter);
+
+  /// Whether the weights are those of the restored graph, rather than the
+  /// initializers of the file.
+  bool hasModuleWeights() const;
+
+  std::unique_ptr<ModelFile> file;
+  std::unique_ptr<SafetensorsFile> weights;
+};
+
+} // namespace partita::nn::importer
+
+#endif // PARTITA_DIALECTS_NN_IMPORT_TRAINEDMODEL_H
