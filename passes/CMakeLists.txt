@@ -1,3 +1,4 @@
+add_subdirectory(Simplify)
 add_subdirectory(Train)
 add_subdirectory(Cost)
 add_subdirectory(Search)

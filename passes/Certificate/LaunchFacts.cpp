@@ -11,6 +11,7 @@
 
 #include "passes/Certificate/LaunchFacts.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/IR/Matchers.h"
 #include <cmath>
@@ -180,10 +181,14 @@ LaunchFacts factsOf(spmd::LaunchOp launch, dist::GridAttr grid,
   LaunchFacts facts;
   facts.isLinear = isSumOfArguments(launch);
   facts.neutral = neutralOf(storedNumber(launch));
+  // A sum of zeros: all its terms are empty on this class.
+  if (facts.isLinear && launch.getInputs().empty())
+    facts.neutral = "sum";
   LaunchedOperation operation(launch);
   nn::PartitionableOp op = operation.get();
   if (!op)
     return facts;
+  facts.isLinear = dist::worksOnPartials(op);
   Facts found(launch, grid, op);
   found.findPartial(facts);
   if (isMeanStep)

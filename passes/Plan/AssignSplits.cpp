@@ -14,6 +14,7 @@
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
+#include "passes/Plan/TensorParallel.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Path.h"
 #include <numeric>
@@ -50,14 +51,16 @@ struct Choice {
   bool failed = false;
   /// Items without a dimension have been reported with their layers.
   bool reported = false;
+  /// The layers that the pattern of an option matches.
+  std::set<std::string> matches = {};
 };
 
 /// The items of a grid shorthand for `op`; none for operations that follow.
-SplitItems shorthandItems(GridStyle style, const GridText &grid,
-                          Operation *op) {
+SplitItems shorthandItems(GridStyle style, const GridText &grid, Operation *op,
+                          bool hasModelLoop) {
   StringRef name = op->getName().stripDialect();
   bool hasWindow = name.starts_with("conv") || name.contains("pool");
-  if (!hasWindow && name != "matmul" && name != "gather")
+  if (!hasWindow && name != "matmul" && name != "gather" && !hasModelLoop)
     return {};
   std::vector<std::string> all;
   for (const auto &[axis, size] : grid.axes)
@@ -87,12 +90,18 @@ public:
       : module(module), grid(std::move(grid)), layers(layersOf(module)) {
     for (const auto &[name, layer] : layers)
       names.push_back(name);
+    if (llvm::is_contained({GridStyle::model, GridStyle::modelAndBatch},
+                           this->grid.style))
+      for (auto function : module.getOps<func::FuncOp>())
+        for (const auto &loop : findTensorParallelLoops(function))
+          modelLoops.insert(loop);
   }
 
   void addRule(StringRef text, const SplitRule &rule) {
     choices.push_back({"--split " + quoted(text), rule.pattern, rule.items,
                        UnknownLoc::get(module.getContext()),
                        !isWildcard(rule.pattern)});
+    choices.back().matches = layersMatching(layers, rule.pattern);
   }
 
   void addPlan(const PlanText &plan, StringRef path) {
@@ -176,9 +185,7 @@ private:
   void checkChoices() {
     for (Choice &choice : choices) {
       checkAxes(choice);
-      if (llvm::none_of(names, [&](StringRef name) {
-            return matchesPattern(choice.pattern, name);
-          }))
+      if (choice.matches.empty())
         error(choice.loc, choice.source + ": no node matches " +
                               quoted(choice.pattern) + "; " +
                               nodesNear(choice));
@@ -208,10 +215,16 @@ private:
 
   void checkParameter(const PlanParameter &parameter, Location loc) {
     std::vector<std::string> parameters;
-    for (auto variable : module.getOps<VariableOp>())
+    // Plans may name buffers, and parameters by their ONNX initializers.
+    bool exists = false;
+    for (auto variable : module.getOps<VariableOp>()) {
       if (variable.getRole() == Role::parameter)
         parameters.push_back(variable.getSymName().str());
-    if (!llvm::is_contained(parameters, parameter.name))
+      if (llvm::is_contained({Role::parameter, Role::constant},
+                             variable.getRole()))
+        exists |= llvm::is_contained(namesOf(variable), parameter.name);
+    }
+    if (!exists)
       error(loc, "there is no parameter " + quoted(parameter.name) + "; " +
                      nearNames("parameters", parameter.name, parameters));
     for (const std::string &axis : parameter.axes)
@@ -238,7 +251,7 @@ private:
 
   Choice *choiceFor(StringRef name) {
     for (Choice &choice : llvm::reverse(choices))
-      if (matchesPattern(choice.pattern, name))
+      if (choice.matches.count(name.str()))
         return &choice;
     auto found = planChoices.find(name.str());
     return found == planChoices.end() ? nullptr : &found->second;
@@ -377,9 +390,12 @@ private:
   /// Splits what can be split and has enough elements; says what is left out.
   void assignShorthand(const Layer &layer, StringRef shorthand) {
     for (const LayerOp &op : layer.ops) {
-      SplitItems items = shorthandItems(grid.style, grid, op.op);
+      SplitItems items =
+          shorthandItems(grid.style, grid, op.op, modelLoops.contains(op.op));
       SmallVector<Cut> cuts;
-      for (const SplitItem &item : items) {
+      for (SplitItem &item : items) {
+        if (!modelLoops.empty() && !adaptToTransformer(op, item))
+          continue;
         int dim = findDim(op.space, item.what);
         if (dim < 0 || !canSplit(op.space.dims[dim])) {
           // Layers without such a dimension are none of the shorthand's.
@@ -388,7 +404,14 @@ private:
             leaveOut(layer, op, dim, shorthand, whyWhole(op.op));
           continue;
         }
-        if (op.space.dims[dim].size >= partsOf(item))
+        // Rows that are merged with the batch stay with their sample.
+        if (op.batch && op.batch->dim == dim &&
+            op.batch->size > partsOf(item) &&
+            op.batch->size % partsOf(item) != 0)
+          item.block = op.batch->inner;
+        // With fewer heads than ranks, some ranks idle during attention.
+        if (op.space.dims[dim].size >= partsOf(item) ||
+            (!isRole(item.what) && isa<MatmulOp>(op.op)))
           cuts.push_back({static_cast<unsigned>(dim), &item});
         else
           leaveOut(layer, op, dim, shorthand,
@@ -398,6 +421,19 @@ private:
       if (!cuts.empty())
         splits[op.op] = makeSplit(module.getContext(), op.space, cuts);
     }
+  }
+
+  /// Turns the role of `item` into the loop that tensor parallelism shards.
+  /// False if `op` has none, as masks and position tables do.
+  bool adaptToTransformer(const LayerOp &op, SplitItem &item) const {
+    if (item.what != "model")
+      return op.batch.has_value();
+    auto loop = modelLoops.find(op.op);
+    if (loop == modelLoops.end())
+      return false;
+    item.what = op.space.dims[loop->second.dim].name;
+    item.block = loop->second.block;
+    return true;
   }
 
   static int findWhole(const IterationSpace &space, StringRef what) {
@@ -479,6 +515,7 @@ private:
   GridText grid;
   Layers layers;
   std::vector<std::string> names;
+  ModelLoops modelLoops;
   std::vector<Choice> choices;
   /// By node name, in the order of the file.
   llvm::MapVector<std::string, Choice, std::map<std::string, unsigned>>

@@ -12,5 +12,6 @@ partita_add_library(PartitaPlan
   SplitText.cpp
   Splits.cpp
   SyncText.cpp
-  LINK PartitaCost PartitaNN PartitaDist PartitaLayouts
+  TensorParallel.cpp
+  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts
   DEPENDS PartitaPlanPassIncGen)

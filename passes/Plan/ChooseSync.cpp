@@ -51,6 +51,8 @@ struct Parameter {
   Operation *update = nullptr;
   /// Nodes that read it.
   SmallVector<std::string> nodes;
+  /// Its name, and ONNX names of it that no other parameter has as its own.
+  SmallVector<StringRef> names;
 };
 
 constexpr const char *kSumOfSamples =
@@ -133,6 +135,10 @@ public:
     for (auto variable : module.getOps<nn::VariableOp>())
       if (variable.getRole() == nn::Role::parameter)
         parameters[variable.getSymName()].variable = variable;
+    for (auto &[own, parameter] : parameters)
+      for (StringRef name : nn::namesOf(parameter.variable))
+        if (name == own || !parameters.count(name))
+          parameter.names.push_back(name);
     for (auto function : module.getOps<func::FuncOp>())
       for (Operation &op : function.front()) {
         if (nn::isUpdate(&op)) {
@@ -201,12 +207,12 @@ private:
     emitError(loc) << text;
   }
 
-  static bool matches(const SyncRule &rule, StringRef name,
-                      const Parameter &parameter) {
-    return matchesPattern(rule.pattern, name) ||
-           llvm::any_of(parameter.nodes, [&](const std::string &node) {
-             return matchesPattern(rule.pattern, node);
-           });
+  static bool matches(const SyncRule &rule, const Parameter &parameter) {
+    auto fits = [&](StringRef name) {
+      return matchesPattern(rule.pattern, name);
+    };
+    return llvm::any_of(parameter.names, fits) ||
+           llvm::any_of(parameter.nodes, fits);
   }
 
   /// Whether several ranks have nothing to combine: they hold different parts,
@@ -220,12 +226,15 @@ private:
   void choose(StringRef name, Parameter &parameter) {
     Rule *chosen = nullptr;
     for (Rule &rule : rules)
-      if (matches(rule.rule, name, parameter)) {
+      if (matches(rule.rule, parameter)) {
         rule.matches = true;
         chosen = &rule;
       }
     SyncChoice choice;
-    auto plan = planned.find(name.str());
+    auto plan = planned.end();
+    for (StringRef each : parameter.names)
+      if (plan == planned.end())
+        plan = planned.find(each.str());
     if (chosen)
       choice = chosen->rule.choice;
     else if (plan != planned.end())

@@ -79,6 +79,8 @@ StringRef familyOf(Operation *op) {
     return "conv";
   if (name.starts_with("normalize"))
     return "normalize";
+  if (isa<GatherOp, ScatterAddOp>(op))
+    return "gather";
   StringRef layer = name.ends_with("_grad") ? name.drop_back(5) : name;
   if (layer.contains("pool") || layer == "softmax" || layer == "log_softmax" ||
       layer == "cross_entropy" || layer == "lrn" || layer == "matmul")
@@ -111,6 +113,15 @@ std::optional<SmallVector<int, 6>> alignProduct(MatmulOp gradient,
       return dims;
     }
   return std::nullopt;
+}
+
+/// Whether `gradient` adds up the rows that `forward` took from a variable.
+bool isTableGradient(Operation *gradient, Operation *forward) {
+  auto scatter = dyn_cast<ScatterAddOp>(gradient);
+  auto gather = dyn_cast<GatherOp>(forward);
+  return scatter && gather && gather.getTable().getDefiningOp<ReadOp>() &&
+         scatter.getIndices() == gather.getIndices() &&
+         scatter.getType() == gather.getTable().getType();
 }
 
 SmallVector<int, 6> alignNames(mlir::Operation *gradient,
@@ -186,6 +197,7 @@ Layers partita::plan::layersOf(ModuleOp module) {
   Layers layers;
   for (auto function : module.getOps<func::FuncOp>()) {
     Operation *loss = lossOf(function);
+    BatchFactors batches(function);
     llvm::DenseSet<Operation *> generated;
     for (Operation &op : function.front()) {
       auto partitionable = dyn_cast<PartitionableOp>(op);
@@ -204,9 +216,43 @@ Layers partita::plan::layersOf(ModuleOp module) {
       layer.name = name;
       layer.ops.push_back({&op, partitionable.getIterationSpace(), function,
                            followsOperands(&op)});
+      if (LayerOp &added = layer.ops.back(); !added.follows) {
+        added.batch = batches.inLoopsOf(&op);
+        assignBatchRole(added.space, added.batch);
+      }
     }
   }
   return layers;
+}
+
+std::set<std::string> partita::plan::layersMatching(const Layers &layers,
+                                                    StringRef pattern) {
+  auto isMatchingRead = [&](Value value) {
+    while (
+        isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp>(value.getDefiningOp()))
+      value = value.getDefiningOp()->getOperand(0);
+    auto read = value.getDefiningOp<ReadOp>();
+    return read && matchesPattern(pattern, read.getVariable());
+  };
+  std::set<std::string> byNode, byParameter;
+  for (const auto &[name, layer] : layers) {
+    if (matchesPattern(pattern, name))
+      byNode.insert(name);
+    for (const LayerOp &op : layer.ops)
+      if (!op.follows && llvm::any_of(op.op->getOperands(), isMatchingRead))
+        byParameter.insert(name);
+  }
+  return byNode.empty() ? byParameter : byNode;
+}
+
+void partita::plan::assignBatchRole(IterationSpace &space,
+                                    std::optional<Factor> batch) {
+  if (!batch || batch->size == 1 || batch->outer != 1)
+    return;
+  if (int first = findDim(space, "batch"); first >= 0) {
+    space.dims[first].role = DimRole::domain;
+    space.dims[batch->dim].role = DimRole::batch;
+  }
 }
 
 int partita::plan::findDim(const IterationSpace &space, StringRef what) {
@@ -356,6 +402,9 @@ GradientForwards::find(Operation *op) const {
     return std::nullopt;
   auto found = forward.find({layerName(op->getLoc()), familyOf(op).str()});
   if (found == forward.end())
+    return std::nullopt;
+  if (isa<GatherOp, ScatterAddOp>(op) &&
+      !isTableGradient(op, found->second.front()))
     return std::nullopt;
   auto product = dyn_cast<MatmulOp>(op);
   if (!product)

@@ -23,11 +23,13 @@
 #define PARTITA_PASSES_PLAN_LAYERSPLITS_H
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/SplitText.h"
 #include "llvm/ADT/MapVector.h"
 #include <map>
+#include <set>
 
 namespace partita::plan {
 
@@ -46,6 +48,8 @@ struct LayerOp {
   mlir::func::FuncOp function;
   /// Whether it only follows its operands.
   bool follows = false;
+  /// Where the samples are in `space`, for operations that do not follow.
+  std::optional<nn::Factor> batch = std::nullopt;
 };
 
 /// The forward operations of one ONNX node, function by function.
@@ -63,6 +67,16 @@ struct Layer {
 using Layers =
     llvm::MapVector<std::string, Layer, std::map<std::string, unsigned>>;
 Layers layersOf(mlir::ModuleOp module);
+
+/// The layers whose node name matches `pattern`; if there are none, those that
+/// read a parameter whose name does.
+std::set<std::string> layersMatching(const Layers &layers,
+                                     llvm::StringRef pattern);
+
+/// Gives the batch role to the loop that runs over samples. An operation takes
+/// its first loop for that, which in a sequence-first model it is not.
+void assignBatchRole(nn::IterationSpace &space,
+                     std::optional<nn::Factor> batch);
 
 /// The dimension that `what` means for an operation, or -1: the first with
 /// role batch or domain, the first parallel or coupled one with role model, the

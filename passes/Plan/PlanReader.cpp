@@ -229,11 +229,13 @@ public:
         forEntries(path, value, &Reader::readLayer);
       else if (key == "parameters")
         forEntries(path, value, &Reader::readParameter);
+      else if (key == "rewrites")
+        plan.rewrites = expectString(path, value).value_or("");
       else if (key == "semantics")
         expectString(path, value);
       else
         unknown(path, {"version", "grid", "servers", "bucket_bytes",
-                       "semantics", "layers", "parameters"});
+                       "semantics", "layers", "parameters", "rewrites"});
     }
     if (!root.get("version"))
       add({1, 1}, "key 'version' is missing; expected \"version\": 1");

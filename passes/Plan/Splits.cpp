@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Splits.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 
 using namespace mlir;
@@ -31,13 +32,40 @@ Operation *partita::plan::separateBias(nn::ConvOp conv) {
   return sum;
 }
 
+/// The sums and pads that do nothing but finish a parameter's gradient. If they
+/// work on partial sums, the gradient is reduced once, at its own size.
+static SmallVector<Operation *> gradientTails(func::FuncOp function) {
+  SmallVector<Value> pending;
+  for (Operation &op : function.front())
+    if (nn::isUpdate(&op))
+      pending.push_back(op.getOperand(0));
+  SmallVector<Operation *> tails;
+  while (!pending.empty()) {
+    Operation *op = pending.pop_back_val().getDefiningOp();
+    if (!op || !op->hasOneUse())
+      continue;
+    bool isTail = canWorkOnPartials(op) && op->getOperand(0).hasOneUse();
+    if (isTail)
+      tails.push_back(op);
+    if (isTail || isa<nn::AddOp, nn::ReshapeOp, nn::TransposeOp>(op))
+      llvm::append_range(pending, op->getOperands());
+  }
+  return tails;
+}
+
 void partita::plan::setSynchronisation(ModuleOp module, GridAttr grid) {
   MLIRContext *context = module.getContext();
   llvm::StringMap<SmallVector<StringAttr>> axes;
   for (auto function : module.getOps<func::FuncOp>()) {
+    SmallVector<Operation *> tails = gradientTails(function);
+    for (Operation *op : tails)
+      op->setAttr(kOnPartialsAttr, UnitAttr::get(context));
     FailureOr<ValueLayouts> layouts = ValueLayouts::compute(function, grid);
     if (failed(layouts))
       return;
+    for (Operation *op : tails)
+      if (layouts->of(op).operands[0].getPartial().empty())
+        op->removeAttr(kOnPartialsAttr);
     function.walk([&](Operation *op) {
       if (nn::isUpdate(op))
         axes[nn::updatedVariable(op)] = SmallVector<StringAttr>(

@@ -463,6 +463,8 @@ std::string GridProblem::planText(const search::Choice &choice,
     });
     if (bucketBytes > 0)
       json.attribute("bucket_bytes", bucketBytes);
+    if (!graph.rewrites.empty())
+      json.attribute("rewrites", graph.rewrites);
     json.attributeObject("layers", [&] {
       std::set<std::string> said;
       for (const Anchor &anchor : graph.anchors) {

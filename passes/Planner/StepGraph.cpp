@@ -13,6 +13,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
+#include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/DenseMap.h"
 #include "llvm/ADT/Hashing.h"
 #include "llvm/ADT/MapVector.h"
@@ -45,7 +46,7 @@ bool isDecision(mlir::Operation *op) {
 class StepReader {
 public:
   explicit StepReader(func::FuncOp step)
-      : step(step), loss(plan::lossOf(step)) {}
+      : step(step), loss(plan::lossOf(step)), batches(step) {}
 
   StepGraph read(bool ties) {
     for (BlockArgument argument : step.getArguments()) {
@@ -157,8 +158,9 @@ private:
       return it->second;
     Signature made;
     made.kernel = op->getName().getStringRef().str();
-    made.space = std::make_shared<const nn::IterationSpace>(
-        partitionable.getIterationSpace());
+    nn::IterationSpace space = partitionable.getIterationSpace();
+    plan::assignBatchRole(space, batches.inLoopsOf(op));
+    made.space = std::make_shared<const nn::IterationSpace>(std::move(space));
     for (Value operand : op->getOperands())
       made.operands.push_back(shapeOf(operand));
     for (const nn::TensorMap &map : made.space->operands)
@@ -396,6 +398,7 @@ private:
 
   func::FuncOp step;
   mlir::Operation *loss;
+  nn::BatchFactors batches;
   StepGraph graph;
   llvm::DenseMap<Value, int> numbers;
   llvm::DenseMap<Type, int> shapes;
@@ -424,6 +427,7 @@ int64_t haloRows(const nn::DimMap &map) {
 StepGraph readStep(ModuleOp module, bool ties) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
   StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
+  graph.rewrites = simplify::rewritesOf(module);
   graph.isScaled = module->hasAttr(nn::kLossScaleAttr);
   return graph;
 }

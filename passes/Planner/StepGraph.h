@@ -133,6 +133,8 @@ struct StepGraph {
   int64_t batch = 0;
   /// Whether the loss is scaled, so that no owner may update alone.
   bool isScaled = false;
+  /// For the plan file; see Simplify/Rewrites.h.
+  std::string rewrites;
 
   const nn::IterationSpace *spaceOf(const Operation &operation) const {
     return signatures[operation.signature].space.get();

@@ -120,6 +120,12 @@ void FunctionMemory::put(Value value, int storage) {
   storages[storage].last = std::max(storages[storage].last, lastUseOf(value));
 }
 
+/// Whether the bytes of `value` have one reader, under all their shapes.
+static bool hasOneReader(Value value) {
+  auto view = value.getDefiningOp<nn::ReshapeOp>();
+  return value.hasOneUse() && (!view || hasOneReader(view.getX()));
+}
+
 void FunctionMemory::assignStorages() {
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
     auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
@@ -141,7 +147,7 @@ void FunctionMemory::assignStorages() {
       // In place, unless somebody still needs the uncombined value. A bucket
       // is combined where the gradient lives.
       if (isBucketed(reduce) ||
-          (reduce.getX().hasOneUse() && !storages[from].isFixed())) {
+          (hasOneReader(reduce.getX()) && !storages[from].isFixed())) {
         put(reduce.getY(), from);
         continue;
       }

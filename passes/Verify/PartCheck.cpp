@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Verify/PartCheck.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "passes/Verify/WholeOperation.h"
 #include "llvm/Support/MathExtras.h"
@@ -116,7 +117,8 @@ bool isSameRange(Range a, Range b) {
 /// Operations that give the sum of results for the sum of operands.
 bool isLinear(Operation *op) {
   return isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp, nn::TransposeOp>(
-      op);
+             op) ||
+         worksOnPartials(op);
 }
 
 Combine combineOf(nn::Combiner combiner) {

@@ -29,7 +29,9 @@ bool isMover(const Action &launch) {
 bool isLinear(const Action &launch) {
   return isMover(launch) || launch.name == "nn.add" ||
          launch.name == "nn.sub" || launch.name == "nn.neg" ||
-         (launch.name == "nn.fused" && launch.isLinear);
+         (launch.isLinear &&
+          (launch.name == "nn.fused" || launch.name == "nn.reduce" ||
+           launch.name == "nn.pad"));
 }
 
 } // namespace

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
 
 using namespace mlir;
@@ -31,7 +32,8 @@ namespace {
 /// Whether `op` is linear in all its operands together.
 bool isLinear(Operation *op) {
   return isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp, nn::TransposeOp>(
-      op);
+             op) ||
+         worksOnPartials(op);
 }
 
 LayoutAttr withPartial(LayoutAttr layout, LayoutAttr partial) {
@@ -123,7 +125,7 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
     for (auto [want, layout] : llvm::zip(needed.operands, have))
       want = withVarying(want, layout);
     bool staysPartial =
-        isLinear(op) &&
+        isLinear(op) && needed.results[0].getPartial().empty() &&
         llvm::all_of(llvm::zip(op->getOperands(), have, needed.operands),
                      [&](auto each) {
                        auto [operand, layout, want] = each;

@@ -1,0 +1,134 @@
+//===- Passes.td - Passes on the forward graph -------------*- tablegen -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Rewrites that keep what a model computes and make it easier to train and to
+// shard.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_SIMPLIFY_PASSES_TD
+#define PARTITA_PASSES_SIMPLIFY_PASSES_TD
+
+include "mlir/Pass/PassBase.td"
+
+def UnmergeBatch : Pass<"partita-unmerge-batch", "::mlir::ModuleOp"> {
+  let summary = "keep the batch a dimension of its own";
+  let description = [{
+    What: where a reshape has merged the batch with heads, or put it inside the
+    sequence, the operations behind it get these as separate dimensions. Pairs
+    of reshapes that result are folded. The rows of a matrix that begin with the
+    batch shard well and stay merged.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%k: tensor<4x2x5x3xf32> {nn.batch_dim = 0 : i64}) -> tensor<4x2x3x5xf32> {
+      %0 = nn.reshape %k : tensor<4x2x5x3xf32> -> tensor<8x5x3xf32>
+      %1 = nn.transpose %0 {permutation = array<i64: 0, 2, 1>} : tensor<8x5x3xf32>
+      %2 = nn.reshape %1 : tensor<8x3x5xf32> -> tensor<4x2x3x5xf32>
+      return %2 : tensor<4x2x3x5xf32>
+    }
+    ```
+    becomes one transpose of `%k` by (0, 1, 3, 2).
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def SplitProjections : Pass<"partita-split-projections", "::mlir::ModuleOp"> {
+  let summary = "one matmul each for fused query, key and value";
+  let description = [{
+    What: a linear layer whose result is only sliced into P equal parts becomes
+    P layers. Its weight and bias stay one variable each, with P as a dimension
+    of its own, so that a shard holds the same heads of every part. Weights
+    files keep the shape of the model (`nn.saved_shape`).
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    nn.variable @w parameter : tensor<8x16xf32> = dense<1.0> : tensor<8x16xf32>
+    func.func @forward(%x: tensor<4x8xf32>) -> tensor<4x8xf32> {
+      %w = nn.read @w : tensor<8x16xf32>
+      %y = nn.matmul %x, %w : tensor<4x8xf32>, tensor<8x16xf32>
+      %a = nn.slice %y {starts = array<i64: 0, 0>, sizes = array<i64: 4, 8>, steps = array<i64: 1, 1>} : tensor<4x16xf32>
+      %b = nn.slice %y {starts = array<i64: 0, 8>, sizes = array<i64: 4, 8>, steps = array<i64: 1, 1>} : tensor<4x16xf32>
+      %z = nn.mul %a, %b : tensor<4x8xf32>, tensor<4x8xf32>
+      return %z : tensor<4x8xf32>
+    }
+    ```
+    becomes two matmuls with slices of `@w : tensor<8x2x8xf32>`.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def FoldTransposes : Pass<"partita-fold-transposes", "::mlir::ModuleOp"> {
+  let summary = "let matmuls read their weights transposed";
+  let description = [{
+    What: a matmul whose right operand is the transpose of a variable reads the
+    variable itself.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    nn.variable @w parameter : tensor<3x8xf32> = dense<1.0> : tensor<3x8xf32>
+    func.func @forward(%x: tensor<4x8xf32>) -> tensor<4x3xf32> {
+      %w = nn.read @w : tensor<3x8xf32>
+      %t = nn.transpose %w {permutation = array<i64: 1, 0>} : tensor<3x8xf32>
+      %y = nn.matmul %x, %t : tensor<4x8xf32>, tensor<8x3xf32>
+      return %y : tensor<4x3xf32>
+    }
+    ```
+    becomes `nn.matmul %x, %w {transpose_b}`.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def DowncastDoubles : Pass<"partita-downcast-doubles", "::mlir::ModuleOp"> {
+  let summary = "train a float64 model in float32";
+  let description = [{
+    What: replaces f64 by f32 throughout, unless f64 occurs in point-wise
+    operations alone, which generated kernels compute as they are.
+
+    Needs: `@forward`.
+
+    Holds afterwards: no variable, input or library kernel is f64.
+
+    Example:
+
+    ```mlir
+    nn.variable @w parameter : tensor<4xf64> = #nn.file<"m.onnx", 0, 32>
+    func.func @forward(%x: tensor<4xf64>) -> tensor<4xf64> {
+      %w = nn.read @w : tensor<4xf64>
+      %y = nn.mul %x, %w : tensor<4xf64>, tensor<4xf64>
+      return %y : tensor<4xf64>
+    }
+    ```
+    becomes the same in f32, with `#nn.file<"m.onnx", 0, 32, element = f64>`.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+#endif // PARTITA_PASSES_SIMPLIFY_PASSES_TD

@@ -1,0 +1,34 @@
+//===- Rewrites.h - Rewrites that a plan depends on -------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A plan names nodes and their dimensions, so it fits one form of the graph.
+// The module, and then the plan file, list the passes that have changed that
+// form.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_SIMPLIFY_REWRITES_H
+#define PARTITA_PASSES_SIMPLIFY_REWRITES_H
+
+#include "mlir/IR/Builders.h"
+#include "mlir/IR/BuiltinOps.h"
+
+namespace partita::simplify {
+
+/// The names of the passes that have changed `module`, separated by commas.
+llvm::StringRef rewritesOf(mlir::ModuleOp module);
+
+/// Adds `name` to these, and erases the operations that it left unused.
+void finishRewrite(mlir::ModuleOp module, llvm::StringRef name);
+
+/// `value` with another shape, looking through the reshapes that made it.
+mlir::Value reshaped(mlir::OpBuilder &builder, mlir::Location loc,
+                     mlir::Value value, llvm::ArrayRef<int64_t> shape);
+
+} // namespace partita::simplify
+
+#endif // PARTITA_PASSES_SIMPLIFY_REWRITES_H
