@@ -48,6 +48,13 @@ static std::string joinNames(ArrayRef<StringRef> names, StringRef separator,
 
 using spmd::sectionOf;
 
+bool isLong(const Group &group) {
+  constexpr size_t kMostActions = 150;
+  return llvm::any_of(group.phases, [](const Phase &phase) {
+    return phase.actions.size() > kMostActions;
+  });
+}
+
 RankPrinter::RankPrinter(const Schedule &schedule, const Group &group,
                          SharedText &shared, const std::string &modelName,
                          const std::string &number)
@@ -165,15 +172,18 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
         libraryKernel(launch, numbers, shared.splits);
     if (failed(kernel))
       return failure();
-    // Phases share the objects of a layer.
-    SmallVector<StringRef> nodes = nodeNames(op.getLoc());
+    // Phases share the objects of a layer, and in a long program so do layers.
+    SmallVector<StringRef> nodes;
+    if (!isLong(group))
+      nodes = nodeNames(op.getLoc());
     std::string key =
         kernel->className + "/" + llvm::join(kernel->arguments, ",") + "/" +
         llvm::join(nodes, "/") + "/" + stringifyStream(op.getStream()).str();
     auto [it, isNew] = objectIndex.insert({key, 0});
     if (isNew) {
-      std::string suffix = kernel->suffix;
-      if (kernel->className == "Matmul" && spmd::sectionOf(op) == "backward")
+      std::string suffix = isLong(group) ? "Kernel" : kernel->suffix;
+      if (!isLong(group) && kernel->className == "Matmul" &&
+          spmd::sectionOf(op) == "backward")
         suffix = becomesGradient(phase, op.getOutputs()[0]) ? "WeightGrad"
                                                             : "InputGrad";
       std::string hint =

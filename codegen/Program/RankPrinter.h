@@ -57,6 +57,10 @@ struct SharedText {
   std::vector<CommunicatorKey> communicators;
 };
 
+/// Whether a program is so long that the time to compile it counts for more
+/// than reading it layer by layer.
+bool isLong(const Group &group);
+
 /// The flat buffer that an action with `parts` works on.
 mlir::Value partsOf(mlir::Operation *op);
 

@@ -170,6 +170,14 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     printGeneratedKernels(shared.generated, target, os);
   }
 
+  bool isUnoptimised = llvm::any_of(schedule.groups, isLong);
+  constexpr StringLiteral kIfGcc =
+      "#if defined(__GNUC__) && !defined(__clang__) && !defined(__NVCC__)\n";
+  if (isUnoptimised)
+    os << "// What follows only calls kernels; optimising it would take "
+          "minutes.\n"
+       << kIfGcc
+       << "#pragma GCC push_options\n#pragma GCC optimize(\"O0\")\n#endif\n\n";
   printRule(os, "The program of a rank");
   os << ranks;
   printRule(os, "Tables for the runtime");
@@ -189,6 +197,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     os << "    }\n    return nullptr;\n  };\n";
   }
   os << "  return runProgram(argc, argv, p);\n}\n";
+  if (isUnoptimised)
+    os << '\n' << kIfGcc << "#pragma GCC pop_options\n#endif\n";
   return success();
 }
 
