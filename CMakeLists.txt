@@ -17,6 +17,7 @@ option(PARTITA_BUILD_COMPILER
   "Build the compiler (needs MLIR 19); OFF builds the runtime and its tests"
   ON)
 option(PARTITA_BUILD_TESTS "Build the tests" ON)
+option(PARTITA_REQUIRE_TESTS "Fail if GoogleTest or lit is missing" OFF)
 # The tests keep the code free of warnings for these two compilers; others may
 # warn of more.
 set(testedCompiler OFF)

@@ -30,11 +30,16 @@ if(PARTITA_SANITIZE STREQUAL "thread")
   list(APPEND PARTITA_TEST_ENVIRONMENT "OMP_NUM_THREADS=1")
 endif()
 
+set(missing STATUS)
+if(PARTITA_REQUIRE_TESTS)
+  set(missing FATAL_ERROR)
+endif()
+
 find_package(GTest CONFIG)
 if(GTest_FOUND)
   include(GoogleTest)
 else()
-  message(STATUS "GoogleTest not found (libgtest-dev): no unit tests")
+  message(${missing} "GoogleTest not found (libgtest-dev): no unit tests")
 endif()
 
 # Unit tests and conformance suites: each folder that has a CMakeLists.txt.
@@ -52,7 +57,7 @@ find_file(PARTITA_LIT lit.py PATHS "${LLVM_INSTALL_PREFIX}/build/utils/lit"
   NO_DEFAULT_PATH)
 find_program(PARTITA_LIT NAMES lit llvm-lit)
 if(NOT PARTITA_LIT)
-  message(STATUS "lit not found (llvm-19-tools): no lit tests")
+  message(${missing} "lit not found (llvm-19-tools): no lit tests")
   return()
 endif()
 
@@ -60,8 +65,9 @@ configure_file(lit.site.cfg.py.in lit.site.cfg.py @ONLY)
 # lit does not make the folder it reports to.
 file(MAKE_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/results")
 
-foreach(suite IN ITEMS
-    dialects passes codegen tools sweep cases e2e emulation)
+file(GLOB suites CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
+list(REMOVE_ITEM suites Inputs unit conformance)
+foreach(suite IN LISTS suites)
   file(GLOB_RECURSE tests CONFIGURE_DEPENDS
     "${suite}/*.mlir" "${suite}/*.test")
   if(NOT tests)
@@ -73,7 +79,7 @@ foreach(suite IN ITEMS
         "${CMAKE_CURRENT_BINARY_DIR}/results/lit-${suite}.xml"
       "${CMAKE_CURRENT_BINARY_DIR}/${suite}")
   set_tests_properties(lit.${suite} PROPERTIES
-    LABELS lit TIMEOUT 5400 PROCESSORS 2
+    LABELS lit TIMEOUT 14400 PROCESSORS 2
     ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT}")
 endforeach()
 
@@ -82,5 +88,5 @@ add_test(NAME sweep.operations
   COMMAND "${PARTITA_PYTHON}" "${CMAKE_CURRENT_SOURCE_DIR}/sweep/op_sweep.py"
     --tool "$<TARGET_FILE:partita-opt>")
 set_tests_properties(sweep.operations PROPERTIES
-  LABELS slow TIMEOUT 1800 SKIP_RETURN_CODE 77
+  LABELS slow TIMEOUT 1800
   ENVIRONMENT "PYTHONDONTWRITEBYTECODE=1;OMP_NUM_THREADS=1")

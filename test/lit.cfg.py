@@ -4,8 +4,10 @@ import os
 import platform
 import shutil
 import subprocess
+import sys
 
 import lit.formats
+import lit.TestingConfig
 import lit.util
 
 config.name = "Partita"
@@ -34,7 +36,9 @@ for name, value in os.environ.items():
         config.environment[name] = value
 # Small programs on shared cores: one thread per rank, unless a test says so.
 config.environment["OMP_NUM_THREADS"] = "1"
-config.environment["PYTHONDONTWRITEBYTECODE"] = "1"
+# Without bytecode, every import of PyTorch would compile it again.
+config.environment["PYTHONPYCACHEPREFIX"] = os.path.join(
+    config.partita_binary_root, "pycache")
 
 config.substitutions.append(
     ("%models", os.path.join(config.test_source_root, "Inputs", "models"))
@@ -43,6 +47,7 @@ config.substitutions.append(
     ("%inputs", os.path.join(config.test_source_root, "Inputs"))
 )
 config.substitutions.append(("%python", config.partita_python))
+config.substitutions.append((r"%lit\b", os.path.abspath(sys.argv[0])))
 config.substitutions.append(("%source", config.partita_source_root))
 config.substitutions.append(("%build", config.partita_binary_root))
 config.substitutions.append(
@@ -75,6 +80,12 @@ def first_that(condition, candidates):
 if lit.util.pythonize_bool(lit_config.params.get("full")):
     config.available_features.add("full")
     lit_config.maxIndividualTestTime = 3600
+# %sample{OPTIONS}: options that shorten a test, except in a full run.
+config.substitutions.append(
+    (r"%sample\{([^}]*)\}",
+     lit.TestingConfig.SubstituteCaptures(
+         "" if "full" in config.available_features else r"\1"))
+)
 
 haveMpi = shutil.which("mpirun") and shutil.which("mpicxx")
 if haveMpi:
@@ -121,7 +132,7 @@ if python_has(config.partita_python, ["torch", "numpy"]):
 if python_has(config.partita_python, ["onnx", "numpy"]):
     config.available_features.add("python-onnx")
 
-# The folder with PyPI's onnxruntime, which tools/python-env makes.
+# The folder with PyPI's onnxruntime, which tools/run-tests makes.
 onnx_python = os.path.join(
     config.partita_source_root, "build", "python", "bin", "python3"
 )

@@ -6,7 +6,7 @@
 #
 # Sourced by tools/quickstart and tools/run-tests: progress lines with elapsed
 # time, installation of missing packages, configuring and building a preset,
-# and the Python with onnxruntime. The caller sets `root` (the repository) and
+# and Python packages from PyPI. The caller sets `root` (the repository) and
 # `logs` (where to write what commands print).
 #
 #===----------------------------------------------------------------------===#
@@ -91,29 +91,28 @@ parallel_jobs() {
   echo $((cores < memory ? cores : memory))
 }
 
-# build_preset PRESET [CMAKE_OPTION...]: configures and builds a preset.
+# build_preset PRESET [TARGET...]: configures a preset and builds the targets.
+# Without any it builds everything, and the tools of all tests must be there.
 build_preset() {
   local preset=$1 before=$SECONDS
   shift
-  run_logged "$logs/configure-$preset.log" \
-    cmake --preset "$preset" -S "$root" "$@" || return 1
+  run_logged "$logs/configure-$preset.log" cmake --preset "$preset" \
+    -S "$root" -DPARTITA_BUILD_TESTS=ON \
+    -DPARTITA_REQUIRE_TESTS=$(($# == 0)) || return 1
   run_logged "$logs/build-$preset.log" \
-    cmake --build "$root/build/$preset" --parallel "$(parallel_jobs)" ||
-    return 1
+    cmake --build "$root/build/$preset" --parallel "$(parallel_jobs)" \
+    --target "${@:-all}" || return 1
   say "built build/$preset in $((SECONDS - before)) s"
 }
 
-# set_up_onnx_python: a Python with onnx and onnxruntime from PyPI, in
-# build/python; sets onnx_python.
-set_up_onnx_python() {
+# install_python PACKAGE...: adds packages from PyPI to build/python, at the
+# versions of tools/constraints.txt. Needs no network once they are there.
+install_python() {
   local folder="$root/build/python"
-  onnx_python="$folder/bin/python3"
-  if "$onnx_python" -c 'import onnx, onnxruntime, numpy' 2>/dev/null; then
-    return
-  fi
-  say "setting up Python with onnxruntime in build/python"
   # The distribution's Python: any other may lack the wheels.
-  run_logged "$logs/python.log" /usr/bin/python3 -m venv --clear "$folder" &&
-    run_logged "$logs/python.log" "$folder/bin/pip" install --quiet \
-      onnx onnxruntime numpy
+  "$folder/bin/python3" -m pip --version &>/dev/null ||
+    run_logged "$logs/python.log" /usr/bin/python3 -m venv "$folder" ||
+    return 1
+  run_logged "$logs/python.log" "$folder/bin/python3" -m pip install \
+    --no-compile --constraint "$root/tools/constraints.txt" "$@"
 }

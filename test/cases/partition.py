@@ -273,11 +273,14 @@ def main():
     parser.add_argument("partita")
     parser.add_argument("link")
     parser.add_argument("workdir")
+    parser.add_argument("--prove", action="store_true",
+                        help="only run the verifiers and the checker")
     arguments = parser.parse_args()
     os.makedirs(arguments.workdir, exist_ok=True)
     path = os.path.join(arguments.workdir, arguments.case + ".onnx")
     plans = names[arguments.case](path)
-    tools = exactness.Toolchain(arguments.link, arguments.workdir)
+    tools = (None if arguments.prove
+             else exactness.Toolchain(arguments.link, arguments.workdir))
     arguments.batch, arguments.channel = 0, "threads"
     failed = 0
     references = {}
@@ -286,6 +289,11 @@ def main():
         batch = options[:2] if options[0] == "--batch" else []
         model.options = ["--lr", "0.01"] + batch
         sweep = exactness.Sweep(arguments, model, tools)
+        if arguments.prove:
+            for problem in sweep.prove(options[len(batch):]):
+                print(problem)
+                failed += 1
+            continue
         key = " ".join(batch)
         if key not in references:
             sweep.measure()

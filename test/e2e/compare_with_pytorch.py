@@ -191,6 +191,10 @@ def main():
                     "parameter", name, after[name], expected,
                     way if tiny else None, TOLERANCE if tiny else allowed,
                 )
+                # A parameter that barely moves passes above without an update.
+                moved = np.linalg.norm(expected - initial.get(name, expected))
+                if not tiny and moved > 1e-5 * norm:
+                    compare("update", name, after[name], expected, moved, 0.05)
             elif kind == "buffer" and name.endswith("running_mean"):
                 # The reference starts at zero, the file where exporting left
                 # it. PyTorch's running variance is unbiased, ONNX's is not.

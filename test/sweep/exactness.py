@@ -12,6 +12,7 @@ usage: exactness.py PARTITA LINK-FILE WORKDIR MODEL... [--batch N]
            [--methods N] [--ranks 2,3,4,8] [--uniform 2,4]
            [--alone] [--seed N] [--limit N] [--jobs N] [--channel threads|mpi]
            [--emulation LINK-FILE] [--shared-gpu] [--patience SECONDS]
+           [--execute N]
 
 Plans are every legal split of one dimension of every layer over one axis
 (--single: of these sizes) and random mixes, where every layer draws its own
@@ -28,6 +29,11 @@ servers, bucket size and all switches of overlap are drawn; these run without th
 and gradients of each step, so that steps overlap. --uniform is data parallelism
 over these numbers of ranks with each method in turn for all parameters that can
 have it. Programs are compiled without optimisation, for there are many of them.
+
+Updates (parameters less their initial values) must agree within 1e-3 of their
+own norm, and a sweep fails if a tensor moves too little for that to tell.
+--execute N trains under N of a model's plans; the others only pass the
+compiler's verifiers and the checker.
 
 With --emulation the programs under every plan, and one on one rank, are those
 for GPUs, run on the emulation that the link file belongs to (test/emulation);
@@ -53,6 +59,9 @@ LOSS, NORM = 1e-5, 1e-4
 # that cancel, as those of a scale before another normalisation) may differ by
 # this many times as much: ranks round every sum they add up otherwise.
 NOISES = 4
+# But by no more than this many times its bound.
+CAP = 100
+UPDATE = 1e-3
 SEED = "1"
 
 
@@ -64,8 +73,10 @@ def read_safetensors(path):
     tensors = {}
     for name, entry in header.items():
         if name != "__metadata__":
+            dtype = {"F32": "<f4", "F64": "<f8", "I32": "<i4", "I64": "<i8",
+                     "BOOL": "?", "U8": "u1"}[entry["dtype"]]
             begin, end = entry["data_offsets"]
-            flat = np.frombuffer(data[begin:end], dtype="<f4")
+            flat = np.frombuffer(data[begin:end], dtype=dtype)
             tensors[name] = flat.reshape(entry["shape"]).astype(np.float64)
     return tensors
 
@@ -75,6 +86,12 @@ def distance(a, b):
     if a.shape != b.shape:
         return np.inf
     return np.linalg.norm(a - b) / max(np.linalg.norm(b), 1e-30)
+
+
+def update_error(found, expected, after, steps):
+    """Of an update, beyond rounding the parameter `after` in every step."""
+    rounding = steps * np.spacing(np.abs(after).astype(np.float32))
+    return np.linalg.norm(np.maximum(np.abs(found - expected) - rounding, 0))
 
 
 def round_otherwise(path, seed):
@@ -144,11 +161,14 @@ class Toolchain:
         # The runtimes of a sanitizer are those of the compiler that used it.
         isSanitized = any("-fsanitize" in flag for flag in self.link)
         self.linker = self.compiler[0] if isSanitized else "g++"
+        if not isSanitized and shutil.which("ld.gold"):
+            self.link.append("-fuse-ld=gold")  # Links faster.
         self.compiler += ["-fopenmp-simd"] + [
             flag for flag in self.compile
             if not (clang and flag == "-fopenmp")  # The library has gcc's.
         ]
-        self.compiler += (["-Xclang", "-fno-pch-timestamp"] if clang
+        self.compiler += (["-Xclang", "-fno-pch-timestamp",
+                           "-fpch-instantiate-templates"] if clang
                           else ["-fpch-preprocess"])
         pch = self.header + (".pch" if clang else ".gch")
         run(self.compiler + ["-x", "c++-header", self.header, "-o", pch])
@@ -173,12 +193,20 @@ class Model:
         self.name = os.path.splitext(os.path.basename(path))[0]
         self.workdir = os.path.join(workdir, self.name)
         os.makedirs(self.workdir, exist_ok=True)
-        # Steps so small that a ReLU6 which rounding turns does not decide what
+        # One step where a ReLU6 that rounding turns would decide what
         # the next steps do; mobilenet's are many (test/Inputs/README.md), and
         # through ResNet-50's 53 normalisations rounding errors grow with each.
         delicate = ("mobilenet", "light_resnet")
-        rate = "1e-5" if self.name.startswith(delicate) else "0.01"
-        self.options = ["--batch", str(arguments.batch), "--lr", rate]
+        self.steps = 1 if self.name.startswith(delicate) else STEPS
+        self.data, batch = ["--synthetic"], arguments.batch
+        if self.name == "mobilenet_v2_quarter":
+            # On these samples no ReLU6 is within rounding of its kink.
+            samples = np.load(os.path.splitext(path)[0] + ".npz")
+            np.save(os.path.join(self.workdir, "input.npy"), samples["x"])
+            np.save(os.path.join(self.workdir, "labels.npy"),
+                    samples["y"].astype(np.int64))
+            self.data, batch = ["--data", self.workdir], len(samples["y"])
+        self.options = ["--batch", str(batch), "--lr", "0.01"]
         if self.name.startswith("gpt"):
             self.options.append("--class-axis=-1")
         if self.name.startswith("light"):
@@ -245,7 +273,8 @@ class Sweep:
         # How far one rank differs from itself when every parameter is rounded
         # to a neighbouring number: what single precision leaves undefined.
         self.noise = {}
-        self.worst = {"loss": 0.0, "gradient": 0.0, "parameter": 0.0}
+        self.worst = {"loss": 0.0, "gradient": 0.0, "parameter": 0.0,
+                      "update": 0.0}
 
     def measure(self):
         """Trains on one rank, and again with parameters rounded otherwise."""
@@ -265,12 +294,43 @@ class Sweep:
                 for name, expected in theirs.items():
                     self.see((what, name),
                              np.linalg.norm(mine[name] - expected))
+            for name in self.reference[5]:
+                self.see(("update", name), self.update_error(other[5], name))
+        shutil.rmtree(os.path.join(self.model.workdir, "one"))
+        if unmoved := self.unmoved():
+            raise RuntimeError("a lost update would go unnoticed in "
+                               + ", ".join(unmoved))
+
+    def update_error(self, updates, name):
+        return update_error(updates[name], self.reference[5][name],
+                            self.reference[2][name], self.model.steps)
+
+    def update_errors(self, updates):
+        """Name, relative error and allowed error of each update."""
+        norms = {name: np.linalg.norm(update)
+                 for name, update in self.reference[5].items()}
+        # An update that is zero but for rounding is measured by the others.
+        least = max(1e-4 * max(norms.values()), 1e-30)
+        for name, norm in norms.items():
+            norm = max(norm, least)
+            yield (name, self.update_error(updates, name) / norm,
+                   self.allowed(("update", name), UPDATE, norm))
+
+    def unmoved(self):
+        """Parameters with a gradient that would pass without any update."""
+        norms = {name[len("grad:"):]: np.linalg.norm(gradient)
+                 for name, gradient in self.reference[1].items()}
+        least = 1e-4 * max(norms.values())
+        return [name for name, error, allowed in self.update_errors(
+                    dict.fromkeys(norms, 0.0))
+                if error <= allowed and norms[name] >= least]
 
     def see(self, key, error):
         self.noise[key] = max(self.noise.get(key, 0.0), error)
 
-    def allowed(self, key, least=NORM):
-        return max(least, NOISES * self.noise.get(key, 0.0))
+    def allowed(self, key, least=NORM, norm=1.0):
+        noise = self.noise.get(key, 0.0) / norm
+        return min(max(least, NOISES * noise), CAP * least)
 
     def train(self, label, options, ranks, evaluate=False, rounding=0,
               norms=True, servers=0, target="cpu"):
@@ -284,10 +344,12 @@ class Sweep:
             raise RuntimeError("compile: " + emitted.stderr.strip()[:2000])
         program = os.path.join(folder, "train")
         tools = self.tools_of_target if target == "cuda" else self.tools
-        tools.build(source, program)
+        weights = os.path.join(source, "weights.safetensors")
         if rounding:
-            round_otherwise(os.path.join(source, "weights.safetensors"),
-                            rounding)
+            shutil.copy(os.path.join(self.model.workdir, "one", "train"), program)
+            round_otherwise(weights, rounding)
+        else:
+            tools.build(source, program)
         metrics = os.path.join(folder, "metrics.jsonl")
         command = [program]
         if self.channel == "mpi" and ranks > 1:
@@ -301,11 +363,12 @@ class Sweep:
             environment["PARTITA_EMULATION_DEVICES"] = str(devices)
         if self.shared_gpu and target == "cuda" and ranks > 1:
             command += ["--channel", self.channel]
+        launch = list(command)
         predictions = os.path.join(folder, "predictions")
         if evaluate:
             command += ["--eval", "--predict", predictions]
         output = run(command + [
-            "--synthetic", "--seed", SEED, "--steps", str(STEPS),
+            *self.model.data, "--seed", SEED, "--steps", str(self.model.steps),
             "--check-replicas", "--metrics", metrics, *(
                 ["--grad-norm"] if norms else []),
             "--dump-step",
@@ -325,8 +388,20 @@ class Sweep:
             if evaluate else None,
             norm,
         )
-        shutil.rmtree(folder, ignore_errors=True)
-        return result
+        initial = read_safetensors(weights)
+        if not set(result[2]) <= set(initial):
+            # The program itself fills tensors whose elements are all equal.
+            start = os.path.join(folder, "start")
+            run(launch + ["--synthetic", "--steps", "1", "--lr", "1e-30",
+                          "--save", start], limit=self.patience, env=environment)
+            initial = read_safetensors(
+                os.path.join(start, "parameters.safetensors"))
+        updates = {name: value - initial[name]
+                   for name, value in result[2].items()
+                   if "grad:" + name in result[1]}
+        if label != "one":  # measure() runs that program again.
+            shutil.rmtree(folder, ignore_errors=True)
+        return (*result, updates)
 
     @staticmethod
     def evaluation(text, predictions):
@@ -367,7 +442,7 @@ class Sweep:
             if not error <= allowed:
                 problems.append("%s %s off by %.1e" % (what, name, error))
 
-        losses, gradients, parameters, evaluation, norm = self.reference
+        losses, gradients, parameters, evaluation, norm, updates = self.reference
         # The norm the program reports is that of the gradients it writes.
         written = np.sqrt(sum(np.sum(g * g) for g in found[1].values()))
         for expected, allowed in (
@@ -393,9 +468,19 @@ class Sweep:
             for name, expected in theirs.items():
                 norm = max(np.linalg.norm(expected), 1e-4 * largest)
                 error = np.linalg.norm(mine[name] - expected) / norm
-                noise = self.noise.get((what, name), 0.0) / norm
-                note(what, name, error, max(NORM, NOISES * noise))
+                note(what, name, error, self.allowed((what, name), NORM, norm))
+        if set(found[5]) == set(updates):
+            for each in self.update_errors(found[5]):
+                note("update", *each)
         return problems
+
+    def prove(self, options):
+        """Takes a plan through the verifiers and the checker only."""
+        result = self.model.compile(options, "--emit=certificate", "--target",
+                                    self.target)
+        if result.returncode or not result.stdout:
+            return ["compile: " + result.stderr.strip()[:2000]]
+        return []
 
     def check(self, label, options, ranks, evaluate=False, norms=True,
               servers=0):
@@ -528,21 +613,23 @@ def main():
     # Of a program's run; ResNet-50 takes longer on the emulation.
     parser.add_argument("--patience", type=float, default=Sweep.patience)
     parser.add_argument("--shared-gpu", action="store_true")
+    parser.add_argument("--execute", type=int, default=sys.maxsize)
     arguments = parser.parse_args()
 
     os.makedirs(arguments.workdir, exist_ok=True)
-    tools = Toolchain(arguments.link, arguments.workdir)
+    tools = arguments.execute and Toolchain(arguments.link, arguments.workdir)
     target, tools_of_target = "cpu", tools
     if arguments.emulation:
         target = "cuda"
-        tools_of_target = Toolchain(arguments.emulation, arguments.workdir,
-                                    "train.cu")
+        tools_of_target = tools and Toolchain(arguments.emulation,
+                                              arguments.workdir, "train.cu")
     failed = total = 0
     for path in arguments.models:
         model = Model(arguments, path, arguments.workdir)
         sweep = Sweep(arguments, model, tools, target, tools_of_target)
         sweep.patience = arguments.patience
-        sweep.measure()
+        if arguments.execute:
+            sweep.measure()
         layers = model.layers()
         sizes = [int(size) for size in arguments.single.split(",") if size]
         draw = random.Random("%d/%s" % (arguments.seed, model.name))
@@ -569,10 +656,13 @@ def main():
                 model, [int(size) for size in arguments.uniform.split(",")
                         if size])
         ]
+        executed = sorted(draw.sample(range(len(plans)),
+                                      min(arguments.execute, len(plans))))
         with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
             jobs = [
                 pool.submit(sweep.check, "plan%d" % i, options, ranks,
-                            i % 5 == 0, norms, servers)
+                            i in executed[::5], norms, servers)
+                if i in executed else pool.submit(sweep.prove, options)
                 for i, (_, options, ranks, norms, servers) in enumerate(plans)
             ]
             for (label, options, ranks, _, _), job in zip(plans, jobs):
@@ -581,7 +671,7 @@ def main():
                 if problems:
                     failed += 1
                     alone = []
-                    if label.startswith("dimension"):
+                    if label.startswith("dimension") and sweep.reference:
                         alone = [
                             split for split in options[3::2]
                             if sweep.check("alone", options[:2]
@@ -593,12 +683,12 @@ def main():
                         model.name, label,
                         " ".join("'%s'" % each for each in options),
                         "\n  ".join(problems[:5])), flush=True)
-        print("%s: %d layers, %d plans, worst loss %.1e, gradient %.1e, "
-              "parameter %.1e" % (model.name, len(layers), len(plans),
-                                  sweep.worst["loss"], sweep.worst["gradient"],
-                                  sweep.worst["parameter"]), flush=True)
+        print("%s: %d layers, %d plans, %d executed, worst %s" % (
+            model.name, len(layers), len(plans), len(executed),
+            ", ".join("%s %.1e" % each for each in sweep.worst.items())),
+            flush=True)
     print("%d plans, %d failed" % (total, failed))
-    return 1 if failed else 0
+    return 1 if failed or not total else 0
 
 
 if __name__ == "__main__":

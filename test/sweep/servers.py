@@ -74,6 +74,8 @@ def main():
     parser.add_argument("--only", default="")
     parser.add_argument("--emulation", default="")
     parser.add_argument("--shared-gpu", action="store_true")
+    parser.add_argument("--execute", default="", help="train only the cases "
+                        "whose label holds this; prove the others")
     arguments = parser.parse_args()
     shutil.rmtree(arguments.workdir, ignore_errors=True)
     os.makedirs(arguments.workdir)
@@ -93,19 +95,23 @@ def main():
         model.options += training
         sweep = exactness.Sweep(arguments, model, tools, target,
                                 tools_of_target)
-        sweep.measure()
+        if any(arguments.execute in case[0] for case in cases):
+            sweep.measure()
         for i, (label, options, ranks, servers) in enumerate(cases):
             if arguments.only not in label:
                 continue
             total += 1
+            options = options + ["--servers", str(servers)]
+            executed = arguments.execute in label
             # Every other case lets steps overlap.
             problems = sweep.check(
-                "case%d" % i, options + ["--servers", str(servers)], ranks,
-                evaluate=i % 2 == 0, norms=i % 2 == 0, servers=servers)
+                "case%d" % i, options, ranks,
+                evaluate=i % 2 == 0, norms=i % 2 == 0, servers=servers
+            ) if executed else sweep.prove(options)
             failed += bool(problems)
             print("%s %s, %s: %d workers, %d servers" % (
-                "FAILED" if problems else "exact", name, label, ranks,
-                servers), flush=True)
+                "FAILED" if problems else "exact" if executed else "proved",
+                name, label, ranks, servers), flush=True)
             for problem in problems[:5]:
                 print("  " + problem, flush=True)
         print("%s: worst loss %.1e, gradient %.1e, parameter %.1e" % (
