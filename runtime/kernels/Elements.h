@@ -18,6 +18,7 @@
 #include <type_traits>
 
 #ifdef __CUDACC__
+#include <cuda_runtime.h>
 #define PARTITA_IN_KERNEL __device__
 #else
 #define PARTITA_IN_KERNEL

@@ -1,9 +1,9 @@
-#===- compatibility - files of a release still work ----------------------===#
+# ===- compatibility - files of a release still work ----------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
-#===----------------------------------------------------------------------===#
+# ===----------------------------------------------------------------------===#
 """Uses the flags and files of a released commit with today's build.
 
 usage: compatibility.py RELEASE MODEL BUILD WORKDIR CHECK...
@@ -27,19 +27,30 @@ RELEASE, MODEL, BUILD, WORKDIR = map(Path, sys.argv[1:5])
 
 
 def run(*command):
-    return subprocess.run(command, stdout=subprocess.PIPE, text=True,
-                          check=True).stdout
+    return subprocess.run(
+        command, stdout=subprocess.PIPE, text=True, check=True
+    ).stdout
 
 
 def read_metrics(path):
     rows = [json.loads(line) for line in Path(path).read_text().splitlines()]
-    return ({key for row in rows for key in row},
-            [row["loss"] for row in rows if "loss" in row])
+    return (
+        {key for row in rows for key in row},
+        [row["loss"] for row in rows if "loss" in row],
+    )
 
 
 def expect_released_metrics(program):
-    run(program, "--data", "data", "--epochs", "3", "--no-shuffle",
-        "--metrics", "today.jsonl")
+    run(
+        program,
+        "--data",
+        "data",
+        "--epochs",
+        "3",
+        "--no-shuffle",
+        "--metrics",
+        "today.jsonl",
+    )
     keys, losses = read_metrics("today.jsonl")
     released_keys, released_losses = read_metrics("metrics.jsonl")
     assert not released_keys - keys, released_keys - keys
@@ -48,8 +59,20 @@ def expect_released_metrics(program):
 
 def planned_program():
     if not Path("planned").exists():
-        run("partita", "compile", MODEL.name, "--batch", "8", *OPTIMIZER,
-            "--plan", "plan.json", "--machine", "machine.yaml", "-o", "planned")
+        run(
+            "partita",
+            "compile",
+            MODEL.name,
+            "--batch",
+            "8",
+            *OPTIMIZER,
+            "--plan",
+            "plan.json",
+            "--machine",
+            "machine.yaml",
+            "-o",
+            "planned",
+        )
     return "./planned"
 
 
@@ -59,8 +82,10 @@ def stored_ir():
     assert len(paths) == 5, paths
     for path in paths:
         # The IR refers to the model beside it.
-        yield [shutil.copy(path, "."),
-               *(OPTIMIZER if path.stem.endswith("import") else [])]
+        yield [
+            shutil.copy(path, "."),
+            *(OPTIMIZER if path.stem.endswith("import") else []),
+        ]
 
 
 def check_plan():
@@ -76,10 +101,18 @@ def check_flags():
 
 
 def check_weights():
-    run(planned_program(), "--data", "data", "--predict", "today.npy",
-        "--weights", "saved/parameters.safetensors")
-    np.testing.assert_allclose(np.load("today.npy"),
-                               np.load("predictions.npy"), atol=1e-5)
+    run(
+        planned_program(),
+        "--data",
+        "data",
+        "--predict",
+        "today.npy",
+        "--weights",
+        "saved/parameters.safetensors",
+    )
+    np.testing.assert_allclose(
+        np.load("today.npy"), np.load("predictions.npy"), atol=1e-5
+    )
     run("partita", "export", MODEL.name, "--weights", "saved", "-o", "new.onnx")
     last_weights = Path("saved/parameters.safetensors").read_bytes()[-24:]
     assert last_weights in Path("new.onnx").read_bytes()
@@ -87,9 +120,17 @@ def check_weights():
 
 def check_calibration():
     Path("measured.yaml").write_text(
-        Path("machine.yaml").read_text() + "calibration: calibration.json\n")
-    run("partita", "plan", MODEL.name, "--batch", "8",
-        "--machine", "measured.yaml")
+        Path("machine.yaml").read_text() + "calibration: calibration.json\n"
+    )
+    run(
+        "partita",
+        "plan",
+        MODEL.name,
+        "--batch",
+        "8",
+        "--machine",
+        "measured.yaml",
+    )
 
 
 def check_certificate():

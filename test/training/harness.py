@@ -1,9 +1,9 @@
-#===- harness - programs beside their PyTorch models ---------------------===#
+# ===- harness - programs beside their PyTorch models ---------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
-#===----------------------------------------------------------------------===#
+# ===----------------------------------------------------------------------===#
 """Exports a model, compiles it and compares the program with PyTorch."""
 
 import argparse
@@ -40,8 +40,13 @@ class Model(torch.nn.Module):
 
 
 def run(*command, status=0):
-    result = subprocess.run(list(map(str, command)), stdout=subprocess.PIPE,
-                            stderr=subprocess.STDOUT, text=True, check=False)
+    result = subprocess.run(
+        list(map(str, command)),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
     assert result.returncode == status, f"{command}\n{result.stdout}"
     return result.stdout
 
@@ -49,9 +54,16 @@ def run(*command, status=0):
 def export(model, inputs, batch, dynamo=False, opset=17, **options):
     if not dynamo:
         options.update(opset_version=opset, do_constant_folding=False)
-    torch.onnx.export(model, tuple(x[:batch] for x in inputs.values()),
-                      "model.onnx", input_names=list(inputs), verbose=False,
-                      output_names=["y"], dynamo=dynamo, **options)
+    torch.onnx.export(
+        model,
+        tuple(x[:batch] for x in inputs.values()),
+        "model.onnx",
+        input_names=list(inputs),
+        verbose=False,
+        output_names=["y"],
+        dynamo=dynamo,
+        **options,
+    )
 
 
 def write_data(**arrays):
@@ -73,8 +85,9 @@ def metric(key):
 def expect_close(found, expected, what, tolerance=1e-4):
     expected = np.asarray(expected)
     assert np.isfinite(expected).all(), f"{what}: PyTorch gives {expected}"
-    np.testing.assert_allclose(found, expected, rtol=tolerance,
-                               atol=tolerance / 50, err_msg=what)
+    np.testing.assert_allclose(
+        found, expected, rtol=tolerance, atol=tolerance / 50, err_msg=what
+    )
 
 
 class Harness:
@@ -92,9 +105,22 @@ class Harness:
         """Emits the source, which proves its certificate, too."""
         print("  ", flags, flush=True)
         shutil.rmtree("train.src", ignore_errors=True)
-        return run("partita", "compile", "model.onnx", "--target", self.target,
-                   "--lr", RATE, "--search", "off", *flags.split(),
-                   "--emit=source", "-o", "train.src", status=status)
+        return run(
+            "partita",
+            "compile",
+            "model.onnx",
+            "--target",
+            self.target,
+            "--lr",
+            RATE,
+            "--search",
+            "off",
+            *flags.split(),
+            "--emit=source",
+            "-o",
+            "train.src",
+            status=status,
+        )
 
     def compile(self, flags=""):
         said = self.lower(flags)
@@ -102,13 +128,24 @@ class Harness:
         return said
 
     def start(self, flags="", status=0):
-        return run(*self.launcher, "./train", "--data", "data", "--no-shuffle",
-                   "--metrics", "metrics.jsonl", *flags.split(), status=status)
+        return run(
+            *self.launcher,
+            "./train",
+            "--data",
+            "data",
+            "--no-shuffle",
+            "--metrics",
+            "metrics.jsonl",
+            *flags.split(),
+            status=status,
+        )
 
     def gradients(self):
         self.start("--steps 1 --dump-step step.safetensors")
-        return {name.removeprefix("grad:"): value
-                for name, value in load_file("step.safetensors").items()}
+        return {
+            name.removeprefix("grad:"): value
+            for name, value in load_file("step.safetensors").items()
+        }
 
     def expect_training(self, model, loss_of, batch, steps, tolerance=1e-4):
         """Losses and updates are those of SGD on `loss_of(model, rows)`."""
@@ -127,8 +164,12 @@ class Harness:
         saved = load_file("saved/parameters.safetensors")
         for name, after in trained.named_parameters():
             before = model.get_parameter(name).detach().numpy()
-            expect_close(saved[name] - before, after.detach().numpy() - before,
-                         f"update of {name}", tolerance)
+            expect_close(
+                saved[name] - before,
+                after.detach().numpy() - before,
+                f"update of {name}",
+                tolerance,
+            )
         return said
 
     def expect_evaluation(self, loss, hits=None):

@@ -1,9 +1,9 @@
-#===- losses - losses and labels against PyTorch -------------------------===#
+# ===- losses - losses and labels against PyTorch -------------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
-#===----------------------------------------------------------------------===#
+# ===----------------------------------------------------------------------===#
 """Built-in losses and a model's own, in training and evaluation."""
 
 import os
@@ -11,7 +11,16 @@ import shutil
 
 import torch
 import torch.nn.functional as F
-from harness import Model, expect_close, expect_text, export, main, metric, run, write_data
+from harness import (
+    Model,
+    expect_close,
+    expect_text,
+    export,
+    main,
+    metric,
+    run,
+    write_data,
+)
 from torch import nn, randint, randn
 
 EVERY = slice(None)
@@ -34,12 +43,16 @@ def classifier(ignore):
 def ignored_labels(h):
     model, loss, hits = classifier(-100)
     for plan in h.plans(
-            "--ranks 2", "--ranks 1", "--ranks 7", "--grid 2x2",
-            "--grid a=3 --split loss=d1:a",
-            "--ranks 3 --sync parameter_server",
-            "--ranks 2 --sync parameter_server --servers 1",
-            "--ranks 2 --sync *.weight=factor_broadcast",
-            "--ranks 3 --search on"):
+        "--ranks 2",
+        "--ranks 1",
+        "--ranks 7",
+        "--grid 2x2",
+        "--grid a=3 --split loss=d1:a",
+        "--ranks 3 --sync parameter_server",
+        "--ranks 2 --sync parameter_server --servers 1",
+        "--ranks 2 --sync *.weight=factor_broadcast",
+        "--ranks 3 --search on",
+    ):
         h.compile(plan)
         said = h.expect_training(model, loss, 5, 4)
         assert said.count("all labels of step 3 are ignored") == 1, said
@@ -54,8 +67,17 @@ def ignored_labels(h):
     write_data(x=torch.ones(5000, 4), labels=labels)
     each = F.cross_entropy(model(torch.ones(4)), torch.tensor(1)).item()
     for steps in (20, 1020) if h.target == "cpu" else (20,):
-        run("./train", "--data", "data", "--lr", 0, "--steps", steps,
-            "--metrics", "metrics.jsonl")
+        run(
+            "./train",
+            "--data",
+            "data",
+            "--lr",
+            0,
+            "--steps",
+            steps,
+            "--metrics",
+            "metrics.jsonl",
+        )
         counted = [value for value in metric("loss") if value != 0]
         assert len(counted) > 0.9 * steps
         expect_close(counted, each, "shuffled losses")
@@ -82,9 +104,13 @@ def causal_lm(h):
     tokens, mask = randint(11, (10, 7)), torch.ones(10, 7, dtype=torch.int64)
     mask[0, 4:] = mask[1, :3] = mask[2] = mask[5, 1:] = mask[9, 5:] = 0
     targets = tokens.masked_fill(mask == 0, -100)[:, 1:]
-    model = Model(lambda m, x, *masks: m.head(
-        sum((k[..., None] for k in masks), m.table(x)).tanh()),
-        table=nn.Embedding(11, 4), head=nn.Linear(4, 11))
+    model = Model(
+        lambda m, x, *masks: m.head(
+            sum((k[..., None] for k in masks), m.table(x)).tanh()
+        ),
+        table=nn.Embedding(11, 4),
+        head=nn.Linear(4, 11),
+    )
 
     def check(inputs, flags):
         def logits(m, rows):
@@ -100,8 +126,12 @@ def causal_lm(h):
         hits = logits(model, EVERY).argmax(1) == targets
         h.expect_evaluation(loss(model, EVERY), hits[targets != -100])
 
-    for plan in h.plans("--grid a=3,b=2 --split loss=d1:a,d2:b", "--ranks 5",
-                        "--grid 2:model", "--grid a=7 --split loss=d1:a"):
+    for plan in h.plans(
+        "--grid a=3,b=2 --split loss=d1:a,d2:b",
+        "--ranks 5",
+        "--grid 2:model",
+        "--grid a=7 --split loss=d1:a",
+    ):
         check({"input_ids": tokens, "attention_mask": mask}, plan)
     assert "labels.npy  [" not in run("./train", "--help")
     run("./train", "--synthetic", "--steps", 2)
@@ -117,6 +147,42 @@ def causal_lm(h):
     expect_text(h.lower("--loss causal_lm", status=1), "found 2", "'input_ids'")
 
 
+def padded_llama(h):
+    """Under left padding, a fully masked position predicts the first token."""
+    from transformers import LlamaConfig, LlamaForCausalLM
+
+    model = Model(
+        lambda m, x, mask: m.llama(x, mask).logits,
+        llama=LlamaForCausalLM(
+            LlamaConfig(
+                vocab_size=19,
+                hidden_size=8,
+                intermediate_size=12,
+                use_cache=False,
+                num_hidden_layers=1,
+                num_attention_heads=2,
+                initializer_range=0.3,
+            )
+        ),
+    )
+    tokens, mask = randint(19, (8, 6)), torch.ones(8, 6, dtype=torch.int64)
+    mask[0, :3] = mask[2, 4:] = mask[5, :1] = 0
+    labels = tokens.masked_fill(mask == 0, -100)
+    inputs = {"input_ids": tokens, "attention_mask": mask}
+    export(model, inputs, 4, dynamo=True, optimize=False)
+    write_data(**inputs)
+    for plan in h.plans("--ranks 3", "--grid 2x2"):
+        h.compile("--loss causal_lm " + plan)
+        h.expect_training(
+            model,
+            lambda m, rows: (
+                m.llama(tokens[rows], mask[rows], labels=labels[rows]).loss
+            ),
+            4,
+            2,
+        )
+
+
 def one_logit(h):
     model, x, labels = nn.Linear(4, 1), randn(11, 4), randint(2, (11,))
     x[0], x[1] = 300, -300
@@ -125,11 +191,16 @@ def one_logit(h):
     h.compile("--loss bce --ranks 2")
 
     def loss(m, rows):
-        return F.binary_cross_entropy_with_logits(m(x[rows])[:, 0],
-                                                  labels[rows].float())
+        return F.binary_cross_entropy_with_logits(
+            m(x[rows])[:, 0], labels[rows].float()
+        )
 
-    for stored in (labels, labels.bool(), labels.byte(),
-                   labels.double()[:, None]):
+    for stored in (
+        labels,
+        labels.bool(),
+        labels.byte(),
+        labels.double()[:, None],
+    ):
         write_data(x=x, labels=stored)
         h.expect_training(model, loss, 5, 2)
     h.expect_evaluation(loss(model, EVERY), (model(x)[:, 0] > 0) == labels)
@@ -144,8 +215,12 @@ def soft_targets(h):
     export(model, {"x": x}, 4)
     write_data(x=x, labels=labels)
     h.compile("--loss bce --grid 2x2")
-    h.expect_training(model, lambda m, rows: F.binary_cross_entropy(
-        m(x[rows]), labels[rows]), 4, 2)
+    h.expect_training(
+        model,
+        lambda m, rows: F.binary_cross_entropy(m(x[rows]), labels[rows]),
+        4,
+        2,
+    )
 
 
 def classes_last(h):
@@ -156,7 +231,9 @@ def classes_last(h):
     assert "--class-axis -1" in said and "warning" not in said, said
     expect_text(h.start(status=1), "--class-axis")
     assert "--class-axis" not in h.compile("--class-axis -1")
-    h.expect_training(model, lambda m, _: F.cross_entropy(m(x).mT, labels), 4, 1)
+    h.expect_training(
+        model, lambda m, _: F.cross_entropy(m(x).mT, labels), 4, 1
+    )
     export(nn.Linear(5, 6), {"x": x}, 4)
     expect_text(h.lower(), "warning", "--class-axis")
 
@@ -176,15 +253,18 @@ def own_loss(h, formula, **options):
 
 
 def eval_of_own_loss(h):
-    labels = own_loss(h, lambda z, y: F.cross_entropy(z.view(-1, 3), y.view(-1)))
+    labels = own_loss(
+        h, lambda z, y: F.cross_entropy(z.view(-1, 3), y.view(-1))
+    )
     labels[2, 1] = 7
     write_data(labels=labels)
     expect_text(h.start(status=1), "sample 2", "label 7, expected 0 to 2")
 
 
 def label_beyond_classes(h):
-    labels = own_loss(h, lambda z, y: F.cross_entropy(
-        z[:, :-1].transpose(1, 2), y[:, 1:]))
+    labels = own_loss(
+        h, lambda z, y: F.cross_entropy(z[:, :-1].transpose(1, 2), y[:, 1:])
+    )
     for wrong in (7, -1):
         labels[2, 1] = wrong
         write_data(labels=labels)
@@ -192,7 +272,9 @@ def label_beyond_classes(h):
 
 
 def eval_of_batch_loss(h):
-    model = Model(lambda m, x: m.fc(x).square().mean().sqrt(), fc=nn.Linear(5, 3))
+    model = Model(
+        lambda m, x: m.fc(x).square().mean().sqrt(), fc=nn.Linear(5, 3)
+    )
     x = randn(8, 5)
     export(model, {"x": x}, 4)
     write_data(x=x)
@@ -202,8 +284,12 @@ def eval_of_batch_loss(h):
 
 def label_smoothing(h):
     weights = torch.tensor([0.5, 2.0, 1.0])
-    model = Model(lambda m, x, y: F.cross_entropy(
-        m.fc(x), y, weights, label_smoothing=0.2), fc=nn.Linear(5, 3))
+    model = Model(
+        lambda m, x, y: F.cross_entropy(
+            m.fc(x), y, weights, label_smoothing=0.2
+        ),
+        fc=nn.Linear(5, 3),
+    )
     x, labels = randn(4, 5), torch.tensor([0, -100, 1, 2])
     export(model, {"x": x, "labels": labels}, 4, dynamo=True)
     write_data(x=x, labels=labels)
@@ -212,13 +298,28 @@ def label_smoothing(h):
 
 
 def attention_at_batch_one(h):
-    model = Model(lambda m, x: m.attention(x, x, x)[0].mean(1),
-                  attention=nn.MultiheadAttention(6, 3, batch_first=True))
+    model = Model(
+        lambda m, x: m.attention(x, x, x)[0].mean(1),
+        attention=nn.MultiheadAttention(6, 3, batch_first=True),
+    )
     export(model, {"x": randn(1, 5, 6)}, 1)
     expect_text(h.lower("--batch 4", status=1), "fixed batch of 1", "dynamic")
 
 
 if __name__ == "__main__":
-    main([ignored_labels, ignored_class, causal_lm, one_logit, soft_targets,
-          classes_last, eval_of_own_loss, label_beyond_classes,
-          eval_of_batch_loss, label_smoothing, attention_at_batch_one])
+    main(
+        [
+            ignored_labels,
+            ignored_class,
+            causal_lm,
+            one_logit,
+            soft_targets,
+            classes_last,
+            eval_of_own_loss,
+            label_beyond_classes,
+            eval_of_batch_loss,
+            label_smoothing,
+            attention_at_batch_one,
+            padded_llama,
+        ]
+    )

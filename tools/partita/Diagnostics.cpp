@@ -63,7 +63,9 @@ partita::driver::DiagnosticPrinter::DiagnosticPrinter(MLIRContext *context,
                                                       llvm::raw_ostream &os)
     : ScopedDiagnosticHandler(context) {
   setHandler([this, showRemarks, &os](Diagnostic &diagnostic) {
-    if (diagnostic.getSeverity() == DiagnosticSeverity::Remark && !showRemarks)
+    // A remark with a note advises the user, and is always shown.
+    if (diagnostic.getSeverity() == DiagnosticSeverity::Remark &&
+        !showRemarks && diagnostic.getNotes().empty())
       return success();
     if (diagnostic.getSeverity() == DiagnosticSeverity::Error)
       ++errors;

@@ -264,6 +264,9 @@ public:
 
   /// False after an abort.
   bool run() {
+    // A second arrival would count as that of a rank that never came.
+    if (meeting.isAborted())
+      return false;
     meeting.shown(meeting.rank) = call.text;
     if (!meeting.arrive())
       return false;

@@ -29,7 +29,10 @@ func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
 // CHECK-NEXT: %[[V7:.*]] = nn.mul %[[DY]], %[[Y]]
 // CHECK-NEXT: %[[V8:.*]] = nn.div %[[V7]], %[[P]]
 // CHECK-NEXT: %[[V9:.*]] = nn.neg %[[V8]]
-// CHECK-NEXT: %[[V10:.*]] = nn.reduce sum %[[V9]] {axes = array<i64: 0>}
+// CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
+// CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[DY]], %[[Z]]
+// CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V9]]
+// CHECK-NEXT: %[[V10:.*]] = nn.reduce sum %[[G]] {axes = array<i64: 0>}
 // CHECK-NEXT: nn.sgd @p, %[[V10]]
 nn.variable @p parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
@@ -42,19 +45,24 @@ func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
 
 // -----
 
-// dy * b * a^(b-1), and 0 where b is 0.
+// dy * b * a^(b-1), and 0 where b is 0, or where a is 0 and b below 1.
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
 // CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.sub %arg0, %[[V8]]
 // CHECK-NEXT: %[[V10:.*]] = nn.pow %[[P]], %[[V9]]
 // CHECK-NEXT: %[[V11:.*]] = nn.mul %arg0, %[[V10]]
-// CHECK-NEXT: %[[V12:.*]] = nn.compare eq, %arg0, %[[V7]]
-// CHECK-NEXT: %[[V13:.*]] = nn.select %[[V12]], %[[V7]], %[[V11]]
-// CHECK-NEXT: %[[V14:.*]] = nn.mul %[[DY]], %[[V13]]
+// CHECK-NEXT: %[[ROOT:.*]] = nn.compare lt, %arg0, %[[V8]]
+// CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
+// CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[P]], %[[Z]]
+// CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V11]]
+// CHECK-NEXT: %[[V12:.*]] = nn.select %[[ROOT]], %[[G]], %[[V11]]
+// CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
+// CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %arg0, %[[Z]]
+// CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V12]]
+// CHECK-NEXT: %[[V14:.*]] = nn.mul %[[DY]], %[[G]]
 // CHECK-NEXT: nn.sgd @p, %[[V14]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
 func.func @step(%k: tensor<4xf32>, %c: tensor<4xf32>) -> tensor<f32> {
@@ -232,13 +240,16 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 
 // -----
 
-// dy / x
+// dy / x, and 0 where dy is 0.
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
 // CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
 // CHECK-NEXT: %[[V7:.*]] = nn.div %[[DY]], %[[P]]
-// CHECK-NEXT: nn.sgd @p, %[[V7]]
+// CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
+// CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[DY]], %[[Z]]
+// CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V7]]
+// CHECK-NEXT: nn.sgd @p, %[[G]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
 func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
   %p = nn.read @p : tensor<4xf32>
@@ -250,7 +261,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 
 // -----
 
-// dy / 2 / y
+// dy / 2 / y, and 0 where y is 0.
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.sqrt
@@ -259,7 +270,10 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<5.000000e-01> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.div %[[V8]], %[[Y]]
-// CHECK-NEXT: nn.sgd @p, %[[V9]]
+// CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
+// CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[Y]], %[[Z]]
+// CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V9]]
+// CHECK-NEXT: nn.sgd @p, %[[G]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
 func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
   %p = nn.read @p : tensor<4xf32>
@@ -415,13 +429,10 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 
 // -----
 
-// Zero everywhere; also ceil, round and sign.
+// Zero everywhere, whatever dy is; also ceil, round and sign.
 // CHECK-LABEL: func.func @step
-// CHECK: nn.read @p
-// CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
-// CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
+// CHECK: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
+// CHECK-NEXT: %[[V8:.*]] = nn.broadcast %[[V7]]
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
 func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
