@@ -367,7 +367,8 @@ std::optional<SplitItems> partita::plan::describeLayer(const Layer &layer) {
   for (bool follows : {false, true})
     for (const LayerOp &op : layer.ops)
       if (auto split = op.op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
-          split && op.follows == follows && (!follows || withFollowing))
+          split && op.follows == follows && (!follows || withFollowing) &&
+          !llvm::is_contained(splits, split))
         splits.push_back(split);
   for (; !splits.empty(); splits.pop_back()) {
     SplitItems items;

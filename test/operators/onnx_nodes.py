@@ -11,6 +11,7 @@ import subprocess
 
 import numpy as np
 import onnx
+import onnxruntime
 from merged import Case, mispredictions
 from harness import main
 from onnx.backend.test.case.node import collect_testcases
@@ -19,6 +20,10 @@ TYPES = ("float32", "int64", "int32", "bool")
 CASES_PER_PROGRAM = 80
 OLDEST_OPSET = 7
 LEAST_SHARE = 0.85
+# Its divisor counts what ceil_mode adds, unlike ONNX's other tests, PyTorch and
+# onnxruntime; the latter gives the expected values.
+DISPUTED = ("test_averagepool_3d_dilations_large_count_include_pad_is_1"
+            "_ceil_mode_is_True")
 
 
 def is_plain(test):
@@ -36,6 +41,9 @@ def variants(test):
         [(v.name, np.asarray(a)) for v, a in zip(values, arrays, strict=True)]
         for values, arrays in zip((graph.input, graph.output),
                                   test.data_sets[0], strict=True))
+    if test.name == DISPUTED:
+        session = onnxruntime.InferenceSession(test.model.SerializeToString())
+        outputs = [("y", session.run(None, dict(inputs))[0])]
     given = {t.name: onnx.numpy_helper.to_array(t) for t in graph.initializer}
     # A test states the opset that last changed its operator.
     opset = max(test.model.opset_import[0].version, OLDEST_OPSET)

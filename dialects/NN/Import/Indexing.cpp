@@ -108,7 +108,11 @@ Expr scatterInto(Expr x, const IndexMap &map, StringRef reduction) {
     return (x * reduced(ReduceKind::prod).cast(x.type())).cast(type);
   if (reduction == "add" || reduction == "mean") {
     Expr sum = x + reduced(ReduceKind::sum).cast(x.type());
-    return (reduction == "add" ? sum : sum / (count + 1).cast(x.type()))
+    if (reduction == "add")
+      return sum.cast(type);
+    Expr terms = (count + 1).cast(x.type()), mean = sum / terms;
+    // Means of integers are rounded down.
+    return (x.isFloat() ? mean : mean - (mean * terms > sum).toI64())
         .cast(type);
   }
   bool isMax = reduction == "max";

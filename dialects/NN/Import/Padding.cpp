@@ -67,7 +67,9 @@ LogicalResult padInput(NodeContext &c, const Shape &low, const Shape &high,
     int64_t before = std::max<int64_t>(low[axis], 0),
             behind = std::max<int64_t>(high[axis], 0);
     int64_t kept = shape[axis] - before - behind;
-    if (kept < (mode == "constant" ? 0 : 1))
+    if (kept < 1 && mode == "constant")
+      return fill.broadcast(shape).setResult();
+    if (kept < 1)
       return c.error("the pads leave nothing of dimension " + Twine(axis) +
                      " of " + c.describe(0));
     x = x.narrow(axis, before - low[axis], kept);

@@ -286,13 +286,13 @@ LogicalResult buildPow(NodeContext &c) {
         return success();
       }
   if (!c.isFloat(0)) {
-    Type common =
-        c.isFloat(1) ? Type(c.builder.getF64Type()) : c.builder.getI64Type();
-    return Expr::input(c, 0)
-        .cast(common)
-        .apply<PowOp>(Expr::input(c, 1).cast(common))
-        .cast(c.elementType(0))
-        .setResult();
+    Expr x = Expr::input(c, 0), n = Expr::input(c, 1);
+    Expr y = x.toI64().apply<PowOp>(n.toI64());
+    // Whole exponents stay exact.
+    if (n.isFloat())
+      y = y.where(n == n.apply<FloorOp>(),
+                  x.cast(n.type()).apply<PowOp>(n).toI64());
+    return y.cast(x.type()).setResult();
   }
   // A fixed exponent is a part of the formula even when it is an initializer.
   // Small ones become products, whose gradients exist at 0 and below.

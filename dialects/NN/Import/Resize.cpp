@@ -58,8 +58,7 @@ double originOf(const Method &method, const AxisChange &change, int64_t x) {
   if (kind == "asymmetric")
     return place / change.scale;
   if (kind == "align_corners")
-    return exact == 1.0 || change.to == 1 ? 0.0
-                                          : place * (from - 1) / (exact - 1);
+    return change.to == 1 ? 0.0 : place * (from - 1) / double(change.to - 1);
   if (kind == "tf_half_pixel_for_nn")
     return (place + 0.5) / change.scale;
   if (kind == "pytorch_half_pixel" && change.to == 1)

@@ -428,7 +428,8 @@ def evaluate(name, operands, a, result):
         logits, labels = operands
         logits = logits.movedim(a["axis"], 1)
         return torch.nn.functional.cross_entropy(logits, labels.long(),
-                                                 reduction="none")
+                                                 reduction="none",
+                                                 ignore_index=-1)
     if name == "concat":
         return torch.cat(operands, a["axis"])
     if name == "gather":
