@@ -103,6 +103,9 @@ int64_t Arrivals::arrivalOf(Operation *collective) const {
 
 int64_t Arrivals::lastUseOf(Value value) const {
   int64_t last = value.getDefiningOp() ? indexOf(value.getDefiningOp()) : 0;
+  // A rank with empty shards may not read what it helps to reduce.
+  if (auto reduce = value.getDefiningOp<spmd::AllReduceOp>())
+    last = arrivalOf(reduce);
   for (Operation *user : value.getUsers()) {
     last = std::max(last, indexOf(user));
     if (isa<nn::ReshapeOp, spmd::AllReduceOp>(user))
