@@ -52,12 +52,6 @@ void StartValues::adoptOnnxForm(const Variable &variable, const Dims &dims) {
     entry.dims = {columns, rows};
   } else if (elementsOf(entry.dims) == elementsOf(dims)) {
     entry.dims = dims;
-  } else {
-    throw Error("'" + *variable.onnxName + "' in '" + chosen->path() +
-                "' has shape " + toString(entry.dims) + " and does not fit '" +
-                variable.tensor.name + "' of shape " + toString(dims) +
-                "; put these weights into the model with partita export and "
-                "compile the result");
   }
 }
 
@@ -88,7 +82,12 @@ StartValues::StartValues(const Program &program, const std::string &weights) {
     if (chosen && variable.role == Role::parameter &&
         !chosen->find(tensor.name) && !adopted.count(tensor.name) &&
         variable.onnxName != "") {
-      complain(tensor, "is missing in '" + chosen->path() + "'");
+      complain(tensor, "is missing in '" + chosen->path() + "'" +
+                           (variable.onnxName
+                                ? " (if that holds the ONNX file's "
+                                  "initializers, put it into the model with "
+                                  "partita export and compile the result)"
+                                : ""));
       continue;
     }
     const Safetensors::Entry *entry = find(tensor.name);

@@ -120,12 +120,32 @@ def folded_rows(harness):
         x = x + m.position(at) + m.offset[:, :3]
         bias = m.relative((at[:, None] - at).abs()).permute(2, 0, 1)
         x = (bias[None] @ x[:, None]).sum(1)
-        return m.cross(m.query.expand(len(x), -1, -1), x, x)[0].mean(1)
+        return (m.query.expand(len(x), -1, -1) @ x.mT @ x / 20).mean(1)
     model = Model(forward, position=nn.Embedding(7, 4), relative=nn.Embedding(5, 2),
                   offset=nn.Parameter(torch.randn(1, 6, 4)),
-                  query=nn.Parameter(torch.randn(1, 2, 4)),
-                  cross=Model(lambda m, q, k, v: [q @ k.mT @ v / 20]))
+                  query=nn.Parameter(torch.randn(1, 2, 4)))
     round_trip(harness, model, torch.randn(5, 3, 4), base=True)
+
+
+class OffsetNorm(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.weight = nn.Parameter(torch.zeros(4))
+
+    def forward(self, x):
+        return F.normalize(x, dim=-1) * (1 + self.weight)
+
+
+def fresh_modules(harness):
+    """Equal parameters that the exporter folds or splits before it merges."""
+    def response():
+        return Model(lambda m, x: x + torch.addcmul(
+            m.bias.view(1, 1, -1), m.weight.view(1, 1, -1), x.tanh()),
+            weight=nn.Parameter(torch.zeros(4)), bias=nn.Parameter(torch.zeros(4)))
+    model = Model(lambda m, x: m.seq2seq(m.body(x), x[:, :2]).mean(1),
+                  body=nn.Sequential(OffsetNorm(), response(), OffsetNorm(), response()),
+                  seq2seq=nn.Transformer(4, 2, 1, 2, 8, 0.0, batch_first=True))
+    round_trip(harness, model, torch.randn(5, 3, 4))
 
 
 def batch_norm(harness):
@@ -201,6 +221,8 @@ def losses_are_reported(harness):
          "folded arithmetic into parameters ('p')"),
         (with_parameter(lambda m, x: (m.fc(x) * m.p).tanh(), torch.tensor(1.0)),
          True, "removed parameters ('p')"),
+        (with_parameter(lambda m, x: m.fc(x + m.p[0]) + m.p[1], torch.ones(2, 3)),
+         True, "merged equal slices of parameters ('p')"),
         (twins, True, "removed parameters ('b.bias', 'b.weight')"),
     ]:
         export(model, torch.randn(4, 2, 3), dynamo=dynamo)
@@ -213,4 +235,4 @@ def losses_are_reported(harness):
 if __name__ == "__main__":
     main([merged_and_tied, older_exporter, recurrent, folded_rows, batch_norm,
           merged_heads, element_types, initializer_names, attention_dropout,
-          losses_are_reported])
+          fresh_modules, losses_are_reported])

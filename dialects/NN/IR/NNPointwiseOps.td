@@ -147,7 +147,7 @@ def NN_ClipOp : NN_PointwiseOp<"clip", [SameOperandsAndResultType,
   let summary = "x limited to [low, high]";
   let description = [{
     An absent bound does not limit. The gradient passes at the bounds
-    themselves, as in PyTorch's clamp. NaN stays NaN.
+    themselves. NaN stays NaN.
 
     Constraints: (C1) low is not above high.
   }];

@@ -27,11 +27,12 @@ void restoreVariable(VariableOp variable, const OnnxValue &value,
   if (!tensor || !value.tensor)
     return;
   SmallVector<StringRef> names(tensor->sources.begin(), tensor->sources.end());
-  if (!tensor->isNew) {
-    if (names.empty() && !restored.sharedWithConstants.contains(value.name))
-      return;
+  if (!tensor->isNew && names.empty() &&
+      !restored.sharedWithConstants.contains(value.name))
+    return;
+  // Programs load weights by the first name.
+  if (!tensor->isNew || (!tensor->isView && !names.empty()))
     names.insert(names.begin(), value.name);
-  }
   Builder builder(variable.getContext());
   variable->setAttr(kOnnxNamesAttr, builder.getStrArrayAttr(names));
   if (file.isTransposed(*value.tensor))

@@ -88,8 +88,7 @@ StateDict::Entry StateDict::initialValue(const onnx::TensorProto &tensor) {
 std::optional<StateDict::Entry>
 StateDict::trainedValue(const onnx::TensorProto &tensor,
                         const ModuleTensor &origin) {
-  bool hasOnnxForm =
-      !hasModuleWeights && origin.isNew && !origin.sources.empty();
+  bool hasOnnxForm = !hasModuleWeights && origin.isNew && origin.isView;
   const std::string &name =
       hasOnnxForm ? origin.sources.front() : tensor.name();
   const StoredTensor *stored = model.weights->find(name);

@@ -133,8 +133,30 @@ ModuleTensor &GraphEditor::define(const std::string &name,
   weights[name] = &tensor;
   ModuleTensor &entry = result.tensors[name];
   entry.isNew = true;
+  entry.isView = false;
   entry.sources = {source.name()};
   return entry;
+}
+
+void GraphEditor::rename(const std::string &from, const std::string &to) {
+  if (!taken.try_emplace(to).second)
+    return;
+  for (TensorProto &tensor : *graph.mutable_initializer())
+    if (tensor.name() == from)
+      tensor.set_name(to);
+  for (ValueInfoProto &input : *graph.mutable_input())
+    if (input.name() == from)
+      input.set_name(to);
+  NodeProto &alias = added[nullptr].emplace_front();
+  alias.set_op_type("Identity");
+  alias.add_input(to);
+  alias.add_output(from);
+  ModuleTensor &entry = result.tensors[to] =
+      result.tensors.extract(from).mapped();
+  entry.isNew = true;
+  entry.sources.insert(entry.sources.begin(), from);
+  if (result.untrained.contains(from))
+    result.untrained.insert(to);
 }
 
 std::string GraphEditor::constantCopy(const TensorProto &source) {

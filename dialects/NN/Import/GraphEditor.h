@@ -55,6 +55,8 @@ public:
   ModuleTensor &define(const std::string &name,
                        const ::onnx::TensorProto &source,
                        llvm::ArrayRef<int64_t> shape, const std::string &bytes);
+  /// Renames one of the module's tensors; readers keep the old name.
+  void rename(const std::string &from, const std::string &to);
   /// A copy of `source` that is not trained.
   std::string constantCopy(const ::onnx::TensorProto &source);
 

@@ -68,8 +68,13 @@ void restoreModule(ModelFile &file) {
     restoreParameters(editor, signature);
     restoreTrainingMode(editor, signature);
   }
-  editor.finish();
   readPackageMetadata(model, result);
+  // The exporter calls a tied parameter by its last name, PyTorch by its first.
+  for (const auto &[name, tensor] : std::map(result.tensors))
+    if (!tensor.ties.empty() && !tensor.isNew && editor.find(name) &&
+        !editor.find(tensor.ties.front()))
+      editor.rename(name, tensor.ties.front());
+  editor.finish();
 }
 
 std::string Restoration::describeLosses() const {

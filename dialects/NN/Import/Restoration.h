@@ -31,10 +31,12 @@ struct ModuleTensor {
   std::vector<std::string> sources;
   /// Whether the file had no initializer of this name.
   bool isNew = false;
+  /// Whether it has all elements of its first source, at most transposed.
+  bool isView = true;
   bool isParameter = false;
   /// The state dict entry, where the file holds only some of its rows.
   std::string rowsOf;
-  /// Other state dict names of the same tensor.
+  /// All state dict names of a tied tensor, that of named_parameters() first.
   std::vector<std::string> ties;
 };
 

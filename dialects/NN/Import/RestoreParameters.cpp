@@ -74,6 +74,7 @@ private:
   std::string restoreGates(const NodeProto &node, const FxNode &fx, int slot);
   void restoreBias(NodeProto &node, const FxNode &fx);
   void keepFusedLayer(NodeProto &node, const FxNode &fx);
+  void separateSplit(NodeProto &node, const FxNode &fx, int slot);
   void findLosses();
 
   /// The parameter or buffer of an FX argument, or "".
@@ -99,9 +100,13 @@ private:
   /// all tensors and FX values that have left a trace.
   StringSet<> original, referenced, traced;
   StringSet<> kept;
+  /// Modules in which an FX value is missing.
+  StringSet<> scopesWithGaps;
+  /// Split nodes of parameters by their results, and their copies by parameter.
+  StringMap<const NodeProto *> splits, splitCopies;
   /// False where a later tool has dropped the value_info entries.
   bool hasProvenance = false;
-  /// By parameter and FX value.
+  /// By parameter and initializer.
   std::map<std::string, std::string> unfolded;
   /// By FX node: its recurrent ONNX nodes so far, one for each layer.
   StringMap<int> layers;
@@ -127,6 +132,16 @@ ParameterRestorer::ParameterRestorer(GraphEditor &editor,
   for (const NodeProto &node : editor.graph.node()) {
     FxNode fx(node);
     traced.insert(fx.name);
+    for (const std::string &output : node.output()) {
+      // A model that Partita has written keeps further names of tied tensors.
+      if (node.op_type() == "Identity")
+        original.insert(output);
+      if (node.op_type() == "Split" && node.input_size() > 0 &&
+          editor.find(node.input(0)) &&
+          all_of(node.input(),
+                 [&](StringRef name) { return original.contains(name); }))
+        splits[output] = &node;
+    }
     for (StringRef name : targetsOf(fx)) {
       referenced.insert(name);
       traced.insert(name);
@@ -190,8 +205,14 @@ std::string ParameterRestorer::restoreArgument(const NodeProto &node,
   const TensorProto &tensor = *editor.find(node.input(slot));
   // Of tied parameters, FX nodes name one only.
   if (std::string twin = vanishedTwin(fx, name);
-      !twin.empty() && (fx.target == "embedding" || fx.target == "linear"))
-    editor.result.tensors[name.str()].ties.push_back(twin);
+      !twin.empty() && (fx.target == "embedding" || fx.target == "linear")) {
+    std::vector<std::string> &ties = editor.result.tensors[name.str()].ties;
+    if (ties.empty())
+      ties.push_back(name.str());
+    bool isFirst = signature.parameters.lookup(twin) <
+                   signature.parameters.lookup(ties.front());
+    ties.insert(isFirst ? ties.begin() : ties.end(), twin);
+  }
   Folded folded{tensor, name.str(), {}, {}, transposesWeight(node, fx, slot)};
   if (fx.target.contains("group_norm") || fx.target.contains("prelu"))
     folded.operators.insert("view");
@@ -220,9 +241,25 @@ std::string ParameterRestorer::restoreFolded(const NodeProto &node,
     if (op != "val")
       folded.operators.insert(op);
   }
-  if (!is_contained(fx.values, tensor.name()))
-    if (std::string twin = vanishedTwin(fx, parameter); !twin.empty())
+  StringRef sibling = parameter;
+  if (fx.target == "addcmul" &&
+      !metadataOf(node, "pkg.torch.onnx.fx_node").contains("value:")) {
+    // bias + 1 * weight * x: these values are the product with 1.
+    for (StringRef op : {"tmp", "value", "value_cast"})
+      folded.operators.erase(op);
+    sibling = node.op_type() == "Mul" ? "weight" : "bias";
+  }
+  if (!is_contained(fx.values, tensor.name()) || sibling != parameter) {
+    if (std::string twin = vanishedTwin(fx, sibling); !twin.empty())
       folded.parameter = twin;
+    if (!folded.operators.empty())
+      scopesWithGaps.insert(fx.scope);
+  }
+  SmallVector<StringRef> classes =
+      quotedNames(metadataOf(node, "pkg.torch.onnx.class_hierarchy"));
+  folded.scalesNorm = classes.size() > 1 &&
+                      classes.end()[-2].contains("Norm") &&
+                      leafOf(folded.parameter) == "weight";
   // A constant that took only its shape or type from the parameter, or that
   // happens to equal it.
   bool mayBeConstant =
@@ -232,11 +269,13 @@ std::string ParameterRestorer::restoreFolded(const NodeProto &node,
           : folded.last.ends_with("_like") || folded.last.starts_with("new_");
   if (mayBeConstant && editor.isSplat(tensor))
     return editor.constantCopy(tensor);
-  // Equal slices of a parameter share an initializer, but not an FX value.
-  StringRef value =
-      layerArgument(node, fx, slot).value_or(tensor.name()).ltrim('%');
-  auto [entry, isNew] = unfolded.try_emplace(
-      (folded.parameter + ":" + tensor.name() + ":" + value).str());
+  auto [entry, isNew] =
+      unfolded.try_emplace(folded.parameter + ":" + tensor.name());
+  // One slice taken twice looks like two equal ones, which a constant
+  // initialisation makes likely.
+  if (!isNew && !is_contained(fx.values, tensor.name()) && isSlice(folded) &&
+      editor.isSplat(tensor))
+    editor.lose("merged equal slices of parameters", folded.parameter);
   if (isNew)
     entry->second = unfold(editor, folded);
   return entry->second;
@@ -320,12 +359,37 @@ void ParameterRestorer::keepFusedLayer(NodeProto &node, const FxNode &fx) {
     kept.insert(name);
 }
 
+/// Cross-attention splits its packed parameters in a node without metadata,
+/// which layers with equal parameters come to share.
+void ParameterRestorer::separateSplit(NodeProto &node, const FxNode &fx,
+                                      int slot) {
+  const NodeProto *split = splits.lookup(node.input(slot));
+  const TensorProto *source = split ? editor.find(split->input(0)) : nullptr;
+  std::string twin = source ? vanishedTwin(fx, source->name()) : "";
+  if (twin.empty())
+    return;
+  const NodeProto *&known = splitCopies[twin + ":" + split->output(0)];
+  if (!known) {
+    SmallVector<std::string> inputs(split->input().begin(),
+                                    split->input().end());
+    inputs.front() = editor.restore(twin, *source, dimsOf(*source));
+    NodeProto &copy = editor.addNode("Split", inputs);
+    *copy.mutable_attribute() = split->attribute();
+    for (int i = 1; i < split->output_size(); ++i)
+      copy.add_output(copy.name() + ":" + std::to_string(i));
+    known = &copy;
+  }
+  node.set_input(slot, known->output(find(split->output(), node.input(slot)) -
+                                     split->output().begin()));
+}
+
 void ParameterRestorer::visit(NodeProto &node) {
   FxNode fx(node);
   StringRef rules = metadataOf(node, "pkg.onnxscript.rewriter.rule_name");
   if (rules.contains("FuseBatchNorm"))
     return keepFusedLayer(node, fx);
   for (int slot = 0; slot < node.input_size(); ++slot) {
+    separateSplit(node, fx, slot);
     if (!editor.find(node.input(slot)))
       continue;
     std::string value = restoreUse(node, fx, slot);
@@ -354,7 +418,7 @@ void ParameterRestorer::visit(NodeProto &node) {
 /// FX node reads the result of an operation that is gone: a product with a
 /// scale of one, or a layer that was merged with an equal one.
 void ParameterRestorer::findLosses() {
-  StringSet<> scopesWithGaps, present = kept;
+  StringSet<> present = kept;
   bool lacksLayer = false;
   for (const NodeProto &node : editor.graph.node()) {
     FxNode fx(node);

@@ -36,7 +36,12 @@ struct Folded {
   llvm::StringRef last;
   /// Whether a linear layer has then transposed it.
   bool transposed = false;
+  /// Whether the parameter is the weight of a normalisation module.
+  bool scalesNorm = false;
 };
+
+/// Whether it is a part of the parameter, at most reshaped or transposed.
+bool isSlice(const Folded &folded);
 
 /// Recovers the parameter and returns the value that replaces the initializer;
 /// "" where the folding cannot be inverted.

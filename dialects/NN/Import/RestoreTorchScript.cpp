@@ -112,7 +112,8 @@ std::string TorchScriptRestorer::linearWeightName(const NodeProto &node,
   for (const TensorProto *table : tables)
     if (isTransposeOf(table) && !editor.isSplat(tensor)) {
       if (!name.empty())
-        editor.result.tensors[table->name()].ties.push_back(name);
+        append_values(editor.result.tensors[table->name()].ties, table->name(),
+                      name);
       return table->name();
     }
   return !editor.find(name) || isTransposeOf(editor.find(name)) ? name : "";

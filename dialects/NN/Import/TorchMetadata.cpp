@@ -46,7 +46,8 @@ Signature::Signature(const GraphProto &graph) {
     } else if (kind == "PARAMETER" || kind == "BUFFER" ||
                kind == "CONSTANT_TENSOR") {
       byPlaceholder[placeholder.trim()] = target;
-      (kind == "PARAMETER" ? parameters : buffers).insert(target);
+      (kind == "PARAMETER" ? parameters : buffers)[target] =
+          byPlaceholder.size();
       if (kind == "CONSTANT_TENSOR" || rest.contains("persistent=False"))
         transient.insert(target);
     }

@@ -42,7 +42,8 @@ struct Signature {
 
   /// "fc.weight" by "p_fc_weight".
   llvm::StringMap<llvm::StringRef> byPlaceholder;
-  llvm::StringSet<> parameters, buffers;
+  /// With their positions in the module.
+  llvm::StringMap<unsigned> parameters, buffers;
   /// Buffers that are no part of the state dict.
   llvm::StringSet<> transient;
   /// Buffers that the forward pass updates.

@@ -13,6 +13,7 @@
 
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/RestorePasses.h"
+#include "llvm/Support/Endian.h"
 
 using namespace llvm;
 using namespace onnx;
@@ -111,7 +112,9 @@ std::string unfoldRepeat(GraphEditor &editor, const Folded &folded) {
 
 /// Position embeddings and relative position biases.
 std::string unfoldLookup(GraphEditor &editor, const Folded &folded) {
-  if (editor.find(folded.parameter) || editor.isSplat(folded.tensor))
+  std::string reordered = folded.parameter + "[rows]";
+  if (editor.find(folded.parameter) || editor.find(reordered) ||
+      editor.isSplat(folded.tensor))
     return "";
   ArrayRef<int64_t> dims = dimsOf(folded.tensor);
   int64_t width = editor.widthOf(folded.tensor), columns = dims.back();
@@ -128,17 +131,33 @@ std::string unfoldLookup(GraphEditor &editor, const Folded &folded) {
       columns = heads;
     }
   }
-  editor
-      .define(folded.parameter, folded.tensor, {table.rows, columns},
-              table.bytes)
-      .rowsOf = folded.parameter;
-  std::string value = folded.parameter;
+  // Rows in another order must not be mistaken for the table in weights files.
+  bool isView = !featuresFirst && table.bytes.size() == bytes.size();
+  std::string value = isView ? folded.parameter : reordered;
+  ModuleTensor &rows =
+      editor.define(value, folded.tensor, {table.rows, columns}, table.bytes);
+  rows.rowsOf = folded.parameter;
+  rows.isView = isView;
   if (table.bytes.size() != bytes.size())
     value =
         editor.addNode("Gather", {value, editor.ints(table.indices)}).output(0);
   if (featuresFirst)
     value = editor.addNode("Transpose", {value}).output(0);
   return editor.reshape(value, dims);
+}
+
+/// Zero-centred normalisations, as in Gemma, scale by 1 + weight.
+std::string unfoldUnitOffset(GraphEditor &editor, const Folded &folded) {
+  if (folded.tensor.data_type() != TensorProto::FLOAT ||
+      editor.find(folded.parameter))
+    return "";
+  std::string bytes = editor.bytesOf(folded.tensor);
+  for (size_t at = 0; at < bytes.size(); at += sizeof(float)) {
+    auto scale = bit_cast<float>(support::endian::read32le(&bytes[at]));
+    support::endian::write32le(&bytes[at], bit_cast<uint32_t>(scale - 1));
+  }
+  editor.define(folded.parameter, folded.tensor, dimsOf(folded.tensor), bytes);
+  return editor.addNode("Add", {folded.parameter, editor.scalar(1)}).output(0);
 }
 
 /// Slices train as they are, provided that no element is in two of them.
@@ -172,6 +191,11 @@ std::string unfoldSlice(GraphEditor &editor, const Folded &folded) {
 
 } // namespace
 
+bool isSlice(const Folded &folded) {
+  return usesOnly(folded, {kReshapes, kSlices, kTransposes}) &&
+         uses(folded, kSlices);
+}
+
 std::string unfold(GraphEditor &editor, const Folded &folded) {
   const TensorProto &tensor = folded.tensor;
   SmallVector<int64_t> shape(dimsOf(tensor));
@@ -189,12 +213,14 @@ std::string unfold(GraphEditor &editor, const Folded &folded) {
   }
   if (shape.empty())
     return "";
-  if (usesOnly(folded, {kReshapes, kSlices, kTransposes}))
+  if (isSlice(folded) || usesOnly(folded, {kReshapes, kTransposes}))
     return unfoldSlice(editor, folded);
   if (folded.transposed)
     return "";
   if (usesOnly(folded, {kReshapes, kRepeats}))
     return unfoldRepeat(editor, folded);
+  if (folded.scalesNorm && usesOnly(folded, {StringLiteral("add")}))
+    return unfoldUnitOffset(editor, folded);
   // Other operators may have computed the indices.
   if (uses(folded, kLookups) &&
       isOneOf(folded.last,
