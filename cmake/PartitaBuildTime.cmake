@@ -44,9 +44,13 @@ partita_unity_build(PartitaCodegenProgram)
 partita_unity_build(PartitaCompare)
 partita_unity_build(PartitaCost
   Calibration.cpp MachineAttribute.cpp MachineReader.cpp)
+partita_unity_build(PartitaDeviceCuda)
 partita_unity_build(PartitaDist)
+partita_unity_build(PartitaNN NNDialect.cpp NNOps.cpp)
 partita_unity_build(PartitaPublished BytePS.cpp Poseidon.cpp)
 partita_unity_build(PartitaReport)
+partita_unity_build(PartitaRuntimeCore
+  RankLog.cpp Safetensors.cpp Timeline.cpp Watchdog.cpp)
 partita_unity_build(PartitaSchedule GroupStatistics.cpp)
 partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp Solvers.cpp)
 partita_unity_build(PartitaSPMD)
