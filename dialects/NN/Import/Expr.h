@@ -123,7 +123,7 @@ public:
   /// Consecutive slices. They are cut by halving, because the gradient of each
   /// is padded to what it was cut from: n log n in all, not n^2.
   llvm::SmallVector<Expr, 3> split(int64_t axis,
-                                llvm::ArrayRef<int64_t> sizes) const;
+                                   llvm::ArrayRef<int64_t> sizes) const;
   /// All slices along the axis, without it.
   llvm::SmallVector<Expr, 3> unstack(int64_t axis) const;
   /// Copies of the scalar `fill` before and behind.
