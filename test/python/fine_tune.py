@@ -155,6 +155,10 @@ def main():
     script = script.replace("length 128", "length 32")
     script = script.replace(" export ", " export --no-dropout ")
     script = re.sub(r"--batch \d+", f"--batch {size}", script)
+    if "Image" in section:
+        # At the page's rate, PyTorch's tenth loss moves by 1e-3 when the
+        # samples of each batch are reversed: rounding flips ReLUs.
+        script = re.sub(r"--lr \S+", "--lr 4e-6", script)
     _, *preparing, compiling, training = map(shlex.split, script.splitlines())
     for command in preparing:
         assert command[0] == "partita-torch" and cli.main(command[1:]) == 0
