@@ -127,9 +127,15 @@ std::vector<Range> partita::dist::rangesOf(const Grid &grid, const DimCut &cut,
   int64_t parts = grid.partsOf(cut.axes);
   if (cut.axes.empty())
     return {{0, size}};
-  std::vector<Range> ranges;
+  std::vector<Range> ranges(parts);
+  if (!cut.ranges.empty()) {
+    for (int64_t part = 0; part < parts; ++part)
+      ranges[part] = cut.rangeOf(size, parts, part);
+    return ranges;
+  }
+  std::vector<int64_t> bounds = partTable(size, parts, cut.block);
   for (int64_t part = 0; part < parts; ++part)
-    ranges.push_back(cut.rangeOf(size, parts, part));
+    ranges[part] = {bounds[part], bounds[part + 1]};
   return ranges;
 }
 

@@ -29,8 +29,10 @@ std::pair<int64_t, int64_t> partita::dist::partBounds(int64_t size,
 
 std::vector<int64_t> partita::dist::partTable(int64_t size, int64_t parts,
                                               int64_t block) {
-  std::vector<int64_t> table;
-  for (int64_t part = 0; part <= parts; ++part)
-    table.push_back(partBegin(size, parts, part, block));
+  int64_t blocks = size / block;
+  int64_t least = blocks / parts, larger = blocks % parts;
+  std::vector<int64_t> table(parts + 1);
+  for (int64_t part = 0; part < parts; ++part)
+    table[part + 1] = table[part] + block * (least + (part < larger));
   return table;
 }

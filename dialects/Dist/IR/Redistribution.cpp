@@ -63,9 +63,12 @@ int64_t partAt(const Grid &grid, const std::vector<int> &axes,
 /// The coordinate on `axis`, one of `axes`, of part `part`.
 int64_t coordinateOf(const Grid &grid, const std::vector<int> &axes,
                      int64_t part, int axis) {
-  for (size_t i = axes.size(); axes[--i] != axis;)
-    part /= grid.sizes[axes[i]];
-  return part % grid.sizes[axis];
+  int64_t stride = 1;
+  for (size_t i = axes.size(); i-- > 0; stride *= grid.sizes[axes[i]])
+    // Ranks fit 32 bits, whose division is several times as fast on some CPUs.
+    if (axes[i] == axis)
+      return uint32_t(part) / uint32_t(stride) % uint32_t(grid.sizes[axis]);
+  return 0;
 }
 
 /// The axes that cut either layout, each once.
