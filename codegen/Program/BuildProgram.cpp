@@ -193,7 +193,9 @@ Error buildProgram(StringRef folder, StringRef executable,
                      {"nvcc", "/usr/local/cuda/bin/nvcc"}, "CUDA compiler");
     if (!nvcc)
       return nvcc.takeError();
-    compile = {*nvcc, "-std=c++17", "-O3", "-ccbin", *compiler};
+    // The level of the host code, which only launches kernels and is long;
+    // device code is always optimised.
+    compile = {*nvcc, "-std=c++17", "-O0", "-ccbin", *compiler};
     for (StringRef arch : options.archs) {
       StringRef number = arch;
       number.consume_front("sm_");
