@@ -58,7 +58,10 @@ void restoreModule(ModelFile &file) {
   const ModelProto &model = file.getModel();
   Signature signature(model.graph());
   result.isFromPyTorch =
-      !signature.empty() || model.producer_name() == "pytorch";
+      !signature.empty() || model.producer_name() == "pytorch" ||
+      any_of(model.graph().initializer(), [](const TensorProto &tensor) {
+        return StringRef(tensor.name()).starts_with("onnx::");
+      });
   if (!result.isFromPyTorch)
     return;
   GraphEditor editor(file, result);

@@ -252,6 +252,12 @@ std::string ParameterRestorer::restoreFolded(const NodeProto &node,
   if (!is_contained(fx.values, tensor.name()) || sibling != parameter) {
     if (std::string twin = vanishedTwin(fx, sibling); !twin.empty())
       folded.parameter = twin;
+    // What was folded from the twin may equal another parameter as it is.
+    if (StringRef value = fx.argument(slot);
+        folded.parameter != parameter && folded.operators.empty() &&
+        fx.values.size() == static_cast<size_t>(node.input_size()) &&
+        value.consume_front("%"))
+      folded.operators.insert(folded.last = withoutNumber(value));
     if (!folded.operators.empty())
       scopesWithGaps.insert(fx.scope);
   }

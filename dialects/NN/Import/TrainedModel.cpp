@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/TrainedModel.h"
+#include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
@@ -53,6 +54,7 @@ std::optional<TrainedModel> TrainedModel::open(StringRef modelPath,
       openWeights(reporter.getContext(), weightsPath, "parameters.safetensors");
   if (!model.weights)
     return std::nullopt;
+  reporter.getContext()->loadDialect<NNDialect>();
   restoreModule(*model.file);
   return model;
 }

@@ -52,7 +52,7 @@ TEST_F(Evaluate, DividesTowardsZero) {
 
 TEST_F(Evaluate, LeavesDivisionByZeroAlone) {
   EXPECT_FALSE(evaluate(Arithmetic::div, ints({}, {1}), ints({}, {0})));
-  EXPECT_FALSE(evaluate(Arithmetic::mod, ints({}, {1}), ints({}, {0})));
+  EXPECT_FALSE(evaluate(Arithmetic::fmod, ints({}, {1}), ints({}, {0})));
 }
 
 TEST_F(Evaluate, WrapsWithoutUndefinedBehaviour) {
@@ -65,12 +65,10 @@ TEST_F(Evaluate, WrapsWithoutUndefinedBehaviour) {
   EXPECT_EQ(sum->intAt(0), -128);
 }
 
-TEST_F(Evaluate, ModHasTheSignOfTheDivisor) {
-  auto mod = evaluate(Arithmetic::mod, ints({2}, {-7, 7}), ints({2}, {3, -3}));
+TEST_F(Evaluate, FmodHasTheSignOfTheDividend) {
   auto fmod =
       evaluate(Arithmetic::fmod, ints({2}, {-7, 7}), ints({2}, {3, -3}));
-  ASSERT_TRUE(mod && fmod);
-  EXPECT_EQ(mod->getInts(), SmallVector<int64_t>({2, -2}));
+  ASSERT_TRUE(fmod);
   EXPECT_EQ(fmod->getInts(), SmallVector<int64_t>({-1, 1}));
 }
 

@@ -89,7 +89,7 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "is in line 7",
           "10:3 key 'layer': there is no such key; the keys here are "
           "'version', 'grid', 'servers', 'bucket_bytes', 'semantics', "
-          "'layers', 'parameters'",
+          "'layers', 'parameters', 'rewrites'",
           "11:24 key 'sync' of 'parameters' / 'w': found 'all_gather', "
           "expected a method: all_reduce, parameter_server, "
           "factor_broadcast, poseidon",

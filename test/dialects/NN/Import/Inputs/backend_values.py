@@ -48,6 +48,12 @@ def to_torch(tensor):
     return torch.from_numpy(np.array(array))
 
 
+def widened(tensor):
+    """16-bit floats are imported as float32."""
+    is_half = tensor.dtype in (torch.float16, torch.bfloat16)
+    return tensor.float() if is_half else tensor
+
+
 class Case:
     def __init__(self, folder, work):
         self.name = os.path.basename(folder)
@@ -90,7 +96,7 @@ class Case:
             return f"exit {run.returncode}: {run.stderr.strip()[-300:]}"
         module = nn_interpreter.Module(run.stdout)
         results = module.run({
-            name: to_torch(tensor)
+            name: widened(to_torch(tensor))
             for name, tensor in self.inputs.items() if name not in fixed})
         for output, expected in zip(self.model.graph.output, self.outputs):
             if output.name not in results or expected is None:
@@ -104,11 +110,11 @@ class Case:
         if list(found.shape) != list(expected.shape):
             return f"shape {list(found.shape)}, expected " \
                    f"{list(expected.shape)}"
-        if found.dtype != expected.dtype:
+        if found.dtype != widened(expected).dtype:
             return f"type {found.dtype}, expected {expected.dtype}"
         if not found.dtype.is_floating_point:
             return None if torch.equal(found, expected) else "other values"
-        tolerance = 1e-3 if found.dtype == torch.float16 else 1e-5
+        tolerance = 1e-3 if expected.dtype == torch.float16 else 1e-5
         if torch.allclose(found.double(), expected.double(), rtol=tolerance,
                           atol=tolerance / 10, equal_nan=True):
             return None

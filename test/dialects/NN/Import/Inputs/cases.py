@@ -253,7 +253,7 @@ def a15_half_precision_encodings():
                 variants.append(
                     Variant(f"{kind}_{encoding}_{how}", m,
                             {"x": ([6], [0.0] * 6)}, {"y": ([6], values)},
-                            text=[f"tensor<6x{kind}>"]
+                            text=["parameter : tensor<6xf32>"]
                             if how == "weight" else ["tensor<6xf32>"]))
     return variants
 
