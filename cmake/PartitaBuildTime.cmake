@@ -8,16 +8,17 @@
 #
 #===----------------------------------------------------------------------===#
 
-# The search and the simulator are the compiler's hot loops.
+# The searches and the simulator are the compiler's hot loops.
 partita_optimize(-O2 PartitaSearch PartitaCost PartitaPlanner PartitaCheck)
+partita_optimize(-O3 PartitaDist)
 # GCC 12 crashes at -O2 on a header that was precompiled at -O1.
-foreach(name IN ITEMS PartitaCost PartitaPlanner PartitaSearch)
+foreach(name IN ITEMS PartitaCost PartitaDist PartitaPlanner PartitaSearch)
   if(TARGET ${name})
     set_target_properties(${name} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()
 endforeach()
 partita_optimize(-O1 PartitaReport PartitaOnnxProto PartitaEmulation
-  PartitaEmulatedRuntime PartitaChannelCases HandWrittenMlp MpiChannelTest)
+  PartitaEmulatedRuntime HandWrittenMlp MpiChannelTest)
 
 # partita_unity_build(NAME [source...]): compiles a target as one translation
 # unit, except the listed sources, whose local names collide with others'.
@@ -66,3 +67,27 @@ partita_unity_build(PartitaCostTests
   MachineTest.cpp MemoryCurveTest.cpp SimulatorTest.cpp)
 partita_unity_build(PartitaDistTests LayoutTest.cpp)
 partita_unity_build(PartitaKernelTests PoolTest.cpp)
+
+partita_unity_build(PartitaPlan SplitText.cpp)
+partita_unity_build(PartitaPlanner Walk.cpp)
+partita_unity_build(PartitaSimplify)
+partita_unity_build(PartitaTrain)
+partita_unity_build(partita Machines.cpp OtherMachines.cpp Plan.cpp Report.cpp
+  Reproduce.cpp SimulationReport.cpp StepSimulator.cpp Sweep.cpp)
+partita_unity_build(PartitaNNImport Fold.cpp ModelWriter.cpp Recurrent.cpp
+  Resize.cpp Safetensors.cpp Subgraphs.cpp TensorData.cpp Unfold.cpp)
+
+# Two units: names such as StringSet are ambiguous once mlir's are visible too.
+if(TARGET PartitaNNImport)
+  set_target_properties(PartitaNNImport PROPERTIES UNITY_BUILD_MODE GROUP)
+  file(GLOB sources "${PROJECT_SOURCE_DIR}/dialects/NN/Import/*.cpp")
+  foreach(source IN LISTS sources)
+    file(STRINGS "${source}" usesMlir REGEX "^using namespace mlir")
+    set(group files)
+    if(usesMlir)
+      set(group operators)
+    endif()
+    set_source_files_properties("${source}" TARGET_DIRECTORY PartitaNNImport
+      PROPERTIES UNITY_GROUP ${group})
+  endforeach()
+endif()

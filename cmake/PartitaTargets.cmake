@@ -88,9 +88,10 @@ endfunction()
 # A GoogleTest program whose cases are tests of ctest, named NAME.Suite.Case, or
 # together one test, NAME, in a sanitized build.
 # RUNTIME says that it tests the runtime and is compiled without MLIR; the
-# others exist only in builds of the compiler.
+# others exist only in builds of the compiler. Cases that match the regular
+# expression SLOW get the label `slow`.
 function(partita_add_unit_test name)
-  cmake_parse_arguments(PARSE_ARGV 1 arg "RUNTIME;EXCEPTIONS" "TIMEOUT"
+  cmake_parse_arguments(PARSE_ARGV 1 arg "RUNTIME;EXCEPTIONS" "TIMEOUT;SLOW"
     "LINK")
   if(NOT TARGET GTest::gtest_main OR
      NOT (arg_RUNTIME OR PARTITA_BUILD_COMPILER))
@@ -106,6 +107,9 @@ function(partita_add_unit_test name)
   endif()
   set_target_properties(${name} PROPERTIES
     RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/test/bin")
+  if(NOT arg_SLOW)
+    set(arg_SLOW "^$")
+  endif()
   if(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 120)
   endif()
@@ -135,6 +139,9 @@ function(partita_add_unit_test name)
     "foreach(case IN LISTS ${name}_TESTS)\n"
     "  set_tests_properties(\"\${case}\" PROPERTIES\n"
     "    ENVIRONMENT \"${PARTITA_TEST_ENVIRONMENT}\")\n"
+    "  if(case MATCHES \"${arg_SLOW}\")\n"
+    "    set_tests_properties(\"\${case}\" PROPERTIES LABELS slow)\n"
+    "  endif()\n"
     "endforeach()\n")
   set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES "${script}")
 endfunction()

@@ -18,6 +18,7 @@ add_library(PartitaChannelCases STATIC
 target_link_libraries(PartitaChannelCases PUBLIC PartitaRuntimeCore)
 
 partita_add_unit_test(ThreadChannelTest ThreadChannelTest.cpp RUNTIME
+  SLOW "LargeBuffersOn[4-8]"
   LINK PartitaChannelCases PartitaCommThreads PartitaDeviceCpu)
 
 add_executable(HandWrittenMlp HandWrittenMlp.cpp)
@@ -61,6 +62,9 @@ if(TARGET PartitaCommMpi)
     set_tests_properties(${name} PROPERTIES
       LABELS unit TIMEOUT 120 PROCESSORS 2
       ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT};PARTITA_NODE_SIZE=${nodeSize}")
+  endforeach()
+  foreach(long IN ITEMS 5 6 7 8 4InNodesOf1 5InNodesOf2 8InNodesOf3 8InNodesOf4)
+    set_tests_properties(MpiChannelTest.On${long} PROPERTIES LABELS slow)
   endforeach()
 endif()
 

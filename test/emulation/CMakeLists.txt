@@ -178,6 +178,7 @@ endif()
 foreach(channel IN ITEMS Nccl Staged)
   partita_add_unit_test(${channel}ChannelTest unit/${channel}ChannelTest.cpp
     RUNTIME
+    SLOW "LargeBuffersOn[4-8]"
     LINK PartitaChannelCases PartitaEmulatedRuntime)
 endforeach()
 

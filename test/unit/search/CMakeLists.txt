@@ -7,5 +7,6 @@ if(TARGET PartitaSearch)
     SolversTest.cpp
     SpeedTest.cpp
     LINK PartitaSearch
+    SLOW Speed
     TIMEOUT 600)
 endif()
