@@ -47,6 +47,7 @@ partita_unity_build(PartitaCost
   Calibration.cpp MachineAttribute.cpp MachineReader.cpp)
 partita_unity_build(PartitaDeviceCuda)
 partita_unity_build(PartitaDist)
+partita_unity_build(PartitaFuse)
 partita_unity_build(PartitaNN NNDialect.cpp NNOps.cpp)
 partita_unity_build(PartitaPublished BytePS.cpp Poseidon.cpp)
 partita_unity_build(PartitaReport)

@@ -70,6 +70,15 @@ function(partita_add_library name)
   endif()
 endfunction()
 
+# partita_add_passes(GROUP source... [LINK library...])
+# The library PartitaGROUP of the passes that Passes.td declares.
+function(partita_add_passes group)
+  set(LLVM_TARGET_DEFINITIONS Passes.td)
+  mlir_tablegen(Passes.h.inc -gen-pass-decls -name ${group})
+  add_public_tablegen_target(Partita${group}PassIncGen)
+  partita_add_library(Partita${group} ${ARGN} DEPENDS Partita${group}PassIncGen)
+endfunction()
+
 # partita_add_tool(NAME source... [EXCEPTIONS] [LINK library...]
 #                  [DEPENDS target...])
 # A program of the compiler, written to bin/ of the build folder.

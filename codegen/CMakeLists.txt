@@ -5,6 +5,7 @@
 #
 #===----------------------------------------------------------------------===#
 
+partita_add_room(Certificate)
 partita_add_room(Emit)
 partita_add_room(Cpu)
 partita_add_room(Cuda)

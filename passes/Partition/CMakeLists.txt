@@ -1,9 +1,4 @@
-set(LLVM_TARGET_DEFINITIONS Passes.td)
-mlir_tablegen(Passes.h.inc -gen-pass-decls -name Partition)
-add_public_tablegen_target(PartitaPartitionPassIncGen)
-
-partita_add_library(PartitaPartition
+partita_add_passes(Partition
   ClassProgram.cpp
   PartitionProgram.cpp
-  LINK PartitaNN PartitaSPMD PartitaLayouts
-  DEPENDS PartitaPartitionPassIncGen)
+  LINK PartitaNN PartitaSPMD PartitaLayouts)

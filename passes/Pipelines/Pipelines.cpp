@@ -18,6 +18,7 @@
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "mlir/Pass/PassRegistry.h"
 #include "mlir/Transforms/Passes.h"
+#include "passes/Fuse/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
@@ -251,6 +252,7 @@ void partita::registerAllPartitaDialects(DialectRegistry &registry) {
 void partita::registerAllPartitaPasses() {
   registerSimplifyPasses();
   registerTrainPasses();
+  registerFusePasses();
   registerPlanPasses();
   registerPartitionPasses();
   registerSchedulePasses();

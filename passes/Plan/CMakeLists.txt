@@ -1,8 +1,4 @@
-set(LLVM_TARGET_DEFINITIONS Passes.td)
-mlir_tablegen(Passes.h.inc -gen-pass-decls -name Plan)
-add_public_tablegen_target(PartitaPlanPassIncGen)
-
-partita_add_library(PartitaPlan
+partita_add_passes(Plan
   AssignSplits.cpp
   ChooseSync.cpp
   ExpandCoupled.cpp
@@ -13,5 +9,4 @@ partita_add_library(PartitaPlan
   Splits.cpp
   SyncText.cpp
   TensorParallel.cpp
-  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts
-  DEPENDS PartitaPlanPassIncGen)
+  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts)

@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/SyncText.h"
-#include "passes/Cost/ParameterServer.h"
+#include "passes/Analysis/Cost/ParameterServer.h"
 #include "passes/Plan/SplitText.h"
 
 using namespace llvm;

@@ -1,17 +1,10 @@
-set(LLVM_TARGET_DEFINITIONS Passes.td)
-mlir_tablegen(Passes.h.inc -gen-pass-decls -name Schedule)
-add_public_tablegen_target(PartitaSchedulePassIncGen)
-
-partita_add_library(PartitaSchedule
+partita_add_passes(Schedule
   ArenaPlanner.cpp
   ClassMemory.cpp
   FunctionSchedule.cpp
-  FuseEpilogues.cpp
-  FusePointwise.cpp
   GroupStatistics.cpp
   LossScaling.cpp
   LossSection.cpp
-  LowerNormalize.cpp
   Moves.cpp
   Overlap.cpp
   BufferAssignment.cpp
@@ -19,5 +12,4 @@ partita_add_library(PartitaSchedule
   ScheduleProgram.cpp
   ServerSchedule.cpp
   SplitHalos.cpp
-  LINK PartitaNN PartitaSPMD PartitaLayouts
-  DEPENDS PartitaSchedulePassIncGen)
+  LINK PartitaNN PartitaSPMD PartitaLayouts)

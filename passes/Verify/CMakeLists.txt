@@ -1,8 +1,4 @@
-set(LLVM_TARGET_DEFINITIONS Passes.td)
-mlir_tablegen(Passes.h.inc -gen-pass-decls -name Verify)
-add_public_tablegen_target(PartitaVerifyPassIncGen)
-
-partita_add_library(PartitaVerify
+partita_add_passes(Verify
   PrintIterationSpaces.cpp
   VerifyImport.cpp
   VerifyTrain.cpp
@@ -12,5 +8,4 @@ partita_add_library(PartitaVerify
   PartCheck.cpp
   WholeOperation.cpp
   VerifySchedule.cpp
-  LINK PartitaNN PartitaSPMD PartitaLayouts
-  DEPENDS PartitaVerifyPassIncGen)
+  LINK PartitaNN PartitaSPMD PartitaLayouts)

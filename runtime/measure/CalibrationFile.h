@@ -7,8 +7,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Keeps and writes the points of a calibration; its format is described in
-// passes/Cost/Calibration.h. The file is always complete: it is written beside
-// its place and renamed.
+// passes/Analysis/Cost/Calibration.h. The file is always complete: it is
+// written beside its place and renamed.
 //
 //===----------------------------------------------------------------------===//
 

@@ -7,8 +7,8 @@
 //===----------------------------------------------------------------------===//
 //
 // What a calibration file says of a launch: the kernel's name in the IR, the
-// sizes of its tensors and its parameters. passes/Cost/Calibration.h describes
-// the file; the compiler and this program know it from there.
+// sizes of its tensors and its parameters. passes/Analysis/Cost/Calibration.h
+// describes the file; the compiler and this program know it from there.
 //
 //===----------------------------------------------------------------------===//
 

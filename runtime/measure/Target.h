@@ -41,7 +41,8 @@ using MakeLaunch = std::function<LaunchCall(Device &, const LaunchSpec &)>;
 
 /// How ranks reach each other.
 struct Channel {
-  /// "threads", "processes" or "shared"; see passes/Cost/Calibration.h.
+  /// "threads", "processes" or "shared"; see
+  /// passes/Analysis/Cost/Calibration.h.
   std::string level;
   /// How many there are to measure between, at least two.
   int ranks = 2;
@@ -87,7 +88,8 @@ public:
   virtual Measured timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
                               NodeLoad load, double seconds) = 0;
 
-  /// What has no size, by the names that passes/Cost/Calibration.h explains.
+  /// What has no size, by the names that passes/Analysis/Cost/Calibration.h
+  /// explains.
   virtual std::map<std::string, Measured> timeFixedCosts() = 0;
   /// What these have been before, on the same device.
   virtual void expect(const std::map<std::string, Measured> & /*costs*/) {}

@@ -21,7 +21,7 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "test" / "passes" / "Planner"))
+sys.path.insert(0, str(ROOT / "test" / "passes" / "AutoPlan"))
 
 import planner_models  # noqa: E402
 

@@ -11,8 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "mlir/Tools/mlir-opt/MlirOptMain.h"
-#include "passes/Faults/Passes.h"
 #include "passes/Pipelines/Pipelines.h"
+#include "test/lib/Faults/Passes.h"
 
 int main(int argc, char **argv) {
   mlir::DialectRegistry registry;

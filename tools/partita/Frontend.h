@@ -16,7 +16,7 @@
 #include "dialects/NN/Import/ImportOnnx.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/OwningOpRef.h"
-#include "passes/Cost/Machine.h"
+#include "passes/Analysis/Cost/Machine.h"
 #include "passes/Pipelines/Pipelines.h"
 #include "llvm/Support/raw_ostream.h"
 

@@ -15,7 +15,7 @@
 
 #include "PlanSearch.h"
 #include "StepSimulator.h"
-#include "tools/report/Report.h"
+#include "tools/lib/Report/Report.h"
 
 namespace partita::driver {
 

@@ -14,7 +14,7 @@
 #define PARTITA_TOOLS_PARTITA_PLANSEARCH_H
 
 #include "Frontend.h"
-#include "passes/Planner/Planner.h"
+#include "passes/AutoPlan/Problem/Planner.h"
 
 namespace partita::driver {
 

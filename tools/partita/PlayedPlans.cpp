@@ -12,8 +12,8 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/Threading.h"
 #include "mlir/Pass/PassManager.h"
-#include "passes/Cost/ProgramCost.h"
-#include "passes/Cost/Simulator.h"
+#include "passes/Analysis/Cost/ProgramCost.h"
+#include "passes/Analysis/Cost/Simulator.h"
 #include "passes/Verify/Passes.h"
 #include <chrono>
 

@@ -16,7 +16,7 @@
 #include "Subcommands.h"
 #include "codegen/Program/BuildProgram.h"
 #include "codegen/Program/MeasuringProgram.h"
-#include "passes/Cost/Curves.h"
+#include "passes/Analysis/Cost/Curves.h"
 #include "llvm/Support/Errno.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"

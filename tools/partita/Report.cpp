@@ -13,9 +13,9 @@
 #include "Diagnostics.h"
 #include "Frontend.h"
 #include "Subcommands.h"
-#include "passes/Certificate/Certificate.h"
-#include "passes/Compare/Comparison.h"
-#include "passes/Cost/ProgramCost.h"
+#include "codegen/Certificate/Certificate.h"
+#include "passes/Analysis/Cost/ProgramCost.h"
+#include "tools/lib/Compare/Comparison.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/MemoryBuffer.h"
 

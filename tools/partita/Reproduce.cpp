@@ -5,13 +5,13 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Prints the tables of passes/Published. Nothing here is measured.
+// Prints the tables of tools/lib/Published. Nothing here is measured.
 //
 //===----------------------------------------------------------------------===//
 
 #include "Arguments.h"
 #include "Subcommands.h"
-#include "passes/Published/Papers.h"
+#include "tools/lib/Published/Papers.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/raw_ostream.h"

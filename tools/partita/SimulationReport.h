@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Fills the parts of a report (tools/report) with what was simulated.
+// Fills the parts of a report (tools/lib/Report) with what was simulated.
 //
 //===----------------------------------------------------------------------===//
 

@@ -12,7 +12,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "passes/Cost/ProgramCost.h"
+#include "passes/Analysis/Cost/ProgramCost.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/SyncText.h"
 #include "llvm/ADT/StringMap.h"

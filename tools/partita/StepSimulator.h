@@ -18,9 +18,9 @@
 #define PARTITA_TOOLS_PARTITA_STEPSIMULATOR_H
 
 #include "Frontend.h"
-#include "passes/Cost/MemoryCurve.h"
-#include "passes/Cost/Simulator.h"
-#include "passes/Cost/WhatIf.h"
+#include "passes/Analysis/Cost/MemoryCurve.h"
+#include "passes/Analysis/Cost/Simulator.h"
+#include "passes/Analysis/Cost/WhatIf.h"
 
 namespace partita::driver {
 

@@ -26,7 +26,7 @@
 #define PARTITA_TOOLS_PARTITA_SWEEP_H
 
 #include "Frontend.h"
-#include "tools/report/Report.h"
+#include "tools/lib/Report/Report.h"
 
 namespace partita::driver {
 

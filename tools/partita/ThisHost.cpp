@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "ThisHost.h"
-#include "passes/Cost/Machine.h"
+#include "passes/Analysis/Cost/Machine.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/Threading.h"

@@ -257,14 +257,14 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
   let summary = "the cluster a program is planned for";
   let description = [{
     Groups of nodes and the links between devices, as a machine file describes
-    them (passes/Cost/Machine.h), on the module as `dist.machine`.
+    them (passes/Analysis/Cost/Machine.h), on the module as `dist.machine`.
 
         dist.machine = #dist.machine<"home",
           groups = [#dist.devices<"cpu-core", nodes = 4, ...>],
           between = #dist.link<"ethernet-1", ...>>
 
     Measured times stand beside it, as the text of the calibration files
-    (passes/Cost/Calibration.h):
+    (passes/Analysis/Cost/Calibration.h):
 
         dist.calibrations = {"host.json" = dense_resource<...> : tensor<...xi8>}
 

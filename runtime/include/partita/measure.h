@@ -21,8 +21,9 @@
 namespace partita {
 
 /// A launch: what a calibration file says of it, as a JSON object
-/// (passes/Cost/Calibration.h), and generated code that does it on the buffers
-/// of its inputs and then of its outputs; null for kernels of the library.
+/// (passes/Analysis/Cost/Calibration.h), and generated code that does it on the
+/// buffers of its inputs and then of its outputs; null for kernels of the
+/// library.
 struct LaunchToMeasure {
   const char *description;
   void (*call)(Stream &stream, void *const *buffers);

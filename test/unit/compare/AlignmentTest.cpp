@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Compare/Alignment.h"
+#include "tools/lib/Compare/Alignment.h"
 #include "gtest/gtest.h"
 
 using namespace partita;

@@ -5,15 +5,15 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/CacheModel.h"
+#include "passes/Analysis/Cost/CacheModel.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/MLIRContext.h"
 #include "mlir/Parser/Parser.h"
-#include "passes/Cost/Curves.h"
-#include "passes/Cost/ProgramCost.h"
+#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Cost/ProgramCost.h"
 #include "gtest/gtest.h"
 #include <cmath>
 

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/Calibration.h"
+#include "passes/Analysis/Cost/Calibration.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

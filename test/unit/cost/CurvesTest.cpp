@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/Curves.h"
-#include "passes/Cost/Kriging.h"
+#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Cost/Kriging.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

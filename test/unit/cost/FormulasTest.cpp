@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/IntegratedParallelism.h"
-#include "passes/Cost/ParameterServer.h"
+#include "passes/Analysis/Cost/IntegratedParallelism.h"
+#include "passes/Analysis/Cost/ParameterServer.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

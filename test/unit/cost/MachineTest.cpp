@@ -7,9 +7,9 @@
 
 #include "mlir/IR/Verifier.h"
 #include "mlir/Parser/Parser.h"
-#include "passes/Cost/CallCost.h"
-#include "passes/Cost/Curves.h"
-#include "passes/Cost/MachineAttribute.h"
+#include "passes/Analysis/Cost/CallCost.h"
+#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Cost/MachineAttribute.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"

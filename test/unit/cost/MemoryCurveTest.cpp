@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/MemoryCurve.h"
+#include "passes/Analysis/Cost/MemoryCurve.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"

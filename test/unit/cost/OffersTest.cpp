@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/Offers.h"
+#include "passes/Analysis/Cost/Offers.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

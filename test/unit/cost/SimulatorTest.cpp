@@ -5,10 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/Simulator.h"
-#include "passes/Cost/CallCost.h"
-#include "passes/Cost/ProgramCost.h"
-#include "passes/Cost/Shares.h"
+#include "passes/Analysis/Cost/Simulator.h"
+#include "passes/Analysis/Cost/CallCost.h"
+#include "passes/Analysis/Cost/ProgramCost.h"
+#include "passes/Analysis/Cost/Shares.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

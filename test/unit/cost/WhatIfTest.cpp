@@ -5,9 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Cost/WhatIf.h"
+#include "passes/Analysis/Cost/WhatIf.h"
 
-#include "passes/Cost/Offers.h"
+#include "passes/Analysis/Cost/Offers.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

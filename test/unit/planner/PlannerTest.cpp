@@ -11,7 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Planner/Planner.h"
+#include "passes/AutoPlan/Problem/Planner.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"

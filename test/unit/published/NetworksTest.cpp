@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Published/Networks.h"
+#include "tools/lib/Published/Networks.h"
 #include "gtest/gtest.h"
 
 using namespace partita::published;

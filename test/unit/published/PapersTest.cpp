@@ -5,9 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Published/Papers.h"
-#include "passes/Cost/ParameterServer.h"
-#include "passes/Published/Poseidon.h"
+#include "tools/lib/Published/Papers.h"
+#include "passes/Analysis/Cost/ParameterServer.h"
+#include "tools/lib/Published/Poseidon.h"
 #include "gtest/gtest.h"
 #include <set>
 

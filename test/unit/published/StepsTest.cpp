@@ -5,10 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Published/Steps.h"
-#include "passes/Cost/Machine.h"
-#include "passes/Published/GridSteps.h"
-#include "passes/Published/Nccl.h"
+#include "tools/lib/Published/Steps.h"
+#include "passes/Analysis/Cost/Machine.h"
+#include "tools/lib/Published/GridSteps.h"
+#include "tools/lib/Published/Nccl.h"
 #include "gtest/gtest.h"
 
 using namespace partita::published;

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "tools/report/Markup.h"
+#include "tools/lib/Report/Markup.h"
 #include "gtest/gtest.h"
 
 using namespace partita::report;

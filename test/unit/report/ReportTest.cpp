@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "tools/report/Report.h"
+#include "tools/lib/Report/Report.h"
 #include "gtest/gtest.h"
 #include <algorithm>
 #include <limits>

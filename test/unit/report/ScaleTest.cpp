@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "tools/report/Scale.h"
+#include "tools/lib/Report/Scale.h"
 #include "gtest/gtest.h"
 #include <limits>
 

@@ -6,9 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/Search/ParetoFilter.h"
-#include "passes/Search/Reduction.h"
-#include "passes/Search/Solvers.h"
+#include "passes/AutoPlan/Solver/ParetoFilter.h"
+#include "passes/AutoPlan/Solver/Reduction.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
 #include "gtest/gtest.h"
 
 using namespace partita::search;

@@ -11,11 +11,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/Search/Descent.h"
-#include "passes/Search/Dual.h"
-#include "passes/Search/Frontiers.h"
-#include "passes/Search/Solvers.h"
-#include "passes/Search/TreeBeam.h"
+#include "passes/AutoPlan/Solver/Descent.h"
+#include "passes/AutoPlan/Solver/Dual.h"
+#include "passes/AutoPlan/Solver/Frontiers.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
+#include "passes/AutoPlan/Solver/TreeBeam.h"
 #include "gtest/gtest.h"
 #include <limits>
 

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Search/Problem.h"
-#include "passes/Search/Solvers.h"
+#include "passes/AutoPlan/Solver/Problem.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
 #include "gtest/gtest.h"
 #include <cmath>
 

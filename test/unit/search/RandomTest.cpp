@@ -11,7 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/Search/Solvers.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
 #include "gtest/gtest.h"
 #include <tuple>
 

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Search/Solvers.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
 #include "gtest/gtest.h"
 #include <cmath>
 

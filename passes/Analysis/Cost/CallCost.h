@@ -1,0 +1,81 @@
+//===- CallCost.h - What a call costs where ranks are placed -----*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Calls of scheduled programs on the links of a machine. Ranks are placed node
+// by node; the groups of a communicator that lie on the same nodes communicate
+// at the same time and share the link between nodes. The closed forms are those
+// of Collectives.h, on the link level that the ranks of a group need.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_COST_CALLCOST_H
+#define PARTITA_PASSES_ANALYSIS_COST_CALLCOST_H
+
+#include "passes/Analysis/Cost/Machine.h"
+#include "llvm/ADT/ArrayRef.h"
+#include <string>
+
+namespace partita::cost {
+
+/// How a communicator lies on the machine.
+struct Placement {
+  int64_t ranks = 1;
+  /// Members that share a node, and groups that communicate beside this one
+  /// on each node.
+  int64_t perNode = 1, groupsPerNode = 1;
+
+  int64_t nodes() const { return (ranks + perNode - 1) / perNode; }
+};
+
+/// The groups over some axes of a grid (sizes row-major, the last axis fastest)
+/// on nodes of `devices` devices.
+Placement placementOf(llvm::ArrayRef<int64_t> sizes,
+                      llvm::ArrayRef<int64_t> axes, int64_t devices);
+
+enum class CallKind {
+  /// `bytes` on every rank become their sum on every rank.
+  all_reduce,
+  /// Half of that: a rank ends with a part of the sum, or begins with a part of
+  /// what all get.
+  reduce_scatter,
+  all_gather,
+  /// Every rank sends `bytes` in all, to one or to several others: halos,
+  /// changes of layout, factors.
+  exchange
+};
+
+/// "all_reduce", ..., and back.
+llvm::StringRef nameOf(CallKind kind);
+std::optional<CallKind> parseCallKind(llvm::StringRef name);
+
+struct CallShape {
+  CallKind kind = CallKind::all_reduce;
+  /// Of an all_reduce: direct, ring, tree, hierarchical; "" or "automatic": the
+  /// fastest. Of an exchange: neighbours, where a rank has two others to talk
+  /// to, or "": all others.
+  std::string algorithm;
+  double bytes = 0;
+  Placement place;
+};
+
+/// What a rank sends.
+double callBytes(const CallShape &call);
+/// Seconds from when all have begun, on links that nothing else uses: measured
+/// where the link that the ranks need has curves (Curves.h), otherwise by the
+/// closed forms.
+Estimate estimateCall(const CallShape &call, const Machine &machine);
+double callSeconds(const CallShape &call, const Machine &machine);
+/// Seconds of the processors that a rank's part of the call takes meanwhile; 0
+/// where that has not been measured, as on devices that communicate without
+/// their host.
+double callCpuSeconds(const CallShape &call, const Machine &machine);
+/// The algorithm that "automatic" means here.
+std::string fastestAlgorithm(const CallShape &call, const Machine &machine);
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_COST_CALLCOST_H

@@ -1,0 +1,259 @@
+//===- LaunchShape.cpp - A launch as the cost model sees it ---------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Operations and bytes of kernels.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Analysis/Cost/LaunchShape.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
+#include "mlir/Dialect/Math/IR/Math.h"
+#include "passes/Analysis/Cost/Curves.h"
+#include "llvm/ADT/STLExtras.h"
+#include <cmath>
+#include <map>
+
+using namespace mlir;
+
+namespace partita::cost {
+
+namespace {
+
+constexpr double kComputeEfficiency = 1.0 / 2, kMemoryEfficiency = 2.0 / 3;
+
+TensorShape shapeOf(Value buffer) {
+  auto type = cast<MemRefType>(buffer.getType());
+  TensorShape shape;
+  shape.dims.assign(type.getShape().begin(), type.getShape().end());
+  shape.elementBytes = (type.getElementTypeBitWidth() + 7) / 8;
+  return shape;
+}
+
+/// Products for each element of y: the elements of one filter.
+double filterVolume(const TensorShape &filter) {
+  return filter.dims.empty() || filter.dims.front() == 0
+             ? 0
+             : filter.elements() / double(filter.dims.front());
+}
+
+double operationsOf(const LaunchShape &shape) {
+  StringRef kernel = shape.kernel;
+  ArrayRef<TensorShape> inputs = shape.inputs, outputs = shape.outputs;
+  if (outputs.empty())
+    return 0;
+  double result = outputs.front().elements();
+  if (kernel == "nn.top_k" && !inputs.empty()) {
+    // A partial sort compares each element with about log k others.
+    ArrayRef<int64_t> dims = outputs.front().dims;
+    auto axis = static_cast<size_t>(shape.number("axis"));
+    double k = axis < dims.size() ? double(dims[axis]) : 1;
+    return inputs[0].elements() * std::log2(1 + k);
+  }
+  if (inputs.size() < 2)
+    return result;
+  if (kernel == "nn.conv")
+    return 2 * result * filterVolume(inputs[1]);
+  if (kernel == "nn.conv_input_grad")
+    return 2 * inputs[0].elements() * filterVolume(inputs[1]);
+  if (kernel == "nn.conv_filter_grad")
+    return 2 * inputs[1].elements() * filterVolume(outputs.front());
+  if (kernel == "nn.matmul") {
+    ArrayRef<int64_t> a = inputs[0].dims;
+    bool isTransposed = shape.number("transpose_a") != 0;
+    if (a.empty())
+      return result;
+    int64_t depth = a.size() >= 2 && isTransposed ? a[a.size() - 2] : a.back();
+    return 2 * result * double(depth);
+  }
+  return result;
+}
+
+/// What of an operation's attributes decides how long it takes: integers,
+/// flags and keywords. Real factors do not, nor where a part lies in the whole.
+std::vector<LaunchParam> paramsOf(DictionaryAttr attributes) {
+  constexpr StringRef kPlaces[] = {"limit", "start", "starts", "stream",
+                                   "global_shape"};
+  constexpr StringRef kFreeFlags[] = {"reweighted", "safe"};
+  std::vector<LaunchParam> params;
+  if (!attributes)
+    return params;
+  for (NamedAttribute attribute : attributes) {
+    StringRef name = attribute.getName();
+    if (llvm::is_contained(kPlaces, name) || name.contains('.') ||
+        llvm::is_contained(kFreeFlags, name))
+      continue;
+    LaunchParam param{name.str(), {}};
+    Attribute value = attribute.getValue();
+    if (auto list = dyn_cast<DenseI64ArrayAttr>(value))
+      param.values.assign(list.asArrayRef().begin(), list.asArrayRef().end());
+    else if (auto flag = dyn_cast<BoolAttr>(value))
+      param.values.assign(flag.getValue() ? 1 : 0, 1);
+    else if (isa<UnitAttr>(value))
+      param.values = {1};
+    else if (auto number = dyn_cast<IntegerAttr>(value))
+      param.values = {number.getInt()};
+    else if (auto keyword = dyn_cast<StringAttr>(value))
+      param = {param.name + "." + keyword.getValue().str(), {1}};
+    else
+      continue;
+    if (!param.values.empty())
+      params.push_back(std::move(param));
+  }
+  llvm::sort(params, [](const LaunchParam &a, const LaunchParam &b) {
+    return a.name < b.name;
+  });
+  return params;
+}
+
+/// How often the body of a fused kernel has each costly operation, by the name
+/// of the math operation; a root or a division is slower than a sum, a
+/// remainder is a division.
+std::vector<LaunchParam> paramsOf(Block &body) {
+  std::map<std::string, int64_t> counts;
+  for (Operation &op : body) {
+    StringRef name = op.getName().getStringRef();
+    if (isa<arith::ConstantOp, spmd::YieldOp>(op))
+      continue;
+    if (isa<arith::DivFOp, arith::DivSIOp, arith::RemFOp, arith::RemSIOp>(op))
+      ++counts["div"];
+    else if (isa<math::AbsFOp, math::AbsIOp, math::FloorOp, math::CeilOp,
+                 math::TruncOp, math::RoundEvenOp, math::CopySignOp,
+                 math::FmaOp>(op))
+      ++counts["simple"];
+    else if (isa<math::RsqrtOp>(op))
+      ++counts["div"], ++counts["sqrt"];
+    else if (name.consume_front("math."))
+      ++counts[name.str()];
+    else
+      ++counts["simple"];
+  }
+  std::vector<LaunchParam> params;
+  for (const auto &[name, count] : counts)
+    params.push_back({name, {count}});
+  return params;
+}
+
+} // namespace
+
+double TensorShape::elements() const {
+  double product = 1;
+  for (int64_t dim : dims)
+    product *= double(dim);
+  return product;
+}
+
+ArrayRef<int64_t> LaunchShape::param(StringRef name) const {
+  auto it = llvm::find_if(params,
+                          [&](const LaunchParam &p) { return p.name == name; });
+  return it == params.end() ? ArrayRef<int64_t>() : ArrayRef(it->values);
+}
+
+int64_t LaunchShape::number(StringRef name, int64_t fallback) const {
+  ArrayRef<int64_t> values = param(name);
+  return values.empty() ? fallback : values.front();
+}
+
+LaunchShape launchShape(StringRef kernel, ArrayRef<TensorShape> inputs,
+                        ArrayRef<TensorShape> outputs,
+                        std::vector<LaunchParam> params) {
+  LaunchShape shape;
+  shape.kernel = kernel.str();
+  shape.inputs.assign(inputs.begin(), inputs.end());
+  shape.outputs.assign(outputs.begin(), outputs.end());
+  shape.params = std::move(params);
+  shape.operations = operationsOf(shape);
+  for (const TensorShape &tensor : inputs)
+    shape.bytes += tensor.bytes();
+  for (const TensorShape &tensor : outputs)
+    shape.bytes += tensor.bytes();
+  return shape;
+}
+
+LaunchShape launchShape(StringRef kernel, ArrayRef<TensorShape> inputs,
+                        ArrayRef<TensorShape> outputs, DictionaryAttr params) {
+  return launchShape(kernel, inputs, outputs, paramsOf(params));
+}
+
+LaunchShape launchShapeOf(spmd::LaunchOp launch) {
+  SmallVector<TensorShape, 4> inputs, outputs;
+  for (Value input : launch.getInputs())
+    inputs.push_back(shapeOf(input));
+  for (Value output : launch.getOutputs())
+    outputs.push_back(shapeOf(output));
+  std::vector<LaunchParam> params =
+      launch.getBody().empty()
+          ? paramsOf(launch.getParams().value_or(DictionaryAttr()))
+          : paramsOf(launch.getBody().front());
+  return launchShape(launch.getKernel(), inputs, outputs, std::move(params));
+}
+
+std::string textOf(const TensorShape &shape) {
+  std::string text;
+  for (int64_t dim : shape.dims)
+    text += (text.empty() ? "" : "x") + std::to_string(dim);
+  if (shape.elementBytes != 4)
+    text += ":" + std::to_string(shape.elementBytes);
+  return text;
+}
+
+std::optional<TensorShape> parseTensorShape(StringRef text) {
+  constexpr size_t kMostDims = 16;
+  TensorShape shape;
+  auto [dims, bytes] = text.split(':');
+  if (text.contains(':') && (bytes.getAsInteger(10, shape.elementBytes) ||
+                             shape.elementBytes < 1 || shape.elementBytes > 16))
+    return std::nullopt;
+  if (dims.empty())
+    return shape;
+  SmallVector<StringRef> parts;
+  dims.split(parts, 'x');
+  if (parts.size() > kMostDims)
+    return std::nullopt;
+  for (StringRef part : parts) {
+    int64_t dim;
+    if (part.getAsInteger(10, dim) || dim < 0)
+      return std::nullopt;
+    shape.dims.push_back(dim);
+  }
+  return shape;
+}
+
+std::string signatureOf(const LaunchShape &shape) {
+  std::string text = shape.kernel;
+  for (const TensorShape &tensor : shape.inputs)
+    text += " " + textOf(tensor);
+  text += " ->";
+  for (const TensorShape &tensor : shape.outputs)
+    text += " " + textOf(tensor);
+  for (const LaunchParam &param : shape.params) {
+    text += " " + param.name + "=[";
+    for (auto [i, value] : llvm::enumerate(param.values))
+      text += (i ? "," : "") + std::to_string(value);
+    text += "]";
+  }
+  return text;
+}
+
+Estimate estimateLaunch(const LaunchShape &shape, const DeviceKind &device,
+                        Load load) {
+  if (device.curves)
+    if (std::optional<Estimate> known = device.curves->launch(shape, load))
+      return *known;
+  Estimate nominal;
+  nominal.seconds =
+      std::max(shape.operations / (device.flops * kComputeEfficiency),
+               shape.bytes / (device.bandwidth * kMemoryEfficiency));
+  return nominal;
+}
+
+double launchSeconds(const LaunchShape &shape, const DeviceKind &device,
+                     Load load) {
+  return estimateLaunch(shape, device, load).seconds;
+}
+
+} // namespace partita::cost

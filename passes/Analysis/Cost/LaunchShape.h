@@ -1,0 +1,100 @@
+//===- LaunchShape.h - A launch as the cost model sees it -------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// What decides how long a kernel runs: which one it is, the sizes of its
+// tensors, and from these its operations and bytes. Made from a launch of a
+// scheduled program, or from the sizes that a launch would have under a split
+// that is only considered.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_COST_LAUNCHSHAPE_H
+#define PARTITA_PASSES_ANALYSIS_COST_LAUNCHSHAPE_H
+
+#include "mlir/IR/BuiltinAttributes.h"
+#include "passes/Analysis/Cost/Machine.h"
+#include "llvm/ADT/SmallVector.h"
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace partita::spmd {
+class LaunchOp;
+} // namespace partita::spmd
+
+namespace partita::cost {
+
+struct TensorShape {
+  llvm::SmallVector<int64_t, 4> dims;
+  int64_t elementBytes = 4;
+
+  double elements() const;
+  double bytes() const { return elements() * double(elementBytes); }
+};
+
+struct LaunchParam {
+  std::string name;
+  llvm::SmallVector<int64_t, 4> values;
+};
+
+struct LaunchShape {
+  /// The kernel's name in the IR: "nn.conv", "nn.matmul", "nn.fused", ...
+  std::string kernel;
+  llvm::SmallVector<TensorShape, 4> inputs;
+  llvm::SmallVector<TensorShape, 2> outputs;
+  /// What else decides the time, sorted by name: windows, strides, axes; a
+  /// flag that is set, or keyword "sum" of the parameter "kind", is
+  /// {"kind.sum", {1}}. Of a fused kernel how often its body has an operation
+  /// that costs more than its operands: {"div", {n}}, {"exp", {n}}, ..., and
+  /// {"simple", {n}} for all others.
+  std::vector<LaunchParam> params;
+  /// Multiplications and additions of convolutions and products; one for each
+  /// element of the first result of anything else.
+  double operations = 0;
+  /// Read and written.
+  double bytes = 0;
+
+  /// The values of a parameter; empty without it.
+  llvm::ArrayRef<int64_t> param(llvm::StringRef name) const;
+  /// The first value of a parameter.
+  int64_t number(llvm::StringRef name, int64_t fallback = 0) const;
+};
+
+/// `params` are the attributes of the operation or of the launch; may be null.
+LaunchShape launchShape(llvm::StringRef kernel,
+                        llvm::ArrayRef<TensorShape> inputs,
+                        llvm::ArrayRef<TensorShape> outputs,
+                        mlir::DictionaryAttr params);
+/// The same with parameters that are sorted already.
+LaunchShape launchShape(llvm::StringRef kernel,
+                        llvm::ArrayRef<TensorShape> inputs,
+                        llvm::ArrayRef<TensorShape> outputs,
+                        std::vector<LaunchParam> params);
+LaunchShape launchShapeOf(spmd::LaunchOp launch);
+
+/// One launch of this kernel differs from another in nothing that this text
+/// leaves out: kernel, shapes and parameters, as "nn.matmul 64x400 120x400 ->
+/// 64x120 transpose_b=[1]". Elements that do not have 4 bytes are marked, as in
+/// "64:8".
+std::string signatureOf(const LaunchShape &shape);
+/// The same of one tensor, and back; nothing for text that is no shape.
+std::string textOf(const TensorShape &shape);
+std::optional<TensorShape> parseTensorShape(llvm::StringRef text);
+
+/// Seconds on a device whose node does what `load` says. Where the device has
+/// measured times, these, or what their curves give (Curves.h); otherwise its
+/// operations at half of the peak or its bytes at two thirds of the memory's
+/// rate, whichever is longer (the roofline of Williams, Waterman and Patterson,
+/// CACM 2009, with nominal efficiencies).
+Estimate estimateLaunch(const LaunchShape &shape, const DeviceKind &device,
+                        Load load = {});
+double launchSeconds(const LaunchShape &shape, const DeviceKind &device,
+                     Load load = {});
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_COST_LAUNCHSHAPE_H

@@ -1,0 +1,2 @@
+add_subdirectory(Solver)
+add_subdirectory(Problem)

@@ -1,0 +1,381 @@
+//===- GridCost.cpp - Layouts and their costs on one grid -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The arithmetic of layouts on bits.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/AutoPlan/Problem/GridCost.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/Support/MathExtras.h"
+#include <algorithm>
+#include <numeric>
+
+namespace partita::planner {
+
+namespace {
+
+/// Gradients travel in buckets of about this size.
+constexpr double kBucketBytes = 4 << 20;
+
+int64_t ceilDiv(int64_t a, int64_t b) { return (a + b - 1) / b; }
+
+template <typename T> void append(std::string &key, T value) {
+  key.append(reinterpret_cast<const char *>(&value), sizeof value);
+}
+
+Axes cutAxes(const BitLayout &layout) {
+  Axes axes = 0;
+  for (Axes dim : layout.dims)
+    axes |= dim;
+  return axes;
+}
+
+} // namespace
+
+int64_t GridShape::ranks() const {
+  return std::accumulate(sizes.begin(), sizes.end(), int64_t(1),
+                         std::multiplies<>());
+}
+
+std::string GridShape::text() const {
+  std::string text;
+  for (auto [name, size] : llvm::zip(names, sizes))
+    text += (text.empty() ? "" : ", ") + name + " = " + std::to_string(size);
+  return text;
+}
+
+GridCost::GridCost(const StepGraph &graph, const cost::Machine &machine,
+                   GridShape shape)
+    : graph(graph), where(machine), grid(std::move(shape)) {
+  parts.resize(size_t(1) << grid.sizes.size(), 1);
+  for (size_t axes = 0; axes < parts.size(); ++axes)
+    for (size_t i = 0; i < grid.sizes.size(); ++i)
+      if (axes >> i & 1)
+        parts[axes] *= grid.sizes[i];
+  // All ranks take part in everything: the slowest decides.
+  const cost::DeviceGroup *slowest = &where.groups.front();
+  for (const cost::DeviceGroup &group : where.groups) {
+    if (group.kind.flops < slowest->kind.flops)
+      slowest = &group;
+    perNode = std::max(perNode, group.devices);
+  }
+  device = slowest->kind;
+  if (!slowest->isHost())
+    return;
+  int64_t onNode = std::min(grid.ranks(), slowest->devices);
+  int64_t onMachine = std::min(
+      grid.ranks(), onNode * std::max<int64_t>(slowest->containers, 1));
+  load.threads = slowest->threadsOf(onNode);
+  load.busyRanks = onMachine;
+  slowness =
+      std::max(1.0, double(onMachine * load.threads) / double(slowest->cores));
+  coresOfRank = double(slowest->cores) / double(onMachine);
+}
+
+LayoutId GridCost::intern(const BitLayout &layout) {
+  std::string key(layout.dims.begin(), layout.dims.end());
+  key.push_back(char(layout.partial));
+  auto [it, isNew] = layoutIds.try_emplace(key, LayoutId(layouts.size()));
+  if (isNew)
+    layouts.push_back(layout);
+  return it->second;
+}
+
+double GridCost::localBytes(const cost::TensorShape &shape, LayoutId id) const {
+  double elements = 1;
+  for (auto [size, axes] : llvm::zip(shape.dims, layouts[id].dims))
+    elements *= double(ceilDiv(size, parts[axes]));
+  return elements * double(shape.elementBytes);
+}
+
+const cost::Placement &GridCost::placement(Axes axes) {
+  auto [it, isNew] = placements.try_emplace(axes);
+  if (isNew) {
+    llvm::SmallVector<int64_t> list;
+    for (size_t i = 0; i < grid.sizes.size(); ++i)
+      if (axes >> i & 1)
+        list.push_back(int64_t(i));
+    it->second = cost::placementOf(grid.sizes, list, perNode);
+  }
+  return it->second;
+}
+
+double GridCost::call(cost::CallKind kind, double bytes, Axes axes) {
+  if (parts[axes] < 2 || bytes <= 0)
+    return 0;
+  std::string key;
+  append(key, kind);
+  append(key, bytes);
+  append(key, axes);
+  auto [it, isNew] = calls.try_emplace(key, 0);
+  if (isNew) {
+    cost::CallShape shape;
+    shape.kind = kind;
+    shape.bytes = bytes;
+    shape.place = placement(axes);
+    it->second = cost::callSeconds(shape, where);
+  }
+  return it->second;
+}
+
+double GridCost::allReduce(double bytes, Axes axes) {
+  if (bytes >= kBucketBytes)
+    return call(cost::CallKind::all_reduce, bytes, axes);
+  return call(cost::CallKind::all_reduce, kBucketBytes, axes) * bytes /
+         kBucketBytes;
+}
+
+double GridCost::oneAllReduce(double bytes, Axes axes) {
+  return call(cost::CallKind::all_reduce, bytes, axes);
+}
+
+double GridCost::allGather(double bytes, Axes axes) {
+  return call(cost::CallKind::all_gather, bytes, axes);
+}
+
+double GridCost::cpuOf(cost::CallKind kind, double bytes, Axes axes) {
+  if (coresOfRank <= 0 || parts[axes] < 2)
+    return 0;
+  cost::CallShape shape;
+  shape.kind = kind;
+  shape.bytes = std::max(bytes, kBucketBytes);
+  shape.place = placement(axes);
+  return cost::callCpuSeconds(shape, where) * bytes / shape.bytes / coresOfRank;
+}
+
+double GridCost::stream(double bytes) const {
+  cost::LaunchShape shape;
+  shape.kernel = "nn.fused";
+  shape.bytes = bytes;
+  return slowness * cost::launchSeconds(shape, device, load);
+}
+
+//===----------------------------------------------------------------------===//
+// Operations
+//===----------------------------------------------------------------------===//
+
+/// The split that keeps operands where they are: the largest one's cuts first,
+/// as the pass PropagateSplits does it.
+BitLayout GridCost::follow(const Signature &signature,
+                           llvm::ArrayRef<LayoutId> operands) const {
+  const nn::IterationSpace &space = *signature.space;
+  BitLayout split;
+  split.dims.resize(space.dims.size(), 0);
+  llvm::SmallVector<unsigned, 4> order;
+  llvm::SmallVector<double, 4> sizes;
+  for (auto [i, map] : llvm::enumerate(space.operands)) {
+    double size = 1;
+    for (const nn::DimMap &dim : map)
+      size *= dim.dim < 0 ? 1 : double(space.dims[dim.dim].size * dim.block);
+    sizes.push_back(size);
+    if (operands[i] >= 0)
+      order.push_back(unsigned(i));
+  }
+  llvm::stable_sort(
+      order, [&](unsigned a, unsigned b) { return sizes[a] > sizes[b]; });
+  Axes used = 0;
+  for (unsigned i : order) {
+    const BitLayout &have = layouts[operands[i]];
+    for (auto [axes, map] : llvm::zip(have.dims, space.operands[i])) {
+      if (map.dim < 0 || axes == 0 || (axes & used) != 0 ||
+          split.dims[map.dim] != 0)
+        continue;
+      const nn::IterationDim &dim = space.dims[map.dim];
+      if ((dim.kind != nn::DimKind::parallel &&
+           dim.kind != nn::DimKind::reduction) ||
+          dim.size < parts[axes])
+        continue;
+      split.dims[map.dim] = axes;
+      used |= axes;
+    }
+  }
+  return split;
+}
+
+double GridCost::secondsOf(const Signature &signature, const BitLayout &split,
+                           unsigned fused) {
+  if (signature.isSilent)
+    return 0;
+  const nn::IterationSpace &space = *signature.space;
+  auto local = [&](const cost::TensorShape &whole, const nn::TensorMap &map) {
+    cost::TensorShape shape = whole;
+    for (auto [size, dim] : llvm::zip(shape.dims, map)) {
+      int64_t count = dim.dim < 0 ? 1 : parts[split.dims[dim.dim]];
+      if (count > 1)
+        size = std::min(size, ceilDiv(size, count) + haloRows(dim));
+    }
+    return shape;
+  };
+  llvm::SmallVector<cost::TensorShape, 4> inputs;
+  llvm::SmallVector<cost::TensorShape, 2> outputs;
+  for (auto [shape, map] : llvm::zip(signature.operands, space.operands))
+    inputs.push_back(local(shape, map));
+  for (auto [shape, map] : llvm::zip(signature.results, space.results))
+    outputs.push_back(local(shape, map));
+  cost::LaunchShape shape = cost::launchShape(signature.kernel, inputs, outputs,
+                                              signature.attributes);
+  if (signature.isPointwise) {
+    for (auto [i, input] : llvm::enumerate(inputs))
+      if (fused >> i & 1)
+        shape.bytes -= input.bytes();
+    if (fused >> inputs.size() & 1)
+      shape.bytes -= outputs[0].bytes();
+    shape.kernel = "nn.fused";
+    if (shape.bytes <= 0)
+      return 0;
+  }
+  return slowness * cost::launchSeconds(shape, device, load);
+}
+
+const Evaluated &GridCost::evaluate(int number, LayoutId given,
+                                    llvm::ArrayRef<LayoutId> operands,
+                                    unsigned fused) {
+  const Signature &signature = graph.signatures[number];
+  Numbers key = {number, given, int(fused)};
+  // Under a given split operands matter only where they can be partial.
+  if (given < 0 || signature.isLinear)
+    key.append(operands.begin(), operands.end());
+  auto [it, isNew] = evaluations.try_emplace(std::move(key));
+  Evaluated &made = it->second;
+  if (!isNew)
+    return made;
+  const nn::IterationSpace &space = *signature.space;
+  BitLayout split = given >= 0 ? layouts[given] : follow(signature, operands);
+  made.split = intern(split);
+  // Sums of partial values are partial; anything else needs the whole.
+  Axes partial = 0;
+  if (signature.isLinear) {
+    bool isFirst = true;
+    for (LayoutId operand : operands) {
+      Axes own = operand >= 0 ? layouts[operand].partial : 0;
+      partial = isFirst ? own : Axes(partial & own);
+      isFirst = false;
+    }
+  }
+  auto mapped = [&](const nn::TensorMap &map) {
+    BitLayout layout;
+    for (const nn::DimMap &dim : map)
+      layout.dims.push_back(dim.dim < 0 ? Axes(0) : split.dims[dim.dim]);
+    return layout;
+  };
+  for (const nn::TensorMap &map : space.operands) {
+    BitLayout want = mapped(map);
+    want.partial = Axes(partial & ~cutAxes(want));
+    made.operands.push_back(intern(want));
+  }
+  for (auto [r, map] : llvm::enumerate(space.results)) {
+    BitLayout result = mapped(map);
+    for (auto [d, axes] : llvm::enumerate(split.dims))
+      if (axes != 0 && space.isPartial(int(d), unsigned(r)))
+        result.partial |= axes;
+    result.partial |= Axes(partial & ~cutAxes(result));
+    made.results.push_back(intern(result));
+  }
+  made.seconds = secondsOf(signature, split, fused);
+  return made;
+}
+
+LayoutId GridCost::pinned(const Operation &operation, LayoutId forwardSplit) {
+  const nn::IterationSpace &space = *graph.spaceOf(operation);
+  const BitLayout forward = layouts[forwardSplit];
+  BitLayout split;
+  for (auto [i, from] : llvm::enumerate(operation.pin.dims)) {
+    Axes axes = from < 0 ? Axes(0) : forward.dims[from];
+    if (space.dims[i].kind == nn::DimKind::whole)
+      axes = 0;
+    split.dims.push_back(axes);
+  }
+  return intern(split);
+}
+
+//===----------------------------------------------------------------------===//
+// Moves
+//===----------------------------------------------------------------------===//
+
+MoveCost GridCost::computeMove(const cost::TensorShape &shape,
+                               const BitLayout &from, const BitLayout &to,
+                               const nn::TensorMap &map) {
+  MoveCost result;
+  Axes combine = Axes(from.partial & ~to.partial);
+  Axes scatter = 0, gather = 0, transfer = 0;
+  Axes wanted = cutAxes(to), had = cutAxes(from);
+  BitLayout now = from;
+  for (size_t d = 0; d < from.dims.size(); ++d) {
+    Axes lost = Axes(from.dims[d] & ~to.dims[d]);
+    gather |= Axes(lost & ~wanted);
+    transfer |= Axes(lost & wanted);
+    Axes got = Axes(to.dims[d] & ~from.dims[d]);
+    scatter |= Axes(got & combine);
+    // What nobody else holds a part of is cut off, before anything is sent.
+    now.dims[d] |= Axes(got & ~had & ~combine);
+  }
+  auto bytes = [&] {
+    double elements = 1;
+    for (auto [size, axes] : llvm::zip(shape.dims, now.dims))
+      elements *= double(ceilDiv(size, parts[axes]));
+    return elements * double(shape.elementBytes);
+  };
+  auto add = [&](cost::CallKind kind, double amount, Axes axes) {
+    result.blocking += call(kind, amount, axes);
+    cost::CallShape call{kind, "", amount, placement(axes)};
+    result.bytes += cost::callBytes(call);
+  };
+  if (scatter) {
+    add(cost::CallKind::reduce_scatter, bytes(), scatter);
+    for (size_t d = 0; d < now.dims.size(); ++d)
+      now.dims[d] |= Axes(to.dims[d] & scatter);
+  }
+  if (Axes rest = Axes(combine & ~scatter))
+    add(cost::CallKind::all_reduce, bytes(), rest);
+  if (transfer) {
+    double share = 1 - 1 / double(parts[transfer]);
+    add(cost::CallKind::exchange, bytes() * share, transfer);
+    for (size_t d = 0; d < now.dims.size(); ++d)
+      now.dims[d] = Axes((now.dims[d] & ~transfer) | (to.dims[d] & transfer));
+  }
+  if (gather) {
+    for (Axes &dim : now.dims)
+      dim = Axes(dim & ~gather);
+    add(cost::CallKind::all_gather, bytes(), gather);
+  }
+  for (auto [d, dim] : llvm::enumerate(map)) {
+    int64_t rows = dim.dim < 0 || d >= to.dims.size() || to.dims[d] == 0
+                       ? 0
+                       : haloRows(dim);
+    if (rows == 0)
+      continue;
+    int64_t own = ceilDiv(shape.dims[d], parts[to.dims[d]]);
+    double halo = bytes() * double(rows) / double(std::max<int64_t>(own, 1));
+    // A latency is waited for; the rows come while the interior is computed.
+    double latency = call(cost::CallKind::exchange, 1, to.dims[d]);
+    result.blocking += latency;
+    // Measured calls may be shorter than the latency that was measured.
+    result.hidden += std::max(
+        0.0, call(cost::CallKind::exchange, halo, to.dims[d]) - latency);
+    result.bytes += halo;
+  }
+  return result;
+}
+
+MoveCost GridCost::move(const Tensor &tensor, LayoutId from, LayoutId to,
+                        int signature, unsigned index) {
+  static const nn::TensorMap noMap;
+  bool hasHalo = signature >= 0 && graph.signatures[signature].hasHalo[index];
+  if (from == to && !hasHalo)
+    return {};
+  auto [it, isNew] =
+      moves.try_emplace({tensor.shapeNumber, from, to, hasHalo ? signature : -1,
+                         hasHalo ? int(index) : 0});
+  if (isNew)
+    it->second = computeMove(
+        tensor.shape, layouts[from], layouts[to],
+        hasHalo ? graph.signatures[signature].space->operands[index] : noMap);
+  return it->second;
+}
+
+} // namespace partita::planner

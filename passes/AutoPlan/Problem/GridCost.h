@@ -1,0 +1,160 @@
+//===- GridCost.h - Layouts and their costs on one grid ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// What an operation costs under a split, and what it costs to bring a tensor
+// from one layout to another: the rules of dist/Layouts.h and Redistribution.h
+// with balanced parts only, on bits instead of attributes. Every answer is
+// computed once; a search asks millions of times.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDCOST_H
+#define PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDCOST_H
+
+#include "passes/Analysis/Cost/CallCost.h"
+#include "passes/AutoPlan/Problem/StepGraph.h"
+#include "llvm/ADT/DenseMap.h"
+#include "llvm/ADT/Hashing.h"
+#include "llvm/ADT/StringMap.h"
+#include <map>
+#include <tuple>
+#include <unordered_map>
+
+namespace partita::planner {
+
+/// Axes of the grid as bits; bit i is axis i.
+using Axes = uint8_t;
+/// Axes that a search can tell apart.
+constexpr int kMaxAxes = 8;
+
+/// The axes that cut each dimension, and those over which values are partial
+/// sums.
+struct BitLayout {
+  llvm::SmallVector<Axes, 6> dims;
+  Axes partial = 0;
+};
+
+/// A grid: sizes of its axes, row-major, the last one fastest (neighbouring
+/// ranks, which share a node).
+struct GridShape {
+  std::vector<std::string> names;
+  std::vector<int64_t> sizes;
+
+  int64_t ranks() const;
+  /// "pc = 4, pr = 2".
+  std::string text() const;
+};
+
+/// Numbers of layouts and splits; equal ones have equal numbers.
+using LayoutId = int;
+/// A tensor that lies as its first user needs it.
+constexpr LayoutId kOpen = -1;
+/// A tensor of which nothing is known: it lies as its user needs it.
+constexpr LayoutId kAsNeeded = -2;
+
+/// An operation under a split.
+struct Evaluated {
+  /// Which dimensions are cut (a layout of the iteration space).
+  LayoutId split = 0;
+  llvm::SmallVector<LayoutId, 4> operands;
+  llvm::SmallVector<LayoutId, 2> results;
+  /// Of one rank, the one with the largest part.
+  double seconds = 0;
+};
+
+/// What bringing a tensor to another layout takes.
+struct MoveCost {
+  /// Seconds in which the compute stream waits, and seconds that computing the
+  /// interior hides.
+  double blocking = 0, hidden = 0;
+  /// That a rank sends.
+  double bytes = 0;
+};
+
+/// A list of numbers to look something up by.
+using Numbers = llvm::SmallVector<int, 12>;
+struct NumbersHash {
+  size_t operator()(const Numbers &numbers) const {
+    return llvm::hash_combine_range(numbers.begin(), numbers.end());
+  }
+};
+
+class GridCost {
+public:
+  GridCost(const StepGraph &graph, const cost::Machine &machine,
+           GridShape shape);
+
+  const GridShape &shape() const { return grid; }
+  int64_t partsOf(Axes axes) const { return parts[axes]; }
+
+  LayoutId intern(const BitLayout &layout);
+  const BitLayout &layout(LayoutId id) const { return layouts[id]; }
+
+  /// An operation whose operands lie as `operands` say. `split` is the number
+  /// of its split, or kOpen where it follows its operands. `fused`: bits of
+  /// operands (and, behind them, the first result) that stay in registers,
+  /// because point-wise operations become one kernel.
+  const Evaluated &evaluate(int signature, LayoutId split,
+                            llvm::ArrayRef<LayoutId> operands, unsigned fused);
+
+  /// Bytes of the largest part of a tensor.
+  double localBytes(const cost::TensorShape &shape, LayoutId layout) const;
+
+  /// From where a tensor lies to where operand `index` of a signature needs it.
+  MoveCost move(const Tensor &tensor, LayoutId from, LayoutId to, int signature,
+                unsigned index);
+
+  /// A gradient of `bytes` on every rank, partial over `axes`, combined in
+  /// buckets: small ones share their latency.
+  double allReduce(double bytes, Axes axes);
+  /// One call for a bucket of so many bytes.
+  double oneAllReduce(double bytes, Axes axes);
+  /// Seconds of computation that the call takes from a rank's node, where
+  /// devices are CPUs.
+  double cpuOf(cost::CallKind kind, double bytes, Axes axes);
+  /// All-gather of parts that are `bytes` together.
+  double allGather(double bytes, Axes axes);
+  /// Seconds to stream `bytes` through a device's memory.
+  double stream(double bytes) const;
+
+  const cost::Placement &placement(Axes axes);
+  const cost::Machine &machine() const { return where; }
+  /// The split of a gradient operation, from that of its forward operation.
+  LayoutId pinned(const Operation &operation, LayoutId forwardSplit);
+
+private:
+  BitLayout follow(const Signature &signature,
+                   llvm::ArrayRef<LayoutId> operands) const;
+  double secondsOf(const Signature &signature, const BitLayout &split,
+                   unsigned fused);
+  MoveCost computeMove(const cost::TensorShape &shape, const BitLayout &from,
+                       const BitLayout &to, const nn::TensorMap &map);
+  double call(cost::CallKind kind, double bytes, Axes axes);
+
+  const StepGraph &graph;
+  const cost::Machine &where;
+  GridShape grid;
+  cost::DeviceKind device;
+  /// What a node does meanwhile, how much slower that makes a rank whose
+  /// cores others want as well, and its share of the cores.
+  cost::Load load;
+  double slowness = 1, coresOfRank = 0;
+  int64_t perNode = 1;
+  std::vector<int64_t> parts;
+  std::vector<BitLayout> layouts;
+  llvm::StringMap<LayoutId> layoutIds;
+  /// By signature, split, fused operands and layouts of operands.
+  std::unordered_map<Numbers, Evaluated, NumbersHash> evaluations;
+  /// By shape, layouts, and the operand whose windows read neighbours' rows.
+  llvm::DenseMap<std::tuple<int, LayoutId, LayoutId, int, int>, MoveCost> moves;
+  llvm::StringMap<double> calls;
+  std::map<Axes, cost::Placement> placements;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDCOST_H

@@ -1,0 +1,200 @@
+//===- GridProblem.h - The plan on one grid as a search problem -*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Variables are the decisions of a StepGraph: splits of anchors, and for each
+// weight whose gradient is a product, how it is combined. What an operation
+// costs depends on the decisions that its operands' layouts come from. Costs
+// that depend on more than two decisions are counted as if the tensors that
+// come from the others lay as needed; a plan that was found is estimated
+// without this shortcut (`estimate`).
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDPROBLEM_H
+#define PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDPROBLEM_H
+
+#include "dialects/Dist/IR/DistDialect.h"
+#include "passes/AutoPlan/Problem/Walk.h"
+#include "passes/AutoPlan/Solver/Solvers.h"
+#include "passes/Plan/SplitText.h"
+#include <functional>
+#include <optional>
+
+namespace partita::planner {
+
+/// What a user has said already.
+struct Constraints {
+  /// The split of a layer; nothing where it is free.
+  std::function<std::optional<plan::SplitItems>(const Anchor &)> splitOf;
+  /// The method of a parameter that this layer reads; nothing where it is free.
+  std::function<std::optional<dist::SyncMethod>(const Parameter &,
+                                                llvm::StringRef layer)>
+      syncOf;
+};
+
+/// An option of an anchor.
+struct SplitOption {
+  LayoutId split = 0;
+  plan::SplitItems items;
+  /// The roles that each axis of the grid is used for, for people: "batch",
+  /// "model", "domain", "-".
+  std::vector<std::string> roles;
+};
+
+/// One layer of an estimated plan. Seconds are simulated.
+struct LayerEstimate {
+  std::string layer, kernel, split;
+  /// Of its weight; "" where it has none, or nothing has to be combined.
+  std::string sync;
+  double compute = 0;
+  /// Of activations and their gradients, which the compute stream waits for,
+  /// and of its parameters' gradients.
+  double activations = 0, gradients = 0;
+  /// What of the gradients the compute stream waits for.
+  double exposed = 0;
+  /// Bytes of parameters, gradients, optimizer state and saved activations.
+  double memory = 0;
+  /// Of a rank: its part of the weight, the gradient that has to be combined
+  /// (0: none has), the factors of that gradient where it is a product, and
+  /// what is sent of activations.
+  double weightBytes = 0, gradientBytes = 0, factorBytes = 0, sentBytes = 0;
+  /// Its decision, which layers of repeated blocks share; -1 for layers that
+  /// follow.
+  int decision = -1;
+  /// What each axis of the grid is used for; empty for layers that follow.
+  std::vector<std::string> roles;
+  /// The fastest other split of this layer alone, and how much longer the step
+  /// takes with it; filled in by nextBest().
+  std::string other;
+  double loss = 0;
+};
+
+struct Estimate {
+  /// Of a step in the steady state.
+  double seconds = 0;
+  double compute = 0, activations = 0, gradients = 0, exposed = 0;
+  /// Bytes, and those of them that do not depend on the batch: parameters,
+  /// gradients, optimizer state.
+  double memory = 0, persistent = 0;
+  /// From which a bucket of gradients is closed.
+  int64_t bucketBytes = 0;
+  std::vector<LayerEstimate> layers;
+};
+
+class GridProblem {
+public:
+  GridProblem(const StepGraph &graph, const cost::Machine &machine,
+              GridShape shape, const Constraints &constraints);
+
+  const search::Problem &problem() const { return result; }
+  const GridShape &shape() const { return cost.shape(); }
+  const std::vector<SplitOption> &optionsOf(int decision) const {
+    return options[decision];
+  }
+
+  /// The choice in which every free decision has the option with the most of
+  /// `roles` (one for each axis), as uniform grids do.
+  search::Choice uniform(llvm::ArrayRef<std::string> roles) const;
+
+  /// Plays a step: computation in order, gradients in buckets beside it, the
+  /// next step's layers waiting for their parameters. `bucketBytes`: from which
+  /// a bucket is closed; 0: as the schedule chooses it, an eighth of all
+  /// gradients within bounds.
+  Estimate estimate(const search::Choice &choice, int64_t bucketBytes = 0);
+  /// The seconds of that estimate alone, for those who try many plans.
+  double secondsOf(const search::Choice &choice, int64_t bucketBytes = 0);
+
+  /// Fills in what the layers of an estimate would lose with another split.
+  void findNextBest(const search::Choice &choice, Estimate &estimate,
+                    int64_t bucketBytes = 0);
+
+  /// How the parameter is combined under a choice, if it has to be.
+  dist::SyncMethod syncOf(const search::Choice &choice, int parameter) const;
+
+  /// The plan file that makes the compiler take this choice.
+  std::string planText(const search::Choice &choice,
+                       int64_t bucketBytes = 0) const;
+
+private:
+  struct SyncDecision {
+    std::vector<int> parameters;
+    std::vector<dist::SyncMethod> methods;
+  };
+  struct SyncCost {
+    double serial = 0, overlapped = 0;
+    /// What of `overlapped` is not the call of a bucket.
+    double update = 0;
+  };
+  /// The product that a gradient is: a rank's seconds, and the bytes of its
+  /// operands there.
+  struct Factors {
+    double seconds = 0;
+    llvm::SmallVector<double, 2> bytes;
+  };
+
+  /// The gradient of a parameter on its way.
+  struct Pending {
+    int parameter = 0;
+    /// The operation that makes it, and the one of the next step that needs the
+    /// parameter.
+    int ready = 0, need = 0;
+    Axes axes = 0;
+    dist::SyncMethod method = dist::SyncMethod::all_reduce;
+    double seconds = 0, update = 0, bytes = 0, done = 0;
+    bool isBucketed() const {
+      return method != dist::SyncMethod::factor_broadcast;
+    }
+  };
+  /// A step under one choice. By operation: its seconds, those that it waits
+  /// for activations, and those that combining gradients takes from it.
+  struct ChosenStep {
+    std::vector<double> seconds, blocked, extra;
+    std::vector<Pending> pending;
+  };
+  /// What a parameter cost last, and what that was for.
+  struct KnownSync {
+    dist::SyncMethod method = dist::SyncMethod::all_reduce;
+    LayoutId gradient = kOpen;
+    const Evaluated *product = nullptr;
+    SyncCost cost;
+  };
+  class Layers;
+
+  ChosenStep stepOf(const search::Choice &choice, Layers *layers);
+  double play(ChosenStep &step, int64_t bucketBytes, Layers *layers);
+  void describeLayers(const search::Choice &choice, Layers &layers) const;
+  void describeGradient(const Pending &one, const KnownSync &known,
+                        Layers &layers) const;
+  const std::string &layerOf(const Parameter &parameter) const;
+
+  void listOptions(const Constraints &constraints);
+  void addOption(int decision, const SplitOption &option);
+  void listSyncs(const Constraints &constraints);
+  void build();
+  bool takesMemory(const Tensor &tensor) const;
+  Factors factorsOf(int product, const Evaluated &evaluated) const;
+  SyncCost syncCost(int parameter, dist::SyncMethod method, LayoutId gradient,
+                    const Factors &factors);
+
+  const StepGraph &graph;
+  GridCost cost;
+  std::vector<std::vector<SplitOption>> options;
+  std::vector<SyncDecision> syncs;
+  /// The sync decision of a parameter, or -1; its method where it has none.
+  std::vector<int> syncOfParameter;
+  std::vector<dist::SyncMethod> fixedSync;
+  search::Problem result;
+  /// For one plan after the other.
+  Walk plans;
+  std::vector<KnownSync> knownSyncs;
+  /// The operation that reads a tensor first, or -1.
+  std::vector<int> firstUse;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDPROBLEM_H

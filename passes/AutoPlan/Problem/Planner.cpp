@@ -1,0 +1,398 @@
+//===- Planner.cpp - The search for a plan --------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// All grids, baselines, and the comparison.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/AutoPlan/Problem/Planner.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/Parallel.h"
+#include <chrono>
+#include <cmath>
+
+namespace partita::planner {
+
+namespace {
+
+using Clock = std::chrono::steady_clock;
+
+double secondsSince(Clock::time_point begin) {
+  return std::chrono::duration<double>(Clock::now() - begin).count();
+}
+
+Candidate makeCandidate(std::string name, std::shared_ptr<GridProblem> grid,
+                        search::Choice choice, int64_t bucketBytes) {
+  Candidate made;
+  made.name = std::move(name);
+  made.bucketBytes = bucketBytes;
+  made.estimate = grid->estimate(choice, bucketBytes);
+  made.fits = search::amountsOf(grid->problem(), choice).memory <=
+              grid->problem().memoryLimit;
+  made.grid = std::move(grid);
+  made.choice = std::move(choice);
+  return made;
+}
+
+/// Whether `a` is to be preferred: it fits, then it is faster.
+bool isBetter(const Candidate &a, const Candidate &b) {
+  if (!b.grid || a.fits != b.fits)
+    return a.fits || !b.grid;
+  return a.fits ? a.estimate.seconds < b.estimate.seconds
+                : a.estimate.memory < b.estimate.memory;
+}
+
+/// The problem without overlap: what is hidden counts as if it were not. Its
+/// solution is better where little computation stands beside the gradients.
+search::Problem withoutOverlap(search::Problem problem) {
+  auto join = [](search::Amounts &amounts) {
+    amounts.serial += amounts.overlapped;
+    amounts.overlapped = 0;
+  };
+  join(problem.base);
+  for (search::Variable &variable : problem.variables)
+    llvm::for_each(variable.options, join);
+  for (search::Edge &edge : problem.edges)
+    llvm::for_each(edge.amounts, join);
+  return problem;
+}
+
+/// Large problems on many grids are solved less exactly, with a bound on what
+/// that loses.
+search::EliminationOptions limitsOf(const search::Problem &problem,
+                                    const std::vector<GridShape> &grids) {
+  constexpr size_t kSmall = 320;
+  search::EliminationOptions options;
+  if (problem.variables.size() * grids.size() <= kSmall)
+    return options;
+  options.widestFrontier = 12;
+  options.largestTable = 1u << 15;
+  return options;
+}
+
+/// Tries every option of every decision of a plan that fits on the simulated
+/// step, so many times.
+void polish(Candidate &candidate, int64_t trials) {
+  const search::Problem &problem = candidate.grid->problem();
+  for (bool hasChanged = true; hasChanged;) {
+    hasChanged = false;
+    for (size_t v = 0; v < problem.variables.size(); ++v)
+      for (unsigned option = 0; option < problem.variables[v].options.size();
+           ++option) {
+        if (option == candidate.choice[v])
+          continue;
+        search::Choice choice = candidate.choice;
+        choice[v] = option;
+        search::Amounts amounts = search::amountsOf(problem, choice);
+        // What the model of two streams rules out is not played.
+        if (amounts.memory > problem.memoryLimit ||
+            amounts.seconds() > candidate.estimate.seconds)
+          continue;
+        if (trials-- <= 0)
+          return;
+        if (candidate.grid->secondsOf(choice, candidate.bucketBytes) >=
+            candidate.estimate.seconds)
+          continue;
+        candidate = makeCandidate(candidate.name, candidate.grid, choice,
+                                  candidate.bucketBytes);
+        hasChanged = true;
+      }
+  }
+}
+
+/// Tries sizes of buckets: large ones share latency, small ones leave early.
+/// Returns whether another size is better.
+bool chooseBuckets(Candidate &candidate) {
+  constexpr int64_t kLeast = 64 << 10, kMost = 64 << 20, kStep = 4;
+  // What is closer than that decides nothing.
+  constexpr double kWorthwhile = 0.995;
+  bool hasChanged = false;
+  for (int64_t bytes = kLeast; bytes <= kMost; bytes *= kStep) {
+    if (candidate.grid->secondsOf(candidate.choice, bytes) >
+        kWorthwhile * candidate.estimate.seconds)
+      continue;
+    candidate =
+        makeCandidate(candidate.name, candidate.grid, candidate.choice, bytes);
+    hasChanged = true;
+  }
+  return hasChanged;
+}
+
+std::string bytesText(double bytes) {
+  return bytes >= 1e9 ? llvm::formatv("{0:F2} GB", bytes / 1e9).str()
+                      : llvm::formatv("{0:F1} MB", bytes / 1e6).str();
+}
+
+/// Seconds that no plan of the grid stays below: every variable and every pair
+/// takes its own best.
+double quickBound(const search::Problem &problem) {
+  search::Amounts sum = problem.base;
+  auto addLeast = [&](const std::vector<search::Amounts> &list) {
+    search::Amounts least = list.front();
+    for (const search::Amounts &amounts : list) {
+      least.serial = std::min(least.serial, amounts.serial);
+      least.overlapped = std::min(least.overlapped, amounts.overlapped);
+    }
+    sum.serial += least.serial;
+    sum.overlapped += least.overlapped;
+  };
+  for (const search::Variable &variable : problem.variables)
+    addLeast(variable.options);
+  for (const search::Edge &edge : problem.edges)
+    addLeast(edge.amounts);
+  return sum.seconds();
+}
+
+/// Every use of the axes that is the same for all layers.
+void tryUniform(const std::shared_ptr<GridProblem> &problem,
+                int64_t bucketBytes, Candidate &dataParallel,
+                Candidate &modelParallel, Candidate &uniform) {
+  const char *roles[] = {"batch", "model", "domain"};
+  size_t axes = problem->shape().sizes.size();
+  size_t uses = axes == 1 ? 3 : 9;
+  for (size_t use = 0; use < uses; ++use) {
+    std::vector<std::string> wanted = {roles[use % 3]};
+    if (axes > 1)
+      wanted.push_back(roles[use / 3]);
+    wanted.resize(axes, "batch");
+    bool isPure = llvm::all_equal(wanted);
+    // The same as on a grid of one axis.
+    if (axes > 1 && isPure)
+      continue;
+    Candidate *pure = !isPure                ? nullptr
+                      : wanted[0] == "batch" ? &dataParallel
+                      : wanted[0] == "model" ? &modelParallel
+                                             : nullptr;
+    search::Choice choice = problem->uniform(wanted);
+    search::Amounts amounts = search::amountsOf(problem->problem(), choice);
+    // What two busy streams cannot do faster than the best so far is not
+    // played.
+    if (!pure && uniform.grid && uniform.fits &&
+        (amounts.memory > problem->problem().memoryLimit ||
+         amounts.seconds() >= uniform.estimate.seconds))
+      continue;
+    Candidate made =
+        makeCandidate("best uniform grid", problem, choice, bucketBytes);
+    if (pure) {
+      *pure = made;
+      pure->name = wanted[0] == "batch" ? "data parallel" : "model parallel";
+    }
+    if (isBetter(made, uniform))
+      uniform = std::move(made);
+  }
+}
+
+/// Says how much memory is missing, and the smallest changes that would do: of
+/// the batch, which the activations grow with, and of the number of ranks.
+std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
+                          const PlannerOptions &options,
+                          const Candidate &best) {
+  constexpr int64_t kMostTimes = 64;
+  double limit = best.grid->problem().memoryLimit;
+  const Estimate &estimate = best.estimate;
+  std::string text = "no plan fits: the one with the least memory needs " +
+                     bytesText(estimate.memory) +
+                     " on a rank, and a device has " + bytesText(limit) +
+                     "; try ";
+  std::string sep;
+  double activations = estimate.memory - estimate.persistent;
+  if (estimate.persistent < limit && activations > 0) {
+    int64_t batch = int64_t(double(graph.batch) *
+                            (limit - estimate.persistent) / activations);
+    if (batch > 0) {
+      text += "--batch " + std::to_string(batch);
+      sep = ", or ";
+    }
+  }
+  if (!options.grid)
+    for (int64_t times = 2; times <= kMostTimes; times *= 2) {
+      int64_t ranks = options.ranks * times;
+      double least = estimate.memory;
+      for (const GridShape &shape : gridsOf(ranks, 1)) {
+        GridProblem problem(graph, machine, shape, options.constraints);
+        search::Solution solution = search::solveForMemory(
+            problem.problem(), limitsOf(problem.problem(), {shape}));
+        least = std::min(least, solution.amounts.memory);
+        if (least <= limit)
+          break;
+      }
+      if (least > limit)
+        continue;
+      return text + sep + std::to_string(ranks) + " ranks of such devices (" +
+             bytesText(least) + " on each)";
+    }
+  return text + (sep.empty() ? "devices with more memory"
+                             : sep + "devices with more memory");
+}
+
+} // namespace
+
+std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode) {
+  std::vector<GridShape> grids;
+  auto add = [&](std::vector<std::string> names, std::vector<int64_t> sizes) {
+    grids.push_back({std::move(names), std::move(sizes)});
+  };
+  add({"data"}, {ranks});
+  for (int64_t pr = 2; pr < ranks; ++pr) {
+    if (ranks % pr != 0)
+      continue;
+    // Neighbours along the last axis share a node.
+    add({"pc", "pr"}, {ranks / pr, pr});
+    if (devicesPerNode > 1 && ranks > devicesPerNode)
+      add({"pr", "pc"}, {pr, ranks / pr});
+  }
+  return grids;
+}
+
+PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
+                    const PlannerOptions &options) {
+  Clock::time_point begin = Clock::now();
+  PlanResult result;
+  int64_t perNode = 1;
+  for (const cost::DeviceGroup &group : machine.groups)
+    perNode = std::max(perNode, group.devices);
+  std::vector<GridShape> grids = options.grid
+                                     ? std::vector<GridShape>{*options.grid}
+                                     : gridsOf(options.ranks, perNode);
+  result.grids = int(grids.size());
+  // Most of a short search is pricing options, which grids do not share.
+  std::vector<std::shared_ptr<GridProblem>> problems(grids.size());
+  llvm::parallelFor(0, grids.size(), [&](size_t i) {
+    problems[i] = std::make_shared<GridProblem>(graph, machine, grids[i],
+                                                options.constraints);
+  });
+  Candidate dataParallel, modelParallel, uniform;
+  for (const std::shared_ptr<GridProblem> &problem : problems)
+    tryUniform(problem, options.bucketBytes, dataParallel, modelParallel,
+               uniform);
+  // The most promising grids first; those that cannot be better than what is
+  // known are not solved.
+  std::vector<std::pair<double, size_t>> order;
+  for (auto [i, problem] : llvm::enumerate(problems))
+    order.push_back({quickBound(problem->problem()), i});
+  llvm::sort(order);
+  Candidate best;
+  double known =
+      uniform.grid && uniform.fits ? uniform.estimate.seconds : HUGE_VAL;
+  result.lowerBound = HUGE_VAL;
+  for (auto [bound, index] : order) {
+    if (bound >= known) {
+      result.lowerBound = std::min(result.lowerBound, bound);
+      continue;
+    }
+    const std::shared_ptr<GridProblem> &problem = problems[index];
+    search::EliminationOptions limits = limitsOf(problem->problem(), grids);
+    search::Solution solution =
+        search::solveByElimination(problem->problem(), limits);
+    Candidate ofGrid = makeCandidate("searched", problem, solution.choice,
+                                     options.bucketBytes);
+    if (solution.status != search::Status::doesNotFit) {
+      if (solution.lowerBound < result.lowerBound)
+        result.how = solution.how;
+      result.lowerBound = std::min(result.lowerBound, solution.lowerBound);
+      // Where even two busy streams are too slow, one is, too.
+      if (solution.lowerBound < known) {
+        Candidate other =
+            makeCandidate("searched", problem,
+                          search::solveByElimination(
+                              withoutOverlap(problem->problem()), limits)
+                              .choice,
+                          options.bucketBytes);
+        if (isBetter(other, ofGrid))
+          ofGrid = std::move(other);
+      }
+      if (ofGrid.fits)
+        known = std::min(known, ofGrid.estimate.seconds);
+    }
+    if (isBetter(ofGrid, best))
+      std::swap(ofGrid, best);
+    if (ofGrid.grid)
+      result.others.push_back(std::move(ofGrid));
+  }
+  if (best.grid && best.fits) {
+    int64_t trials =
+        options.polishOperations / std::max<int64_t>(graph.numOperations, 1);
+    polish(best, trials);
+    // What is best depends on the buckets, and the other way round.
+    if (options.bucketBytes == 0 && chooseBuckets(best))
+      polish(best, trials);
+  }
+  for (const Candidate &baseline : {dataParallel, modelParallel, uniform}) {
+    if (!baseline.grid)
+      continue;
+    result.baselines.push_back(baseline);
+    if (isBetter(baseline, best))
+      best = baseline;
+  }
+  result.lowerBound = std::min(result.lowerBound, best.estimate.seconds);
+  if (dataParallel.grid && dataParallel.fits && best.fits &&
+      dataParallel.estimate.seconds <=
+          best.estimate.seconds * (1 + options.worthwhile))
+    best = dataParallel;
+  result.chosen = best;
+  if (!best.fits)
+    result.error = whatIsMissing(graph, machine, options, best);
+  llvm::stable_sort(result.others, isBetter);
+  result.searchSeconds = secondsSince(begin);
+  return result;
+}
+
+std::vector<Alternative> alternativesOf(const StepGraph &graph,
+                                        const PlanResult &result,
+                                        llvm::StringRef layer) {
+  std::vector<Alternative> list;
+  const Candidate &chosen = result.chosen;
+  const Anchor *anchor = nullptr;
+  for (const Anchor &each : graph.anchors)
+    if (each.layer == layer && !anchor)
+      anchor = &each;
+  if (!anchor || !chosen.grid)
+    return list;
+  int decision = anchor->decision;
+  const std::vector<SplitOption> &options = chosen.grid->optionsOf(decision);
+  for (size_t i = 0; i < options.size(); ++i) {
+    Alternative made;
+    made.isChosen = i == chosen.choice[decision];
+    Candidate candidate = chosen;
+    if (!made.isChosen) {
+      search::Problem problem = chosen.grid->problem();
+      // The variable keeps its place; what it may not take is impossible.
+      for (size_t k = 0; k < options.size(); ++k)
+        if (k != i)
+          problem.variables[decision].options[k].serial += 1e6;
+      candidate = makeCandidate("", chosen.grid,
+                                search::solveByElimination(problem).choice,
+                                chosen.bucketBytes);
+      candidate.choice[decision] = unsigned(i);
+      Candidate same = chosen;
+      same.choice[decision] = unsigned(i);
+      for (Candidate *each : {&candidate, &same})
+        *each =
+            makeCandidate("", chosen.grid, each->choice, chosen.bucketBytes);
+      if (isBetter(same, candidate))
+        candidate = same;
+    }
+    made.split =
+        options[i].items.empty() ? "whole" : plan::printSplit(options[i].items);
+    for (const LayerEstimate &estimate : candidate.estimate.layers)
+      if (estimate.layer == layer)
+        made.sync = estimate.sync;
+    made.seconds = candidate.estimate.seconds;
+    made.memory = candidate.estimate.memory;
+    made.fits = candidate.fits;
+    list.push_back(std::move(made));
+  }
+  llvm::stable_sort(list, [](const Alternative &a, const Alternative &b) {
+    if (a.fits != b.fits)
+      return a.fits;
+    return a.seconds < b.seconds;
+  });
+  return list;
+}
+
+} // namespace partita::planner

@@ -1,0 +1,3 @@
+add_subdirectory(Report)
+add_subdirectory(Compare)
+add_subdirectory(Published)

@@ -1,0 +1,94 @@
+//===- Alignment.cpp - Which launch a recorded kernel was -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// One walk over launches and kernels together.
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Compare/Alignment.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/Twine.h"
+
+using llvm::StringRef;
+using llvm::Twine;
+
+namespace partita::compare {
+
+std::vector<size_t> launchesOf(const cost::SimClass &program,
+                               cost::SimStream stream) {
+  std::vector<size_t> launches;
+  for (auto [i, action] : llvm::enumerate(program.step))
+    if (action.kind == cost::SimAction::Kind::launch && action.stream == stream)
+      launches.push_back(i);
+  return launches;
+}
+
+/// The name that the runtime has for a kernel of the schedule. Kernels that are
+/// generated have names of their own, which begin alike.
+static StringRef runtimeName(StringRef kernel) {
+  return kernel.substr(
+      kernel.find('.') == StringRef::npos ? 0 : kernel.find('.') + 1);
+}
+
+/// The fewest and the most kernels that one launch is.
+static std::pair<size_t, size_t> countsOf(StringRef kernel) {
+  constexpr size_t kMany = 1 << 20;
+  if (kernel == "spmd.pack")
+    return {0, 1};
+  if (kernel == "spmd.unpack")
+    return {0, 2};
+  if (kernel == "nn.concat")
+    return {1, kMany};
+  return {1, 1};
+}
+
+std::optional<std::vector<size_t>>
+alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
+             llvm::ArrayRef<const TraceSpan *> kernels, std::string &error) {
+  std::vector<size_t> aligned;
+  for (auto [place, action] : llvm::enumerate(launches)) {
+    const cost::SimAction &launch = program.step[action];
+    auto [fewest, most] = countsOf(launch.name);
+    StringRef name = runtimeName(launch.name);
+    size_t count = 0;
+    while (count < most && aligned.size() < kernels.size()) {
+      StringRef found = kernels[aligned.size()]->name;
+      // What must be there is taken as it is called: generated kernels have
+      // names that the schedule does not know.
+      if (count >= fewest && found != name)
+        break;
+      bool isMove = found == "pack" || found == "unpack";
+      if (isMove && found != name)
+        break;
+      // The next launch of the same kernel wants one as well.
+      if (count == 1 && fewest == 1 && place + 1 < launches.size() &&
+          program.step[launches[place + 1]].name == launch.name)
+        break;
+      aligned.push_back(action);
+      ++count;
+    }
+    if (count >= fewest)
+      continue;
+    error = ("kernel " + Twine(aligned.size()) + " is " +
+             (aligned.size() < kernels.size()
+                  ? "'" + Twine(kernels[aligned.size()]->name) + "'"
+                  : Twine("missing")) +
+             ", expected '" + launch.name + "' of '" + launch.layer + "'")
+                .str();
+    return std::nullopt;
+  }
+  if (aligned.size() == kernels.size())
+    return aligned;
+  error = ("has " + Twine(kernels.size()) +
+           " kernels, of which the schedule "
+           "has no launch for '" +
+           kernels[aligned.size()]->name + "'")
+              .str();
+  return std::nullopt;
+}
+
+} // namespace partita::compare

@@ -1,0 +1,461 @@
+//===- Comparison.cpp - What was predicted beside what was measured -------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// First the rows and what is predicted of them, then the steps of the trace one
+// by one, then sums.
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Compare/Comparison.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Cost/RankPlaces.h"
+#include "tools/lib/Compare/Alignment.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
+#include <map>
+#include <set>
+
+using namespace mlir;
+using namespace partita::cost;
+using llvm::Twine;
+
+namespace partita::compare {
+
+double Pair::accuracy() const {
+  if (measured <= 0)
+    return predicted <= 0 ? 1 : 0;
+  return std::max(0.0, 1 - std::abs(residual()) / measured);
+}
+
+Pair &Pair::operator+=(const Pair &other) {
+  predicted += other.predicted;
+  measured += other.measured;
+  return *this;
+}
+
+namespace {
+
+double medianOf(std::vector<double> values) {
+  if (values.empty())
+    return 0;
+  llvm::sort(values);
+  size_t half = values.size() / 2;
+  return values.size() % 2 ? values[half]
+                           : (values[half - 1] + values[half]) / 2;
+}
+
+/// The classes of a module's ranks, and who meets in its calls.
+class Ranks {
+public:
+  explicit Ranks(ModuleOp module)
+      : grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)) {
+    for (auto [c, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>())) {
+      for (int64_t rank : classOp.getRanks())
+        classOf[rank] = c;
+      calls.emplace_back();
+      scheduledBytes.push_back(classOp.getArenaBytes().value_or(0));
+      for (auto function : module.getOps<func::FuncOp>()) {
+        auto symbol =
+            function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
+        auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
+        if (!symbol || symbol.getValue() != classOp.getSymName() || !phase ||
+            phase.getValue() != "step")
+          continue;
+        for (auto call : function.getOps<spmd::CommunicateOp>())
+          calls.back().push_back(call);
+      }
+    }
+  }
+
+  size_t size() const { return classOf.size(); }
+  size_t classOfRank(int64_t rank) const { return classOf.at(rank); }
+  int64_t bytesOfRank(int64_t rank) const {
+    return scheduledBytes[classOf.at(rank)];
+  }
+  size_t callsOfRank(int64_t rank) const {
+    return calls[classOf.at(rank)].size();
+  }
+
+  /// By what name the group of a rank goes in one of its calls.
+  std::string groupOf(int64_t rank, int64_t call) {
+    spmd::CommunicateOp op = calls[classOf.at(rank)][size_t(call)];
+    std::string axes;
+    SmallVector<int64_t> indices;
+    for (auto axis : op.getAxes().getAsRange<StringAttr>()) {
+      axes += axis.getValue().str() + " ";
+      for (auto [i, other] : llvm::enumerate(grid.getAxes()))
+        if (other == axis)
+          indices.push_back(int64_t(i));
+    }
+    // Servers and all that they serve are taken together.
+    if (op->hasAttr(spmd::kServersAttr))
+      return axes + "and servers";
+    auto [it, isNew] = leaders.try_emplace(axes);
+    if (isNew)
+      for (const auto &members : groupsOver(grid.getSizes(), indices))
+        for (int64_t member : members)
+          it->second[member] = members.front();
+    return axes + std::to_string(it->second[rank]);
+  }
+
+private:
+  dist::GridAttr grid;
+  std::map<int64_t, size_t> classOf;
+  std::vector<std::vector<spmd::CommunicateOp>> calls;
+  std::vector<int64_t> scheduledBytes;
+  std::map<std::string, std::map<int64_t, int64_t>> leaders;
+};
+
+class Comparer {
+public:
+  Comparer(ModuleOp module, const std::vector<SimClass> &classes,
+           const Simulation &simulation, const Trace &trace, std::string &error)
+      : ranks(module), classes(classes), simulation(simulation), trace(trace),
+        error(error), rowOf(classes.size()) {
+    for (auto [c, program] : llvm::enumerate(classes)) {
+      rowOf[c].resize(program.step.size(), kNone);
+      for (auto [i, action] : llvm::enumerate(program.step))
+        if (action.kind == SimAction::Kind::call)
+          actionOfCall[{c, action.index, action.index < 0 ? action.name : ""}] =
+              i;
+      for (SimStream stream : {SimStream::compute, SimStream::comm})
+        launches[{c, stream}] = launchesOf(program, stream);
+    }
+  }
+
+  std::optional<Comparison> run() {
+    if (int64_t(ranks.size()) != trace.ranks) {
+      fail("has " + Twine(trace.ranks) + " ranks, expected the " +
+           Twine(ranks.size()) + " of the program");
+      return std::nullopt;
+    }
+    result.hasLayers = trace.device == "cpu";
+    predict();
+    if (!measure())
+      return std::nullopt;
+    finish();
+    return std::move(result);
+  }
+
+private:
+  static constexpr size_t kNone = ~size_t(0);
+
+  void fail(const Twine &what) {
+    if (error.empty())
+      error = (trace.name + ": " + what).str();
+  }
+
+  double weightOf(size_t c) const {
+    return double(classes[c].ranks) / double(ranks.size());
+  }
+
+  /// The row of an action, in which all classes meet.
+  size_t place(size_t c, size_t action) {
+    size_t &known = rowOf[c][action];
+    if (known != kNone)
+      return known;
+    const SimAction &acts = classes[c].step[action];
+    Row row;
+    row.layer = acts.layer;
+    row.section = acts.section;
+    row.isOnComm = acts.stream == SimStream::comm;
+    if (acts.kind == SimAction::Kind::call)
+      row.call = acts.name;
+    auto [it, isNew] =
+        places.insert({{row.call, row.layer,
+                        row.call.empty() ? row.section : "", row.isOnComm},
+                       rows.size()});
+    if (isNew) {
+      rows.push_back(std::move(row));
+      bases.emplace_back();
+    }
+    return known = it->second;
+  }
+
+  void predict() {
+    std::vector<const SimSpan *> ordered;
+    for (const SimSpan &span : simulation.spans)
+      ordered.push_back(&span);
+    llvm::stable_sort(ordered, [](const SimSpan *a, const SimSpan *b) {
+      return a->begin < b->begin;
+    });
+    for (const SimSpan *span : ordered) {
+      double weight = weightOf(span->inClass);
+      if (span->lane == SimSpan::Lane::wait) {
+        result.waiting.predicted += weight * (span->end - span->begin);
+        continue;
+      }
+      size_t at = place(span->inClass, span->action);
+      const SimAction &action = classes[span->inClass].step[span->action];
+      rows[at].count += weight;
+      rows[at].seconds.predicted += weight * (span->end - span->met);
+      rows[at].wait.predicted += weight * (span->met - span->begin);
+      bases[at][action.basis] += weight * action.seconds;
+    }
+    // What takes no time by the prediction.
+    for (auto [c, program] : llvm::enumerate(classes))
+      for (auto [i, action] : llvm::enumerate(program.step))
+        if (action.kind == SimAction::Kind::launch ||
+            action.kind == SimAction::Kind::call)
+          place(c, i);
+    result.step.predicted = simulation.stepSeconds;
+  }
+
+  /// The steps of the trace that are whole on all ranks. The first ones of a
+  /// run are left out where there are others: nothing is warm in them.
+  std::vector<int64_t> wholeSteps() const {
+    std::map<int64_t, int64_t> known;
+    for (const auto &spans : trace.spans)
+      for (const TraceSpan &span : spans)
+        if (span.kind == TraceSpan::Kind::step)
+          ++known[span.step];
+    std::vector<int64_t> steps;
+    for (auto [step, count] : known)
+      if (count == trace.ranks)
+        steps.push_back(step);
+    constexpr int64_t kCold = 2;
+    while (steps.size() > 1 && steps.front() <= kCold)
+      steps.erase(steps.begin());
+    return steps;
+  }
+
+  bool measure() {
+    bool hasDropped =
+        llvm::any_of(trace.droppedSpans, [](int64_t n) { return n > 0; });
+    std::vector<std::vector<double>> seconds(rows.size()), waits(rows.size());
+    std::vector<double> lengths, waiting;
+    for (int64_t step : wholeSteps()) {
+      std::string reason;
+      Sums sums;
+      sums.seconds.resize(rows.size());
+      sums.waits.resize(rows.size());
+      if (!measureStep(step, sums, reason)) {
+        if (hasDropped)
+          continue;
+        fail("does not follow the program's schedule: " + Twine(reason));
+        return false;
+      }
+      lengths.push_back(sums.step);
+      waiting.push_back(sums.waiting);
+      for (size_t i = 0; i < rows.size(); ++i) {
+        seconds[i].push_back(sums.seconds[i]);
+        waits[i].push_back(sums.waits[i]);
+      }
+    }
+    if (lengths.empty()) {
+      fail("has no step of which all ranks have recorded everything; use a "
+           "smaller --trace-steps");
+      return false;
+    }
+    result.steps = int64_t(lengths.size());
+    result.step.measured = medianOf(lengths);
+    result.fastest = *std::min_element(lengths.begin(), lengths.end());
+    result.slowest = *std::max_element(lengths.begin(), lengths.end());
+    result.waiting.measured = medianOf(waiting);
+    for (size_t i = 0; i < rows.size(); ++i) {
+      rows[i].seconds.measured = medianOf(seconds[i]);
+      rows[i].wait.measured = medianOf(waits[i]);
+    }
+    return true;
+  }
+
+  /// Of one step, mean of the ranks.
+  struct Sums {
+    std::vector<double> seconds, waits;
+    double step = 0, waiting = 0;
+  };
+
+  bool measureStep(int64_t step, Sums &sums, std::string &reason) {
+    double share = 1 / double(trace.ranks);
+    // When the last rank has begun, by group and how manieth call of it.
+    std::map<std::pair<std::string, int64_t>, double> met;
+    struct Call {
+      const TraceSpan *span;
+      std::pair<std::string, int64_t> key;
+    };
+    std::vector<Call> calls;
+    for (int64_t rank = 0; rank < trace.ranks; ++rank) {
+      std::map<SimStream, std::vector<const TraceSpan *>> kernels;
+      std::vector<const TraceSpan *> own;
+      for (const TraceSpan &span : trace.spans[size_t(rank)]) {
+        if (span.step != step)
+          continue;
+        if (span.kind == TraceSpan::Kind::kernel)
+          kernels[span.onComm ? SimStream::comm : SimStream::compute].push_back(
+              &span);
+        if (span.kind == TraceSpan::Kind::wait)
+          sums.waiting += share * span.seconds();
+        if (span.kind == TraceSpan::Kind::step)
+          sums.step += share * span.seconds();
+        if (span.kind == TraceSpan::Kind::call)
+          own.push_back(&span);
+      }
+      if (result.hasLayers && !addKernels(rank, kernels, sums, reason))
+        return false;
+      llvm::stable_sort(own, [](const TraceSpan *a, const TraceSpan *b) {
+        return a->begin < b->begin;
+      });
+      std::map<std::string, int64_t> counts;
+      for (const TraceSpan *call : own) {
+        if (call->call >= int64_t(ranks.callsOfRank(rank))) {
+          reason = "rank " + std::to_string(rank) + " has a call " +
+                   std::to_string(call->call) + " '" + call->name +
+                   "', expected one of " +
+                   std::to_string(ranks.callsOfRank(rank));
+          return false;
+        }
+        std::string group = call->call < 0 ? "runtime " + call->name
+                                           : ranks.groupOf(rank, call->call);
+        calls.push_back({call, {group, counts[group]++}});
+        double &last = met[calls.back().key];
+        last = std::max(last, call->begin);
+      }
+    }
+    for (const Call &call : calls)
+      if (size_t at = rowOfCall(*call.span); at != kNone) {
+        double from =
+            std::clamp(met[call.key], call.span->begin, call.span->end);
+        sums.seconds[at] += share * (call.span->end - from);
+        sums.waits[at] += share * (from - call.span->begin);
+      }
+    return true;
+  }
+
+  bool addKernels(int64_t rank,
+                  std::map<SimStream, std::vector<const TraceSpan *>> &kernels,
+                  Sums &sums, std::string &reason) {
+    size_t c = ranks.classOfRank(rank);
+    for (SimStream stream : {SimStream::compute, SimStream::comm}) {
+      std::vector<const TraceSpan *> &own = kernels[stream];
+      llvm::stable_sort(own, [](const TraceSpan *a, const TraceSpan *b) {
+        return a->begin < b->begin;
+      });
+      std::optional<std::vector<size_t>> actions =
+          alignKernels(classes[c], launches.at({c, stream}), own, reason);
+      if (!actions) {
+        reason = "rank " + std::to_string(rank) + ", " + reason;
+        return false;
+      }
+      for (auto [span, action] : llvm::zip_equal(own, *actions)) {
+        sums.seconds[place(c, action)] += span->seconds() / double(trace.ranks);
+      }
+    }
+    return true;
+  }
+
+  size_t rowOfCall(const TraceSpan &span) {
+    size_t c = ranks.classOfRank(span.rank);
+    auto it = actionOfCall.find({c, span.call, span.call < 0 ? span.name : ""});
+    return it == actionOfCall.end() ? kNone : rowOf[c][it->second];
+  }
+
+  void finish() {
+    std::map<Basis, Blame> blames;
+    for (auto [row, basis] : llvm::zip_equal(rows, bases)) {
+      double most = -1;
+      for (auto [which, seconds] : basis)
+        if (seconds > most) {
+          most = seconds;
+          row.basis = which;
+        }
+      bool isCall = !row.call.empty();
+      (isCall         ? result.communicating
+       : row.isOnComm ? result.updating
+                      : result.computing) += row.seconds;
+      if (isCall || result.hasLayers) {
+        Blame &blame = blames[row.basis];
+        blame.basis = row.basis;
+        ++blame.rows;
+        blame.seconds += row.seconds;
+        blame.off += std::abs(row.seconds.residual());
+      }
+      (isCall ? result.calls : result.layers).push_back(row);
+    }
+    if (!result.hasLayers) {
+      result.layers.clear();
+      result.computing = result.updating = {};
+    }
+    result.other = {result.step.predicted - result.computing.predicted -
+                        result.waiting.predicted,
+                    result.step.measured - result.computing.measured -
+                        result.waiting.measured};
+    for (auto &[basis, blame] : blames)
+      result.blames.push_back(blame);
+    compareMemory();
+    advise();
+  }
+
+  void compareMemory() {
+    result.plannedBytes = trace.plannedBytes;
+    result.arenaBytes = trace.arenaBytes;
+    for (int64_t rank = 0; rank < trace.ranks; ++rank) {
+      int64_t scheduled = ranks.bytesOfRank(rank);
+      int64_t planned = trace.plannedBytes[size_t(rank)];
+      int64_t found = trace.arenaBytes[size_t(rank)];
+      result.scheduledBytes.push_back(scheduled);
+      if (result.memoryFault.empty() &&
+          (scheduled != planned || scheduled != found))
+        result.memoryFault =
+            "the arena of rank " + std::to_string(rank) + " had " +
+            std::to_string(found) + " bytes, the program said " +
+            std::to_string(planned) + ", expected " + std::to_string(scheduled);
+    }
+  }
+
+  /// Better constants help where what is off rests on those that were not
+  /// measured.
+  void advise() {
+    constexpr double kGood = 0.95, kMuch = 0.25;
+    double off = 0, unsure = 0;
+    bool isPreset = false;
+    for (const Blame &blame : result.blames) {
+      off += blame.off;
+      if (blame.basis == Basis::preset || blame.basis == Basis::extrapolated)
+        unsure += blame.off;
+      isPreset |= blame.basis == Basis::preset && blame.off > kMuch * off;
+    }
+    if (result.step.accuracy() >= kGood || off <= 0 || unsure < kMuch * off)
+      return;
+    result.advice =
+        isPreset ? "most of the residual rests on presets: measure this "
+                   "machine with 'partita profile -o host.json' and name the "
+                   "file in the machine file (calibration: host.json)"
+                 : "much of the residual rests on times outside of what was "
+                   "measured: 'partita profile MODEL -o host.json' measures "
+                   "the launches of this model";
+  }
+
+  Ranks ranks;
+  const std::vector<SimClass> &classes;
+  const Simulation &simulation;
+  const Trace &trace;
+  std::string &error;
+  Comparison result;
+  std::vector<Row> rows;
+  /// Of each row predicted seconds by how sure they are.
+  std::vector<std::map<Basis, double>> bases;
+  std::map<std::tuple<std::string, std::string, std::string, bool>, size_t>
+      places;
+  /// By class, place in its list of calls, and of the runtime's the name.
+  std::map<std::tuple<size_t, int64_t, std::string>, size_t> actionOfCall;
+  /// By class and action.
+  std::vector<std::vector<size_t>> rowOf;
+  std::map<std::pair<size_t, SimStream>, std::vector<size_t>> launches;
+};
+
+} // namespace
+
+std::optional<Comparison> compare(ModuleOp module,
+                                  const std::vector<SimClass> &classes,
+                                  const Simulation &simulation,
+                                  const Trace &trace, std::string &error) {
+  error.clear();
+  return Comparer(module, classes, simulation, trace, error).run();
+}
+
+} // namespace partita::compare
