@@ -445,6 +445,8 @@ FailureOr<LibraryKernel> Builder::dropoutMask() {
   SmallVector<int64_t> dims;
   for (const Number &dim : *global)
     dims.push_back(dim.front());
+  if (auto micro = params.getAs<DenseI64ArrayAttr>("micro_shape"))
+    dims = llvm::to_vector(micro.asArrayRef());
   // Ranks of one class lie at different places of the whole tensor.
   std::string starts;
   for (const Cut &cut : cutsOf(grid, layout, dims))
@@ -475,6 +477,9 @@ FailureOr<LibraryKernel> Builder::iota() {
 FailureOr<LibraryKernel> Builder::fill() {
   if (launch.kernel() == "nn.fill" && failed(launch.real("value")))
     return failure();
+  if (launch.kernel() == "nn.accumulate")
+    return LibraryKernel{
+        "Accumulate", {size(launch.output(0).shape)}, "Accumulate"};
   return LibraryKernel{"Fill", {size(launch.output(0).shape)}, "Fill"};
 }
 
@@ -651,7 +656,9 @@ const llvm::StringMap<Entry> &kernelTable() {
         [](B &b, L &) { return b.alongAxis("CrossEntropy", "CrossEntropy"); }}},
       {"nn.cross_entropy_grad",
        {2, 2, 1, E::labelled, [](B &b, L &) { return b.crossEntropyGrad(); }}},
-      {"nn.label_weight",
+      {"nn.first_sample", {0, 0, 1, E::f32, [](B &b, L &) { return b.fill(); }}},
+{"nn.accumulate", {1, 1, 1, E::f32, [](B &b, L &) { return b.fill(); }}},
+{"nn.label_weight",
        {0, 0, 1, E::f32, [](B &b, L &) { return b.fill(); }}},
       {"nn.correct",
        {2, 2, 1, E::labelled,
@@ -722,10 +729,17 @@ callArguments(const Launch &launch, NumberTable &numbers,
     args = {"rank.seed", "rank.stepIndex"};
   if (kernel == "nn.label_weight")
     args = {"rank.labelWeight"};
+  if (kernel == "nn.first_sample")
+    args = {"float(rank.firstSample)"};
   if (kernel == "nn.fill")
     args = {numbers.real(*launch.real("value"), "value")};
   for (unsigned i = 0; i < launch.numOutputs(); ++i)
     args.push_back(written(launch.output(i)));
+  if (kernel == "nn.accumulate")
+    args.push_back("rank.microStep");
+  if (launch.has("sample_stride"))
+    args.push_back("rank.firstSample * " +
+                   std::to_string(launch.integer("sample_stride")->front()));
   if (launch.has("reweighted"))
     args.push_back("rank.labelWeight");
   return args;

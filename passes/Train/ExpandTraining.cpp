@@ -63,6 +63,8 @@ void updateRunning(OpBuilder &builder, Location loc, Value running, Value batch,
       scalarConstant(builder, loc, element, (1.0 - momentum) * correction));
   Value next = builder.create<AddOp>(loc, kept, added);
   builder.create<AssignOp>(loc, read.getVariableAttr(), next);
+  if (correction != 1.0)
+    added.getDefiningOp()->setAttr(kUnbiasedAttr, builder.getUnitAttr());
 }
 
 Value normalize(OpBuilder &builder, BatchNormOp op, Value mean,
@@ -100,7 +102,8 @@ Value expandDropout(OpBuilder &builder, DropoutOp op, bool training) {
   SmallVector<int64_t> start(shape.size(), 0);
   Value mask = builder.create<DropoutMaskOp>(
       op.getLoc(), op.getType(), op.getRatioAttr(), op.getStreamAttr(),
-      builder.getDenseI64ArrayAttr(shape), builder.getDenseI64ArrayAttr(start));
+      builder.getDenseI64ArrayAttr(shape), builder.getDenseI64ArrayAttr(start),
+      DenseI64ArrayAttr(), IntegerAttr());
   return builder.create<MulOp>(op.getLoc(), op.getX(), mask);
 }
 

@@ -616,6 +616,12 @@ IterationSpace CrossEntropyOp::getIterationSpace() {
 IterationSpace LabelWeightOp::getIterationSpace() {
   return pointwiseSpace(getOperation());
 }
+IterationSpace FirstSampleOp::getIterationSpace() {
+  return pointwiseSpace(getOperation());
+}
+IterationSpace AccumulateOp::getIterationSpace() {
+  return pointwiseSpace(getOperation());
+}
 IterationSpace CorrectOp::getIterationSpace() {
   return labelSpace(getLogits(), getAxis(), /*givesPositions=*/true);
 }

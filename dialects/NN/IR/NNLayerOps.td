@@ -367,11 +367,16 @@ def NN_DropoutMaskOp : NN_TensorOp<"dropout_mask", [PartitionablePlaced]> {
     in the whole tensor of shape `global_shape`, of which the result is the
     part that begins at `start`; so every split draws the same mask.
 
+    In a micro-step it is a part of the `micro_shape` elements of that tensor
+    that begin at index nn.first_sample * `sample_stride`.
+
     Constraints: (C1) ratio lies in [0, 1); (C2) global_shape and start have
     the result's rank and the result lies inside.
   }];
   let arguments = (ins F64Attr:$ratio, I64Attr:$stream,
-    DenseI64ArrayAttr:$global_shape, DenseI64ArrayAttr:$start);
+    DenseI64ArrayAttr:$global_shape, DenseI64ArrayAttr:$start,
+    OptionalAttr<DenseI64ArrayAttr>:$micro_shape,
+    OptionalAttr<I64Attr>:$sample_stride);
   let results = (outs NN_FloatTensor:$y);
   let assemblyFormat = "attr-dict `:` type($y)";
   let hasVerifier = 1;

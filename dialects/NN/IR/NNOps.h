@@ -157,6 +157,9 @@ inline constexpr llvm::StringLiteral kIgnoreIndexAttr = "nn.ignore_index";
 
 /// Attribute of a module whose labels are the next tokens of the named input.
 inline constexpr llvm::StringLiteral kTokenInputAttr = "partita.token_input";
+/// Marks the nn.mul of a batch variance and a constant that contains Bessel's
+/// correction, which is another one for a micro-batch.
+inline constexpr llvm::StringLiteral kUnbiasedAttr = "nn.unbiased";
 
 /// The number that all elements of a floating-point nn.constant are, if
 /// `value` is one.

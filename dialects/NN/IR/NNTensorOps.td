@@ -319,6 +319,33 @@ def NN_LabelWeightOp : NN_TensorOp<"label_weight", [PartitionableMethods]> {
   let assemblyFormat = "attr-dict `:` type($y)";
 }
 
+def NN_FirstSampleOp : NN_TensorOp<"first_sample", [PartitionableMethods]> {
+  let summary = "where the micro-batch begins in the global batch";
+  let description = [{
+    Row i of the present micro-batch is sample i plus this number of the step's
+    batch. It is 0 outside training.
+
+        %first = nn.first_sample : tensor<f32>
+  }];
+  let results = (outs NN_FloatTensor:$y);
+  let assemblyFormat = "attr-dict `:` type($y)";
+}
+
+def NN_AccumulateOp : NN_Op<"accumulate", [MemoryEffects<[MemRead, MemWrite]>,
+    AllTypesMatch<["x", "total"]>, PartitionableMethods]> {
+  let summary = "the sum of a value over the micro-steps so far";
+  let description = [{
+    Adds the operand to accumulator `id`, which @accumulate and @step share, and
+    gives the sum. The first micro-step of a step starts from zero. A partial
+    sum stays partial: each rank adds up its own.
+
+        %total = nn.accumulate 3, %gradient : tensor<8x4xf32>
+  }];
+  let arguments = (ins I64Attr:$id, NN_FloatTensor:$x);
+  let results = (outs NN_FloatTensor:$total);
+  let assemblyFormat = "$id `,` $x attr-dict `:` type($x)";
+}
+
 def NN_CorrectOp : NN_TensorOp<"correct", [NN_InferType,
                                            PartitionableMethods]> {
   let summary = "1 where the first largest logit is the label's, else 0";

@@ -240,7 +240,8 @@ LogicalResult DropoutMaskOp::verify() {
   // C2
   ArrayRef<int64_t> local = shapeOf(getY());
   bool fits = getGlobalShape().size() == local.size() &&
-              getStart().size() == local.size();
+              getStart().size() == local.size() &&
+              getMicroShape().value_or(local).size() == local.size();
   for (size_t i = 0; fits && i < local.size(); ++i)
     fits =
         getStart()[i] >= 0 && getStart()[i] + local[i] <= getGlobalShape()[i];

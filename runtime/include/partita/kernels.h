@@ -496,8 +496,18 @@ class DropoutMask : public Kernel {
 public:
   DropoutMask(Device &device, Dims local, Dims global, Dims start, float ratio,
               std::uint32_t id);
+  /// `shift` is added to every global index: the samples of earlier
+  /// micro-steps.
   void operator()(Stream &stream, std::uint64_t seed, std::uint64_t step,
-                  float *y) const;
+                  float *y, std::int64_t shift = 0) const;
+};
+
+/// total[0..count) += x, or = x in micro-step 0.
+class Accumulate : public Kernel {
+public:
+  Accumulate(Device &device, std::int64_t count);
+  void operator()(Stream &stream, const float *x, float *total,
+                  std::int64_t microStep) const;
 };
 
 /// y[0..count) = value.

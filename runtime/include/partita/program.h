@@ -158,6 +158,18 @@ struct HyperParameters {
   double lr = 0.01;
 };
 
+/// A step in micro-batches: `accumulate()` some times, then `step()` on the
+/// rest of the batch. Inputs, evaluation and predictions have the size of a
+/// micro-batch of `accumulate()`.
+struct Accumulation {
+  /// Samples in the inputs of `accumulate()` and of `step()`, over all ranks.
+  std::int64_t microBatch = 0, lastBatch = 0;
+  /// How often `accumulate()` runs in a step, per rank class.
+  std::vector<std::int64_t> trips = {};
+  /// How the samples of `step()` are sharded, per input.
+  std::vector<Split> lastSplits = {};
+};
+
 class Rank;
 class RankProgram;
 
@@ -229,6 +241,13 @@ struct Program {
   /// Absent: by the number of positions whose label is not ignored.
   std::optional<Tensor> evalWeights;
 
+  /// Absent: `step()` takes the whole batch at once.
+  std::optional<Accumulation> accumulation;
+
+  /// Samples that the inputs hold, over all ranks.
+  std::int64_t inputBatch() const {
+    return accumulation ? accumulation->microBatch : globalBatch;
+  }
   int workers() const;
   int ranks() const { return workers() + servers; }
   /// "rank 3", of a server "rank 5 (server 1)".
@@ -259,6 +278,10 @@ public:
   /// The labels of this step's global batch, divided by those that are not
   /// ignored; 1 where all are.
   float labelWeight = 1;
+  /// How many micro-steps of this step the rank has issued.
+  std::int64_t microStep = 0;
+  /// Row i of the inputs is sample firstSample + i of this step's global batch.
+  std::int64_t firstSample = 0;
   /// 1 in the first training step; counts on over epochs.
   std::int64_t stepIndex = 0;
   /// The same without steps that were skipped, as those do not move Adam's
@@ -315,6 +338,8 @@ public:
   /// partita/shares.h) to all ranks, which is needed where somebody looks at
   /// them between steps.
   virtual void gather() {}
+  /// A micro-step before `step()`: adds to the gradients; see Accumulation.
+  virtual void accumulate() {}
 
 protected:
   /// The arena's memory at a byte offset.

@@ -61,9 +61,10 @@ DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
           planDropout(local, global, start, ratio, id))) {}
 
 void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
-                             std::uint64_t step, float *y) const {
+                             std::uint64_t step, float *y,
+                             std::int64_t shift) const {
   const auto &mask = as<DropoutState>(state);
-  stream.run("dropout_mask", [&mask, seed, step, y] {
+  stream.run("dropout_mask", [&mask, seed, step, y, shift] {
     // Long rows are cut so that threads can share them.
     constexpr std::int64_t kRun = 1 << 12;
     std::int64_t runs = (mask.width + kRun - 1) / kRun;
@@ -72,8 +73,8 @@ void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
         [&](std::int64_t begin, std::int64_t end, int) {
           for (std::int64_t i = begin; i < end; ++i) {
             std::int64_t row = i / runs, at = i % runs * kRun;
-            std::int64_t global =
-                mask.start + at + offsetOf(row, mask.outer, mask.outerStrides);
+            std::int64_t global = mask.start + shift + at +
+                                  offsetOf(row, mask.outer, mask.outerStrides);
             mask.draw(seed, step, global, std::min(kRun, mask.width - at),
                       y + row * mask.width + at);
           }

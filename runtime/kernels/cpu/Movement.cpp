@@ -107,6 +107,25 @@ void Fill::operator()(Stream &stream, float value, float *y) const {
   });
 }
 
+Accumulate::Accumulate(Device &, std::int64_t count)
+    : Kernel(std::make_unique<CountState>(count)) {
+  checkShape("accumulate", {count});
+}
+
+void Accumulate::operator()(Stream &stream, const float *x, float *total,
+                            std::int64_t microStep) const {
+  std::int64_t count = as<CountState>(state).count;
+  stream.run("accumulate", [=] {
+    parallelFor(count, 1, [&](std::int64_t begin, std::int64_t end, int) {
+      if (microStep == 0)
+        std::copy(x + begin, x + end, total + begin);
+      else
+        for (std::int64_t i = begin; i < end; ++i)
+          total[i] += x[i];
+    });
+  });
+}
+
 Iota::Iota(Device &, std::int64_t count, std::int64_t start)
     : Kernel(std::make_unique<IotaState>(count, start)) {
   checkShape("iota", {count});

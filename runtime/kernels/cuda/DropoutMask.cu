@@ -66,13 +66,14 @@ DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
           planDropout(local, global, start, ratio, id))) {}
 
 void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
-                             std::uint64_t step, float *y) const {
+                             std::uint64_t step, float *y,
+                             std::int64_t shift) const {
   const auto &mask = as<DropoutState>(state);
   stream.run("dropout_mask", [&] {
     std::int64_t groups = mask.groups();
     cuda::launch(dropoutKernel, cuda::blocksFor(mask.rows * groups),
                  cuda::kThreads, 0, stream, mask.map, mask.rows, groups,
-                 mask.width, mask.start, mask.ratio, mask.kept, mask.id, seed,
-                 step, y);
+                 mask.width, mask.start + shift, mask.ratio, mask.kept, mask.id,
+                 seed, step, y);
   });
 }

@@ -63,6 +63,12 @@ __global__ void addToRowsKernel(const float *row, bool relu, float *y,
   }
 }
 
+__global__ void accumulateKernel(bool isFirst, const float *x, float *total,
+                                 std::int64_t count) {
+  for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
+    total[i] = isFirst ? x[i] : total[i] + x[i];
+}
+
 __global__ void fillKernel(float value, float *y, std::int64_t count) {
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = value;
@@ -126,6 +132,20 @@ Fill::Fill(Device &, std::int64_t count)
 void Fill::operator()(Stream &stream, float value, float *y) const {
   std::int64_t count = as<CountState>(state).count;
   stream.run("fill", [&] { fill(stream, value, y, count); });
+}
+
+Accumulate::Accumulate(Device &, std::int64_t count)
+    : Kernel(std::make_unique<CountState>(count)) {
+  checkShape("accumulate", {count});
+}
+
+void Accumulate::operator()(Stream &stream, const float *x, float *total,
+                            std::int64_t microStep) const {
+  std::int64_t count = as<CountState>(state).count;
+  stream.run("accumulate", [&] {
+    cuda::launch(accumulateKernel, cuda::blocksFor(count), cuda::kThreads, 0,
+                 stream, microStep == 0, x, total, count);
+  });
 }
 
 Iota::Iota(Device &, std::int64_t count, std::int64_t start)
