@@ -32,37 +32,11 @@ std::string arrayOf(const KernelOperand &operand) {
   return isFlags(operand) ? operand.name + "Bytes" : operand.name;
 }
 
-/// The names of a nest's counters and sizes: i and n, or i0 and n0, ...
-struct LoopNames {
-  unsigned loops;
-
-  std::string counter(unsigned loop) const {
-    return loops == 1 ? "i" : "i" + std::to_string(loop);
-  }
-  std::string size(unsigned loop) const {
-    return loops == 1 ? "n" : "n" + std::to_string(loop);
-  }
-
-  /// The element an operand is at, by the loops before `end` that move it.
-  std::string index(const KernelOperand &operand, unsigned end) const {
-    std::string text;
-    for (unsigned loop = 0; loop < end; ++loop) {
-      if (!operand.moves[loop])
-        continue;
-      if (!text.empty())
-        text = (StringRef(text).contains('+') ? "(" + text + ")" : text) +
-               " * " + size(loop) + " + ";
-      text += counter(loop);
-    }
-    return text.empty() ? "0" : text;
-  }
-};
-
 } // namespace
 
 void CpuPrinter::printIncludes(raw_ostream &os,
                                const GeneratedKernels & /*kernels*/) const {
-  os << "#include <cmath>\n";
+  os << "#include \"partita/cpu_check.h\"\n#include <cmath>\n";
 }
 
 void CpuPrinter::printGlobals(raw_ostream &os,
@@ -108,26 +82,8 @@ void CpuPrinter::printShared(raw_ostream &os,
 
 void CpuPrinter::printKernel(raw_ostream &os,
                              const GeneratedKernel &kernel) const {
-  LoopNames loops{kernel.loops};
   unsigned inner = kernel.loops - 1;
-
-  // The function's head.
-  std::vector<std::string> parameters = {"Stream &stream"};
-  std::string total;
-  for (unsigned loop = 0; loop < kernel.loops; ++loop) {
-    parameters.push_back("std::int64_t " + loops.size(loop));
-    total += (loop ? " * " : "") + loops.size(loop);
-  }
-  for (const KernelScalar &scalar : kernel.scalars)
-    parameters.push_back(scalar.type + " " + scalar.name);
-  unsigned outputs = 0;
-  for (const KernelOperand &operand : kernel.operands) {
-    parameters.push_back((operand.isWritten ? "" : "const ") + operand.type +
-                         " *" + operand.name);
-    outputs += operand.isWritten;
-  }
-  std::string head = "void " + kernel.name + "(";
-  printList(os, head, parameters, ") {", head.size());
+  kernel.printHead(os);
   os << "  stream.run(\"" << kernel.name << "\", [=] {\n";
 
   // Values that stand still in the innermost loop, or that are read more than
@@ -137,23 +93,15 @@ void CpuPrinter::printKernel(raw_ostream &os,
       kernel.code(std::vector<std::string>(kernel.numReads(), "x")).reads;
   std::vector<std::string> before, inside;
   auto place = [&](const KernelOperand &operand) {
-    std::string base =
-        operand.movesInAll() && inner > 0 ? "row" : loops.index(operand, inner);
-    if (!operand.movesInnermost())
-      return base;
-    if (base == "0")
-      return loops.counter(inner);
-    if (base != "row")
-      base = (StringRef(base).contains('+') ? "(" + base + ")" : base) + " * " +
-             loops.size(inner);
-    return base + " + " + loops.counter(inner);
+    return operand.movesInAll() && inner > 0 ? "row + " + kernel.counter(inner)
+                                             : kernel.index(operand.moves);
   };
   for (const KernelOperand &operand : kernel.operands) {
     if (!operand.isRead)
       continue;
     std::string element = arrayOf(operand) + "[" + place(operand) + "]";
     bool still = !operand.movesInnermost();
-    if (!still && outputs == 1 && reads[values.size()] <= 1) {
+    if (!still && kernel.numWrites() == 1 && reads[values.size()] <= 1) {
       values.push_back(element);
       continue;
     }
@@ -168,7 +116,8 @@ void CpuPrinter::printKernel(raw_ostream &os,
   // The loops. GCC reads what the lambda has captured again in each round, and
   // then makes no vector loop, unless the threads have copies. A condition that
   // names no directive would be that of simd, too, and short loops scalar.
-  std::string condition = "if (parallel: " + total + " >= kWorthThreads)";
+  std::string condition =
+      "if (parallel: " + kernel.elements(kernel.loops) + " >= kWorthThreads)";
   std::string copied;
   for (const KernelScalar &scalar : kernel.scalars)
     copied += (copied.empty() ? "" : ", ") + scalar.name;
@@ -192,8 +141,9 @@ void CpuPrinter::printKernel(raw_ostream &os,
     os.indent(depth) << text << '\n';
   };
   auto loop = [&](unsigned l) {
-    line("for (std::int64_t " + loops.counter(l) + " = 0; " + loops.counter(l) +
-         " < " + loops.size(l) + "; ++" + loops.counter(l) + ") {");
+    line("for (std::int64_t " + kernel.counter(l) + " = 0; " +
+         kernel.counter(l) + " < " + kernel.size(l) + "; ++" +
+         kernel.counter(l) + ") {");
     depth += 2;
   };
   for (const KernelOperand &operand : kernel.operands)
@@ -209,11 +159,9 @@ void CpuPrinter::printKernel(raw_ostream &os,
                      : "parallel for");
     for (unsigned l = 0; l < inner; ++l)
       loop(l);
-    KernelOperand full;
-    full.moves.assign(kernel.loops, true);
-    std::string row = loops.index(full, inner);
+    std::string row = kernel.index(SmallVector<bool>(inner, true));
     line("const std::int64_t row = " + (inner > 1 ? "(" + row + ")" : row) +
-         " * " + loops.size(inner) + ";");
+         " * " + kernel.size(inner) + ";");
     for (const std::string &statement : before)
       line(statement);
     os << "#pragma omp simd\n";

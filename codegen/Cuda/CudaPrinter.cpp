@@ -27,49 +27,55 @@ std::string indexType(const GeneratedKernel &kernel) {
   return kernel.isNarrow ? "std::uint32_t" : "std::int64_t";
 }
 
-std::string sizeName(const GeneratedKernel &kernel, unsigned loop) {
-  return kernel.loops == 1 ? "n" : "n" + std::to_string(loop);
-}
-
-std::string counterName(unsigned loop) { return "i" + std::to_string(loop); }
-
-/// Parameters of the device loop: sizes, scalars, pointers.
-std::vector<std::string> parameters(const GeneratedKernel &kernel,
-                                    StringRef sizeType) {
-  std::vector<std::string> list;
-  for (unsigned loop = 0; loop < kernel.loops; ++loop)
-    list.push_back((sizeType + " " + sizeName(kernel, loop)).str());
-  for (const KernelScalar &scalar : kernel.scalars)
-    list.push_back(scalar.type + " " + scalar.name);
-  for (const KernelOperand &operand : kernel.operands)
-    list.push_back((operand.isWritten ? "" : "const ") + operand.type + " *" +
-                   operand.name);
-  return list;
-}
-
 bool returnsValue(const GeneratedKernel &kernel) {
-  return count_if(kernel.operands, [](const KernelOperand &operand) {
-           return operand.isWritten;
-         }) == 1;
+  return kernel.numWrites() == 1;
 }
 
-/// The call of the element function with these texts for values read and
-/// places written.
-std::vector<std::string>
-elementArguments(const GeneratedKernel &kernel,
-                 function_ref<std::string(const KernelOperand &)> read,
-                 function_ref<std::string(const KernelOperand &)> write) {
+/// Prints the call of the element function. An operand that moves in the
+/// innermost loop is its name plus `read`, a result its name plus `written`.
+void printElementCall(raw_ostream &os, const GeneratedKernel &kernel,
+                      const char *read, const char *written, unsigned indent) {
+  std::string head(indent, ' ');
   std::vector<std::string> args;
   for (const KernelScalar &scalar : kernel.scalars)
     args.push_back(scalar.name);
   for (const KernelOperand &operand : kernel.operands)
     if (operand.isRead)
-      args.push_back(read(operand));
-  if (!returnsValue(kernel))
-    for (const KernelOperand &operand : kernel.operands)
-      if (operand.isWritten)
-        args.push_back(write(operand));
-  return args;
+      args.push_back(operand.name + (operand.movesInnermost() ? read : "0"));
+  for (const KernelOperand &operand : kernel.operands)
+    if (operand.isWritten && returnsValue(kernel))
+      head += operand.name + written + " = ";
+    else if (operand.isWritten)
+      args.push_back(operand.name + written);
+  printList(os, head + kernel.name + "Element(", args, ");", indent + 4);
+}
+
+/// Prints the loads, the computation and the stores of iteration i, which has
+/// four elements or one.
+void printIteration(raw_ostream &os, const GeneratedKernel &kernel) {
+  bool four = kernel.isInFours;
+  for (const KernelOperand &operand : kernel.operands) {
+    std::string at = operand.movesInAll()
+                         ? "i"
+                         : kernel.index(operand.moves, four ? "fours" : "");
+    if (operand.isRead && four && operand.movesInnermost())
+      os << "    const Four<" << operand.type << "> " << operand.name
+         << "4 = load(" << operand.name << " + 4 * "
+         << (StringRef(at).contains(' ') ? "(" + at + ")" : at) << ");\n";
+    else if (operand.isRead && kernel.loops > 1)
+      os << "    const " << operand.type << ' ' << operand.name
+         << "0 = " << operand.name << "[" << at << "];\n";
+    if (operand.isWritten && four)
+      os << "    Four<" << operand.type << "> " << operand.name << "Next4;\n";
+  }
+  if (!four)
+    return printElementCall(os, kernel, "0", "[i]", 4);
+  os << "#pragma unroll\n    for (int k = 0; k < 4; ++k)\n";
+  printElementCall(os, kernel, "4.at[k]", "Next4.at[k]", 6);
+  for (const KernelOperand &operand : kernel.operands)
+    if (operand.isWritten)
+      os << "    store(" << operand.name << " + 4 * i, " << operand.name
+         << "Next4);\n";
 }
 
 } // namespace
@@ -87,8 +93,7 @@ void CudaPrinter::printIncludes(raw_ostream &os,
      << "\n#include <cmath>\n";
 }
 
-void CudaPrinter::printElement(raw_ostream &os,
-                               const GeneratedKernel &kernel) const {
+static void printElement(raw_ostream &os, const GeneratedKernel &kernel) {
   std::vector<std::string> list, names;
   for (const KernelScalar &scalar : kernel.scalars)
     list.push_back(scalar.type + " " + scalar.name);
@@ -123,78 +128,33 @@ void CudaPrinter::printElement(raw_ostream &os,
   os << "}\n\n";
 }
 
-void CudaPrinter::printFlat(raw_ostream &os,
-                            const GeneratedKernel &kernel) const {
+static void printFlat(raw_ostream &os, const GeneratedKernel &kernel) {
   std::string index = indexType(kernel);
-  auto moves = [](const KernelOperand &operand) {
-    return operand.movesInAll();
-  };
-  printList(os, "__global__ void " + kernel.name + "Kernel(",
-            parameters(kernel, index), ") {", 4);
   for (const KernelOperand &operand : kernel.operands)
-    if (operand.isRead && !moves(operand))
+    if (operand.isRead && !operand.movesInAll())
       os << "  const " << operand.type << ' ' << operand.name
          << "0 = " << operand.name << "[0];\n";
-  auto value = [&](const KernelOperand &operand, StringRef suffix) {
-    return moves(operand) ? operand.name + suffix.str() : operand.name + "0";
-  };
   os << "  const " << index << " fours = n / 4;\n"
      << "  for (" << index << " i = cuda::firstIndex(); i < fours;\n"
      << "       i += cuda::indexStride()) {\n";
-  std::vector<std::string> written;
-  for (const KernelOperand &operand : kernel.operands) {
-    if (operand.isRead && moves(operand))
-      os << "    const Four<" << operand.type << "> " << operand.name
-         << "4 = load(" << operand.name << " + 4 * i);\n";
-    if (operand.isWritten)
-      os << "    Four<" << operand.type << "> " << operand.name << "Next4;\n";
-  }
-  os << "#pragma unroll\n    for (int k = 0; k < 4; ++k)\n";
-  std::string target;
-  for (const KernelOperand &operand : kernel.operands)
-    if (operand.isWritten && returnsValue(kernel))
-      target = operand.name;
-  printList(os,
-            "      " + (target.empty() ? "" : target + "Next4.at[k] = ") +
-                kernel.name + "Element(",
-            elementArguments(
-                kernel,
-                [&](const KernelOperand &o) { return value(o, "4.at[k]"); },
-                [](const KernelOperand &o) { return o.name + "Next4.at[k]"; }),
-            ");", 10);
-  for (const KernelOperand &operand : kernel.operands)
-    if (operand.isWritten)
-      os << "    store(" << operand.name << " + 4 * i, " << operand.name
-         << "Next4);\n";
+  printIteration(os, kernel);
   os << "  }\n  // The last one to three elements.\n"
      << "  for (" << index << " i = 4 * fours + cuda::firstIndex(); i < n;\n"
      << "       i += cuda::indexStride())\n";
-  printList(os,
-            "    " + (target.empty() ? "" : target + "[i] = ") + kernel.name +
-                "Element(",
-            elementArguments(
-                kernel, [&](const KernelOperand &o) { return value(o, "[i]"); },
-                [](const KernelOperand &o) { return o.name + "[i]"; }),
-            ");", 8);
+  printElementCall(os, kernel, "[i]", "[i]", 4);
   os << "}\n\n";
 }
 
-void CudaPrinter::printNest(raw_ostream &os,
-                            const GeneratedKernel &kernel) const {
+static void printNest(raw_ostream &os, const GeneratedKernel &kernel) {
   std::string index = indexType(kernel);
   unsigned inner = kernel.loops - 1;
-  bool four = kernel.isInFours;
-  printList(os, "__global__ void " + kernel.name + "Kernel(",
-            parameters(kernel, index), ") {", 4);
-  std::string innerSize = sizeName(kernel, inner);
-  if (four) {
+  std::string innerSize = kernel.size(inner);
+  if (kernel.isInFours) {
     os << "  const " << index << " fours = " << innerSize << " / 4;\n";
     innerSize = "fours";
   }
-  std::string total;
-  for (unsigned loop = 0; loop < inner; ++loop)
-    total += sizeName(kernel, loop) + " * ";
-  os << "  const " << index << " total = " << total << innerSize << ";\n"
+  os << "  const " << index << " total = " << kernel.elements(inner) << " * "
+     << innerSize << ";\n"
      << "  for (" << index << " i = cuda::firstIndex(); i < total;\n"
      << "       i += cuda::indexStride()) {\n";
   // The counters, from the innermost.
@@ -205,73 +165,19 @@ void CudaPrinter::printNest(raw_ostream &os,
   };
   std::string rest = "i";
   for (unsigned loop = kernel.loops; loop-- > 0;) {
-    std::string size = loop == inner ? innerSize : sizeName(kernel, loop);
+    std::string size = loop == inner ? innerSize : kernel.size(loop);
     if (isUsed(loop))
-      os << "    const " << index << ' ' << counterName(loop) << " = "
+      os << "    const " << index << ' ' << kernel.counter(loop) << " = "
          << (loop == 0 ? rest : rest + " % " + size) << ";\n";
     rest += " / " + size;
   }
-  auto place = [&](const KernelOperand &operand) -> std::string {
-    if (operand.movesInAll())
-      return "i";
-    std::string text;
-    for (unsigned loop = 0; loop < kernel.loops; ++loop) {
-      if (!operand.moves[loop])
-        continue;
-      std::string size = loop == inner ? innerSize : sizeName(kernel, loop);
-      if (!text.empty())
-        text = (StringRef(text).contains('+') ? "(" + text + ")" : text) +
-               " * " + size + " + ";
-      text += counterName(loop);
-    }
-    return text.empty() ? "0" : text;
-  };
-  // Values and places of the four elements, or of the one.
-  for (const KernelOperand &operand : kernel.operands) {
-    if (operand.isRead && four && operand.movesInnermost()) {
-      std::string at = place(operand);
-      os << "    const Four<" << operand.type << "> " << operand.name
-         << "4 = load(" << operand.name << " + 4 * "
-         << (StringRef(at).contains(' ') ? "(" + at + ")" : at) << ");\n";
-    } else if (operand.isRead) {
-      os << "    const " << operand.type << ' ' << operand.name
-         << "0 = " << operand.name << "[" << place(operand) << "];\n";
-    }
-    if (operand.isWritten && four)
-      os << "    Four<" << operand.type << "> " << operand.name << "Next4;\n";
-  }
-  auto read = [&](const KernelOperand &operand) {
-    return four && operand.movesInnermost() ? operand.name + "4.at[k]"
-                                            : operand.name + "0";
-  };
-  auto write = [&](const KernelOperand &operand) {
-    return four ? operand.name + "Next4.at[k]" : operand.name + "[i]";
-  };
-  std::string target;
-  for (const KernelOperand &operand : kernel.operands)
-    if (operand.isWritten && returnsValue(kernel))
-      target = write(operand) + " = ";
-  if (four)
-    os << "#pragma unroll\n    for (int k = 0; k < 4; ++k)\n  ";
-  printList(os, "    " + target + kernel.name + "Element(",
-            elementArguments(kernel, read, write), ");", four ? 10 : 8);
-  if (four)
-    for (const KernelOperand &operand : kernel.operands)
-      if (operand.isWritten)
-        os << "    store(" << operand.name << " + 4 * i, " << operand.name
-           << "Next4);\n";
+  printIteration(os, kernel);
   os << "  }\n}\n\n";
 }
 
-void CudaPrinter::printHost(raw_ostream &os,
-                            const GeneratedKernel &kernel) const {
-  std::vector<std::string> list = {"Stream &stream"};
-  append_range(list, parameters(kernel, "std::int64_t"));
-  std::string head = "void " + kernel.name + "(";
-  printList(os, head, list, ") {", head.size());
-  std::string threads;
-  for (unsigned loop = 0; loop < kernel.loops; ++loop)
-    threads += (loop ? " * " : "") + sizeName(kernel, loop);
+static void printHost(raw_ostream &os, const GeneratedKernel &kernel) {
+  kernel.printHead(os);
+  std::string threads = kernel.elements(kernel.loops);
   // A flat loop has a thread for what its fours leave over.
   if (kernel.loops == 1)
     threads = "(n + 3) / 4";
@@ -281,7 +187,7 @@ void CudaPrinter::printHost(raw_ostream &os,
                                    "cuda::blocksFor(" + threads + ")",
                                    "cuda::kThreads", "0", "stream"};
   for (unsigned loop = 0; loop < kernel.loops; ++loop) {
-    std::string size = sizeName(kernel, loop);
+    std::string size = kernel.size(loop);
     args.push_back(kernel.isNarrow ? "static_cast<std::uint32_t>(" + size + ")"
                                    : size);
   }
@@ -297,6 +203,8 @@ void CudaPrinter::printHost(raw_ostream &os,
 void CudaPrinter::printKernel(raw_ostream &os,
                               const GeneratedKernel &kernel) const {
   printElement(os, kernel);
+  printList(os, "__global__ void " + kernel.name + "Kernel(",
+            kernel.parameters(indexType(kernel)), ") {", 4);
   if (kernel.loops == 1)
     printFlat(os, kernel);
   else

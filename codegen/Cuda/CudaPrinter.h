@@ -27,12 +27,6 @@ public:
   llvm::StringRef helperQualifier() const override { return "__device__"; }
   void printKernel(llvm::raw_ostream &os,
                    const GeneratedKernel &kernel) const override;
-
-private:
-  void printElement(llvm::raw_ostream &os, const GeneratedKernel &kernel) const;
-  void printFlat(llvm::raw_ostream &os, const GeneratedKernel &kernel) const;
-  void printNest(llvm::raw_ostream &os, const GeneratedKernel &kernel) const;
-  void printHost(llvm::raw_ostream &os, const GeneratedKernel &kernel) const;
 };
 
 } // namespace partita::codegen

@@ -5,11 +5,12 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Broadcasting as loops, and the optimizers' formulas.
+// Broadcasting as loops, and update formulas as C++.
 //
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Emit/GeneratedKernels.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -106,8 +107,69 @@ std::string keyOf(const GeneratedKernel &kernel) {
   return key;
 }
 
-std::string literal(double value) {
-  return floatLiteral(static_cast<float>(value));
+/// Prints terms as C++ and counts the uses of variables.
+struct TermPrinter {
+  bool isDouble = false;
+  llvm::StringMap<std::string> renamed;
+  llvm::StringMap<unsigned> uses;
+
+  /// `outer` is the precedence below which parentheses are needed.
+  std::string print(const nn::Term &term, int outer = 0) {
+    if (term.kind == nn::Term::constant)
+      return isDouble ? doubleLiteral(term.value)
+                      : floatLiteral(static_cast<float>(term.value));
+    if (term.kind == nn::Term::variable) {
+      ++uses[term.name];
+      return renamed.try_emplace(term.name, term.name).first->second;
+    }
+    if (term.kind == nn::Term::call) {
+      SmallVector<std::string> operands;
+      for (const nn::Term &operand : term.operands)
+        operands.push_back(print(operand));
+      return "std::" + term.name.str() + "(" + llvm::join(operands, ", ") + ")";
+    }
+    int precedence = term.name == "+" || term.name == "-" ? 1 : 2;
+    std::string text = print(term.operands[0], precedence) + " " +
+                       term.name.str() + " " +
+                       print(term.operands[1], precedence + 1);
+    return precedence < outer ? "(" + text + ")" : text;
+  }
+
+  ScalarCode print(const nn::UpdateFormula &formula) {
+    ScalarCode code;
+    for (const auto &[symbol, value] : formula.locals)
+      code.statements.push_back("const float " + symbol.str() + " = " +
+                                print(value) + ";");
+    for (const auto &result : formula.results)
+      code.results.push_back(print(result.value));
+    return code;
+  }
+};
+
+/// The kernel of an update, without its scalars. Operands are the parameter,
+/// the gradient and the states.
+GeneratedKernel kernelOf(const nn::UpdateFormula &formula) {
+  GeneratedKernel kernel;
+  for (const auto &result : formula.results)
+    kernel.operands.push_back(
+        {result.symbol.str(), "float", true, true, {true}});
+  kernel.operands.insert(kernel.operands.begin() + 1,
+                         {formula.g.name.str(), "float", true, false, {true}});
+  kernel.code = [formula,
+                 operands = kernel.operands](ArrayRef<std::string> names) {
+    TermPrinter printer;
+    for (auto [operand, name] : llvm::zip_equal(operands, names))
+      printer.renamed[operand.name] = name;
+    ScalarCode code = printer.print(formula);
+    for (const KernelOperand &operand : operands)
+      code.reads.push_back(printer.uses[operand.name]);
+    return code;
+  };
+  return kernel;
+}
+
+std::string keyOf(const ScalarCode &code) {
+  return llvm::join(code.statements, "") + "|" + llvm::join(code.results, ";");
 }
 
 /// Where the loss was scaled, updates have one input more: the number `k` that
@@ -137,23 +199,54 @@ void addUnscale(GeneratedKernel &kernel) {
   };
 }
 
-/// A parameter that must be equal in all classes.
-FailureOr<double> constant(const Launch &launch, StringRef param,
-                           std::optional<double> fallback = {}) {
-  FailureOr<Real> value = launch.real(param, fallback);
-  if (failed(value))
-    return failure();
-  if (!isSame(ArrayRef<double>(*value)))
-    return launch.op().emitError()
-           << "parameter '" << param << "' differs between rank classes";
-  return value->front();
-}
-
 } // namespace
 
 unsigned GeneratedKernel::numReads() const {
   return llvm::count_if(operands,
                         [](const KernelOperand &o) { return o.isRead; });
+}
+
+unsigned GeneratedKernel::numWrites() const {
+  return llvm::count_if(operands,
+                        [](const KernelOperand &o) { return o.isWritten; });
+}
+
+std::string GeneratedKernel::elements(unsigned count) const {
+  return count == 1 ? size(0) : elements(count - 1) + " * " + size(count - 1);
+}
+
+std::string GeneratedKernel::index(ArrayRef<bool> moves,
+                                   StringRef innerSize) const {
+  std::string text;
+  for (unsigned loop = 0; loop < moves.size(); ++loop) {
+    if (!moves[loop])
+      continue;
+    bool isReplaced = loop + 1 == loops && !innerSize.empty();
+    if (!text.empty())
+      text = (StringRef(text).contains('+') ? "(" + text + ")" : text) + " * " +
+             (isReplaced ? innerSize.str() : size(loop)) + " + ";
+    text += counter(loop);
+  }
+  return text.empty() ? "0" : text;
+}
+
+std::vector<std::string> GeneratedKernel::parameters(StringRef sizeType) const {
+  std::vector<std::string> list;
+  for (unsigned loop = 0; loop < loops; ++loop)
+    list.push_back(sizeType.str() + " " + size(loop));
+  for (const KernelScalar &scalar : scalars)
+    list.push_back(scalar.type + " " + scalar.name);
+  for (const KernelOperand &operand : operands)
+    list.push_back((operand.isWritten ? "" : "const ") + operand.type + " *" +
+                   operand.name);
+  return list;
+}
+
+void GeneratedKernel::printHead(raw_ostream &os) const {
+  std::vector<std::string> list = parameters("std::int64_t");
+  list.insert(list.begin(), "Stream &stream");
+  std::string head = "void " + name + "(";
+  printList(os, head, list, ") {", head.size());
 }
 
 ScalarCode GeneratedKernels::used() const {
@@ -169,7 +262,7 @@ ScalarCode GeneratedKernels::used() const {
 }
 
 bool GeneratedKernels::generates(StringRef kernel) {
-  return kernel == "nn.fused" || kernel == "nn.sgd" || kernel == "nn.adam";
+  return kernel == "nn.fused" || nn::optimizerOfKernel(kernel);
 }
 
 FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
@@ -181,11 +274,7 @@ FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
   for (unsigned i = 0; i < launch.numOutputs(); ++i)
     if (failed(checkElements(launch, launch.output(i), updates, halves)))
       return failure();
-  if (launch.kernel() == "nn.sgd")
-    return addSgd(launch, names);
-  if (launch.kernel() == "nn.adam")
-    return addAdam(launch, names);
-  return addFused(launch, names);
+  return updates ? addUpdate(launch, names) : addFused(launch, names);
 }
 
 GeneratedKernel &GeneratedKernels::find(GeneratedKernel kernel, StringRef key,
@@ -248,171 +337,72 @@ FailureOr<GeneratedCall> GeneratedKernels::addFused(const Launch &launch,
   FailureOr<ScalarCode> code = printScalarCode(launch.op(), values);
   if (failed(code))
     return failure();
-  std::string key =
-      llvm::join(code->statements, "") + "|" + llvm::join(code->results, ";");
   kernel.code = [op = launch.op()](ArrayRef<std::string> names) {
     return *printScalarCode(op, names);
   };
-  call.kernel = &find(std::move(kernel), key, "fused" + typeCase(code->title),
-                      launch, call.sizes, names);
+  call.kernel =
+      &find(std::move(kernel), keyOf(*code), "fused" + typeCase(code->title),
+            launch, call.sizes, names);
   return call;
 }
 
-FailureOr<GeneratedCall> GeneratedKernels::addSgd(const Launch &launch,
-                                                  Names &names) {
-  FailureOr<double> momentum = constant(launch, "momentum", 0.0);
-  FailureOr<double> decay = constant(launch, "weight_decay", 0.0);
-  if (failed(momentum) || failed(decay))
-    return failure();
-  bool nesterov = launch.has("nesterov");
-  bool hasState = *momentum != 0.0;
-  unsigned tensors = hasState ? 3 : 2;
+FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
+                                                     Names &names) {
+  DictionaryAttr params = launch.op().getParamsAttr();
+  const nn::Optimizer &optimizer =
+      *nn::optimizerOfKernel(launch.kernel(), params);
+  nn::Hyperparameters values = optimizer.fromAttributes(params);
+  if (std::string problem = optimizer.check(values); !problem.empty())
+    return launch.op().emitError(problem);
+  for (size_t c = 1; c < launch.numClasses(); ++c)
+    if (optimizer.fromAttributes(launch.op(c).getParamsAttr()) != values)
+      return launch.op().emitError(
+          "hyperparameters differ between rank classes");
+  nn::UpdateFormula formula(optimizer, values);
+  GeneratedKernel kernel = kernelOf(formula);
+  size_t tensors = kernel.operands.size();
   bool isScaled = launch.numInputs() == tensors + 1;
   if (launch.numInputs() != tensors + isScaled ||
       launch.numOutputs() != tensors - 1)
     return launch.op().emitError()
-           << "kernel 'nn.sgd' with momentum " << *momentum << " takes "
-           << tensors << " inputs and " << tensors - 1 << " outputs, found "
-           << launch.numInputs() << " and " << launch.numOutputs();
-  GeneratedKernel kernel;
-  SmallVector<bool, 4> flat = {true};
-  kernel.scalars = {{"lr", "float"}};
-  kernel.operands = {{"w", "float", true, true, flat},
-                     {"g", "float", true, false, flat}};
-  if (hasState)
-    kernel.operands.push_back({"m", "float", true, true, flat});
-  kernel.purpose = "stochastic gradient descent";
-  if (hasState)
-    kernel.purpose += nesterov ? " with Nesterov momentum" : " with momentum";
-  if (*decay != 0.0)
-    kernel.purpose +=
-        *momentum != 0.0 ? " and weight decay" : " with weight decay";
-  kernel.code = [=, m = *momentum, d = *decay](ArrayRef<std::string> names) {
-    ScalarCode code;
-    const std::string &w = names[0], &g = names[1];
-    code.reads = {1, 1, 1};
-    std::string direction = g;
-    if (d != 0.0) {
-      code.reads = {2, 1, 1};
-      direction = "decayed";
-      code.statements.push_back("const float decayed = " + g + " + " +
-                                literal(d) + " * " + w + ";");
-    }
-    if (!hasState) {
-      code.results = {w + " - lr * " + direction};
-      return code;
-    }
-    code.statements.push_back("const float moved = " + literal(m) + " * " +
-                              names[2] + " + " + direction + ";");
-    std::string step = "moved";
-    if (nesterov) {
-      code.reads[1] += d == 0.0;
-      step = "(" + direction + " + " + literal(m) + " * moved)";
-    }
-    code.results = {w + " - lr * " + step, "moved"};
-    return code;
-  };
+           << "kernel '" << launch.kernel()
+           << "' with these hyperparameters takes " << tensors << " inputs and "
+           << tensors - 1 << " outputs, found " << launch.numInputs() << " and "
+           << launch.numOutputs();
+  kernel.purpose = "the update of " + optimizer.name.str();
   if (isScaled)
     addUnscale(kernel);
+
   GeneratedCall call;
   call.sizes = {launch.input(0).elements()};
-  call.scalars = {"rank.lr"};
   for (unsigned i = 0; i < launch.numInputs(); ++i)
     call.buffers.push_back(&launch.input(i));
-  std::string key = "sgd" + literal(*momentum) + "|" + literal(*decay) +
-                    (nesterov ? "n" : "") + (isScaled ? "s" : "");
-  call.kernel =
-      &find(std::move(kernel), key, "sgdUpdate", launch, call.sizes, names);
-  return call;
-}
-
-GeneratedKernels::AdamCorrection &
-GeneratedKernels::findCorrection(double beta1, double beta2, Names &names) {
-  for (AdamCorrection &known : corrections)
-    if (known.beta1 == beta1 && known.beta2 == beta2)
-      return known;
-  AdamCorrection next{
-      beta1, beta2, names.make("stepSize"), names.make("rootCorrection"), {}};
-  auto power = [](double beta) {
-    return "(1.0 - std::pow(" + doubleLiteral(beta) + ", rank.updateIndex))";
-  };
-  next.statements = {
-      "// Adam's moments began at zero; these correct them in update t.",
-      "const auto " + next.stepSize + " =",
-      "    static_cast<float>(rank.lr / " + power(beta1) + ");",
-      "const auto " + next.root + " =",
-      "    static_cast<float>(1.0 / std::sqrt" + power(beta2) + ");"};
-  corrections.push_back(std::move(next));
-  return corrections.back();
-}
-
-FailureOr<GeneratedCall> GeneratedKernels::addAdam(const Launch &launch,
-                                                   Names &names) {
-  FailureOr<double> beta1 = constant(launch, "beta1", 0.9);
-  FailureOr<double> beta2 = constant(launch, "beta2", 0.999);
-  FailureOr<double> eps = constant(launch, "eps", 1e-8);
-  FailureOr<double> decay = constant(launch, "weight_decay", 0.0);
-  if (failed(beta1) || failed(beta2) || failed(eps) || failed(decay))
-    return failure();
-  bool isScaled = launch.numInputs() == 5;
-  if (launch.numInputs() != 4u + isScaled || launch.numOutputs() != 3)
-    return launch.op().emitError()
-           << "kernel 'nn.adam' takes 4 inputs and 3 outputs, found "
-           << launch.numInputs() << " and " << launch.numOutputs();
-  bool decoupled = launch.has("decoupled") && *decay != 0.0;
-  bool coupled = *decay != 0.0 && !decoupled;
-  GeneratedKernel kernel;
-  SmallVector<bool, 4> flat = {true};
-  kernel.scalars = {{"stepSize", "float"}, {"rootCorrection", "float"}};
-  if (decoupled)
-    kernel.scalars.push_back({"lr", "float"});
-  kernel.operands = {{"w", "float", true, true, flat},
-                     {"g", "float", true, false, flat},
-                     {"m", "float", true, true, flat},
-                     {"v", "float", true, true, flat}};
-  kernel.purpose = decoupled ? "AdamW"
-                   : coupled ? "Adam with weight decay"
-                             : "Adam";
-  kernel.code = [=, b1 = *beta1, b2 = *beta2, e = *eps,
-                 d = *decay](ArrayRef<std::string> names) {
-    ScalarCode code;
-    std::string w = names[0], g = names[1];
-    code.reads = {1u + coupled, coupled ? 1u : 3u, 1, 1};
-    if (coupled) {
-      code.statements.push_back("const float decayed = " + g + " + " +
-                                literal(d) + " * " + w + ";");
-      g = "decayed";
-    }
-    code.statements.push_back("const float first = " + literal(b1) + " * " +
-                              names[2] + " + " + literal(1.0 - b1) + " * " + g +
-                              ";");
-    code.statements.push_back("const float second = " + literal(b2) + " * " +
-                              names[3] + " + " + literal(1.0 - b2) + " * " + g +
-                              " * " + g + ";");
-    code.statements.push_back(
-        "const float root = std::sqrt(second) * rootCorrection + " +
-        literal(e) + ";");
-    if (decoupled)
-      w = "(1.0f - lr * " + literal(d) + ") * " + w;
-    code.results = {w + " - stepSize * first / root", "first", "second"};
-    return code;
-  };
-  GeneratedCall call;
-  call.sizes = {launch.input(0).elements()};
-  AdamCorrection &correction = findCorrection(*beta1, *beta2, names);
-  call.scalars = {correction.stepSize, correction.root};
-  if (decoupled)
-    call.scalars.push_back("rank.lr");
-  call.preparation = correction.statements;
-  if (isScaled)
-    addUnscale(kernel);
-  for (unsigned i = 0; i < launch.numInputs(); ++i)
-    call.buffers.push_back(&launch.input(i));
-  std::string key = "adam" + doubleLiteral(*beta1) + "|" +
-                    doubleLiteral(*beta2) + "|" + literal(*eps) + "|" +
-                    literal(*decay) + (decoupled ? "d" : "");
-  call.kernel =
-      &find(std::move(kernel), key, "adamUpdate", launch, call.sizes, names);
+  // All buckets with the same per-step scalars share their variables.
+  TermPrinter host{
+      /*isDouble=*/true,
+      {{formula.lr.name, "rank.lr"}, {formula.t.name, "rank.updateIndex"}},
+      {}};
+  SmallVector<std::string> scalars;
+  for (const auto &scalar : formula.scalars)
+    scalars.push_back(host.print(scalar.value));
+  std::vector<std::string> &variables = scalarNames[llvm::join(scalars, ";")];
+  for (auto [i, scalar] : llvm::enumerate(formula.scalars)) {
+    if (i == variables.size())
+      variables.push_back(names.make(scalar.symbol));
+    kernel.scalars.push_back({scalar.symbol.str(), "float"});
+    call.preparation.push_back("const auto " + variables[i] + " =");
+    call.preparation.push_back("    static_cast<float>(" + scalars[i] + ");");
+  }
+  call.scalars = variables;
+  TermPrinter body;
+  std::string key = keyOf(body.print(formula));
+  if (body.uses.contains(formula.lr.name)) {
+    kernel.scalars.push_back({formula.lr.name.str(), "float"});
+    call.scalars.push_back(host.print(formula.lr));
+  }
+  call.kernel = &find(std::move(kernel), key,
+                      launch.kernel().split('.').second.str() + "Update",
+                      launch, call.sizes, names);
   return call;
 }
 

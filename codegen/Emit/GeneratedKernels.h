@@ -64,6 +64,25 @@ struct GeneratedKernel {
   bool isInFours = true;
 
   unsigned numReads() const;
+  unsigned numWrites() const;
+
+  /// The names of a loop's counter and size: i and n, or i0 and n0, ...
+  std::string counter(unsigned loop) const {
+    return loops == 1 ? "i" : "i" + std::to_string(loop);
+  }
+  std::string size(unsigned loop) const {
+    return "n" + counter(loop).substr(1);
+  }
+  /// The product of the sizes of the first `count` loops.
+  std::string elements(unsigned count) const;
+  /// The row-major index over the loops that `moves` selects. `innerSize`
+  /// replaces the size of the innermost loop.
+  std::string index(llvm::ArrayRef<bool> moves,
+                    llvm::StringRef innerSize = {}) const;
+  /// Declarations of sizes, scalars and pointers.
+  std::vector<std::string> parameters(llvm::StringRef sizeType) const;
+  /// Opens the host function.
+  void printHead(llvm::raw_ostream &os) const;
 };
 
 /// One use of a generated kernel.
@@ -100,22 +119,15 @@ public:
 
 private:
   mlir::FailureOr<GeneratedCall> addFused(const Launch &launch, Names &names);
-  mlir::FailureOr<GeneratedCall> addSgd(const Launch &launch, Names &names);
-  mlir::FailureOr<GeneratedCall> addAdam(const Launch &launch, Names &names);
-  /// What all Adam updates of a step with the same betas share.
-  struct AdamCorrection {
-    double beta1, beta2;
-    std::string stepSize, root; ///< Names of variables.
-    std::vector<std::string> statements;
-  };
-  AdamCorrection &findCorrection(double beta1, double beta2, Names &names);
+  mlir::FailureOr<GeneratedCall> addUpdate(const Launch &launch, Names &names);
   GeneratedKernel &find(GeneratedKernel kernel, llvm::StringRef key,
                         llvm::StringRef title, const Launch &launch,
                         llvm::ArrayRef<Number> sizes, Names &names);
 
   std::vector<std::unique_ptr<GeneratedKernel>> kernels;
   std::vector<std::string> keys;
-  std::vector<AdamCorrection> corrections;
+  /// The variables of per-step scalars, by the definitions of all of a formula.
+  llvm::StringMap<std::vector<std::string>> scalarNames;
 };
 
 /// Prints what a target's programs have that others have not.

@@ -12,7 +12,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Train/HyperparameterOptions.h"
 #include "passes/Train/Passes.h"
 
 using namespace mlir;
@@ -181,6 +183,12 @@ private:
 struct BuildGradientsPass
     : partita::impl::BuildGradientsBase<BuildGradientsPass> {
   using BuildGradientsBase::BuildGradientsBase;
+  BuildGradientsPass() = default;
+  /// Pass::clone copies the values of options.
+  BuildGradientsPass(const BuildGradientsPass &other)
+      : BuildGradientsBase(other) {}
+
+  HyperparameterOptions hyperparameters{*this};
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
@@ -192,9 +200,15 @@ struct BuildGradientsPass
       module.emitError("has no function @step with a scalar loss");
       return signalPassFailure();
     }
-    if (optimizer != "sgd" && optimizer != "adam" && optimizer != "adamw") {
-      module.emitError() << "unknown optimizer '" << optimizer
-                         << "'; use sgd, adam or adamw";
+    const Optimizer *chosen = findOptimizer(optimizer);
+    if (!chosen) {
+      module.emitError() << "unknown optimizer '" << optimizer << "'; use "
+                         << optimizerNames();
+      return signalPassFailure();
+    }
+    Hyperparameters values = chosen->withDefaults(hyperparameters.get());
+    if (std::string problem = chosen->check(values); !problem.empty()) {
+      module.emitError(problem);
       return signalPassFailure();
     }
     FlatSymbolRefAttr scale;
@@ -203,13 +217,19 @@ struct BuildGradientsPass
     ReverseSweep sweep(step, scale);
     if (failed(sweep.run()))
       return signalPassFailure();
-    for (auto [name, gradient] : sweep.getParameterGradients())
-      appendUpdate(step, name, gradient);
+    UpdateFormula formula(*chosen, values);
+    DictionaryAttr attributes = chosen->toAttributes(&getContext(), values);
+    OpBuilder builder(step.front().getTerminator());
+    for (auto [name, gradient] : sweep.getParameterGradients()) {
+      auto parameter = module.lookupSymbol<VariableOp>(name);
+      buildUpdate(builder, parameter.getLoc(), optimizer, attributes,
+                  FlatSymbolRefAttr::get(name),
+                  addStates(parameter, formula.stateNames), gradient, unscale);
+    }
     numParameters = sweep.getParameterGradients().size();
     freezeUnreached(module, sweep);
     eraseGradientStops(module);
     eraseDead(step);
-    OpBuilder builder(module.getContext());
     module->setAttr("partita.optimizer", builder.getStringAttr(optimizer));
     module->setAttr("partita.lr", builder.getF64FloatAttr(lr));
   }
@@ -221,13 +241,7 @@ private:
     auto builder = OpBuilder::atBlockBegin(module.getBody());
     auto type = RankedTensorType::get({}, builder.getF32Type());
     auto add = [&](StringRef wanted, double value) {
-      std::string name = wanted.str();
-      while (module.lookupSymbol(name))
-        name += "_";
-      builder.create<VariableOp>(
-          module.getLoc(), name, Role::optimizer, type,
-          DenseElementsAttr::get(type, static_cast<float>(value)));
-      return FlatSymbolRefAttr::get(module.getContext(), name);
+      return addVariable(builder, module.getLoc(), wanted.str(), type, value);
     };
     FlatSymbolRefAttr scale = add("loss_scale", lossScale);
     unscale = add("loss_scale.unscale", 0.0);
@@ -237,46 +251,29 @@ private:
     return scale;
   }
 
-  /// A zero-initialised state variable of `parameter`.
-  FlatSymbolRefAttr addState(VariableOp parameter, StringRef what) {
-    OpBuilder builder(parameter->getContext());
-    builder.setInsertionPointAfter(parameter);
-    auto type = parameter.getTensorType();
-    std::string name = (parameter.getSymName() + "." + what).str();
+  FlatSymbolRefAttr addVariable(OpBuilder &builder, Location loc,
+                                std::string name, RankedTensorType type,
+                                double value) {
     // A model may use the name already.
-    auto module = parameter->getParentOfType<ModuleOp>();
-    while (module.lookupSymbol(name))
+    while (getOperation().lookupSymbol(name))
       name += "_";
     builder.create<VariableOp>(
-        parameter.getLoc(), name, Role::optimizer, type,
-        DenseElementsAttr::get(type,
-                               builder.getZeroAttr(type.getElementType())));
-    return FlatSymbolRefAttr::get(builder.getContext(), name);
+        loc, name, Role::optimizer, type,
+        DenseElementsAttr::get(
+            type, builder.getFloatAttr(type.getElementType(), value)));
+    return FlatSymbolRefAttr::get(&getContext(), name);
   }
 
-  void appendUpdate(func::FuncOp step, StringAttr name, Value gradient) {
-    auto parameter =
-        cast<VariableOp>(SymbolTable::lookupNearestSymbolFrom(step, name));
-    OpBuilder builder(step.front().getTerminator());
-    auto symbol = FlatSymbolRefAttr::get(name);
-    auto f64 = [&](double value) { return builder.getF64FloatAttr(value); };
-    if (optimizer == "sgd") {
-      FlatSymbolRefAttr state;
-      if (momentum != 0.0)
-        state = addState(parameter, "momentum");
-      builder.create<SgdOp>(parameter.getLoc(), symbol, gradient, state,
-                            f64(momentum), f64(weightDecay),
-                            nesterov ? builder.getUnitAttr() : UnitAttr(),
-                            unscale);
-      return;
-    }
-    // The second state is inserted first, so that both stand in order.
-    FlatSymbolRefAttr second = addState(parameter, "exp_avg_sq");
-    FlatSymbolRefAttr first = addState(parameter, "exp_avg");
-    builder.create<AdamOp>(
-        parameter.getLoc(), symbol, gradient, first, second, f64(beta1),
-        f64(beta2), f64(eps), f64(weightDecay),
-        optimizer == "adamw" ? builder.getUnitAttr() : UnitAttr(), unscale);
+  SmallVector<Attribute> addStates(VariableOp parameter,
+                                   ArrayRef<StringRef> names) {
+    OpBuilder builder(&getContext());
+    builder.setInsertionPointAfter(parameter);
+    SmallVector<Attribute> states;
+    for (StringRef name : names)
+      states.push_back(addVariable(builder, parameter.getLoc(),
+                                   (parameter.getSymName() + "." + name).str(),
+                                   parameter.getTensorType(), 0));
+    return states;
   }
 
   /// A parameter the loss does not depend on keeps its value; say so once.
@@ -323,3 +320,11 @@ private:
 };
 
 } // namespace
+
+std::unique_ptr<Pass>
+partita::createBuildGradients(const BuildGradientsOptions &options,
+                              const Hyperparameters &hyperparameters) {
+  auto pass = std::make_unique<BuildGradientsPass>(options);
+  pass->hyperparameters.set(hyperparameters);
+  return pass;
+}

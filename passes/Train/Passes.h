@@ -12,6 +12,7 @@
 #ifndef PARTITA_PASSES_TRAIN_PASSES_H
 #define PARTITA_PASSES_TRAIN_PASSES_H
 
+#include "dialects/NN/Optimizers/Optimizer.h"
 #include "mlir/Pass/Pass.h"
 #include <memory>
 #include <string>
@@ -23,6 +24,10 @@ inline constexpr int64_t kDefaultClassAxis = INT64_MIN;
 
 #define GEN_PASS_DECL
 #include "passes/Train/Passes.h.inc"
+
+std::unique_ptr<mlir::Pass>
+createBuildGradients(const BuildGradientsOptions &options,
+                     const nn::Hyperparameters &hyperparameters);
 
 #define GEN_PASS_REGISTRATION
 #include "passes/Train/Passes.h.inc"

@@ -154,7 +154,8 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     vector-Jacobian product, adds up the gradients of values with several
     uses, and appends one optimizer operation per parameter, the last layer's
     first. Optimizer state becomes variables. A parameter that does not
-    influence the loss becomes a constant, with a warning.
+    influence the loss becomes a constant, with a warning. Every hyperparameter
+    of an optimizer is an option too, such as `momentum` or `weight-decay`.
 
     Needs: `@step` with one scalar result, after partita-expand-training.
 
@@ -185,14 +186,8 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
   }];
   let options = [
     Option<"optimizer", "optimizer", "std::string", "\"sgd\"",
-           "sgd, adam or adamw">,
+           "name of the optimizer">,
     Option<"lr", "lr", "double", "0.01", "default learning rate">,
-    Option<"momentum", "momentum", "double", "0.0", "momentum of sgd">,
-    Option<"nesterov", "nesterov", "bool", "false", "Nesterov momentum">,
-    Option<"weightDecay", "weight-decay", "double", "0.0", "weight decay">,
-    Option<"beta1", "beta1", "double", "0.9", "Adam's first decay rate">,
-    Option<"beta2", "beta2", "double", "0.999", "Adam's second decay rate">,
-    Option<"eps", "eps", "double", "1e-8", "Adam's epsilon">,
     Option<"lossScale", "loss-scale", "double", "0.0",
            "what the loss is multiplied by at first, for gradients in fp16; 0: "
            "not scaled">

@@ -6,18 +6,18 @@
 module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 1 : i64} {
   spmd.class @c0 ranks [0] {arena_bytes = 65536 : i64}
 
-  // CHECK: /// stochastic gradient descent{{$}}
+  // CHECK: /// the update of sgd
   // CHECK-NEXT: void sgdUpdate(Stream &stream, std::int64_t n, float lr, float *w,
   // CHECK: w[i] = w[i] - lr * g[i];
 
-  // CHECK: /// stochastic gradient descent with Nesterov momentum and weight decay
+  // CHECK: /// the update of sgd
   // CHECK-NEXT: void sgdUpdate_2(
   // CHECK: const float decayed = g0 + 0.0005f * w0;
   // CHECK-NEXT: const float moved = 0.9f * m0 + decayed;
   // CHECK-NEXT: w[i] = w0 - lr * (decayed + 0.9f * moved);
   // CHECK-NEXT: m[i] = moved;
 
-  // CHECK: /// AdamW
+  // CHECK: /// the update of adamw
   // CHECK-NEXT: void adamUpdate(Stream &stream, std::int64_t n, float stepSize,
   // CHECK-NEXT: float rootCorrection, float lr, float *w, const float *g,
   // CHECK-NEXT: float *m, float *v) {
@@ -28,7 +28,7 @@ module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 1 : i64} {
   // CHECK-NEXT: m[i] = first;
   // CHECK-NEXT: v[i] = second;
 
-  // CHECK: /// Adam with weight decay
+  // CHECK: /// the update of adam{{$}}
   // CHECK-NEXT: void adamUpdate_2(
   // CHECK: const float decayed = g0 + 0.01f * w0;
 
@@ -43,17 +43,17 @@ module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 1 : i64} {
   // CHECK-NEXT: adamUpdate(compute, 100, stepSize, rootCorrection, rank.lr, w, g, m, v);
   // CHECK-NOT: std::pow
   // CHECK: adamUpdate_2(compute, 100, stepSize, rootCorrection, w, g, m, v);
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %w = spmd.buffer bucket "w" at 0 : memref<100xf32>
     %g = spmd.buffer bucket "g" at 512 : memref<100xf32>
     %m = spmd.buffer bucket "m" at 1024 : memref<100xf32>
     %v = spmd.buffer bucket "v" at 1536 : memref<100xf32>
     %loss = spmd.buffer result "loss" at 2048 of tensor<f32> {layout = #dist.layout<[]>} : memref<f32>
     spmd.launch "nn.reduce" on compute(%w) -> (%loss) {axes = array<i64: 0>, kind = #nn<kind sum>} : (memref<100xf32>) -> (memref<f32>)
-    spmd.launch "nn.sgd" on compute(%w, %g) -> (%w) {} attributes {section = "update"} : (memref<100xf32>, memref<100xf32>) -> (memref<100xf32>)
-    spmd.launch "nn.sgd" on compute(%w, %g, %m) -> (%w, %m) {momentum = 9.0e-01 : f64, weight_decay = 5.0e-04 : f64, nesterov} attributes {section = "update"} : (memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>)
-    spmd.launch "nn.adam" on compute(%w, %g, %m, %v) -> (%w, %m, %v) {weight_decay = 1.0e-02 : f64, decoupled} attributes {section = "update"} : (memref<100xf32>, memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>, memref<100xf32>)
-    spmd.launch "nn.adam" on compute(%w, %g, %m, %v) -> (%w, %m, %v) {weight_decay = 1.0e-02 : f64} attributes {section = "update"} : (memref<100xf32>, memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>, memref<100xf32>)
+    spmd.launch "nn.sgd" on compute(%w, %g) -> (%w) {} attributes {section = #spmd.section<update>} : (memref<100xf32>, memref<100xf32>) -> (memref<100xf32>)
+    spmd.launch "nn.sgd" on compute(%w, %g, %m) -> (%w, %m) {momentum = 9.0e-01 : f64, weight_decay = 5.0e-04 : f64, nesterov} attributes {section = #spmd.section<update>} : (memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>)
+    spmd.launch "nn.adam" on compute(%w, %g, %m, %v) -> (%w, %m, %v) {weight_decay = 1.0e-02 : f64, decoupled} attributes {section = #spmd.section<update>} : (memref<100xf32>, memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>, memref<100xf32>)
+    spmd.launch "nn.adam" on compute(%w, %g, %m, %v) -> (%w, %m, %v) {weight_decay = 1.0e-02 : f64} attributes {section = #spmd.section<update>} : (memref<100xf32>, memref<100xf32>, memref<100xf32>, memref<100xf32>) -> (memref<100xf32>, memref<100xf32>, memref<100xf32>)
     return
   }
 }

@@ -26,7 +26,9 @@ partita_add_library(PartitaNN
   PointwiseOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp
+  Updates.cpp
   Verifiers.cpp
   VariableVerifiers.cpp
   WindowShapes.cpp
+  LINK PartitaOptimizers
   DEPENDS PartitaNNIncGen)

@@ -134,35 +134,6 @@ SmallVector<StringRef> partita::nn::namesOf(VariableOp variable) {
   return names;
 }
 
-bool partita::nn::isUpdate(Operation *op) { return isa<SgdOp, AdamOp>(op); }
-
-StringRef partita::nn::updatedVariable(Operation *update) {
-  if (auto sgd = dyn_cast<SgdOp>(update))
-    return sgd.getVariable();
-  return cast<AdamOp>(update).getVariable();
-}
-
-SmallVector<StringRef> partita::nn::updatedStates(Operation *update) {
-  if (auto adam = dyn_cast<AdamOp>(update))
-    return {adam.getFirstMoment(), adam.getSecondMoment()};
-  if (auto state = cast<SgdOp>(update).getState())
-    return {*state};
-  return {};
-}
-
-StringRef partita::nn::unscaleOf(Operation *update) {
-  auto unscale = update->getAttrOfType<FlatSymbolRefAttr>("unscale");
-  return unscale ? unscale.getValue() : StringRef();
-}
-
-DictionaryAttr partita::nn::updateParameters(Operation *update) {
-  NamedAttrList parameters;
-  for (NamedAttribute attribute : update->getAttrDictionary())
-    if (!isa<FlatSymbolRefAttr>(attribute.getValue()))
-      parameters.append(attribute);
-  return parameters.getDictionary(update->getContext());
-}
-
 std::optional<double> partita::nn::splatValue(Value value) {
   auto constant = value.getDefiningOp<ConstantOp>();
   auto elements = constant ? dyn_cast<DenseFPElementsAttr>(constant.getValue())

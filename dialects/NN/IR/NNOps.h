@@ -127,6 +127,21 @@ llvm::LogicalResult verifyFunctions(mlir::ModuleOp module);
 /// Whether `op` is an optimizer update, of which there is one per parameter.
 bool isUpdate(mlir::Operation *op);
 
+/// Builds the update of `variable`, in a short form if the optimizer has one.
+/// `unscale` may be null.
+mlir::Operation *buildUpdate(mlir::OpBuilder &builder, mlir::Location loc,
+                             llvm::StringRef optimizer,
+                             mlir::DictionaryAttr hyperparameters,
+                             mlir::FlatSymbolRefAttr variable,
+                             llvm::ArrayRef<mlir::Attribute> states,
+                             mlir::Value grad, mlir::FlatSymbolRefAttr unscale);
+
+/// The kernel that an update launches, such as "nn.sgd".
+mlir::StringAttr updateKernel(mlir::Operation *update);
+
+/// What the optimizer calls the states of an update, such as "exp_avg".
+llvm::SmallVector<llvm::StringRef> updateStateNames(mlir::Operation *update);
+
 /// The parameter that an update changes.
 llvm::StringRef updatedVariable(mlir::Operation *update);
 

@@ -90,28 +90,38 @@ def NN_ConstantOp : NN_Op<"constant", [Pure, ConstantLike,
 // Optimizer updates
 //===----------------------------------------------------------------------===//
 
-// Of a loss that was scaled: `unscale` names a number that gradients are
-// multiplied by first. Where it is 0, parameter and state stay as they are.
-class NN_UpdateOp<string mnemonic> : NN_Op<mnemonic, [
+class NN_UpdateOpBase<string mnemonic> : NN_Op<mnemonic, [
     MemoryEffects<[MemRead, MemWrite]>,
     DeclareOpInterfaceMethods<SymbolUserOpInterface>]>;
 
-def NN_SgdOp : NN_UpdateOp<"sgd"> {
-  let summary = "stochastic gradient descent with momentum";
+def NN_UpdateOp : NN_UpdateOpBase<"update"> {
+  let summary = "one optimizer step for a parameter";
   let description = [{
-    With learning rate lr (a run-time value) and g' = g + weight_decay * w:
+    Applies the formula of `optimizer` (see Optimizers.cpp) to a parameter and
+    its state. The learning rate and the step count are run-time values. With
+    loss scaling, the gradient is first multiplied by the variable `unscale`;
+    if that is 0, parameter and state keep their values.
 
-        m = momentum * m + g'      d = nesterov ? g' + momentum * m : m
-        w = w - lr * d
-
-    the rule of Sutskever et al. (ICML'13) in the form PyTorch uses. Without
-    momentum there is no state and d = g'.
+        nn.update "sgd" {momentum = 0.9} @w [@w.momentum], %g : tensor<3xf32>
 
     Constraints: (C1) the symbol names a parameter of the gradient's type;
-    (C2) a state variable is given exactly when momentum is not zero, and has
-    the parameter's type; (C3) momentum lies in [0, 1) and weight_decay is not
-    negative; (C4) nesterov needs momentum; (C5) unscale names a variable with
-    one number of the gradient's element type.
+    (C2) the optimizer exists and accepts the hyperparameters; (C3) there is one
+    variable of the parameter's type for each state of the formula; (C4) unscale
+    names a scalar variable of the gradient's element type.
+  }];
+  let arguments = (ins StrAttr:$optimizer, DictionaryAttr:$hyperparameters,
+    FlatSymbolRefAttr:$variable, FlatSymbolRefArrayAttr:$states,
+    NN_FloatTensor:$grad, OptionalAttr<FlatSymbolRefAttr>:$unscale);
+  let assemblyFormat = [{
+    $optimizer $hyperparameters $variable $states `,` $grad attr-dict
+    `:` type($grad)
+  }];
+}
+
+def NN_SgdOp : NN_UpdateOpBase<"sgd"> {
+  let summary = "short form of nn.update for sgd";
+  let description = [{
+    `state` is given exactly when momentum is not zero.
   }];
   let arguments = (ins FlatSymbolRefAttr:$variable, NN_FloatTensor:$grad,
     OptionalAttr<FlatSymbolRefAttr>:$state,
@@ -123,21 +133,10 @@ def NN_SgdOp : NN_UpdateOp<"sgd"> {
   }];
 }
 
-def NN_AdamOp : NN_UpdateOp<"adam"> {
-  let summary = "Adam, with coupled or decoupled weight decay";
+def NN_AdamOp : NN_UpdateOpBase<"adam"> {
+  let summary = "short form of nn.update for adam and adamw";
   let description = [{
-    Kingma and Ba, ICLR'15, algorithm 1; t is the run-time step count from 1.
-    Coupled decay adds weight_decay * w to the gradient; decoupled decay
-    (AdamW, Loshchilov and Hutter, ICLR'19) first scales w by
-    1 - lr * weight_decay.
-
-        m = beta1 * m + (1 - beta1) * g     v = beta2 * v + (1 - beta2) * g^2
-        w = w - lr / (1 - beta1^t) * m / (sqrt(v) / sqrt(1 - beta2^t) + eps)
-
-    Constraints: (C1) the symbol names a parameter of the gradient's type;
-    (C2) both moments name variables of the parameter's type; (C3) beta1 and
-    beta2 lie in [0, 1), eps is positive, weight_decay is not negative; (C4)
-    unscale names a variable with one number of the gradient's element type.
+    `decoupled` selects adamw.
   }];
   let arguments = (ins FlatSymbolRefAttr:$variable, NN_FloatTensor:$grad,
     FlatSymbolRefAttr:$first_moment, FlatSymbolRefAttr:$second_moment,

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Optimizers/Optimizer.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -33,9 +34,9 @@ bool isPartOf(RankedTensorType part, RankedTensorType whole) {
          part.getRank() == whole.getRank();
 }
 
-LogicalResult verifyUpdate(Operation *op, FlatSymbolRefAttr symbol, Value grad,
-                           ArrayRef<FlatSymbolRefAttr> states,
-                           SymbolTableCollection &symbols) {
+LogicalResult verifyUpdate(Operation *op, SymbolTableCollection &symbols) {
+  auto symbol = FlatSymbolRefAttr::get(op->getContext(), updatedVariable(op));
+  Value grad = op->getOperand(0);
   // C1
   VariableOp variable = findVariable(op, symbol, symbols);
   if (!variable)
@@ -49,7 +50,20 @@ LogicalResult verifyUpdate(Operation *op, FlatSymbolRefAttr symbol, Value grad,
            << "gradient has type " << grad.getType() << " but " << symbol
            << " is " << variable.getType();
   // C2
-  for (FlatSymbolRefAttr state : states) {
+  DictionaryAttr params = updateParameters(op);
+  const Optimizer *optimizer = optimizerOfKernel(updateKernel(op), params);
+  std::string problem = optimizer->check(optimizer->fromAttributes(params));
+  if (!problem.empty())
+    return op->emitOpError(problem);
+  // C3
+  SmallVector<StringRef> states = updatedStates(op),
+                         names = updateStateNames(op);
+  if (states.size() != names.size())
+    return op->emitOpError()
+           << "needs the state variables [" << names
+           << "] with these hyperparameters, found " << states.size();
+  for (StringRef name : states) {
+    auto state = FlatSymbolRefAttr::get(op->getContext(), name);
     VariableOp moment = findVariable(op, state, symbols);
     if (!moment)
       return failure();
@@ -58,15 +72,11 @@ LogicalResult verifyUpdate(Operation *op, FlatSymbolRefAttr symbol, Value grad,
              << "state " << state << " has type " << moment.getType()
              << ", expected that of " << symbol << ", " << variable.getType();
   }
-  return success();
-}
-
-/// `unscale`, if given, names one number of the gradient's element type.
-LogicalResult verifyUnscale(Operation *op, FlatSymbolRefAttr unscale,
-                            Value grad, SymbolTableCollection &symbols) {
+  // C4
+  auto unscale = op->getAttrOfType<FlatSymbolRefAttr>("unscale");
   if (!unscale)
     return success();
-  VariableOp variable = findVariable(op, unscale, symbols);
+  variable = findVariable(op, unscale, symbols);
   if (!variable)
     return failure();
   auto expected = RankedTensorType::get({}, tensorType(grad).getElementType());
@@ -152,47 +162,27 @@ LogicalResult AssignOp::verifySymbolUses(SymbolTableCollection &symbols) {
   return success();
 }
 
+LogicalResult UpdateOp::verifySymbolUses(SymbolTableCollection &symbols) {
+  // C2; the short forms satisfy this much by construction.
+  const Optimizer *optimizer = findOptimizer(getOptimizer());
+  if (!optimizer)
+    return emitOpError() << "has the unknown optimizer '" << getOptimizer()
+                         << "'; use " << optimizerNames();
+  Hyperparameters known = optimizer->withDefaults({});
+  for (NamedAttribute each : getHyperparameters())
+    if (!known.count(each.getName().str()) &&
+        each.getName() != optimizer->marker)
+      return emitOpError() << "has the hyperparameter " << each.getName()
+                           << ", which " << getOptimizer() << " does not take";
+  return verifyUpdate(*this, symbols);
+}
+
 LogicalResult SgdOp::verifySymbolUses(SymbolTableCollection &symbols) {
-  double momentum = getMomentum().convertToDouble();
-  SmallVector<FlatSymbolRefAttr> states;
-  if (getStateAttr())
-    states.push_back(getStateAttr());
-  // C1, C2
-  if (failed(
-          verifyUpdate(*this, getVariableAttr(), getGrad(), states, symbols)))
-    return failure();
-  if ((momentum != 0.0) != static_cast<bool>(getStateAttr()))
-    return emitOpError() << "needs a state variable exactly when momentum is "
-                            "not zero, found momentum "
-                         << momentum;
-  // C3
-  if (!(momentum >= 0.0 && momentum < 1.0) ||
-      !(getWeightDecay().convertToDouble() >= 0.0))
-    return emitOpError("needs momentum in [0, 1) and a weight_decay that is "
-                       "not negative");
-  // C4
-  if (getNesterov() && momentum == 0.0)
-    return emitOpError("nesterov needs momentum");
-  // C5
-  return verifyUnscale(*this, getUnscaleAttr(), getGrad(), symbols);
+  return verifyUpdate(*this, symbols);
 }
 
 LogicalResult AdamOp::verifySymbolUses(SymbolTableCollection &symbols) {
-  // C1, C2
-  if (failed(verifyUpdate(*this, getVariableAttr(), getGrad(),
-                          {getFirstMomentAttr(), getSecondMomentAttr()},
-                          symbols)))
-    return failure();
-  // C3
-  auto isRate = [](double v) { return v >= 0.0 && v < 1.0; };
-  if (!isRate(getBeta1().convertToDouble()) ||
-      !isRate(getBeta2().convertToDouble()) ||
-      !(getEps().convertToDouble() > 0.0) ||
-      !(getWeightDecay().convertToDouble() >= 0.0))
-    return emitOpError("needs beta1 and beta2 in [0, 1), a positive eps and a "
-                       "weight_decay that is not negative");
-  // C4
-  return verifyUnscale(*this, getUnscaleAttr(), getGrad(), symbols);
+  return verifyUpdate(*this, symbols);
 }
 
 LogicalResult ConstantOp::verify() {

@@ -174,7 +174,7 @@ func.func @sgd_c1_gradient_type(%g: tensor<2x1xf32>) {
 
 nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @sgd_c2_state_missing(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.sgd' op needs a state variable exactly when momentum is not zero, found momentum 9.000000e-01}}
+  // expected-error @+1 {{'nn.sgd' op needs the state variables [momentum] with these hyperparameters, found 0}}
   nn.sgd @w, %g {momentum = 0.9 : f64} : tensor<2xf32>
   return
 }
@@ -184,7 +184,7 @@ func.func @sgd_c2_state_missing(%g: tensor<2xf32>) {
 nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @m optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @sgd_c2_state_superfluous(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.sgd' op needs a state variable exactly when momentum is not zero, found momentum 0.000000e+00}}
+  // expected-error @+1 {{'nn.sgd' op needs the state variables [] with these hyperparameters, found 1}}
   nn.sgd @w state @m, %g : tensor<2xf32>
   return
 }
@@ -204,7 +204,7 @@ func.func @sgd_c2_state_type(%g: tensor<2xf32>) {
 nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @m optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @sgd_c3_momentum(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.sgd' op needs momentum in [0, 1) and a weight_decay that is not negative}}
+  // expected-error @+1 {{'nn.sgd' op momentum: found '1', expected a number between 0 and 1, below 1}}
   nn.sgd @w state @m, %g {momentum = 1.0 : f64} : tensor<2xf32>
   return
 }
@@ -213,7 +213,7 @@ func.func @sgd_c3_momentum(%g: tensor<2xf32>) {
 
 nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @sgd_c3_weight_decay(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.sgd' op needs momentum in [0, 1) and a weight_decay that is not negative}}
+  // expected-error @+1 {{'nn.sgd' op weight_decay: found '-0.1', expected a number not below 0}}
   nn.sgd @w, %g {weight_decay = -0.1 : f64} : tensor<2xf32>
   return
 }
@@ -264,7 +264,7 @@ nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @m optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @v optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @adam_c3_beta(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.adam' op needs beta1 and beta2 in [0, 1), a positive eps and a weight_decay that is not negative}}
+  // expected-error @+1 {{'nn.adam' op beta2: found '1', expected a number between 0 and 1, below 1}}
   nn.adam @w moments @m, @v, %g {beta2 = 1.0 : f64} : tensor<2xf32>
   return
 }
@@ -275,7 +275,7 @@ nn.variable @w parameter : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @m optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 nn.variable @v optimizer : tensor<2xf32> = dense<0.0> : tensor<2xf32>
 func.func @adam_c3_eps(%g: tensor<2xf32>) {
-  // expected-error @+1 {{'nn.adam' op needs beta1 and beta2 in [0, 1), a positive eps and a weight_decay that is not negative}}
+  // expected-error @+1 {{'nn.adam' op eps: found '0', expected a positive number}}
   nn.adam @w moments @m, @v, %g {eps = 0.0 : f64} : tensor<2xf32>
   return
 }

@@ -1,0 +1,4 @@
+partita_add_library(PartitaOptimizers
+  Optimizer.cpp
+  Optimizers.cpp
+  UpdateFormula.cpp)

@@ -1,0 +1,89 @@
+//===- Optimizer.h - The optimizer interface --------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// An optimizer is one entry in Optimizers.cpp. Flags, pass options, verifiers,
+// state variables and kernels derive from it; see docs/adding-an-optimizer.md.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_OPTIMIZERS_OPTIMIZER_H
+#define PARTITA_DIALECTS_NN_OPTIMIZERS_OPTIMIZER_H
+
+#include "mlir/IR/BuiltinAttributes.h"
+#include <map>
+#include <string>
+#include <vector>
+
+namespace partita::nn {
+
+class UpdateFormula;
+
+/// A compile-time constant of an optimizer. The learning rate is not one: the
+/// program takes it at run time.
+struct Hyperparameter {
+  enum Range { boolean, fraction, positive, nonNegative };
+
+  /// As in PyTorch and in the IR: "weight_decay".
+  llvm::StringRef name;
+  double defaultValue;
+  Range range;
+  llvm::StringRef help;
+  /// A hyperparameter that must be nonzero if this one is.
+  llvm::StringRef needs = {};
+
+  /// As a flag or pass option, without dashes in front: "weight-decay".
+  std::string flag() const;
+};
+
+/// Values by `Hyperparameter::name`; a boolean is 0 or 1.
+using Hyperparameters = std::map<std::string, double>;
+
+struct Optimizer {
+  /// As in --optimizer NAME.
+  llvm::StringRef name;
+  std::vector<Hyperparameter> hyperparameters;
+  /// Declares the state and computes one element's update.
+  void (*define)(UpdateFormula &);
+  /// A variant shares the kernel name of optimizer `variantOf`, and is told
+  /// from it by the unit attribute `marker`.
+  llvm::StringRef variantOf = {}, marker = {};
+
+  /// The name of its launches and calibration points: "nn.sgd".
+  std::string kernel() const;
+  /// All its hyperparameters: those that are given, and defaults for the rest.
+  Hyperparameters withDefaults(const Hyperparameters &given) const;
+  /// Converts to and from the attributes of an update or launch. Attributes of
+  /// other names are skipped; one of the wrong type reads as NaN.
+  mlir::DictionaryAttr toAttributes(mlir::MLIRContext *context,
+                                    const Hyperparameters &given) const;
+  Hyperparameters fromAttributes(mlir::DictionaryAttr attributes) const;
+  /// What is wrong with these values, or nothing. The message spells names as
+  /// command-line flags if `asFlags`.
+  std::string check(const Hyperparameters &given, bool asFlags = false) const;
+};
+
+/// All optimizers; the first is the default.
+llvm::ArrayRef<Optimizer> optimizers();
+/// Null if there is none.
+const Optimizer *findOptimizer(llvm::StringRef name);
+const Optimizer *optimizerOfKernel(llvm::StringRef kernel,
+                                   mlir::DictionaryAttr params = {});
+/// "sgd, adam or adamw"
+std::string optimizerNames();
+
+/// A flag or pass option. Optimizers share those of the same name.
+struct HyperparameterFlag {
+  std::string name, flag;
+  bool isBoolean;
+  /// Names the optimizers that take it, and their defaults.
+  std::string help;
+};
+llvm::ArrayRef<HyperparameterFlag> hyperparameterFlags();
+
+} // namespace partita::nn
+
+#endif // PARTITA_DIALECTS_NN_OPTIMIZERS_OPTIMIZER_H

@@ -1,0 +1,73 @@
+//===- Optimizers.cpp - The optimizers ------------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Formulas and hyperparameter names are those of torch.optim.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Optimizers/UpdateFormula.h"
+
+namespace partita::nn {
+
+/// The gradient with L2 regularization.
+static Term decayedGradient(UpdateFormula &f) {
+  double decay = f["weight_decay"];
+  return decay == 0 ? f.g : f.let("decayed", f.g + decay * f.w);
+}
+
+/// Sutskever et al., ICML 2013.
+static void sgd(UpdateFormula &f) {
+  Term step = decayedGradient(f);
+  if (double momentum = f["momentum"]; momentum != 0) {
+    Term m = f.state("momentum", "m");
+    m = f.store(m, f.let("moved", momentum * m + step));
+    step = f["nesterov"] != 0 ? step + momentum * m : m;
+  }
+  f.store(f.w, f.w - f.lr * step);
+}
+
+/// Kingma and Ba, ICLR 2015, algorithm 1.
+static Term adamStep(UpdateFormula &f, const Term &g) {
+  double beta1 = f["beta1"], beta2 = f["beta2"];
+  Term m = f.state("exp_avg", "m"), v = f.state("exp_avg_sq", "v");
+  m = f.store(m, f.let("first", beta1 * m + (1 - beta1) * g));
+  v = f.store(v, f.let("second", beta2 * v + (1 - beta2) * g * g));
+  // Bias correction: the moments start at zero.
+  Term stepSize = f.perStep("stepSize", f.lr / (1 - pow(beta1, f.t)));
+  Term correction = f.perStep("rootCorrection", 1 / sqrt(1 - pow(beta2, f.t)));
+  return stepSize * m / f.let("root", sqrt(v) * correction + f["eps"]);
+}
+
+static void adam(UpdateFormula &f) {
+  f.store(f.w, f.w - adamStep(f, decayedGradient(f)));
+}
+
+/// Loshchilov and Hutter, ICLR 2019.
+static void adamw(UpdateFormula &f) {
+  double decay = f["weight_decay"];
+  Term w = decay == 0 ? f.w : (1 - f.lr * decay) * f.w;
+  f.store(f.w, w - adamStep(f, f.g));
+}
+
+llvm::ArrayRef<Optimizer> optimizers() {
+  using H = Hyperparameter;
+  constexpr H decay{"weight_decay", 0, H::nonNegative, "weight decay"};
+  constexpr H momentum{"momentum", 0, H::fraction, "momentum factor"};
+  constexpr H nesterov{"nesterov", 0, H::boolean, "Nesterov momentum",
+                       "momentum"};
+  constexpr H beta1{"beta1", 0.9, H::fraction, "decay of the first moment"};
+  constexpr H beta2{"beta2", 0.999, H::fraction, "decay of the second moment"};
+  constexpr H eps{"eps", 1e-8, H::positive, "added to the denominator"};
+  static const Optimizer all[] = {
+      {"sgd", {momentum, nesterov, decay}, sgd},
+      {"adam", {beta1, beta2, eps, decay}, adam},
+      {"adamw", {beta1, beta2, eps, decay}, adamw, "adam", "decoupled"},
+  };
+  return all;
+}
+
+} // namespace partita::nn

@@ -1,0 +1,43 @@
+//===- UpdateFormula.cpp - The arithmetic of an update --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Optimizers/UpdateFormula.h"
+
+using llvm::StringRef;
+
+namespace partita::nn {
+
+UpdateFormula::UpdateFormula(const Optimizer &optimizer,
+                             const Hyperparameters &given)
+    : results{{w.name, w}}, values(optimizer.withDefaults(given)) {
+  optimizer.define(*this);
+}
+
+Term UpdateFormula::state(StringRef name, StringRef symbol) {
+  stateNames.push_back(name);
+  results.push_back({symbol, {Term::variable, symbol}});
+  return results.back().value;
+}
+
+Term UpdateFormula::perStep(StringRef symbol, const Term &value) {
+  scalars.push_back({symbol, value});
+  return {Term::variable, symbol};
+}
+
+Term UpdateFormula::let(StringRef symbol, const Term &value) {
+  locals.push_back({symbol, value});
+  return {Term::variable, symbol};
+}
+
+Term UpdateFormula::store(const Term &tensor, const Term &value) {
+  for (Definition &result : results)
+    if (result.symbol == tensor.name)
+      return result.value = value;
+  llvm_unreachable("only the parameter and states can be stored");
+}
+
+} // namespace partita::nn

@@ -1,0 +1,91 @@
+//===- UpdateFormula.h - The arithmetic of an update ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Records what an optimizer computes for one element, as expression trees.
+// Hyperparameters are plain numbers here, so a feature that is switched off
+// leaves neither state nor code.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_OPTIMIZERS_UPDATEFORMULA_H
+#define PARTITA_DIALECTS_NN_OPTIMIZERS_UPDATEFORMULA_H
+
+#include "dialects/NN/Optimizers/Optimizer.h"
+
+namespace partita::nn {
+
+/// An expression. It is evaluated as written, without reassociation.
+struct Term {
+  enum Kind { constant, variable, infix, call };
+
+  Term(double value) : value(value) {}
+  Term(Kind kind, llvm::StringRef name, std::vector<Term> operands = {})
+      : kind(kind), name(name), operands(std::move(operands)) {}
+
+  Kind kind = constant;
+  double value = 0;
+  /// A variable, an operator, or a function of <cmath>.
+  llvm::StringRef name;
+  std::vector<Term> operands;
+
+  friend Term operator+(const Term &a, const Term &b) {
+    return {infix, "+", {a, b}};
+  }
+  friend Term operator-(const Term &a, const Term &b) {
+    return {infix, "-", {a, b}};
+  }
+  friend Term operator*(const Term &a, const Term &b) {
+    return {infix, "*", {a, b}};
+  }
+  friend Term operator/(const Term &a, const Term &b) {
+    return {infix, "/", {a, b}};
+  }
+  friend Term sqrt(const Term &a) { return {call, "sqrt", {a}}; }
+  friend Term pow(const Term &a, const Term &b) {
+    return {call, "pow", {a, b}};
+  }
+};
+
+class UpdateFormula {
+public:
+  UpdateFormula(const Optimizer &optimizer, const Hyperparameters &given);
+
+  /// The parameter, its gradient and the learning rate.
+  const Term w{Term::variable, "w"}, g{Term::variable, "g"},
+      lr{Term::variable, "lr"};
+  /// The number of this update, from 1. Only `perStep` may use it.
+  const Term t{Term::variable, "t"};
+
+  /// The value of a hyperparameter.
+  double operator[](llvm::StringRef name) const {
+    return values.at(name.str());
+  }
+  /// Declares a state tensor, initially zero, and returns its old element. The
+  /// variable is called PARAMETER.`name`, and `symbol` in the kernel.
+  Term state(llvm::StringRef name, llvm::StringRef symbol);
+  /// A function of `lr` and `t`: computed once per step, in double precision.
+  Term perStep(llvm::StringRef symbol, const Term &value);
+  /// Names a value, which is then computed once per element.
+  Term let(llvm::StringRef symbol, const Term &value);
+  /// Sets the new value of `w` or of a state, and returns it.
+  Term store(const Term &tensor, const Term &value);
+
+  struct Definition {
+    llvm::StringRef symbol;
+    Term value;
+  };
+  /// What was recorded, in order. `results` has the parameter, then the states.
+  std::vector<Definition> scalars, locals, results;
+  llvm::SmallVector<llvm::StringRef> stateNames;
+
+private:
+  Hyperparameters values;
+};
+
+} // namespace partita::nn
+
+#endif // PARTITA_DIALECTS_NN_OPTIMIZERS_UPDATEFORMULA_H
