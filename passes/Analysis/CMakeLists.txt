@@ -1,1 +1,3 @@
 add_subdirectory(Cost)
+add_subdirectory(Calibration)
+add_subdirectory(Simulator)

@@ -1,2 +1,3 @@
 add_subdirectory(Solver)
 add_subdirectory(Problem)
+add_subdirectory(Selection)

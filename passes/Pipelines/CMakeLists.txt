@@ -1,4 +1,6 @@
-partita_add_library(PartitaPipelines
+partita_add_passes(Pipelines
+  Configure.cpp
   Pipelines.cpp
+  Registration.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPlan PartitaPartition
-       PartitaSchedule PartitaVerify)
+       PartitaAutoPlan PartitaSchedule PartitaVerify)

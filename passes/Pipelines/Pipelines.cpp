@@ -10,22 +10,19 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Pipelines/Pipelines.h"
-#include "dialects/Dist/IR/DistDialect.h"
-#include "dialects/NN/IR/NNDialect.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
-#include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "mlir/Dialect/Math/IR/Math.h"
-#include "mlir/Pass/PassRegistry.h"
 #include "mlir/Transforms/Passes.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Partition/Passes.h"
-#include "passes/Plan/Passes.h"
-#include "passes/Plan/PlanReader.h"
+#include "passes/Pipelines/Passes.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Simplify/Passes.h"
 #include "passes/Train/Passes.h"
 #include "passes/Verify/Passes.h"
+#include "llvm/ADT/ScopeExit.h"
 
 using namespace mlir;
 using namespace partita;
@@ -75,15 +72,16 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
                               .style;
   bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
   // The gradient of a split projection is no single matmul of two factors.
-  bool splits = mayRewrite &&
-                (style == plan::GridStyle::model ||
-                 style == plan::GridStyle::modelAndBatch) &&
-                llvm::none_of(options.syncs, [](StringRef rule) {
-                  return rule.ends_with("factor_broadcast");
-                });
-  std::optional<plan::PlanText> file;
-  if (!options.planFile.empty())
-    file = plan::readPlanFile(options.planFile, [](auto, const auto &) {});
+  bool splits =
+      mayRewrite &&
+      (style == plan::GridStyle::model ||
+       style == plan::GridStyle::modelAndBatch) &&
+      llvm::none_of(options.syncs, [&](StringRef text) {
+        auto rule = plan::parseSyncRule(text, error);
+        return rule &&
+               !dist::definitionOf(rule->choice.method).reducesGradient();
+      });
+  std::optional<plan::PlanText> file = options.givenPlan();
   auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
     if (file ? StringRef(file->rewrites).contains(pass->getArgument())
              : byDefault)
@@ -111,16 +109,10 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   BuildGradientsOptions gradients;
   gradients.optimizer = options.optimizer;
   gradients.lr = options.lr;
-  gradients.momentum = options.momentum;
-  gradients.nesterov = options.nesterov;
-  gradients.weightDecay = options.weightDecay;
-  gradients.beta1 = options.beta1;
-  gradients.beta2 = options.beta2;
-  gradients.eps = options.eps;
   // Small gradients are 0 in fp16, which has few exponents.
   if (options.precision == "fp16")
     gradients.lossScale = options.lossScale;
-  manager.addPass(createBuildGradients(gradients));
+  manager.addPass(createBuildGradients(gradients, options.hyperparameters));
   // Gradient rules recompute what others have computed.
   manager.addPass(createCSEPass());
   // When all products are known, those of gradients, too.
@@ -133,45 +125,12 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
 }
 
 //===----------------------------------------------------------------------===//
-// Plan, partition
+// Partition
 //===----------------------------------------------------------------------===//
 
-void addPlan(OpPassManager &manager, const PipelineOptions &options) {
-  if (!options.grid.empty() || !options.splits.empty() ||
-      !options.planFile.empty() || !options.planText.empty()) {
-    AssignSplitsOptions assign;
-    assign.grid = options.grid;
-    for (const std::string &split : options.splits)
-      assign.splits += split + "\n";
-    assign.plan = options.planFile;
-    assign.planText = options.planText;
-    assign.ranks = options.ranks;
-    manager.addPass(createAssignSplits(assign));
-  }
-  // Reductions and point-wise operations say how their parts combine.
-  manager.addPass(createExpandCoupled());
-  // Whatever nobody chose follows its operands.
-  PropagateSplitsOptions propagate;
-  propagate.ranks = std::max<int64_t>(options.ranks, 1);
-  manager.addPass(createPropagateSplits(propagate));
-  if (!options.syncs.empty() || !options.planFile.empty() ||
-      !options.planText.empty() || options.servers > 0) {
-    ChooseSyncOptions sync;
-    for (const std::string &rule : options.syncs)
-      sync.rules += rule + "\n";
-    sync.plan = options.planFile;
-    sync.planText = options.planText;
-    sync.servers = options.servers;
-    manager.addPass(createChooseSync(sync));
-  }
-  if (options.checks)
-    manager.addPass(createVerifyPlan());
-}
-
-void addPartition(OpPassManager &manager, const PipelineOptions &options) {
+void addPartition(OpPassManager &manager) {
+  manager.addPass(createSplitMicroBatches());
   manager.addPass(createPartitionProgram());
-  if (options.checks)
-    manager.addPass(createVerifyPartition());
 }
 
 //===----------------------------------------------------------------------===//
@@ -197,15 +156,44 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   schedule.priorities = options.priorities;
   schedule.overlapHalos = options.overlapHalos;
   schedule.linkBytesPerSecond = options.linkBytesPerSecond;
-  schedule.linkLatency = options.linkLatency;
-  schedule.slowness = options.slowness;
+  if (options.linkLatency > 0)
+    schedule.linkLatency = options.linkLatency;
   schedule.overlapSteps = options.overlap && options.overlapSteps;
   manager.addPass(createScheduleProgram(schedule));
   // Each part of a schedule waits for what it needs itself, and does not know
   // what others have waited for.
   manager.addPass(createPruneWaits());
-  if (options.checks)
-    manager.addPass(createVerifySchedule());
+}
+
+void addConfigure(OpPassManager &manager, Phase phase,
+                  const PipelineOptions &options) {
+  ConfigureOptions configure;
+  configure.machineFile = options.machineFile;
+  std::vector<int64_t> sizes;
+  if (phase == Phase::plan)
+    sizes = options.microBatch.empty()
+                ? options.givenPlan().value_or(plan::PlanText()).microBatch
+                : options.microBatch;
+  configure.microBatch = sizes;
+  manager.addPass(createConfigure(configure));
+  if (phase == Phase::plan)
+    manager.addPass(createPrepareAccumulation());
+}
+
+planner::Lowering loweringOf(const PipelineOptions &options) {
+  return {addPartition,
+          [options](OpPassManager &manager) { addSchedule(manager, options); }};
+}
+
+/// The search is the one part of the compiler that threads pay off for.
+auto useThreads(MLIRContext *context, bool isWanted) {
+  bool isNew = isWanted && !context->isMultithreadingEnabled();
+  if (isNew)
+    context->enableMultithreading();
+  return llvm::make_scope_exit([=] {
+    if (isNew)
+      context->disableMultithreading();
+  });
 }
 
 } // namespace
@@ -225,38 +213,84 @@ std::optional<Phase> partita::parsePhase(StringRef name) {
 
 void partita::addPhase(OpPassManager &manager, Phase phase,
                        const PipelineOptions &options) {
+  auto check = [&](std::unique_ptr<Pass> contract) {
+    if (options.checks)
+      manager.addPass(std::move(contract));
+    manager.addPass(createVerifyFits());
+  };
+  addConfigure(manager, phase, options);
   switch (phase) {
   case Phase::import:
     // Duplicate constants and reads of one weight.
     manager.addPass(createCSEPass());
-    manager.addPass(createVerifyImport());
-    return;
+    return manager.addPass(createVerifyImport());
   case Phase::train:
     return addTrain(manager, options);
   case Phase::plan:
-    return addPlan(manager, options);
+    manager.addPass(planner::createAutoPlan(options, loweringOf(options)));
+    return check(createVerifyPlan());
   case Phase::spmd:
-    return addPartition(manager, options);
+    addPartition(manager);
+    return check(createVerifyPartition());
   case Phase::schedule:
-    return addSchedule(manager, options);
+    addSchedule(manager, options);
+    return check(createVerifySchedule());
   case Phase::source:
     return;
   }
 }
 
-void partita::registerAllPartitaDialects(DialectRegistry &registry) {
-  registry.insert<func::FuncDialect, arith::ArithDialect, math::MathDialect,
-                  nn::NNDialect, dist::DistDialect, spmd::SPMDDialect>();
+Phase partita::phaseOf(ModuleOp module) {
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    return classOp.getArenaBytes() ? Phase::schedule : Phase::spmd;
+  if (module->hasAttr(dist::kGridAttr))
+    return Phase::plan;
+  if (module.lookupSymbol<func::FuncOp>("step"))
+    return Phase::train;
+  return Phase::import;
 }
 
-void partita::registerAllPartitaPasses() {
-  registerSimplifyPasses();
-  registerTrainPasses();
-  registerFusePasses();
-  registerPlanPasses();
-  registerPartitionPasses();
-  registerSchedulePasses();
-  registerVerifyPasses();
-  registerCSEPass();
-  registerCanonicalizerPass();
+LogicalResult partita::runPhase(ModuleOp module, Phase phase,
+                                const PipelineOptions &options) {
+  if (options.machine)
+    cost::setMachine(module, *options.machine);
+  auto threads = useThreads(module.getContext(),
+                            phase == Phase::plan && wantsSearch(options));
+  PassManager manager(module.getContext());
+  // The verifier of operations takes as long as some passes.
+  manager.enableVerifier(options.checks);
+  addPhase(manager, phase, options);
+  return manager.run(module);
+}
+
+LogicalResult partita::runPhases(ModuleOp module, Phase last,
+                                 const PipelineOptions &options) {
+  Phase done = phaseOf(module);
+  for (const PhaseEntry &entry : kPhases)
+    // The import pipeline leaves no mark, and may run twice.
+    if ((entry.phase > done || done == Phase::import) && entry.phase <= last &&
+        failed(runPhase(module, entry.phase, options)))
+      return failure();
+  return success();
+}
+
+std::optional<planner::FoundPlan>
+partita::searchPlan(ModuleOp trained, const PipelineOptions &options) {
+  // Accumulation rewrites the step; otherwise only attributes change.
+  OwningOpRef<ModuleOp> copy;
+  if (!options.microBatch.empty() || options.givenPlan() ||
+      trained->hasAttr(dist::kMicroBatchAttr))
+    copy = trained = trained.clone();
+  auto restore = llvm::make_scope_exit(
+      [trained, attributes = trained->getAttrDictionary()] {
+        trained->setAttrs(attributes);
+      });
+  if (options.machine)
+    cost::setMachine(trained, *options.machine);
+  PassManager manager(trained.getContext());
+  addConfigure(manager, Phase::plan, options);
+  if (failed(manager.run(trained)))
+    return std::nullopt;
+  auto threads = useThreads(trained.getContext(), true);
+  return planner::findPlan(trained, options, loweringOf(options));
 }

@@ -13,15 +13,16 @@
 #ifndef PARTITA_PASSES_PIPELINES_PIPELINES_H
 #define PARTITA_PASSES_PIPELINES_PIPELINES_H
 
+#include "dialects/NN/Optimizers/Optimizer.h"
 #include "mlir/IR/DialectRegistry.h"
-#include "mlir/Pass/PassManager.h"
+#include "passes/AutoPlan/Selection/Search.h"
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace partita {
 
-/// The phases, in order. `import` and `source` are not pipelines.
+/// The phases, in order. All but `source` are pipelines.
 enum class Phase { import, train, plan, spmd, schedule, source };
 
 /// Name as in --emit=NAME, and what the phase does in one line.
@@ -30,7 +31,7 @@ llvm::StringRef phaseDescription(Phase phase);
 std::optional<Phase> parsePhase(llvm::StringRef name);
 
 /// What the phases need to know.
-struct PipelineOptions {
+struct PipelineOptions : planner::SearchOptions {
   /// cross_entropy, causal_lm, bce, mse or output:NAME.
   std::string loss = "cross_entropy";
   /// The model result the loss is taken of; empty: the first.
@@ -39,36 +40,22 @@ struct PipelineOptions {
   std::optional<int64_t> classAxis;
   /// The label that these two ignore; none: -100.
   std::optional<int64_t> ignoreIndex;
-  /// sgd, adam or adamw.
+  /// The name of one of `nn::optimizers()`.
   std::string optimizer = "sgd";
   double lr = 0.01;
-  double momentum = 0.0;
-  bool nesterov = false;
-  double weightDecay = 0.0;
-  double beta1 = 0.9;
-  double beta2 = 0.999;
-  double eps = 1e-8;
+  /// Those that the user gave; the optimizer has defaults for the rest.
+  nn::Hyperparameters hyperparameters;
   /// fp32, or what products and convolutions of training multiply: bf16 or
   /// fp16.
   std::string precision = "fp32";
   /// With fp16: what the loss is multiplied by at first.
   double lossScale = 65536;
-  /// Number of ranks; 0: as the grid says, and one without a grid.
-  int64_t ranks = 0;
-  /// Axes or a shorthand, PATTERN=SPLIT rules, and the path of a plan file (see
-  /// passes/Plan/SplitText.h). All empty: the batch is split over all ranks.
-  std::string grid;
-  std::vector<std::string> splits;
-  std::string planFile;
-  /// What a plan file says, as a search has written it; wins over the file.
-  std::string planText;
-  /// PATTERN=METHOD rules (see passes/Plan/SyncText.h).
-  std::vector<std::string> syncs;
-  /// Ranks beside the grid that own the parameters of parameter_server.
-  int64_t servers = 0;
-  /// Bytes from which a gradient bucket is closed; 0: chosen by the size of the
-  /// model.
-  int64_t bucketBytes = 0;
+  /// A machine file to read in place of `machine`.
+  std::string machineFile;
+  /// Samples per micro-step: one size, or one for each batch shard. Empty:
+  /// gradients are not accumulated.
+  std::vector<int64_t> microBatch;
+
   /// Communicate while the backward pass computes.
   bool overlap = true;
   /// Send first what the next step needs first, not what is ready first.
@@ -78,13 +65,12 @@ struct PipelineOptions {
   /// Compute what needs no neighbour's elements while these arrive.
   bool overlapHalos = true;
   /// What the link of a rank carries, and seconds before the first byte
-  /// arrives. Decides the order of calls; 1 Gbit/s Ethernet.
-  double linkBytesPerSecond = 1.25e8;
-  double linkLatency = 2e-4;
-  /// How long a rank computes beside a core of 1e11 operations per second.
-  double slowness = 1;
-  /// Check the contracts of plan, partition and schedule. Who only plays a plan
-  /// to see how long it takes can leave that out.
+  /// arrives. Decides the order of collectives. 0: as the machine says, and 1
+  /// Gbit/s Ethernet without one.
+  double linkBytesPerSecond = 0;
+  double linkLatency = 0;
+
+  /// Check the contracts of plan, partition and schedule.
   bool checks = true;
 };
 
@@ -92,10 +78,30 @@ struct PipelineOptions {
 void addPhase(mlir::OpPassManager &manager, Phase phase,
               const PipelineOptions &options);
 
+/// The last phase that a module has been through.
+Phase phaseOf(mlir::ModuleOp module);
+
+/// Puts the machine of the options on the module and runs one phase. Errors are
+/// diagnostics.
+mlir::LogicalResult runPhase(mlir::ModuleOp module, Phase phase,
+                             const PipelineOptions &options);
+
+/// Runs the phases up to `last` that the module has not been through.
+mlir::LogicalResult runPhases(mlir::ModuleOp module, Phase last,
+                              const PipelineOptions &options);
+
+/// The search of the plan phase alone, which leaves the module as it is.
+/// Nothing after diagnostics.
+std::optional<planner::FoundPlan> searchPlan(mlir::ModuleOp trained,
+                                             const PipelineOptions &options);
+
+/// Reports ranks and arenas that do not fit on the module's machine.
+mlir::LogicalResult verifyFits(mlir::ModuleOp module);
+
 /// All dialects that occur in any phase.
 void registerAllPartitaDialects(mlir::DialectRegistry &registry);
 
-/// All passes, and a pipeline `partita-<phase>` for every phase.
+/// All passes, and a pipeline `partita-<phase>-pipeline` for every phase.
 void registerAllPartitaPasses();
 
 } // namespace partita

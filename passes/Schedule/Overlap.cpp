@@ -11,19 +11,14 @@
 
 #include "passes/Schedule/Overlap.h"
 #include "dialects/Dist/IR/DistDialect.h"
+#include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/Moves.h"
-#include <numeric>
 
 using namespace mlir;
 using namespace partita;
 
 namespace {
-
-/// Nominal speeds: a core of a current CPU on products and on what streams
-/// through memory. They only have to rank calls that wait for the same link.
-constexpr double kFlops = 1e11;
-constexpr double kBytesPerSecond = 1e10;
 
 /// How far behind a collective is looked for something to compute meanwhile.
 constexpr int kWindow = 64;
@@ -59,20 +54,6 @@ Value partita::rootOf(Value value) {
   while (auto reshape = value.getDefiningOp<nn::ReshapeOp>())
     value = reshape.getX();
   return value;
-}
-
-double partita::computeSeconds(Operation *op) {
-  if (isSilent(op) || spmd::isCollective(op))
-    return 0;
-  double memory = double(bytesOf(op)) / kBytesPerSecond;
-  StringRef name = op->getName().stripDialect();
-  auto partitionable = dyn_cast<nn::PartitionableOp>(op);
-  if (!partitionable || !(name.starts_with("conv") || name == "matmul"))
-    return memory;
-  double volume = 2;
-  for (const nn::IterationDim &dim : partitionable.getIterationSpace().dims)
-    volume *= double(dim.size);
-  return std::max(memory, volume / kFlops);
 }
 
 //===----------------------------------------------------------------------===//
@@ -204,7 +185,8 @@ static bool makesGradient(Operation *op) {
 /// they take `seconds`; gradients only where `op` may wait for their bucket.
 static void fillBefore(Operation *op,
                        const llvm::DenseMap<Value, double> &onTheWay,
-                       double seconds, bool movesGradients) {
+                       const Speeds &speeds, double seconds,
+                       bool movesGradients) {
   // Results of what stands behind `op` and is not brought before it.
   llvm::DenseSet<Value> later(op->getResults().begin(), op->getResults().end());
   Operation *candidate = op->getNextNode();
@@ -221,7 +203,7 @@ static void fillBefore(Operation *op,
         });
     if (isFree && !(isSilent(candidate) && candidate->use_empty())) {
       candidate->moveBefore(op);
-      seconds -= computeSeconds(candidate);
+      seconds -= speeds.computeSeconds(candidate);
     } else {
       later.insert(candidate->getResults().begin(),
                    candidate->getResults().end());
@@ -230,8 +212,7 @@ static void fillBefore(Operation *op,
   }
 }
 
-void partita::orderForOverlap(func::FuncOp function, const Link &link,
-                              double slowness) {
+void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
   sinkLate(function);
   // Results on their way, and how long they still take.
   llvm::DenseMap<Value, double> onTheWay;
@@ -245,16 +226,17 @@ void partita::orderForOverlap(func::FuncOp function, const Link &link,
         isLate |= source && source->hasAttr(kLateAttr);
       }
       if (longest > 0)
-        fillBefore(op, onTheWay, longest / slowness, !isLate);
+        fillBefore(op, onTheWay, speeds, longest, !isLate);
       for (Value operand : op->getOperands())
         onTheWay.erase(rootOf(operand));
     }
-    double seconds = computeSeconds(op) * slowness;
+    double seconds = onTheWay.empty() ? 0 : speeds.computeSeconds(op);
     for (auto &[value, left] : onTheWay)
       left -= seconds;
     if (isWaitedFor(op)) {
       Value result = op->getResult(0);
-      onTheWay[result] = link.seconds(nn::byteSize(nn::tensorType(result)));
+      onTheWay[result] =
+          speeds.link.message(double(nn::byteSize(nn::tensorType(result))));
     }
   }
 }
@@ -266,22 +248,21 @@ void partita::orderForOverlap(func::FuncOp function, const Link &link,
 namespace {
 
 /// A step as the order of its tasks sees it, on a rank that computes `slowness`
-/// times as long as at nominal speeds.
+/// times as long as predicted.
 class StepModel {
 public:
-  StepModel(func::FuncOp step, ArrayRef<TaskFacts> buckets, const Link &link,
-            double slowness)
+  StepModel(ArrayRef<double> seconds, ArrayRef<TaskFacts> buckets,
+            cost::AlphaBeta link, double slowness)
       : buckets(buckets), link(link) {
-    for (Operation &op : step.front())
-      seconds.push_back(computeSeconds(&op) * slowness);
+    double now = 0;
+    for (double each : seconds)
+      ends.push_back(now += each * slowness);
   }
 
   /// Of the tasks that are ready when the link is free, the one goes first
   /// whose parameters the next step needs first. Without `priorities` a task
   /// goes when it is ready, gradients before parameters.
   std::vector<BucketTask> greedy(bool priorities) const {
-    std::vector<double> ends(seconds.size());
-    std::partial_sum(seconds.begin(), seconds.end(), ends.begin());
     struct Waiting {
       BucketTask task;
       double ready;
@@ -289,7 +270,7 @@ public:
     std::vector<Waiting> waiting;
     for (auto [i, bucket] : llvm::enumerate(buckets))
       if (bucket.gradientBytes > 0)
-        waiting.push_back({{i, /*sends=*/true}, at(ends, bucket.ready)});
+        waiting.push_back({{i, /*sends=*/true}, endOf(bucket.ready)});
     std::vector<BucketTask> order;
     double linkFree = 0;
     while (!waiting.empty()) {
@@ -320,72 +301,62 @@ public:
       if (task.sends)
         waiting.push_back(
             {{task.bucket, /*sends=*/false},
-             std::max(linkFree, at(ends, buckets[task.bucket].lastRead))});
+             std::max(linkFree, endOf(buckets[task.bucket].lastRead))});
     }
     return order;
   }
 
   /// Seconds from one step to the next when tasks are issued in this order.
   double period(ArrayRef<BucketTask> order) const {
-    // The first steps fill the pipeline.
-    constexpr int kSteps = 4;
-    std::vector<double> arrived(buckets.size(), 0), ends(seconds.size(), 0);
-    std::vector<SmallVector<size_t>> needs(seconds.size());
-    for (auto [b, bucket] : llvm::enumerate(buckets))
-      if (bucket.need >= 0 && size_t(bucket.need) < needs.size())
-        needs[bucket.need].push_back(b);
-    double now = 0, before = 0, linkFree = 0;
-    for (int step = 0; step < kSteps; ++step) {
-      before = now;
-      for (size_t i = 0; i < seconds.size(); ++i) {
-        for (size_t b : needs[i])
-          now = std::max(now, arrived[b]);
-        ends[i] = now += seconds[i];
-      }
-      std::vector<double> sent(buckets.size(), 0);
-      for (const BucketTask &task : order) {
-        const TaskFacts &bucket = buckets[task.bucket];
-        double ready =
-            task.sends ? at(ends, bucket.ready)
-                       : std::max(sent[task.bucket], at(ends, bucket.lastRead));
-        linkFree = std::max(linkFree, ready) + secondsOf(task);
-        (task.sends ? sent : arrived)[task.bucket] = linkFree;
-      }
+    cost::StepSketch sketch(ends);
+    for (const BucketTask &task : order) {
+      const TaskFacts &bucket = buckets[task.bucket];
+      if (task.sends)
+        sketch.communicate(secondsOf(task), bucket.ready);
+      else
+        sketch.communicate(secondsOf(task), bucket.lastRead, bucket.need);
     }
-    return now - before;
+    return sketch.simulate();
   }
 
 private:
-  static double at(ArrayRef<double> ends, int64_t i) {
-    return i < 0 ? 0.0 : ends[i];
-  }
+  double endOf(int64_t op) const { return op < 0 ? 0.0 : ends[op]; }
+
   double secondsOf(const BucketTask &task) const {
     const TaskFacts &bucket = buckets[task.bucket];
     int64_t bytes = task.sends ? bucket.gradientBytes : bucket.parameterBytes;
-    return bytes > 0 ? link.seconds(bytes) : 0;
+    return bytes > 0 ? link.message(double(bytes)) : 0;
   }
 
   ArrayRef<TaskFacts> buckets;
-  const Link &link;
-  std::vector<double> seconds;
+  cost::AlphaBeta link;
+  /// When each operation ends if nothing is waited for.
+  std::vector<double> ends;
 };
 
 } // namespace
 
 std::vector<BucketTask> partita::orderTasks(func::FuncOp step,
                                             ArrayRef<TaskFacts> buckets,
-                                            const Link &link, bool priorities,
-                                            double slowness) {
+                                            const Speeds &speeds,
+                                            bool priorities) {
+  std::vector<double> seconds;
+  for (Operation &op : step.front())
+    seconds.push_back(speeds.computeSeconds(&op));
   if (!priorities)
-    return StepModel(step, buckets, link, slowness).greedy(false);
+    return StepModel(seconds, buckets, speeds.link, 1).greedy(false);
   // Nobody knows here how fast a rank is: of the orders that are best for some
   // speed, the one is taken that loses least over all of them.
   std::vector<StepModel> models;
   std::vector<std::vector<BucketTask>> orders;
   for (double factor : {1.0, 0.5, 2.0, 0.25, 4.0}) {
-    models.emplace_back(step, buckets, link, slowness * factor);
-    orders.push_back(models.back().greedy(true));
+    models.emplace_back(seconds, buckets, speeds.link, factor);
+    std::vector<BucketTask> order = models.back().greedy(true);
+    if (!llvm::is_contained(orders, order))
+      orders.push_back(std::move(order));
   }
+  if (orders.size() == 1)
+    return orders.front();
   std::vector<double> losses(orders.size(), 0);
   for (const StepModel &model : models) {
     std::vector<double> periods;

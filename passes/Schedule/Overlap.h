@@ -17,8 +17,8 @@
 //     compute:  f1 f2 f3 | b3   b2   b1 |          f1' f2' f3'
 //     comm:                   3    2  1 | 1 2 3 (fetches)
 //
-// Who is ready when, and which calls still wait then, follows from nominal
-// speeds (see kFlops, kBytesPerSecond): they decide the order only, which must
+// Who is ready when, and which calls still wait then, follows from the cost
+// model and the simulator. They decide the order only, which must
 // be the same on all ranks and therefore known before the run.
 //
 //===----------------------------------------------------------------------===//
@@ -26,9 +26,11 @@
 #ifndef PARTITA_PASSES_SCHEDULE_OVERLAP_H
 #define PARTITA_PASSES_SCHEDULE_OVERLAP_H
 
+#include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Cost/OpCost.h"
 #include <map>
 #include <vector>
 
@@ -87,19 +89,14 @@ std::map<std::string, VariableUse> variableUses(mlir::func::FuncOp step,
 /// The parameter that an update changes, and its optimizer state.
 llvm::SmallVector<llvm::StringRef> variablesOf(mlir::Operation *update);
 
-/// Nominal seconds that a rank computes an operation for.
-double computeSeconds(mlir::Operation *op);
+/// The device and the link of a rank, nominal ones by default.
+struct Speeds {
+  cost::DeviceKind device = *cost::findDeviceKind("cpu-core");
+  cost::AlphaBeta link = cost::findLinkKind("ethernet-1")->cost;
 
-/// The link of a rank: unless told otherwise Ethernet of 1 Gbit/s, with the
-/// latency of a small collective over MPI and TCP.
-struct Link {
-  double bytesPerSecond = 1.25e8;
-  /// Seconds before the first byte arrives.
-  double latency = 2e-4;
-
-  /// Seconds that `bytes` take to another rank.
-  double seconds(int64_t bytes) const {
-    return latency + double(bytes) / bytesPerSecond;
+  /// Seconds that `op` occupies the compute stream.
+  double computeSeconds(mlir::Operation *op) const {
+    return cost::opSeconds(op, device);
   }
 };
 
@@ -107,10 +104,7 @@ struct Link {
 /// last, and between a collective and the first use of its result stands what
 /// does not need it, for about as long as the collective takes. The order of
 /// collectives stays.
-///
-/// `slowness` is how long a rank computes beside a nominal core.
-void orderForOverlap(mlir::func::FuncOp function, const Link &link,
-                     double slowness = 1);
+void orderForOverlap(mlir::func::FuncOp function, const Speeds &speeds);
 
 /// One step of the synchronisation of a bucket.
 struct BucketTask {
@@ -118,6 +112,10 @@ struct BucketTask {
   /// The gradients are sent; else what follows: update, and fetch where owners
   /// update.
   bool sends = true;
+
+  bool operator==(const BucketTask &other) const {
+    return bucket == other.bucket && sends == other.sends;
+  }
 };
 
 /// What the order of tasks depends on.
@@ -137,8 +135,7 @@ struct TaskFacts {
 /// gradients before parameters.
 std::vector<BucketTask> orderTasks(mlir::func::FuncOp step,
                                    llvm::ArrayRef<TaskFacts> buckets,
-                                   const Link &link, bool priorities,
-                                   double slowness = 1);
+                                   const Speeds &speeds, bool priorities);
 
 } // namespace partita
 

@@ -1,25 +1,7 @@
 partita_add_library(PartitaCost
   CacheModel.cpp
-  Calibration.cpp
   CallCost.cpp
   Collectives.cpp
-  Curves.cpp
-  IntegratedParallelism.cpp
-  JsonDepth.cpp
-  Kriging.cpp
-  LaunchFeatures.cpp
   LaunchShape.cpp
-  LinkCurves.cpp
-  Machine.cpp
-  MachineAttribute.cpp
-  MachineReader.cpp
-  MemoryCurve.cpp
-  Offers.cpp
-  ParameterServer.cpp
-  ProgramCost.cpp
-  RankPlaces.cpp
-  Shares.cpp
-  SimEngine.cpp
-  Simulator.cpp
-  WhatIf.cpp
-  LINK PartitaDist PartitaSPMD)
+  OpCost.cpp
+  LINK PartitaNNKernels PartitaMachine PartitaSPMD)

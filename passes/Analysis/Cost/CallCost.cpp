@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Cost/CallCost.h"
-#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/SmallVector.h"
 
@@ -61,25 +61,15 @@ double allReduceSeconds(llvm::StringRef algorithm, double bytes,
 
 } // namespace
 
-llvm::StringRef nameOf(CallKind kind) {
-  switch (kind) {
-  case CallKind::all_reduce:
-    return "all_reduce";
-  case CallKind::reduce_scatter:
-    return "reduce_scatter";
-  case CallKind::all_gather:
-    return "all_gather";
-  case CallKind::exchange:
-    return "exchange";
-  }
-  return "";
-}
+constexpr llvm::StringRef kCallNames[] = {"all_reduce", "reduce_scatter",
+                                          "all_gather", "exchange"};
+
+llvm::StringRef nameOf(CallKind kind) { return kCallNames[size_t(kind)]; }
 
 std::optional<CallKind> parseCallKind(llvm::StringRef name) {
-  for (CallKind kind : {CallKind::all_reduce, CallKind::reduce_scatter,
-                        CallKind::all_gather, CallKind::exchange})
-    if (name == nameOf(kind))
-      return kind;
+  for (auto [i, known] : llvm::enumerate(kCallNames))
+    if (name == known)
+      return CallKind(i);
   return std::nullopt;
 }
 

@@ -15,7 +15,7 @@
 #ifndef PARTITA_PASSES_ANALYSIS_COST_CALLCOST_H
 #define PARTITA_PASSES_ANALYSIS_COST_CALLCOST_H
 
-#include "passes/Analysis/Cost/Machine.h"
+#include "passes/Analysis/Cost/Collectives.h"
 #include "llvm/ADT/ArrayRef.h"
 #include <string>
 

@@ -24,19 +24,9 @@
 #ifndef PARTITA_PASSES_ANALYSIS_COST_COLLECTIVES_H
 #define PARTITA_PASSES_ANALYSIS_COST_COLLECTIVES_H
 
-#include <cstdint>
+#include "dialects/Dist/Machine/Machine.h"
 
 namespace partita::cost {
-
-/// A link between two ranks.
-struct AlphaBeta {
-  /// Seconds before the first byte arrives.
-  double alpha = 0;
-  /// Seconds for each byte.
-  double beta = 0;
-
-  double message(double bytes) const { return alpha + bytes * beta; }
-};
 
 /// ceil(log2 ranks); 0 for one rank.
 int steps(int64_t ranks);

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Operations and bytes of kernels.
+// Operations and bytes come from the definitions in dialects/NN/Kernels.
 //
 //===----------------------------------------------------------------------===//
 
@@ -13,7 +13,7 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
-#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "llvm/ADT/STLExtras.h"
 #include <cmath>
 #include <map>
@@ -34,58 +34,22 @@ TensorShape shapeOf(Value buffer) {
   return shape;
 }
 
-/// Products for each element of y: the elements of one filter.
-double filterVolume(const TensorShape &filter) {
-  return filter.dims.empty() || filter.dims.front() == 0
-             ? 0
-             : filter.elements() / double(filter.dims.front());
-}
-
-double operationsOf(const LaunchShape &shape) {
-  StringRef kernel = shape.kernel;
-  ArrayRef<TensorShape> inputs = shape.inputs, outputs = shape.outputs;
-  if (outputs.empty())
-    return 0;
-  double result = outputs.front().elements();
-  if (kernel == "nn.top_k" && !inputs.empty()) {
-    // A partial sort compares each element with about log k others.
-    ArrayRef<int64_t> dims = outputs.front().dims;
-    auto axis = static_cast<size_t>(shape.number("axis"));
-    double k = axis < dims.size() ? double(dims[axis]) : 1;
-    return inputs[0].elements() * std::log2(1 + k);
-  }
-  if (inputs.size() < 2)
-    return result;
-  if (kernel == "nn.conv")
-    return 2 * result * filterVolume(inputs[1]);
-  if (kernel == "nn.conv_input_grad")
-    return 2 * inputs[0].elements() * filterVolume(inputs[1]);
-  if (kernel == "nn.conv_filter_grad")
-    return 2 * inputs[1].elements() * filterVolume(outputs.front());
-  if (kernel == "nn.matmul") {
-    ArrayRef<int64_t> a = inputs[0].dims;
-    bool isTransposed = shape.number("transpose_a") != 0;
-    if (a.empty())
-      return result;
-    int64_t depth = a.size() >= 2 && isTransposed ? a[a.size() - 2] : a.back();
-    return 2 * result * double(depth);
-  }
-  return result;
+const nn::KernelDefinition &kernelNamed(StringRef name) {
+  if (const nn::KernelDefinition *kernel = nn::findKernel(name))
+    return *kernel;
+  llvm::report_fatal_error("'" + name + "' has no cost");
 }
 
 /// What of an operation's attributes decides how long it takes: integers,
 /// flags and keywords. Real factors do not, nor where a part lies in the whole.
-std::vector<LaunchParam> paramsOf(DictionaryAttr attributes) {
-  constexpr StringRef kPlaces[] = {"limit", "start", "starts", "stream",
-                                   "global_shape"};
-  constexpr StringRef kFreeFlags[] = {"reweighted", "safe"};
+std::vector<LaunchParam> paramsOf(StringRef kernel, DictionaryAttr attributes) {
+  ArrayRef<StringRef> untimed = kernelNamed(kernel).untimed;
   std::vector<LaunchParam> params;
   if (!attributes)
     return params;
   for (NamedAttribute attribute : attributes) {
     StringRef name = attribute.getName();
-    if (llvm::is_contained(kPlaces, name) || name.contains('.') ||
-        llvm::is_contained(kFreeFlags, name))
+    if (llvm::is_contained(untimed, name) || name.contains('.'))
       continue;
     LaunchParam param{name.str(), {}};
     Attribute value = attribute.getValue();
@@ -140,22 +104,8 @@ std::vector<LaunchParam> paramsOf(Block &body) {
 
 } // namespace
 
-double TensorShape::elements() const {
-  double product = 1;
-  for (int64_t dim : dims)
-    product *= double(dim);
-  return product;
-}
-
-ArrayRef<int64_t> LaunchShape::param(StringRef name) const {
-  auto it = llvm::find_if(params,
-                          [&](const LaunchParam &p) { return p.name == name; });
-  return it == params.end() ? ArrayRef<int64_t>() : ArrayRef(it->values);
-}
-
-int64_t LaunchShape::number(StringRef name, int64_t fallback) const {
-  ArrayRef<int64_t> values = param(name);
-  return values.empty() ? fallback : values.front();
+LaunchFeatures featuresOf(const LaunchShape &shape) {
+  return kernelNamed(shape.kernel).cost.features(shape);
 }
 
 LaunchShape launchShape(StringRef kernel, ArrayRef<TensorShape> inputs,
@@ -166,17 +116,15 @@ LaunchShape launchShape(StringRef kernel, ArrayRef<TensorShape> inputs,
   shape.inputs.assign(inputs.begin(), inputs.end());
   shape.outputs.assign(outputs.begin(), outputs.end());
   shape.params = std::move(params);
-  shape.operations = operationsOf(shape);
-  for (const TensorShape &tensor : inputs)
-    shape.bytes += tensor.bytes();
-  for (const TensorShape &tensor : outputs)
-    shape.bytes += tensor.bytes();
+  const nn::KernelCost &cost = kernelNamed(kernel).cost;
+  shape.operations = cost.flops(shape);
+  shape.bytes = cost.bytes(shape);
   return shape;
 }
 
 LaunchShape launchShape(StringRef kernel, ArrayRef<TensorShape> inputs,
                         ArrayRef<TensorShape> outputs, DictionaryAttr params) {
-  return launchShape(kernel, inputs, outputs, paramsOf(params));
+  return launchShape(kernel, inputs, outputs, paramsOf(kernel, params));
 }
 
 LaunchShape launchShapeOf(spmd::LaunchOp launch) {
@@ -187,8 +135,11 @@ LaunchShape launchShapeOf(spmd::LaunchOp launch) {
     outputs.push_back(shapeOf(output));
   std::vector<LaunchParam> params =
       launch.getBody().empty()
-          ? paramsOf(launch.getParams().value_or(DictionaryAttr()))
+          ? paramsOf(launch.getKernel(), launch.getParamsAttr())
           : paramsOf(launch.getBody().front());
+  if (spmd::ReshardAttr reshard = launch.getReshardAttr();
+      reshard && reshard.getKind())
+    params.push_back({"kind." + stringifyEnum(*reshard.getKind()).str(), {1}});
   return launchShape(launch.getKernel(), inputs, outputs, std::move(params));
 }
 

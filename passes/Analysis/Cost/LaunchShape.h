@@ -15,8 +15,9 @@
 #ifndef PARTITA_PASSES_ANALYSIS_COST_LAUNCHSHAPE_H
 #define PARTITA_PASSES_ANALYSIS_COST_LAUNCHSHAPE_H
 
+#include "dialects/Dist/Machine/Machine.h"
+#include "dialects/NN/Kernels/Kernel.h"
 #include "mlir/IR/BuiltinAttributes.h"
-#include "passes/Analysis/Cost/Machine.h"
 #include "llvm/ADT/SmallVector.h"
 #include <optional>
 #include <string>
@@ -28,42 +29,13 @@ class LaunchOp;
 
 namespace partita::cost {
 
-struct TensorShape {
-  llvm::SmallVector<int64_t, 4> dims;
-  int64_t elementBytes = 4;
+using nn::hasCost;
+using nn::LaunchFeatures;
+using nn::LaunchParam;
+using nn::LaunchShape;
+using nn::TensorShape;
 
-  double elements() const;
-  double bytes() const { return elements() * double(elementBytes); }
-};
-
-struct LaunchParam {
-  std::string name;
-  llvm::SmallVector<int64_t, 4> values;
-};
-
-struct LaunchShape {
-  /// The kernel's name in the IR: "nn.conv", "nn.matmul", "nn.fused", ...
-  std::string kernel;
-  llvm::SmallVector<TensorShape, 4> inputs;
-  llvm::SmallVector<TensorShape, 2> outputs;
-  /// What else decides the time, sorted by name: windows, strides, axes; a
-  /// flag that is set, or keyword "sum" of the parameter "kind", is
-  /// {"kind.sum", {1}}. Of a fused kernel how often its body has an operation
-  /// that costs more than its operands: {"div", {n}}, {"exp", {n}}, ..., and
-  /// {"simple", {n}} for all others.
-  std::vector<LaunchParam> params;
-  /// Multiplications and additions of convolutions and products; one for each
-  /// element of the first result of anything else.
-  double operations = 0;
-  /// Read and written.
-  double bytes = 0;
-
-  /// The values of a parameter; empty without it.
-  llvm::ArrayRef<int64_t> param(llvm::StringRef name) const;
-  /// The first value of a parameter.
-  int64_t number(llvm::StringRef name, int64_t fallback = 0) const;
-};
-
+/// The kernel must have a cost (`hasCost`); anything else is a fatal error.
 /// `params` are the attributes of the operation or of the launch; may be null.
 LaunchShape launchShape(llvm::StringRef kernel,
                         llvm::ArrayRef<TensorShape> inputs,
@@ -75,6 +47,8 @@ LaunchShape launchShape(llvm::StringRef kernel,
                         llvm::ArrayRef<TensorShape> outputs,
                         std::vector<LaunchParam> params);
 LaunchShape launchShapeOf(spmd::LaunchOp launch);
+
+LaunchFeatures featuresOf(const LaunchShape &shape);
 
 /// One launch of this kernel differs from another in nothing that this text
 /// leaves out: kernel, shapes and parameters, as "nn.matmul 64x400 120x400 ->

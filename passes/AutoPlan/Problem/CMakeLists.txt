@@ -5,4 +5,4 @@ partita_add_library(PartitaPlanner
   Planner.cpp
   StepGraph.cpp
   Walk.cpp
-  LINK PartitaSearch PartitaCost PartitaPlan PartitaNN PartitaDist)
+  LINK PartitaSearch PartitaSimulator PartitaPlan PartitaNN PartitaDist)

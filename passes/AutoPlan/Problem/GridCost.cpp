@@ -13,6 +13,7 @@
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/MathExtras.h"
 #include <algorithm>
+#include <cmath>
 #include <numeric>
 
 namespace partita::planner {
@@ -23,10 +24,6 @@ namespace {
 constexpr double kBucketBytes = 4 << 20;
 
 int64_t ceilDiv(int64_t a, int64_t b) { return (a + b - 1) / b; }
-
-template <typename T> void append(std::string &key, T value) {
-  key.append(reinterpret_cast<const char *>(&value), sizeof value);
-}
 
 Axes cutAxes(const BitLayout &layout) {
   Axes axes = 0;
@@ -58,12 +55,7 @@ GridCost::GridCost(const StepGraph &graph, const cost::Machine &machine,
       if (axes >> i & 1)
         parts[axes] *= grid.sizes[i];
   // All ranks take part in everything: the slowest decides.
-  const cost::DeviceGroup *slowest = &where.groups.front();
-  for (const cost::DeviceGroup &group : where.groups) {
-    if (group.kind.flops < slowest->kind.flops)
-      slowest = &group;
-    perNode = std::max(perNode, group.devices);
-  }
+  const cost::DeviceGroup *slowest = &where.slowest();
   device = slowest->kind;
   if (!slowest->isHost())
     return;
@@ -87,8 +79,27 @@ LayoutId GridCost::intern(const BitLayout &layout) {
 }
 
 double GridCost::localBytes(const cost::TensorShape &shape, LayoutId id) const {
+  return localBytes(shape, layouts[id]);
+}
+
+double GridCost::microBatches(Axes axes) const {
+  if (graph.microBatch.empty())
+    return 1;
+  return std::max(1.0, double(ceilDiv(graph.batch, parts[axes])) /
+                           double(*llvm::max_element(graph.microBatch)));
+}
+
+double GridCost::savedBytes(const Tensor &tensor, LayoutId id) const {
+  double bytes = localBytes(tensor.shape, id);
+  return tensor.batchDim < 0
+             ? bytes
+             : bytes / microBatches(layouts[id].dims[tensor.batchDim]);
+}
+
+double GridCost::localBytes(const cost::TensorShape &shape,
+                            const BitLayout &layout) const {
   double elements = 1;
-  for (auto [size, axes] : llvm::zip(shape.dims, layouts[id].dims))
+  for (auto [size, axes] : llvm::zip(shape.dims, layout.dims))
     elements *= double(ceilDiv(size, parts[axes]));
   return elements * double(shape.elementBytes);
 }
@@ -100,7 +111,7 @@ const cost::Placement &GridCost::placement(Axes axes) {
     for (size_t i = 0; i < grid.sizes.size(); ++i)
       if (axes >> i & 1)
         list.push_back(int64_t(i));
-    it->second = cost::placementOf(grid.sizes, list, perNode);
+    it->second = cost::placementOf(grid.sizes, list, where.devicesOfNode());
   }
   return it->second;
 }
@@ -108,43 +119,23 @@ const cost::Placement &GridCost::placement(Axes axes) {
 double GridCost::call(cost::CallKind kind, double bytes, Axes axes) {
   if (parts[axes] < 2 || bytes <= 0)
     return 0;
-  std::string key;
-  append(key, kind);
-  append(key, bytes);
-  append(key, axes);
-  auto [it, isNew] = calls.try_emplace(key, 0);
-  if (isNew) {
-    cost::CallShape shape;
-    shape.kind = kind;
-    shape.bytes = bytes;
-    shape.place = placement(axes);
-    it->second = cost::callSeconds(shape, where);
-  }
+  auto [it, isNew] =
+      calls.try_emplace({kind, llvm::bit_cast<uint64_t>(bytes), axes}, 0);
+  if (isNew)
+    it->second = cost::callSeconds({kind, "", bytes, placement(axes)}, where);
   return it->second;
 }
 
-double GridCost::allReduce(double bytes, Axes axes) {
-  if (bytes >= kBucketBytes)
-    return call(cost::CallKind::all_reduce, bytes, axes);
-  return call(cost::CallKind::all_reduce, kBucketBytes, axes) * bytes /
-         kBucketBytes;
-}
-
-double GridCost::oneAllReduce(double bytes, Axes axes) {
-  return call(cost::CallKind::all_reduce, bytes, axes);
-}
-
-double GridCost::allGather(double bytes, Axes axes) {
-  return call(cost::CallKind::all_gather, bytes, axes);
+double GridCost::bucketedCall(cost::CallKind kind, double bytes, Axes axes) {
+  double bucket = std::max(bytes, kBucketBytes);
+  return call(kind, bucket, axes) * bytes / bucket;
 }
 
 double GridCost::cpuOf(cost::CallKind kind, double bytes, Axes axes) {
   if (coresOfRank <= 0 || parts[axes] < 2)
     return 0;
-  cost::CallShape shape;
-  shape.kind = kind;
-  shape.bytes = std::max(bytes, kBucketBytes);
-  shape.place = placement(axes);
+  cost::CallShape shape{kind, "", std::max(bytes, kBucketBytes),
+                        placement(axes)};
   return cost::callCpuSeconds(shape, where) * bytes / shape.bytes / coresOfRank;
 }
 
@@ -297,9 +288,8 @@ LayoutId GridCost::pinned(const Operation &operation, LayoutId forwardSplit) {
 // Moves
 //===----------------------------------------------------------------------===//
 
-MoveCost GridCost::computeMove(const cost::TensorShape &shape,
-                               const BitLayout &from, const BitLayout &to,
-                               const nn::TensorMap &map) {
+MoveCost GridCost::computeMove(const Tensor &tensor, const BitLayout &from,
+                               const BitLayout &to, const nn::TensorMap &map) {
   MoveCost result;
   Axes combine = Axes(from.partial & ~to.partial);
   Axes scatter = 0, gather = 0, transfer = 0;
@@ -314,11 +304,13 @@ MoveCost GridCost::computeMove(const cost::TensorShape &shape,
     // What nobody else holds a part of is cut off, before anything is sent.
     now.dims[d] |= Axes(got & ~had & ~combine);
   }
+  // Every micro-step reshards its own samples, or all of a tensor without any,
+  // such as a statistic that is summed over the batch shards.
+  int samples = tensor.batchDim;
+  double trips = std::ceil(microBatches(
+      samples < 0 ? combine : Axes(from.dims[samples] | to.dims[samples])));
   auto bytes = [&] {
-    double elements = 1;
-    for (auto [size, axes] : llvm::zip(shape.dims, now.dims))
-      elements *= double(ceilDiv(size, parts[axes]));
-    return elements * double(shape.elementBytes);
+    return localBytes(tensor.shape, now) / (samples < 0 ? 1 : trips);
   };
   auto add = [&](cost::CallKind kind, double amount, Axes axes) {
     result.blocking += call(kind, amount, axes);
@@ -349,7 +341,7 @@ MoveCost GridCost::computeMove(const cost::TensorShape &shape,
                        : haloRows(dim);
     if (rows == 0)
       continue;
-    int64_t own = ceilDiv(shape.dims[d], parts[to.dims[d]]);
+    int64_t own = ceilDiv(tensor.shape.dims[d], parts[to.dims[d]]);
     double halo = bytes() * double(rows) / double(std::max<int64_t>(own, 1));
     // A latency is waited for; the rows come while the interior is computed.
     double latency = call(cost::CallKind::exchange, 1, to.dims[d]);
@@ -359,7 +351,7 @@ MoveCost GridCost::computeMove(const cost::TensorShape &shape,
         0.0, call(cost::CallKind::exchange, halo, to.dims[d]) - latency);
     result.bytes += halo;
   }
-  return result;
+  return {trips * result.blocking, trips * result.hidden, trips * result.bytes};
 }
 
 MoveCost GridCost::move(const Tensor &tensor, LayoutId from, LayoutId to,
@@ -373,7 +365,7 @@ MoveCost GridCost::move(const Tensor &tensor, LayoutId from, LayoutId to,
                          hasHalo ? int(index) : 0});
   if (isNew)
     it->second = computeMove(
-        tensor.shape, layouts[from], layouts[to],
+        tensor, layouts[from], layouts[to],
         hasHalo ? graph.signatures[signature].space->operands[index] : noMap);
   return it->second;
 }

@@ -8,7 +8,8 @@
 // What an operation costs under a split, and what it costs to bring a tensor
 // from one layout to another: the rules of dist/Layouts.h and Redistribution.h
 // with balanced parts only, on bits instead of attributes. Every answer is
-// computed once; a search asks millions of times.
+// computed once; a search asks millions of times. The seconds of the resulting
+// launches and collectives come from Analysis/Cost.
 //
 //===----------------------------------------------------------------------===//
 
@@ -108,16 +109,16 @@ public:
   MoveCost move(const Tensor &tensor, LayoutId from, LayoutId to, int signature,
                 unsigned index);
 
-  /// A gradient of `bytes` on every rank, partial over `axes`, combined in
-  /// buckets: small ones share their latency.
-  double allReduce(double bytes, Axes axes);
-  /// One call for a bucket of so many bytes.
-  double oneAllReduce(double bytes, Axes axes);
+  /// Bytes that a rank keeps of an activation: those of one micro-batch.
+  double savedBytes(const Tensor &tensor, LayoutId layout) const;
+
+  /// Seconds of a collective whose whole buffer has `bytes`.
+  double call(cost::CallKind kind, double bytes, Axes axes);
+  /// The same for a gradient, which shares the latency with others in a bucket.
+  double bucketedCall(cost::CallKind kind, double bytes, Axes axes);
   /// Seconds of computation that the call takes from a rank's node, where
   /// devices are CPUs.
   double cpuOf(cost::CallKind kind, double bytes, Axes axes);
-  /// All-gather of parts that are `bytes` together.
-  double allGather(double bytes, Axes axes);
   /// Seconds to stream `bytes` through a device's memory.
   double stream(double bytes) const;
 
@@ -131,9 +132,12 @@ private:
                    llvm::ArrayRef<LayoutId> operands) const;
   double secondsOf(const Signature &signature, const BitLayout &split,
                    unsigned fused);
-  MoveCost computeMove(const cost::TensorShape &shape, const BitLayout &from,
+  MoveCost computeMove(const Tensor &tensor, const BitLayout &from,
                        const BitLayout &to, const nn::TensorMap &map);
-  double call(cost::CallKind kind, double bytes, Axes axes);
+  double localBytes(const cost::TensorShape &shape,
+                    const BitLayout &layout) const;
+  /// Micro-batches of a rank, if the batch is sharded over `axes`; at least 1.
+  double microBatches(Axes axes) const;
 
   const StepGraph &graph;
   const cost::Machine &where;
@@ -143,7 +147,6 @@ private:
   /// cores others want as well, and its share of the cores.
   cost::Load load;
   double slowness = 1, coresOfRank = 0;
-  int64_t perNode = 1;
   std::vector<int64_t> parts;
   std::vector<BitLayout> layouts;
   llvm::StringMap<LayoutId> layoutIds;
@@ -151,7 +154,7 @@ private:
   std::unordered_map<Numbers, Evaluated, NumbersHash> evaluations;
   /// By shape, layouts, and the operand whose windows read neighbours' rows.
   llvm::DenseMap<std::tuple<int, LayoutId, LayoutId, int, int>, MoveCost> moves;
-  llvm::StringMap<double> calls;
+  llvm::DenseMap<std::tuple<cost::CallKind, uint64_t, Axes>, double> calls;
   std::map<Axes, cost::Placement> placements;
 };
 

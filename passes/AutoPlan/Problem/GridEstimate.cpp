@@ -6,13 +6,14 @@
 //===----------------------------------------------------------------------===//
 //
 // The estimate of a choice: what every operation and every gradient takes, then
-// two streams beside each other.
+// a sketch of the step for the simulator.
 //
 //===----------------------------------------------------------------------===//
 
+#include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/AutoPlan/Problem/GridProblem.h"
 #include "passes/Plan/SyncText.h"
-#include "llvm/ADT/StringMap.h"
+#include <numeric>
 
 using partita::dist::SyncMethod;
 using partita::search::Amounts;
@@ -42,21 +43,21 @@ SyncMethod GridProblem::syncOf(const search::Choice &choice,
   int sync = syncOfParameter[parameter];
   if (sync < 0)
     return fixedSync[parameter];
-  return syncs[sync].methods[choice[graph.numDecisions + sync]];
+  return graph.syncMethods[choice[graph.numDecisions + sync]];
 }
 
 Estimate GridProblem::estimate(const search::Choice &choice,
                                int64_t bucketBytes) {
   Layers layers;
   ChosenStep step = stepOf(choice, &layers);
-  layers.made.seconds = play(step, bucketBytes, &layers);
+  layers.made.seconds = simulate(step, bucketBytes, &layers);
   return std::move(layers.made);
 }
 
 double GridProblem::secondsOf(const search::Choice &choice,
                               int64_t bucketBytes) {
   ChosenStep step = stepOf(choice, nullptr);
-  return play(step, bucketBytes, nullptr);
+  return simulate(step, bucketBytes, nullptr);
 }
 
 /// The layer that a gradient is counted for.
@@ -76,15 +77,15 @@ GridProblem::ChosenStep GridProblem::stepOf(const search::Choice &choice,
   for (int decision = 0; decision < graph.numDecisions; ++decision)
     splits.push_back({options[decision][choice[decision]].split});
   ChosenStep step;
-  for (std::vector<double> *each : {&step.seconds, &step.blocked, &step.extra})
-    each->assign(graph.operations.size(), 0);
+  step.seconds.resize(graph.operations.size());
+  step.isBlocking.resize(graph.operations.size());
   plans.run(std::move(splits), [&](int index, const Evaluations &evaluations) {
     const Cost &one = evaluations.costs.front();
     // Rows of neighbours hide behind the interior as far as that lasts.
     double waits =
         one.moves.blocking + std::max(0.0, one.moves.hidden - one.seconds);
-    step.seconds[index] = one.seconds;
-    step.blocked[index] = waits;
+    step.seconds[index] = one.seconds + waits;
+    step.isBlocking[index] = waits > 0;
     if (!layers)
       return;
     LayerEstimate &layer = (*layers)[graph.operations[index].layer];
@@ -124,7 +125,7 @@ GridProblem::ChosenStep GridProblem::stepOf(const search::Choice &choice,
     one.seconds = known.cost.overlapped;
     one.update = known.cost.update;
     if (one.ready >= 0)
-      step.extra[one.ready] += known.cost.serial;
+      step.seconds[one.ready] += known.cost.serial;
     if (layers)
       describeGradient(one, known, *layers);
     step.pending.push_back(one);
@@ -141,8 +142,7 @@ void GridProblem::describeLayers(const search::Choice &choice,
         options[anchor.decision][choice[anchor.decision]];
     const Operation &operation = graph.operations[anchor.operation];
     layer.kernel = graph.signatures[operation.signature].kernel;
-    layer.split =
-        option.items.empty() ? "whole" : plan::printSplit(option.items);
+    layer.split = plan::printSplit(option.items);
     layer.roles = option.roles;
     layer.decision = anchor.decision;
   }
@@ -150,7 +150,7 @@ void GridProblem::describeLayers(const search::Choice &choice,
     const Table *layouts = plans.layoutsOf(int(i));
     if (!layouts || !takesMemory(tensor))
       continue;
-    double bytes = cost.localBytes(tensor.shape, layouts->values.front());
+    double bytes = cost.savedBytes(tensor, layouts->values.front());
     layers[graph.operations[tensor.producer].layer].memory += bytes;
     layers.made.memory += bytes;
   }
@@ -182,21 +182,28 @@ void GridProblem::describeGradient(const Pending &one, const KnownSync &known,
     layer.sync = plan::syncText(one.method, dist::Algorithm::automatic);
 }
 
+/// The collectives and updates of gradients that have `bytes` together.
+double GridProblem::bucketSeconds(llvm::ArrayRef<Pending> bucket,
+                                  double bytes) {
+  const Pending &first = bucket.front();
+  if (!first.isBucketed())
+    return first.seconds;
+  double seconds = 0;
+  if (auto work = dist::definitionOf(first.method)
+                      .work({bytes, cost.partsOf(first.axes)}))
+    for (auto [collective, size] : work->collectives)
+      seconds += cost.call(cost::callKindOf(collective), size, first.axes);
+  for (const Pending &member : bucket)
+    seconds += member.update;
+  return seconds;
+}
+
 /// The seconds of a step in the steady state. `layers` may be null.
-double GridProblem::play(ChosenStep &step, int64_t bucketBytes,
-                         Layers *layers) {
+double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
+                             Layers *layers) {
   std::vector<Pending> &pending = step.pending;
-  // In the order in which gradients become ready.
-  std::vector<size_t> order(pending.size());
-  for (size_t i = 0; i < order.size(); ++i)
-    order[i] = i;
-  llvm::stable_sort(order, [&](size_t a, size_t b) {
-    return pending[a].ready < pending[b].ready;
-  });
-  std::vector<size_t> byNeed = order;
-  llvm::stable_sort(byNeed, [&](size_t a, size_t b) {
-    return pending[a].need < pending[b].need;
-  });
+  llvm::stable_sort(pending,
+                    [](auto &a, auto &b) { return a.ready < b.ready; });
   if (bucketBytes <= 0) {
     double all = 0;
     for (const Pending &one : pending)
@@ -205,75 +212,51 @@ double GridProblem::play(ChosenStep &step, int64_t bucketBytes,
   }
   if (layers)
     layers->made.bucketBytes = bucketBytes;
-  // Three steps fill the pipeline.
-  double now = 0, comm = 0, began = 0;
-  for (int round = 0; round < 3; ++round) {
-    bool isLast = round == 2;
-    double begin = now;
-    size_t nextNeed = 0, nextReady = 0;
-    std::vector<size_t> bucket;
-    double filled = 0;
-    auto flush = [&] {
-      if (bucket.empty())
-        return;
-      comm = std::max(comm, now);
-      const Pending &first = pending[bucket.front()];
-      if (!first.isBucketed()) {
-        comm += first.seconds;
-      } else {
-        comm += cost.oneAllReduce(filled, first.axes);
-        for (size_t member : bucket)
-          comm += pending[member].update;
-      }
-      for (size_t member : bucket)
-        pending[member].done = comm;
-      bucket.clear();
-      filled = 0;
-    };
-    for (size_t i = 0; i < graph.operations.size(); ++i) {
-      for (;
-           nextNeed < byNeed.size() && pending[byNeed[nextNeed]].need <= int(i);
-           ++nextNeed) {
-        Pending &one = pending[byNeed[nextNeed]];
-        if (round == 0 || one.done <= now)
-          continue;
-        if (isLast && layers) {
-          (*layers)[layerOf(graph.parameters[one.parameter])].exposed +=
-              one.done - now;
-          layers->made.exposed += one.done - now;
-        }
-        now = one.done;
-      }
-      if (step.blocked[i] > 0) {
-        // One call after the other: what was issued before goes first.
-        double behind = std::max(comm - now, 0.0);
-        if (isLast && layers) {
-          (*layers)[graph.operations[i].layer].activations += behind;
-          layers->made.activations += behind;
-        }
-        now = comm = std::max(now, comm) + step.blocked[i];
-      }
-      now += step.seconds[i] + step.extra[i];
-      for (; nextReady < order.size() &&
-             pending[order[nextReady]].ready <= int(i);
-           ++nextReady) {
-        size_t member = order[nextReady];
-        const Pending &one = pending[member];
-        if (!bucket.empty() && (pending[bucket.front()].axes != one.axes ||
-                                pending[bucket.front()].method != one.method))
-          flush();
-        bucket.push_back(member);
-        filled += one.bytes;
-        if (filled >= double(bucketBytes) || !one.isBucketed())
-          flush();
-      }
+  std::partial_sum(step.seconds.begin(), step.seconds.end(),
+                   step.seconds.begin());
+  cost::StepSketch sketch(step.seconds);
+  // By transfer: the layer that waits for it, and whether that is a bucket.
+  std::vector<std::pair<const std::string *, bool>> waiters;
+  size_t first = 0, next = 0;
+  double filled = 0;
+  auto closeBucket = [&](int after) {
+    if (first == next)
+      return;
+    auto bucket = llvm::ArrayRef(pending).slice(first, next - first);
+    const Pending *urgent = llvm::min_element(
+        bucket, [](auto &a, auto &b) { return a.need < b.need; });
+    sketch.communicate(bucketSeconds(bucket, filled), after, urgent->need);
+    waiters.emplace_back(&layerOf(graph.parameters[urgent->parameter]), true);
+    first = next;
+    filled = 0;
+  };
+  int count = int(graph.operations.size());
+  for (int i = 0; i < count; ++i) {
+    // A reshard queues behind the buckets that were issued before it.
+    if (step.isBlocking[i] && (waiters.empty() || waiters.back().second)) {
+      sketch.drainBefore(i);
+      waiters.emplace_back(&graph.operations[i].layer, false);
     }
-    flush();
-    began = begin;
+    while (next < pending.size() && pending[next].ready <= i) {
+      const Pending &one = pending[next];
+      if (pending[first].axes != one.axes ||
+          pending[first].method != one.method)
+        closeBucket(i);
+      ++next;
+      filled += one.bytes;
+      if (filled >= double(bucketBytes) || !one.isBucketed())
+        closeBucket(i);
+    }
   }
-  // Steps are alike from the second one on: what the last one leaves on its way
-  // is what it found.
-  return now - began;
+  closeBucket(count - 1);
+  if (!layers)
+    return sketch.simulate();
+  return sketch.simulate([&](size_t transfer, double seconds) {
+    auto [name, isBucket] = waiters[transfer];
+    LayerEstimate &layer = (*layers)[*name];
+    (isBucket ? layer.exposed : layer.activations) += seconds;
+    (isBucket ? layers->made.exposed : layers->made.activations) += seconds;
+  });
 }
 
 void GridProblem::findNextBest(const search::Choice &choice, Estimate &made,
@@ -300,14 +283,11 @@ void GridProblem::findNextBest(const search::Choice &choice, Estimate &made,
     other[decision] = unsigned(best);
     double loss = secondsOf(other, bucketBytes) - made.seconds;
     const SplitOption &option = options[decision][best];
-    for (const Anchor &anchor : graph.anchors)
-      if (anchor.decision == decision)
-        for (LayerEstimate &layer : made.layers)
-          if (layer.layer == anchor.layer) {
-            layer.other =
-                option.items.empty() ? "whole" : plan::printSplit(option.items);
-            layer.loss = loss;
-          }
+    for (LayerEstimate &layer : made.layers)
+      if (layer.decision == decision) {
+        layer.other = plan::printSplit(option.items);
+        layer.loss = loss;
+      }
   }
 }
 

@@ -13,7 +13,6 @@
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/SyncText.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/JSON.h"
 #include <algorithm>
 #include <set>
 
@@ -73,125 +72,94 @@ GridProblem::GridProblem(const StepGraph &graph, const cost::Machine &machine,
 // Options
 //===----------------------------------------------------------------------===//
 
-void GridProblem::addOption(int decision, const SplitOption &option) {
-  for (const SplitOption &known : options[decision])
-    if (known.split == option.split)
-      return;
-  options[decision].push_back(option);
+SplitOption GridProblem::givenOption(const Operation &operation,
+                                     const plan::SplitItems &items) {
+  const nn::IterationSpace &space = *graph.spaceOf(operation);
+  BitLayout split;
+  split.dims.resize(space.dims.size(), 0);
+  std::vector<std::string> roles(shape().names.size(), "-");
+  for (const plan::SplitItem &item : items) {
+    int dim = plan::findDim(space, item.what);
+    for (auto [i, axis] : llvm::enumerate(shape().names))
+      if (dim >= 0 && llvm::is_contained(item.axes, axis)) {
+        split.dims[dim] |= Axes(1u << i);
+        roles[i] = roleName(space.dims[dim].role, space.dims[dim].kind);
+      }
+  }
+  return {cost.intern(split), items, roles};
+}
+
+/// Every axis is used for one dimension, or for none.
+std::vector<SplitOption> GridProblem::freeOptions(const Operation &operation) {
+  const nn::IterationSpace &space = *graph.spaceOf(operation);
+  std::vector<std::pair<int, std::string>> uses = {{-1, "-"}};
+  for (auto [i, dim] : llvm::enumerate(space.dims)) {
+    nn::DimRole role = dim.role;
+    for (auto [map, inherited] :
+         llvm::zip(space.results[0], graph.tensors[operation.results[0]].roles))
+      if (dim.role == nn::DimRole::none && map.dim == int(i))
+        role = inherited;
+    if (dim.kind == nn::DimKind::parallel || dim.kind == nn::DimKind::reduction)
+      if (dim.size > 1)
+        uses.emplace_back(i, roleName(role, dim.kind));
+  }
+  struct Partial {
+    BitLayout split;
+    std::vector<std::string> roles;
+    int rank = 0;
+    size_t batchShards = 1;
+  };
+  std::vector<Partial> legal(1);
+  legal.front().split.dims.resize(space.dims.size(), 0);
+  for (auto [axis, size] : llvm::enumerate(shape().sizes)) {
+    std::vector<Partial> shorter = std::exchange(legal, {});
+    for (const auto &[dim, role] : uses)
+      for (Partial made : shorter) {
+        if (dim >= 0 &&
+            space.dims[dim].size <
+                cost.partsOf(made.split.dims[dim] |= Axes(1u << axis)))
+          continue;
+        made.roles.push_back(role);
+        made.rank += rankOf(role);
+        made.batchShards *= role == "batch" ? size : 1;
+        legal.push_back(std::move(made));
+      }
+  }
+  // A list of micro-batch sizes has one for each batch shard.
+  auto differs = [&](const Partial &made) {
+    return made.batchShards != graph.microBatch.size();
+  };
+  if (graph.microBatch.size() > 1 && !llvm::all_of(legal, differs))
+    llvm::erase_if(legal, differs);
+  llvm::stable_sort(legal, [](auto &a, auto &b) { return a.rank < b.rank; });
+
+  std::vector<SplitOption> list;
+  for (const Partial &made : llvm::ArrayRef(legal).take_front(kMostOptions)) {
+    list.push_back({cost.intern(made.split), {}, made.roles});
+    for (auto [dim, axes] : llvm::zip(space.dims, made.split.dims)) {
+      plan::SplitItem item{dim.name, {}};
+      for (auto [i, axis] : llvm::enumerate(shape().names))
+        if (axes >> i & 1)
+          item.axes.push_back(axis);
+      if (axes != 0)
+        list.back().items.push_back(std::move(item));
+    }
+  }
+  return list;
 }
 
 void GridProblem::listOptions(const Constraints &constraints) {
   options.resize(graph.numDecisions);
-  const GridShape &grid = cost.shape();
-  std::vector<bool> isGiven(graph.numDecisions, false);
-  auto makeItems = [&](const nn::IterationSpace &space,
-                       const BitLayout &split) {
-    plan::SplitItems items;
-    for (auto [dim, axes] : llvm::zip(space.dims, split.dims)) {
-      if (axes == 0)
-        continue;
-      plan::SplitItem item;
-      item.what = dim.name;
-      for (size_t i = 0; i < grid.names.size(); ++i)
-        if (axes >> i & 1)
-          item.axes.push_back(grid.names[i]);
-      items.push_back(std::move(item));
-    }
-    return items;
-  };
-  for (const Anchor &anchor : graph.anchors) {
-    const Operation &operation = graph.operations[anchor.operation];
-    const nn::IterationSpace &space = *graph.spaceOf(operation);
-    std::optional<plan::SplitItems> given;
-    if (constraints.splitOf)
-      given = constraints.splitOf(anchor);
-    if (given) {
-      BitLayout split;
-      split.dims.resize(space.dims.size(), 0);
-      SplitOption option;
-      option.roles.assign(grid.names.size(), "-");
-      for (const plan::SplitItem &item : *given) {
-        int dim = plan::findDim(space, item.what);
-        if (dim < 0)
-          continue;
-        for (const std::string &axis : item.axes) {
-          auto at = llvm::find(grid.names, axis);
-          if (at == grid.names.end())
-            continue;
-          size_t i = size_t(at - grid.names.begin());
-          split.dims[dim] |= Axes(1u << i);
-          option.roles[i] =
-              roleName(space.dims[dim].role, space.dims[dim].kind);
-        }
-      }
-      option.split = cost.intern(split);
-      option.items = *given;
-      // What is said of one of several tied layers is said of all.
-      if (!isGiven[anchor.decision])
-        options[anchor.decision] = {option};
-      isGiven[anchor.decision] = true;
-      continue;
-    }
-    if (!options[anchor.decision].empty())
-      continue;
-    // Every axis is used for one dimension, or for none.
-    struct Candidate {
-      SplitOption option;
-      int rank = 0;
-    };
-    std::vector<Candidate> candidates;
-    std::vector<int> dims = {-1};
-    for (auto [i, dim] : llvm::enumerate(space.dims))
-      if ((dim.kind == nn::DimKind::parallel ||
-           dim.kind == nn::DimKind::reduction) &&
-          dim.size > 1)
-        dims.push_back(int(i));
-    size_t count = 1;
-    for (size_t i = 0; i < grid.sizes.size(); ++i)
-      count *= dims.size();
-    const llvm::SmallVector<nn::DimRole, 4> &tensorRoles =
-        graph.tensors[operation.results[0]].roles;
-    auto roleOf = [&](int dim) {
-      nn::DimRole role = space.dims[dim].role;
-      if (role == nn::DimRole::none)
-        for (auto [d, map] : llvm::enumerate(space.results[0]))
-          if (map.dim == dim)
-            role = tensorRoles[d];
-      return roleName(role, space.dims[dim].kind);
-    };
-    for (size_t number = 0; number < count; ++number) {
-      BitLayout split;
-      split.dims.resize(space.dims.size(), 0);
-      Candidate made;
-      size_t rest = number;
-      for (size_t i = 0; i < grid.sizes.size(); ++i) {
-        int dim = dims[rest % dims.size()];
-        rest /= dims.size();
-        std::string role = "-";
-        if (dim >= 0) {
-          split.dims[dim] |= Axes(1u << i);
-          role = roleOf(dim);
-        }
-        made.option.roles.push_back(role);
-        made.rank += rankOf(role);
-      }
-      bool isLegal = true;
-      for (auto [dim, axes] : llvm::zip(space.dims, split.dims))
-        isLegal &= axes == 0 || dim.size >= cost.partsOf(axes);
-      if (!isLegal)
-        continue;
-      made.option.split = cost.intern(split);
-      made.option.items = makeItems(space, split);
-      candidates.push_back(std::move(made));
-    }
-    llvm::stable_sort(candidates, [](const Candidate &a, const Candidate &b) {
-      return a.rank < b.rank;
-    });
-    if (candidates.size() > kMostOptions)
-      candidates.resize(kMostOptions);
-    for (const Candidate &candidate : candidates)
-      addOption(anchor.decision, candidate.option);
-  }
+  // What is said of one of several tied layers is said of all.
+  for (const Anchor &anchor : llvm::reverse(graph.anchors))
+    if (auto it = constraints.splits.find(anchor.layer);
+        it != constraints.splits.end())
+      options[anchor.decision] = {
+          givenOption(graph.operations[anchor.operation], it->second)};
+  for (const Anchor &anchor : graph.anchors)
+    if (options[anchor.decision].empty())
+      options[anchor.decision] =
+          freeOptions(graph.operations[anchor.operation]);
 }
 
 void GridProblem::listSyncs(const Constraints &constraints) {
@@ -199,13 +167,9 @@ void GridProblem::listSyncs(const Constraints &constraints) {
   fixedSync.assign(graph.parameters.size(), SyncMethod::all_reduce);
   std::map<std::vector<int64_t>, int> known;
   for (auto [i, parameter] : llvm::enumerate(graph.parameters)) {
-    std::optional<SyncMethod> given;
-    if (constraints.syncOf)
-      given = constraints.syncOf(
-          parameter,
-          parameter.anchor < 0 ? "" : graph.anchors[parameter.anchor].layer);
-    if (given) {
-      fixedSync[i] = *given;
+    auto given = constraints.syncs.find(parameter.name);
+    if (given != constraints.syncs.end()) {
+      fixedSync[i] = given->second;
       continue;
     }
     if (parameter.product < 0 || parameter.anchor < 0 || parameter.value < 0)
@@ -215,14 +179,8 @@ void GridProblem::listSyncs(const Constraints &constraints) {
     for (int64_t dim : graph.tensors[parameter.value].shape.dims)
       key.push_back(dim);
     auto [it, isNew] = known.try_emplace(key, int(syncs.size()));
-    if (isNew) {
-      syncs.push_back(
-          {{}, {SyncMethod::all_reduce, SyncMethod::factor_broadcast}});
-      if (!graph.isScaled)
-        syncs.back().methods.insert(syncs.back().methods.begin() + 1,
-                                    SyncMethod::parameter_server);
-    }
-    syncs[it->second].parameters.push_back(int(i));
+    if (isNew)
+      syncs.push_back(int(i));
     syncOfParameter[i] = it->second;
   }
 }
@@ -276,37 +234,23 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   const cost::TensorShape &shape = graph.tensors[parameter.gradient].shape;
   Axes axes = cost.layout(gradient).partial;
   double bytes = cost.localBytes(shape, gradient);
-  double ranks = double(cost.partsOf(axes));
+  const dist::SyncDefinition &definition = dist::definitionOf(method);
+  std::optional<dist::SyncWork> work =
+      definition.work({bytes, cost.partsOf(axes), factors.bytes});
+  if (!work)
+    return {kImpossible};
   // The update reads gradient, parameter and state, and writes the latter two.
-  double update = cost.stream(bytes * (3 + 2 * parameter.stateFactor));
-  SyncCost result;
-  switch (method) {
-  case SyncMethod::all_reduce:
-    result.serial = cost.cpuOf(cost::CallKind::all_reduce, bytes, axes);
-    result.update = update;
-    result.overlapped = cost.allReduce(bytes, axes) + result.update;
-    break;
-  case SyncMethod::parameter_server:
-    result.serial = cost.cpuOf(cost::CallKind::all_reduce, bytes, axes);
-    result.update = update / ranks;
-    result.overlapped = cost.allReduce(bytes, axes) + result.update;
-    break;
-  case SyncMethod::factor_broadcast:
-    if (axes == 0 || factors.bytes.empty()) {
-      result.serial = kImpossible;
-      break;
-    }
-    // Every rank computes the product over all samples.
-    result.serial = factors.seconds * (ranks - 1);
-    for (double factor : factors.bytes) {
-      result.overlapped += cost.allGather(factor * ranks, axes);
-      result.serial +=
-          cost.cpuOf(cost::CallKind::all_gather, factor * ranks, axes);
-    }
-    result.overlapped += update;
-    break;
+  double update =
+      work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor));
+  SyncCost made{factors.seconds * work->extraMatmuls, update, update};
+  for (auto [collective, size] : work->collectives) {
+    cost::CallKind kind = cost::callKindOf(collective);
+    made.serial += cost.cpuOf(kind, size, axes);
+    made.overlapped += definition.reducesGradient()
+                           ? cost.bucketedCall(kind, size, axes)
+                           : cost.call(kind, size, axes);
   }
-  return result;
+  return made;
 }
 
 void GridProblem::build() {
@@ -316,25 +260,21 @@ void GridProblem::build() {
     for (const SplitOption &option : list)
       splits.back().push_back(option.split);
   }
-  result = search::Problem();
-  for (int decision = 0; decision < graph.numDecisions; ++decision) {
-    search::Variable variable;
-    for (const Anchor &anchor : graph.anchors)
-      if (anchor.decision == decision) {
-        variable.name = anchor.layer;
-        break;
-      }
-    variable.options.resize(options[decision].size());
-    result.variables.push_back(std::move(variable));
-  }
+  result.variables.resize(graph.numDecisions);
+  for (const Anchor &anchor : llvm::reverse(graph.anchors))
+    result.variables[anchor.decision] = {
+        anchor.layer, std::vector<Amounts>(options[anchor.decision].size())};
+  const std::vector<SyncMethod> &methods = graph.syncMethods;
+  for (int first : syncs)
+    result.variables.push_back({"sync of " + graph.parameters[first].name,
+                                std::vector<Amounts>(methods.size())});
+
   // Operations that were evaluated together are counted together.
-  std::map<const Evaluations *, std::pair<int, double>> counts;
+  llvm::MapVector<const Evaluations *, double> counts;
   Walk walk(graph, cost);
   walk.run(std::move(splits),
-           [&](int operation, const Evaluations &evaluations) {
-             auto it = counts.try_emplace(&evaluations, operation, 0.0).first;
-             it->second.second += 1;
-           });
+           [&](int, const Evaluations &each) { counts[&each] += 1; });
+
   // Tables by the decisions they depend on.
   std::map<std::vector<int>, std::vector<Amounts>> tables;
   auto tableOf = [&](llvm::ArrayRef<int> decisions) -> std::vector<Amounts> & {
@@ -344,12 +284,7 @@ void GridProblem::build() {
       table.resize(walk.combinationsOf(decisions));
     return table;
   };
-  std::vector<std::pair<int, std::pair<const Evaluations *, double>>> ordered;
-  for (const auto &[evaluations, count] : counts)
-    ordered.push_back({count.first, {evaluations, count.second}});
-  llvm::sort(ordered, llvm::less_first());
-  for (const auto &[operation, entry] : ordered) {
-    const auto &[evaluations, count] = entry;
+  for (auto [evaluations, count] : counts) {
     std::vector<Amounts> &table = tableOf(evaluations->decisions);
     for (auto [amounts, one] : llvm::zip(table, evaluations->costs)) {
       amounts.serial += count * (one.seconds + one.moves.blocking);
@@ -363,14 +298,7 @@ void GridProblem::build() {
       continue;
     std::vector<Amounts> &amounts = tableOf(layouts->decisions);
     for (auto [amount, layout] : llvm::zip(amounts, layouts->values))
-      amount.memory += cost.localBytes(tensor.shape, layout);
-  }
-  for (size_t s = 0; s < syncs.size(); ++s) {
-    search::Variable variable;
-    const Parameter &first = graph.parameters[syncs[s].parameters.front()];
-    variable.name = "sync of " + first.name;
-    variable.options.resize(syncs[s].methods.size());
-    result.variables.push_back(std::move(variable));
+      amount.memory += cost.savedBytes(tensor, layout);
   }
   for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
     const Table *gradients = walk.layoutsOf(parameter.gradient);
@@ -416,8 +344,6 @@ void GridProblem::build() {
         (*own)[c].overlapped += sync.overlapped;
         continue;
       }
-      const std::vector<SyncMethod> &methods =
-          syncs[syncOfParameter[p]].methods;
       std::vector<int> key = withSync;
       key.push_back(variable);
       std::vector<Amounts> &joint = tables[key];
@@ -441,54 +367,32 @@ void GridProblem::build() {
           {unsigned(decisions[0]), unsigned(decisions[1]), amounts});
     }
   }
-  for (const cost::DeviceGroup &group : cost.machine().groups)
-    result.memoryLimit = std::min(result.memoryLimit, group.kind.memory);
+  result.memoryLimit = cost.machine().smallest().memory;
 }
 
 //===----------------------------------------------------------------------===//
 // Plan files
 //===----------------------------------------------------------------------===//
 
-std::string GridProblem::planText(const search::Choice &choice,
-                                  int64_t bucketBytes) const {
-  std::string text;
-  llvm::raw_string_ostream os(text);
-  llvm::json::OStream json(os, /*IndentSize=*/2);
-  const GridShape &grid = cost.shape();
-  json.object([&] {
-    json.attribute("version", 1);
-    json.attributeObject("grid", [&] {
-      for (auto [name, size] : llvm::zip(grid.names, grid.sizes))
-        json.attribute(name, size);
-    });
-    if (bucketBytes > 0)
-      json.attribute("bucket_bytes", bucketBytes);
-    if (!graph.rewrites.empty())
-      json.attribute("rewrites", graph.rewrites);
-    json.attributeObject("layers", [&] {
-      std::set<std::string> said;
-      for (const Anchor &anchor : graph.anchors) {
-        if (!said.insert(anchor.layer).second)
-          continue;
-        const SplitOption &option =
-            options[anchor.decision][choice[anchor.decision]];
-        json.attributeObject(anchor.layer, [&] {
-          json.attribute("split", option.items.empty()
-                                      ? "whole"
-                                      : plan::printSplit(option.items));
-        });
-      }
-    });
-    json.attributeObject("parameters", [&] {
-      for (size_t p = 0; p < graph.parameters.size(); ++p)
-        json.attributeObject(graph.parameters[p].name, [&] {
-          json.attribute("sync", plan::syncText(syncOf(choice, int(p)),
-                                                dist::Algorithm::automatic));
-        });
-    });
-  });
-  os << '\n';
-  return text;
+plan::PlanText GridProblem::planOf(const search::Choice &choice,
+                                   int64_t bucketBytes) const {
+  plan::PlanText made;
+  for (auto [name, size] : llvm::zip(shape().names, shape().sizes))
+    made.grid.axes.emplace_back(name, size);
+  made.bucketBytes = bucketBytes;
+  llvm::append_range(made.microBatch, graph.microBatch);
+  made.rewrites = graph.rewrites;
+  std::set<llvm::StringRef> said;
+  for (const Anchor &anchor : graph.anchors)
+    if (said.insert(anchor.layer).second)
+      made.layers.push_back(
+          {anchor.layer,
+           options[anchor.decision][choice[anchor.decision]].items,
+           {}});
+  for (auto [p, parameter] : llvm::enumerate(graph.parameters))
+    made.parameters.push_back(
+        {parameter.name, plan::SyncChoice{syncOf(choice, int(p))}, {}, {}});
+  return made;
 }
 
 } // namespace partita::planner

@@ -17,10 +17,10 @@
 #ifndef PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDPROBLEM_H
 #define PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDPROBLEM_H
 
-#include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "passes/AutoPlan/Problem/Walk.h"
 #include "passes/AutoPlan/Solver/Solvers.h"
-#include "passes/Plan/SplitText.h"
+#include "passes/Plan/PlanWriter.h"
 #include <functional>
 #include <optional>
 
@@ -28,12 +28,10 @@ namespace partita::planner {
 
 /// What a user has said already.
 struct Constraints {
-  /// The split of a layer; nothing where it is free.
-  std::function<std::optional<plan::SplitItems>(const Anchor &)> splitOf;
-  /// The method of a parameter that this layer reads; nothing where it is free.
-  std::function<std::optional<dist::SyncMethod>(const Parameter &,
-                                                llvm::StringRef layer)>
-      syncOf;
+  /// By layer.
+  llvm::StringMap<plan::SplitItems> splits;
+  /// By parameter.
+  llvm::StringMap<dist::SyncMethod> syncs;
 };
 
 /// An option of an anchor.
@@ -100,9 +98,9 @@ public:
   /// `roles` (one for each axis), as uniform grids do.
   search::Choice uniform(llvm::ArrayRef<std::string> roles) const;
 
-  /// Plays a step: computation in order, gradients in buckets beside it, the
-  /// next step's layers waiting for their parameters. `bucketBytes`: from which
-  /// a bucket is closed; 0: as the schedule chooses it, an eighth of all
+  /// Simulates a step: computation in order, gradients in buckets beside it,
+  /// the next step's layers waiting for their parameters. `bucketBytes`: from
+  /// which a bucket is closed; 0: as the schedule chooses it, an eighth of all
   /// gradients within bounds.
   Estimate estimate(const search::Choice &choice, int64_t bucketBytes = 0);
   /// The seconds of that estimate alone, for those who try many plans.
@@ -115,15 +113,11 @@ public:
   /// How the parameter is combined under a choice, if it has to be.
   dist::SyncMethod syncOf(const search::Choice &choice, int parameter) const;
 
-  /// The plan file that makes the compiler take this choice.
-  std::string planText(const search::Choice &choice,
-                       int64_t bucketBytes = 0) const;
+  /// The decisions that a choice stands for.
+  plan::PlanText planOf(const search::Choice &choice,
+                        int64_t bucketBytes = 0) const;
 
 private:
-  struct SyncDecision {
-    std::vector<int> parameters;
-    std::vector<dist::SyncMethod> methods;
-  };
   struct SyncCost {
     double serial = 0, overlapped = 0;
     /// What of `overlapped` is not the call of a bucket.
@@ -144,15 +138,16 @@ private:
     int ready = 0, need = 0;
     Axes axes = 0;
     dist::SyncMethod method = dist::SyncMethod::all_reduce;
-    double seconds = 0, update = 0, bytes = 0, done = 0;
+    double seconds = 0, update = 0, bytes = 0;
     bool isBucketed() const {
-      return method != dist::SyncMethod::factor_broadcast;
+      return dist::definitionOf(method).reducesGradient();
     }
   };
-  /// A step under one choice. By operation: its seconds, those that it waits
-  /// for activations, and those that combining gradients takes from it.
+  /// A step under one choice.
   struct ChosenStep {
-    std::vector<double> seconds, blocked, extra;
+    /// By operation: its time on the compute stream, and whether it reshards.
+    std::vector<double> seconds;
+    std::vector<bool> isBlocking;
     std::vector<Pending> pending;
   };
   /// What a parameter cost last, and what that was for.
@@ -165,14 +160,17 @@ private:
   class Layers;
 
   ChosenStep stepOf(const search::Choice &choice, Layers *layers);
-  double play(ChosenStep &step, int64_t bucketBytes, Layers *layers);
+  double bucketSeconds(llvm::ArrayRef<Pending> bucket, double bytes);
+  double simulate(ChosenStep &step, int64_t bucketBytes, Layers *layers);
   void describeLayers(const search::Choice &choice, Layers &layers) const;
   void describeGradient(const Pending &one, const KnownSync &known,
                         Layers &layers) const;
   const std::string &layerOf(const Parameter &parameter) const;
 
   void listOptions(const Constraints &constraints);
-  void addOption(int decision, const SplitOption &option);
+  SplitOption givenOption(const Operation &operation,
+                          const plan::SplitItems &items);
+  std::vector<SplitOption> freeOptions(const Operation &operation);
   void listSyncs(const Constraints &constraints);
   void build();
   bool takesMemory(const Tensor &tensor) const;
@@ -183,7 +181,8 @@ private:
   const StepGraph &graph;
   GridCost cost;
   std::vector<std::vector<SplitOption>> options;
-  std::vector<SyncDecision> syncs;
+  /// The first parameter of each sync decision.
+  std::vector<int> syncs;
   /// The sync decision of a parameter, or -1; its method where it has none.
   std::vector<int> syncOfParameter;
   std::vector<dist::SyncMethod> fixedSync;

@@ -148,6 +148,28 @@ double quickBound(const search::Problem &problem) {
   return sum.seconds();
 }
 
+/// The solver's bound holds for estimates only: fusion makes a scheduled step
+/// shorter than the sum of its operations. This one counts only the work that
+/// no pass removes.
+double lowerBoundOf(const StepGraph &graph, const cost::Machine &machine,
+                    int64_t ranks) {
+  std::vector<double> least(graph.signatures.size(), HUGE_VAL);
+  for (auto [seconds, each] : llvm::zip(least, graph.signatures)) {
+    if (!cost::isContraction(each.kernel)) {
+      seconds = 0;
+      continue;
+    }
+    cost::LaunchShape shape = cost::launchShape(each.kernel, each.operands,
+                                                each.results, each.attributes);
+    for (const cost::DeviceGroup &group : machine.groups)
+      seconds = std::min(seconds, cost::unavoidableSeconds(shape, group.kind));
+  }
+  double sum = 0;
+  for (const Operation &operation : graph.operations)
+    sum += least[operation.signature];
+  return sum / double(ranks);
+}
+
 /// Every use of the axes that is the same for all layers.
 void tryUniform(const std::shared_ptr<GridProblem> &problem,
                 int64_t bucketBytes, Candidate &dataParallel,
@@ -205,7 +227,9 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
     int64_t batch = int64_t(double(graph.batch) *
                             (limit - estimate.persistent) / activations);
     if (batch > 0) {
-      text += "--batch " + std::to_string(batch);
+      text += graph.microBatch.empty()
+                  ? "--batch " + std::to_string(batch) + ", or --micro-batch"
+                  : "a smaller --micro-batch";
       sep = ", or ";
     }
   }
@@ -226,8 +250,7 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
       return text + sep + std::to_string(ranks) + " ranks of such devices (" +
              bytesText(least) + " on each)";
     }
-  return text + (sep.empty() ? "devices with more memory"
-                             : sep + "devices with more memory");
+  return text + sep + "devices with more memory";
 }
 
 } // namespace
@@ -253,12 +276,12 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
                     const PlannerOptions &options) {
   Clock::time_point begin = Clock::now();
   PlanResult result;
-  int64_t perNode = 1;
-  for (const cost::DeviceGroup &group : machine.groups)
-    perNode = std::max(perNode, group.devices);
-  std::vector<GridShape> grids = options.grid
-                                     ? std::vector<GridShape>{*options.grid}
-                                     : gridsOf(options.ranks, perNode);
+  std::vector<GridShape> grids =
+      options.grid ? std::vector<GridShape>{*options.grid}
+                   : gridsOf(options.ranks, machine.devicesOfNode());
+  // A micro-batch size for every rank leaves only data parallelism.
+  if (int64_t(graph.microBatch.size()) == options.ranks)
+    grids.resize(1);
   result.grids = int(grids.size());
   // Most of a short search is pricing options, which grids do not share.
   std::vector<std::shared_ptr<GridProblem>> problems(grids.size());
@@ -279,12 +302,10 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
   Candidate best;
   double known =
       uniform.grid && uniform.fits ? uniform.estimate.seconds : HUGE_VAL;
-  result.lowerBound = HUGE_VAL;
+  double solverBound = HUGE_VAL;
   for (auto [bound, index] : order) {
-    if (bound >= known) {
-      result.lowerBound = std::min(result.lowerBound, bound);
-      continue;
-    }
+    if (bound >= known)
+      break;
     const std::shared_ptr<GridProblem> &problem = problems[index];
     search::EliminationOptions limits = limitsOf(problem->problem(), grids);
     search::Solution solution =
@@ -292,9 +313,10 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
     Candidate ofGrid = makeCandidate("searched", problem, solution.choice,
                                      options.bucketBytes);
     if (solution.status != search::Status::doesNotFit) {
-      if (solution.lowerBound < result.lowerBound)
-        result.how = solution.how;
-      result.lowerBound = std::min(result.lowerBound, solution.lowerBound);
+      if (solution.lowerBound < solverBound)
+        result.how = llvm::formatv("{0}, within {1:F1} % of its optimum",
+                                   solution.how, 100 * solution.gap());
+      solverBound = std::min(solverBound, solution.lowerBound);
       // Where even two busy streams are too slow, one is, too.
       if (solution.lowerBound < known) {
         Candidate other =
@@ -329,7 +351,7 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
     if (isBetter(baseline, best))
       best = baseline;
   }
-  result.lowerBound = std::min(result.lowerBound, best.estimate.seconds);
+  result.lowerBound = lowerBoundOf(graph, machine, options.ranks);
   if (dataParallel.grid && dataParallel.fits && best.fits &&
       dataParallel.estimate.seconds <=
           best.estimate.seconds * (1 + options.worthwhile))
@@ -377,8 +399,7 @@ std::vector<Alternative> alternativesOf(const StepGraph &graph,
       if (isBetter(same, candidate))
         candidate = same;
     }
-    made.split =
-        options[i].items.empty() ? "whole" : plan::printSplit(options[i].items);
+    made.split = plan::printSplit(options[i].items);
     for (const LayerEstimate &estimate : candidate.estimate.layers)
       if (estimate.layer == layer)
         made.sync = estimate.sync;

@@ -53,15 +53,16 @@ struct Candidate {
 
   /// The best that is known of a step.
   double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
-  std::string planText() const { return grid->planText(choice, bucketBytes); }
+  plan::PlanText plan() const { return grid->planOf(choice, bucketBytes); }
+  std::string planText() const { return plan::planAsJson(plan()); }
 };
 
 struct PlanResult {
   Candidate chosen;
   /// Plans that people make by hand, and the best of every other grid.
   std::vector<Candidate> baselines, others;
-  /// No plan of those that the search knows has fewer seconds of computation
-  /// and communication on the busier stream.
+  /// No plan on so many ranks has a shorter simulated step: the time of the
+  /// matmuls and convolutions alone, divided evenly.
   double lowerBound = 0;
   /// How the solver came to its answer.
   std::string how;

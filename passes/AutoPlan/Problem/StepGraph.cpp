@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Problem/StepGraph.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
@@ -29,14 +30,6 @@ namespace {
 /// Rounds in which anchors look at their neighbours before they are tied: two
 /// anchors are one decision where everything within this distance is alike.
 constexpr int kTieDistance = 3;
-
-cost::TensorShape shapeOf(Value value) {
-  RankedTensorType type = nn::tensorType(value);
-  cost::TensorShape shape;
-  shape.dims.assign(type.getShape().begin(), type.getShape().end());
-  shape.elementBytes = (type.getElementTypeBitWidth() + 7) / 8;
-  return shape;
-}
 
 bool isDecision(mlir::Operation *op) {
   // A transposed convolution is the gradient of one, going forward.
@@ -72,9 +65,13 @@ public:
 private:
   int add(Value value) {
     Tensor tensor;
-    tensor.shape = shapeOf(value);
+    tensor.shape = cost::tensorShapeOf(value);
+    if (std::optional<nn::Factor> samples = batches.of(value))
+      tensor.batchDim = samples->dim;
     tensor.shapeNumber =
-        shapes.try_emplace(value.getType(), int(shapes.size())).first->second;
+        shapes
+            .try_emplace({value.getType(), tensor.batchDim}, int(shapes.size()))
+            .first->second;
     numbers[value] = int(graph.tensors.size());
     graph.tensors.push_back(std::move(tensor));
     return int(graph.tensors.size()) - 1;
@@ -162,13 +159,13 @@ private:
     plan::assignBatchRole(space, batches.inLoopsOf(op));
     made.space = std::make_shared<const nn::IterationSpace>(std::move(space));
     for (Value operand : op->getOperands())
-      made.operands.push_back(shapeOf(operand));
+      made.operands.push_back(cost::tensorShapeOf(operand));
     for (const nn::TensorMap &map : made.space->operands)
       made.hasHalo.push_back(llvm::any_of(map, [](const nn::DimMap &dim) {
         return dim.dim >= 0 && haloRows(dim) > 0;
       }));
     for (Value result : op->getResults())
-      made.results.push_back(shapeOf(result));
+      made.results.push_back(cost::tensorShapeOf(result));
     made.attributes = op->getAttrDictionary();
     made.isPointwise = isa<nn::PointwiseOpInterface>(op);
     made.isSilent = isa<nn::ReshapeOp, nn::ConstantOp, nn::BroadcastOp>(op);
@@ -225,8 +222,7 @@ private:
   // Anchors
   //===--------------------------------------------------------------------===//
 
-  /// The anchors that a forward tensor comes from, at most two: more do not
-  /// change what is asked.
+  /// Follows which anchors each forward tensor comes from.
   void findAnchors() {
     std::vector<SmallVector<int, 2>> origins(graph.tensors.size());
     for (auto [i, operation] : llvm::enumerate(graph.operations)) {
@@ -235,7 +231,7 @@ private:
       SmallVector<int, 2> from;
       for (int operand : operation.operands)
         for (int origin : origins[operand])
-          if (!llvm::is_contained(from, origin) && from.size() < 2)
+          if (!llvm::is_contained(from, origin))
             from.push_back(origin);
       bool isJoin = from.size() > 1 && isBig(operation) &&
                     graph.signatures[operation.signature].isPointwise;
@@ -244,8 +240,8 @@ private:
         Anchor anchor;
         anchor.operation = int(i);
         anchor.layer = operation.layer;
-        anchor.isJoin = !isDecision(sources[i]);
         graph.anchors.push_back(std::move(anchor));
+        before.emplace_back(from.begin(), from.end());
         from = {operation.anchor};
       }
       for (int result : operation.results)
@@ -257,7 +253,7 @@ private:
   void findRoles() {
     for (Tensor &tensor : graph.tensors) {
       tensor.roles.assign(tensor.shape.dims.size(), nn::DimRole::none);
-      if (tensor.batchDim >= 0)
+      if (tensor.batchDim >= 0 && tensor.producer < 0)
         tensor.roles[tensor.batchDim] = nn::DimRole::batch;
     }
     for (const Operation &operation : graph.operations) {
@@ -344,7 +340,7 @@ private:
       colours[i] =
           ties ? uint64_t(graph.operations[anchor.operation].signature) + 1
                : uint64_t(i) + 1;
-    std::vector<SmallVector<int>> before = neighbours(), after(count);
+    std::vector<SmallVector<int>> after(count);
     for (auto [i, list] : llvm::enumerate(before))
       for (int other : list)
         after[other].push_back(int(i));
@@ -373,38 +369,17 @@ private:
     graph.numDecisions = int(decisions.size());
   }
 
-  /// The anchors whose values an anchor reads, directly or through operations
-  /// that follow.
-  std::vector<SmallVector<int>> neighbours() const {
-    std::vector<SmallVector<int>> result(graph.anchors.size());
-    std::vector<SmallVector<int, 4>> origins(graph.tensors.size());
-    for (const Operation &operation : graph.operations) {
-      if (!operation.isForward)
-        break;
-      SmallVector<int, 4> from;
-      for (int operand : operation.operands)
-        for (int origin : origins[operand])
-          if (!llvm::is_contained(from, origin))
-            from.push_back(origin);
-      if (operation.anchor >= 0) {
-        result[operation.anchor].assign(from.begin(), from.end());
-        from = {operation.anchor};
-      }
-      for (int tensor : operation.results)
-        origins[tensor] = from;
-    }
-    return result;
-  }
-
   func::FuncOp step;
   mlir::Operation *loss;
   nn::BatchFactors batches;
   StepGraph graph;
   llvm::DenseMap<Value, int> numbers;
-  llvm::DenseMap<Type, int> shapes;
+  llvm::DenseMap<std::pair<Type, int>, int> shapes;
   std::map<std::string, int> variables;
   std::map<std::vector<const void *>, int> signatures;
   std::vector<mlir::Operation *> sources, updates;
+  /// The anchors that each anchor reads, directly or through followers.
+  std::vector<SmallVector<int>> before;
 };
 
 } // namespace
@@ -428,7 +403,12 @@ StepGraph readStep(ModuleOp module, bool ties) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
   StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
   graph.rewrites = simplify::rewritesOf(module);
-  graph.isScaled = module->hasAttr(nn::kLossScaleAttr);
+  if (auto sizes =
+          module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))
+    llvm::append_range(graph.microBatch, sizes.asArrayRef());
+  for (const dist::SyncDefinition *each : dist::syncDefinitions())
+    if (each->isSearched(module))
+      graph.syncMethods.push_back(each->method);
   return graph;
 }
 

@@ -19,9 +19,10 @@
 #ifndef PARTITA_PASSES_AUTOPLAN_PROBLEM_STEPGRAPH_H
 #define PARTITA_PASSES_AUTOPLAN_PROBLEM_STEPGRAPH_H
 
+#include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/IterationSpace.h"
 #include "mlir/IR/BuiltinOps.h"
-#include "passes/Analysis/Cost/LaunchShape.h"
+#include "passes/Analysis/Cost/OpCost.h"
 #include <memory>
 #include <string>
 #include <vector>
@@ -30,13 +31,13 @@ namespace partita::planner {
 
 struct Tensor {
   cost::TensorShape shape;
-  /// Tensors of equal shapes have equal numbers.
+  /// Tensors of equal shapes and batch dimensions have equal numbers.
   int shapeNumber = 0;
   /// The operation that makes it; -1 for arguments of the step.
   int producer = -1;
   /// Of a parameter's, a statistic's or an optimizer state's value: which.
   int variable = -1;
-  /// The dimension of the samples of an argument; -1 for none.
+  /// The dimension that has the samples; -1 for none.
   int batchDim = -1;
   /// Made of constants alone, so that each user makes its own.
   bool isGenerated = false;
@@ -112,10 +113,8 @@ struct Parameter {
 
 struct Anchor {
   int operation = -1;
-  /// The ONNX node, and whether a plan names it by the dimensions of a
-  /// point-wise operation.
+  /// The ONNX node.
   std::string layer;
-  bool isJoin = false;
   /// Anchors with the same number are one decision: operations of the same
   /// kind, sizes and neighbourhood, as in repeated blocks.
   int decision = 0;
@@ -131,8 +130,11 @@ struct StepGraph {
   /// Operations of the module's step, for reports.
   int numOperations = 0;
   int64_t batch = 0;
-  /// Whether the loss is scaled, so that no owner may update alone.
-  bool isScaled = false;
+  /// Samples per micro-step, for all batch shards or for each; empty without
+  /// accumulation.
+  llvm::SmallVector<int64_t> microBatch;
+  /// The methods that the search may choose, the default first.
+  std::vector<dist::SyncMethod> syncMethods;
   /// For the plan file; see Simplify/Rewrites.h.
   std::string rewrites;
 

@@ -443,6 +443,13 @@ Solution Elimination::solveForMemory() {
 
 } // namespace
 
+double Solution::gap() const {
+  double seconds = amounts.seconds();
+  if (!(seconds > 0))
+    return 0;
+  return std::clamp((seconds - lowerBound) / seconds, 0.0, 1.0);
+}
+
 static Solution refused(const std::string &why) {
   Solution solution;
   solution.how = "no problem: " + why;

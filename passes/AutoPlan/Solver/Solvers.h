@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Three solvers of the same problem, and the check of what they give.
+// The least seconds, or the least memory, of a problem.
 //
 //===----------------------------------------------------------------------===//
 
@@ -45,11 +45,6 @@ struct Solution {
   double gap() const;
 };
 
-/// Tries every choice: the reference for small problems. Of plans with equal
-/// seconds the first in lexicographic order is taken. Refuses more than `most`
-/// choices.
-Solution solveExhaustively(const Problem &problem, uint64_t most = 1u << 22);
-
 /// Eliminates variables one after the other, cheapest table first. One amount
 /// of three, each at a price, is minimised exactly, which bounds all plans; the
 /// best prices rule most options out; what is left is eliminated with frontiers
@@ -71,22 +66,11 @@ struct EliminationOptions {
 Solution solveByElimination(const Problem &problem,
                             const EliminationOptions &options = {});
 
-/// Beam search in an order that keeps the number of open edges small, with the
-/// bound of a relaxation (every variable and every edge takes its own best).
-/// Optimal where nothing fell off the beam.
-Solution solveByBeam(const Problem &problem, unsigned width = 256);
-
 /// The plan that needs the least memory; of those, one with few seconds. It is
 /// exact where `memoryBound` equals its memory, which it does unless a table
 /// grows too large. The status is never optimal, since that speaks of seconds.
 Solution solveForMemory(const Problem &problem,
                         const EliminationOptions &options = {});
-
-/// "" or what is wrong with a solution: a choice that is none, amounts that are
-/// not those of the choice, more memory than allowed, a bound that the solution
-/// or another option of one of its variables beats, a status that says more
-/// than the numbers do.
-std::string verify(const Problem &problem, const Solution &solution);
 
 } // namespace partita::search
 

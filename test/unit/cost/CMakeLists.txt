@@ -4,10 +4,11 @@ if(TARGET PartitaCost)
     CalibrationTest.cpp
     CurvesTest.cpp
     FormulasTest.cpp
+    KernelsTest.cpp
     MachineTest.cpp
     MemoryCurveTest.cpp
     OffersTest.cpp
     SimulatorTest.cpp
     WhatIfTest.cpp
-    LINK PartitaCost)
+    LINK PartitaCalibration PartitaSimulator)
 endif()

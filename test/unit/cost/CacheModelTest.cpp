@@ -12,8 +12,8 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/MLIRContext.h"
 #include "mlir/Parser/Parser.h"
-#include "passes/Analysis/Cost/Curves.h"
-#include "passes/Analysis/Cost/ProgramCost.h"
+#include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
 #include "gtest/gtest.h"
 #include <cmath>
 

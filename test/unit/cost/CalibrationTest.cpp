@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/Calibration.h"
+#include "passes/Analysis/Calibration/Calibration.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;
@@ -114,7 +114,7 @@ TEST(Calibration, RefusesWhatIsWrongWithItsPlace) {
                   "calls: found nothing, expected a list"));
   EXPECT_TRUE(has(errorOf("[]"), "found no object"));
   EXPECT_TRUE(has(errorOf("{\"calibration\": 1"), "this is no JSON: [1:"));
-  EXPECT_TRUE(has(errorOf(std::string(100000, '[')), "more than 16 deep"));
+  EXPECT_TRUE(has(errorOf(std::string(100000, '[')), "deeper than 16"));
   EXPECT_TRUE(has(errorOf(std::string(33 << 20, ' ')), "at most 32 MiB"));
   // Brackets in a text are no nesting.
   std::string error;

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/Curves.h"
-#include "passes/Analysis/Cost/Kriging.h"
+#include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Calibration/Kriging.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

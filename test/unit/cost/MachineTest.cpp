@@ -5,11 +5,12 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Machine/MachineAttribute.h"
 #include "mlir/IR/Verifier.h"
 #include "mlir/Parser/Parser.h"
+#include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Analysis/Cost/CallCost.h"
-#include "passes/Analysis/Cost/Curves.h"
-#include "passes/Analysis/Cost/MachineAttribute.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"

@@ -5,13 +5,15 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/MemoryCurve.h"
+#include "passes/Analysis/Simulator/MemoryCurve.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/MLIRContext.h"
 #include "mlir/Parser/Parser.h"
+#include "passes/Analysis/Cost/OpCost.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
 #include "gtest/gtest.h"
 
 using namespace mlir;
@@ -92,6 +94,41 @@ TEST_F(MemoryCurveOf, ThePeakCountsAPlaceOnce) {
   ASSERT_EQ(names.size(), 3u);
   EXPECT_EQ(names[2], "x");
   EXPECT_EQ(curve.atPeak[2].purpose, "input");
+}
+
+TEST_F(MemoryCurveOf, AccumulationTakesLongerAndNoMoreMemory) {
+  Machine machine = nominalMachine(1, DeviceType::cuda);
+  double once = simulate(simulationOf(*module, machine)).stepSeconds;
+  func::FuncOp micro = module->lookupSymbol<func::FuncOp>("step_c0").clone();
+  micro.setName("accumulate_c0");
+  spmd::setPhase(micro, spmd::Phase::accumulate);
+  micro->setAttr(spmd::kTripsAttr, Builder(&context).getI64IntegerAttr(9));
+  module->push_back(micro);
+  classes = simulationOf(*module, machine);
+  simulation = simulate(classes);
+  EXPECT_NEAR(simulation.stepSeconds / once, 10, 1e-9);
+  std::vector<int> peaks;
+  for (const MemoryStep &step :
+       memoryCurveOf(*module, classes, simulation, 0).steps) {
+    EXPECT_LE(step.bytes, 320);
+    if (step.bytes == 320)
+      peaks.push_back(int(step.at / once + 0.01));
+  }
+  // The first trip, the later ones, and the step.
+  EXPECT_EQ(peaks, (std::vector<int>{0, 1, 9}));
+}
+
+TEST_F(MemoryCurveOf, WhatHasNoCostIsAnError) {
+  module->walk([](spmd::LaunchOp launch) { launch.setKernel("nn.new"); });
+  EXPECT_EQ(
+      simulate(simulationOf(*module, nominalMachine(1, DeviceType::cpu))).error,
+      "the kernel 'nn.new' has no cost");
+  context.allowUnregisteredDialects();
+  module = parseSourceString<ModuleOp>(
+      "func.func @f() { %0 = \"new.op\"() : () -> tensor<2xf32> return }",
+      &context);
+  ScopedDiagnosticHandler quiet(&context, [](Diagnostic &) {});
+  EXPECT_TRUE(failed(verifyCosts(*module)));
 }
 
 TEST_F(MemoryCurveOf, ClassesThatAreNotThereHaveNothing) {

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/Offers.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

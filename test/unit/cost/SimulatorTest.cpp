@@ -5,10 +5,11 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/Simulator.h"
+#include "passes/Analysis/Simulator/Simulator.h"
 #include "passes/Analysis/Cost/CallCost.h"
-#include "passes/Analysis/Cost/ProgramCost.h"
-#include "passes/Analysis/Cost/Shares.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Analysis/Simulator/Shares.h"
+#include "passes/Analysis/Simulator/StepSketch.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;
@@ -65,6 +66,60 @@ TEST(Simulator, AWaitExposesTheCall) {
   EXPECT_DOUBLE_EQ(found.calls[0].exposed, 2);
   // 100 bytes in 2 s.
   EXPECT_DOUBLE_EQ(found.networkPeak, 50);
+}
+
+TEST(Simulator, TripsCountInTimeAndTraffic) {
+  SimClass program{"c0",
+                   2,
+                   {launch(kCompute, 3), mark(kRecord, kCompute, 0),
+                    mark(kWait, kComm, 0), call("halo", 2, 100),
+                    mark(kRecord, kComm, 1), mark(kWait, kCompute, 1),
+                    launch(kCompute, 4)}};
+  program.tripEnd = 6;
+  for (int64_t trips : {1, 2, 1000000}) {
+    program.trips = trips;
+    Simulation found = simulate({program});
+    ASSERT_EQ(found.error, "");
+    EXPECT_DOUBLE_EQ(found.stepSeconds, 5.0 * trips + 4);
+    EXPECT_DOUBLE_EQ(found.utilisation[0] * found.stepSeconds, 3.0 * trips + 4);
+    EXPECT_EQ(found.calls.at(0).calls, trips);
+    EXPECT_DOUBLE_EQ(found.calls[0].bytes, 100.0 * trips);
+    EXPECT_DOUBLE_EQ(found.exposedSeconds(), 2.0 * trips);
+    EXPECT_LE(found.spans.size(), 5u);
+  }
+}
+
+TEST(Simulator, ClassesHaveTheirOwnTrips) {
+  SimClass fast{"c0",
+                1,
+                {launch(kCompute, 1), mark(kRecord, kCompute, 0),
+                 mark(kWait, kComm, 0), call("sum", 2, 100),
+                 mark(kRecord, kComm, 1), mark(kWait, kCompute, 1)}};
+  fast.tripEnd = 1;
+  fast.trips = 5;
+  SimClass slow = fast;
+  slow.step[0].seconds = 3;
+  slow.trips = 2;
+  Simulation found = simulate({fast, slow});
+  EXPECT_DOUBLE_EQ(found.stepSeconds, 8);
+  EXPECT_EQ(found.utilisation, (std::vector<double>{5.0 / 8, 6.0 / 8}));
+  EXPECT_EQ(found.calls.at(0).calls, 1);
+}
+
+// A transfer of 3 s follows the last of three operations of 1 s.
+TEST(Simulator, ASketchWaitsWhereATransferIsNeeded) {
+  std::vector<double> ends = {1, 2, 3};
+  for (int need : {0, 1, 2}) {
+    StepSketch sketch(ends), drained(ends);
+    sketch.communicate(3, /*after=*/2, need);
+    double waited = 0;
+    EXPECT_EQ(sketch.simulate([&](size_t, double s) { waited += s; }),
+              6 - need);
+    EXPECT_EQ(waited, 3 - need);
+    drained.drainBefore(need);
+    drained.communicate(3, /*after=*/2);
+    EXPECT_EQ(drained.simulate(), 6 - need);
+  }
 }
 
 // The same, but the next step waits before its last second: two of three

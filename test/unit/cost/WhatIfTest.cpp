@@ -5,9 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Analysis/Cost/WhatIf.h"
+#include "passes/Analysis/Simulator/WhatIf.h"
 
-#include "passes/Analysis/Cost/Offers.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;

@@ -132,10 +132,8 @@ TEST_F(PlannerTest, ActivationsTravelWhereFeaturesAreSplit) {
   // fc1 by its outputs, fc2 by its inputs: no value moves between them, the
   // result of fc2 is a sum over two ranks.
   Constraints constraints;
-  constraints.splitOf =
-      [](const Anchor &anchor) -> std::optional<plan::SplitItems> {
-    return plan::SplitItems{{anchor.layer == "fc1" ? "n" : "k", {"pr"}}};
-  };
+  constraints.splits["fc1"] = {{"n", {"pr"}}};
+  constraints.splits["fc2"] = {{"k", {"pr"}}};
   GridProblem problem(step, machine, {{"pr"}, {2}}, constraints);
   search::Choice choice = problem.uniform({"model"});
   Estimate estimate = problem.estimate(choice);
@@ -151,6 +149,33 @@ TEST_F(PlannerTest, ActivationsTravelWhereFeaturesAreSplit) {
   search::Amounts amounts = search::amountsOf(problem.problem(), choice);
   EXPECT_NEAR(amounts.serial, estimate.compute + estimate.activations,
               1e-6 * amounts.serial);
+}
+
+TEST_F(PlannerTest, MicroBatchesSaveMemoryAndPayLatency) {
+  StepGraph step = graph();
+  Constraints constraints;
+  constraints.splits["fc1"] = {{"n", {"pr"}}};
+  constraints.splits["fc2"] = {{"k", {"pr"}}};
+  auto estimate = [&] {
+    GridProblem problem(step, machine, {{"pr"}, {2}}, constraints);
+    return problem.estimate(problem.uniform({"model"}));
+  };
+  Estimate once = estimate();
+  step.microBatch = {2};
+  Estimate fourTimes = estimate();
+  EXPECT_DOUBLE_EQ(fourTimes.persistent, once.persistent);
+  EXPECT_DOUBLE_EQ(fourTimes.memory - once.persistent,
+                   (once.memory - once.persistent) / 4);
+  // Three more all-reduces, of two messages each.
+  EXPECT_NEAR(fourTimes.activations - once.activations, 6e-6, 1e-12);
+  EXPECT_DOUBLE_EQ(fourTimes.gradients, once.gradients);
+}
+
+TEST_F(PlannerTest, TheLowerBoundIsTheEvenShareOfTheMatmuls) {
+  PlannerOptions options;
+  options.ranks = 4;
+  EXPECT_DOUBLE_EQ(planStep(graph(), machine, options).lowerBound,
+                   2.0 * 8 * (2 * 32 * 64 + 3 * 16 * 32) / 4 / 2e9);
 }
 
 TEST_F(PlannerTest, AnEstimateDoesNotDependOnThoseBefore) {
@@ -181,12 +206,8 @@ TEST_F(PlannerTest, GradientsOfAWholeLayerAreWhole) {
   StepGraph step = graph();
   // fc1 by samples; fc2 gathers them, and each rank does all of its work.
   Constraints constraints;
-  constraints.splitOf =
-      [](const Anchor &anchor) -> std::optional<plan::SplitItems> {
-    if (anchor.layer == "fc1")
-      return plan::SplitItems{{"m", {"data"}}};
-    return plan::SplitItems();
-  };
+  constraints.splits["fc1"] = {{"m", {"data"}}};
+  constraints.splits["fc2"] = {};
   GridProblem problem(step, machine, {{"data"}, {2}}, constraints);
   Estimate estimate = problem.estimate(problem.uniform({"batch"}));
   for (const LayerEstimate &layer : estimate.layers) {

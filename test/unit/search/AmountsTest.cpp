@@ -8,7 +8,7 @@
 #include "RandomProblems.h"
 #include "passes/AutoPlan/Solver/ParetoFilter.h"
 #include "passes/AutoPlan/Solver/Reduction.h"
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 
 using namespace partita::search;

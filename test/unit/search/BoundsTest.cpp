@@ -14,8 +14,8 @@
 #include "passes/AutoPlan/Solver/Descent.h"
 #include "passes/AutoPlan/Solver/Dual.h"
 #include "passes/AutoPlan/Solver/Frontiers.h"
-#include "passes/AutoPlan/Solver/Solvers.h"
 #include "passes/AutoPlan/Solver/TreeBeam.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <limits>
 

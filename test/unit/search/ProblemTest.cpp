@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Solver/Problem.h"
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <cmath>
 
@@ -33,7 +33,7 @@ void expectRefused(const Problem &problem, const std::string &part) {
   // No solver starts on it, and each says why.
   for (const Solution &solution :
        {solveExhaustively(problem), solveByElimination(problem),
-        solveByBeam(problem), solveForMemory(problem)}) {
+        solveForMemory(problem)}) {
     EXPECT_TRUE(solution.choice.empty());
     EXPECT_NE(solution.how.find(wrong), std::string::npos) << solution.how;
     EXPECT_NE(verify(problem, solution).find(wrong), std::string::npos);

@@ -11,7 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <tuple>
 
@@ -128,16 +128,6 @@ TEST_P(EverySolver, LimitsLeaveAPlanAndABound) {
   });
 }
 
-TEST_P(EverySolver, BeamIsSound) {
-  forEach([](const Problem &problem, const Solution &reference) {
-    for (unsigned width : {1u, 8u, 256u})
-      expectSound(problem, reference, solveByBeam(problem, width));
-    // So wide that nothing falls off.
-    Solution solution = solveByBeam(problem, /*width=*/1u << 20);
-    EXPECT_EQ(solution.status, reference.status) << solution.how;
-  });
-}
-
 TEST_P(EverySolver, LeastMemory) {
   forEach([](const Problem &problem, const Solution &reference) {
     Solution solution = solveForMemory(problem);
@@ -160,7 +150,6 @@ TEST_P(EverySolver, SameProblemSameAnswer) {
   forEach([](const Problem &problem, const Solution &) {
     EXPECT_EQ(solveByElimination(problem).choice,
               solveByElimination(problem).choice);
-    EXPECT_EQ(solveByBeam(problem, 8).choice, solveByBeam(problem, 8).choice);
   });
 }
 

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <cmath>
 
@@ -31,8 +31,7 @@ Problem fastOrLean() {
 
 /// All solvers of seconds.
 std::vector<Solution> solutionsOf(const Problem &problem) {
-  return {solveExhaustively(problem), solveByElimination(problem),
-          solveByBeam(problem)};
+  return {solveExhaustively(problem), solveByElimination(problem)};
 }
 
 void expectOptimum(const Problem &problem, const Choice &choice,
@@ -222,9 +221,6 @@ TEST(Solvers, HowTheyCameToIt) {
   EXPECT_EQ(solveExhaustively(problem).how, "all 4 choices");
   EXPECT_NE(
       solveByElimination(problem).how.find("variable elimination, 2 variables"),
-      std::string::npos);
-  EXPECT_NE(
-      solveByBeam(problem, 7).how.find("beam search, 2 variables, width 7"),
       std::string::npos);
 }
 

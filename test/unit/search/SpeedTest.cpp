@@ -11,7 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <cstdio>
 #include <ctime>

@@ -1,0 +1,242 @@
+//===- Machine.cpp - Devices and links with published figures -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The presets. Bandwidths are those of data sheets and standards. Latencies are
+// none of theirs: they are what a message over TCP, RDMA or a bus is commonly
+// reported to take, are marked as nominal, and matter little beside the bytes
+// of gradients. What is measured replaces both.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Machine/Machine.h"
+#include "llvm/ADT/STLExtras.h"
+
+namespace partita::cost {
+
+constexpr double kGiga = 1e9, kTera = 1e12;
+
+/// Presets are GPUs but for two.
+static std::vector<DeviceKind> withTypes(std::vector<DeviceKind> kinds) {
+  for (DeviceKind &kind : kinds)
+    kind.type = kind.name == "knl" || kind.name == "cpu-core"
+                    ? DeviceType::cpu
+                    : DeviceType::cuda;
+  return kinds;
+}
+
+llvm::ArrayRef<DeviceKind> deviceKinds() {
+  static const std::vector<DeviceKind> kinds = withTypes({
+      {"titanx-maxwell", 12 * kGiga, 6.14 * kTera, 336.5 * kGiga,
+       "NVIDIA: 3072 cores at 1000 MHz, 384 bits at 7.0 Gbit/s"},
+      {"titanx-pascal", 12 * kGiga, 10.16 * kTera, 480 * kGiga,
+       "NVIDIA: 3584 cores at 1417 MHz, 384 bits at 10 Gbit/s"},
+      {"p100", 16 * kGiga, 10.6 * kTera, 732 * kGiga,
+       "NVIDIA P100 data sheet, SXM2"},
+      {"p100-pcie", 16 * kGiga, 9.3 * kTera, 732 * kGiga,
+       "NVIDIA P100 data sheet, PCIe, 16 GB"},
+      {"v100", 16 * kGiga, 15.7 * kTera, 900 * kGiga,
+       "NVIDIA V100 data sheet, SXM2"},
+      {"v100-32", 32 * kGiga, 15.7 * kTera, 900 * kGiga,
+       "NVIDIA V100 data sheet, SXM2, 32 GB"},
+      {"t4", 16 * kGiga, 8.1 * kTera, 300 * kGiga, "NVIDIA T4 data sheet"},
+      {"a40", 48 * kGiga, 37.4 * kTera, 696 * kGiga, "NVIDIA A40 data sheet"},
+      {"a100-40", 40 * kGiga, 19.5 * kTera, 1555 * kGiga,
+       "NVIDIA A100 data sheet, 40 GB"},
+      {"a100-80", 80 * kGiga, 19.5 * kTera, 2039 * kGiga,
+       "NVIDIA A100 data sheet, 80 GB SXM"},
+      {"h100", 80 * kGiga, 67 * kTera, 3350 * kGiga,
+       "NVIDIA H100 data sheet, SXM"},
+      {"h200", 141 * kGiga, 67 * kTera, 4800 * kGiga,
+       "NVIDIA H200 data sheet, SXM"},
+      {"knl", 16 * kGiga, 6.09 * kTera, 450 * kGiga,
+       "Intel Xeon Phi 7250: 68 cores at 1.4 GHz, two vectors of 16 fused "
+       "operations; MCDRAM"},
+      {"cpu-core", 4 * kGiga, 0.1 * kTera, 10 * kGiga,
+       "nominal: a core with AVX2 at 3 GHz, its part of two memory channels"},
+  });
+  return kinds;
+}
+
+llvm::StringRef nameOf(DeviceType type) {
+  return type == DeviceType::cuda ? "cuda" : "cpu";
+}
+
+/// A port of a node, as its devices have one network card.
+static LinkKind network(const char *name, double gigabits, double latency,
+                        const char *source) {
+  return {name,
+          {latency, 8 / (gigabits * kGiga)},
+          source,
+          Sharing::node,
+          /*oversubscription=*/1,
+          /*burst=*/0};
+}
+
+static LinkKind ethernet(const char *name, double gigabits, double latency) {
+  return network(name, gigabits, latency,
+                 "IEEE 802.3; latency of TCP and a waking thread, nominal");
+}
+
+static LinkKind bus(const char *name, double bytesPerSecond, double latency,
+                    const char *source) {
+  return {name,
+          {latency, 1 / bytesPerSecond},
+          source,
+          Sharing::device,
+          /*oversubscription=*/1,
+          /*burst=*/0};
+}
+
+llvm::ArrayRef<LinkKind> linkKinds() {
+  static const std::vector<LinkKind> kinds = {
+      ethernet("ethernet-1", 1, 2e-4),
+      ethernet("ethernet-10", 10, 5e-5),
+      ethernet("ethernet-20", 20, 3e-5),
+      ethernet("ethernet-25", 25, 3e-5),
+      ethernet("ethernet-40", 40, 3e-5),
+      ethernet("ethernet-100", 100, 2e-5),
+      network("roce-25", 25, 3e-6,
+              "IEEE 802.3by with RDMA; latency of a message, nominal"),
+      network("roce-100", 100, 2e-6,
+              "IEEE 802.3bj with RDMA; latency of a message, nominal"),
+      network("infiniband-100", 100, 2e-6,
+              "InfiniBand EDR, 4 lanes; latency of a message in MPI, nominal"),
+      network("infiniband-200", 200, 2e-6,
+              "InfiniBand HDR, 4 lanes; latency of a message in MPI, nominal"),
+      network("infiniband-400", 400, 2e-6,
+              "InfiniBand NDR, 4 lanes; latency of a message in MPI, nominal"),
+      network("cori", 48, 2e-6,
+              "NERSC's Cori as Gholami et al. (SPAA 2018) take it: 6 GB/s, 2 "
+              "us"),
+      bus("pcie-3", 15.75 * kGiga, 5e-6,
+          "PCI Express 3.0, 16 lanes of 8 GT/s with 128b/130b; latency "
+          "nominal"),
+      bus("pcie-4", 31.5 * kGiga, 5e-6,
+          "PCI Express 4.0, 16 lanes of 16 GT/s with 128b/130b; latency "
+          "nominal"),
+      bus("pcie-5", 63 * kGiga, 5e-6,
+          "PCI Express 5.0, 16 lanes of 32 GT/s with 128b/130b; latency "
+          "nominal"),
+      bus("nvlink-1", 80 * kGiga, 3e-6,
+          "NVIDIA P100: four links, 160 GB/s both ways; latency nominal"),
+      bus("nvlink-2", 150 * kGiga, 3e-6,
+          "NVIDIA V100: six links, 300 GB/s both ways; latency nominal"),
+      bus("nvlink-3", 300 * kGiga, 3e-6,
+          "NVIDIA A100: 600 GB/s both ways; latency nominal"),
+      bus("nvlink-4", 450 * kGiga, 3e-6,
+          "NVIDIA H100: 900 GB/s both ways; latency nominal"),
+      bus("memory", 10 * kGiga, 1e-6,
+          "nominal: processes of one machine through shared memory"),
+  };
+  return kinds;
+}
+
+llvm::StringRef nameOf(Basis basis) {
+  constexpr llvm::StringRef kNames[] = {"measured", "interpolated",
+                                        "extrapolated", "preset"};
+  return kNames[size_t(basis)];
+}
+
+double LinkKind::betaOf(int64_t senders) const {
+  double sharers =
+      sharing == Sharing::node ? double(std::max<int64_t>(senders, 1)) : 1;
+  return cost.beta * sharers * oversubscription;
+}
+
+template <typename Kind>
+static const Kind *find(llvm::ArrayRef<Kind> kinds, llvm::StringRef name) {
+  auto it = llvm::find_if(kinds, [&](const Kind &kind) {
+    return llvm::StringRef(kind.name) == name;
+  });
+  return it == kinds.end() ? nullptr : it;
+}
+
+const DeviceKind *findDeviceKind(llvm::StringRef name) {
+  return find(deviceKinds(), name);
+}
+const LinkKind *findLinkKind(llvm::StringRef name) {
+  return find(linkKinds(), name);
+}
+
+int64_t DeviceGroup::threadsOf(int64_t ranks) const {
+  if (threads > 0)
+    return threads;
+  return std::max<int64_t>(cores / std::max<int64_t>(ranks, 1), 1);
+}
+
+int64_t Machine::nodes() const {
+  int64_t sum = 0;
+  for (const DeviceGroup &group : groups)
+    sum += group.nodes;
+  return sum;
+}
+
+int64_t Machine::devices() const {
+  int64_t sum = 0;
+  for (const DeviceGroup &group : groups)
+    sum += group.size();
+  return sum;
+}
+
+int64_t Machine::devicesOfNode() const {
+  int64_t most = 1;
+  for (const DeviceGroup &group : groups)
+    most = std::max(most, group.devices);
+  return most;
+}
+
+const DeviceGroup &Machine::slowest() const {
+  return *llvm::min_element(groups, [](const auto &a, const auto &b) {
+    return a.kind.flops < b.kind.flops;
+  });
+}
+
+const DeviceKind &Machine::smallest() const {
+  auto hasLess = [](const auto &a, const auto &b) {
+    return a.kind.memory < b.kind.memory;
+  };
+  return llvm::min_element(groups, hasLess)->kind;
+}
+
+Machine nominalMachine(int64_t ranks, DeviceType type) {
+  bool isGpu = type == DeviceType::cuda;
+  Machine machine;
+  machine.name = isGpu ? "nominal GPUs" : "nominal cores of one host";
+  machine.inside = *findLinkKind(isGpu ? "nvlink-3" : "memory");
+  machine.between = *findLinkKind(isGpu ? "infiniband-100" : "ethernet-1");
+  DeviceGroup &group = machine.groups.emplace_back();
+  group.kind = *findDeviceKind(isGpu ? "a100-80" : "cpu-core");
+  group.devices = isGpu ? std::min<int64_t>(ranks, 8) : ranks;
+  group.nodes = (ranks + group.devices - 1) / group.devices;
+  return machine;
+}
+
+double DeviceGroup::hourly() const {
+  return price * double(size()) + nodePrice * double(nodes);
+}
+
+double Machine::price() const {
+  double sum = 0;
+  for (const DeviceGroup &group : groups) {
+    if (group.hourly() <= 0)
+      return 0;
+    sum += group.hourly();
+  }
+  return sum;
+}
+
+LinkKind Machine::linkOf(int64_t ranks) const {
+  bool isInside = !groups.empty() && ranks <= groups.front().devices;
+  LinkKind link = isInside ? inside : between;
+  link.cost.beta = link.betaOf(isInside ? ranks : devicesOfNode());
+  // Counted once.
+  link.sharing = Sharing::device;
+  link.oversubscription = 1;
+  return link;
+}
+
+} // namespace partita::cost

@@ -1,0 +1,165 @@
+//===- Machine.h - What a cluster is made of --------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Groups of like nodes, the links inside and between them, and presets of both.
+// docs/cost-model.md describes the machine file that they are read from.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_DIST_MACHINE_MACHINE_H
+#define PARTITA_DIALECTS_DIST_MACHINE_MACHINE_H
+
+#include "llvm/ADT/ArrayRef.h"
+#include "llvm/ADT/StringRef.h"
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace partita::cost {
+
+class DeviceTimes;
+class LinkTimes;
+struct Calibration;
+
+/// A link between two ranks.
+struct AlphaBeta {
+  /// Seconds before the first byte arrives.
+  double alpha = 0;
+  /// Seconds for each byte.
+  double beta = 0;
+
+  double message(double bytes) const { return alpha + bytes * beta; }
+};
+
+/// What a node does while something is computed or sent.
+struct Load {
+  /// Threads that each rank computes with.
+  int64_t threads = 1;
+  /// Ranks of the node that compute at the same time, this one included.
+  int64_t busyRanks = 1;
+};
+
+/// Where a predicted time comes from, from the surest to the least sure.
+enum class Basis { measured, interpolated, extrapolated, preset };
+/// "measured", ...
+llvm::StringRef nameOf(Basis basis);
+
+/// A predicted time.
+struct Estimate {
+  double seconds = 0;
+  /// One standard deviation as a share of `seconds`: of the measurement, or
+  /// what the interpolation is off by where it can be tested. Without meaning
+  /// for presets.
+  double relativeError = 0;
+  Basis basis = Basis::preset;
+};
+
+/// What devices of a kind are: those of the targets that programs have.
+enum class DeviceType { cpu, cuda };
+/// "cpu" or "cuda".
+llvm::StringRef nameOf(DeviceType type);
+
+/// A device as its data sheet has it.
+struct DeviceKind {
+  std::string name;
+  /// Bytes.
+  double memory = 0;
+  /// Operations per second in single precision, without tensor cores.
+  double flops = 0;
+  /// Bytes per second between the device and its memory.
+  double bandwidth = 0;
+  /// Where the figures come from.
+  std::string source;
+  /// Measured times; null: the figures are all that is known.
+  std::shared_ptr<const DeviceTimes> curves = nullptr;
+  /// Nothing where a machine file describes a device by its figures only.
+  std::optional<DeviceType> type = std::nullopt;
+};
+
+/// Who has a port of a link to himself.
+enum class Sharing { device, node };
+
+/// A link as its standard has it, in one direction of one port.
+struct LinkKind {
+  std::string name;
+  AlphaBeta cost;
+  std::string source;
+  Sharing sharing = Sharing::device;
+  /// What all ports together could send over what the switch between them can
+  /// pass on; at least 1.
+  double oversubscription = 1;
+  /// Bytes that may pass at once after a pause, as on links that are shaped by
+  /// a token bucket: containers, virtual machines; 0: none.
+  double burst = 0;
+  /// Measured times; null: alpha and beta are all that is known.
+  std::shared_ptr<const LinkTimes> curves = nullptr;
+
+  /// Seconds for each byte of a device when `senders` devices of every node
+  /// send at the same time.
+  double betaOf(int64_t senders) const;
+};
+
+/// Nodes that are alike.
+struct DeviceGroup {
+  int64_t nodes = 1;
+  int64_t devices = 1;
+  DeviceKind kind;
+  /// Of a device for an hour, and of a node without its devices; 0: not given.
+  double price = 0, nodePrice = 0;
+  /// Cores that the ranks of a machine share; 0: devices compute by themselves,
+  /// and calls take no time from them.
+  int64_t cores = 0;
+  /// Threads of a rank; 0: as programs choose them, cores / ranks on the node.
+  int64_t threads = 0;
+  /// Nodes that are containers of one machine, with links of their own.
+  int64_t containers = 1;
+
+  int64_t size() const { return nodes * devices; }
+  bool isHost() const { return cores > 0; }
+  /// Threads of each of `ranks` ranks on a node.
+  int64_t threadsOf(int64_t ranks) const;
+  /// Of the whole group for an hour; 0: no price is given.
+  double hourly() const;
+};
+
+struct Machine {
+  std::string name;
+  std::vector<DeviceGroup> groups;
+  LinkKind inside, between;
+  /// The files that measured times come from.
+  std::vector<std::shared_ptr<const Calibration>> calibrations;
+
+  int64_t nodes() const;
+  /// How many ranks it has place for.
+  int64_t devices() const;
+  /// The most devices that a node has.
+  int64_t devicesOfNode() const;
+  /// Of the whole machine for an hour; 0 where a group has no price.
+  double price() const;
+  /// What ranks that are placed node by node have for each other when all of
+  /// them communicate at the same time and share what they have to share.
+  LinkKind linkOf(int64_t ranks) const;
+  /// The group with the fewest operations per second.
+  const DeviceGroup &slowest() const;
+  /// The device with the least memory.
+  const DeviceKind &smallest() const;
+};
+
+/// Devices and links whose figures are published.
+llvm::ArrayRef<DeviceKind> deviceKinds();
+llvm::ArrayRef<LinkKind> linkKinds();
+const DeviceKind *findDeviceKind(llvm::StringRef name);
+const LinkKind *findLinkKind(llvm::StringRef name);
+
+/// What is assumed without a machine file: cores of one host, or nodes of eight
+/// GPUs.
+Machine nominalMachine(int64_t ranks, DeviceType type);
+
+} // namespace partita::cost
+
+#endif // PARTITA_DIALECTS_DIST_MACHINE_MACHINE_H

@@ -1,0 +1,120 @@
+//===- MachineAttribute.cpp - The machine of a module ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/Dist/IR/Servers.h"
+#include "llvm/Support/FormatVariadic.h"
+#include <cmath>
+
+using namespace mlir;
+
+namespace partita::cost {
+
+/// A bandwidth whose reciprocal is beta, a whole number where there is one.
+static double bandwidthOf(double beta) {
+  double bandwidth = 1 / beta, rounded = std::round(bandwidth);
+  return 1 / rounded == beta ? rounded : bandwidth;
+}
+
+static dist::LinkAttr linkAttr(MLIRContext *context, const LinkKind &link) {
+  if (link.name.empty())
+    return {};
+  return dist::LinkAttr::get(
+      context, StringAttr::get(context, link.name),
+      APFloat(bandwidthOf(link.cost.beta)), APFloat(link.cost.alpha),
+      link.sharing == Sharing::node ? dist::Sharing::node
+                                    : dist::Sharing::device,
+      APFloat(link.oversubscription), APFloat(link.burst),
+      StringAttr::get(context, link.source),
+      // Curves come from the source (MachineReader.cpp).
+      StringAttr::get(context, link.curves ? link.source : ""));
+}
+
+dist::MachineAttr machineAttr(MLIRContext *context, const Machine &machine) {
+  SmallVector<dist::DeviceGroupAttr> groups;
+  for (const DeviceGroup &group : machine.groups)
+    groups.push_back(dist::DeviceGroupAttr::get(
+        context, StringAttr::get(context, group.kind.name), group.nodes,
+        group.devices, APFloat(group.kind.memory), APFloat(group.kind.flops),
+        APFloat(group.kind.bandwidth), APFloat(group.price),
+        APFloat(group.nodePrice), group.cores, group.threads, group.containers,
+        StringAttr::get(context, group.kind.source),
+        StringAttr::get(context, group.kind.curves ? group.kind.source : "")));
+  return dist::MachineAttr::get(context, StringAttr::get(context, machine.name),
+                                groups, linkAttr(context, machine.inside),
+                                linkAttr(context, machine.between));
+}
+
+static DeviceGroup groupOf(dist::DeviceGroupAttr given) {
+  DeviceGroup group;
+  group.nodes = given.getNodes();
+  group.devices = given.getDevices();
+  group.kind.name = given.getKind().str();
+  group.kind.memory = given.getMemory().convertToDouble();
+  group.kind.flops = given.getFlops().convertToDouble();
+  group.kind.bandwidth = given.getBandwidth().convertToDouble();
+  group.kind.source = given.getSource().str();
+  group.price = given.getPrice().convertToDouble();
+  group.nodePrice = given.getNodePrice().convertToDouble();
+  group.cores = given.getCores();
+  group.threads = given.getThreads();
+  group.containers = given.getContainers();
+  return group;
+}
+
+static LinkKind linkOf(dist::LinkAttr given) {
+  LinkKind link;
+  if (!given)
+    return link;
+  link.name = given.getName().str();
+  link.cost = {given.getLatency().convertToDouble(),
+               1 / given.getBandwidth().convertToDouble()};
+  link.source = given.getSource().str();
+  link.sharing = given.getSharing() == dist::Sharing::node ? Sharing::node
+                                                           : Sharing::device;
+  link.oversubscription = given.getOversubscription().convertToDouble();
+  link.burst = given.getBurst().convertToDouble();
+  return link;
+}
+
+std::optional<Machine> figuresOf(ModuleOp module) {
+  auto attribute = module->getAttrOfType<dist::MachineAttr>(dist::kMachineAttr);
+  if (!attribute)
+    return std::nullopt;
+  Machine machine;
+  machine.name = attribute.getName().str();
+  for (dist::DeviceGroupAttr group : attribute.getGroups())
+    machine.groups.push_back(groupOf(group));
+  machine.inside = linkOf(attribute.getInside());
+  machine.between = linkOf(attribute.getBetween());
+  return machine;
+}
+
+int64_t ranksOf(ModuleOp module) {
+  auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
+  return (grid ? grid.getNumRanks() : 1) + dist::serversOf(module);
+}
+
+LogicalResult verifyRanks(MLIRContext *context, const Machine &machine,
+                          int64_t ranks) {
+  if (ranks <= machine.devices())
+    return success();
+  return emitError(UnknownLoc::get(context))
+         << "--machine: the plan has " << ranks
+         << " ranks, expected at most the " << machine.devices()
+         << " devices of the machine; take a smaller grid, or add nodes to the "
+            "machine file";
+}
+
+std::string formatBytes(int64_t bytes) {
+  if (bytes < 10 << 10)
+    return std::to_string(bytes) + " bytes";
+  return bytes < 10 << 20 ? llvm::formatv("{0:F1} KB", double(bytes) / 1e3)
+                          : llvm::formatv("{0:F1} MB", double(bytes) / 1e6);
+}
+
+} // namespace partita::cost

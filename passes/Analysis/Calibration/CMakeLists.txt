@@ -1,0 +1,8 @@
+partita_add_library(PartitaCalibration
+  Calibration.cpp
+  Curves.cpp
+  Kriging.cpp
+  LinkCurves.cpp
+  MachineFile.cpp
+  MachineReader.cpp
+  LINK PartitaCost PartitaRuntimeIO)

@@ -1,0 +1,511 @@
+//===- MachineReader.cpp - Reading machine files --------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// On LLVM's YAML parser; every message says where, what was found and what was
+// expected.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Machine/Machine.h"
+#include "passes/Analysis/Calibration/Curves.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/SmallString.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringSet.h"
+#include "llvm/Support/Path.h"
+#include "llvm/Support/SourceMgr.h"
+#include "llvm/Support/YAMLParser.h"
+
+namespace partita::cost {
+
+namespace {
+
+using llvm::StringRef;
+using llvm::Twine;
+using llvm::yaml::Node;
+
+constexpr size_t kLargestFile = 1 << 20;
+constexpr int64_t kMostNodes = 1 << 20;
+
+struct Unit {
+  const char *name;
+  double factor;
+};
+constexpr Unit kBytes[] = {
+    {"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1}};
+constexpr Unit kRates[] = {{"TB/s", 1e12},      {"GB/s", 1e9},
+                           {"MB/s", 1e6},       {"KB/s", 1e3},
+                           {"B/s", 1},          {"Gbit/s", 1e9 / 8},
+                           {"Mbit/s", 1e6 / 8}, {"kbit/s", 1e3 / 8}};
+constexpr Unit kTimes[] = {{"us", 1e-6}, {"ms", 1e-3}, {"s", 1}};
+constexpr Unit kFlops[] = {{"P", 1e15}, {"T", 1e12}, {"G", 1e9}};
+
+class Reader {
+public:
+  Reader(StringRef text, StringRef name, std::string &error)
+      : text(text), name(name), error(error), stream(text, sources) {
+    // The parser's own messages, for text that is no YAML.
+    sources.setDiagHandler(
+        [](const llvm::SMDiagnostic &diagnostic, void *reader) {
+          auto &self = *static_cast<Reader *>(reader);
+          if (self.error.empty())
+            self.error = self.name.str() + ":" +
+                         std::to_string(diagnostic.getLineNo()) + ":" +
+                         std::to_string(diagnostic.getColumnNo() + 1) +
+                         ": this is no YAML: " + diagnostic.getMessage().str();
+        },
+        this);
+  }
+
+  std::optional<Machine> read() {
+    auto document = stream.begin();
+    Node *root = document == stream.end() ? nullptr : document->getRoot();
+    Machine machine;
+    bool hasLinks = false;
+    readMapping(
+        root, "'groups' and 'links'",
+        {{"name", [&](Node *n) { machine.name = textOf(n); }},
+         {"groups", [&](Node *n) { readGroups(n, machine); }},
+         {"links", [&](Node *n) { hasLinks = readLinks(n, machine); }},
+         {"calibration", [&](Node *n) { calibrationOfAll = calibration(n); }}});
+    if (machine.groups.empty())
+      fail(root, "has no 'groups', expected at least one group of nodes");
+    if (!hasLinks && !calibrationOfAll)
+      fail(root, "has no 'links', expected 'inside' or 'between'");
+    if (error.empty())
+      completeGroups(machine);
+    if (error.empty())
+      completeLinks(machine);
+    if (error.empty())
+      checkLinks(machine);
+    for (const auto &[path, file] : calibrations)
+      machine.calibrations.push_back(file);
+    if (!error.empty() || stream.failed())
+      return std::nullopt;
+    if (machine.nodes() > 1 && machine.between.name.empty())
+      fail(root, "has several nodes and no link 'between' them");
+    if (machine.devices() > machine.nodes() && machine.inside.name.empty())
+      fail(root, "has nodes with several devices and no link 'inside' them");
+    return error.empty() ? std::optional(machine) : std::nullopt;
+  }
+
+private:
+  /// The first thing that is wrong.
+  void fail(Node *node, const Twine &what) {
+    if (!error.empty())
+      return;
+    size_t place = 0;
+    if (node && node->getSourceRange().Start.isValid())
+      place = size_t(node->getSourceRange().Start.getPointer() - text.data());
+    StringRef before = text.take_front(std::min(place, text.size()));
+    size_t line = before.count('\n') + 1;
+    size_t column = before.size() - (before.rfind('\n') + 1) + 1;
+    error =
+        (name + ":" + Twine(line) + ":" + Twine(column) + ": " + what).str();
+  }
+
+  std::string textOf(Node *node) {
+    llvm::SmallString<32> storage;
+    if (auto *scalar = llvm::dyn_cast_or_null<llvm::yaml::ScalarNode>(node))
+      return scalar->getValue(storage).str();
+    fail(node, "found something with parts, expected one value");
+    return "";
+  }
+
+  /// A key, and what reads its value.
+  using Key = std::pair<StringRef, std::function<void(Node *)>>;
+
+  void readMapping(Node *node, StringRef expected,
+                   std::initializer_list<Key> keys) {
+    auto *mapping = llvm::dyn_cast_or_null<llvm::yaml::MappingNode>(node);
+    if (!mapping)
+      return fail(node, "found no mapping, expected " + expected);
+    llvm::StringSet<> seen;
+    for (llvm::yaml::KeyValueNode &member : *mapping) {
+      std::string key = textOf(member.getKey());
+      const Key *known =
+          llvm::find_if(keys, [&](const Key &k) { return k.first == key; });
+      if (known == keys.end())
+        fail(member.getKey(),
+             "found '" + key + "', expected one of " +
+                 llvm::join(llvm::make_first_range(keys), ", "));
+      else if (!seen.insert(key).second)
+        fail(member.getKey(), "'" + key + "' stands here twice");
+      if (!error.empty())
+        return;
+      known->second(member.getValue());
+    }
+  }
+
+  /// A reader that stores a quantity in `field`.
+  std::function<void(Node *)> into(double &field, llvm::ArrayRef<Unit> units,
+                                   StringRef example) {
+    return [=, &field](Node *n) { field = quantity(n, units, example); };
+  }
+
+  /// A positive number with a unit.
+  double quantity(Node *node, llvm::ArrayRef<Unit> units, StringRef example) {
+    std::string given = textOf(node);
+    StringRef rest = given;
+    double value = 0;
+    for (const Unit &unit : units) {
+      StringRef number = rest;
+      if (!number.consume_back(unit.name))
+        continue;
+      number = number.rtrim();
+      if (!number.getAsDouble(value) && value > 0 && value < 1e18)
+        return value * unit.factor;
+    }
+    fail(node, "found '" + given +
+                   "', expected a positive number with a unit, "
+                   "for example " +
+                   example);
+    return 0;
+  }
+
+  int64_t count(Node *node) {
+    std::string given = textOf(node);
+    int64_t value = 0;
+    if (StringRef(given).getAsInteger(10, value) || value < 1 ||
+        value > kMostNodes)
+      fail(node, "found '" + given + "', expected a number from 1 to " +
+                     Twine(kMostNodes));
+    return value;
+  }
+
+  void readGroups(Node *node, Machine &machine) {
+    auto *list = llvm::dyn_cast_or_null<llvm::yaml::SequenceNode>(node);
+    if (!list)
+      return fail(
+          node, "found no list, expected the groups of nodes, each with '- '");
+    for (Node &entry : *list) {
+      machine.groups.push_back(readGroup(&entry));
+      if (!error.empty())
+        return;
+    }
+    if (machine.groups.empty())
+      fail(node, "the list is empty, expected at least one group of nodes");
+  }
+
+  /// A group with the figures that stand in it; what is missing comes from a
+  /// preset or a calibration, which may stand further down.
+  DeviceGroup readGroup(Node *mapping) {
+    DeviceGroup group;
+    DeviceKind &own = group.kind;
+    std::shared_ptr<const Calibration> measured;
+    readMapping(mapping, "'nodes', 'devices', 'kind'",
+                {{"nodes", [&](Node *n) { group.nodes = count(n); }},
+                 {"devices", [&](Node *n) { group.devices = count(n); }},
+                 {"kind", [&](Node *n) { own.name = textOf(n); }},
+                 {"memory", into(own.memory, kBytes, "80 GB")},
+                 {"flops", into(own.flops, kFlops, "19.5 T")},
+                 {"bandwidth", into(own.bandwidth, kRates, "2039 GB/s")},
+                 {"price", [&](Node *n) { group.price = price(n); }},
+                 {"node_price", [&](Node *n) { group.nodePrice = price(n); }},
+                 {"cores", [&](Node *n) { group.cores = count(n); }},
+                 {"threads", [&](Node *n) { group.threads = count(n); }},
+                 {"containers", [&](Node *n) { group.containers = count(n); }},
+                 {"calibration", [&](Node *n) { measured = calibration(n); }}});
+    groupNodes.push_back({mapping, measured});
+    return group;
+  }
+
+  void completeGroups(Machine &machine) {
+    for (size_t i = 0; i < machine.groups.size(); ++i) {
+      const auto &[node, own] = groupNodes[i];
+      const Calibration *measured = own ? own.get() : calibrationOfAll.get();
+      if (machine.groups[i].cores > 0)
+        machine.groups[i].kind.type = DeviceType::cpu;
+      completeGroup(machine.groups[i].kind, node, measured);
+      completeCores(machine.groups[i], node, measured);
+    }
+  }
+
+  /// Times that were measured on cores are of cores, which ranks share.
+  void completeCores(DeviceGroup &group, Node *node,
+                     const Calibration *measured) {
+    if (group.cores == 0 && measured && !measured->launches.empty() &&
+        measured->fingerprint.device == DeviceType::cpu)
+      group.cores = measured->fingerprint.cores;
+    if (group.cores == 0 && (group.threads > 0 || group.containers > 1))
+      fail(node, "a group has 'threads' or 'containers' and no 'cores'; "
+                 "expected how many cores a machine has");
+    if (group.nodes % group.containers != 0)
+      fail(node, "found " + Twine(group.nodes) + " nodes, " +
+                     Twine(group.containers) +
+                     " of them on each machine; expected whole machines");
+  }
+
+  void completeGroup(DeviceKind &kind, Node *node,
+                     const Calibration *measured) {
+    DeviceKind own = kind;
+    if (const DeviceKind *preset = findDeviceKind(own.name))
+      kind = *preset;
+    else if (own.name.empty() && !measured)
+      fail(node, "a group has no 'kind'; expected a preset, as partita "
+                 "machines lists them, or a name of its own");
+    kind.name = own.name;
+    if (own.type)
+      kind.type = own.type;
+    if (measured && !measured->launches.empty()) {
+      checkType(kind.type, node, *measured);
+      kind.type = measured->fingerprint.device;
+      auto curves = std::make_shared<DeviceCurves>(*measured);
+      kind.curves = curves;
+      kind.flops = curves->flops();
+      kind.bandwidth = curves->bandwidth();
+      // Ranks share what a CPU has.
+      kind.memory = measured->fingerprint.memory;
+      if (kind.type == DeviceType::cpu)
+        kind.memory /= double(measured->fingerprint.cores);
+      kind.source = measured->name;
+      if (own.name.empty())
+        kind.name = measured->fingerprint.processor;
+    }
+    bool isChanged = false;
+    auto take = [&](double DeviceKind::*figure, const char *what) {
+      if (own.*figure > 0) {
+        kind.*figure = own.*figure;
+        isChanged = true;
+      } else if (kind.*figure <= 0) {
+        fail(node, "'" + own.name + "' is no preset and has no '" + what +
+                       "' and no calibration; partita machines lists the "
+                       "presets");
+      }
+    };
+    take(&DeviceKind::memory, "memory");
+    take(&DeviceKind::flops, "flops");
+    take(&DeviceKind::bandwidth, "bandwidth");
+    if (isChanged && !kind.curves)
+      kind.source = name.str();
+  }
+
+  /// Refuses times of other devices than the group has.
+  void checkType(std::optional<DeviceType> type, Node *node,
+                 const Calibration &measured) {
+    DeviceType device = measured.fingerprint.device;
+    if (!type || *type == device)
+      return;
+    auto nameOf = [](DeviceType type) {
+      return type == DeviceType::cuda ? "GPU" : "CPU";
+    };
+    fail(node, "'" + measured.name + "' was measured on a " + nameOf(device) +
+                   " (" + measured.fingerprint.processor +
+                   "), expected times of a " + nameOf(*type) +
+                   ", which the group has; measure one with partita profile "
+                   "--target " +
+                   cost::nameOf(*type).str());
+  }
+
+  /// Links whose times were measured between devices that no group has.
+  void checkLinks(const Machine &machine) {
+    for (const auto &[node, measured] : linkNodes) {
+      DeviceType device = measured->fingerprint.device;
+      bool isKnown =
+          llvm::any_of(machine.groups, [&](const DeviceGroup &group) {
+            return group.kind.type.value_or(device) == device;
+          });
+      if (!isKnown)
+        checkType(machine.groups.front().kind.type, node, *measured);
+    }
+  }
+
+  /// Links that are not given are those that were measured.
+  void completeLinks(Machine &machine) {
+    if (!calibrationOfAll)
+      return;
+    auto complete = [&](LinkKind &link, LinkLevel level) {
+      if (!link.name.empty() || !calibrationOfAll->hasLevel(level))
+        return;
+      link = measuredLink(*calibrationOfAll, level);
+      linkNodes.push_back({groupNodes.front().first, calibrationOfAll});
+    };
+    complete(machine.inside, LinkLevel::processes);
+    complete(machine.inside, LinkLevel::threads);
+    complete(machine.between, LinkLevel::hosts);
+  }
+
+  static LinkKind measuredLink(const Calibration &measured, LinkLevel level) {
+    LinkKind link;
+    auto curves = std::make_shared<LinkCurves>(measured, level);
+    link.curves = curves;
+    link.cost = curves->link();
+    link.name = nameOf(level).str();
+    link.source = measured.name;
+    link.sharing = level == LinkLevel::hosts ? Sharing::node : Sharing::device;
+    return link;
+  }
+
+  /// The file that a node names, relative to the machine file; each is read
+  /// once.
+  std::shared_ptr<const Calibration> calibration(Node *node) {
+    std::string given = textOf(node);
+    if (!error.empty())
+      return nullptr;
+    if (given.empty()) {
+      fail(node, "found no name, expected that of a calibration file");
+      return nullptr;
+    }
+    llvm::SmallString<128> path(given);
+    if (llvm::sys::path::is_relative(path)) {
+      path = llvm::sys::path::parent_path(name);
+      llvm::sys::path::append(path, given);
+    }
+    std::shared_ptr<const Calibration> &known = calibrations[path.str().str()];
+    if (known)
+      return known;
+    std::string reason;
+    if (auto read = loadCalibration(path.str().str(), reason))
+      known = std::make_shared<const Calibration>(std::move(*read));
+    else
+      fail(node, reason);
+    return known;
+  }
+
+  double price(Node *node) {
+    std::string given = textOf(node);
+    double value = 0;
+    if (StringRef(given).getAsDouble(value) || !(value >= 0 && value < 1e9))
+      fail(node, "found '" + given + "', expected a price for an hour");
+    return value;
+  }
+
+  bool readLinks(Node *node, Machine &machine) {
+    auto inside = [&](Node *n) {
+      machine.inside = readLink(n, LinkLevel::processes, Sharing::device);
+    };
+    auto between = [&](Node *n) {
+      machine.between = readLink(n, LinkLevel::hosts, Sharing::node);
+    };
+    readMapping(node, "'inside' and 'between'",
+                {{"inside", inside}, {"between", between}});
+    return error.empty();
+  }
+
+  /// `sharing` is that of links without a preset.
+  LinkKind readLink(Node *node, LinkLevel level, Sharing sharing) {
+    auto *mapping = llvm::dyn_cast_or_null<llvm::yaml::MappingNode>(node);
+    if (!mapping)
+      return linkPreset(node);
+    LinkKind link;
+    double alpha = 0, rate = 0, oversubscription = 1, burst = 0;
+    std::optional<Sharing> given;
+    std::shared_ptr<const Calibration> measured;
+    readMapping(
+        mapping, "a link",
+        {{"kind", [&](Node *n) { link = linkPreset(n); }},
+         {"bandwidth", into(rate, kRates, "25 Gbit/s")},
+         {"latency", into(alpha, kTimes, "20 us")},
+         {"sharing", [&](Node *n) { given = sharingOf(n); }},
+         {"oversubscription", [&](Node *n) { oversubscription = ratio(n); }},
+         {"burst", into(burst, kBytes, "60 KB")},
+         {"calibration", [&](Node *n) { measured = calibration(n); }},
+         {"level", [&](Node *n) { level = linkLevel(n); }}});
+    if (measured && error.empty() && measured->hasLevel(level)) {
+      linkNodes.push_back({node, measured});
+      link = measuredLink(*measured, level);
+      link.burst = burst;
+      return link;
+    }
+    if (measured)
+      fail(node, "'" + measured->name + "' has no calls of the level " +
+                     nameOf(level) +
+                     "; measure them with partita profile --links" +
+                     (level == LinkLevel::hosts
+                          ? " under mpirun with ranks on several hosts"
+                          : ""));
+    bool isPreset = !link.name.empty();
+    if (!isPreset) {
+      link.name = name.str();
+      link.sharing = sharing;
+    }
+    if (alpha > 0)
+      link.cost.alpha = alpha;
+    if (rate > 0)
+      link.cost.beta = 1 / rate;
+    if (alpha > 0 || rate > 0)
+      link.source = name.str();
+    link.sharing = given.value_or(link.sharing);
+    link.oversubscription = oversubscription;
+    link.burst = burst;
+    if (link.cost.alpha <= 0 || link.cost.beta <= 0)
+      fail(node, "a link needs both 'bandwidth' and 'latency', or a 'kind'");
+    return link;
+  }
+
+  Sharing sharingOf(Node *node) {
+    std::string given = textOf(node);
+    if (given != "node" && given != "device")
+      fail(node, "found '" + given +
+                     "', expected node, where all devices of a node share a "
+                     "port, or device, where each has its own");
+    return given == "node" ? Sharing::node : Sharing::device;
+  }
+
+  double ratio(Node *node) {
+    std::string given = textOf(node);
+    double value = 0;
+    if (StringRef(given).getAsDouble(value) || !(value >= 1 && value <= 1e6))
+      fail(node, "found '" + given + "', expected a ratio of at least 1");
+    return value;
+  }
+
+  LinkKind linkPreset(Node *node) {
+    std::string given = textOf(node);
+    if (const LinkKind *preset = findLinkKind(given))
+      return *preset;
+    std::vector<StringRef> names;
+    for (const LinkKind &kind : linkKinds())
+      names.push_back(kind.name);
+    fail(node, "found '" + given +
+                   "', expected 'bandwidth' and 'latency', or "
+                   "one of " +
+                   llvm::join(names, ", "));
+    return {};
+  }
+
+  LinkLevel linkLevel(Node *node) {
+    std::string given = textOf(node);
+    if (std::optional<LinkLevel> level = parseLinkLevel(given))
+      return *level;
+    fail(node,
+         "found '" + given + "', expected threads, processes, hosts or shared");
+    return LinkLevel::processes;
+  }
+
+  StringRef text, name;
+  std::string &error;
+  /// By path.
+  std::map<std::string, std::shared_ptr<const Calibration>> calibrations;
+  std::shared_ptr<const Calibration> calibrationOfAll;
+  /// Where each group stands, and what it names itself.
+  std::vector<std::pair<Node *, std::shared_ptr<const Calibration>>> groupNodes;
+  /// The same of links.
+  std::vector<std::pair<Node *, std::shared_ptr<const Calibration>>> linkNodes;
+  llvm::SourceMgr sources;
+  llvm::yaml::Stream stream;
+};
+
+} // namespace
+
+std::optional<Machine> readMachine(StringRef text, StringRef name,
+                                   std::string &error) {
+  error.clear();
+  if (text.size() > kLargestFile) {
+    error = (name + ": has " + Twine(text.size()) +
+             " bytes, expected a machine file of at most 1 MiB")
+                .str();
+    return std::nullopt;
+  }
+  std::optional<Machine> machine = Reader(text, name, error).read();
+  if (!machine && error.empty())
+    error = (name + ": cannot be read as YAML").str();
+  return machine;
+}
+
+} // namespace partita::cost

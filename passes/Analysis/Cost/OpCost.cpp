@@ -1,0 +1,73 @@
+//===- OpCost.cpp - The cost of operations on tensors ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Analysis/Cost/OpCost.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Cost/MeasuredTimes.h"
+#include "llvm/ADT/SmallVectorExtras.h"
+
+using namespace mlir;
+
+namespace partita::cost {
+
+TensorShape tensorShapeOf(Value value) {
+  auto type = cast<ShapedType>(value.getType());
+  return {llvm::to_vector<4>(type.getShape()),
+          (type.getElementTypeBitWidth() + 7) / 8};
+}
+
+/// Whether `op` takes no time of the compute stream.
+static bool isFree(Operation *op) {
+  return llvm::none_of(op->getResultTypes(), llvm::IsaPred<TensorType>) ||
+         isa<nn::ReadOp, nn::ReshapeOp, nn::ConstantOp>(op) ||
+         spmd::isCollective(op);
+}
+
+LogicalResult verifyCosts(ModuleOp module) {
+  DenseSet<OperationName> seen;
+  for (auto function : module.getOps<func::FuncOp>())
+    for (Operation &op : function.getOps())
+      if (seen.insert(op.getName()).second && !isFree(&op) &&
+          !hasCost(op.getName().getStringRef()))
+        return op.emitOpError(
+            "has no cost; docs/adding-an-op.md says where to state one");
+  return success();
+}
+
+double opSeconds(Operation *op, const DeviceKind &device) {
+  if (isFree(op))
+    return 0;
+  return launchSeconds(
+      launchShape(op->getName().getStringRef(),
+                  llvm::map_to_vector<4>(op->getOperands(), tensorShapeOf),
+                  llvm::map_to_vector<2>(op->getResults(), tensorShapeOf),
+                  op->getAttrDictionary()),
+      device);
+}
+
+CallKind callKindOf(spmd::Collective collective) {
+  return parseCallKind(stringifyEnum(collective)).value_or(CallKind::exchange);
+}
+
+bool isContraction(StringRef kernel) {
+  return llvm::is_contained(
+      {"nn.matmul", "nn.conv", "nn.conv_input_grad", "nn.conv_filter_grad"},
+      kernel);
+}
+
+double unavoidableSeconds(LaunchShape shape, DeviceKind device) {
+  // The shards of a strided convolution need not read all rows.
+  if (shape.kernel != "nn.matmul")
+    shape.bytes = 0;
+  std::shared_ptr<const DeviceTimes> measured =
+      std::exchange(device.curves, {});
+  double roofline = launchSeconds(shape, device);
+  return measured ? std::min(roofline, shape.operations / measured->peakFlops())
+                  : roofline;
+}
+
+} // namespace partita::cost

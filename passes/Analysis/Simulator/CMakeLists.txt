@@ -1,0 +1,10 @@
+partita_add_library(PartitaSimulator
+  MemoryCurve.cpp
+  ProgramCost.cpp
+  RankPlaces.cpp
+  Shares.cpp
+  SimEngine.cpp
+  Simulator.cpp
+  StepSketch.cpp
+  WhatIf.cpp
+  LINK PartitaCost)

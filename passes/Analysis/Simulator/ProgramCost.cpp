@@ -1,0 +1,489 @@
+//===- ProgramCost.cpp - What scheduled programs cost on a machine --------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// From IR to the simulator's actions.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/IR/Servers.h"
+#include "dialects/SPMD/IR/LayerNames.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Cost/MeasuredTimes.h"
+#include "passes/Analysis/Cost/OpCost.h"
+#include "passes/Analysis/Simulator/RankPlaces.h"
+#include "llvm/ADT/StringMap.h"
+#include <cmath>
+
+using namespace mlir;
+
+namespace partita::cost {
+
+namespace {
+
+double bytesOf(Value buffer) { return double(spmd::bufferBytes(buffer)); }
+
+SimStream streamOf(spmd::Stream stream) {
+  return stream == spmd::Stream::comm ? SimStream::comm : SimStream::compute;
+}
+
+/// What the classes of a program have in common.
+class ProgramCost {
+public:
+  ProgramCost(ModuleOp module, const Machine &machine)
+      : module(module), machine(machine), withoutLatency(machine),
+        grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
+        places(machine, ranksOf(module)) {
+    withoutLatency.inside.cost.alpha = withoutLatency.between.cost.alpha = 0;
+    withoutLatency.inside.curves = withoutLatency.between.curves = nullptr;
+    module.walk(
+        [&](spmd::WaitOp wait) { overlapsSteps |= wait.getPrevious(); });
+    for (size_t c = 0, count = ranksOf(module).size(); c < count; ++c) {
+      SimClass placed;
+      places.place(c, placed);
+      for (const SimHost &host : placed.hosts)
+        threadsOn[host.machine] += host.ranks * double(placed.threads);
+    }
+  }
+
+  /// Threads that take turns on a core, of the machine where there are most; 1
+  /// where all have cores of their own.
+  double turnsOf(const SimClass &made) const {
+    double turns = 1;
+    for (const SimHost &host : made.hosts)
+      turns = std::max(turns, threadsOn.at(host.machine) / host.cores);
+    return turns;
+  }
+
+  static std::vector<SmallVector<int64_t>> ranksOf(ModuleOp module) {
+    std::vector<SmallVector<int64_t>> classes;
+    for (auto classOp : module.getOps<spmd::ClassOp>())
+      classes.emplace_back(classOp.getRanks());
+    return classes;
+  }
+
+  int64_t ranks() const { return grid.getNumRanks() + dist::serversOf(module); }
+
+  /// Of the groups over some axes those with ranks of a class, and by which
+  /// name they meet.
+  std::pair<std::string, Placement> communicatorOf(ArrayAttr axes, size_t c) {
+    std::string name;
+    SmallVector<int64_t> indices;
+    for (auto axis : axes.getAsRange<StringAttr>()) {
+      name += axis.getValue().str() + " ";
+      for (auto [i, other] : llvm::enumerate(grid.getAxes()))
+        if (other == axis)
+          indices.push_back(int64_t(i));
+    }
+    auto [it, isNew] = communicators.try_emplace(name);
+    if (isNew)
+      it->second = places.connect(groupsOver(grid.getSizes(), indices));
+    for (auto [i, communicator] : llvm::enumerate(it->second))
+      if (llvm::is_contained(communicator.classes, c))
+        return {name + std::to_string(i), communicator.place};
+    return {name, Placement()};
+  }
+
+  /// How all ranks lie, servers too.
+  Placement everybody() const {
+    Placement place;
+    place.ranks = ranks();
+    place.perNode = std::min(place.ranks, machine.devicesOfNode());
+    return place;
+  }
+
+  ModuleOp module;
+  const Machine &machine;
+  Machine withoutLatency;
+  dist::GridAttr grid;
+  RankPlaces places;
+  /// Whether a step waits for what the previous one has sent.
+  bool overlapsSteps = false;
+
+private:
+  std::map<std::string, std::vector<RankPlaces::Communicator>> communicators;
+  /// By machine.
+  std::map<int64_t, double> threadsOn;
+};
+
+class ClassCost {
+public:
+  ClassCost(ProgramCost &program, spmd::ClassOp classOp, size_t index)
+      : program(program), machine(program.machine), index(index),
+        device(program.places.deviceOf(index)),
+        alone(program.places.aloneOf(index)),
+        crowded(program.places.crowdedOf(index)),
+        isServer(classOp.getServers()), name(classOp.getSymName().str()) {}
+
+  void addTo(SimClass &made, func::FuncOp step, func::FuncOp accumulate) {
+    program.places.place(index, made);
+    isHost = !made.hosts.empty();
+    turns = program.turnsOf(made);
+    if (accumulate) {
+      auto trips = accumulate->getAttrOfType<IntegerAttr>(spmd::kTripsAttr);
+      made.trips = trips ? trips.getInt() : 1;
+    }
+    if (made.trips > 0) {
+      drain(made.step);
+      made.tripBegin = made.step.size();
+      addFunction(accumulate, made.step);
+      drain(made.step);
+      made.tripEnd = made.step.size();
+    }
+    addFunction(step, made.step);
+    double inputBytes = 0;
+    for (auto buffer : step.getOps<spmd::BufferOp>())
+      if (buffer.getPurpose() == spmd::Purpose::input)
+        inputBytes += bytesOf(buffer.getBuffer());
+    nameWaits(made.step);
+    addBorder(made.step);
+    if (device.curves) {
+      made.handoverSeconds = device.curves->cost("handover");
+      made.wakeSeconds = device.curves->cost("event");
+    }
+    // Samples are gathered into a batch, which is then copied into the arena.
+    if (isHost)
+      made.loaderSeconds = made.borderSeconds =
+          2 * inputBytes / device.bandwidth;
+  }
+
+private:
+  static SimAction mark(SimAction::Kind kind, SimStream stream, int64_t event) {
+    SimAction action;
+    action.kind = kind;
+    action.stream = stream;
+    action.event = event;
+    action.name = "wait";
+    return action;
+  }
+
+  /// Seconds beyond those of a launch that was measured by itself.
+  struct Misses {
+    double calm = 0, busy = 0;
+  };
+
+  /// Looks for operands that have left the caches since they were used last, in
+  /// this step or in the one before.
+  void findMisses(func::FuncOp step) {
+    const StreamCurve *calm = nullptr, *busy = nullptr;
+    if (device.curves && isHost) {
+      calm = device.curves->stream(alone);
+      busy = device.curves->stream(crowded);
+    }
+    if (!calm || !busy)
+      return;
+    ReuseStack stack(std::max(calm->farthest(), busy->farthest()));
+    // The second time as in every step from then on.
+    for (int round = 0; round < 2; ++round)
+      for (Operation &op : step.front())
+        if (isa<spmd::LaunchOp, spmd::CommunicateOp>(op))
+          misses[&op] = missesOf(op, *calm, *busy, stack);
+  }
+
+  Misses missesOf(Operation &op, const StreamCurve &calm,
+                  const StreamCurve &busy, ReuseStack &stack) const {
+    double own = 0;
+    for (Value operand : op.getOperands())
+      own += bytesOf(operand);
+    Misses sum;
+    for (Value operand : op.getOperands()) {
+      auto buffer = operand.getDefiningOp<spmd::BufferOp>();
+      if (!buffer)
+        continue;
+      int64_t begin = int64_t(buffer.getOffset());
+      stack.touch(
+          begin, begin + int64_t(bytesOf(operand)),
+          [&](double bytes, double distance) {
+            // A launch that is measured finds its own bytes, or those
+            // of the curve's first point.
+            sum.calm += bytes * std::max(0.0, calm.at(distance) - calm.at(own));
+            // Ranks that take turns on a core use its caches in turns.
+            sum.busy +=
+                bytes * std::max(0.0, busy.at(turns * distance) - busy.at(own));
+          });
+    }
+    return sum;
+  }
+
+  void addFunction(func::FuncOp function, std::vector<SimAction> &actions) {
+    findMisses(function);
+    actions.reserve(actions.size() + function.front().getOperations().size());
+    // Every function numbers its collectives and events from 0.
+    calls = 0;
+    int64_t firstEvent = lastEvent + 1;
+    auto addMark = [&](SimAction::Kind kind, auto op) -> SimAction & {
+      int64_t event = firstEvent + int64_t(op.getEvent());
+      lastEvent = std::max(lastEvent, event);
+      return actions.emplace_back(mark(kind, streamOf(op.getStream()), event));
+    };
+    for (Operation &op : function.front())
+      if (auto launch = dyn_cast<spmd::LaunchOp>(op))
+        actions.push_back(actionOf(launch));
+      else if (auto call = dyn_cast<spmd::CommunicateOp>(op))
+        actions.push_back(actionOf(call));
+      else if (auto record = dyn_cast<spmd::RecordOp>(op))
+        addMark(SimAction::Kind::record, record);
+      else if (auto wait = dyn_cast<spmd::WaitOp>(op))
+        addMark(SimAction::Kind::wait, wait).isPrevious = wait.getPrevious();
+  }
+
+  /// The compute stream waits until the comm stream is idle.
+  void drain(std::vector<SimAction> &actions) {
+    actions.push_back(
+        mark(SimAction::Kind::record, SimStream::comm, ++lastEvent));
+    actions.push_back(
+        mark(SimAction::Kind::wait, SimStream::compute, lastEvent));
+  }
+
+  /// The compute stream waits for the layer that it computes next; calls serve
+  /// the section in which they are issued.
+  static void nameWaits(std::vector<SimAction> &actions) {
+    std::string layer, section;
+    for (SimAction &action : llvm::reverse(actions)) {
+      if (action.stream != SimStream::compute)
+        continue;
+      if (action.kind == SimAction::Kind::launch) {
+        layer = action.layer;
+        section = action.section;
+      } else if (action.kind == SimAction::Kind::wait) {
+        action.layer = layer;
+        action.section = section;
+      }
+    }
+    section = "forward";
+    for (SimAction &action : actions) {
+      if (action.kind == SimAction::Kind::launch &&
+          action.stream == SimStream::compute)
+        section = action.section;
+      if (action.kind == SimAction::Kind::call)
+        action.section = section;
+    }
+  }
+
+  /// What the runtime does between two steps: ranks tell each other signals
+  /// and whether the loss is finite, behind the communication of the step, and
+  /// look at the answer one step later. Without calls that may go on it waits
+  /// for the comm stream.
+  void addBorder(std::vector<SimAction> &actions) {
+    if (program.ranks() < 2)
+      return;
+    if (!program.overlapsSteps)
+      drain(actions);
+    int64_t answered = ++lastEvent;
+    actions.push_back(
+        mark(SimAction::Kind::wait, SimStream::compute, answered));
+    actions.back().isPrevious = true;
+    CallShape shape;
+    shape.bytes = sizeof(int64_t);
+    shape.place = program.everybody();
+    SimAction call;
+    call.kind = SimAction::Kind::call;
+    call.stream = SimStream::comm;
+    call.name = "signals";
+    call.communicator = "everybody";
+    price(call, shape);
+    call.isPostponed = true;
+    actions.push_back(call);
+    actions.push_back(mark(SimAction::Kind::record, SimStream::comm, answered));
+    actions.back().isPostponed = true;
+    for (SimAction &action : llvm::reverse(actions)) {
+      if (action.kind == SimAction::Kind::launch)
+        break;
+      if (action.layer.empty())
+        action.layer = "(runtime)";
+    }
+  }
+
+  SimAction actionOf(spmd::LaunchOp launch) {
+    SimAction action;
+    action.stream = streamOf(launch.getStream());
+    action.name = launch.getKernel().str();
+    action.layer = spmd::layerName(launch.getLoc());
+    action.section = stringifyEnum(launch.getSection()).str();
+    if (!hasCost(action.name)) {
+      action.seconds = NAN;
+      return action;
+    }
+    double share = shareOf(launch);
+    const auto &[calm, busy] = estimate(launchShapeOf(launch));
+    Misses more = misses.lookup(launch);
+    action.seconds = share * (calm.seconds + more.calm);
+    action.crowdedSeconds = isHost ? share * (busy.seconds + more.busy) : 0;
+    action.relativeError = calm.relativeError;
+    action.basis = calm.basis;
+    return action;
+  }
+
+  /// Alone, and while all cores are busy.
+  std::pair<Estimate, Estimate> estimate(const LaunchShape &shape) {
+    // The roofline knows no load, and is quicker than a look-up.
+    if (!device.curves) {
+      Estimate nominal = estimateLaunch(shape, device);
+      return {nominal, nominal};
+    }
+    auto [it, isNew] = known.try_emplace(signatureOf(shape));
+    if (isNew)
+      it->second = {estimateLaunch(shape, device, alone),
+                    estimateLaunch(shape, device, crowded)};
+    return it->second;
+  }
+
+  /// A launch on parts works on its rank's.
+  static double shareOf(spmd::LaunchOp op) {
+    auto parts = op.getPartsAttr();
+    if (!parts)
+      return 1;
+    double sum = 0, most = 0;
+    for (int64_t part : parts.asArrayRef()) {
+      sum += double(part);
+      most = std::max(most, double(part));
+    }
+    return sum > 0 ? most / sum : 1;
+  }
+
+  SimAction actionOf(spmd::CommunicateOp call) {
+    SimAction action;
+    action.kind = SimAction::Kind::call;
+    action.stream = streamOf(call.getStream());
+    action.name = call.getLabel().str();
+    action.layer = spmd::layerName(call);
+    action.index = calls++;
+    double bytes = bytesOf(call.getBuffer());
+    auto [communicator, place] = program.communicatorOf(call.getAxes(), index);
+    int64_t servers = call.getServers();
+    if (servers > 0) {
+      action.communicator = "servers";
+      // A server's further groups wait for it, not for each other.
+      if (int64_t group = call.getGroup())
+        action.communicator += " " + std::to_string(group) + " of " + name;
+      setServed(action, bytes, call.getAxes(), servers);
+      return action;
+    }
+    action.communicator = communicator;
+    CallShape shape;
+    shape.bytes = bytes;
+    shape.place = place;
+    if (auto algorithm = call.getAlgorithm())
+      shape.algorithm = stringifyEnum(*algorithm).str();
+    // Of the gathers and sums of parts, the buffer is what all parts make up;
+    // in other moves it is what the rank sends and then what it receives.
+    shape.kind = callKindOf(call.getKind());
+    if (shape.kind == CallKind::exchange)
+      shape.bytes = bytes / 2;
+    price(action, shape);
+    return action;
+  }
+
+  void price(SimAction &action, const CallShape &shape) const {
+    action.bytes = callBytes(shape);
+    Estimate estimate = estimateCall(shape, machine);
+    action.seconds = estimate.seconds;
+    action.relativeError = estimate.relativeError;
+    action.basis = estimate.basis;
+    double wire =
+        std::min(callSeconds(shape, program.withoutLatency), action.seconds);
+    bool isBetween = shape.place.nodes() > 1;
+    // Ranks of one host have no link but its memory, which its cores copy.
+    if (isBetween || !isHost) {
+      action.wireSeconds = wire;
+      action.link = isBetween ? SimLink::between : SimLink::inside;
+    }
+    const LinkKind &link = isBetween ? machine.between : machine.inside;
+    action.burstSeconds = link.burst * link.cost.beta;
+    if (!isHost)
+      return;
+    if (link.curves)
+      action.cpuSeconds = callCpuSeconds(shape, machine);
+    else if (isBetween)
+      action.cpuSeconds = kCopies * 2 * action.bytes / device.bandwidth;
+    else
+      action.cpuSeconds = wire;
+    if (link.curves)
+      addTurns(action, shape);
+    action.cpuSeconds = std::min(action.cpuSeconds, action.seconds);
+  }
+
+  /// Calls of some ranks are measured while the others sleep. Where ranks take
+  /// turns on a core, the others are in the way: a call changes cores as often
+  /// as one of all ranks, in each round of messages.
+  void addTurns(SimAction &action, CallShape shape) const {
+    constexpr double kSmall = 1024;
+    if (turns <= 1 || shape.place.ranks >= program.everybody().ranks)
+      return;
+    shape.bytes = std::min(shape.bytes, kSmall);
+    CallShape all = shape;
+    all.place = program.everybody();
+    // Ranks that share memory meet once, however many they are.
+    auto rounds = [](const CallShape &call) {
+      return call.place.nodes() == 1 ? 1.0
+                                     : std::ceil(std::log2(call.place.ranks));
+    };
+    double share = rounds(shape) / rounds(all);
+    action.seconds += std::max(0.0, share * callSeconds(all, machine) -
+                                        callSeconds(shape, machine));
+    action.cpuSeconds += std::max(0.0, share * callCpuSeconds(all, machine) -
+                                           callCpuSeconds(shape, machine));
+  }
+
+  void setServed(SimAction &action, double bytes, ArrayAttr axes,
+                 int64_t servers) const {
+    int64_t workers = 1;
+    for (auto axis : axes.getAsRange<StringAttr>())
+      workers *= program.grid.getAxisSize(axis.getValue());
+    double atServer = bytes * double(workers) / double(servers);
+    int64_t all = program.grid.getNumRanks() + servers;
+    LinkKind link = machine.linkOf(all);
+    action.bytes = isServer ? atServer : bytes;
+    action.wireSeconds = std::max(bytes, atServer) * link.cost.beta;
+    action.burstSeconds = link.burst * link.cost.beta;
+    action.seconds = link.cost.alpha + action.wireSeconds;
+    bool isBetween = all > machine.devicesOfNode();
+    action.link = isBetween ? SimLink::between
+                  : isHost  ? SimLink::none
+                            : SimLink::inside;
+    if (isHost)
+      action.cpuSeconds =
+          isBetween ? std::min(action.seconds,
+                               kCopies * action.bytes / device.bandwidth)
+                    : action.wireSeconds;
+  }
+
+  /// Of a byte that is sent or received: between the program's and the
+  /// system's memory, and there into packets. Nominal.
+  static constexpr double kCopies = 2;
+
+  ProgramCost &program;
+  const Machine &machine;
+  size_t index;
+  DeviceKind device;
+  Load alone, crowded;
+  bool isServer, isHost = false;
+  double turns = 1;
+  std::string name;
+  int64_t lastEvent = -1, calls = 0;
+  llvm::DenseMap<Operation *, Misses> misses;
+  llvm::StringMap<std::pair<Estimate, Estimate>> known;
+};
+
+} // namespace
+
+std::vector<SimClass> simulationOf(ModuleOp module, const Machine &machine) {
+  std::vector<SimClass> classes;
+  ProgramCost program(module, machine);
+  for (auto classOp : module.getOps<spmd::ClassOp>()) {
+    SimClass &made = classes.emplace_back();
+    made.name = classOp.getSymName().str();
+    made.ranks = int64_t(classOp.getRanks().size());
+    if (func::FuncOp step = classOp.getFunction(spmd::Phase::step))
+      ClassCost(program, classOp, classes.size() - 1)
+          .addTo(made, step, classOp.getFunction(spmd::Phase::accumulate));
+  }
+  return classes;
+}
+
+} // namespace partita::cost

@@ -1,0 +1,28 @@
+//===- ProgramCost.h - What a scheduled program costs -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Gives the launches and calls of a scheduled module their seconds, by
+// LaunchShape.h and CallCost.h.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_PROGRAMCOST_H
+#define PARTITA_PASSES_ANALYSIS_SIMULATOR_PROGRAMCOST_H
+
+#include "dialects/Dist/Machine/Machine.h"
+#include "mlir/IR/BuiltinOps.h"
+#include "passes/Analysis/Simulator/Simulator.h"
+
+namespace partita::cost {
+
+/// Classes and their step, ready to be simulated.
+std::vector<SimClass> simulationOf(mlir::ModuleOp module,
+                                   const Machine &machine);
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_SIMULATOR_PROGRAMCOST_H

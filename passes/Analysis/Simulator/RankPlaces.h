@@ -1,0 +1,76 @@
+//===- RankPlaces.h - Which ranks lie where on a machine --------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Ranks are placed node by node, one on each device. Nodes with equally many
+// ranks of every class are alike and stand for each other.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H
+#define PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H
+
+#include "passes/Analysis/Cost/CallCost.h"
+#include "passes/Analysis/Simulator/Simulator.h"
+#include "llvm/ADT/SmallVector.h"
+
+namespace partita::cost {
+
+class RankPlaces {
+public:
+  /// `classes` has the ranks of each class; every rank is in one of them.
+  RankPlaces(const Machine &machine,
+             std::vector<llvm::SmallVector<int64_t>> classes);
+
+  /// The slowest device of a class, as all of its ranks take part in
+  /// everything; the curves are those of its first rank's device.
+  DeviceKind deviceOf(size_t inClass) const;
+  /// Fills in hosts, threads, nodes, isInline and overlaps.
+  void place(size_t inClass, SimClass &made) const;
+  /// What its cores do while a rank of the class computes: nobody else, or all
+  /// others as well.
+  Load aloneOf(size_t inClass) const;
+  Load crowdedOf(size_t inClass) const;
+
+  /// Groups of ranks that communicate with each other, and all groups that some
+  /// classes connect; `groups` has the members of each group.
+  struct Communicator {
+    /// The classes that take part, ascending.
+    std::vector<size_t> classes;
+    Placement place;
+  };
+  std::vector<Communicator>
+  connect(const std::vector<llvm::SmallVector<int64_t>> &groups) const;
+
+private:
+  const DeviceGroup &groupOf(int64_t rank) const {
+    return machine.groups[groups[size_t(rank)]];
+  }
+  const DeviceGroup &hostOf(size_t inClass) const {
+    return groupOf(classes[inClass].front());
+  }
+  int64_t threadsOf(size_t inClass) const;
+
+  const Machine &machine;
+  std::vector<llvm::SmallVector<int64_t>> classes;
+  /// Of each rank its class, group of devices and node.
+  std::vector<size_t> classOf, groups, nodeOf;
+  /// Ranks on each node.
+  std::vector<int64_t> ranksOn;
+  /// Of each class nodes that are not alike, and machines with the ranks it has
+  /// there.
+  std::vector<std::vector<int64_t>> nodes;
+  std::vector<std::vector<SimHost>> hosts;
+};
+
+/// The groups over some axes of a grid (sizes row-major, the last axis
+/// fastest): the members of each, ascending.
+std::vector<llvm::SmallVector<int64_t>>
+groupsOver(llvm::ArrayRef<int64_t> sizes, llvm::ArrayRef<int64_t> axes);
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H

@@ -1,0 +1,586 @@
+//===- SimEngine.cpp - The event loop of the simulator --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Streams and calls first, then who gets how much of cores and links.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Analysis/Simulator/SimEngine.h"
+#include "llvm/ADT/STLExtras.h"
+#include <algorithm>
+#include <utility>
+
+namespace partita::cost {
+
+/// Threads of CPUs that wait for others look again and again for so long before
+/// they sleep (runtime/device/stream/Spin.h).
+static constexpr double kAwakeSeconds = 50e-6;
+
+//===----------------------------------------------------------------------===//
+// What there is
+//===----------------------------------------------------------------------===//
+
+SimEngine::SimEngine(const std::vector<SimClass> &classes, Options options)
+    : classes(classes), options(options), players(classes.size()),
+      communicators(classes.size()) {
+  std::map<std::string, size_t> known;
+  std::map<int64_t, size_t> machineIndex, nodeIndex;
+  for (auto [c, program] : llvm::enumerate(classes)) {
+    std::vector<size_t> &list = communicators[c];
+    for (const SimAction &action : program.step) {
+      list.push_back(kNone);
+      if (action.kind == SimAction::Kind::record)
+        players[c].recorded[action.event] = -1;
+      if (action.kind != SimAction::Kind::call)
+        continue;
+      auto [it, isNew] = known.emplace(action.communicator, calls.size());
+      if (isNew)
+        calls.emplace_back();
+      list.back() = it->second;
+      Call &call = calls[it->second];
+      if (call.lastClass != c)
+        ++call.classes;
+      call.lastClass = c;
+    }
+    for (const SimHost &host : program.hosts) {
+      auto [it, isNew] = machineIndex.emplace(host.machine, machines.size());
+      if (isNew)
+        machines.emplace_back();
+      machines[it->second].capacity = host.cores;
+      machines[it->second].users.push_back({c, host.ranks});
+      players[c].machines.push_back(it->second);
+    }
+    for (int64_t node : program.nodes) {
+      auto [it, isNew] = nodeIndex.emplace(node, links[0].size());
+      for (std::vector<Resource> &level : links) {
+        if (isNew)
+          level.emplace_back().capacity = 1;
+        level[it->second].users.push_back({c, 1});
+      }
+      players[c].nodes.push_back(it->second);
+    }
+  }
+  flows.resize(classes.size() * kFlowsOfClass + calls.size());
+}
+
+bool SimEngine::isDone(size_t c) const {
+  const Player &player = players[c];
+  return player.step == options.steps && player.queues[0].isIdle() &&
+         player.queues[1].isIdle();
+}
+
+std::string SimEngine::run() {
+  for (size_t c = 0; c < classes.size(); ++c) {
+    toProgress.push_back(c);
+    beginStep(c);
+  }
+  for (;;) {
+    while (!toProgress.empty()) {
+      size_t c = toProgress.back();
+      toProgress.pop_back();
+      progress(c);
+    }
+    settle();
+    // Entries of flows that have changed their rate since are void.
+    while (!agenda.empty() &&
+           flows[agenda.top().flow].version != agenda.top().version)
+      agenda.pop();
+    if (agenda.empty())
+      return complaint();
+    now = agenda.top().time;
+    size_t flow = agenda.top().flow;
+    agenda.pop();
+    finish(flow);
+  }
+}
+
+std::string SimEngine::complaint() const {
+  for (size_t c = 0; c < classes.size(); ++c)
+    for (size_t call : players[c].calls)
+      if (call != kNone)
+        for (const Member &member : calls[call].members)
+          if (member.inClass == c)
+            return "class " + classes[c].name + " waits for others in '" +
+                   member.action->name + "', which they do not issue";
+  for (size_t c = 0; c < classes.size(); ++c)
+    if (!isDone(c))
+      return "class " + classes[c].name +
+             " waits for an event that is never recorded";
+  return "";
+}
+
+//===----------------------------------------------------------------------===//
+// Hosts and streams
+//===----------------------------------------------------------------------===//
+
+void SimEngine::progress(size_t c) {
+  for (bool isMoving = true; isMoving;) {
+    isMoving = issue(c);
+    for (size_t stream : {0, 1})
+      isMoving |= pump(c, stream);
+  }
+}
+
+void SimEngine::beginStep(size_t c) {
+  const SimClass &program = classes[c];
+  if (program.loaderSeconds > 0) {
+    players[c].isLoading = true;
+    start(flowOf(c, loaderFlow), program.loaderSeconds);
+    touch(c);
+  }
+  if (program.borderSeconds > 0)
+    startHost(c, program.borderSeconds);
+}
+
+/// Streams are idle between trips, so all take equally long: only the first is
+/// simulated action by action.
+void SimEngine::repeatTrip(size_t c) {
+  const SimClass &program = classes[c];
+  double seconds = options.laterTrips[c];
+  players[c].hasRepeated = players[c].isRepeating = true;
+  startHost(c, seconds);
+  if (players[c].step == options.measured)
+    spans.push_back({c, SimSpan::Lane::compute, now, now + seconds,
+                     std::to_string(program.trips - 1) + " more micro-steps",
+                     "(accumulation)", "", 0, program.tripEnd - 1, now,
+                     /*times=*/0});
+}
+
+void SimEngine::startHost(size_t c, double seconds) {
+  players[c].isHostBusy = true;
+  start(flowOf(c, hostFlow), seconds);
+  touch(c);
+}
+
+/// The host of a class goes on; returns whether something has changed.
+bool SimEngine::issue(size_t c) {
+  Player &player = players[c];
+  const SimClass &program = classes[c];
+  if (player.isHostBusy || player.step == options.steps)
+    return false;
+  bool isComputeIdle = player.queues[0].items.empty();
+  if (program.trips > 1 && player.next == program.tripEnd &&
+      !player.hasRepeated) {
+    if (isComputeIdle)
+      repeatTrip(c);
+    return false;
+  }
+  if (player.next == program.step.size()) {
+    // Nothing comes next in the end.
+    player.isCommPostponed &= player.step + 1 < options.steps;
+    wakeComm(c);
+    // The end of a step waits for the compute stream alone.
+    if (!isComputeIdle || player.isLoading)
+      return false;
+    player.next = 0;
+    player.hasRepeated = false;
+    ++player.step;
+    player.begins.push_back(now);
+    if (player.step < options.steps)
+      beginStep(c);
+    return true;
+  }
+  if (program.isInline && !isComputeIdle)
+    return false;
+  const SimAction &action = program.step[player.next];
+  if (action.hostSeconds > 0 && !player.hasPaid) {
+    player.hasPaid = true;
+    startHost(c, action.hostSeconds);
+    return false;
+  }
+  player.hasPaid = false;
+  Queue &queue = player.queues[size_t(action.stream)];
+  if (queue.items.empty() && action.stream == SimStream::comm) {
+    player.isCommLeft = player.isCommPostponed = program.isInline;
+    player.isHelping = false;
+    if (!program.isInline)
+      queue.wakeSeconds = program.handoverSeconds;
+  }
+  if (action.stream == SimStream::comm)
+    player.isCommPostponed &= action.isPostponed;
+  queue.items.push_back({player.next, player.step});
+  ++player.next;
+  return true;
+}
+
+bool SimEngine::isReached(size_t c, const SimAction &wait, int step) const {
+  int needed = wait.isPrevious ? step - 1 : step;
+  auto it = players[c].recorded.find(wait.event);
+  // An event that nobody records holds nobody.
+  return it == players[c].recorded.end() || it->second >= needed;
+}
+
+/// Whether a class waits for its comm stream.
+bool SimEngine::isAwaited(size_t c) const {
+  const Player &player = players[c];
+  const Queue &compute = player.queues[size_t(SimStream::compute)];
+  if (compute.isIdle())
+    return player.step == options.steps;
+  const Issued &item = compute.items.front();
+  const SimAction &action = actionOf(c, item);
+  return action.kind == SimAction::Kind::wait &&
+         !isReached(c, action, item.step);
+}
+
+/// The host has something else to do than the comm stream's work.
+void SimEngine::wakeComm(size_t c) {
+  if (players[c].isCommPostponed || !classes[c].overlaps ||
+      !std::exchange(players[c].isCommLeft, false))
+    return;
+  players[c].queues[size_t(SimStream::comm)].wakeSeconds =
+      classes[c].handoverSeconds;
+}
+
+/// A stream does what it can at once; returns whether it has done something.
+bool SimEngine::pump(size_t c, size_t stream) {
+  Player &player = players[c];
+  Queue &queue = player.queues[stream];
+  bool isMoving = false;
+  bool isComm = stream == size_t(SimStream::comm);
+  while (!queue.items.empty() && !queue.isRunning) {
+    if (isComm && (classes[c].overlaps ? player.isCommLeft : !isAwaited(c)))
+      return isMoving;
+    Issued item = queue.items.front();
+    const SimAction &action = actionOf(c, item);
+    bool isHeld = action.kind == SimAction::Kind::wait &&
+                  !isReached(c, action, item.step);
+    if (queue.wakeSeconds > 0 && !isHeld) {
+      double seconds = std::exchange(queue.wakeSeconds, 0);
+      bool isAwake = !classes[c].hosts.empty() && queue.since >= 0 &&
+                     now - queue.since < kAwakeSeconds;
+      if (!isAwake) {
+        queue.isRunning = queue.isWaking = true;
+        start(flowOf(c, stream), seconds);
+        return isMoving;
+      }
+    }
+    bool takesTime =
+        action.kind == SimAction::Kind::call ||
+        (action.kind == SimAction::Kind::launch && action.seconds > 0);
+    if (takesTime) {
+      queue.isRunning = true;
+      queue.since = now;
+      if (action.kind == SimAction::Kind::call) {
+        arrive(c, stream);
+      } else {
+        if (stream == size_t(SimStream::compute))
+          wakeComm(c);
+        start(flowOf(c, stream), action.seconds);
+        touch(c);
+      }
+      return isMoving;
+    }
+    if (action.kind == SimAction::Kind::record)
+      player.recorded[action.event] = item.step;
+    if (action.kind == SimAction::Kind::wait) {
+      if (isHeld) {
+        if (queue.since < 0)
+          queue.since = now;
+        if (std::exchange(player.isCommLeft, false) || !classes[c].overlaps)
+          player.isHelping = true;
+        queue.wakeSeconds = player.isHelping ? 0 : classes[c].wakeSeconds;
+        return isMoving;
+      }
+      if (queue.since >= 0 && stream == size_t(SimStream::compute))
+        note(c, SimSpan::Lane::wait, queue.since, item, now);
+    }
+    queue.items.pop_front();
+    queue.since = -1;
+    isMoving = true;
+  }
+  return isMoving;
+}
+
+/// A class has come to a call, which begins with the last one.
+void SimEngine::arrive(size_t c, size_t stream) {
+  const Issued &item = players[c].queues[stream].items.front();
+  size_t number = communicators[c][item.action];
+  players[c].calls[stream] = number;
+  Call &call = calls[number];
+  const SimAction &action = actionOf(c, item);
+  call.members.push_back({c, stream, &action, action.wireSeconds});
+  if (call.members.size() < call.classes)
+    return;
+  call.met = now;
+  call.seconds = 0;
+  call.linkRate = 1;
+  for (const Member &member : call.members)
+    call.seconds = std::max(
+        {call.seconds, member.action->seconds, member.action->cpuSeconds});
+  spendSavings(call);
+  start(flowOfCall(number), call.seconds);
+  for (const Member &member : call.members)
+    touch(member.inClass);
+}
+
+/// Shortens a call that begins by what its links let pass at once: as much as
+/// each of them could have sent since it was last used, and no more than a
+/// burst (token bucket).
+void SimEngine::spendSavings(Call &call) {
+  double free = kEnough, busy = 0;
+  auto forLinks = [&](auto visit) {
+    for (const Member &member : call.members)
+      for (size_t level : {0, 1})
+        if (member.action->burstSeconds > 0 && usesLink(member, level))
+          for (size_t node : players[member.inClass].nodes)
+            visit(links[level][node], *member.action);
+  };
+  forLinks([&](Resource &link, const SimAction &action) {
+    link.saved = std::min(action.burstSeconds,
+                          link.saved + std::max(0.0, now - link.savedAt));
+    link.savedAt = now;
+    free = std::min({free, link.saved, action.wireSeconds});
+    busy = std::max(busy, action.cpuSeconds);
+  });
+  if (free == kEnough)
+    return;
+  free = std::min(free, std::max(0.0, call.seconds - busy));
+  call.seconds -= free;
+  forLinks([&](Resource &link, const SimAction & /*action*/) {
+    link.saved = std::max(0.0, link.saved - free);
+    link.savedAt = now + call.seconds;
+  });
+  for (Member &member : call.members)
+    member.wireSeconds = std::max(0.0, member.wireSeconds - free);
+}
+
+void SimEngine::finish(size_t flow) {
+  flows[flow].isActive = false;
+  ++flows[flow].version;
+  if (flow >= flowOfCall(0)) {
+    Call &call = calls[flow - flowOfCall(0)];
+    for (const Member &member : call.members) {
+      finishAction(member.inClass, member.stream, call.met);
+      toProgress.push_back(member.inClass);
+      players[member.inClass].calls[member.stream] = kNone;
+    }
+    call.members.clear();
+    return;
+  }
+  size_t c = flow / kFlowsOfClass, kind = flow % kFlowsOfClass;
+  toProgress.push_back(c);
+  if (kind == loaderFlow)
+    players[c].isLoading = false;
+  else if (kind == hostFlow)
+    players[c].isHostBusy = players[c].isRepeating = false;
+  else if (Queue &queue = players[c].queues[kind]; queue.isWaking)
+    queue.isRunning = queue.isWaking = false;
+  else
+    return finishAction(c, kind, queue.since);
+  touch(c);
+}
+
+void SimEngine::finishAction(size_t c, size_t stream, double met) {
+  Queue &queue = players[c].queues[stream];
+  note(c, stream == 0 ? SimSpan::Lane::compute : SimSpan::Lane::comm,
+       queue.since, queue.items.front(), met);
+  queue.items.pop_front();
+  queue.isRunning = false;
+  queue.since = -1;
+  touch(c);
+}
+
+void SimEngine::note(size_t c, SimSpan::Lane lane, double begin,
+                     const Issued &item, double met) {
+  if (!options.keepsSpans || item.step != options.measured || now <= begin)
+    return;
+  const SimAction &action = actionOf(c, item);
+  spans.push_back({c, lane, begin, now, action.name, action.layer,
+                   action.section, action.bytes, item.action, met,
+                   classes[c].timesOf(item.action)});
+}
+
+//===----------------------------------------------------------------------===//
+// Flows
+//===----------------------------------------------------------------------===//
+
+void SimEngine::start(size_t flow, double seconds) {
+  Flow &started = flows[flow];
+  started = {true, seconds, 1, now, started.version + 1};
+  push(flow);
+}
+
+void SimEngine::push(size_t flow) {
+  const Flow &pushed = flows[flow];
+  agenda.push(
+      {pushed.updated + pushed.work / pushed.rate, flow, pushed.version});
+}
+
+void SimEngine::setRate(size_t flow, double rate) {
+  Flow &changed = flows[flow];
+  if (!changed.isActive || changed.rate == rate)
+    return;
+  double done = (now - changed.updated) * changed.rate;
+  changed = {true, std::max(0.0, changed.work - done), rate, now,
+             changed.version + 1};
+  push(flow);
+}
+
+//===----------------------------------------------------------------------===//
+// Shares
+//===----------------------------------------------------------------------===//
+
+void SimEngine::touchMachines(size_t c) {
+  for (size_t machine : players[c].machines) {
+    if (!machines[machine].isDirty)
+      dirtyMachines.push_back(machine);
+    machines[machine].isDirty = true;
+  }
+}
+
+/// Something of a class has begun or ended.
+void SimEngine::touch(size_t c) {
+  touchMachines(c);
+  for (size_t level : {0, 1})
+    for (size_t node : players[c].nodes) {
+      Resource &link = links[level][node];
+      if (!link.isDirty)
+        dirtyLinks[level].push_back(node);
+      link.isDirty = true;
+    }
+}
+
+bool SimEngine::usesLink(const Member &member, size_t level) {
+  return member.wireSeconds > 0 &&
+         member.action->link ==
+             (level == 0 ? SimLink::inside : SimLink::between);
+}
+
+/// Finds how the calls of a node share one of its links. Those that use it are
+/// appended to `seen`.
+void SimEngine::settleLink(size_t level, size_t node) {
+  Resource &link = links[level][node];
+  link.isDirty = false;
+  requests.clear();
+  size_t before = seen.size();
+  for (const User &user : link.users)
+    for (size_t number : players[user.inClass].calls) {
+      if (!isUnderWay(number) || calls[number].seconds <= 0)
+        continue;
+      bool isCounted = std::find(seen.begin() + ptrdiff_t(before), seen.end(),
+                                 number) != seen.end();
+      const Call &call = calls[number];
+      auto member = llvm::find_if(call.members, [&](const Member &each) {
+        return each.inClass == user.inClass;
+      });
+      if (isCounted || !usesLink(*member, level))
+        continue;
+      seen.push_back(number);
+      requests.push_back({member->wireSeconds / call.seconds, 1});
+    }
+  link.level = fairLevel(requests, link.capacity);
+}
+
+/// Finds how much of its cores each user of a machine gets.
+void SimEngine::settleMachine(size_t machine) {
+  Resource &cores = machines[machine];
+  cores.isDirty = false;
+  requests.clear();
+  for (auto [c, ranks] : cores.users) {
+    double threads = double(classes[c].threads);
+    for (size_t kind : {computeFlow, commFlow})
+      if (flows[flowOf(c, kind)].isActive && !players[c].queues[kind].isWaking)
+        requests.push_back({1, ranks * threads});
+    for (size_t kind : {hostFlow, loaderFlow})
+      if (flows[flowOf(c, kind)].isActive)
+        requests.push_back({1, ranks});
+    for (size_t number : players[c].calls)
+      if (isUnderWay(number))
+        for (const Member &member : calls[number].members)
+          if (member.inClass == c && member.action->cpuSeconds > 0)
+            requests.push_back(
+                {calls[number].linkRate * member.action->cpuSeconds /
+                     calls[number].seconds,
+                 ranks});
+  }
+  cores.level = fairLevel(requests, cores.capacity);
+  cores.used = 0;
+  for (const Request &request : requests)
+    cores.used += std::min(request.amount, cores.level) * request.users;
+}
+
+double SimEngine::launchRate(size_t c, size_t kind) const {
+  double level = 1, crowd = 0;
+  bool isLaunch = kind == computeFlow || kind == commFlow;
+  // The seconds of later trips include their contention.
+  if (isLaunch ? players[c].queues[kind].isWaking
+               : kind == hostFlow && players[c].isRepeating)
+    return 1;
+  double threads = isLaunch ? double(classes[c].threads) : 1;
+  for (size_t machine : players[c].machines) {
+    const Resource &cores = machines[machine];
+    double mine = threads * std::min(1.0, cores.level);
+    level = std::min(level, cores.level);
+    if (cores.capacity > threads)
+      crowd = std::max(crowd, std::min(1.0, (cores.used - mine) /
+                                                (cores.capacity - threads)));
+  }
+  if (!isLaunch)
+    return level;
+  const SimAction &action = actionOf(c, players[c].queues[kind].items.front());
+  double slowdown = action.crowdedSeconds > action.seconds
+                        ? action.crowdedSeconds / action.seconds - 1
+                        : 0;
+  return level / (1 + slowdown * crowd);
+}
+
+double SimEngine::callRate(const Call &call) const {
+  double rate = call.linkRate;
+  for (const Member &member : call.members) {
+    double asked = member.action->cpuSeconds / call.seconds;
+    for (size_t machine : players[member.inClass].machines)
+      if (asked > 0)
+        rate = std::min(rate, machines[machine].level / asked);
+  }
+  return rate;
+}
+
+/// Gives every flow the rate that follows from what has changed. Links first:
+/// how fast a call goes on them decides what it asks of the cores. What a link
+/// could carry more because the cores are the limit is not given to others.
+void SimEngine::settle() {
+  seen.clear();
+  for (size_t level : {0, 1}) {
+    for (size_t node : dirtyLinks[level])
+      settleLink(level, node);
+    dirtyLinks[level].clear();
+  }
+  for (size_t number : seen) {
+    Call &call = calls[number];
+    double rate = 1;
+    for (const Member &member : call.members)
+      for (size_t level : {0, 1})
+        if (usesLink(member, level))
+          for (size_t node : players[member.inClass].nodes)
+            rate = std::min(rate, links[level][node].level * call.seconds /
+                                      member.wireSeconds);
+    if (rate != call.linkRate)
+      for (const Member &member : call.members)
+        touchMachines(member.inClass);
+    call.linkRate = rate;
+  }
+  std::vector<size_t> &affected = seen;
+  for (size_t machine : dirtyMachines) {
+    settleMachine(machine);
+    for (auto [c, ranks] : machines[machine].users)
+      for (size_t number : players[c].calls)
+        if (isUnderWay(number))
+          affected.push_back(number);
+  }
+  // A flow's rate depends on all machines of its class.
+  for (size_t machine : dirtyMachines)
+    for (auto [c, ranks] : machines[machine].users)
+      for (size_t kind = 0; kind < kFlowsOfClass; ++kind)
+        if (flows[flowOf(c, kind)].isActive)
+          setRate(flowOf(c, kind), launchRate(c, kind));
+  dirtyMachines.clear();
+  for (size_t number : affected)
+    if (calls[number].seconds > 0)
+      setRate(flowOfCall(number), callRate(calls[number]));
+}
+
+} // namespace partita::cost

@@ -1,0 +1,216 @@
+//===- SimEngine.h - The event loop of the simulator ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Plays the classes of Simulator.h. Three things of a class can be under way at
+// the same time: a launch on the compute stream, a launch on the comm stream,
+// and the host that issues; and each communicator has one call at most. These
+// are the flows; a flow's rate says how fast its seconds go by.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMENGINE_H
+#define PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMENGINE_H
+
+#include "passes/Analysis/Simulator/Shares.h"
+#include "passes/Analysis/Simulator/Simulator.h"
+#include "llvm/ADT/DenseMap.h"
+#include <array>
+#include <cstddef>
+#include <deque>
+#include <limits>
+#include <map>
+#include <queue>
+
+namespace partita::cost {
+
+class SimEngine {
+public:
+  struct Options {
+    /// The first steps fill the pipeline, and what goes on beyond the end of
+    /// the measured one meets another step.
+    int measured = 3, steps = 5;
+    bool keepsSpans = true;
+    /// By class, the seconds of the trips after its first.
+    llvm::ArrayRef<double> laterTrips = {};
+  };
+
+  SimEngine(const std::vector<SimClass> &classes, Options options);
+
+  /// Returns "", or why it could not come to an end.
+  std::string run();
+
+  /// Of the measured step, times as the engine counts them.
+  std::vector<SimSpan> spans;
+
+  /// When a class has begun the measured step, and how long that took.
+  double beginOf(size_t c) const { return players[c].begins[options.measured]; }
+  double periodOf(size_t c) const {
+    return players[c].begins[options.measured + 1] - beginOf(c);
+  }
+
+private:
+  static constexpr size_t kNone = std::numeric_limits<size_t>::max();
+  static constexpr double kEnough = std::numeric_limits<double>::infinity();
+  /// What of a class may be under way; the first two by their stream.
+  enum FlowKind : size_t {
+    computeFlow,
+    commFlow,
+    hostFlow,
+    loaderFlow,
+    kFlowsOfClass
+  };
+
+  struct Issued {
+    size_t action;
+    int step;
+  };
+  /// What a stream of a class has been given and not done.
+  struct Queue {
+    std::deque<Issued> items;
+    bool isRunning = false;
+    /// Whether it is about to go on, which takes time after a wait or without
+    /// work.
+    bool isWaking = false;
+    double wakeSeconds = 0;
+    /// Since when the first item runs or waits; negative: not yet.
+    double since = -1;
+
+    bool isIdle() const { return items.empty(); }
+  };
+  struct Player {
+    size_t next = 0;
+    int step = 0;
+    bool hasPaid = false, isHostBusy = false, isLoading = false;
+    /// Of a host that does the work of the compute stream itself: whether
+    /// nobody has begun what the comm stream has, whether that can wait, and
+    /// whether the host does it, too, as it would only wait
+    /// (runtime/device/cpu/CpuDevice.h).
+    bool isCommLeft = false, isCommPostponed = false, isHelping = false;
+    std::array<Queue, 2> queues;
+    /// The last step that has recorded an event; -1 before the first.
+    llvm::DenseMap<int64_t, int> recorded;
+    /// Whether the later trips of this step have begun, and are under way.
+    bool hasRepeated = false, isRepeating = false;
+    std::vector<double> begins = {0};
+    /// The communicator of the call in which a stream is; kNone for none.
+    std::array<size_t, 2> calls = {kNone, kNone};
+    /// Machines and nodes by their place in the lists.
+    std::vector<size_t> machines, nodes;
+  };
+  struct Flow {
+    bool isActive = false;
+    double work = 0, rate = 1, updated = 0;
+    uint64_t version = 0;
+  };
+  /// A class in a call.
+  struct Member {
+    size_t inClass, stream;
+    const SimAction *action;
+    /// Those in which it fills a link, without what passes at once.
+    double wireSeconds;
+  };
+  struct Call {
+    size_t classes = 0;
+    /// The last class that was found to have calls of it.
+    size_t lastClass = kNone;
+    /// Those that have begun it; all of them when it is under way.
+    std::vector<Member> members;
+    double seconds = 0, met = 0, linkRate = 1;
+  };
+  /// A class, and how many ranks it has where something is shared.
+  struct User {
+    size_t inClass;
+    double ranks;
+  };
+  struct Resource {
+    std::vector<User> users;
+    double capacity = 0;
+    /// The fair level, and how much of the capacity is in use.
+    double level = kEnough, used = 0;
+    bool isDirty = false;
+    /// Of a shaped link: seconds of sending that it had saved up at a time.
+    double saved = kEnough, savedAt = 0;
+  };
+
+  const SimAction &actionOf(size_t c, const Issued &item) const {
+    return classes[c].step[item.action];
+  }
+  static size_t flowOf(size_t c, size_t kind) {
+    return c * kFlowsOfClass + kind;
+  }
+  size_t flowOfCall(size_t call) const {
+    return classes.size() * kFlowsOfClass + call;
+  }
+  bool isUnderWay(size_t call) const {
+    return call != kNone && flows[flowOfCall(call)].isActive;
+  }
+  bool isDone(size_t c) const;
+
+  void progress(size_t c);
+  bool issue(size_t c);
+  bool pump(size_t c, size_t stream);
+  void wakeComm(size_t c);
+  bool isReached(size_t c, const SimAction &wait, int step) const;
+  bool isAwaited(size_t c) const;
+  void beginStep(size_t c);
+  void repeatTrip(size_t c);
+  void startHost(size_t c, double seconds);
+  void arrive(size_t c, size_t stream);
+  void spendSavings(Call &call);
+  void note(size_t c, SimSpan::Lane lane, double begin, const Issued &item,
+            double met);
+
+  void start(size_t flow, double seconds);
+  void finish(size_t flow);
+  void finishAction(size_t c, size_t stream, double met);
+  void setRate(size_t flow, double rate);
+  void push(size_t flow);
+
+  void touch(size_t c);
+  void touchMachines(size_t c);
+  void settle();
+  static bool usesLink(const Member &member, size_t level);
+  void settleLink(size_t level, size_t node);
+  void settleMachine(size_t machine);
+  double launchRate(size_t c, size_t kind) const;
+  double callRate(const Call &call) const;
+
+  std::string complaint() const;
+
+  const std::vector<SimClass> &classes;
+  Options options;
+  std::vector<Player> players;
+  std::vector<Flow> flows;
+  std::vector<Call> calls;
+  /// By class, the communicator of each action; kNone for others.
+  std::vector<std::vector<size_t>> communicators;
+  std::vector<Resource> machines;
+  /// Links inside, then between.
+  std::array<std::vector<Resource>, 2> links;
+  std::vector<size_t> dirtyMachines;
+  std::array<std::vector<size_t>, 2> dirtyLinks;
+  std::vector<size_t> toProgress;
+  /// Of the last settlement; kept for its memory.
+  std::vector<Request> requests;
+  std::vector<size_t> seen;
+  double now = 0;
+
+  struct Entry {
+    double time;
+    size_t flow;
+    uint64_t version;
+
+    bool operator>(const Entry &other) const {
+      return time != other.time ? time > other.time : flow > other.flow;
+    }
+  };
+  std::priority_queue<Entry, std::vector<Entry>, std::greater<>> agenda;
+};
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMENGINE_H

@@ -1,0 +1,218 @@
+//===- Simulator.h - Plays scheduled programs over streams ------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A discrete-event simulation of training steps, one run of the schedule after
+// the other. Ranks of a class do the same at the same time, so a class is
+// played once, however many ranks it has:
+//
+//   launch   occupies its stream for its seconds
+//   call     begins on its stream when that is free; what is communicated
+//            begins when all classes have begun it and ends for all at once
+//   record   notes when its stream has come there
+//   wait     holds its stream until the event, of this run or of the previous
+//
+// A run begins for a class when its compute stream has ended the one before;
+// what is still on its way on the comm stream goes on.
+//
+// Seconds of launches and calls are those of a machine that does nothing else.
+// What goes on at the same time slows each other down. Everything that runs is
+// a fluid whose rate changes when something begins or ends:
+//
+//   cores    A launch of t threads asks each of its ranks' machine for t cores;
+//            a call for its CPU seconds / its seconds of one core, as its CPU
+//            part is spread over it. Where machines have fewer cores than are
+//            asked for, nobody gets more than an equal share, and who asks for
+//            less gets all of it (max-min fairness, what a fair scheduler of
+//            processes does).
+//   memory   Where the other cores of a machine are busy, a launch takes its
+//            crowded seconds, in proportion to how many are.
+//   links    A call asks its links for its wire seconds / its seconds; calls
+//            of other communicators on the same node share alike.
+//
+// Max-min fairness: Bertsekas and Gallager, "Data Networks", 1992, 6.5.2.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMULATOR_H
+#define PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMULATOR_H
+
+#include "dialects/Dist/Machine/Machine.h"
+#include <cstdint>
+#include <string>
+#include <vector>
+
+namespace partita::cost {
+
+enum class SimStream { compute, comm };
+
+/// Which of a node's links a call takes.
+enum class SimLink { none, inside, between };
+
+struct SimAction {
+  enum class Kind { launch, call, record, wait };
+
+  Kind kind = Kind::launch;
+  SimStream stream = SimStream::compute;
+  /// Of a launch, or of a call once all have begun it, with nothing beside it.
+  /// NaN for a kernel without a cost, which is an error.
+  double seconds = 0;
+  /// Of a launch while all other cores of its machine compute; at least
+  /// `seconds`, or 0 for no difference.
+  double crowdedSeconds = 0;
+  /// Of a call: those that its thread computes in it, of each rank.
+  double cpuSeconds = 0;
+  /// Of a call: those in which it fills the link of a node.
+  double wireSeconds = 0;
+  /// Of a call: so much of `wireSeconds` a shaped link lets pass at once, as
+  /// far as it has been idle before (LinkKind).
+  double burstSeconds = 0;
+  SimLink link = SimLink::none;
+  /// Of the host, to issue it; what is issued later begins later.
+  double hostSeconds = 0;
+  /// Of a record or a wait.
+  int64_t event = 0;
+  bool isPrevious = false;
+  /// Whether an inline host leaves this to be done with what comes next on the
+  /// comm stream, unless it waits for it before.
+  bool isPostponed = false;
+  /// Of a call: the communicator, and the bytes that a rank sends.
+  std::string communicator;
+  double bytes = 0;
+  /// What a trace shows: a kernel or the purpose of a call, the layer, and
+  /// "forward", "loss", "backward" or "update".
+  std::string name, layer, section;
+  /// Of a call its place in the class's list of calls; -1 for the runtime's.
+  int64_t index = -1;
+  /// How sure `seconds` is; see Estimate.
+  double relativeError = 0;
+  Basis basis = Basis::preset;
+};
+
+/// Ranks of a class on a machine whose cores they share with others.
+struct SimHost {
+  /// Machines with the same number are the same one.
+  int64_t machine = 0;
+  double cores = 1;
+  double ranks = 1;
+};
+
+struct SimClass {
+  std::string name;
+  int64_t ranks = 1;
+  std::vector<SimAction> step;
+  /// Where its ranks compute. Empty: on devices of their own, which calls take
+  /// no time from.
+  std::vector<SimHost> hosts = {};
+  /// Of a rank, where there are hosts.
+  int64_t threads = 1;
+  /// The nodes whose links its calls share with those of other classes.
+  std::vector<int64_t> nodes = {};
+  /// Whether the host does the work of the compute stream itself, so that it
+  /// issues nothing else meanwhile; else it runs ahead of the device.
+  bool isInline = false;
+  /// Whether an inline host leaves the comm stream to a thread of its own while
+  /// it computes, as the runtime does unless all cores of the one machine
+  /// compute (partita::MachineShare); else it does its work only where it waits
+  /// for it.
+  bool overlaps = true;
+  /// Of the host between the end of a step and the first action of the next.
+  double borderSeconds = 0;
+  /// Of a thread that prepares the inputs of the next step meanwhile, which
+  /// begins when it has.
+  double loaderSeconds = 0;
+  /// Until the comm stream begins what is given to it when it has nothing to
+  /// do, and until a stream goes on that has waited for an event. Nobody
+  /// computes in these. An inline host that would only wait for the comm stream
+  /// does its work itself, at once.
+  double handoverSeconds = 0, wakeSeconds = 0;
+
+  /// With gradient accumulation, actions [tripBegin, tripEnd) of the step are a
+  /// micro-step that runs `trips` times and leaves both streams idle.
+  size_t tripBegin = 0, tripEnd = 0;
+  int64_t trips = 0;
+
+  /// How often an action runs in a step.
+  int64_t timesOf(size_t action) const {
+    return action >= tripBegin && action < tripEnd ? trips : 1;
+  }
+};
+
+/// Something that took time, of the measured step.
+struct SimSpan {
+  enum class Lane { compute, comm, wait };
+
+  size_t inClass = 0;
+  Lane lane = Lane::compute;
+  /// Seconds from the begin of the first class's step.
+  double begin = 0, end = 0;
+  std::string name, layer, section;
+  double bytes = 0;
+  /// Its place in the class's step.
+  size_t action = 0;
+  /// Of a call: when all had begun it.
+  double met = 0;
+  /// How often it counts in sums. A span of the first trip stands for all
+  /// trips; the one that covers the later trips in a timeline has 0.
+  int64_t times = 1;
+};
+
+/// The calls of one purpose.
+struct SimCall {
+  std::string name;
+  int64_t calls = 0;
+  double bytes = 0;
+  /// Seconds from the first class's begin to the end, and those of them in
+  /// which its compute stream only waited.
+  double total = 0, exposed = 0;
+  std::string layer = {};
+  /// Of the total those in which something was communicated.
+  double met = 0;
+};
+
+/// What a class does for a layer in one section of the step.
+struct SimLayer {
+  std::string layer, section;
+  int64_t launches = 0;
+  /// Seconds of launches on the compute stream and on the comm stream.
+  double compute = 0, update = 0;
+  /// Seconds in which the compute stream waited before it went on with this.
+  double waited = 0;
+  /// Calls for it: their seconds, and those of them that were exposed.
+  int64_t calls = 0;
+  double communication = 0, exposed = 0;
+};
+
+struct Simulation {
+  /// From one step to the next, when the pipeline is full.
+  double stepSeconds = 0;
+  /// Share of the step in which a class computes.
+  std::vector<double> utilisation;
+  /// Of the first class, in the order of their first begin.
+  std::vector<SimCall> calls;
+  std::vector<SimSpan> spans;
+  /// Bytes per second that a rank sends at most in a tenth of a step.
+  double networkPeak = 0;
+  /// Empty, or why nothing was simulated: classes that do not issue the same
+  /// calls, or wait for what never comes.
+  std::string error;
+
+  double totalSeconds() const;
+  double exposedSeconds() const;
+  /// The layers of a class, in the order of their first span.
+  std::vector<SimLayer> layersOf(size_t inClass) const;
+};
+
+Simulation simulate(const std::vector<SimClass> &classes);
+
+/// The spans as a Chrome trace (one process per class, lanes as in the traces
+/// of programs), times in microseconds from the beginning of the step.
+std::string traceOf(const std::vector<SimClass> &classes,
+                    const Simulation &simulation);
+
+} // namespace partita::cost
+
+#endif // PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMULATOR_H

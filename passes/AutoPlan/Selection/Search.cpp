@@ -1,0 +1,146 @@
+//===- Search.cpp - Finds the plan with the shortest step -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/AutoPlan/Selection/Search.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/AutoPlan/Selection/Finalists.h"
+#include "passes/Plan/LayerSplits.h"
+
+using namespace mlir;
+
+namespace partita::planner {
+
+/// Predictions are no better than this for a nominal machine, and for devices
+/// that are known from data sheets.
+constexpr double kNominalDoubt = 0.25, kPresetDoubt = 0.05;
+
+/// Later rules win over earlier ones, and all over the file. Malformed rules
+/// are left to the passes that apply them.
+static Constraints constraintsOf(const SearchOptions &options,
+                                 const plan::PlanText &file, ModuleOp module,
+                                 const StepGraph &graph) {
+  Constraints given;
+  for (const plan::PlanLayer &layer : file.layers)
+    given.splits[layer.name] = layer.items;
+  for (const plan::PlanParameter &parameter : file.parameters)
+    if (parameter.sync)
+      given.syncs[parameter.name] = parameter.sync->method;
+  std::string error;
+  for (const std::string &text : options.splits)
+    if (auto rule = plan::parseSplitRule(text, error))
+      for (const std::string &layer :
+           plan::layersMatching(plan::layersOf(module), rule->pattern))
+        given.splits[layer] = rule->items;
+  for (const std::string &text : options.syncs)
+    if (auto rule = plan::parseSyncRule(text, error))
+      for (const Parameter &each : graph.parameters)
+        if (plan::matchesPattern(rule->pattern, each.name) ||
+            (each.anchor >= 0 &&
+             plan::matchesPattern(rule->pattern,
+                                  graph.anchors[each.anchor].layer)))
+          given.syncs[each.name] = rule->choice.method;
+  return given;
+}
+
+/// The grid of the options or their plan file, if they name one.
+static std::optional<plan::GridText> gridOf(const SearchOptions &options,
+                                            std::string &error) {
+  if (!options.grid.empty())
+    return plan::parseGrid(options.grid, options.ranks, error);
+  if (auto file = options.givenPlan(); file && !file->grid.axes.empty())
+    return file->grid;
+  return std::nullopt;
+}
+
+int64_t ranksAskedFor(const SearchOptions &options) {
+  if (options.ranks > 0)
+    return options.ranks;
+  std::string error;
+  if (std::optional<plan::GridText> grid = gridOf(options, error))
+    return grid->numRanks();
+  return options.machine ? options.machine->devices() : 1;
+}
+
+bool wantsSearch(const SearchOptions &options) {
+  if (options.search == "off" || options.decisions)
+    return false;
+  return (options.search == "on" ||
+          (options.grid.empty() && !options.hasRules())) &&
+         ranksAskedFor(options) > 1;
+}
+
+std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
+                                  const Lowering &lowering) {
+  MLIRContext *context = module.getContext();
+  auto fail = [&](const Twine &text) {
+    emitError(UnknownLoc::get(context), text);
+    return std::nullopt;
+  };
+  if (!module.lookupSymbol<func::FuncOp>("step"))
+    return fail("there is no @step to plan; run the train phase first");
+  if (failed(nn::verifyFunctions(module)) || failed(cost::verifyCosts(module)))
+    return std::nullopt;
+  std::string error;
+  if (!options.machine)
+    options.machine = cost::machineOf(module, error);
+  if (!error.empty())
+    return fail(error);
+  std::optional<plan::PlanText> file = plan::PlanText();
+  if (!options.planFile.empty())
+    file = plan::readPlanFile(
+        options.planFile, [&](plan::PlanPosition at, const std::string &text) {
+          emitError(FileLineColLoc::get(context, options.planFile, at.line,
+                                        at.column),
+                    text);
+        });
+  if (!file)
+    return std::nullopt;
+
+  PlannerOptions problem;
+  problem.ranks = ranksAskedFor(options);
+  if (std::optional<plan::GridText> grid = gridOf(options, error)) {
+    if (grid->axes.size() > kMaxAxes)
+      return fail("the search takes grids of at most " + Twine(kMaxAxes) +
+                  " axes; merge axes, or pass --search off");
+    GridShape &shape = problem.grid.emplace();
+    llvm::append_range(shape.names, llvm::make_first_range(grid->axes));
+    llvm::append_range(shape.sizes, llvm::make_second_range(grid->axes));
+  }
+  if (!error.empty())
+    return fail("--grid " + options.grid + ": " + error);
+  if (problem.ranks > plan::kMaxRanks)
+    return fail("found " + Twine(problem.ranks) + " ranks, expected at most " +
+                Twine(plan::kMaxRanks));
+  problem.bucketBytes =
+      options.bucketBytes ? options.bucketBytes : file->bucketBytes;
+  if (!options.machine) {
+    problem.worthwhile = kNominalDoubt;
+    options.machine = cost::nominalMachine(
+        problem.ranks,
+        options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu);
+  } else if (llvm::any_of(options.machine->groups, [](const auto &group) {
+               return !group.kind.curves;
+             })) {
+    problem.worthwhile = kPresetDoubt;
+  }
+  if (failed(cost::verifyRanks(context, *options.machine, problem.ranks)))
+    return std::nullopt;
+
+  FoundPlan found;
+  found.machine = std::make_shared<cost::Machine>(*options.machine);
+  found.graph = std::make_shared<StepGraph>(readStep(module, options.ties));
+  found.worthwhile = problem.worthwhile;
+  problem.constraints = constraintsOf(options, *file, module, *found.graph);
+  found.result = planStep(*found.graph, *found.machine, problem);
+  if (!found.result.error.empty())
+    return fail(found.result.error);
+  if (failed(compareFinalists(module, options, lowering, found)))
+    return std::nullopt;
+  return found;
+}
+
+} // namespace partita::planner

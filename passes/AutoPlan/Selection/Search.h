@@ -1,0 +1,75 @@
+//===- Search.h - Finds the plan with the shortest step ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The planner ranks plans by an estimate that takes microseconds. The best few
+// are then lowered, scheduled and simulated, and that step time decides.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_AUTOPLAN_SELECTION_SEARCH_H
+#define PARTITA_PASSES_AUTOPLAN_SELECTION_SEARCH_H
+
+#include "passes/AutoPlan/Problem/Planner.h"
+#include "passes/Plan/PlanOptions.h"
+
+namespace partita::planner {
+
+/// The result of a search. Its plans point into the graph and the machine.
+struct FoundPlan {
+  std::shared_ptr<const cost::Machine> machine;
+  std::shared_ptr<const StepGraph> graph;
+  PlanResult result;
+  /// The share of a step that a plan must save over data parallelism.
+  double worthwhile = 0;
+  /// Plans that were scheduled and simulated, and the wall time of that.
+  int simulated = 0;
+  double simulatedSeconds = 0;
+};
+
+/// What the user has decided constrains the search.
+struct SearchOptions : plan::PlanOptions {
+  /// auto (where only the ranks are given), on or off.
+  std::string search = "auto";
+  /// None: that of the module, else a nominal one.
+  std::optional<cost::Machine> machine;
+  /// Whether the nominal machine has GPUs.
+  bool forGpus = false;
+  /// Repeated blocks are one decision.
+  bool ties = true;
+  /// Bytes from which a gradient bucket is closed; 0: chosen.
+  int64_t bucketBytes = 0;
+  /// The most plans that are scheduled and simulated.
+  int finalists = 8;
+  /// Run the verifiers on every finalist, not just on the winner.
+  bool verifiesAll = false;
+  /// Called by the pass, before it applies the plan.
+  std::function<void(const FoundPlan &)> onPlanFound;
+};
+
+/// Builds the pipelines that follow the plan phase, without their verifiers.
+struct Lowering {
+  std::function<void(mlir::OpPassManager &)> partition, schedule;
+};
+
+/// The ranks of the options, else of their grid, else of their machine, else 1.
+int64_t ranksAskedFor(const SearchOptions &options);
+
+/// Whether the options leave a plan to be found.
+bool wantsSearch(const SearchOptions &options);
+
+/// Searches a plan for a module after the train phase, which stays as it is.
+/// Nothing after diagnostics.
+std::optional<FoundPlan> findPlan(mlir::ModuleOp module, SearchOptions options,
+                                  const Lowering &lowering);
+
+/// partita-auto-plan with options that have no textual form.
+std::unique_ptr<mlir::Pass> createAutoPlan(SearchOptions options,
+                                           Lowering lowering);
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_AUTOPLAN_SELECTION_SEARCH_H

@@ -1,0 +1,172 @@
+//===- Registration.cpp - Dialects, passes and pipelines by name ----------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The options of a pipeline are named as the flags of the driver.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/NN/IR/NNDialect.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "mlir/Dialect/Math/IR/Math.h"
+#include "mlir/Pass/PassRegistry.h"
+#include "mlir/Transforms/Passes.h"
+#include "passes/AutoPlan/Selection/Passes.h"
+#include "passes/Fuse/Passes.h"
+#include "passes/Partition/Passes.h"
+#include "passes/Pipelines/Passes.h"
+#include "passes/Pipelines/Pipelines.h"
+#include "passes/Plan/Passes.h"
+#include "passes/Schedule/Passes.h"
+#include "passes/Simplify/Passes.h"
+#include "passes/Train/Passes.h"
+#include "passes/Verify/Passes.h"
+#include "llvm/ADT/StringExtras.h"
+
+using namespace mlir;
+using namespace partita;
+
+namespace {
+
+/// Parses the textual options of a phase into PipelineOptions.
+class PhaseFlags : public mlir::detail::PassOptions {
+public:
+  explicit PhaseFlags(Phase phase) {
+    bind("machine", values.machineFile, "the machine file");
+    if (phase == Phase::train)
+      bindTraining();
+    // The form of the graph depends on how it will be split.
+    if (phase == Phase::train || phase == Phase::plan)
+      bindDecisions();
+    if (phase == Phase::plan)
+      bindSearch();
+
+    // The search schedules its finalists.
+    if (phase == Phase::plan || phase == Phase::schedule)
+      bindSchedule();
+  }
+
+  PipelineOptions values;
+
+private:
+  template <typename Flag, typename Setter>
+  void add(StringRef name, StringRef help, Setter set) {
+    auto flag = std::make_shared<Flag>(*this, name, llvm::cl::desc(help));
+    flag->setCallback(set);
+    flags.push_back(flag);
+  }
+  template <typename T> void bind(StringRef name, T &field, StringRef help) {
+    add<Option<T>>(name, help, [&field](const T &value) { field = value; });
+  }
+  template <typename T>
+  void bind(StringRef name, std::optional<T> &field, StringRef help) {
+    add<Option<T>>(name, help, [&field](const T &value) { field = value; });
+  }
+  /// Rules contain commas, so they are no list option.
+  void bind(StringRef name, std::vector<std::string> &rules, StringRef help) {
+    add<Option<std::string>>(name, help, [&rules](const std::string &rule) {
+      rules.push_back(rule);
+    });
+  }
+
+  void bindTraining() {
+    bind("loss", values.loss, "the loss function");
+    bind("output", values.output, "the output that the loss is taken of");
+    bind("class-axis", values.classAxis, "class dimension of the output");
+    bind("ignore-index", values.ignoreIndex, "the label that is ignored");
+    bind("optimizer", values.optimizer, "the optimizer");
+    bind("lr", values.lr, "default learning rate");
+    for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags()) {
+      auto set = [this, &each](const double &value) {
+        values.hyperparameters[each.name] = value;
+      };
+      if (each.isBoolean)
+        add<Option<bool>>(each.flag, each.help, set);
+      else
+        add<Option<double>>(each.flag, each.help, set);
+    }
+    bind("precision", values.precision, "fp32, bf16 or fp16");
+    bind("loss-scale", values.lossScale, "initial loss scale of fp16");
+  }
+
+  void bindDecisions() {
+    bind("ranks", values.ranks, "number of ranks");
+    bind("grid", values.grid, "axes of the grid, or a shorthand");
+    bind("split", values.splits, "PATTERN=SPLIT; may be repeated");
+    bind("sync", values.syncs, "[PATTERN=]METHOD; may be repeated");
+    bind("plan", values.planFile, "a plan file");
+    bind("servers", values.servers, "parameter servers beside the grid");
+  }
+
+  void bindSearch() {
+    bind("search", values.search, "auto, on or off");
+    bind("ties", values.ties, "give repeated blocks one plan");
+    bind("gpus", values.forGpus, "assume GPUs where there is no machine");
+    bind("finalists", values.finalists, "the most plans to simulate");
+    bind("verify-all", values.verifiesAll, "verify every finalist");
+
+    add<Option<std::string>>(
+        "micro-batch", "samples per micro-step: N, or N,N,... by batch shard",
+        [this](StringRef list) {
+          // What is no number stays 0, which partita-configure refuses.
+          for (StringRef size : llvm::split(list, ','))
+            llvm::to_integer(size, values.microBatch.emplace_back(0), 10);
+        });
+  }
+
+  void bindSchedule() {
+    bind("bucket-size", values.bucketBytes, "bytes of a gradient bucket");
+    bind("overlap", values.overlap, "communicate while kernels compute");
+    bind("priorities", values.priorities, "send first what is needed first");
+    bind("overlap-steps", values.overlapSteps, "overlap with the next step");
+    bind("overlap-halos", values.overlapHalos, "overlap halo exchanges");
+    bind("link-bytes-per-second", values.linkBytesPerSecond, "link bandwidth");
+    bind("link-latency", values.linkLatency, "link latency in seconds");
+  }
+
+  std::vector<std::shared_ptr<void>> flags;
+};
+
+void registerPhase(Phase phase) {
+  registerPassPipeline(
+      ("partita-" + phaseName(phase) + "-pipeline").str(),
+      phaseDescription(phase),
+      [phase](OpPassManager &manager, StringRef text, auto /*onError*/) {
+        PhaseFlags flags(phase);
+        if (failed(flags.parseFromString(text)))
+          return failure();
+        addPhase(manager, phase, flags.values);
+        return success();
+      },
+      [phase](auto describe) { describe(PhaseFlags(phase)); });
+}
+
+} // namespace
+
+void partita::registerAllPartitaDialects(DialectRegistry &registry) {
+  registry.insert<func::FuncDialect, arith::ArithDialect, math::MathDialect,
+                  nn::NNDialect, dist::DistDialect, spmd::SPMDDialect>();
+}
+
+void partita::registerAllPartitaPasses() {
+  registerSimplifyPasses();
+  registerTrainPasses();
+  registerFusePasses();
+  registerPlanPasses();
+  registerPartitionPasses();
+  registerSchedulePasses();
+  registerVerifyPasses();
+  registerCSEPass();
+  registerCanonicalizerPass();
+  registerAutoPlanPasses();
+  registerPipelinesPasses();
+  for (Phase phase :
+       {Phase::import, Phase::train, Phase::plan, Phase::spmd, Phase::schedule})
+    registerPhase(phase);
+}

@@ -1,0 +1,41 @@
+//===- PlanOptions.cpp - Decisions, and the passes that apply them --------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/PlanOptions.h"
+
+void partita::plan::addPlanPasses(mlir::OpPassManager &manager,
+                                  const PlanOptions &options) {
+  if (options.decisions || !options.grid.empty() || !options.splits.empty() ||
+      !options.planFile.empty()) {
+    AssignSplitsOptions assign;
+    assign.grid = options.grid;
+    for (const std::string &split : options.splits)
+      assign.splits += split + "\n";
+    assign.plan = options.planFile;
+    assign.ranks = options.ranks;
+    manager.addPass(options.decisions
+                        ? createAssignSplits(assign, *options.decisions)
+                        : createAssignSplits(assign));
+  }
+  // Reductions and point-wise operations say how their shards are reduced.
+  manager.addPass(createExpandCoupled());
+  // Whatever nobody chose follows its operands.
+  PropagateSplitsOptions propagate;
+  propagate.ranks = std::max<int64_t>(options.ranks, 1);
+  manager.addPass(createPropagateSplits(propagate));
+  if (options.decisions || !options.syncs.empty() ||
+      !options.planFile.empty() || options.servers > 0) {
+    ChooseSyncOptions sync;
+    for (const std::string &rule : options.syncs)
+      sync.rules += rule + "\n";
+    sync.plan = options.planFile;
+    sync.servers = options.servers;
+    manager.addPass(options.decisions
+                        ? createChooseSync(sync, *options.decisions)
+                        : createChooseSync(sync));
+  }
+}

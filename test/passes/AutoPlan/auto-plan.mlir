@@ -1,0 +1,26 @@
+// RUN: partita-opt %s -partita-train-pipeline -mlir-print-debuginfo -o %t
+// RUN: partita-opt %t -partita-auto-plan=ranks=2 | FileCheck %s
+// CHECK: dist.grid = #dist.grid<data = 2>
+// CHECK: nn.matmul {{.*}} {dist.split = #dist.split<n = [data]>}
+
+// A candidate that fails a pass or a verifier is not dropped.
+// RUN: not partita-opt %t "-partita-auto-plan=ranks=2 partition-pipeline=partita-verify-partition" 2>&1 | FileCheck %s --check-prefix=BUG
+// RUN: not partita-opt %t "-partita-auto-plan=ranks=2 schedule-pipeline=cse" 2>&1 | FileCheck %s --check-prefix=BUG
+// BUG: error: compiler bug: the candidate '{{.*}}' on data = 2 cannot be compiled:
+// BUG: note: this file reproduces it with --plan
+// BUG: "fc"
+
+// A wrong rule is no bug of the compiler.
+// RUN: not partita-opt %t "-partita-plan-pipeline=ranks=2 search=on split=fc=h:data" 2>&1 | FileCheck %s --check-prefix=RULE
+// RULE: error: --split 'fc=h:data': nothing to split as 'h'
+
+// RUN: not partita-opt %s -partita-auto-plan=ranks=2 2>&1 | FileCheck %s --check-prefix=EARLY
+// EARLY: error: there is no @step to plan
+
+nn.variable @w parameter : tensor<4096x4096xf32> = dense<0.0> : tensor<4096x4096xf32>
+func.func @forward(%x: tensor<4x4096xf32> {nn.name = "x", nn.batch_dim = 0 : i64})
+    -> (tensor<4x4096xf32> {nn.name = "y"}) {
+  %w = nn.read @w : tensor<4096x4096xf32>
+  %y = nn.matmul %x, %w : tensor<4x4096xf32>, tensor<4096x4096xf32> loc("fc")
+  return %y : tensor<4x4096xf32>
+}

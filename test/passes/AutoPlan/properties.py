@@ -1,0 +1,91 @@
+#===- properties - what holds of every search ----------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+"""What holds of every search, over models, machines and rank counts.
+
+bound FOLDER: the lower bound exceeds no plan's step.
+all FOLDER: the same for all test models, whose finalists must all verify.
+"""
+
+import csv
+import itertools
+import pathlib
+import re
+import subprocess
+import sys
+
+import onnx
+
+TESTS = pathlib.Path(__file__).resolve().parents[2]
+CALIBRATION = TESTS / "Inputs/calibration.json"
+LIGHT = (pathlib.Path(onnx.__file__).parent /
+         "backend/test/data/light/light_resnet50.onnx")
+MACHINES = {
+    "a100": ("{nodes: 2, devices: 4, kind: a100-80}",
+             "inside: pcie-4, between: infiniband-100"),
+    "ethernet": ("{nodes: 8, kind: cpu-core}", "between: ethernet-1"),
+    # Only arithmetic takes time, so that the bound is nearly reached.
+    "tight": ("{nodes: 8, kind: t4, flops: 1 G, bandwidth: 1000 TB/s}",
+              "between: {bandwidth: 1000 TB/s, latency: 0.001 us}"),
+    "mixed": ("{nodes: 2, kind: h100}, {nodes: 6, kind: t4}",
+              "between: infiniband-400"),
+    "measured": (f"{{nodes: 8, calibration: '{CALIBRATION}'}}",
+                 "between: infiniband-400"),
+}
+
+
+def run(*command):
+    result = subprocess.run(list(map(str, command)), capture_output=True,
+                            text=True, check=False)
+    assert result.returncode == 0, (result.args, result.stderr[:2000])
+    return result.stdout
+
+
+def check_bound(*arguments):
+    """Returns the bound as a share of the shortest step."""
+    text = run("partita", "plan", "--csv", *arguments)
+    bound = float(re.search(r"optimality gap.*?([0-9.]+) ms", text)[1])
+    lines = text[text.index("\nplan,") + 1:].splitlines()
+    rows = csv.DictReader(line for line in lines if not line.startswith("#"))
+    step = min(float(row["step ms"]) for row in rows if row["step ms"])
+    assert 0 <= bound <= step, (arguments, bound, step)
+    return bound / step
+
+
+def main():
+    mode, folder = sys.argv[1], pathlib.Path(sys.argv[2])
+    folder.mkdir(parents=True, exist_ok=True)
+    files = {name: folder / f"{name}.yaml" for name in MACHINES}
+    for name, (groups, links) in MACHINES.items():
+        files[name].write_text(f"groups: [{groups}]\nlinks: {{{links}}}\n")
+    settings = zip(itertools.cycle(files.values()),
+                   itertools.cycle([2, 3, 4, 6]))
+
+    if mode == "bound":
+        assert check_bound(LIGHT, "--batch", 256,
+                           "--train-constants", "--init", "xavier_normal",
+                           "--machine", files["a100"], "--ranks", 4) > 0.8
+        for name in ("mlp", "lenet5", "unet_tiny"):
+            shares = [check_bound(TESTS / f"Inputs/models/{name}.onnx",
+                                  "--batch", 48, "--machine", machine,
+                                  "--ranks", ranks)
+                      for machine, ranks in itertools.islice(settings, 5)]
+            assert max(shares) > 0.9, (name, shares)
+        return
+
+    for model in sorted(TESTS.glob("Inputs/*/*.onnx")):
+        trained = folder / "trained.mlir"
+        batch = [] if "static" in model.name else ["--batch", 8]
+        run("partita", "compile", model, *batch, "--loss", "mse", "--emit",
+            "train", "-o", trained)
+        for machine, ranks in itertools.islice(settings, 2):
+            check_bound(trained, "--machine", machine, "--ranks", ranks)
+            run("partita-opt", trained, "-partita-plan-pipeline=verify-all=true "
+                f"machine={machine} ranks={ranks}")
+
+
+if __name__ == "__main__":
+    main()
