@@ -13,6 +13,7 @@
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Certificate/PhaseText.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/Format.h"
@@ -39,10 +40,6 @@ public:
                        "dist.grid");
       return failure();
     }
-    for (auto function : module.getOps<func::FuncOp>())
-      if (auto symbol =
-              function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr))
-        functions[symbol.getValue()].push_back(function);
     for (auto classOp : module.getOps<spmd::ClassOp>()) {
       if (!classOp.getArenaBytes() || classOp.getRanks().empty()) {
         classOp.emitError("a certificate needs classes with ranks and an "
@@ -69,10 +66,6 @@ public:
   }
 
 private:
-  bool isServers(spmd::ClassOp classOp) const {
-    return classOp->hasAttr(spmd::kServersAttr);
-  }
-
   void printHeader() {
     auto nameOf = [&](StringRef attribute) {
       auto value = module->getAttrOfType<StringAttr>(attribute);
@@ -81,14 +74,17 @@ private:
     auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
     size_t servers = 0;
     for (spmd::ClassOp classOp : classes)
-      servers += isServers(classOp) ? classOp.getRanks().size() : 0;
+      servers += classOp.getServers() ? classOp.getRanks().size() : 0;
     os << "{\n\"format\": \"partita-certificate\",\n\"version\": 1,\n"
        << "\"program\": " << quoted(module.getName().value_or("model"))
        << ",\n\"model\": " << nameOf("nn.model")
        << ",\n\"loss\": " << nameOf("partita.loss")
        << ",\n\"optimizer\": " << nameOf("partita.optimizer")
        << ",\n\"semantics\": " << nameOf("partita.semantics")
-       << ",\n\"batch\": " << (batch ? batch.getInt() : 0) << ",\n\"grid\": [";
+       << ",\n\"batch\": " << (batch ? batch.getInt() : 0);
+    if (auto steps = dist::MicroStepsAttr::of(module))
+      os << ",\n\"micro_batch\": " << steps.getSamples(/*ofStep=*/false);
+    os << ",\n\"grid\": [";
     for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
       os << (i ? ", [" : "[") << quoted(axis.getValue()) << ", "
          << grid.getSizes()[i] << "]";
@@ -98,8 +94,8 @@ private:
   /// Trainable parameters: those that some class has a gradient of.
   void collectParameters() {
     llvm::StringSet<> withGradient;
-    for (auto &[name, list] : functions)
-      for (func::FuncOp function : list)
+    for (spmd::ClassOp classOp : classes)
+      for (func::FuncOp function : classOp.getFunctions())
         for (auto buffer : function.getOps<spmd::BufferOp>())
           if (buffer.getPurpose() == spmd::Purpose::gradient)
             withGradient.insert(buffer.getName());
@@ -138,8 +134,7 @@ private:
   void printPartial(nn::VariableOp parameter) {
     auto sync = parameter->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
     // What is made of gathered factors is no sum of parts.
-    bool isSum = sync && dist::stringifySyncMethod(sync.getMethod()) !=
-                             "factor_broadcast";
+    bool isSum = sync && dist::definitionOf(sync.getMethod()).reducesGradient();
     SmallVector<StringAttr> axes;
     for (StringAttr axis : grid.getAxes())
       if ((isSum && llvm::is_contained(sync.getAxes(), axis)) ||
@@ -178,19 +173,19 @@ private:
   void printClass(spmd::ClassOp classOp, llvm::raw_ostream &to) {
     to << "{\"name\":" << quoted(classOp.getSymName())
        << ",\"ranks\":" << ranksText(classOp.getRanks());
-    if (isServers(classOp))
+    if (classOp.getServers())
       to << ",\"servers\":true";
     to << ",\"arena\":" << *classOp.getArenaBytes()
        << ",\"persistent\":" << classOp.getPersistentBytes().value_or(0)
        << ",\n\"phases\":[";
     std::optional<PhaseText> step;
     bool isFirst = true;
-    for (func::FuncOp function : functions[classOp.getSymName()]) {
+    for (func::FuncOp function : classOp.getFunctions()) {
       PhaseText phase(module, grid, function, tables);
       to << (isFirst ? "\n" : ",\n");
       phase.print(to);
       isFirst = false;
-      if (phase.getName() == "step")
+      if (spmd::phaseOf(function) == spmd::Phase::step)
         step.emplace(std::move(phase));
     }
     to << "],\n\"parameters\":[";
@@ -245,7 +240,6 @@ private:
   std::string text;
   llvm::raw_string_ostream os;
   std::vector<spmd::ClassOp> classes;
-  llvm::StringMap<std::vector<func::FuncOp>> functions;
   std::vector<nn::VariableOp> parameters;
   llvm::StringMap<std::vector<StringRef>> states;
   /// Per parameter what the classes' steps say of its gradient.

@@ -93,6 +93,11 @@ Attribute storedNumber(spmd::LaunchOp launch) {
   return number;
 }
 
+bool accumulates(Operation *op) {
+  auto launch = dyn_cast<spmd::LaunchOp>(op);
+  return launch && launch.getKernel() == nn::AccumulateOp::getOperationName();
+}
+
 class Facts {
 public:
   Facts(spmd::LaunchOp launch, dist::GridAttr grid, nn::PartitionableOp op)
@@ -118,15 +123,15 @@ public:
   /// The loss itself, and the gradient of the cross entropy: the two that say
   /// how much a sample counts.
   std::optional<MeanFacts> findMean() {
-    auto section = launch->getAttrOfType<StringAttr>("section");
     if (auto grad = dyn_cast<nn::CrossEntropyGradOp>(op.getOperation()))
       return meanOf(space.operands[1], op->getOperand(1),
                     grad.getScale().convertToDouble());
     auto reduce = dyn_cast<nn::ReduceOp>(op.getOperation());
     auto result = launch.getOutputs()[0].getDefiningOp<spmd::BufferOp>();
-    if (!reduce || reduce.getKind() != nn::ReduceKind::sum || !section ||
-        section.getValue() != "loss" || !result ||
-        result.getPurpose() != spmd::Purpose::result)
+    if (!reduce || reduce.getKind() != nn::ReduceKind::sum ||
+        launch.getSection() != spmd::Section::loss || !result ||
+        (result.getPurpose() != spmd::Purpose::result &&
+         llvm::none_of(result->getUsers(), accumulates)))
       return std::nullopt;
     MeanFacts mean = meanOf(space.operands[0], op->getOperand(0),
                             reduce.getScale().convertToDouble());

@@ -105,12 +105,11 @@ private:
 
 /// A move as arithmetic sees it.
 struct Layouts {
-  Layouts(dist::GridAttr gridAttr, DictionaryAttr move)
+  Layouts(dist::GridAttr gridAttr, spmd::ReshardAttr move)
       : grid(dist::toGrid(gridAttr)),
-        from(dist::toLayout(gridAttr, move.getAs<dist::LayoutAttr>("from"))),
-        to(dist::toLayout(gridAttr, move.getAs<dist::LayoutAttr>("to"))),
-        sizes(dist::sizesOf(cast<RankedTensorType>(
-            move.getAs<TypeAttr>("global").getValue()))) {}
+        from(dist::toLayout(gridAttr, move.getFrom())),
+        to(dist::toLayout(gridAttr, move.getTo())),
+        sizes(dist::sizesOf(move.getGlobal())) {}
 
   dist::Grid grid;
   dist::Layout from, to;
@@ -119,8 +118,8 @@ struct Layouts {
 
 } // namespace
 
-std::string MoveTables::messagesOf(DictionaryAttr move) const {
-  Layouts layouts(grid, move);
+std::string MoveTables::messagesOf(spmd::CommunicateOp call) const {
+  Layouts layouts(grid, call.getReshardAttr());
   int64_t ranks = grid.getNumRanks();
   std::vector<int64_t> own(ranks, 0);
   std::vector<Peers> sends(ranks), receives(ranks);
@@ -145,12 +144,12 @@ std::string MoveTables::messagesOf(DictionaryAttr move) const {
   return entries.text("messages");
 }
 
-std::string MoveTables::partsOf(DictionaryAttr move) const {
-  Layouts layouts(grid, move);
-  bool isGather = move.getAs<StringAttr>("kind").getValue() == "all_gather";
+std::string MoveTables::partsOf(spmd::CommunicateOp call) const {
+  Layouts layouts(grid, call.getReshardAttr());
+  bool isGather = call.getKind() == spmd::Collective::all_gather;
   const dist::Layout &cut = isGather ? layouts.from : layouts.to;
   std::vector<int> axes;
-  for (auto axis : move.getAs<ArrayAttr>("axes").getAsRange<StringAttr>())
+  for (auto axis : call.getAxes().getAsRange<StringAttr>())
     axes.push_back(grid.findAxis(axis.getValue()));
   // Members of a group are in the order of their ranks.
   std::map<int64_t, std::vector<int64_t>> parts;
@@ -170,12 +169,13 @@ std::string MoveTables::partsOf(DictionaryAttr move) const {
   return entries.text("parts");
 }
 
-int MoveTables::add(DictionaryAttr move) {
-  auto [it, isNew] = numbers.insert({move, static_cast<int>(texts.size())});
+int MoveTables::add(spmd::CommunicateOp call) {
+  auto [it, isNew] =
+      numbers.insert({call.getReshardAttr(), static_cast<int>(texts.size())});
   if (isNew) {
-    StringRef kind = move.getAs<StringAttr>("kind").getValue();
-    bool hasParts = kind == "all_gather" || kind == "reduce_scatter";
-    texts.push_back(hasParts ? partsOf(move) : messagesOf(move));
+    bool hasParts = call.getKind() == spmd::Collective::all_gather ||
+                    call.getKind() == spmd::Collective::reduce_scatter;
+    texts.push_back(hasParts ? partsOf(call) : messagesOf(call));
   }
   return it->second;
 }

@@ -13,8 +13,7 @@
 #ifndef PARTITA_CODEGEN_CERTIFICATE_MOVETABLES_H
 #define PARTITA_CODEGEN_CERTIFICATE_MOVETABLES_H
 
-#include "dialects/Dist/IR/DistDialect.h"
-#include "mlir/IR/BuiltinAttributes.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
 #include <string>
 #include <vector>
 
@@ -32,15 +31,14 @@ class MoveTables {
 public:
   explicit MoveTables(dist::GridAttr grid) : grid(grid) {}
 
-  /// The number of the table of a move as `spmd.communicate` states it: a
-  /// dictionary with kind, axes, from, to and global.
-  int add(mlir::DictionaryAttr move);
+  /// The number of the table of a collective that reshards.
+  int add(spmd::CommunicateOp call);
 
   llvm::ArrayRef<std::string> getTexts() const { return texts; }
 
 private:
-  std::string messagesOf(mlir::DictionaryAttr move) const;
-  std::string partsOf(mlir::DictionaryAttr move) const;
+  std::string messagesOf(spmd::CommunicateOp call) const;
+  std::string partsOf(spmd::CommunicateOp call) const;
 
   dist::GridAttr grid;
   llvm::DenseMap<mlir::Attribute, int> numbers;

@@ -12,6 +12,7 @@
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/SPMD/IR/LayerNames.h"
 #include "llvm/Support/Format.h"
 #include "llvm/Support/JSON.h"
 
@@ -48,21 +49,9 @@ std::string bytesText(ByteRange bytes) {
          std::to_string(bytes.end - bytes.begin) + "]";
 }
 
-/// Every name of a location, the consumer's last: "/conv1/Conv".
-static void collectNames(Location loc, SmallVectorImpl<StringRef> &names) {
-  if (auto name = dyn_cast<NameLoc>(loc)) {
-    names.push_back(name.getName());
-  } else if (auto fused = dyn_cast<FusedLoc>(loc)) {
-    for (Location part : fused.getLocations())
-      collectNames(part, names);
-  } else if (auto call = dyn_cast<CallSiteLoc>(loc)) {
-    collectNames(call.getCallee(), names);
-  }
-}
 static std::string layerText(Operation *op) {
-  SmallVector<StringRef> names;
-  collectNames(op->getLoc(), names);
-  return names.empty() ? "" : ",\"layer\":" + quoted(names.back());
+  std::string name = spmd::locationName(op->getLoc());
+  return name.empty() ? "" : ",\"layer\":" + quoted(StringRef(name));
 }
 
 /// By which combination a constant changes nothing, or "".
@@ -73,18 +62,11 @@ static StringRef neutralOf(nn::VariableOp variable) {
   return certificate::neutralOf(value.getSplatValue<Attribute>());
 }
 
-static bool isPack(spmd::LaunchOp launch) {
-  return launch.getKernel() == "spmd.pack";
-}
-static bool isUnpack(spmd::LaunchOp launch) {
-  return launch.getKernel() == "spmd.unpack";
-}
-
 PhaseText::PhaseText(ModuleOp module, dist::GridAttr grid,
                      func::FuncOp function, MoveTables &tables)
     : module(module), grid(grid), function(function), tables(tables) {
-  auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-  name = phase ? phase.getValue() : function.getName();
+  std::optional<spmd::Phase> phase = spmd::phaseOf(function);
+  name = phase ? stringifyEnum(*phase) : function.getName();
   for (Operation &op : function.front().without_terminator()) {
     if (auto buffer = dyn_cast<spmd::BufferOp>(op)) {
       indices[buffer.getBuffer()] = static_cast<int64_t>(buffers.size());
@@ -108,17 +90,17 @@ void PhaseText::matchMoves() {
   llvm::DenseMap<Key, Operation *> packed;
   for (Operation *op : actions) {
     if (auto call = dyn_cast<spmd::CommunicateOp>(op)) {
-      Key key = {call.getBuffer(), call.getMoveAttr()};
+      Key key = {call.getBuffer(), call.getReshardAttr()};
       if (Operation *pack = packed.lookup(key))
         moveOf[pack] = callNumbers.lookup(op);
       packed.erase(key);
       sent[key] = callNumbers.lookup(op);
     }
     auto launch = dyn_cast<spmd::LaunchOp>(op);
-    if (launch && isPack(launch))
-      packed[{launch.getOutputs()[0], launch.getParamsAttr()}] = op;
-    if (launch && isUnpack(launch) && launch.getInputs().size() == 2)
-      if (auto it = sent.find({launch.getInputs()[1], launch.getParamsAttr()});
+    if (launch && launch.isPack())
+      packed[{launch.getOutputs()[0], launch.getReshardAttr()}] = op;
+    if (launch && launch.isUnpack() && launch.getInputs().size() == 2)
+      if (auto it = sent.find({launch.getInputs()[1], launch.getReshardAttr()});
           it != sent.end())
         moveOf[op] = it->second;
   }
@@ -129,7 +111,10 @@ void PhaseText::matchMoves() {
 //===----------------------------------------------------------------------===//
 
 void PhaseText::print(llvm::raw_ostream &os) {
-  os << "{\"phase\":" << quoted(name) << ",\n\"inputs\":[";
+  os << "{\"phase\":" << quoted(name);
+  if (auto trips = function->getAttrOfType<IntegerAttr>(spmd::kTripsAttr))
+    os << ",\"trips\":" << trips.getInt();
+  os << ",\n\"inputs\":[";
   printInputs(os);
   os << "],\n\"buffers\":[";
   for (auto [i, buffer] : llvm::enumerate(buffers)) {
@@ -149,27 +134,25 @@ void PhaseText::print(llvm::raw_ostream &os) {
     else if (auto wait = dyn_cast<spmd::WaitOp>(op))
       os << "{\"wait\":" << wait.getEvent() << ",\"stream\":\""
          << stringifyStream(wait.getStream()) << "\""
-         << (wait->hasAttr("previous") ? ",\"previous\":true}" : "}");
+         << (wait.getPrevious() ? ",\"previous\":true}" : "}");
   }
   os << "]}";
 }
 
 void PhaseText::printInputs(llvm::raw_ostream &os) const {
   auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
-  auto owner = SymbolTable::lookupNearestSymbolFrom<spmd::ClassOp>(
-      module, function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr));
-  int64_t rank = owner.getRanks().front();
+  int64_t samples = batch ? batch.getInt() : -1;
+  if (auto steps = dist::MicroStepsAttr::of(module))
+    samples = steps.getSamples(spmd::phaseOf(function) == spmd::Phase::step);
+  int64_t rank = spmd::classOf(function).getRanks().front();
   bool isFirst = true;
   llvm::DenseSet<StringRef> stated;
   for (spmd::BufferOp buffer : buffers) {
-    auto whole = buffer.getGlobal()
-                     ? dyn_cast<RankedTensorType>(*buffer.getGlobal())
-                     : RankedTensorType();
-    auto layout = dyn_cast_or_null<dist::LayoutAttr>(
-        buffer.getLayout().value_or(Attribute()));
+    RankedTensorType whole = buffer.getGlobal().value_or(nullptr);
+    dist::LayoutAttr layout = buffer.getLayoutAttr();
     // Samples are the first dimension.
     if (buffer.getPurpose() != spmd::Purpose::input || !whole || !layout ||
-        whole.getRank() == 0 || !batch || whole.getDimSize(0) != batch.getInt())
+        whole.getRank() == 0 || whole.getDimSize(0) != samples)
       continue;
     // Later buffers of an input are reshaped views of it.
     if (!stated.insert(buffer.getName()).second)
@@ -205,11 +188,12 @@ void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
 }
 
 /// How owners divide what launches and calls work on.
-static void printParts(Operation *op, llvm::raw_ostream &os) {
-  for (StringRef name : {spmd::kServersAttr, spmd::kGroupAttr})
-    if (int64_t number = spmd::numberOf(op, name))
-      os << ",\"" << name << "\":" << number;
-  if (auto parts = op->getAttrOfType<DenseI64ArrayAttr>("parts"))
+static void printParts(spmd::CommunicatorOp op, llvm::raw_ostream &os) {
+  if (op.getServers())
+    os << ",\"servers\":" << op.getServers();
+  if (op.getGroup())
+    os << ",\"group\":" << op.getGroup();
+  if (DenseI64ArrayAttr parts = op.getPartsAttr())
     os << ",\"parts\":" << partsText(parts.asArrayRef());
 }
 
@@ -222,8 +206,9 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
     os << "]";
   };
   auto loss = module->getAttrOfType<StringAttr>("partita.loss");
-  bool isMeanStep =
-      name == "step" && loss && !loss.getValue().starts_with("output:");
+  bool trains = spmd::phaseOf(function) == spmd::Phase::step ||
+                spmd::phaseOf(function) == spmd::Phase::accumulate;
+  bool isMeanStep = trains && loss && !loss.getValue().starts_with("output:");
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);
   os << "{\"launch\":" << quoted(launch.getKernel()) << layerText(launch)
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";
@@ -238,7 +223,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
   }
   if (facts.isLinear)
     os << ",\"linear\":true";
-  if (launch->hasAttr(spmd::kFiniteAttr))
+  if (launch.getFinite())
     os << ",\"finite\":true";
   if (!facts.neutral.empty())
     os << ",\"neutral\":\"" << facts.neutral << "\"";
@@ -248,7 +233,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
        << ",\"over\":" << axesText(facts.mean->over) << "}";
   if (auto it = moveOf.find(launch); it != moveOf.end())
     os << ",\"move\":" << it->second;
-  if (auto axes = launch->getAttrOfType<ArrayAttr>("axes"))
+  if (auto axes = launch.getAxesAttr())
     os << ",\"axes\":" << axesText(axes);
   printParts(launch, os);
   os << "}";
@@ -257,20 +242,21 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
 void PhaseText::printCall(spmd::CommunicateOp call, llvm::raw_ostream &os) {
   auto type = cast<MemRefType>(call.getBuffer().getType());
   os << "{\"call\":" << callNumbers.lookup(call)
-     << ",\"kind\":" << quoted(call.getKind())
+     << ",\"kind\":" << quoted(stringifyEnum(call.getKind()))
      << ",\"label\":" << quoted(call.getLabel()) << layerText(call)
      << ",\"stream\":\"" << stringifyStream(call.getStream())
      << "\",\"axes\":" << axesText(call.getAxes());
-  if (auto algorithm = call->getAttrOfType<StringAttr>("algorithm"))
-    os << ",\"algorithm\":" << quoted(algorithm.getValue());
-  if (call.getKind() == "all_reduce" || call.getKind() == "reduce_scatter")
+  if (auto algorithm = call.getAlgorithm())
+    os << ",\"algorithm\":" << quoted(stringifyEnum(*algorithm));
+  if (call.getKind() == spmd::Collective::all_reduce ||
+      call.getKind() == spmd::Collective::reduce_scatter)
     os << ",\"reduction\":\"" << stringifyReduction(call.getReduction())
        << "\"";
   os << ",\"type\":" << typeText(type.getElementType())
      << ",\"count\":" << type.getNumElements()
      << ",\"buffer\":" << indexOf(call.getBuffer());
-  if (call.getMove())
-    os << ",\"table\":" << tables.add(call.getMoveAttr());
+  if (call.getReshard())
+    os << ",\"table\":" << tables.add(call);
   printParts(call, os);
   os << "}";
 }
@@ -281,17 +267,15 @@ void PhaseText::printCall(spmd::CommunicateOp call, llvm::raw_ostream &os) {
 
 ByteRange PhaseText::bytesOf(Value value) const {
   auto buffer = value.getDefiningOp<spmd::BufferOp>();
-  auto type = cast<MemRefType>(value.getType());
   int64_t begin = buffer ? buffer.getOffset() : 0;
-  return {begin, begin + type.getNumElements() *
-                             ((type.getElementTypeBitWidth() + 7) / 8)};
+  return {begin, begin + spmd::bufferBytes(value)};
 }
 
 spmd::BufferOp PhaseText::findBuffer(spmd::Purpose purpose, StringRef wanted,
                                      int64_t group) const {
   for (spmd::BufferOp buffer : buffers)
     if (buffer.getPurpose() == purpose && buffer.getName() == wanted &&
-        spmd::numberOf(buffer, spmd::kGroupAttr) == group)
+        buffer.getGroup() == group)
       return buffer;
   return {};
 }
@@ -325,8 +309,8 @@ ParameterFacts PhaseText::factsOf(StringRef parameter,
         if (bytesOf(output).overlaps(facts.value))
           facts.update = static_cast<int64_t>(i);
     auto call = dyn_cast<spmd::CommunicateOp>(op);
-    if (call && call.getKind() == "all_gather" && !call.getMove() &&
-        bytesOf(call.getBuffer()).overlaps(facts.value))
+    if (call && call.getKind() == spmd::Collective::all_gather &&
+        !call.getReshard() && bytesOf(call.getBuffer()).overlaps(facts.value))
       facts.fetches.push_back(callNumbers.lookup(op));
   }
   if (facts.gradient.end > facts.gradient.begin)
@@ -366,14 +350,15 @@ void PhaseText::collectCalls(ParameterFacts &facts) const {
           facts.partial.push_back(axis);
     StringRef kernel = launch.getKernel();
     bool isSum = kernel == "nn.add" || kernel == "nn.sub" ||
-                 kernel == "nn.neg" || made.isLinear;
+                 kernel == "nn.neg" || kernel == "nn.accumulate" ||
+                 made.isLinear;
     bool isMove = kernel == "copy" || kernel.starts_with("spmd.") ||
                   kernel == "nn.reshape" || kernel == "nn.transpose";
     if (!isSum && !isMove)
       continue;
     // What has arrived tells the way of a move.
     ValueRange inputs = launch.getInputs();
-    if (isUnpack(launch) && inputs.size() == 2 &&
+    if (launch.isUnpack() && inputs.size() == 2 &&
         cast<MemRefType>(inputs[1].getType()).getNumElements() > 0)
       inputs = inputs.drop_front();
     for (Value input : inputs)

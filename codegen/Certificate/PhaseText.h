@@ -58,7 +58,6 @@ public:
   PhaseText(mlir::ModuleOp module, dist::GridAttr grid,
             mlir::func::FuncOp function, MoveTables &tables);
 
-  llvm::StringRef getName() const { return name; }
   void print(llvm::raw_ostream &os);
   /// Of a server for one of the groups that it serves.
   ParameterFacts factsOf(llvm::StringRef parameter,

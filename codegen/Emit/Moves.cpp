@@ -13,7 +13,6 @@
 #include "codegen/Emit/ScalarCode.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/ADT/StringSwitch.h"
 #include "llvm/Support/raw_ostream.h"
 
 using namespace mlir;
@@ -29,31 +28,26 @@ struct KindText {
   StringRef meaning;    ///< For the object's comment.
 };
 
-KindText textOf(StringRef kind) {
-  return llvm::StringSwitch<KindText>(kind)
-      .Case("slice", {"slice", "Part", "each rank keeps a part of what it has"})
-      .Case("all_gather",
-            {"allGather", "Gather", "all ranks get what they have together"})
-      .Case("reduce_scatter", {"reduceScatter", "ReduceScatter",
-                               "values are combined, each rank gets its part"})
-      .Case("all_to_all", {"allToAll", "AllToAll", "another dimension is cut"})
-      .Case("halo_exchange", {"haloExchange", "Halo",
-                              "each rank gets its neighbours' elements that "
-                              "its windows reach"})
-      .Case("exchange",
-            {"exchange", "Exchange", "each rank gets the elements it lacks"})
-      .Default({});
+KindText textOf(spmd::ReshardAttr reshard) {
+  if (!reshard.getKind())
+    return {"slice", "Part", "each rank keeps a part of what it has"};
+  switch (*reshard.getKind()) {
+  case spmd::Collective::all_gather:
+    return {"allGather", "Gather", "all ranks get what they have together"};
+  case spmd::Collective::reduce_scatter:
+    return {"reduceScatter", "ReduceScatter",
+            "values are combined, each rank gets its part"};
+  case spmd::Collective::all_to_all:
+    return {"allToAll", "AllToAll", "another dimension is cut"};
+  case spmd::Collective::halo_exchange:
+    return {"haloExchange", "Halo",
+            "each rank gets its neighbours' elements that its windows reach"};
+  case spmd::Collective::exchange:
+    return {"exchange", "Exchange", "each rank gets the elements it lacks"};
+  default:
+    return {};
+  }
 }
-
-/// The attribute that says what is moved.
-DictionaryAttr moveOf(Operation *op) {
-  if (auto launch = dyn_cast<spmd::LaunchOp>(op))
-    return launch.getParamsAttr();
-  return cast<spmd::CommunicateOp>(op).getMoveAttr();
-}
-
-/// The number of inputs of a move's launch.
-unsigned numInputs(StringRef kernel) { return kernel == "spmd.unpack" ? 2 : 1; }
 
 std::string dimsText(RankedTensorType type) {
   std::string text;
@@ -66,66 +60,51 @@ std::string dimsText(RankedTensorType type) {
 
 bool isPartOfMove(Operation *op) {
   if (auto launch = dyn_cast<spmd::LaunchOp>(op))
-    return launch.getKernel() == "spmd.slice" ||
-           launch.getKernel() == "spmd.pack" ||
-           launch.getKernel() == "spmd.unpack";
+    return launch.isSlice() || launch.isPack() || launch.isUnpack();
   auto communicate = dyn_cast<spmd::CommunicateOp>(op);
-  return communicate && communicate.getMoveAttr();
+  return communicate && communicate.getReshardAttr();
 }
 
-FailureOr<MoveObjects::Object> MoveObjects::read(Operation *op) const {
-  auto launch = dyn_cast<spmd::LaunchOp>(op);
-  if (launch && (launch.getInputs().size() != numInputs(launch.getKernel()) ||
+LogicalResult MoveObjects::check(spmd::CommunicatorOp op) const {
+  auto launch = dyn_cast<spmd::LaunchOp>(*op);
+  if (launch && (launch.getInputs().size() != (launch.isUnpack() ? 2 : 1) ||
                  launch.getOutputs().size() != 1))
     return op->emitError() << "kernel '" << launch.getKernel()
                            << "' does not take " << launch.getInputs().size()
                            << " inputs and " << launch.getOutputs().size()
                            << " outputs";
-  Object object;
-  bool isSlice = launch && launch.getKernel() == "spmd.slice";
-  if (DictionaryAttr move = moveOf(op)) {
-    object.from = move.getAs<dist::LayoutAttr>("from");
-    object.to = move.getAs<dist::LayoutAttr>("to");
-    object.axes = move.getAs<ArrayAttr>("axes");
-    if (auto global = move.getAs<TypeAttr>("global"))
-      object.global = dyn_cast<RankedTensorType>(global.getValue());
-    auto kind = move.getAs<StringAttr>("kind");
-    object.kind = isSlice ? "slice" : kind ? kind.getValue() : "";
-  }
-  if (!object.from || !object.to || !object.global ||
-      textOf(object.kind).enumerator.empty() || (!object.axes && !isSlice))
+  spmd::ReshardAttr reshard = op.getReshardAttr();
+  bool sends = !launch || !launch.isSlice();
+  if (!reshard || textOf(reshard).enumerator.empty() ||
+      sends != bool(reshard.getKind()) || sends != bool(reshard.getAxes()))
     return op->emitError() << "a move needs from, to, global"
-                           << (isSlice ? "" : ", kind and axes") << "; found "
-                           << moveOf(op);
-  size_t rank = object.global.getRank();
-  if (object.from.getDims().size() != rank ||
-      object.to.getDims().size() != rank)
-    return op->emitError() << "layouts " << object.from << " and " << object.to
-                           << " do not belong to " << object.global;
-  Type element = object.global.getElementType();
+                           << (sends ? ", kind and axes" : "") << "; found "
+                           << reshard;
+  Type element = reshard.getGlobal().getElementType();
   if (cType(element, halves).empty())
     return op->emitError() << "a move cannot hold elements of " << element
                            << ": expected " << cTypeNames(halves);
-  return object;
+  return success();
 }
 
 FailureOr<int> MoveObjects::add(const Phase &phase, const Action &action,
                                 Names &names) {
   Operation *op = action.op();
-  FailureOr<Object> read = this->read(op);
-  if (failed(read))
+  auto step = cast<spmd::CommunicatorOp>(op);
+  if (failed(check(step)))
     return failure();
-  auto [it, isNew] = index.insert({moveOf(op), 0});
+  spmd::ReshardAttr reshard = step.getReshardAttr();
+  auto [it, isNew] = index.insert({reshard, int(objects.size())});
   if (isNew) {
     SmallVector<StringRef> nodes = nodeNames(op->getLoc());
-    auto section = op->getAttrOfType<StringAttr>("section");
-    bool isBackward = section && section.getValue() == "backward";
+    auto launch = dyn_cast<spmd::LaunchOp>(op);
     std::string hint = camelCase(nodes.empty() ? "move" : nodes[0]) +
-                       textOf(read->kind).suffix.str();
-    read->name = isBackward ? names.make(hint, "Grad", "move")
-                            : names.make(hint, "move");
-    it->second = static_cast<int>(objects.size());
-    objects.push_back(*read);
+                       textOf(reshard).suffix.str();
+    objects.emplace_back().reshard = reshard;
+    objects.back().name =
+        launch && launch.getSection() == spmd::Section::backward
+            ? names.make(hint, "Grad", "move")
+            : names.make(hint, "move");
   }
   Object &object = objects[it->second];
   if (auto communicate = dyn_cast<spmd::CommunicateOp>(op)) {
@@ -141,8 +120,8 @@ std::string MoveObjects::describe(const Object &object,
                                   dist::LayoutAttr layout) const {
   constexpr size_t kMost = 4;
   std::string text;
-  for (auto [d, cut] :
-       llvm::enumerate(cutsOf(grid, layout, object.global.getShape()))) {
+  for (auto [d, cut] : llvm::enumerate(
+           cutsOf(grid, layout, object.reshard.getGlobal().getShape()))) {
     text += (d ? ", " : "") + std::to_string(cut.size);
     if (cut.axes.empty())
       continue;
@@ -162,17 +141,17 @@ std::string MoveObjects::comment(const Object &object,
                                  NumberTable &numbers) const {
   std::string text =
       object.label.empty() ? "" : commentText(object.label, 600) + ": ";
-  if (object.axes) {
+  if (object.reshard.getAxes()) {
     text += "over ";
-    for (auto axis : object.axes.getAsRange<StringAttr>())
+    for (auto axis : object.reshard.getAxes().getAsRange<StringAttr>())
       text += commentText(axis.getValue()) + ", ";
   }
-  text += textOf(object.kind).meaning;
-  text += "; from " + describe(object, object.from) + " to " +
-          describe(object, object.to);
+  text += textOf(object.reshard).meaning;
+  text += "; from " + describe(object, object.reshard.getFrom()) + " to " +
+          describe(object, object.reshard.getTo());
   if (object.staging.empty())
     return text;
-  unsigned bits = object.global.getElementTypeBitWidth();
+  unsigned bits = object.reshard.getGlobal().getElementTypeBitWidth();
   int64_t width = (bits + 7) / 8;
   if (isSame(ArrayRef<int64_t>(object.staging)))
     return text + "; " + std::to_string(object.staging.front() * width) +
@@ -183,7 +162,9 @@ std::string MoveObjects::comment(const Object &object,
 
 std::string MoveObjects::splitList(const Object &object,
                                    dist::LayoutAttr layout) const {
-  return "{" + splits.list(cutsOf(grid, layout, object.global.getShape())) +
+  return "{" +
+         splits.list(
+             cutsOf(grid, layout, object.reshard.getGlobal().getShape())) +
          "}";
 }
 
@@ -193,21 +174,24 @@ void MoveObjects::printMembers(
   for (const Object &object : objects) {
     printComment(os, comment(object, numbers), 2);
     std::string axes;
-    if (object.axes)
-      for (auto axis : object.axes.getAsRange<StringAttr>())
+    if (object.reshard.getAxes())
+      for (auto axis : object.reshard.getAxes().getAsRange<StringAttr>())
         axes += (axes.empty() ? "" : ", ") + stringLiteral(axis.getValue());
     std::vector<std::string> args = {
         "rank",
-        ("MoveKind::" + textOf(object.kind).enumerator).str(),
-        object.axes ? "&" + communicator(object.axes) : "nullptr",
+        ("MoveKind::" + textOf(object.reshard).enumerator).str(),
+        object.reshard.getAxes() ? "&" + communicator(object.reshard.getAxes())
+                                 : "nullptr",
         "{" + axes + "}",
-        dimsText(object.global),
-        splitList(object, object.from),
-        splitList(object, object.to),
-        ("DType::" + dtypeName(object.global.getElementType())).str()};
-    if (object.kind == "reduce_scatter")
-      args.push_back("Reduction::" +
-                     object.from.getPartialKind().getValue().str());
+        dimsText(object.reshard.getGlobal()),
+        splitList(object, object.reshard.getFrom()),
+        splitList(object, object.reshard.getTo()),
+        ("DType::" + dtypeName(object.reshard.getGlobal().getElementType()))
+            .str()};
+    if (object.reshard.getKind() == spmd::Collective::reduce_scatter)
+      args.push_back(
+          "Reduction::" +
+          object.reshard.getFrom().getPartialKind().getValue().str());
     std::string head = "  Redistribution " + object.name + "{";
     printList(os, head, args, "};", head.size() < 40 ? head.size() : 6);
   }

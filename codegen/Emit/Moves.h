@@ -57,17 +57,14 @@ public:
 private:
   struct Object {
     std::string name;
-    llvm::StringRef kind; ///< "slice", "all_gather", ...
-    dist::LayoutAttr from, to;
-    mlir::RankedTensorType global;
-    mlir::ArrayAttr axes;
+    spmd::ReshardAttr reshard;
     /// What for, from the first communication: "conv1 reads x".
     std::string label;
     /// Elements of the staging buffer; empty for a slice.
     Number staging;
   };
 
-  mlir::FailureOr<Object> read(mlir::Operation *op) const;
+  mlir::LogicalResult check(spmd::CommunicatorOp op) const;
   std::string describe(const Object &object, dist::LayoutAttr layout) const;
   std::string comment(const Object &object, NumberTable &numbers) const;
   std::string splitList(const Object &object, dist::LayoutAttr layout) const;

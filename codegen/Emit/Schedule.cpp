@@ -23,7 +23,7 @@ namespace partita::codegen {
 
 namespace {
 
-constexpr llvm::StringLiteral kPhases[] = {"step", "eval", "predict"};
+constexpr size_t kNumPhases = spmd::getMaxEnumValForPhase() + 1;
 
 /// The operations of a function without its return.
 SmallVector<Operation *> operationsOf(func::FuncOp function) {
@@ -59,9 +59,11 @@ private:
     for (auto [x, y] : llvm::zip_equal(a->getResults(), b->getResults()))
       partner[x] = y;
     // Servers: how many there are is a number, for which group is a name.
-    if (spmd::numberOf(a, spmd::kGroupAttr) !=
-            spmd::numberOf(b, spmd::kGroupAttr) ||
-        a->hasAttr(spmd::kServersAttr) != b->hasAttr(spmd::kServersAttr))
+    auto first = dyn_cast<spmd::CommunicatorOp>(a);
+    auto second = dyn_cast<spmd::CommunicatorOp>(b);
+    if (first && (first.getGroup() != second.getGroup() ||
+                  (first.getServers() > 0) != (second.getServers() > 0) ||
+                  first.getReshardAttr() != second.getReshardAttr()))
       return false;
     return llvm::TypeSwitch<Operation *, bool>(a)
         .Case<spmd::BufferOp>([&](spmd::BufferOp x) {
@@ -71,6 +73,7 @@ private:
           return x.getPurpose() == y.getPurpose() &&
                  x.getName() == y.getName() && x.getGlobal() == y.getGlobal() &&
                  x.getLayout() == y.getLayout() &&
+                 x.getGroup() == y.getGroup() &&
                  left.getRank() == right.getRank() &&
                  left.getElementType() == right.getElementType();
         })
@@ -86,8 +89,7 @@ private:
           auto y = cast<spmd::CommunicateOp>(b);
           return x.getKind() == y.getKind() &&
                  x.getReduction() == y.getReduction() &&
-                 x.getStream() == y.getStream() && x.getAxes() == y.getAxes() &&
-                 x.getMoveAttr() == y.getMoveAttr();
+                 x.getStream() == y.getStream() && x.getAxes() == y.getAxes();
         })
         .Default([&](Operation *) {
           return a->getAttrDictionary() == b->getAttrDictionary();
@@ -137,9 +139,10 @@ bool matches(const ClassFunctions &a, const ClassFunctions &b) {
   });
 }
 
-Phase makePhase(StringRef name, ArrayRef<func::FuncOp> functions) {
+Phase makePhase(spmd::Phase kind, ArrayRef<func::FuncOp> functions) {
   Phase phase;
-  phase.name = name.str();
+  phase.kind = kind;
+  phase.name = stringifyEnum(kind).str();
   SmallVector<SmallVector<Operation *>> columns;
   for (func::FuncOp function : functions)
     columns.push_back(operationsOf(function));
@@ -189,9 +192,9 @@ LogicalResult checkFunction(func::FuncOp function) {
 
 } // namespace
 
-const Phase *Group::find(StringRef phase) const {
+const Phase *Group::find(spmd::Phase phase) const {
   auto it = llvm::find_if(
-      phases, [&](const Phase &each) { return each.name == phase; });
+      phases, [&](const Phase &each) { return each.kind == phase; });
   return it == phases.end() ? nullptr : &*it;
 }
 
@@ -226,27 +229,25 @@ FailureOr<Schedule> Schedule::read(ModuleOp module) {
       return module.emitError() << "rank " << rank << " is in no spmd.class";
 
   std::vector<ClassFunctions> functions(schedule.classes.size(),
-                                        ClassFunctions(std::size(kPhases)));
+                                        ClassFunctions(kNumPhases));
   for (auto function : module.getOps<func::FuncOp>()) {
     auto owner = function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-    auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
+    std::optional<spmd::Phase> phase = spmd::phaseOf(function);
     if (!owner || !phase)
       continue;
     auto it = classIndex.find(owner.getValue());
-    const auto *name = llvm::find(kPhases, phase.getValue());
-    if (it == classIndex.end() || name == std::end(kPhases))
-      return function.emitError() << "belongs to no class and phase: found "
-                                  << owner << " and " << phase;
+    if (it == classIndex.end())
+      return function.emitError() << "belongs to no class: found " << owner;
     if (failed(checkFunction(function)))
       return failure();
-    functions[it->second][name - std::begin(kPhases)] = function;
+    functions[it->second][size_t(*phase)] = function;
   }
 
   // Classes of the same structure, in the order of their first member.
   for (unsigned c = 0; c < functions.size(); ++c) {
     if (!functions[c][0])
       return schedule.classes[c].emitError("has no function of phase 'step'");
-    bool isServers = schedule.classes[c]->hasAttr(spmd::kServersAttr);
+    bool isServers = schedule.classes[c].getServers();
     auto group = llvm::find_if(schedule.groups, [&](const Group &each) {
       return isServers == schedule.isServers(each) &&
              matches(functions[each.classes.front()], functions[c]);
@@ -258,85 +259,14 @@ FailureOr<Schedule> Schedule::read(ModuleOp module) {
     group->classes.push_back(c);
   }
   for (Group &group : schedule.groups)
-    for (size_t p = 0; p < std::size(kPhases); ++p) {
+    for (size_t p = 0; p < kNumPhases; ++p) {
       SmallVector<func::FuncOp> members;
       for (unsigned c : group.classes)
         members.push_back(functions[c][p]);
       if (members.front())
-        group.phases.push_back(makePhase(kPhases[p], members));
+        group.phases.push_back(makePhase(spmd::Phase(p), members));
     }
   return schedule;
-}
-
-//===----------------------------------------------------------------------===//
-// Launch
-//===----------------------------------------------------------------------===//
-
-Attribute Launch::attribute(size_t classIndex, StringRef param) const {
-  auto launch = cast<spmd::LaunchOp>(action.ops[classIndex]);
-  DictionaryAttr params = launch.getParamsAttr();
-  return params ? params.get(param) : Attribute();
-}
-
-InFlightDiagnostic Launch::missing(StringRef param, StringRef kind) const {
-  InFlightDiagnostic diagnostic =
-      op().emitError() << "kernel '" << kernel() << "' needs the parameter '"
-                       << param << "', " << kind << "; found ";
-  if (Attribute found = attribute(0, param))
-    return std::move(diagnostic << found);
-  return std::move(diagnostic << "none");
-}
-
-FailureOr<Number> Launch::integer(StringRef param,
-                                  std::optional<int64_t> fallback) const {
-  Number result;
-  for (size_t c = 0; c < numClasses(); ++c) {
-    Attribute attr = attribute(c, param);
-    if (auto value = dyn_cast_or_null<IntegerAttr>(attr))
-      result.push_back(value.getInt());
-    else if (!attr && fallback)
-      result.push_back(*fallback);
-    else
-      return missing(param, "an integer");
-  }
-  return result;
-}
-
-FailureOr<SmallVector<Number, 4>> Launch::integers(StringRef param) const {
-  SmallVector<Number, 4> result;
-  for (size_t c = 0; c < numClasses(); ++c) {
-    auto list = dyn_cast_or_null<DenseI64ArrayAttr>(attribute(c, param));
-    if (!list)
-      return missing(param, "a list of integers");
-    result.resize(list.size());
-    for (auto [numbers, value] : llvm::zip_equal(result, list.asArrayRef()))
-      numbers.push_back(value);
-  }
-  return result;
-}
-
-FailureOr<Real> Launch::real(StringRef param,
-                             std::optional<double> fallback) const {
-  Real result;
-  for (size_t c = 0; c < numClasses(); ++c) {
-    Attribute attr = attribute(c, param);
-    if (auto value = dyn_cast_or_null<FloatAttr>(attr))
-      result.push_back(value.getValueAsDouble());
-    else if (!attr && fallback)
-      result.push_back(*fallback);
-    else
-      return missing(param, "a real number");
-  }
-  return result;
-}
-
-FailureOr<std::string> Launch::keyword(StringRef param) const {
-  Attribute attr = attribute(0, param);
-  if (auto kind = dyn_cast_or_null<nn::ReduceKindAttr>(attr))
-    return nn::stringifyReduceKind(kind.getValue()).str();
-  if (auto text = dyn_cast_or_null<StringAttr>(attr))
-    return text.getValue().str();
-  return missing(param, "a keyword");
 }
 
 } // namespace partita::codegen

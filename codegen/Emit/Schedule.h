@@ -48,11 +48,17 @@ struct Action {
   llvm::SmallVector<mlir::Operation *, 2> ops; ///< One per class.
 
   mlir::Operation *op() const { return ops.front(); }
+  /// The operation if it works on the shards of owners (`parts`), else null.
+  spmd::CommunicatorOp sharded() const {
+    auto member = llvm::dyn_cast<spmd::CommunicatorOp>(op());
+    return member && member.getPartsAttr() ? member : nullptr;
+  }
 };
 
 /// A phase's functions.
 struct Phase {
-  std::string name; ///< "step", "eval" or "predict".
+  spmd::Phase kind = spmd::Phase::step;
+  std::string name; ///< Of the kind, and of the emitted member function.
   std::vector<Buffer> buffers;
   std::vector<Action> actions;
   /// Values of the first class's function.
@@ -68,7 +74,7 @@ struct Group {
   llvm::SmallVector<unsigned, 2> classes; ///< Indices into Schedule::classes.
   std::vector<Phase> phases;
 
-  const Phase *find(llvm::StringRef phase) const;
+  const Phase *find(spmd::Phase phase) const;
 };
 
 /// The whole program.
@@ -85,7 +91,7 @@ struct Schedule {
   /// Whether the classes of a group are those of servers.
   bool isServers(const Group &group) const {
     spmd::ClassOp first = classes[group.classes.front()];
-    return first->hasAttr(spmd::kServersAttr);
+    return first.getServers();
   }
 
   /// Reads and checks a module; errors are diagnostics on its operations.
@@ -98,7 +104,9 @@ public:
   Launch(const Phase &phase, const Action &action)
       : phase(phase), action(action) {}
 
-  spmd::LaunchOp op() const { return llvm::cast<spmd::LaunchOp>(action.op()); }
+  spmd::LaunchOp op(size_t classIndex = 0) const {
+    return llvm::cast<spmd::LaunchOp>(action.ops[classIndex]);
+  }
   llvm::StringRef kernel() const { return op().getKernel(); }
   mlir::Location loc() const { return op().getLoc(); }
   size_t numClasses() const { return action.ops.size(); }
@@ -112,26 +120,7 @@ public:
     return phase.buffer(op().getOutputs()[i]);
   }
 
-  bool has(llvm::StringRef param) const {
-    return attribute(0, param) != nullptr;
-  }
-  /// Parameters by name; `fallback` where a class does not have it. A
-  /// parameter of another kind, or one without fallback that is missing, is
-  /// an error on the launch.
-  mlir::FailureOr<Number> integer(llvm::StringRef param,
-                                  std::optional<int64_t> fallback = {}) const;
-  mlir::FailureOr<llvm::SmallVector<Number, 4>>
-  integers(llvm::StringRef param) const;
-  mlir::FailureOr<Real> real(llvm::StringRef param,
-                             std::optional<double> fallback = {}) const;
-  /// An enumeration's keyword.
-  mlir::FailureOr<std::string> keyword(llvm::StringRef param) const;
-
 private:
-  mlir::Attribute attribute(size_t classIndex, llvm::StringRef param) const;
-  mlir::InFlightDiagnostic missing(llvm::StringRef param,
-                                   llvm::StringRef kind) const;
-
   const Phase &phase;
   const Action &action;
 };

@@ -6,8 +6,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/MeasuringProgram.h"
+#include "codegen/Emit/LibraryKernels.h"
+#include "codegen/Emit/Moves.h"
 #include "codegen/Program/SourcePrinter.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
+#include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/raw_ostream.h"
 
 using namespace mlir;
@@ -20,79 +24,129 @@ namespace {
 /// one keeps the parameters where they are.
 constexpr float kRate = 1e-6f;
 
-struct Row {
-  std::string description;
-  /// Null for kernels of the library.
-  std::unique_ptr<GeneratedCall> call;
-  /// Whose sizes of the call these are.
-  size_t classIndex = 0;
-  int64_t tier = 0;
-};
+std::string bufferArgument(StringRef type, size_t index) {
+  return llvm::formatv("static_cast<{0} *>(buffers[{1}])", type, index);
+}
 
-class Table {
+/// The distinct launches of a measuring program.
+class LaunchTable {
 public:
-  Table(const MeasuringOptions &options, const TargetPrinter &target)
-      : options(options), kernels(target.hasHalves()) {}
+  explicit LaunchTable(bool halves) : kernels(halves) {}
 
-  LogicalResult add(const Phase &phase, const Action &action) {
-    for (auto [c, op] : llvm::enumerate(action.ops)) {
-      auto launchOp = cast<spmd::LaunchOp>(op);
-      std::string description = options.describe(launchOp);
-      if (description.empty() || !seen.insert(description).second)
-        continue;
-      Row row;
-      row.description = std::move(description);
-      row.classIndex = c;
-      row.tier = spmd::numberOf(launchOp, kTierAttr);
-      if (GeneratedKernels::generates(launchOp.getKernel())) {
-        FailureOr<GeneratedCall> call =
-            kernels.add(Launch(phase, action), names);
-        if (failed(call))
-          return failure();
-        row.call = std::make_unique<GeneratedCall>(std::move(*call));
-      }
-      rows.push_back(std::move(row));
+  LogicalResult add(const Launch &launch, const MeasuringOptions &options) {
+    for (size_t c = 0; c < launch.numClasses(); ++c) {
+      spmd::LaunchOp op = launch.op(c);
+      auto tier = op->getAttrOfType<IntegerAttr>(kTierAttr);
+      ListedLaunch listed{siteOf(op), options.describe(op),
+                          tier ? tier.getInt() : 0};
+      if (failed(GeneratedKernels::generates(op.getKernel())
+                     ? addGenerated(listed, launch, c)
+                     : addLibrary(listed, op.getLoc())))
+        return failure();
     }
     return success();
   }
 
-  void print(raw_ostream &os) const {
-    for (const Row &row : rows) {
-      // JSON has quotes everywhere.
-      os << "      {R\"json(" << row.description << ")json\",\n       ";
-      if (row.call)
-        printCall(row, os);
-      else
-        os << "nullptr";
-      if (row.tier > 0)
-        os << ", " << row.tier;
-      os << "},\n";
-    }
+  /// Launches that differ only in numbers share one function, so that thousands
+  /// of them compile quickly.
+  LogicalResult addLibrary(const ListedLaunch &listed, Location loc) {
+    if (!isNew(listed))
+      return success();
+    FailureOr<nn::KernelCall> call = nn::buildCall(listed.site, loc);
+    if (failed(call))
+      return failure();
+    size_t first = numbers.size();
+    auto leaf = [&](ArrayRef<const nn::Arg *> forms) -> std::string {
+      const nn::Arg &arg = *forms.front();
+      switch (arg.kind) {
+      case nn::Arg::Kind::operand:
+        return bufferArgument(
+            cType(listed.site.operands[arg.number].getElementType(),
+                  kernels.halves),
+            arg.number);
+      case nn::Arg::Kind::real:
+        return floatLiteral(static_cast<float>(arg.real));
+      case nn::Arg::Kind::runTime:
+        return std::to_string(arg.number);
+      case nn::Arg::Kind::shardBegin:
+        return "0";
+      default:
+        numbers.push_back(std::to_string(arg.number));
+        return llvm::formatv("n[{0}]", numbers.size() - 1 - first);
+      }
+    };
+    std::string body;
+    llvm::raw_string_ostream os(body);
+    os << "  auto kernel = std::make_shared<" << call->className << ">(\n";
+    printList(os, "      " + call->className + "(device, ",
+              printArguments({call->constructor}, leaf), "));", 10);
+    os << "  return [=](Stream &stream, void *const *buffers) {\n";
+    printList(os, "    (*kernel)(stream, ",
+              printArguments({call->arguments}, leaf), ");\n  };", 8);
+    std::string &name = functions[body];
+    if (name.empty())
+      name = names.make("prepare" + call->className);
+    addRow(listed, llvm::formatv("nullptr, {0}, {1}, kNumbers + {2}, {3}, {4}",
+                                 listed.tier, name, first, call->indexLimit,
+                                 listed.isInStep));
+    return success();
   }
 
-  const MeasuringOptions &options;
-  Names names;
+  void print(raw_ostream &os) const {
+    for (const auto &[body, name] : functions)
+      os << "LaunchCall " << name
+         << "(Device &device, const std::int64_t *n) {\n"
+         << body << "}\n\n";
+    if (!numbers.empty())
+      printList(os, "constexpr std::int64_t kNumbers[] = {", numbers, "};\n",
+                4);
+    os << "const std::initializer_list<LaunchToMeasure> kLaunches = {\n"
+       << rows << "};\n\n";
+  }
+
+  size_t size() const { return seen.size(); }
+
   GeneratedKernels kernels;
-  std::vector<Row> rows;
 
 private:
-  static void printCall(const Row &row, raw_ostream &os) {
-    const GeneratedCall &call = *row.call;
-    os << "[](Stream &stream, void *const *buffers) {\n"
-       << "         " << call.kernel->name << "(stream";
-    for (const Number &size : call.sizes)
-      os << ", " << size[row.classIndex];
-    for (size_t i = 0; i < call.scalars.size(); ++i)
-      os << ", " << floatLiteral(kRate);
-    // The operands are the inputs, and behind them what is only written.
-    for (auto [i, operand] : llvm::enumerate(call.kernel->operands))
-      os << ",\n             static_cast<"
-         << (operand.isWritten ? "" : "const ") << operand.type
-         << " *>(buffers[" << i << "])";
-    os << ");\n       }";
+  LogicalResult addGenerated(const ListedLaunch &listed, const Launch &launch,
+                             size_t classIndex) {
+    if (!isNew(listed))
+      return success();
+    FailureOr<GeneratedCall> call = kernels.add(launch, names);
+    if (failed(call))
+      return failure();
+    std::vector<std::string> args = {"stream"};
+    for (const Number &size : call->sizes)
+      args.push_back(std::to_string(size[classIndex]));
+    args.insert(args.end(), call->scalars.size(), floatLiteral(kRate));
+    // The operands are the inputs, followed by what is only written.
+    for (auto [i, operand] : llvm::enumerate(call->kernel->operands))
+      args.push_back(bufferArgument(operand.type, i));
+    std::string code = "[](Stream &stream, void *const *buffers) {\n";
+    llvm::raw_string_ostream os(code);
+    printList(os, "       " + call->kernel->name + "(", args, ");", 11);
+    os << "     }, " << listed.tier;
+    addRow(listed, code);
+    return success();
   }
 
+  bool isNew(const ListedLaunch &listed) {
+    return !listed.description.empty() &&
+           seen.insert(listed.description).second;
+  }
+
+  void addRow(const ListedLaunch &listed, const std::string &code) {
+    rows += "    {R\"json(" + listed.description + ")json\",\n     " + code +
+            "},\n";
+  }
+
+  Names names;
   llvm::StringSet<> seen;
+  /// Names of the functions that construct library kernels, by their bodies.
+  std::map<std::string, std::string> functions;
+  std::vector<std::string> numbers;
+  std::string rows;
 };
 
 } // namespace
@@ -105,29 +159,36 @@ LogicalResult printMeasuringProgram(ModuleOp module,
     return failure();
   std::unique_ptr<TargetPrinter> printer = makePrinter(options.target);
   const TargetPrinter &target = *printer;
-  Table table(options, target);
+  LaunchTable table(target.hasHalves());
   for (const Group &group : schedule->groups)
-    for (const Action &action : group.find("step")->actions)
-      if (isa<spmd::LaunchOp>(action.op()) &&
-          failed(table.add(*group.find("step"), action)))
-        return failure();
-  count = table.rows.size();
+    for (const Phase &phase : group.phases) {
+      if (phase.kind == spmd::Phase::eval || phase.kind == spmd::Phase::predict)
+        continue;
+      for (const Action &action : phase.actions)
+        if (isa<spmd::LaunchOp>(action.op()) && !isPartOfMove(action.op()) &&
+            failed(table.add(Launch(phase, action), options)))
+          return failure();
+    }
+  for (const ListedLaunch &listed : options.library)
+    if (failed(table.addLibrary(listed, module.getLoc())))
+      return failure();
+  count = table.size();
   printComment(os,
                std::string(options.target == Target::cuda ? "measure.cu"
                                                           : "measure.cpp") +
                    " - times the launches of " + commentText(options.name) +
                    ", printed by partita",
                0);
-  os << "\n#include \"partita/measure.h\"\n\n";
+  os << "\n#include \"partita/kernels.h\"\n#include \"partita/measure.h\"\n\n";
   target.printIncludes(os, table.kernels);
   os << "#include <cstdint>\n\n";
   target.printGlobals(os, table.kernels);
   os << "using namespace partita;\n\nnamespace {\n\n";
   printGeneratedKernels(table.kernels, target, os);
-  os << "} // namespace\n\nint main(int argc, char **argv) {\n"
-        "  return runMeasurement(argc, argv, {\n";
   table.print(os);
-  os << "  }" << (options.isWhole ? ", /*isWhole=*/true" : "") << ");\n}\n";
+  os << "} // namespace\n\nint main(int argc, char **argv) {\n  return "
+        "runMeasurement(argc, argv, kLaunches"
+     << (options.library.empty() ? "" : ", /*isWhole=*/true") << ");\n}\n";
   return success();
 }
 

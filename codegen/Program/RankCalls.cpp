@@ -19,6 +19,13 @@ using namespace mlir;
 
 namespace partita::codegen {
 
+/// Prints a call as a statement of a phase.
+static void printStatement(raw_ostream &os, const std::string &callee,
+                           ArrayRef<std::string> args) {
+  std::string head = "    " + callee + "(";
+  printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
+}
+
 //===----------------------------------------------------------------------===//
 // Communicators and shares
 //===----------------------------------------------------------------------===//
@@ -28,15 +35,10 @@ CommunicatorKey::CommunicatorKey(ArrayAttr list) {
     axes += (axes.empty() ? "" : ", ") + stringLiteral(axis.getValue());
 }
 
-static ArrayAttr axesOf(Operation *op) {
-  if (auto communicate = dyn_cast<spmd::CommunicateOp>(op))
-    return communicate.getAxes();
-  return op->getAttrOfType<ArrayAttr>(spmd::kAxesAttr);
-}
-
-CommunicatorKey::CommunicatorKey(Operation *op) : CommunicatorKey(axesOf(op)) {
-  hasServers = op->hasAttr(spmd::kServersAttr);
-  group = spmd::numberOf(op, spmd::kGroupAttr);
+CommunicatorKey::CommunicatorKey(spmd::CommunicatorOp op)
+    : CommunicatorKey(op.getAxesAttr()) {
+  hasServers = op.getServers() > 0;
+  group = op.getGroup();
 }
 
 std::string RankPrinter::communicatorOf(const CommunicatorKey &key) const {
@@ -46,9 +48,9 @@ std::string RankPrinter::communicatorOf(const CommunicatorKey &key) const {
   return "";
 }
 
-int64_t RankPrinter::workersOf(Operation *op) const {
+int64_t RankPrinter::workersOf(spmd::CommunicatorOp op) const {
   int64_t workers = 1;
-  for (auto axis : axesOf(op).getAsRange<StringAttr>())
+  for (auto axis : op.getAxesAttr().getAsRange<StringAttr>())
     workers *= schedule.grid.getAxisSize(axis.getValue());
   return workers;
 }
@@ -57,8 +59,8 @@ void RankPrinter::collectCommunicators() {
   std::vector<CommunicatorKey> used;
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions)
-      if (isa<spmd::CommunicateOp>(action.op()))
-        used.emplace_back(action.op());
+      if (auto call = dyn_cast<spmd::CommunicateOp>(action.op()))
+        used.emplace_back(call);
   auto add = [&](const CommunicatorKey &key) {
     if (!communicatorOf(key).empty())
       return;
@@ -98,7 +100,7 @@ Value partsOf(Operation *op) {
 const std::string &RankPrinter::sharesOf(const Phase &phase,
                                          const Action &action) {
   Value buffer = partsOf(action.op());
-  CommunicatorKey key(action.op());
+  CommunicatorKey key(action.sharded());
   std::string communicator = communicatorOf(key);
   std::string elements = numbers.size(phase.buffer(buffer).elements());
   auto found = llvm::find_if(shares, [&](const SharesMember &each) {
@@ -109,7 +111,7 @@ const std::string &RankPrinter::sharesOf(const Phase &phase,
   std::string hint = phase.buffer(buffer).name().rsplit(" of ").second.str();
   shares.push_back({communicator, elements,
                     names.make(camelCase(hint, "flat") + "Shares"),
-                    key.hasServers ? workersOf(action.op()) : 0});
+                    key.hasServers ? workersOf(action.sharded()) : 0});
   return shares.back().name;
 }
 
@@ -127,7 +129,7 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
   if (choice.call) {
     const GeneratedCall &call = *choice.call;
     callee = call.kernel->name;
-    bool isOwned = launch.op()->hasAttr(spmd::kPartsAttr);
+    bool isOwned = launch.op().getParts().has_value();
     std::string own = isOwned ? sharesOf(phase, phase.actions[action]) : "";
     for (const Number &size : call.sizes)
       args.push_back(isOwned ? own + ".count" : numbers.size(size));
@@ -152,8 +154,7 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
                     return writtenName(os, buffer, launch.op());
                   }));
   }
-  std::string head = "    " + callee + "(";
-  printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
+  printStatement(os, callee, args);
 }
 
 /// One of the parts of a move: pack, communicate, unpack, or slice.
@@ -175,32 +176,33 @@ void RankPrinter::printMove(raw_ostream &os, const Phase &phase,
             readName(os, phase.buffer(communicate.getBuffer())),
             callSite(phase, action)};
   }
-  std::string head =
-      "    " + moves.name(choices[&phase][action].move) + "." + part + "(";
-  printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
+  printStatement(os, moves.name(choices[&phase][action].move) + "." + part,
+                 args);
 }
 
 void RankPrinter::printGather(raw_ostream &os) {
   std::string calls;
   auto print = [&](const Phase &phase, const Action &action, StringRef function,
                    Value value) {
-    std::string head = "    " + communicatorOf(CommunicatorKey(action.op())) +
-                       "." + function.str() + "(";
+    std::string head = "    " +
+                       communicatorOf(CommunicatorKey(action.sharded())) + "." +
+                       function.str() + "(";
     std::vector<std::string> args = {"comm", locals[&phase.buffer(value)],
                                      sharesOf(phase, action) + ".counts"};
     if (function == "fetch")
-      args.push_back(std::to_string(workersOf(action.op())));
+      args.push_back(std::to_string(workersOf(action.sharded())));
     llvm::raw_string_ostream line(calls);
     printList(line, head, args, ");", head.size() < 40 ? head.size() : 8);
   };
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions) {
-      if (!action.op()->hasAttr(spmd::kPartsAttr))
+      if (!action.sharded())
         continue;
-      bool hasServers = action.op()->hasAttr(spmd::kServersAttr);
+      bool hasServers = action.sharded().getServers() > 0;
       // The state of what servers own is theirs alone.
       auto push = dyn_cast<spmd::CommunicateOp>(action.op());
-      if (push && hasServers && push.getKind() == "reduce_scatter")
+      if (push && hasServers &&
+          push.getKind() == spmd::Collective::reduce_scatter)
         print(phase, action, "fetch", push.getBuffer());
       auto launch = dyn_cast<spmd::LaunchOp>(action.op());
       if (!launch || hasServers)
@@ -255,10 +257,10 @@ void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
                                    size_t action) {
   auto op = cast<spmd::CommunicateOp>(phase.actions[action].op());
   const Buffer &buffer = phase.buffer(op.getBuffer());
-  bool isOwned = op->hasAttr(spmd::kPartsAttr);
-  bool hasServers = op->hasAttr(spmd::kServersAttr);
-  bool isFetch = op.getKind() == "all_gather";
-  bool isBroadcast = op.getKind() == "broadcast";
+  bool isOwned = op.getParts().has_value();
+  bool hasServers = op.getServers();
+  bool isFetch = op.getKind() == spmd::Collective::all_gather;
+  bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
   std::string kind = isBroadcast ? "broadcast" : "allReduce";
   if (isOwned)
     kind = isFetch ? "allGather" : "reduceScatter";
@@ -274,12 +276,10 @@ void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
     args.push_back("Reduction::" + stringifyReduction(op.getReduction()).str());
   if (hasServers && isOwned)
     args.push_back(std::to_string(workersOf(op)));
-  if (auto algorithm = op->getAttrOfType<StringAttr>(spmd::kAlgorithmAttr))
-    args.push_back("Algorithm::" + algorithm.getValue().str());
+  if (auto algorithm = op.getAlgorithm())
+    args.push_back("Algorithm::" + stringifyEnum(*algorithm).str());
   args.push_back(callSite(phase, action));
-  std::string head =
-      "    " + communicatorOf(CommunicatorKey(op)) + "." + kind + "(";
-  printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
+  printStatement(os, communicatorOf(CommunicatorKey(op)) + "." + kind, args);
 }
 
 } // namespace partita::codegen

@@ -46,7 +46,7 @@ static std::string joinNames(ArrayRef<StringRef> names, StringRef separator,
   return text;
 }
 
-using spmd::sectionOf;
+using spmd::Section;
 
 bool isLong(const Group &group) {
   constexpr size_t kMostActions = 150;
@@ -138,7 +138,7 @@ void RankPrinter::collectMembers() {
 void RankPrinter::collectShares() {
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions)
-      if (action.op()->hasAttr(spmd::kPartsAttr))
+      if (action.sharded())
         sharesOf(phase, action);
 }
 
@@ -183,7 +183,7 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
     if (isNew) {
       std::string suffix = isLong(group) ? "Kernel" : kernel->suffix;
       if (!isLong(group) && kernel->className == "Matmul" &&
-          spmd::sectionOf(op) == "backward")
+          op.getSection() == Section::backward)
         suffix = becomesGradient(phase, op.getOutputs()[0]) ? "WeightGrad"
                                                             : "InputGrad";
       std::string hint =
@@ -264,13 +264,10 @@ void RankPrinter::collectEvents() {
 /// "[batch = 64 over data, 784]"
 std::string RankPrinter::describe(const Buffer &buffer) {
   spmd::BufferOp op = buffer.op();
-  auto layout =
-      dyn_cast_or_null<dist::LayoutAttr>(op.getLayout().value_or(Attribute()));
-  auto global = op.getGlobal() ? dyn_cast<RankedTensorType>(*op.getGlobal())
-                               : RankedTensorType();
   SmallVector<Cut, 4> cuts;
-  if (layout && global)
-    cuts = cutsOf(schedule.grid, layout, global.getShape());
+  if (op.getLayout() && op.getGlobal())
+    cuts =
+        cutsOf(schedule.grid, op.getLayoutAttr(), op.getGlobal()->getShape());
   std::string text;
   for (auto [d, size] : llvm::enumerate(buffer.shape)) {
     text += (d ? ", " : "") + numbers.describe(size);
@@ -359,11 +356,13 @@ std::string RankPrinter::writtenName(raw_ostream &os, const Buffer &buffer,
 std::string RankPrinter::declare(raw_ostream &os, const Buffer &buffer) {
   std::string place = placeOf(buffer);
   // Under the name it had before it is the same.
-  std::string key = place + "/" + currentSection + "/" + buffer.name().str();
+  StringRef section = currentSection ? stringifyEnum(*currentSection) : "";
+  std::string key = (place + "/" + section + "/" + buffer.name()).str();
   std::string &name = localViews[key];
   if (name.empty()) {
     std::string hint = camelCase(buffer.name(), "buffer");
-    if (currentSection == "backward" && !StringRef(hint).ends_with("Grad"))
+    if (currentSection == Section::backward &&
+        !StringRef(hint).ends_with("Grad"))
       hint += "Grad";
     name = localNames.make(hint, "Out", "buffer");
     printWithComment(os, declaration(buffer, name, /*isMember=*/false),
@@ -439,35 +438,23 @@ void RankPrinter::printNumbers(raw_ostream &os) const {
 }
 
 void RankPrinter::printMembers(raw_ostream &os) {
-  auto title = [](spmd::Purpose purpose) {
-    switch (purpose) {
-    case spmd::Purpose::input:
-      return "What a step reads.";
-    case spmd::Purpose::variable:
-      return "What lives from step to step.";
-    case spmd::Purpose::gradient:
-      return "Gradients, kept until the next step.";
-    case spmd::Purpose::bucket:
-      return "Neighbouring tensors as one piece.";
-    case spmd::Purpose::result:
-      return "Results.";
-    case spmd::Purpose::temporary:
-      break;
-    }
-    return "";
-  };
+  constexpr std::pair<spmd::Purpose, StringRef> kTitles[] = {
+      {spmd::Purpose::input, "What a step reads."},
+      {spmd::Purpose::variable, "What lives from step to step."},
+      {spmd::Purpose::gradient, "Gradients, kept until the next step."},
+      {spmd::Purpose::accumulator, "Sums over the micro-batches of a step."},
+      {spmd::Purpose::bucket, "Neighbouring tensors as one piece."},
+      {spmd::Purpose::result, "Results."}};
   spmd::Purpose last = spmd::Purpose::temporary;
   bool isFirst = true;
   // By purpose, in the order of their first use.
-  for (auto purpose :
-       {spmd::Purpose::input, spmd::Purpose::variable, spmd::Purpose::gradient,
-        spmd::Purpose::bucket, spmd::Purpose::result})
+  for (auto [purpose, title] : kTitles)
     for (const Member &member : members) {
       const Buffer &buffer = *member.buffer;
       if (buffer.purpose() != purpose)
         continue;
       if (purpose != last)
-        os << (isFirst ? "" : "\n") << "  // " << title(purpose) << '\n';
+        os << (isFirst ? "" : "\n") << "  // " << title << '\n';
       last = purpose;
       isFirst = false;
       std::string comment = describe(buffer);
@@ -526,13 +513,13 @@ void RankPrinter::separate(raw_ostream &os) {
   isFirstLine = false;
 }
 
-void RankPrinter::printSection(raw_ostream &os, StringRef section) {
+void RankPrinter::printSection(raw_ostream &os, Section section) {
   if (section == currentSection)
     return;
-  currentSection = section.str();
+  currentSection = section;
   currentNodes.clear();
   separate(os);
-  std::string line = "    // ---- " + commentText(section, 40) + " ";
+  std::string line = "    // ---- " + stringifyEnum(section).str() + " ";
   os << line << std::string(80 - line.size(), '-') << '\n';
 }
 
@@ -543,15 +530,15 @@ void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
   if (nodes == currentNodes || nodes.empty())
     return;
   currentNodes = nodes;
-  StringRef section = sectionOf(launch);
+  Section section = launch.getSection();
   // step() has explained the layers that the other phases compute, too.
   if (!explainsLayers) {
     isFirstLine = false;
     return printLayer(os, launch.getLoc(), section);
   }
-  std::string text = section == "backward" ? "gradient of " : "";
-  text += section == "update" ? commentText(nodes[0], 600)
-                              : joinNames(nodes, " + ");
+  std::string text = section == Section::backward ? "gradient of " : "";
+  text += section == Section::update ? commentText(nodes[0], 600)
+                                     : joinNames(nodes, " + ");
   DictionaryAttr params = launch.getParamsAttr();
   auto split = launch->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
   if (!split && params)
@@ -571,10 +558,10 @@ void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
     printLayer(os, launch.getLoc(), section);
 }
 
-void RankPrinter::printLayer(raw_ostream &os, Location loc, StringRef section) {
+void RankPrinter::printLayer(raw_ostream &os, Location loc, Section section) {
   std::vector<std::string> args = {stringLiteral(spmd::layerName(loc))};
-  if (section != "forward")
-    args.push_back(stringLiteral(section));
+  if (section != Section::forward)
+    args.push_back(stringLiteral(stringifyEnum(section)));
   printList(os, "    layer(", args, ");", 10);
 }
 
@@ -584,17 +571,17 @@ void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
   std::string over = " over";
   for (auto axis : op.getAxes().getAsRange<StringAttr>())
     over += " " + commentText(axis.getValue());
-  std::string kind = op.getKind().str();
+  std::string kind = stringifyEnum(op.getKind()).str();
   std::replace(kind.begin(), kind.end(), '_', ' ');
-  bool isBroadcast = op.getKind() == "broadcast";
-  if (op->hasAttr(spmd::kServersAttr)) {
-    kind = op.getKind() == "all_gather" ? "from the servers to the ranks"
-                                        : "from the ranks to the servers";
-    if (op.getKind() == "reduce_scatter")
+  bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
+  if (op.getServers()) {
+    kind = op.getKind() == spmd::Collective::all_gather
+               ? "from the servers to the ranks"
+               : "from the ranks to the servers";
+    if (op.getKind() == spmd::Collective::reduce_scatter)
       kind += ", " + stringifyReduction(op.getReduction()).str();
   }
-  bool isNamed =
-      isPartOfMove(op) || isBroadcast || op->hasAttr(spmd::kPartsAttr);
+  bool isNamed = isPartOfMove(op) || isBroadcast || op.getParts().has_value();
   std::string text = isNamed
                          ? commentText(op.getLabel(), 600) + ": " + kind + over
                          : stringifyReduction(op.getReduction()).str() + over +
@@ -613,7 +600,7 @@ void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
 /// The communication that sends what `launch`, at or behind `action`, packs.
 static spmd::CommunicateOp communicationOf(const Phase &phase, size_t action,
                                            spmd::LaunchOp launch) {
-  if (launch.getKernel() != "spmd.pack")
+  if (!launch.isPack())
     return {};
   for (size_t k = action; k < phase.actions.size(); ++k)
     if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[k].op());
@@ -626,7 +613,7 @@ static spmd::CommunicateOp communicationOf(const Phase &phase, size_t action,
 /// unpacks.
 static spmd::CommunicateOp arrivalOf(const Phase &phase, size_t action,
                                      spmd::LaunchOp launch) {
-  if (launch.getKernel() != "spmd.unpack")
+  if (!launch.isUnpack())
     return {};
   for (size_t k = action; k-- > 0;)
     if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[k].op());
@@ -643,10 +630,10 @@ void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
   declaredIn.clear();
   std::map<const Buffer *, std::string> memberNames = locals;
   printedPreparations.clear();
-  currentSection.clear();
+  currentSection.reset();
   currentNodes.clear();
   isFirstLine = true;
-  explainsLayers = phase.name == "step";
+  explainsLayers = phase.kind == spmd::Phase::step;
 
   os << "  void " << phase.name << "() override {\n";
   bool explained = false;
@@ -672,15 +659,17 @@ void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
     if (auto launch = dyn_cast<spmd::LaunchOp>(next);
         launch && !isa<spmd::RecordOp>(op)) {
       // Updates on the comm stream stand among the backward pass.
-      if (phase.name == "step" && launch.getStream() == spmd::Stream::compute)
-        printSection(os, sectionOf(launch));
+      if ((phase.kind == spmd::Phase::step ||
+           phase.kind == spmd::Phase::accumulate) &&
+          launch.getStream() == spmd::Stream::compute)
+        printSection(os, launch.getSection());
       // A pack begins what the communication behind it is for.
       spmd::CommunicateOp sent = communicationOf(phase, i, launch);
       if (sent && !explained) {
         printWhy(os, phase, sent);
-        printLayer(os, launch.getLoc(), sectionOf(launch));
+        printLayer(os, launch.getLoc(), launch.getSection());
         explained = true;
-      } else if (!isPartOfMove(launch) || launch.getKernel() == "spmd.slice") {
+      } else if (!isPartOfMove(launch) || launch.isSlice()) {
         printNodes(os, launch);
         shown = {};
       }
@@ -689,7 +678,7 @@ void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
       if (arrived && arrived != shown) {
         separate(os);
         printComment(os, commentText(arrived.getLabel(), 600) + ": arrives", 4);
-        printLayer(os, launch.getLoc(), sectionOf(launch));
+        printLayer(os, launch.getLoc(), launch.getSection());
         currentNodes.clear();
         shown = arrived;
       }

@@ -34,7 +34,7 @@ struct CommunicatorKey {
 
   /// Of a move over these axes; of an action.
   explicit CommunicatorKey(mlir::ArrayAttr axes);
-  explicit CommunicatorKey(mlir::Operation *op);
+  explicit CommunicatorKey(spmd::CommunicatorOp op);
 
   bool operator<(const CommunicatorKey &other) const {
     return std::tie(axes, hasServers, group) <
@@ -111,8 +111,6 @@ private:
     int move = -1; ///< Into `moves`, for the actions of a move.
     int site = -1; ///< The place among the phase's communications.
   };
-  enum class Section { none, forward, loss, backward, update };
-
   void collectMembers();
   void collectCommunicators();
   void collectShares();
@@ -124,7 +122,7 @@ private:
   void printPhase(llvm::raw_ostream &os, const Phase &phase);
   void printLaunch(llvm::raw_ostream &os, const Phase &phase, size_t action);
   void printMove(llvm::raw_ostream &os, const Phase &phase, size_t action);
-  void printSection(llvm::raw_ostream &os, llvm::StringRef section);
+  void printSection(llvm::raw_ostream &os, spmd::Section section);
   void printNodes(llvm::raw_ostream &os, spmd::LaunchOp launch);
   void printWhy(llvm::raw_ostream &os, const Phase &phase,
                 spmd::CommunicateOp op);
@@ -133,14 +131,14 @@ private:
   /// gather(), where owners keep what others do not have.
   void printGather(llvm::raw_ostream &os);
   /// The ranks of the grid in a communicator.
-  int64_t workersOf(mlir::Operation *op) const;
+  int64_t workersOf(spmd::CommunicatorOp op) const;
   /// The tables of call sites.
   void printCalls(llvm::raw_ostream &os);
   std::string callTable(const Phase &phase) const;
   std::string callSite(const Phase &phase, size_t action);
   /// Says to the runtime which layer comes next.
   void printLayer(llvm::raw_ostream &os, mlir::Location loc,
-                  llvm::StringRef section);
+                  spmd::Section section);
   void printMembers(llvm::raw_ostream &os);
   std::string communicatorOf(const CommunicatorKey &key) const;
   std::string declaration(const Buffer &buffer, llvm::StringRef name,
@@ -177,9 +175,10 @@ private:
   std::map<const Buffer *, std::string> locals;
   Names localNames;
   /// By place, name and section; by place; section by variable.
-  std::map<std::string, std::string> localViews, latestAt, declaredIn;
+  std::map<std::string, std::string> localViews, latestAt;
+  std::map<std::string, std::optional<spmd::Section>> declaredIn;
   std::set<std::string> printedPreparations;
-  std::string currentSection;
+  std::optional<spmd::Section> currentSection;
   llvm::SmallVector<llvm::StringRef> currentNodes;
   bool isFirstLine = true;
   bool explainsLayers = true;

@@ -27,7 +27,7 @@ static bool onlyPredicts(const Schedule &schedule, StringRef input) {
       for (const Buffer &buffer : phase.buffers)
         if (buffer.purpose() == spmd::Purpose::input &&
             buffer.name() == input && buffer.uses > 0)
-          (phase.name == "predict" ? predicts : trains) = true;
+          (phase.kind == spmd::Phase::predict ? predicts : trains) = true;
   return predicts && !trains;
 }
 
@@ -47,7 +47,8 @@ static bool overlapsSteps(const Schedule &schedule) {
   for (const Group &group : schedule.groups)
     for (const Phase &phase : group.phases)
       for (const Action &action : phase.actions)
-        if (isa<spmd::WaitOp>(action.op()) && action.op()->hasAttr("previous"))
+        if (auto wait = dyn_cast<spmd::WaitOp>(action.op());
+            wait && wait.getPrevious())
           return true;
   return false;
 }
@@ -77,11 +78,7 @@ programVariables(const Schedule &schedule) {
     if (auto dense = dyn_cast<DenseElementsAttr>(op.getInitial());
         dense && dense.isSplat()) {
       if (isa<FloatType>(type)) {
-        APFloat value = dense.getSplatValue<APFloat>();
-        bool lost;
-        value.convert(APFloat::IEEEdouble(), APFloat::rmNearestTiesToEven,
-                      &lost);
-        variable.fill = value.convertToDouble();
+        variable.fill = dense.getSplatValue<FloatAttr>().getValueAsDouble();
       } else {
         APInt value = dense.getSplatValue<APInt>();
         variable.fill = static_cast<double>(type.isInteger(1)
@@ -97,15 +94,9 @@ programVariables(const Schedule &schedule) {
 /// The whole tensor a buffer is a part of.
 static RankedTensorType wholeType(spmd::BufferOp op) {
   if (op.getGlobal())
-    if (auto type = dyn_cast<RankedTensorType>(*op.getGlobal()))
-      return type;
+    return *op.getGlobal();
   auto type = cast<MemRefType>(op.getBuffer().getType());
   return RankedTensorType::get(type.getShape(), type.getElementType());
-}
-
-static dist::LayoutAttr layoutOf(spmd::BufferOp op) {
-  return dyn_cast_or_null<dist::LayoutAttr>(
-      op.getLayout().value_or(Attribute()));
 }
 
 LogicalResult TablePrinter::collect() {
@@ -137,7 +128,7 @@ LogicalResult TablePrinter::collect() {
     for (const Phase &phase : group.phases)
       for (const Buffer &buffer : phase.buffers) {
         // What servers own has a place for each group that they serve.
-        bool isOwned = buffer.op()->hasAttr(spmd::kAxesAttr);
+        bool isOwned = buffer.op().getAxes().has_value();
         if (isServers && isOwned)
           noteServed(group, buffer);
         if (isServers &&
@@ -147,6 +138,10 @@ LogicalResult TablePrinter::collect() {
         switch (buffer.purpose()) {
         case spmd::Purpose::input:
           place = &find(inputs, buffer.name());
+          if (phase.kind == spmd::Phase::step)
+            place->last = buffer.op();
+          else if (place->op && phase.kind == spmd::Phase::accumulate)
+            place->op = buffer.op();
           break;
         case spmd::Purpose::gradient:
           place = &find(gradients, buffer.name());
@@ -166,6 +161,7 @@ LogicalResult TablePrinter::collect() {
           place = &it->second;
           break;
         }
+        case spmd::Purpose::accumulator:
         case spmd::Purpose::bucket:
         case spmd::Purpose::temporary:
           continue;
@@ -180,16 +176,16 @@ LogicalResult TablePrinter::collect() {
     spmd::ClassOp missing;
     for (auto [classOp, offset] :
          llvm::zip_equal(schedule.classes, place.offsets))
-      if (offset == -1 && !missing && !classOp->hasAttr(spmd::kServersAttr))
+      if (offset == -1 && !missing && !spmd::ClassOp(classOp).getServers())
         missing = classOp;
     spmd::BufferOp op = place.op;
     for (const Cut &cut :
-         cutsOf(schedule.grid, layoutOf(op), wholeType(op).getShape()))
+         cutsOf(schedule.grid, op.getLayoutAttr(), wholeType(op).getShape()))
       if (!cut.axes.empty() && !cut.isTiling())
         return op.emitError()
                << stringifyPurpose(op.getPurpose()) << " '" << op.getName()
                << "' is cut into parts that overlap or leave gaps in layout "
-               << layoutOf(op)
+               << op.getLayoutAttr()
                << "; only values inside a step may lie so, move it to "
                   "another layout first";
     if (!missing)
@@ -198,10 +194,7 @@ LogicalResult TablePrinter::collect() {
                           << op.getName() << "' has no buffer in class '"
                           << missing.getSymName() << "'";
   };
-  for (const Place &place : inputs)
-    if (failed(check(place)))
-      return failure();
-  for (const Place &place : gradients)
+  for (const Place &place : llvm::concat<Place>(inputs, gradients))
     if (failed(check(place)))
       return failure();
   for (const auto &[phase, place] : results)
@@ -231,6 +224,35 @@ void TablePrinter::noteServed(const Group &group, const Buffer &buffer) {
     served.offsets[c].push_back(offset);
 }
 
+void TablePrinter::printAccumulation(raw_ostream &os) {
+  auto steps = dist::MicroStepsAttr::of(schedule.module);
+  if (!steps)
+    return;
+  std::vector<int64_t> trips;
+  for (spmd::ClassOp op : schedule.classes) {
+    func::FuncOp loop = op.getFunction(spmd::Phase::accumulate);
+    auto count = loop ? loop->getAttrOfType<IntegerAttr>(spmd::kTripsAttr)
+                      : IntegerAttr();
+    trips.push_back(count ? count.getInt() : 0);
+  }
+  std::vector<std::string> shards;
+  for (const Place &place : inputs) {
+    spmd::BufferOp op = place.last ? place.last : place.op;
+    SmallVector<Cut, 4> cuts =
+        cutsOf(schedule.grid, op.getLayoutAttr(), wholeType(op).getShape());
+    shards.push_back(cuts.empty() || cuts[0].axes.empty()
+                         ? "Split()"
+                         : splits.name(cuts[0]));
+  }
+  os << "\n  // Samples of accumulate() and of step(), trips per rank class, "
+        "shards of the\n  // inputs of step().\n";
+  printList(os, "  p.accumulation = Accumulation{",
+            {std::to_string(steps.getSamples(/*ofStep=*/false)),
+             std::to_string(steps.getSamples(/*ofStep=*/true)), braces(trips),
+             "{" + llvm::join(shards, ", ") + "}"},
+            "};", 6);
+}
+
 void TablePrinter::printServed(raw_ostream &os) const {
   if (schedule.servers == 0)
     return;
@@ -243,7 +265,7 @@ void TablePrinter::printServed(raw_ostream &os) const {
       continue;
     std::vector<int64_t> axes;
     spmd::BufferOp buffer = it->second.op;
-    if (auto list = buffer->getAttrOfType<ArrayAttr>(spmd::kAxesAttr))
+    if (auto list = buffer.getAxesAttr())
       for (auto axis : list.getAsRange<StringAttr>())
         axes.push_back(schedule.grid.findAxis(axis.getValue()));
     std::string offsets;
@@ -280,7 +302,8 @@ std::string TablePrinter::tensor(const Place &place, StringRef tensorName,
 void TablePrinter::printRow(raw_ostream &os, StringRef head,
                             const Place &place) {
   spmd::BufferOp op = place.op;
-  std::string text = tensor(place, op.getName(), wholeType(op), layoutOf(op));
+  std::string text =
+      tensor(place, op.getName(), wholeType(op), op.getLayoutAttr());
   printList(os, head, {text}, head.ends_with("(") ? ");" : ";", 6);
 }
 
@@ -363,17 +386,18 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     os << "  p.tokenInput = " << stringLiteral(tokens) << ";\n";
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.op;
-    auto limit = op->getAttrOfType<IntegerAttr>("limit");
-    std::string tail = std::string(op->hasAttr("label") ? "true" : "false") +
-                       ", " + std::to_string(limit ? limit.getInt() : 0);
-    if (auto ignored = op->getAttrOfType<IntegerAttr>("ignore_index"))
+    std::string tail = std::string(op.getLabel() ? "true" : "false") + ", " +
+                       std::to_string(op.getLimit());
+    if (auto ignored = op.getIgnoreIndexAttr())
       tail += ", " + std::to_string(ignored.getInt());
-    printList(os, "  addInput(p, ",
-              {tensor(place, op.getName(), wholeType(op), layoutOf(op)), tail},
-              ");", 8);
+    printList(
+        os, "  addInput(p, ",
+        {tensor(place, op.getName(), wholeType(op), op.getLayoutAttr()), tail},
+        ");", 8);
     if (onlyPredicts(schedule, op.getName()))
       os << "  p.inputs.back().onlyPredicts = true;\n";
   }
+  printAccumulation(os);
   os << "\n  // Parameters start as weights.safetensors says, and so do "
         "variables "
         "without\n  // a start value.\n";
@@ -382,16 +406,16 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     spmd::BufferOp op = place.op;
     RankedTensorType type = row.op.getTensorType();
     if (row.op.getRole() == nn::Role::parameter && !row.fill) {
-      printList(
-          os, "  addParameter(",
-          {tensorArguments(place, row.op.getSymName(), type, layoutOf(op))},
-          ");", 6);
+      printList(os, "  addParameter(",
+                {tensorArguments(place, row.op.getSymName(), type,
+                                 op.getLayoutAttr())},
+                ");", 6);
       continue;
     }
     std::vector<std::string> args = {
         "p", "Role::" + stringifyRole(row.op.getRole()).str(),
         row.fill ? doubleLiteral(*row.fill) : "{}",
-        tensor(place, row.op.getSymName(), type, layoutOf(op))};
+        tensor(place, row.op.getSymName(), type, op.getLayoutAttr())};
     printList(os, "  addVariable(", args, ");", 14);
   }
   for (ProgramVariable &row : *rows)
@@ -415,7 +439,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
                             << "', which is no variable of the program";
     printList(os, "  addGradient(",
               {tensorArguments(place, op.getName(), owner.getTensorType(),
-                               layoutOf(it->second.op))},
+                               it->second.op.getLayoutAttr())},
               ");", 6);
   }
   os << "\n  // Results of step(), eval() and predict().\n";

@@ -527,6 +527,7 @@ private:
 
 struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
   using AssignSplitsBase::AssignSplitsBase;
+  std::optional<PlanText> decisions;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
@@ -542,7 +543,9 @@ struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
       emitError(FileLineColLoc::get(&getContext(), plan, at.line, at.column))
           << text;
     };
-    if (!planText.empty() || !plan.empty()) {
+    if (decisions) {
+      planned = *decisions;
+    } else if (!planText.empty() || !plan.empty()) {
       planned = planText.empty() ? readPlanFile(plan, report)
                                  : parsePlan(planText, report);
       sound = planned.has_value();
@@ -605,3 +608,11 @@ private:
 };
 
 } // namespace
+
+std::unique_ptr<Pass>
+partita::createAssignSplits(const AssignSplitsOptions &options,
+                            PlanText decisions) {
+  auto pass = std::make_unique<AssignSplitsPass>(options);
+  pass->decisions = std::move(decisions);
+  return pass;
+}

@@ -3,10 +3,13 @@ partita_add_passes(Plan
   ChooseSync.cpp
   ExpandCoupled.cpp
   LayerSplits.cpp
+  PlanOptions.cpp
   PlanReader.cpp
+  PlanWriter.cpp
   PropagateSplits.cpp
   SplitText.cpp
   Splits.cpp
   SyncText.cpp
   TensorParallel.cpp
-  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts)
+  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts
+       PartitaRuntimeIO)

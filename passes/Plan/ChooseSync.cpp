@@ -8,15 +8,9 @@
 // Sets the method of every `dist.sync`. Three sources speak of a parameter: the
 // last --sync option that matches it, else the plan file, else all_reduce.
 //
-// Broadcasting factors needs no communication of its own kind: the product that
-// is the gradient is not split over the samples any more, so that its operands
-// are gathered by the moves that any other change of layout uses, and nothing
-// is left to sum.
-//
 //===----------------------------------------------------------------------===//
 
-#include "dialects/Dist/IR/Servers.h"
-#include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
@@ -37,14 +31,6 @@ namespace partita {
 
 namespace {
 
-/// A gradient that is one product over samples.
-struct Product {
-  Operation *matmul = nullptr;
-  /// The product and what follows it up to the update: reshapes, transposes
-  /// and sums over the samples.
-  SmallVector<Operation *> chain;
-};
-
 /// A parameter and its update.
 struct Parameter {
   nn::VariableOp variable;
@@ -54,79 +40,6 @@ struct Parameter {
   /// Its name, and ONNX names of it that no other parameter has as its own.
   SmallVector<StringRef> names;
 };
-
-constexpr const char *kSumOfSamples =
-    "its gradient is a sum over the samples, not a product of two factors";
-
-/// The product that `update`'s gradient is, or why it is none.
-std::optional<Product> findProduct(Operation *update, std::string &why) {
-  Product product;
-  Value value = update->getOperand(0);
-  while (true) {
-    Operation *op = value.getDefiningOp();
-    bool isSummed = llvm::any_of(
-        product.chain, [](Operation *each) { return isa<nn::ReduceOp>(each); });
-    if (!op) {
-      why = isSummed ? kSumOfSamples : "its gradient is an input of the step";
-      return std::nullopt;
-    }
-    // A bias: its layer's weight needs what is summed as well.
-    if (!value.hasOneUse()) {
-      why = isSummed ? kSumOfSamples
-                     : "its gradient is used for more than its update";
-      return std::nullopt;
-    }
-    product.chain.push_back(op);
-    if (isa<nn::MatmulOp>(op)) {
-      product.matmul = op;
-      return product;
-    }
-    auto reduce = dyn_cast<nn::ReduceOp>(op);
-    bool isSum =
-        reduce && reduce.getKind() == nn::ReduceKind::sum && !reduce.getLocal();
-    if (isSum || isa<nn::ReshapeOp, nn::TransposeOp>(op)) {
-      value = op->getOperand(0);
-      continue;
-    }
-    StringRef name = op->getName().stripDialect();
-    if (isSummed)
-      why = kSumOfSamples;
-    else if (name.starts_with("conv"))
-      why = "the gradient of a convolution's filter is no plain product: every "
-            "place of the image adds to it";
-    else if (name == "scatter_add")
-      why = "the gradient of a table adds rows where samples looked them up, "
-            "it is no product of two factors";
-    else if (isa<nn::AddOp>(op))
-      why =
-          "the parameter is used at several places, and its gradient is a sum "
-          "of several products";
-    else
-      why = "its gradient is made by " + op->getName().getStringRef().str() +
-            ", not by one product over samples";
-    return std::nullopt;
-  }
-}
-
-/// `split` without `axes`.
-SplitAttr without(GridAttr grid, Operation *op, SplitAttr split,
-                  ArrayRef<StringAttr> axes) {
-  nn::IterationSpace space = cast<nn::PartitionableOp>(op).getIterationSpace();
-  SmallVector<DimCut> cuts(space.dims.size());
-  for (auto [i, dim] : llvm::enumerate(space.dims)) {
-    cuts[i] = cutOf(grid, split, dim.name);
-    size_t before = cuts[i].axes.size();
-    llvm::erase_if(cuts[i].axes, [&](int axis) {
-      return llvm::is_contained(axes, grid.getAxes()[axis]);
-    });
-    // Sizes that were given for all parts do not fit fewer.
-    if (cuts[i].axes.size() != before)
-      cuts[i].ranges.clear();
-    if (cuts[i].axes.empty())
-      cuts[i] = DimCut();
-  }
-  return makeSplit(op->getContext(), grid, space, cuts);
-}
 
 class Choices {
 public:
@@ -156,6 +69,12 @@ public:
 
   void addRule(StringRef text, const SyncRule &rule) {
     rules.push_back({"--sync " + quoted(text), rule, false});
+    std::string why = definitionOf(rule.choice.method).whyIllegalIn(module);
+    if (why.empty())
+      return;
+    error(UnknownLoc::get(module.getContext()),
+          rules.back().source + ": " + why);
+    rules.pop_back();
   }
 
   void addPlan(const PlanText &plan, StringRef path) {
@@ -300,99 +219,17 @@ private:
     auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
     if (!sync || sync.getAxes().empty())
       return "";
-    std::string why;
-    std::optional<Product> product;
-    if (choice.poseidon || choice.method == SyncMethod::factor_broadcast)
-      product = findProduct(parameter.update, why);
-    if (product && !canGather(*product, sync.getAxes(), why))
-      product.reset();
+    SyncSite site{parameter.update, sync.getAxes()};
     if (choice.poseidon)
-      choice.method = product && isWorthIt(*product, sync.getAxes())
-                          ? SyncMethod::factor_broadcast
-                          : SyncMethod::parameter_server;
-    if (choice.method == SyncMethod::factor_broadcast) {
-      if (!product)
-        return why;
-      gatherFactors(*product, sync.getAxes());
-    }
+      choice.method = chooseAsPoseidon(site, servers);
+    const SyncDefinition &method = definitionOf(choice.method);
+    if (std::string why = method.whyIllegal(site); !why.empty())
+      return why;
+    method.rewrite(site);
     parameter.variable->setAttr(
         kSyncAttr, SyncAttr::get(module.getContext(), choice.method,
                                  sync.getAxes(), choice.algorithm));
     return "";
-  }
-
-  SplitAttr splitOf(Operation *op) const {
-    return op->getAttrOfType<SplitAttr>(kSplitAttr);
-  }
-
-  /// Whether the product is what is split over `axes`, by samples.
-  bool canGather(const Product &product, ArrayRef<StringAttr> axes,
-                 std::string &why) {
-    nn::IterationSpace space =
-        cast<nn::PartitionableOp>(product.matmul).getIterationSpace();
-    for (StringAttr axis : axes) {
-      bool found = false;
-      for (const nn::IterationDim &dim : space.dims) {
-        DimCut cut = cutOf(grid, splitOf(product.matmul), dim.name);
-        found |= llvm::any_of(
-            cut.axes, [&](int index) { return grid.getAxes()[index] == axis; });
-      }
-      if (!found) {
-        why = "the product that is its gradient is not split over axis " +
-              quoted(axis.getValue());
-        return false;
-      }
-    }
-    return true;
-  }
-
-  /// Poseidon's rule on the sizes that a rank has.
-  bool isWorthIt(const Product &product, ArrayRef<StringAttr> axes) {
-    SplitAttr split = splitOf(product.matmul);
-    nn::IterationSpace space =
-        cast<nn::PartitionableOp>(product.matmul).getIterationSpace();
-    int64_t ranks = 1, m = 1, n = 1, samples = 1;
-    for (StringAttr axis : axes)
-      ranks *= grid.getAxisSize(axis.getValue());
-    for (const nn::IterationDim &dim : space.dims) {
-      // Other axes split features: the parts that the largest rank has.
-      int64_t parts = 1;
-      for (int axis : cutOf(grid, split, dim.name).axes)
-        if (!llvm::is_contained(axes, grid.getAxes()[axis]))
-          parts *= grid.getSizes()[axis];
-      int64_t size = (dim.size + parts - 1) / parts;
-      if (dim.name == "m")
-        m *= size;
-      else if (dim.name == "n")
-        n *= size;
-      else
-        samples *= size;
-    }
-    return prefersFactors(m, n, samples, ranks, serverLoad(axes));
-  }
-
-  /// Gradients that the busiest server gets of a parameter; 0 without servers.
-  double serverLoad(ArrayRef<StringAttr> axes) const {
-    if (servers == 0)
-      return 0;
-    ServerGroups groups(grid, axes, servers);
-    // Later groups have no more servers than earlier ones, and later servers no
-    // more groups.
-    return double(groups.numWorkers()) * double(groups.numServed(0)) /
-           double(groups.numServers(groups.numGroups() - 1));
-  }
-
-  /// Takes the samples' axes from the product and what follows it.
-  void gatherFactors(const Product &product, ArrayRef<StringAttr> axes) {
-    for (Operation *op : product.chain) {
-      if (SplitAttr split = splitOf(op)) {
-        if (SplitAttr left = without(grid, op, split, axes))
-          op->setAttr(kSplitAttr, left);
-        else
-          op->removeAttr(kSplitAttr);
-      }
-      op->setAttr(kFactorsAttr, UnitAttr::get(module.getContext()));
-    }
   }
 
   ModuleOp module;
@@ -406,6 +243,7 @@ private:
 
 struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
   using ChooseSyncBase::ChooseSyncBase;
+  std::optional<PlanText> decisions;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
@@ -417,7 +255,9 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
     std::optional<PlanText> text;
     // Its findings have been reported when its splits were read.
     auto silent = [](PlanPosition, const std::string &) {};
-    if (!planText.empty())
+    if (decisions)
+      text = *decisions;
+    else if (!planText.empty())
       text = parsePlan(planText, silent);
     else if (!plan.empty())
       text = readPlanFile(plan, silent);
@@ -425,6 +265,9 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
       module->setAttr(
           kBucketBytesAttr,
           OpBuilder(&getContext()).getI64IntegerAttr(text->bucketBytes));
+    if (text && !text->microBatch.empty() && !module->hasAttr(kMicroBatchAttr))
+      module->setAttr(kMicroBatchAttr,
+                      DenseI64ArrayAttr::get(&getContext(), text->microBatch));
     FailureOr<int64_t> number = numberOfServers(grid, text);
     if (failed(number))
       return signalPassFailure();
@@ -448,8 +291,8 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
       return signalPassFailure();
     module.walk([&](Operation *op) {
       auto sync = op->getAttrOfType<SyncAttr>(kSyncAttr);
-      numServed += sync && sync.getMethod() == SyncMethod::parameter_server;
-      numFactored += sync && sync.getMethod() == SyncMethod::factor_broadcast;
+      numServed += placementsOf(sync, *number > 0).shardsUpdate();
+      numFactored += sync && !definitionOf(sync.getMethod()).reducesGradient();
     });
   }
 
@@ -481,7 +324,7 @@ private:
         module.getOps<nn::VariableOp>(), [](nn::VariableOp variable) {
           auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
           return sync && !sync.getAxes().empty() &&
-                 sync.getMethod() == SyncMethod::parameter_server;
+                 placementsOf(sync, /*hasServers=*/true).usesServers();
         });
     if (!isUsed)
       return emitError(UnknownLoc::get(&getContext()))
@@ -499,3 +342,11 @@ private:
 };
 
 } // namespace
+
+std::unique_ptr<Pass>
+partita::createChooseSync(const ChooseSyncOptions &options,
+                          PlanText decisions) {
+  auto pass = std::make_unique<ChooseSyncPass>(options);
+  pass->decisions = std::move(decisions);
+  return pass;
+}

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/LayerSplits.h"
+#include "dialects/SPMD/IR/LayerNames.h"
 #include <numeric>
 #include <set>
 
@@ -19,15 +20,7 @@ using namespace partita::plan;
 using namespace partita::nn;
 
 std::string partita::plan::layerName(Location loc) {
-  if (auto name = dyn_cast<NameLoc>(loc))
-    return name.getName().str();
-  if (auto fused = dyn_cast<FusedLoc>(loc))
-    for (Location part : llvm::reverse(fused.getLocations()))
-      if (std::string name = layerName(part); !name.empty())
-        return name;
-  if (auto call = dyn_cast<CallSiteLoc>(loc))
-    return layerName(call.getCallee());
-  return "";
+  return spmd::locationName(loc);
 }
 
 Operation *partita::plan::lossOf(func::FuncOp function) {

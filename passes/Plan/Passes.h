@@ -13,6 +13,7 @@
 #define PARTITA_PASSES_PLAN_PASSES_H
 
 #include "mlir/Pass/Pass.h"
+#include "passes/Plan/PlanReader.h"
 #include <memory>
 #include <string>
 
@@ -23,6 +24,13 @@ namespace partita {
 
 #define GEN_PASS_REGISTRATION
 #include "passes/Plan/Passes.h.inc"
+
+/// With a plan in memory, in place of the options `plan` and `plan-text`.
+std::unique_ptr<mlir::Pass>
+createAssignSplits(const AssignSplitsOptions &options,
+                   plan::PlanText decisions);
+std::unique_ptr<mlir::Pass> createChooseSync(const ChooseSyncOptions &options,
+                                             plan::PlanText decisions);
 
 } // namespace partita
 

@@ -5,20 +5,16 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// LLVM's JSON values have no positions and keep one of two equal keys, so a
-// second walk over the text, which is known to be JSON by then, notes where
-// every key stands.
+// Every finding is reported at the position of its key.
 //
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanReader.h"
-#include "dialects/Dist/IR/DistDialect.h"
-#include "llvm/ADT/STLExtras.h"
-#include "llvm/ADT/SmallVector.h"
+#include "runtime/io/Json.h"
+#include "llvm/ADT/DenseMap.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/MemoryBuffer.h"
-#include <map>
+#include <nlohmann/json.hpp>
 
 using namespace llvm;
 using namespace partita;
@@ -29,462 +25,250 @@ namespace {
 constexpr uint64_t kMostBytes = uint64_t(64) << 20;
 constexpr unsigned kDeepest = 16;
 
-/// Keys from the root to a value.
-using KeyPath = std::vector<std::string>;
-
-/// "key 'split' of layers / '/conv1/Conv'".
-std::string describe(const KeyPath &path) {
-  std::string text = "key " + quoted(path.back());
-  for (auto [i, key] : enumerate(ArrayRef<std::string>(path).drop_back()))
-    text += (i ? " / " : " of ") + quoted(key);
-  return text;
+/// The positions of the keys in valid JSON text, which the library does not
+/// keep: those of the strings before a colon.
+std::vector<PlanPosition> keyPositions(StringRef text) {
+  std::vector<PlanPosition> keys;
+  PlanPosition string;
+  for (unsigned i = 0, line = 1, lineBegin = 0; i < text.size(); ++i) {
+    if (text[i] == '\n') {
+      ++line;
+      lineBegin = i + 1;
+    } else if (text[i] == ':') {
+      keys.push_back(string);
+    } else if (text[i] == '"') {
+      string = {line, i - lineBegin + 1};
+      while (text[++i] != '"')
+        i += text[i] == '\\';
+    }
+  }
+  return keys;
 }
 
-std::string kindName(const json::Value &value) {
-  switch (value.kind()) {
-  case json::Value::Null:
-    return "null";
-  case json::Value::Boolean:
-    return "a boolean";
-  case json::Value::Number:
-    return "a number";
-  case json::Value::String:
-    return "a string";
-  case json::Value::Array:
-    return "a list";
-  case json::Value::Object:
-    return "an object";
-  }
-  llvm_unreachable("unknown kind of value");
+std::string kindName(const Json &value) {
+  if (value.is_structured())
+    return value.is_array() ? "a list" : "an object";
+  return (value.is_null() ? "" : "a ") + std::string(value.type_name());
 }
 
-/// Where brackets nest deeper than `kDeepest`; line 0 where they do not.
-PlanPosition findTooDeep(StringRef text) {
-  unsigned depth = 0;
-  PlanPosition position{1, 0};
-  bool inString = false;
-  for (size_t i = 0; i < text.size(); ++i) {
-    char c = text[i];
-    ++position.column;
-    if (c == '\n') {
-      ++position.line;
-      position.column = 0;
-    }
-    if (inString) {
-      if (c == '\\') {
-        ++i;
-        ++position.column;
-      }
-      inString = c != '"';
-      continue;
-    }
-    inString = c == '"';
-    if ((c == '{' || c == '[') && ++depth > kDeepest)
-      return position;
-    if ((c == '}' || c == ']') && depth > 0)
-      --depth;
-  }
-  return {};
-}
-
-/// Notes where the keys of a JSON text stand, in order.
-class KeyPositions {
-public:
-  struct Entry {
-    KeyPath path;
-    PlanPosition position;
-  };
-
-  explicit KeyPositions(StringRef text) : text(text) { walkValue(); }
-
-  PlanPosition find(const KeyPath &path) const {
-    auto found = positions.find(path);
-    return found == positions.end() ? PlanPosition{1, 1} : found->second;
-  }
-  /// Keys that occur a second time in their object.
-  const std::vector<Entry> &getRepeated() const { return repeated; }
-
-private:
-  char peek() const { return at < text.size() ? text[at] : '\0'; }
-
-  void advance() {
-    if (at >= text.size())
-      return;
-    if (text[at++] == '\n') {
-      ++position.line;
-      position.column = 1;
-    } else {
-      ++position.column;
-    }
-  }
-
-  void skipSpace() {
-    while (peek() == ' ' || peek() == '\t' || peek() == '\n' || peek() == '\r')
-      advance();
-  }
-
-  /// Passes a string and returns what it says.
-  std::string takeString() {
-    size_t begin = at;
-    advance();
-    while (at < text.size() && peek() != '"') {
-      if (peek() == '\\')
-        advance();
-      advance();
-    }
-    advance();
-    // Escapes are decoded by the library.
-    Expected<json::Value> value = json::parse(text.slice(begin, at));
-    if (!value) {
-      consumeError(value.takeError());
-      return "";
-    }
-    std::optional<StringRef> decoded = value->getAsString();
-    return decoded ? decoded->str() : "";
-  }
-
-  void walkObject() {
-    advance();
-    skipSpace();
-    while (at < text.size() && peek() != '}') {
-      PlanPosition where = position;
-      path.push_back(takeString());
-      bool isFirst = positions.try_emplace(path, where).second;
-      if (!isFirst && !inRepeated)
-        repeated.push_back({path, where});
-      skipSpace();
-      advance(); // The colon.
-      bool outer = inRepeated;
-      inRepeated |= !isFirst;
-      walkValue();
-      inRepeated = outer;
-      path.pop_back();
-      skipSpace();
-      if (peek() == ',')
-        advance();
-      skipSpace();
-    }
-    advance();
-  }
-
-  void walkArray() {
-    advance();
-    skipSpace();
-    while (at < text.size() && peek() != ']') {
-      walkValue();
-      skipSpace();
-      if (peek() == ',')
-        advance();
-      skipSpace();
-    }
-    advance();
-  }
-
-  // The depth is limited by findTooDeep.
-  void walkValue() {
-    skipSpace();
-    switch (peek()) {
-    case '{':
-      return walkObject();
-    case '[':
-      return walkArray();
-    case '"':
-      takeString();
-      return;
-    default:
-      while (at < text.size() &&
-             StringRef(",]} \t\r\n").find(peek()) == StringRef::npos)
-        advance();
-    }
-  }
-
-  StringRef text;
-  size_t at = 0;
-  PlanPosition position{1, 1};
-  KeyPath path;
-  /// Within the value of a key that was there before.
-  bool inRepeated = false;
-  std::map<KeyPath, PlanPosition> positions;
-  std::vector<Entry> repeated;
+/// A member of an object, or an element of a member's list.
+struct Entry {
+  const Json &value;
+  StringRef key;
+  /// The keys above it: " of 'layers' / 'conv1'".
+  std::string path;
+  PlanPosition position;
 };
 
-/// Turns values into a plan, and notes everything that is wrong.
+/// Turns values into a plan, and reports all that is wrong in the file's order.
 class Reader {
 public:
-  Reader(const KeyPositions &positions, PlanText &plan)
-      : positions(positions), plan(plan) {}
+  explicit Reader(PlanReport report) : report(report) {}
 
-  void read(const json::Object &root) {
-    for (const auto &[key, value] : root) {
-      KeyPath path = {key.str()};
-      if (key == "version")
-        readVersion(path, value);
-      else if (key == "grid")
-        readGrid(path, value);
-      else if (key == "servers")
-        readServers(path, value);
-      else if (key == "bucket_bytes")
-        readBucketBytes(path, value);
-      else if (key == "layers")
-        forEntries(path, value, &Reader::readLayer);
-      else if (key == "parameters")
-        forEntries(path, value, &Reader::readParameter);
-      else if (key == "rewrites")
-        plan.rewrites = expectString(path, value).value_or("");
-      else if (key == "semantics")
-        expectString(path, value);
-      else
-        unknown(path, {"version", "grid", "servers", "bucket_bytes",
-                       "semantics", "layers", "parameters", "rewrites"});
-    }
-    if (!root.get("version"))
-      add({1, 1}, "key 'version' is missing; expected \"version\": 1");
-    auto before = [](const auto &a, const auto &b) {
-      return std::pair(a.position.line, a.position.column) <
-             std::pair(b.position.line, b.position.column);
-    };
-    llvm::sort(plan.layers, before);
-    llvm::sort(plan.parameters, before);
-  }
-
-  void add(PlanPosition position, const std::string &text) {
-    findings.emplace_back(position, text);
-  }
-
-  /// Reports the findings in the order of the file. Returns whether there was
-  /// none.
-  bool report(PlanReport to) {
-    llvm::stable_sort(findings, [](const auto &a, const auto &b) {
-      return std::pair(a.first.line, a.first.column) <
-             std::pair(b.first.line, b.first.column);
-    });
-    for (const auto &[position, text] : findings)
-      to(position, text);
-    return findings.empty();
+  std::optional<PlanText> read(const Json &root, ArrayRef<PlanPosition> keys) {
+    locate(root, keys);
+    Entry top{root, "", "", {}};
+    if (!expect(top, root.is_object(), "a plan: an object with a \"version\""))
+      return std::nullopt;
+    if (!root.contains("version"))
+      fail(top, "key 'version' is missing; expected \"version\": 1");
+    readKeys(
+        top,
+        {{"version", [&](auto &e) { readVersion(e); }},
+         {"grid", [&](auto &e) { readGrid(e); }},
+         {"servers", [&](auto &e) { readServers(e); }},
+         {"bucket_bytes",
+          [&](auto &e) { plan.bucketBytes = positive(e, "bytes"); }},
+         {"micro_batch", [&](auto &e) { readMicroBatch(e); }},
+         {"semantics", [&](auto &e) { string(e); }},
+         {"layers", [&](auto &e) { readEach(e, &Reader::readLayer); }},
+         {"parameters", [&](auto &e) { readEach(e, &Reader::readParameter); }},
+         {"rewrites",
+          [&](auto &e) { plan.rewrites = string(e).value_or(""); }}});
+    return findings ? std::nullopt : std::optional(std::move(plan));
   }
 
 private:
-  using ReadEntry = void (Reader::*)(const KeyPath &, const json::Object &);
+  using Key = std::pair<StringRef, function_ref<void(const Entry &)>>;
 
-  void add(const KeyPath &path, const std::string &text) {
-    add(positions.find(path), describe(path) + ": " + text);
-  }
-
-  void unknown(const KeyPath &path, ArrayRef<StringRef> known) {
-    add(path, "there is no such key; the keys here are " +
-                  join(map_range(known, quoted), ", "));
-  }
-
-  void wrongKind(const KeyPath &path, const json::Value &value,
-                 StringRef expected) {
-    add(path, "found " + kindName(value) + ", expected " + expected.str());
-  }
-
-  std::optional<StringRef> expectString(const KeyPath &path,
-                                        const json::Value &value) {
-    std::optional<StringRef> text = value.getAsString();
-    if (!text)
-      wrongKind(path, value, "a string");
-    return text;
-  }
-
-  void readVersion(const KeyPath &path, const json::Value &value) {
-    std::optional<int64_t> version = value.getAsInteger();
-    if (!version)
-      wrongKind(path, value, "1");
-    else if (*version != 1)
-      add(path, "found " + std::to_string(*version) +
-                    ", expected 1; this compiler reads no other version");
-  }
-
-  void readServers(const KeyPath &path, const json::Value &value) {
-    std::optional<int64_t> servers = value.getAsInteger();
-    if (!servers)
-      return wrongKind(path, value, "a number of ranks");
-    if (*servers < 0 || *servers > kMaxRanks)
-      return add(path, "found " + std::to_string(*servers) +
-                           ", expected a number of ranks from 0 to " +
-                           std::to_string(kMaxRanks));
-    plan.servers = *servers;
-    plan.serversPosition = positions.find(path);
-  }
-
-  void readBucketBytes(const KeyPath &path, const json::Value &value) {
-    std::optional<int64_t> bytes = value.getAsInteger();
-    if (!bytes)
-      return wrongKind(path, value, "a number of bytes");
-    if (*bytes < 1)
-      return add(path, "found " + std::to_string(*bytes) +
-                           ", expected a positive number of bytes");
-    plan.bucketBytes = *bytes;
-  }
-
-  void readGrid(const KeyPath &path, const json::Value &value) {
-    const json::Object *object = value.getAsObject();
-    if (!object)
-      return wrongKind(path, value, "an object such as {\"pr\": 2, \"pc\": 2}");
-    plan.gridPosition = positions.find(path);
-    // The library's objects have no order, the grid's axes have one.
-    std::vector<std::pair<PlanPosition, StringRef>> ordered;
-    bool isSound = true;
-    for (const auto &[key, size] : *object) {
-      KeyPath keyPath = {path[0], key.str()};
-      if (!size.getAsInteger()) {
-        wrongKind(keyPath, size, "the size of an axis");
-        isSound = false;
-      }
-      ordered.emplace_back(positions.find(keyPath), key);
-    }
-    llvm::sort(ordered, [](const auto &a, const auto &b) {
-      return std::pair(a.first.line, a.first.column) <
-             std::pair(b.first.line, b.first.column);
-    });
-    if (!isSound)
+  void locate(const Json &value, ArrayRef<PlanPosition> &keys) {
+    if (!value.is_structured())
       return;
-    GridText grid;
-    for (const auto &[position, key] : ordered)
-      grid.axes.emplace_back(key.str(), *object->getInteger(key));
-    std::string error = checkGrid(grid, /*ranks=*/0);
-    if (grid.axes.empty())
-      error = "found no axis, expected one such as {\"data\": 4}";
-    if (!error.empty())
-      return add(path, error);
-    plan.grid = grid;
+    for (const Json &child : value) {
+      if (value.is_object()) {
+        positions[&child] = keys.front();
+        keys = keys.drop_front();
+      }
+      locate(child, keys);
+    }
   }
 
-  /// Calls `read` for the value of every key of an object of objects.
-  void forEntries(const KeyPath &path, const json::Value &value,
-                  ReadEntry read) {
-    const json::Object *object = value.getAsObject();
-    if (!object)
-      return wrongKind(path, value, "an object");
-    for (const auto &[key, entry] : *object) {
-      KeyPath keyPath = {path[0], key.str()};
-      if (const json::Object *inner = entry.getAsObject())
-        (this->*read)(keyPath, *inner);
+  /// The members of an object or the elements of a list.
+  std::vector<Entry> children(const Entry &parent) {
+    std::string path = parent.path;
+    if (parent.position.line)
+      path += (path.empty() ? " of " : " / ") + quoted(parent.key);
+    std::vector<Entry> entries;
+    for (auto it = parent.value.begin(); it != parent.value.end(); ++it)
+      entries.push_back(
+          parent.value.is_object()
+              ? Entry{*it, it.key(), path, positions[&*it]}
+              : Entry{*it, parent.key, parent.path, parent.position});
+    return entries;
+  }
+
+  void fail(const Entry &entry, const Twine &text) {
+    ++findings;
+    if (!entry.position.line)
+      return report({1, 1}, text.str());
+    report(entry.position,
+           "key " + quoted(entry.key) + entry.path + ": " + text.str());
+  }
+
+  bool expect(const Entry &entry, bool holds, const Twine &expected) {
+    if (!holds)
+      fail(entry, "found " + kindName(entry.value) + ", expected " + expected);
+    return holds;
+  }
+
+  std::optional<std::string> string(const Entry &entry) {
+    if (!expect(entry, entry.value.is_string(), "a string"))
+      return std::nullopt;
+    return entry.value.get<std::string>();
+  }
+
+  /// Also one that is written as 2.0 or 1e6.
+  std::optional<int64_t> integer(const Entry &entry, const Twine &expected) {
+    std::optional<int64_t> number = integerOf(entry.value);
+    if (const auto *real = entry.value.get_ptr<const double *>();
+        real && *real == std::trunc(*real) && std::abs(*real) < 0x1p63)
+      number = int64_t(*real);
+    expect(entry, number.has_value(), expected);
+    return number;
+  }
+
+  int64_t positive(const Entry &entry, StringRef unit) {
+    int64_t number = integer(entry, "a number of " + unit).value_or(1);
+    if (number < 1)
+      fail(entry, "found " + Twine(number) +
+                      ", expected a positive number of " + unit);
+    return number;
+  }
+
+  /// A string in the syntax of a command-line option.
+  template <typename T>
+  std::optional<T> parsed(const Entry &entry,
+                          std::optional<T> (*parse)(StringRef, std::string &)) {
+    std::string error;
+    std::optional<std::string> text = string(entry);
+    std::optional<T> result = text ? parse(*text, error) : std::nullopt;
+    if (text && !result)
+      fail(entry, error);
+    return result;
+  }
+
+  void readKeys(const Entry &object, ArrayRef<Key> keys) {
+    for (const Entry &entry : children(object)) {
+      const Key *key = find_if(
+          keys, [&](const Key &each) { return each.first == entry.key; });
+      if (key != keys.end())
+        key->second(entry);
       else
-        wrongKind(keyPath, entry, "an object");
+        fail(entry, "there is no such key; the keys here are '" +
+                        join(make_first_range(keys), "', '") + "'");
     }
   }
 
-  void readLayer(const KeyPath &path, const json::Object &entry) {
-    PlanLayer layer;
-    layer.name = path.back();
-    layer.position = positions.find(path);
-    bool isSplit = false;
-    for (const auto &[key, value] : entry) {
-      KeyPath keyPath = {path[0], path[1], key.str()};
-      if (key == "op") {
-        expectString(keyPath, value);
-        continue;
-      }
-      if (key != "split") {
-        unknown(keyPath, {"op", "split"});
-        continue;
-      }
-      std::optional<StringRef> text = expectString(keyPath, value);
-      if (!text)
-        continue;
-      std::string error;
-      std::optional<SplitItems> items = parseSplit(*text, error);
-      if (!items) {
-        add(keyPath, error);
-        continue;
-      }
-      layer.items = *items;
-      isSplit = true;
-    }
-    if (isSplit)
-      plan.layers.push_back(layer);
-    else if (!entry.get("split"))
-      add(path, "key 'split' is missing; expected a split such as "
-                "\"batch:pc\", or \"whole\"");
+  void readEach(const Entry &object, void (Reader::*readOne)(const Entry &)) {
+    if (expect(object, object.value.is_object(), "an object"))
+      for (const Entry &entry : children(object))
+        if (expect(entry, entry.value.is_object(), "an object"))
+          (this->*readOne)(entry);
   }
 
-  void readParameter(const KeyPath &path, const json::Object &entry) {
-    PlanParameter parameter;
-    parameter.name = path.back();
-    parameter.position = positions.find(path);
-    for (const auto &[key, value] : entry) {
-      KeyPath keyPath = {path[0], path[1], key.str()};
-      if (key == "sync") {
-        std::optional<StringRef> text = expectString(keyPath, value);
-        std::string error;
-        if (text) {
-          parameter.sync = parseSync(*text, error);
-          if (!parameter.sync)
-            add(keyPath, error);
-        }
-      } else if (key == "axes") {
-        readAxes(keyPath, value, parameter);
-      } else {
-        unknown(keyPath, {"sync", "axes"});
-      }
-    }
+  void readVersion(const Entry &entry) {
+    if (int64_t version = integer(entry, "1").value_or(1); version != 1)
+      fail(entry, "found " + Twine(version) +
+                      ", expected 1; this compiler reads no other version");
+  }
+
+  void readServers(const Entry &entry) {
+    plan.servers = integer(entry, "a number of ranks").value_or(0);
+    plan.serversPosition = entry.position;
+    if (plan.servers < 0 || plan.servers > kMaxRanks)
+      fail(entry, "found " + Twine(plan.servers) +
+                      ", expected a number of ranks from 0 to " +
+                      Twine(kMaxRanks));
+  }
+
+  void readMicroBatch(const Entry &entry) {
+    if (!entry.value.is_array())
+      return plan.microBatch.push_back(positive(entry, "samples"));
+    if (entry.value.empty())
+      fail(entry, "found no size, expected one, or one for each batch shard");
+    for (const Entry &size : children(entry))
+      plan.microBatch.push_back(positive(size, "samples"));
+  }
+
+  void readGrid(const Entry &entry) {
+    if (!expect(entry, entry.value.is_object(),
+                "an object such as {\"pr\": 2, \"pc\": 2}"))
+      return;
+    plan.gridPosition = entry.position;
+    unsigned before = findings;
+    for (const Entry &axis : children(entry))
+      plan.grid.axes.emplace_back(
+          axis.key.str(), integer(axis, "the size of an axis").value_or(1));
+    std::string error = checkGrid(plan.grid, /*ranks=*/0);
+    if (plan.grid.axes.empty())
+      error = "found no axis, expected one such as {\"data\": 4}";
+    if (!error.empty() && findings == before)
+      fail(entry, error);
+  }
+
+  void readLayer(const Entry &entry) {
+    if (!entry.value.contains("split"))
+      fail(entry, "key 'split' is missing; expected a split such as "
+                  "\"batch:pc\", or \"whole\"");
+    std::optional<SplitItems> items;
+    readKeys(entry,
+             {{"op", [&](auto &e) { string(e); }},
+              {"split", [&](auto &e) { items = parsed(e, parseSplit); }}});
+    if (items)
+      plan.layers.push_back({entry.key.str(), *items, entry.position});
+  }
+
+  void readParameter(const Entry &entry) {
+    PlanParameter parameter{entry.key.str(), {}, {}, entry.position};
+    auto readSync = [&](const Entry &e) {
+      parameter.sync = parsed(e, parseSync);
+    };
+    auto readAxes = [&](const Entry &axes) {
+      if (expect(axes, axes.value.is_array(), "a list of axes"))
+        for (const Entry &axis : children(axes))
+          parameter.axes.push_back(string(axis).value_or(""));
+    };
+    readKeys(entry, {{"sync", readSync}, {"axes", readAxes}});
     plan.parameters.push_back(parameter);
   }
 
-  void readAxes(const KeyPath &path, const json::Value &value,
-                PlanParameter &parameter) {
-    const json::Array *axes = value.getAsArray();
-    if (!axes)
-      return wrongKind(path, value, "a list of axes");
-    for (const json::Value &axis : *axes)
-      if (std::optional<StringRef> name = expectString(path, axis))
-        parameter.axes.push_back(name->str());
-  }
-
-  const KeyPositions &positions;
-  PlanText &plan;
-  std::vector<std::pair<PlanPosition, std::string>> findings;
+  PlanReport report;
+  PlanText plan;
+  DenseMap<const Json *, PlanPosition> positions;
+  unsigned findings = 0;
 };
-
-/// The library's message starts with "[line:column, byte=offset]: ".
-void reportSyntax(const std::string &message, PlanReport report) {
-  StringRef rest = message;
-  PlanPosition position{1, 1};
-  if (rest.consume_front("[") && !rest.consumeInteger(10, position.line) &&
-      rest.consume_front(":") && !rest.consumeInteger(10, position.column))
-    rest = rest.split(": ").second;
-  else
-    rest = message;
-  report(position, "no JSON: " + rest.lower());
-}
 
 } // namespace
 
 std::optional<PlanText> partita::plan::parsePlan(StringRef text,
                                                  PlanReport report) {
-  if (PlanPosition deep = findTooDeep(text); deep.line) {
-    report(deep, "nested deeper than " + std::to_string(kDeepest) +
-                     " levels; a plan has five");
+  Json root;
+  if (auto error = parseJson(text, root, {kDeepest, kMostBytes})) {
+    report({unsigned(error->line), unsigned(error->column)},
+           "no JSON: " + error->message);
     return std::nullopt;
   }
-  Expected<json::Value> root = json::parse(text);
-  if (!root) {
-    reportSyntax(toString(root.takeError()), report);
-    return std::nullopt;
-  }
-  const json::Object *object = root->getAsObject();
-  if (!object) {
-    report({1, 1}, "found " + kindName(*root) +
-                       ", expected a plan: an object "
-                       "with a \"version\"");
-    return std::nullopt;
-  }
-  PlanText plan;
-  KeyPositions positions(text);
-  Reader reader(positions, plan);
-  for (const KeyPositions::Entry &entry : positions.getRepeated())
-    reader.add(entry.position,
-               describe(entry.path) +
-                   ": it stands here a second time; the "
-                   "first is in line " +
-                   std::to_string(positions.find(entry.path).line));
-  reader.read(*object);
-  if (!reader.report(report))
-    return std::nullopt;
-  return plan;
+  return Reader(report).read(root, keyPositions(text));
 }
 
 std::optional<PlanText> partita::plan::readPlanFile(StringRef path,

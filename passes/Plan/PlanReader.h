@@ -12,6 +12,7 @@
 //     "grid": {"pr": 2, "pc": 2},
 //     "servers": 2,
 //     "bucket_bytes": 1048576,
+//     "micro_batch": [8],
 //     "rewrites": "partita-unmerge-batch",
 //     "layers": {"/conv1/Conv": {"split": "batch:pc,domain.h:pr"}},
 //     "parameters": {"conv1.weight": {"sync": "all_reduce", "axes": ["pc"]}}
@@ -64,6 +65,8 @@ struct PlanText {
   PlanPosition serversPosition;
   /// From which a bucket of gradients is closed; 0 where the file names none.
   int64_t bucketBytes = 0;
+  /// See dist::kMicroBatchAttr; empty where the file names none.
+  std::vector<int64_t> microBatch;
   /// The form of the graph that the plan is for; see Simplify/Rewrites.h.
   std::string rewrites;
   /// In the order of the file, as the parameters.

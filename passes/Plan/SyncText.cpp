@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/SyncText.h"
-#include "passes/Analysis/Cost/ParameterServer.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "passes/Plan/SplitText.h"
 
 using namespace llvm;
@@ -28,9 +28,8 @@ static std::string algorithmNames() {
 
 static std::string methodNames() {
   std::string text;
-  for (uint32_t i = 0; i <= getMaxEnumValForSyncMethod(); ++i)
-    if (auto method = symbolizeSyncMethod(i))
-      text += stringifySyncMethod(*method).str() + ", ";
+  for (const SyncDefinition *method : syncDefinitions())
+    text += method->name().str() + ", ";
   return text + "poseidon";
 }
 
@@ -51,7 +50,7 @@ std::optional<SyncChoice> partita::plan::parseSync(StringRef text,
   if (!hasAlgorithm)
     return choice;
   std::optional<Algorithm> named = symbolizeAlgorithm(algorithm);
-  if (choice.poseidon || choice.method != SyncMethod::all_reduce) {
+  if (choice.poseidon || !definitionOf(choice.method).takesAlgorithm()) {
     error = quoted(name) + " has no algorithm, found " + quoted(algorithm) +
             "; only all_reduce has";
     return std::nullopt;
@@ -93,15 +92,19 @@ std::string partita::plan::syncText(SyncMethod method, Algorithm algorithm) {
   return text;
 }
 
-bool partita::plan::prefersFactors(int64_t m, int64_t n, int64_t samples,
-                                   int64_t ranks, double serverLoad) {
-  if (ranks < 2)
-    return false;
-  cost::Connected layer{double(m), double(n), double(samples) / double(ranks),
-                        double(ranks), double(ranks)};
-  if (serverLoad <= 0)
-    return cost::prefersFactors(layer);
-  // Servers beside the workers: who moves more decides.
-  return cost::factorFloats(layer) <=
-         cost::serverFloats(layer).worker * std::max(1.0, serverLoad);
+std::string partita::plan::syncText(const SyncChoice &choice) {
+  return choice.poseidon ? "poseidon"
+                         : syncText(choice.method, choice.algorithm);
+}
+
+std::string partita::plan::syncHelp() {
+  std::string text;
+  for (const SyncDefinition *method : syncDefinitions())
+    text += (method->name() + (method->takesAlgorithm() ? "[:ALGORITHM]" : "") +
+             " (" + method->summary + "), ")
+                .str();
+  return text +
+         "or poseidon (chooses for each layer by that paper's rule); ALGORITHM "
+         "is one of " +
+         algorithmNames();
 }

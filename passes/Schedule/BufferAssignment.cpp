@@ -15,29 +15,22 @@
 using namespace mlir;
 using namespace partita;
 
-std::string partita::locationName(Location loc) {
-  if (auto name = dyn_cast<NameLoc>(loc))
-    return name.getName().str();
-  if (auto fused = dyn_cast<FusedLoc>(loc)) {
-    // The consumer of a fused chain comes last and names it.
-    for (Location part : llvm::reverse(fused.getLocations()))
-      if (std::string name = locationName(part); !name.empty())
-        return name;
-  }
-  if (auto call = dyn_cast<CallSiteLoc>(loc))
-    return locationName(call.getCallee());
-  return "";
+ValueRange partita::lossOf(func::FuncOp function) {
+  if (spmd::phaseOf(function) == spmd::Phase::step)
+    return function.front().getTerminator()->getOperands();
+  for (auto sum : function.getOps<nn::AccumulateOp>())
+    if (sum.getId() == 0)
+      return sum->getResults();
+  return {};
 }
 
 FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
                                bool overlap)
     : function(function), memory(memory), arrivals(function, overlap) {
   Operation *terminator = function.front().getTerminator();
-  auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-  if (phase && phase.getValue() == "step")
-    for (Value loss : terminator->getOperands())
-      if (Operation *producer = loss.getDefiningOp())
-        lossIndex = std::max(lossIndex, indexOf(producer));
+  for (Value loss : lossOf(function))
+    if (Operation *producer = loss.getDefiningOp())
+      lossIndex = std::max(lossIndex, indexOf(producer));
   // Values that want a place of their own are not computed over an operand.
   for (Value value : terminator->getOperands())
     targets.insert(value);
@@ -127,15 +120,16 @@ static bool hasOneReader(Value value) {
 }
 
 void FunctionMemory::assignStorages() {
-  for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
-    auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
-    put(argument, addStorage(memory.input(name ? name.str()
-                                               : "arg" + std::to_string(i))));
-  }
+  for (auto [i, argument] : llvm::enumerate(function.getArguments()))
+    put(argument, addStorage(memory.input(function, i)));
   for (Operation &op : function.front().without_terminator()) {
     int64_t i = indexOf(&op);
     if (auto read = dyn_cast<nn::ReadOp>(op)) {
       put(read.getValue(), addStorage(memory.variable(read.getVariable())));
+      continue;
+    }
+    if (auto sum = dyn_cast<nn::AccumulateOp>(op)) {
+      put(sum, addStorage(memory.accumulator(sum.getId())));
       continue;
     }
     if (auto reshape = dyn_cast<nn::ReshapeOp>(op)) {
@@ -146,8 +140,9 @@ void FunctionMemory::assignStorages() {
       int from = storageOf(reduce.getX());
       // In place, unless somebody still needs the uncombined value. A bucket
       // is combined where the gradient lives.
-      if (isBucketed(reduce) ||
-          (hasOneReader(reduce.getX()) && !storages[from].isFixed())) {
+      bool mayChange = !storages[from].isFixed() ||
+                       storages[from].purpose == spmd::Purpose::accumulator;
+      if (isBucketed(reduce) || (hasOneReader(reduce.getX()) && mayChange)) {
         put(reduce.getY(), from);
         continue;
       }
@@ -209,8 +204,7 @@ void FunctionMemory::joinCollectives() {
       for (spmd::AllReduceOp reduce : run) {
         Storage &member = storages[storageOf(reduce.getX())];
         member.group = id;
-        member.groupOffset = (group.bytes + spmd::kAlignment - 1) /
-                             spmd::kAlignment * spmd::kAlignment;
+        member.groupOffset = spmd::alignUp(group.bytes);
         group.bytes = member.groupOffset + member.bytes;
         joint[run.front()].push_back(reduce);
       }
@@ -252,6 +246,10 @@ void FunctionMemory::joinCollectives() {
 /// another lasting place.
 bool FunctionMemory::bind(Value value, const Storage &target) {
   Storage &storage = storages[storageOf(value)];
+  // An accumulator lies there already.
+  if (storage.purpose == spmd::Purpose::gradient &&
+      storage.name == target.name && storage.offset == target.offset)
+    return true;
   if (storage.isFixed() || storage.group >= 0 || storage.bytes != target.bytes)
     return false;
   int64_t first = storage.first, last = storage.last;

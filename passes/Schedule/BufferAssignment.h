@@ -11,7 +11,7 @@
 //
 //     parameters | gradients | optimizer state   each in bucket order, so that
 //                                                a bucket is one range in all
-//     other variables | inputs | results
+//     other variables | accumulators | inputs | results
 //     temporaries                                shared by lifetime; the three
 //                                                functions overlay each other
 //
@@ -26,7 +26,9 @@
 #ifndef PARTITA_PASSES_SCHEDULE_BUFFERASSIGNMENT_H
 #define PARTITA_PASSES_SCHEDULE_BUFFERASSIGNMENT_H
 
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Schedule/Moves.h"
@@ -42,8 +44,9 @@ struct Bucket {
   std::vector<mlir::Operation *> updates;
   /// Combined over ranks; otherwise the gradients are already whole.
   bool communicates = false;
-  /// How, if it communicates: all_reduce or parameter_server, and its axes.
+  /// How, if it communicates, and over which axes.
   dist::SyncAttr sync;
+  dist::Placements placements;
   mlir::ArrayAttr axes;
   /// Ranks that combine their gradients, and the servers that own the
   /// parameters for them; none: the ranks themselves do.
@@ -70,13 +73,8 @@ struct Bucket {
   int64_t need = INT64_MAX;
   int64_t updateAfter = 0;
 
-  /// Whether owners update their shares and the others fetch them.
-  bool isServed() const {
-    return communicates && sync &&
-           sync.getMethod() == dist::SyncMethod::parameter_server;
-  }
   /// Whether the owners are servers, so that this rank updates nothing.
-  bool hasServers() const { return isServed() && servers > 0; }
+  bool hasServers() const { return placements.usesServers(); }
   /// Elements of each owner's share of `count` elements: whole cache lines of
   /// four-byte elements, as equal as they can be. Where servers are the owners
   /// the ranks stand before them and have none.
@@ -119,6 +117,16 @@ struct Storage {
   bool isFixed() const { return offset >= 0; }
 };
 
+/// What all classes know of a parameter's gradient. They form their buckets by
+/// it, because what is sent together must be sent together everywhere.
+struct GradientFacts {
+  /// Its place in the order in which gradients are ready in the first class.
+  int64_t order = 0;
+  /// The maximum over the classes of its size, of the collectives before it,
+  /// and of those before the last use of the parameter or its state.
+  int64_t bytes = 0, collectivesBefore = 0, collectivesBeforeRead = 0;
+};
+
 /// What the memory of a class depends on beside its functions.
 struct ClassFacts {
   dist::GridAttr grid;
@@ -129,19 +137,7 @@ struct ClassFacts {
   int64_t servers = 0;
   /// Elements of staging buffers.
   StagingSizes staging;
-  /// Bytes of each parameter's gradient in the class where it is largest. All
-  /// classes form the same buckets by them: what is sent together must be sent
-  /// together everywhere.
-  std::map<std::string, int64_t> largestGradient;
-  /// Place of each parameter's gradient in the order in which they are ready in
-  /// the first class, which all classes follow.
-  std::map<std::string, int64_t> order;
-  /// How many collectives precede each parameter's gradient, and the last use
-  /// of each parameter, in the class where these are most.
-  std::map<std::string, int64_t> collectivesBefore;
-  std::map<std::string, int64_t> collectivesBeforeRead;
-  /// The order of the buckets' tasks, that of the first class.
-  std::vector<BucketTask> tasks;
+  llvm::StringMap<GradientFacts> gradients;
 };
 
 /// Set on an all_reduce that some class cannot issue in one call with the one
@@ -169,8 +165,6 @@ public:
               const BucketSizes &bucketSizes);
 
   const std::vector<Bucket> &getBuckets() const { return buckets; }
-  /// The order in which buckets are sent and updated.
-  llvm::ArrayRef<BucketTask> getTasks() const { return facts.tasks; }
   /// The part of a tensor that a rank of the class has.
   mlir::RankedTensorType localType(dist::LayoutAttr layout,
                                    mlir::RankedTensorType type) const;
@@ -178,13 +172,14 @@ public:
   const Bucket *bucketOf(llvm::StringRef variable) const;
   Storage variable(llvm::StringRef name) const;
   Storage gradient(llvm::StringRef name) const;
-  Storage input(llvm::StringRef name) const;
+  Storage accumulator(int64_t id) const;
+  Storage input(mlir::func::FuncOp function, unsigned i) const;
   Storage result(llvm::StringRef function, llvm::StringRef name) const;
   /// Bytes of everything above: where temporaries begin.
   int64_t getPersistentBytes() const { return persistentBytes; }
   /// Elements of the staging buffer of a move, which is no slice.
   int64_t stagingElements(const MoveView &move) const {
-    return facts.staging.lookup(move.dictionary());
+    return facts.staging.lookup(move.reshard());
   }
 
 private:
@@ -193,6 +188,7 @@ private:
   void countOwners(Bucket &bucket) const;
   void placeBuckets();
   void placeVariables(mlir::ModuleOp module);
+  void placeAccumulators(mlir::func::FuncOp step);
   void placeInputs(llvm::ArrayRef<mlir::func::FuncOp> functions);
   void placeResults(llvm::ArrayRef<mlir::func::FuncOp> functions);
   int64_t take(int64_t bytes);
@@ -200,6 +196,7 @@ private:
   ClassFacts facts;
   std::vector<Bucket> buckets;
   std::map<std::string, Storage> variables, gradients, inputs, results;
+  llvm::DenseMap<int64_t, Storage> accumulators;
   std::map<std::string, size_t> bucketOfVariable;
   int64_t persistentBytes = 0;
 };
@@ -215,7 +212,6 @@ public:
     return storageOfValue.lookup(value);
   }
   const Storage &get(int storage) const { return storages[storage]; }
-  const std::vector<Storage> &getStorages() const { return storages; }
   /// Byte offset of a storage in the arena.
   int64_t offsetOf(int storage) const;
 
@@ -290,6 +286,9 @@ private:
 /// its all_reduce, or the gradient itself.
 mlir::Value localGradient(mlir::Operation *update);
 
+/// Where the forward pass of a function that trains ends; else nothing.
+mlir::ValueRange lossOf(mlir::func::FuncOp function);
+
 /// Whether `reduce` combines a gradient that only its update uses, so that it
 /// can go into a bucket.
 bool isBucketed(spmd::AllReduceOp reduce);
@@ -297,8 +296,7 @@ bool isBucketed(spmd::AllReduceOp reduce);
 /// Whether the combined value is only returned, so that nothing waits for it.
 bool isReturnedOnly(spmd::AllReduceOp reduce);
 
-/// The name in a location: that of the ONNX node, or "" for none.
-std::string locationName(mlir::Location loc);
+using spmd::locationName;
 
 } // namespace partita
 

@@ -1,5 +1,6 @@
 partita_add_passes(Schedule
   ArenaPlanner.cpp
+  BucketSchedule.cpp
   ClassMemory.cpp
   FunctionSchedule.cpp
   GroupStatistics.cpp
@@ -9,7 +10,9 @@ partita_add_passes(Schedule
   Overlap.cpp
   BufferAssignment.cpp
   PruneWaits.cpp
+  ScheduleBuilder.cpp
   ScheduleProgram.cpp
   ServerSchedule.cpp
   SplitHalos.cpp
-  LINK PartitaNN PartitaSPMD PartitaLayouts)
+  SyncLowering.cpp
+  LINK PartitaSimulator PartitaNN PartitaSPMD PartitaLayouts)

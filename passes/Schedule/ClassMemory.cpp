@@ -21,9 +21,7 @@ using namespace partita;
 
 namespace {
 
-int64_t alignUp(int64_t bytes) {
-  return (bytes + spmd::kAlignment - 1) / spmd::kAlignment * spmd::kAlignment;
-}
+using spmd::alignUp;
 
 Value gradientOf(Operation *update) { return update->getOperand(0); }
 
@@ -50,7 +48,7 @@ struct BucketKind {
 
 BucketKind kindOf(Operation *update) {
   BucketKind kind;
-  kind.update = update->getName().getIdentifier();
+  kind.update = nn::updateKernel(update);
   kind.parameters = nn::updateParameters(update);
   kind.element = nn::tensorType(gradientOf(update)).getElementType();
   if (spmd::AllReduceOp reduce = bucketedReduce(update)) {
@@ -108,11 +106,8 @@ UpdateOperands::UpdateOperands(
   gradients = view("gradients" + suffix, bucket.gradientBegin);
   inputs = {parameters, gradients};
   outputs = {parameters};
-  bool isAdam = isa<nn::AdamOp>(bucket.updates.front());
-  for (auto [s, begin] : llvm::enumerate(bucket.stateBegins)) {
-    StringRef what = !isAdam  ? "momentum"
-                     : s == 0 ? "first moments"
-                              : "second moments";
+  for (auto [what, begin] : llvm::zip_equal(
+           nn::updateStateNames(bucket.updates.front()), bucket.stateBegins)) {
     Value state = view((what + suffix).str(), begin);
     inputs.push_back(state);
     outputs.push_back(state);
@@ -133,6 +128,8 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
     formBuckets(step, bucketSizes);
   placeBuckets();
   placeVariables(module);
+  if (step)
+    placeAccumulators(step);
   placeInputs(functions);
   placeResults(functions);
 }
@@ -157,20 +154,12 @@ void ClassMemory::formBuckets(func::FuncOp step,
     }
   // Ranks send the same buckets in the same order, whatever their class leaves
   // out.
-  auto factOf = [](const std::map<std::string, int64_t> &fact, Operation *op) {
-    auto it = fact.find(nn::updatedVariable(op).str());
-    return it == fact.end() ? 0 : it->second;
+  auto shared = [&](Operation *update) {
+    return facts.gradients.lookup(nn::updatedVariable(update));
   };
   llvm::stable_sort(updates, [&](const auto &a, const auto &b) {
-    return factOf(facts.order, a.second) < factOf(facts.order, b.second);
+    return shared(a.second).order < shared(b.second).order;
   });
-  auto largestOf = [&](Operation *update) {
-    auto largest =
-        facts.largestGradient.find(nn::updatedVariable(update).str());
-    return largest == facts.largestGradient.end()
-               ? nn::byteSize(nn::tensorType(gradientOf(update)))
-               : largest->second;
-  };
   // What the last gradient of a kind has to wait for is exposed: the next step
   // begins with its parameter. Small ones before it go with it.
   struct Last {
@@ -183,7 +172,7 @@ void ClassMemory::formBuckets(func::FuncOp step,
   if (bucketSizes.separatesLast)
     for (auto [ready, update] : llvm::reverse(updates)) {
       BucketKind kind = kindOf(update);
-      int64_t bytes = largestOf(update);
+      int64_t bytes = shared(update).bytes;
       auto found = llvm::find_if(
           last, [&](const Last &entry) { return entry.kind == kind; });
       if (found == last.end()) {
@@ -226,11 +215,10 @@ void ClassMemory::formBuckets(func::FuncOp step,
     Bucket &bucket = buckets[found->bucket];
     bucket.updates.push_back(update);
     bucket.ready = std::max(bucket.ready, ready);
-    bucket.after =
-        std::max(bucket.after, factOf(facts.collectivesBefore, update));
-    bucket.last = std::max(bucket.last, factOf(facts.order, update));
-    bucket.updateAfter = std::max(bucket.updateAfter,
-                                  factOf(facts.collectivesBeforeRead, update));
+    bucket.after = std::max(bucket.after, shared(update).collectivesBefore);
+    bucket.last = std::max(bucket.last, shared(update).order);
+    bucket.updateAfter =
+        std::max(bucket.updateAfter, shared(update).collectivesBeforeRead);
     for (StringRef name : variablesOf(update))
       if (auto use = uses.find(name.str()); use != uses.end()) {
         bucket.need = std::min(bucket.need, use->second.first);
@@ -239,7 +227,7 @@ void ClassMemory::formBuckets(func::FuncOp step,
     int64_t bytes = nn::byteSize(nn::tensorType(gradientOf(update)));
     bucket.offsets.push_back(alignUp(bucket.bytes));
     bucket.bytes = bucket.offsets.back() + bytes;
-    found->bytes = alignUp(found->bytes) + largestOf(update);
+    found->bytes = alignUp(found->bytes) + shared(update).bytes;
     if (found->bytes >= bucketSizes.bytes)
       open.erase(found);
   }
@@ -262,7 +250,9 @@ void ClassMemory::countOwners(Bucket &bucket) const {
                  llvm::all_of(bucket.sync.getAxes(), [&](StringAttr axis) {
                    return llvm::is_contained(axes, axis);
                  });
-  if (facts.servers > 0 && isWhole)
+  bucket.placements =
+      dist::placementsOf(bucket.sync, facts.servers > 0 && isWhole);
+  if (bucket.hasServers())
     bucket.servers = groups.numServers(groups.groupOf(facts.rank));
 }
 
@@ -332,7 +322,7 @@ void ClassMemory::placeVariables(ModuleOp module) {
     if (isNew) {
       storage.purpose = spmd::Purpose::variable;
       storage.name = name.str();
-      storage.bytes = localBytes(facts.grid, layout, type, facts.rank);
+      storage.bytes = nn::byteSize(localType(layout, type));
       storage.offset = take(storage.bytes);
     }
     storage.global = type;
@@ -346,20 +336,49 @@ void ClassMemory::placeVariables(ModuleOp module) {
   }
 }
 
+/// A sum that is a gradient is accumulated in its bucket.
+void ClassMemory::placeAccumulators(func::FuncOp step) {
+  for (const Bucket &bucket : buckets)
+    for (Operation *update : bucket.updates)
+      if (auto sum = localGradient(update).getDefiningOp<nn::AccumulateOp>())
+        accumulators.try_emplace(sum.getId(),
+                                 gradient(nn::updatedVariable(update)));
+  for (auto sum : step.getOps<nn::AccumulateOp>()) {
+    Storage &storage = accumulators[sum.getId()];
+    if (storage.isFixed())
+      continue;
+    storage.purpose = spmd::Purpose::accumulator;
+    storage.name =
+        locationName(sum.getLoc()) + " sum " + std::to_string(sum.getId());
+    storage.bytes = nn::byteSize(nn::tensorType(sum));
+    storage.offset = take(storage.bytes);
+  }
+}
+
+static std::string inputName(func::FuncOp function, unsigned i) {
+  auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
+  return name ? name.str() : "arg" + std::to_string(i);
+}
+
 void ClassMemory::placeInputs(ArrayRef<func::FuncOp> functions) {
+  // The last micro-batch of a step may be smaller than the others.
+  std::map<std::string, int64_t> largest, offsets;
+  for (func::FuncOp function : functions)
+    for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
+      int64_t &bytes = largest[inputName(function, i)];
+      bytes = std::max(bytes, nn::byteSize(nn::tensorType(argument)));
+    }
   for (func::FuncOp function : functions)
     for (unsigned i = 0; i < function.getNumArguments(); ++i) {
-      auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
-      auto [it, isNew] =
-          inputs.try_emplace(name ? name.str() : "arg" + std::to_string(i));
-      if (!isNew)
-        continue;
-      Storage &storage = it->second;
+      Storage &storage =
+          inputs[(function.getName() + "/" + inputName(function, i)).str()];
       auto type = cast<RankedTensorType>(function.getArgumentTypes()[i]);
       storage.purpose = spmd::Purpose::input;
-      storage.name = it->first;
+      storage.name = inputName(function, i);
       storage.bytes = nn::byteSize(type);
-      storage.offset = take(storage.bytes);
+      if (!offsets.count(storage.name))
+        offsets[storage.name] = take(largest[storage.name]);
+      storage.offset = offsets[storage.name];
       NamedAttrList attributes;
       for (StringRef name : {"label", "limit", "ignore_index"})
         if (Attribute value = function.getArgAttr(i, ("nn." + name).str()))
@@ -418,8 +437,12 @@ Storage ClassMemory::variable(StringRef name) const {
 Storage ClassMemory::gradient(StringRef name) const {
   return lookup(gradients, name);
 }
-Storage ClassMemory::input(StringRef name) const {
-  return lookup(inputs, name);
+Storage ClassMemory::accumulator(int64_t id) const {
+  return accumulators.lookup(id);
+}
+Storage ClassMemory::input(func::FuncOp function, unsigned i) const {
+  return lookup(inputs,
+                (function.getName() + "/" + inputName(function, i)).str());
 }
 Storage ClassMemory::result(StringRef function, StringRef name) const {
   return lookup(results, (function + "/" + name).str());

@@ -13,7 +13,7 @@
 #ifndef PARTITA_PASSES_SCHEDULE_FUNCTIONSCHEDULE_H
 #define PARTITA_PASSES_SCHEDULE_FUNCTIONSCHEDULE_H
 
-#include "passes/Schedule/BufferAssignment.h"
+#include "passes/Schedule/BucketSchedule.h"
 #include "llvm/ADT/StringSet.h"
 
 namespace partita {
@@ -23,12 +23,10 @@ bool isIssuedAlone(mlir::Operation *op);
 
 /// Writes the scheduled form of a class's function in front of it and returns
 /// the bytes of the arena that it needs. `lasting` names the inputs and
-/// variables that some class uses. With `overlap` communication is waited for
-/// where its result is used, without it at once; with `overlapSteps` buckets
-/// arrive while the next step computes.
+/// variables that some class uses.
 int64_t scheduleFunction(mlir::func::FuncOp function, const ClassMemory &memory,
-                         const llvm::StringSet<> &lasting, bool overlap,
-                         bool overlapSteps);
+                         const llvm::StringSet<> &lasting,
+                         const CommunicationOrder &order);
 
 } // namespace partita
 

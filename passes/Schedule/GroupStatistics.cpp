@@ -312,11 +312,11 @@ struct GroupStatisticsPass
     if (!grid)
       return;
     // Classes must agree on the order of their calls.
-    llvm::MapVector<Attribute, SmallVector<func::FuncOp>> phases;
+    llvm::MapVector<spmd::Phase, SmallVector<func::FuncOp>> phases;
     for (auto function : module.getOps<func::FuncOp>())
-      if (Attribute phase = function->getAttr(spmd::kPhaseAttr);
+      if (std::optional<spmd::Phase> phase = spmd::phaseOf(function);
           phase && function.getBody().hasOneBlock())
-        phases[phase].push_back(function);
+        phases[*phase].push_back(function);
     for (auto &[phase, functions] : phases)
       visit(functions, grid);
   }

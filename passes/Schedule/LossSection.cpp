@@ -19,7 +19,7 @@ static bool isOfLoss(Operation *op) {
 }
 
 LossSection::LossSection(func::FuncOp step, const FunctionMemory &memory) {
-  for (Value value : step.front().getTerminator()->getOperands()) {
+  for (Value value : lossOf(step)) {
     Operation *producer = value.getDefiningOp();
     while (producer && isa<nn::ReshapeOp, spmd::AllReduceOp>(producer))
       producer = producer->getOperand(0).getDefiningOp();

@@ -28,10 +28,10 @@ public:
   LossSection(mlir::func::FuncOp step, const FunctionMemory &memory);
 
   /// The section of the operation with this number (FunctionMemory::indexOf).
-  llvm::StringRef of(int64_t index) const {
+  spmd::Section of(int64_t index) const {
     if (end < 0 || index < begin)
-      return "forward";
-    return index <= end ? "loss" : "backward";
+      return spmd::Section::forward;
+    return index <= end ? spmd::Section::loss : spmd::Section::backward;
   }
 
 private:

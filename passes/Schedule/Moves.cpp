@@ -22,15 +22,9 @@ using namespace partita;
 namespace {
 
 template <typename OpT> MoveView viewOf(OpT op) {
-  MoveView view;
-  view.op = op;
-  view.x = op.getX();
-  view.y = op.getY();
-  view.from = op.getFrom();
-  view.to = op.getTo();
-  view.global = cast<RankedTensorType>(op.getGlobal());
-  view.axes = op.getAxes();
-  return view;
+  return {op,           op.getX(),  op.getY(),
+          op.getFrom(), op.getTo(), cast<RankedTensorType>(op.getGlobal()),
+          op.getAxes()};
 }
 
 dist::MoveKind moveKindOf(Operation *op) {
@@ -127,7 +121,7 @@ private:
       return failure();
     if (move.isSlice() || classOp.getRanks().empty())
       return success();
-    auto [it, isNew] = sizes.try_emplace(move.dictionary(), 0);
+    auto [it, isNew] = sizes.try_emplace(move.reshard(), 0);
     if (!isNew)
       return success();
     const std::vector<int64_t> &elements = stagingsOf(move);
@@ -145,7 +139,7 @@ private:
   }
 
   const std::vector<int64_t> &stagingsOf(const MoveView &move) {
-    std::vector<int64_t> &elements = tables[move.dictionary()];
+    std::vector<int64_t> &elements = tables[move.reshard()];
     if (!elements.empty())
       return elements;
     dist::Move plain;
@@ -169,17 +163,12 @@ private:
 
 } // namespace
 
-DictionaryAttr MoveView::dictionary() const {
-  Builder builder(op->getContext());
-  NamedAttrList list;
-  list.set("from", from);
-  list.set("to", to);
-  list.set("global", TypeAttr::get(global));
-  if (!isSlice()) {
-    list.set("kind", builder.getStringAttr(kind()));
-    list.set("axes", axes);
-  }
-  return list.getDictionary(op->getContext());
+spmd::ReshardAttr MoveView::reshard() const {
+  // The operations are named after their collectives; a slice has none.
+  return spmd::ReshardAttr::get(
+      op->getContext(), from, to, global,
+      spmd::symbolizeCollective(op->getName().stripDialect()),
+      isSlice() ? nullptr : axes);
 }
 
 spmd::Reduction MoveView::reduction() const {
@@ -217,9 +206,4 @@ dist::LayoutAttr partita::layoutOfVariable(Operation *variable,
     return layout;
   return dist::LayoutAttr::getReplicated(variable->getContext(),
                                          type.getRank());
-}
-
-int64_t partita::localBytes(dist::GridAttr grid, dist::LayoutAttr layout,
-                            RankedTensorType type, int64_t rank) {
-  return nn::byteSize(partOf(grid, layout, type, rank));
 }

@@ -40,11 +40,8 @@ struct MoveView {
   mlir::ArrayAttr axes;
 
   bool isSlice() const { return llvm::isa<spmd::SliceOp>(op); }
-  /// "all_gather", ...: the operation's name without the dialect.
-  llvm::StringRef kind() const { return op->getName().stripDialect(); }
-  /// kind, from, to, global and axes: what its launches and its communication
-  /// carry. A slice has no kind and no axes.
-  mlir::DictionaryAttr dictionary() const;
+  /// What its launches and its collective carry.
+  spmd::ReshardAttr reshard() const;
   /// How values combine: as `from` says, for reduce_scatter; else sum.
   spmd::Reduction reduction() const;
 };
@@ -53,10 +50,9 @@ struct MoveView {
 std::optional<MoveView> asMove(mlir::Operation *op);
 
 /// Elements of the staging buffers of a class's moves, by what is moved.
-using StagingSizes = llvm::DenseMap<mlir::DictionaryAttr, int64_t>;
+using StagingSizes = llvm::DenseMap<spmd::ReshardAttr, int64_t>;
 /// The same for every rank of the grid: what a program computes once.
-using StagingTables =
-    llvm::DenseMap<mlir::DictionaryAttr, std::vector<int64_t>>;
+using StagingTables = llvm::DenseMap<spmd::ReshardAttr, std::vector<int64_t>>;
 
 /// Checks the functions of a class against the layouts they name: the types of
 /// moves and of variables are the parts of every rank of the class, and all its
@@ -69,10 +65,6 @@ checkParts(spmd::ClassOp classOp, llvm::ArrayRef<mlir::func::FuncOp> functions,
 /// The attribute `dist.layout` of a variable; replicated without one.
 dist::LayoutAttr layoutOfVariable(mlir::Operation *variable,
                                   mlir::RankedTensorType type);
-
-/// Bytes of the part of a tensor that `rank` has. Without a grid it has all.
-int64_t localBytes(dist::GridAttr grid, dist::LayoutAttr layout,
-                   mlir::RankedTensorType type, int64_t rank);
 
 } // namespace partita
 

@@ -31,7 +31,7 @@ def SplitHalos : Pass<"partita-split-halos", "::mlir::ModuleOp"> {
     ```mlir
     module attributes {dist.grid = #dist.grid<row = 2>} {
       spmd.class @c0 ranks [0]
-      func.func @predict_c0(%x: tensor<1x1x4x6xf32>) -> tensor<1x1x4x6xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      func.func @predict_c0(%x: tensor<1x1x4x6xf32>) -> tensor<1x1x4x6xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
         %h = spmd.halo_exchange %x over ["row"]
             from <[[], [], [row], []]>
             to <[[], [], [row] at [0:5, 3:8], []]>
@@ -77,7 +77,7 @@ def GroupStatistics : Pass<"partita-group-statistics", "::mlir::ModuleOp"> {
       nn.variable @v state : tensor<3xf32> = dense<0.0> : tensor<3xf32>
       spmd.class @c0 ranks [0, 1]
       func.func @step_c0(%x: tensor<4x3xf32>) -> tensor<4x3xf32>
-          attributes {spmd.class = @c0, spmd.phase = "step"} {
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
         %m = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 2.500000e-01 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<4x3xf32>
         %part = nn.reduce sum %x {axes = array<i64: 0>, scale = 1.250000e-01 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<4x3xf32>
         %whole = spmd.all_reduce sum %part over ["data"] : tensor<3xf32>
@@ -139,7 +139,7 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
       spmd.class @c0 ranks [0]
       func.func @predict_c0(%x: tensor<4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
           -> (tensor<4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-          attributes {spmd.class = @c0, spmd.phase = "predict"} {
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
         %y = nn.softmax %x {axis = 0 : i64} : tensor<4xf32>
         return %y : tensor<4xf32>
       }
@@ -170,12 +170,14 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
            "let buckets arrive while the next step computes">,
     Option<"overlapHalos", "overlap-halos", "bool", "true",
            "wait for moved values where they are used, not where they are moved">,
-    Option<"linkBytesPerSecond", "link-bytes-per-second", "double", "1.25e8",
-           "what a rank's link carries, which decides who goes first">,
-    Option<"linkLatency", "link-latency", "double", "2e-4",
-           "seconds before the first byte arrives">,
-    Option<"slowness", "slowness", "double", "1",
-           "how long a rank computes beside a nominal core">
+    Option<"linkBytesPerSecond", "link-bytes-per-second", "double", "0",
+           "what a rank's link carries, which decides who goes first; 0: as "
+           "the machine says, else 1 Gbit/s">,
+    Option<"linkLatency", "link-latency", "double", "-1",
+           "seconds before the first byte arrives; negative: that of the link">,
+    Option<"slowness", "slowness", "double", "0",
+           "how long a rank computes beside a nominal core; 0: as the "
+           "machine's slowest device, else 1">
   ];
   let statistics = [
     Statistic<"numBuckets", "buckets", "gradient buckets of the first class">,
@@ -203,18 +205,18 @@ def PruneWaits : Pass<"partita-prune-waits", "::mlir::ModuleOp"> {
     ```mlir
     module attributes {dist.grid = #dist.grid<data = 2>} {
       spmd.class @c0 ranks [0, 1] {arena_bytes = 128 : i64, persistent_bytes = 0 : i64}
-      func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+      func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
         %a = spmd.buffer temporary "a" at 0 : memref<4xf32>
         %b = spmd.buffer result "b" at 64 of tensor<4xf32> {layout = #dist.layout<[[]]>} : memref<4xf32>
         spmd.launch "nn.fill" on compute() -> (%a) : () -> (memref<4xf32>)
         spmd.launch "nn.fill" on compute() -> (%b) : () -> (memref<4xf32>)
         spmd.record 0 on compute
         spmd.wait 0 on comm
-        spmd.communicate "all_reduce" sum %a on comm over ["data"] label "a" : memref<4xf32>
+        spmd.communicate all_reduce sum %a on comm over ["data"] label "a" : memref<4xf32>
         spmd.record 1 on comm
         spmd.record 2 on compute
         spmd.wait 2 on comm
-        spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+        spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
         spmd.record 3 on comm
         spmd.wait 1 on compute
         spmd.wait 3 on compute

@@ -46,9 +46,7 @@ public:
   /// the other stream that it must come behind.
   int64_t add(Value buffer, bool isWrite, unsigned stream, int64_t place) {
     auto declared = buffer.getDefiningOp<spmd::BufferOp>();
-    auto type = cast<MemRefType>(buffer.getType());
-    int64_t bytes =
-        type.getNumElements() * ((type.getElementTypeBitWidth() + 7) / 8);
+    int64_t bytes = spmd::bufferBytes(buffer);
     if (!declared || bytes == 0)
       return kStart;
     int64_t begin = declared.getOffset(), end = begin + bytes;
@@ -160,7 +158,7 @@ private:
     auto record = recorded.find(wait.getEvent());
     if (record == recorded.end())
       return kStart;
-    if (!wait->hasAttr(spmd::kPreviousAttr))
+    if (!wait.getPrevious())
       return placeOf(record->second, run);
     // The first run has no previous one.
     return run == 0 ? kStart : placeOf(record->second, run - 1);
@@ -272,7 +270,7 @@ private:
 std::string issuesOf(func::FuncOp function) {
   std::string text;
   llvm::raw_string_ostream os(text);
-  os << function->getAttr(spmd::kPhaseAttr);
+  os << spmd::phaseOf(function);
   for (Operation &op : function.front()) {
     os << '\n' << op.getName() << ' ' << op.getNumOperands() << ' ';
     if (auto buffer = dyn_cast<spmd::BufferOp>(op))

@@ -33,7 +33,8 @@ struct ScheduleProgramPass
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
-    if (failed(nn::verifyFunctions(module)))
+    if (failed(nn::verifyFunctions(module)) ||
+        failed(cost::verifyCosts(module)))
       return signalPassFailure();
     promoteTables(module);
     std::vector<Scheduled> classes;
@@ -49,27 +50,56 @@ struct ScheduleProgramPass
         for (func::FuncOp function : entry.functions) {
           if (!overlapHalos)
             completeAtOnce(function);
-          orderForOverlap(function, link(), slowness);
+          orderForOverlap(function, speedsOf(module));
         }
       classes.push_back(std::move(entry));
     }
-    markEverywhere(classes, kImmediateAttr, [](func::FuncOp function) {
-      SmallVector<bool> marks;
-      for (auto reduce : function.getOps<spmd::AllReduceOp>())
-        marks.push_back(!isBucketed(reduce));
-      return marks;
-    });
+    markEverywhere(classes, kImmediateAttr,
+                   [](Scheduled &, func::FuncOp function) {
+                     SmallVector<bool> marks;
+                     for (auto reduce : function.getOps<spmd::AllReduceOp>())
+                       marks.push_back(!isBucketed(reduce));
+                     return marks;
+                   });
     llvm::StringSet<> lasting = shareFacts(classes);
+    std::vector<Workers> workers;
+    for (Scheduled &entry : classes) {
+      entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
+                           bucketSizesOf(entry));
+      workers.push_back({entry.classOp, &*entry.memory});
+    }
+    if (classes.empty())
+      return;
     if (classes.size() > 1)
-      separateCollectives(module, classes);
-    shareTasks(module, classes);
-    addServers(module, classes);
+      separateCollectives(classes);
+    CommunicationOrder order{overlap, overlapSteps, tasksOf(classes.front())};
+    if (dist::serversOf(module) > 0)
+      scheduleServers(module, workers, order);
     for (Scheduled &entry : classes)
-      scheduleClass(module, entry, lasting, &entry == &classes.front());
+      scheduleClass(entry, lasting, order);
+    numBuckets = classes.front().memory->getBuckets().size();
+    arenaBytes = *classes.front().classOp.getArenaBytes();
   }
 
 private:
-  Link link() const { return {linkBytesPerSecond, linkLatency}; }
+  /// Those of the module's machine, unless options say otherwise.
+  Speeds speedsOf(ModuleOp module) const {
+    Speeds made;
+    std::optional<cost::Machine> machine = cost::figuresOf(module);
+    if (slowness > 0) {
+      made.device.flops /= slowness;
+      made.device.bandwidth /= slowness;
+    } else if (machine) {
+      made.device = machine->slowest().kind;
+    }
+    if (linkBytesPerSecond > 0)
+      made.link.beta = 1 / linkBytesPerSecond;
+    else if (machine)
+      made.link = machine->linkOf(cost::ranksOf(module)).cost;
+    if (linkLatency >= 0)
+      made.link.alpha = linkLatency;
+    return made;
+  }
 
   /// All moves but those of factors, whose product comes last, are waited for
   /// where they stand.
@@ -111,6 +141,7 @@ private:
     SmallVector<func::FuncOp> functions;
     func::FuncOp step;
     ClassFacts facts;
+    std::optional<ClassMemory> memory;
   };
 
   static Scheduled collect(ModuleOp module, spmd::ClassOp classOp) {
@@ -120,91 +151,67 @@ private:
     entry.facts.servers = dist::serversOf(module);
     if (!classOp.getRanks().empty())
       entry.facts.rank = classOp.getRanks().front();
-    for (auto function : module.getOps<func::FuncOp>()) {
-      auto symbol =
-          function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-      if (!symbol || symbol.getValue() != classOp.getSymName())
-        continue;
-      entry.functions.push_back(function);
-      auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-      if (phase && phase.getValue() == "step")
-        entry.step = function;
-    }
+    entry.functions = classOp.getFunctions();
+    entry.step = classOp.getFunction(spmd::Phase::step);
     return entry;
   }
 
   /// What all classes have to agree on. Returns the names of the inputs and
   /// variables that some class uses.
   static llvm::StringSet<> shareFacts(std::vector<Scheduled> &classes) {
-    std::map<std::string, int64_t> largest;
+    llvm::StringMap<GradientFacts> gradients;
     llvm::StringSet<> lasting;
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
-        for (Operation &op : function.front()) {
-          if (auto read = dyn_cast<nn::ReadOp>(op))
-            if (!read.getValue().use_empty())
-              lasting.insert(read.getVariable());
-          if (!nn::isUpdate(&op) || function != entry.step)
-            continue;
-          int64_t &bytes = largest[nn::updatedVariable(&op).str()];
-          bytes =
-              std::max(bytes, nn::byteSize(nn::tensorType(op.getOperand(0))));
-        }
+        if (function == entry.step)
+          noteGradients(function, gradients);
+        for (auto read : function.getOps<nn::ReadOp>())
+          if (!read->use_empty())
+            lasting.insert(read.getVariable());
         for (auto [i, argument] : llvm::enumerate(function.getArguments()))
           if (auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
               name && !argument.use_empty())
             lasting.insert(name.getValue());
       }
-    std::map<std::string, int64_t> order, before, beforeRead;
     for (Scheduled &entry : classes)
-      if (entry.step) {
-        noteGradients(entry.step, order, before);
-        noteReads(entry.step, beforeRead);
-      }
-    for (Scheduled &entry : classes) {
-      entry.facts.largestGradient = largest;
-      entry.facts.order = order;
-      entry.facts.collectivesBefore = before;
-      entry.facts.collectivesBeforeRead = beforeRead;
-    }
+      entry.facts.gradients = gradients;
     return lasting;
   }
 
-  /// How many collectives are issued up to each operation, itself included.
-  static SmallVector<int64_t> countCollectives(func::FuncOp step) {
-    SmallVector<int64_t> counts;
-    int64_t count = 0;
-    for (Operation &op : step.front())
-      counts.push_back(count += isIssuedAlone(&op));
-    return counts;
-  }
-
-  /// The number of collectives up to the last use of each parameter and its
-  /// state, in the class where these are most.
-  static void noteReads(func::FuncOp step,
-                        std::map<std::string, int64_t> &before) {
+  /// Merges what the step of one class says into `gradients`.
+  static void noteGradients(func::FuncOp step,
+                            llvm::StringMap<GradientFacts> &gradients) {
     Arrivals arrivals(step, /*overlap=*/true);
-    SmallVector<int64_t> collectives = countCollectives(step);
     std::map<std::string, VariableUse> uses = variableUses(step, arrivals);
+    // Entry i + 1 counts those up to operation i, itself included.
+    SmallVector<int64_t> collectives = {0};
+    SmallVector<std::pair<int64_t, Operation *>> updates;
     for (Operation &op : step.front()) {
-      if (!nn::isUpdate(&op))
-        continue;
-      int64_t &most = before[nn::updatedVariable(&op).str()];
-      for (StringRef name : variablesOf(&op))
-        if (auto it = uses.find(name.str()); it != uses.end())
-          most = std::max(most, collectives[it->second.last]);
+      collectives.push_back(collectives.back() + isIssuedAlone(&op));
+      if (nn::isUpdate(&op))
+        updates.push_back(
+            {arrivals.readyAt(localGradient(&op).getDefiningOp()), &op});
+    }
+    llvm::stable_sort(updates, llvm::less_first());
+    auto raise = [](int64_t &most, int64_t x) { most = std::max(most, x); };
+    for (auto [ready, update] : updates) {
+      GradientFacts next{int64_t(gradients.size())};
+      GradientFacts &facts =
+          gradients.insert({nn::updatedVariable(update), next}).first->second;
+      raise(facts.bytes, nn::byteSize(nn::tensorType(update->getOperand(0))));
+      raise(facts.collectivesBefore, collectives[ready + 1]);
+      for (StringRef name : variablesOf(update))
+        raise(facts.collectivesBeforeRead,
+              collectives[uses[name.str()].last + 1]);
     }
   }
 
   /// The order of the buckets' tasks, which ranks of all classes follow.
-  void shareTasks(ModuleOp module, std::vector<Scheduled> &classes) {
-    if (classes.empty() || !classes.front().step)
-      return;
-    Scheduled &first = classes.front();
-    ClassMemory memory(module, first.step, first.functions, first.facts,
-                       bucketSizesOf(first));
+  std::vector<BucketTask> tasksOf(const Scheduled &first) {
+    if (!first.step)
+      return {};
     std::vector<TaskFacts> facts;
-    for (const Bucket &bucket : memory.getBuckets()) {
+    for (const Bucket &bucket : first.memory->getBuckets()) {
       TaskFacts fact;
       fact.ready = bucket.ready;
       fact.lastRead = bucket.lastRead;
@@ -214,72 +221,28 @@ private:
                           ? bucket.bytes
                           : bucket.bytes / bucket.ranks * (bucket.ranks - 1);
       if (bucket.communicates)
-        fact.gradientBytes =
-            std::max<int64_t>(1, bucket.isServed() ? share : 2 * share);
-      if (bucket.isServed())
+        fact.gradientBytes = std::max<int64_t>(
+            1, bucket.placements.reduction() == spmd::Collective::all_reduce
+                   ? 2 * share
+                   : share);
+      if (bucket.placements.gathersValue())
         fact.parameterBytes = share;
       facts.push_back(fact);
     }
-    std::vector<BucketTask> tasks =
-        orderTasks(first.step, facts, link(), priorities, slowness);
-    for (Scheduled &entry : classes)
-      entry.facts.tasks = tasks;
-  }
-
-  /// The classes of servers: what the buckets leave to them.
-  void addServers(ModuleOp module, const std::vector<Scheduled> &classes) {
-    if (dist::serversOf(module) == 0 || classes.empty())
-      return;
-    std::vector<ClassMemory> memories;
-    memories.reserve(classes.size());
-    std::vector<Workers> workers;
-    for (const Scheduled &entry : classes) {
-      memories.emplace_back(module, entry.step, entry.functions, entry.facts,
-                            bucketSizesOf(entry));
-      workers.push_back({entry.classOp, &memories.back()});
-    }
-    scheduleServers(module, workers, overlap, overlapSteps);
-  }
-
-  /// When gradients are ready: their order in the first class asked, and the
-  /// number of collectives before them.
-  static void noteGradients(func::FuncOp step,
-                            std::map<std::string, int64_t> &order,
-                            std::map<std::string, int64_t> &before) {
-    Arrivals arrivals(step, /*overlap=*/true);
-    SmallVector<int64_t> collectives = countCollectives(step);
-    SmallVector<std::pair<int64_t, Operation *>> ready;
-    for (Operation &op : step.front()) {
-      if (!nn::isUpdate(&op))
-        continue;
-      int64_t at = arrivals.readyAt(localGradient(&op).getDefiningOp());
-      ready.push_back({at, &op});
-      int64_t &most = before[nn::updatedVariable(&op).str()];
-      if (at >= 0)
-        most = std::max(most, collectives[at]);
-    }
-    llvm::stable_sort(
-        ready, [](const auto &a, const auto &b) { return a.first < b.first; });
-    if (order.empty())
-      for (auto [i, entry] : llvm::enumerate(ready))
-        order[nn::updatedVariable(entry.second).str()] = i;
+    return orderTasks(first.step, facts, speedsOf(getOperation()), priorities);
   }
 
   /// Sets `name` on every all_reduce that `marksOf` marks in some class, in all
-  /// classes: ranks must treat it alike. `marksOf(function)` gives one mark per
-  /// all_reduce of a function, in order.
+  /// classes: ranks must treat it alike. `marksOf(entry, function)` gives one
+  /// mark per all_reduce of a function, in order.
   template <typename MarksOf>
   static void markEverywhere(std::vector<Scheduled> &classes, StringRef name,
                              MarksOf marksOf) {
-    llvm::StringMap<SmallVector<bool>> marked;
-    auto ofPhase = [&](func::FuncOp function) -> SmallVector<bool> & {
-      auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-      return marked[phase ? phase.getValue() : ""];
-    };
+    std::map<std::optional<spmd::Phase>, SmallVector<bool>> marked;
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
-        SmallVector<bool> &all = ofPhase(function);
-        for (auto [i, mark] : llvm::enumerate(marksOf(function))) {
+        SmallVector<bool> &all = marked[spmd::phaseOf(function)];
+        for (auto [i, mark] : llvm::enumerate(marksOf(entry, function))) {
           if (i == all.size())
             all.push_back(false);
           all[i] = all[i] || mark;
@@ -288,33 +251,26 @@ private:
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions)
         for (auto [reduce, mark] :
-             llvm::zip(function.getOps<spmd::AllReduceOp>(), ofPhase(function)))
+             llvm::zip(function.getOps<spmd::AllReduceOp>(),
+                       marked[spmd::phaseOf(function)]))
           if (mark)
             reduce->setAttr(name, UnitAttr::get(function.getContext()));
   }
 
   /// Collectives that one class cannot issue in one call are issued one by one
   /// in all.
-  void separateCollectives(ModuleOp module, std::vector<Scheduled> &classes) {
-    llvm::DenseMap<Operation *, ClassMemory *> memoryOf;
-    std::vector<std::unique_ptr<ClassMemory>> memories;
-    for (Scheduled &entry : classes) {
-      memories.push_back(
-          std::make_unique<ClassMemory>(module, entry.step, entry.functions,
-                                        entry.facts, bucketSizesOf(entry)));
-      for (func::FuncOp function : entry.functions)
-        memoryOf[function] = memories.back().get();
-    }
-    markEverywhere(classes, kAloneAttr, [&](func::FuncOp function) {
-      FunctionMemory layout(function, *memoryOf.lookup(function), overlap);
-      llvm::DenseSet<Operation *> follows;
-      for (const auto &[first, members] : layout.getJoint())
-        follows.insert(members.begin() + 1, members.end());
-      SmallVector<bool> marks;
-      for (auto reduce : function.getOps<spmd::AllReduceOp>())
-        marks.push_back(!follows.contains(reduce));
-      return marks;
-    });
+  void separateCollectives(std::vector<Scheduled> &classes) {
+    markEverywhere(classes, kAloneAttr,
+                   [&](Scheduled &entry, func::FuncOp function) {
+                     FunctionMemory layout(function, *entry.memory, overlap);
+                     llvm::DenseSet<Operation *> follows;
+                     for (const auto &[first, members] : layout.getJoint())
+                       follows.insert(members.begin() + 1, members.end());
+                     SmallVector<bool> marks;
+                     for (auto reduce : function.getOps<spmd::AllReduceOp>())
+                       marks.push_back(!follows.contains(reduce));
+                     return marks;
+                   });
   }
 
   /// The size from which a bucket is closed: as it was given, else as it was
@@ -326,32 +282,21 @@ private:
             getOperation()->getAttrOfType<IntegerAttr>(dist::kBucketBytesAttr))
       return {bytes.getInt(), overlap};
     int64_t all = 0;
-    for (const auto &[name, bytes] : entry.facts.largestGradient)
-      all += bytes;
+    for (const auto &gradient : entry.facts.gradients)
+      all += gradient.second.bytes;
     return {dist::usualBucketBytes(all), overlap};
   }
 
-  void scheduleClass(ModuleOp module, Scheduled &entry,
-                     const llvm::StringSet<> &lasting, bool isFirst) {
-    BucketSizes limit = bucketSizesOf(entry);
-    ClassMemory memory(module, entry.step, entry.functions,
-                       std::move(entry.facts), limit);
-    int64_t total = memory.getPersistentBytes();
-    for (func::FuncOp function : entry.functions) {
-      int64_t bytes =
-          scheduleFunction(function, memory, lasting, overlap, overlapSteps);
-      total = std::max(total, bytes);
-    }
+  static void scheduleClass(Scheduled &entry, const llvm::StringSet<> &lasting,
+                            const CommunicationOrder &order) {
+    int64_t bytes = entry.memory->getPersistentBytes();
+    entry.classOp.setPersistentBytes(bytes);
+    for (func::FuncOp function : entry.functions)
+      bytes = std::max(
+          bytes, scheduleFunction(function, *entry.memory, lasting, order));
+    entry.classOp.setArenaBytes(bytes);
     for (func::FuncOp function : entry.functions)
       function.erase();
-    OpBuilder builder(module.getContext());
-    entry.classOp.setArenaBytesAttr(builder.getI64IntegerAttr(total));
-    entry.classOp.setPersistentBytesAttr(
-        builder.getI64IntegerAttr(memory.getPersistentBytes()));
-    if (isFirst) {
-      numBuckets = memory.getBuckets().size();
-      arenaBytes = total;
-    }
   }
 };
 

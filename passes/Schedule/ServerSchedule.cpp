@@ -13,7 +13,6 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "passes/Schedule/LossScaling.h"
 #include "llvm/ADT/MapVector.h"
-#include <set>
 
 using namespace mlir;
 using namespace partita;
@@ -36,18 +35,19 @@ struct ServedBucket {
 
 /// The order of the calls that workers issue for their buckets. With a scaled
 /// loss all gradients are sent before the first update.
-std::vector<BucketTask> issueOrder(const ClassMemory &memory, bool overlap,
-                                   bool overlapSteps, bool isScaled) {
+std::vector<BucketTask> issueOrder(const ClassMemory &memory,
+                                   const CommunicationOrder &order,
+                                   bool isScaled) {
   std::vector<BucketTask> tasks;
-  if (overlap)
-    llvm::append_range(tasks, memory.getTasks());
+  if (order.overlap)
+    tasks = order.tasks;
   else
     for (size_t number = 0; number < memory.getBuckets().size(); ++number)
       if (memory.getBuckets()[number].communicates) {
         tasks.push_back({number, /*sends=*/true});
         tasks.push_back({number, /*sends=*/false});
       }
-  if (!isScaled && (!overlap || overlapSteps))
+  if (!isScaled && (!order.overlap || order.overlapSteps))
     return tasks;
   auto updates =
       std::stable_partition(tasks.begin(), tasks.end(),
@@ -60,34 +60,21 @@ std::vector<BucketTask> issueOrder(const ClassMemory &memory, bool overlap,
   return tasks;
 }
 
-/// Writes the class of some servers and its step.
+/// Writes the step of a class of servers.
 class ServerProgram {
 public:
-  ServerProgram(ModuleOp module, StringRef name, ArrayRef<int64_t> ranks,
-                std::vector<ServedBucket> served, ArrayRef<BucketTask> tasks)
-      : module(module), name(name), ranks(ranks), served(std::move(served)),
-        tasks(tasks), builder(module.getContext()) {}
+  ServerProgram(spmd::ClassOp classOp, std::vector<ServedBucket> served)
+      : classOp(classOp), served(std::move(served)),
+        out(OpBuilder::atBlockEnd(classOp->getBlock()), classOp.getLoc(),
+            ("step_" + classOp.getSymName()).str()) {}
 
-  /// `classes` is where the class goes, functions go to the module's end.
-  void build(OpBuilder &classes) {
+  void build(ArrayRef<BucketTask> tasks) {
     place();
-    auto classOp = classes.create<spmd::ClassOp>(
-        module.getLoc(), builder.getStringAttr(name),
-        builder.getDenseI64ArrayAttr(ranks), builder.getI64IntegerAttr(bytes),
-        builder.getI64IntegerAttr(bytes));
-    classOp->setAttr(spmd::kServersAttr, builder.getUnitAttr());
-    builder.setInsertionPointToEnd(module.getBody());
-    auto step =
-        builder.create<func::FuncOp>(module.getLoc(), ("step_" + name).str(),
-                                     builder.getFunctionType({}, {}));
-    step->setAttr(spmd::kClassAttr,
-                  FlatSymbolRefAttr::get(builder.getContext(), name));
-    step->setAttr(spmd::kPhaseAttr, builder.getStringAttr("step"));
-    builder.setInsertionPointToEnd(step.addEntryBlock());
-    // Declarations stand before everything else.
-    declarations = builder.create<func::ReturnOp>(module.getLoc());
-    auto end = builder.create<func::ReturnOp>(module.getLoc());
-    builder.setInsertionPoint(end);
+    classOp.setArenaBytes(bytes);
+    classOp.setPersistentBytes(bytes);
+    out.getFunction()->setAttr(spmd::kClassAttr,
+                               FlatSymbolRefAttr::get(classOp));
+    spmd::setPhase(out.getFunction(), spmd::Phase::step);
     for (const BucketTask &task : tasks) {
       if (!task.sends && isScaled() && !unscale)
         hearScale();
@@ -95,15 +82,11 @@ public:
         if (each.number == task.bucket)
           run(each, task.sends);
     }
-    declarations->erase();
   }
 
 private:
   int64_t take(int64_t size) {
-    int64_t begin = bytes;
-    bytes +=
-        (size + spmd::kAlignment - 1) / spmd::kAlignment * spmd::kAlignment;
-    return begin;
+    return std::exchange(bytes, bytes + spmd::alignUp(size));
   }
 
   void place() {
@@ -130,51 +113,14 @@ private:
   /// group say what has come out of all gradients, see LossScaling.h.
   void hearScale() {
     Storage storage = served.front().workers->variable(unscaleName());
-    unscale = declare(Purpose::variable, unscaleName(), unscaleBegin,
-                      MemRefType::get({}, builder.getF32Type()), storage.global,
-                      storage.layout);
-    std::set<std::pair<const void *, int64_t>> heard;
+    storage.offset = unscaleBegin;
+    unscale = out.declare(
+        storage, MemRefType::get({}, Float32Type::get(out.getContext())));
+    llvm::DenseSet<std::pair<Attribute, int64_t>> heard;
     for (const ServedBucket &each : served)
-      if (heard.insert({each.bucket.axes.getAsOpaquePointer(), each.group})
-              .second)
-        addServers(communicate(scaleLoc(builder.getContext()), "broadcast",
-                               spmd::Reduction::sum, unscale, kUnscaleLabel,
-                               each),
-                   each);
-  }
-
-  Value declareFlat(StringRef name, int64_t begin, MemRefType type,
-                    const ServedBucket &each) {
-    // What is empty lies where the next one does.
-    Value &buffer = flat[{begin, type.getNumElements()}];
-    if (!buffer)
-      buffer = declareFor(each, Purpose::bucket, name, begin, type);
-    return buffer;
-  }
-
-  spmd::BufferOp declare(Purpose purpose, StringRef name, int64_t begin,
-                         MemRefType type, Type global,
-                         dist::LayoutAttr layout) {
-    OpBuilder::InsertionGuard guard(builder);
-    builder.setInsertionPoint(declarations);
-    return builder.create<spmd::BufferOp>(
-        module.getLoc(), type,
-        spmd::PurposeAttr::get(builder.getContext(), purpose),
-        builder.getStringAttr(name), builder.getI64IntegerAttr(begin),
-        global ? TypeAttr::get(global) : TypeAttr(), layout);
-  }
-
-  spmd::BufferOp declareFor(const ServedBucket &each, Purpose purpose,
-                            StringRef name, int64_t begin, MemRefType type,
-                            Type global = Type(),
-                            dist::LayoutAttr layout = dist::LayoutAttr()) {
-    spmd::BufferOp buffer = declare(purpose, name, begin, type, global, layout);
-    if (each.group > 0)
-      buffer->setAttr(spmd::kGroupAttr, builder.getI64IntegerAttr(each.group));
-    // The runtime fills variables by the groups over these axes.
-    if (purpose == Purpose::variable)
-      buffer->setAttr(spmd::kAxesAttr, each.bucket.axes);
-    return buffer;
+      if (heard.insert({each.bucket.axes, each.group}).second)
+        SyncLowering(out, each.bucket, each.number, each.group)
+            .broadcastUnscale(unscale);
   }
 
   void run(const ServedBucket &each, bool sends) {
@@ -182,97 +128,50 @@ private:
     std::string suffix = " of bucket " + std::to_string(each.number);
     if (each.isOneOfSeveral)
       suffix += " for group " + std::to_string(each.group);
-    int64_t width = (bucket.elementType().getIntOrFloatBitWidth() + 7) / 8;
-    auto type = MemRefType::get({bucket.bytes / width}, bucket.elementType());
     UpdateOperands operands(bucket, suffix, [&](StringRef name, int64_t begin) {
-      return declareFlat(name, begin, type, each);
+      // What is empty lies where the next one does.
+      Value &buffer = flat[{begin, bucket.bytes}];
+      if (!buffer)
+        buffer = out.declareFlat(Purpose::bucket, name, begin, bucket.bytes,
+                                 bucket.elementType(), each.group);
+      return buffer;
     });
-    Location loc =
-        NameLoc::get(builder.getStringAttr(bucket.label(each.number)));
+    SyncLowering lowering(out, bucket, each.number, each.group);
     if (sends) {
-      auto reduce = bucket.updates.front()
-                        ->getOperand(0)
-                        .getDefiningOp<spmd::AllReduceOp>();
-      divide(communicate(reduce.getLoc(), "reduce_scatter",
-                         reduce.getReduction(), operands.gradients,
-                         "push " + bucket.label(each.number), each),
-             each, operands.gradients);
-      return declareParts(each);
+      lowering.reduceGradients(operands.gradients);
+      for (auto [update, offset] : llvm::zip(bucket.updates, bucket.offsets))
+        declareMember(each, update, offset);
+    } else {
+      lowering.update(operands, unscale, Stream::comm);
+      lowering.gatherValues(operands.parameters);
     }
-    if (unscale)
-      operands.inputs.push_back(unscale);
-    if (type.getNumElements() > 0) {
-      Operation *update = bucket.updates.front();
-      DictionaryAttr params = nn::updateParameters(update);
-      auto launch = builder.create<spmd::LaunchOp>(
-          loc, builder.getStringAttr(update->getName().getStringRef()),
-          spmd::StreamAttr::get(builder.getContext(), Stream::comm),
-          operands.inputs, operands.outputs,
-          params && !params.empty() ? params : DictionaryAttr());
-      launch->setAttr("section", builder.getStringAttr("update"));
-      launch->setAttr(spmd::kAxesAttr, bucket.axes);
-      divide(launch, each, operands.parameters);
-    }
-    divide(communicate(loc, "all_gather", spmd::Reduction::sum,
-                       operands.parameters,
-                       "fetch " + bucket.label(each.number), each),
-           each, operands.parameters);
-  }
-
-  spmd::CommunicateOp communicate(Location loc, StringRef kind,
-                                  spmd::Reduction reduction, Value buffer,
-                                  const Twine &label,
-                                  const ServedBucket &each) {
-    return builder.create<spmd::CommunicateOp>(
-        loc, builder.getStringAttr(kind),
-        spmd::ReductionAttr::get(builder.getContext(), reduction), buffer,
-        spmd::StreamAttr::get(builder.getContext(), Stream::comm),
-        each.bucket.axes, builder.getStringAttr(label), DictionaryAttr());
-  }
-
-  void divide(Operation *op, const ServedBucket &each, Value buffer) {
-    int64_t elements = cast<MemRefType>(buffer.getType()).getNumElements();
-    op->setAttr(spmd::kPartsAttr,
-                builder.getDenseI64ArrayAttr(each.bucket.shares(elements)));
-    addServers(op, each);
-  }
-
-  void addServers(Operation *op, const ServedBucket &each) {
-    op->setAttr(spmd::kServersAttr,
-                builder.getI64IntegerAttr(each.bucket.servers));
-    if (each.group > 0)
-      op->setAttr(spmd::kGroupAttr, builder.getI64IntegerAttr(each.group));
   }
 
   /// Parameters, gradients and states have names of their own, for readers and
-  /// for the runtime, which fills them.
-  void declareParts(const ServedBucket &each) {
+  /// for the runtime, which fills variables by the groups over their axes.
+  void declareMember(const ServedBucket &each, Operation *update,
+                     int64_t offset) {
     const Bucket &bucket = each.bucket;
-    for (auto [update, offset] : llvm::zip(bucket.updates, bucket.offsets)) {
-      auto part = nn::tensorType(update->getOperand(0));
-      auto type = MemRefType::get(part.getShape(), part.getElementType());
-      StringRef parameter = nn::updatedVariable(update);
-      Storage storage = each.workers->variable(parameter);
-      auto layout = cast<dist::LayoutAttr>(storage.layout);
-      declareFor(each, Purpose::variable, parameter,
-                 bucket.parameterBegin + offset, type, storage.global, layout);
-      declareFor(each, Purpose::gradient, parameter,
-                 bucket.gradientBegin + offset, type);
-      for (auto [state, begin] :
-           llvm::zip(nn::updatedStates(update), bucket.stateBegins))
-        declareFor(each, Purpose::variable, state, begin + offset, type,
-                   storage.global, layout);
-    }
+    auto declare = [&](Storage storage, StringRef name, int64_t begin) {
+      storage.name = name.str();
+      storage.offset = begin + offset;
+      return out.declare(storage, nn::tensorType(update->getOperand(0)),
+                         each.group);
+    };
+    StringRef name = nn::updatedVariable(update);
+    Storage value = each.workers->variable(name), gradient;
+    gradient.purpose = Purpose::gradient;
+    declare(value, name, bucket.parameterBegin).setAxesAttr(bucket.axes);
+    declare(gradient, name, bucket.gradientBegin);
+    for (auto [state, begin] :
+         llvm::zip(nn::updatedStates(update), bucket.stateBegins))
+      declare(value, state, begin).setAxesAttr(bucket.axes);
   }
 
-  ModuleOp module;
-  StringRef name;
-  ArrayRef<int64_t> ranks;
+  spmd::ClassOp classOp;
   std::vector<ServedBucket> served;
-  ArrayRef<BucketTask> tasks;
-  OpBuilder builder;
-  Operation *declarations = nullptr;
-  /// Flat buffers by place and number of elements.
+  ScheduleBuilder out;
+  /// Flat buffers by offset and size.
   std::map<std::pair<int64_t, int64_t>, Value> flat;
   /// What updates multiply gradients by; null before it is known, and without a
   /// scaled loss.
@@ -324,7 +223,7 @@ std::string signatureOf(ArrayRef<ServedBucket> served) {
 } // namespace
 
 void partita::scheduleServers(ModuleOp module, ArrayRef<Workers> workers,
-                              bool overlap, bool overlapSteps) {
+                              const CommunicationOrder &order) {
   auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
   int64_t servers = dist::serversOf(module);
   SmallVector<const ClassMemory *> classOfRank(grid.getNumRanks());
@@ -348,15 +247,15 @@ void partita::scheduleServers(ModuleOp module, ArrayRef<Workers> workers,
     entry.ranks.push_back(grid.getNumRanks() + server);
     entry.served = std::move(served);
   }
-  std::vector<BucketTask> tasks =
-      issueOrder(*workers.front().memory, overlap, overlapSteps,
-                 module->hasAttr(nn::kLossScaleAttr));
+  std::vector<BucketTask> tasks = issueOrder(
+      *workers.front().memory, order, module->hasAttr(nn::kLossScaleAttr));
   OpBuilder builder(module.getContext());
   builder.setInsertionPointAfter(workers.back().classOp);
   for (auto [i, entry] : llvm::enumerate(classes)) {
-    std::string name = "s" + std::to_string(i);
-    ServerProgram(module, name, entry.second.ranks,
-                  std::move(entry.second.served), tasks)
-        .build(builder);
+    auto classOp = builder.create<spmd::ClassOp>(
+        module.getLoc(), "s" + std::to_string(i), entry.second.ranks,
+        IntegerAttr(), IntegerAttr(), /*servers=*/true);
+    builder.setInsertionPointAfter(classOp);
+    ServerProgram(classOp, std::move(entry.second.served)).build(tasks);
   }
 }

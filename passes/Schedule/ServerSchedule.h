@@ -15,7 +15,7 @@
 #ifndef PARTITA_PASSES_SCHEDULE_SERVERSCHEDULE_H
 #define PARTITA_PASSES_SCHEDULE_SERVERSCHEDULE_H
 
-#include "passes/Schedule/BufferAssignment.h"
+#include "passes/Schedule/BucketSchedule.h"
 
 namespace partita {
 
@@ -26,10 +26,9 @@ struct Workers {
 };
 
 /// Adds the classes of a module's servers and their steps behind the classes
-/// of `workers`. Must be called before these are scheduled. The two switches
-/// are those of scheduleFunction: the order of calls depends on them.
+/// of `workers`. Must be called before these are scheduled.
 void scheduleServers(mlir::ModuleOp module, llvm::ArrayRef<Workers> workers,
-                     bool overlap, bool overlapSteps);
+                     const CommunicationOrder &order);
 
 } // namespace partita
 

@@ -8,4 +8,4 @@ partita_add_passes(Verify
   PartCheck.cpp
   WholeOperation.cpp
   VerifySchedule.cpp
-  LINK PartitaNN PartitaSPMD PartitaLayouts)
+  LINK PartitaNNKernels PartitaNN PartitaSPMD PartitaLayouts)

@@ -28,6 +28,15 @@ std::string partita::verify::rangeText(Range range) {
          ")";
 }
 
+int64_t partita::verify::inWholeBatch(Operation *op, int64_t terms) {
+  auto steps = MicroStepsAttr::of(op);
+  if (!steps)
+    return terms;
+  bool isStep =
+      spmd::phaseOf(op->getParentOfType<func::FuncOp>()) == spmd::Phase::step;
+  return terms * steps.getBatch() / steps.getSamples(isStep);
+}
+
 std::string partita::verify::layoutText(MLIRContext *context, GridAttr grid,
                                         const Layout &layout) {
   std::string text;
@@ -313,7 +322,9 @@ private:
       count *= space.dims[axis].size;
     double scale = scaleOf(op);
     if (isClose(scale * static_cast<double>(count), 1) ||
-        (isSum && scale == 1) || (isa<nn::NormalizeGradOp>(op) && scale == 0))
+        (isSum && scale == 1) ||
+        (isSum && isClose(scale * double(inWholeBatch(op, count)), 1)) ||
+        (isa<nn::NormalizeGradOp>(op) && scale == 0))
       return true;
     fault() << "has scale " << scale << ", expected 1 / " << count
             << ", the elements of the whole tensor"

@@ -72,6 +72,9 @@ std::string layoutText(mlir::MLIRContext *context, dist::GridAttr grid,
                        const dist::Layout &layout);
 std::string rangeText(dist::Range range);
 
+/// What `terms` in the micro-batch of `op` come to in the whole batch.
+int64_t inWholeBatch(mlir::Operation *op, int64_t terms);
+
 } // namespace partita::verify
 
 #endif // PARTITA_PASSES_VERIFY_PARTCHECK_H

@@ -133,7 +133,7 @@ def VerifyPartition : Pass<"partita-verify-partition", "::mlir::ModuleOp"> {
       spmd.class @c0 ranks [0, 1]
       func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
           -> (tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-          attributes {spmd.class = @c0, spmd.phase = "predict"} {
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
         return %x : tensor<2xf32>
       }
     }
@@ -163,12 +163,12 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     ```mlir
     module attributes {dist.grid = #dist.grid<data = 2>} {
       spmd.class @c0 ranks [0, 1] {arena_bytes = 64 : i64, persistent_bytes = 0 : i64}
-      func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+      func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
         %b = spmd.buffer temporary "b" at 0 : memref<4xf32>
         spmd.launch "nn.fill" on compute() -> (%b) : () -> (memref<4xf32>)
         spmd.record 0 on compute
         spmd.wait 0 on comm
-        spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+        spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
         return
       }
     }

@@ -63,6 +63,8 @@ void PlacementCheck::place(Operation *op, Value value,
 
 const Placement *PlacementCheck::placementOf(Operation *op, unsigned i) {
   auto it = placements.find(op->getOperand(i));
+  // What has no placement was refused where it is made.
+  failed |= it == placements.end();
   return it == placements.end() ? nullptr : &it->second;
 }
 
@@ -104,10 +106,8 @@ void PlacementCheck::visit(Operation *op) {
   SmallVector<Placement> operands;
   for (unsigned i = 0; i < op->getNumOperands(); ++i) {
     const Placement *operand = placementOf(op, i);
-    if (!operand) {
-      failed = true; // Refused where the operand is made.
+    if (!operand)
       return;
-    }
     operands.push_back(*operand);
   }
   PartFinding found = checkPart(op, gridAttr, ranks, operands);
@@ -228,9 +228,9 @@ void PlacementCheck::visitReturn(Operation *op) {
 /// mean over all samples.
 bool PlacementCheck::isMeanLossStep() {
   auto loss = module->getAttrOfType<StringAttr>("partita.loss");
-  auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-  return loss && !loss.getValue().starts_with("output:") && phase &&
-         phase.getValue() == "step";
+  return loss && !loss.getValue().starts_with("output:") &&
+         (spmd::phaseOf(function) == spmd::Phase::step ||
+          spmd::phaseOf(function) == spmd::Phase::accumulate);
 }
 
 /// A mean is the sum over all samples divided by their number, on every rank,
@@ -241,6 +241,7 @@ void PlacementCheck::checkLossScale(Operation *op, double scale,
   Type element = nn::tensorType(op->getResult(0)).getElementType();
   double rounding =
       std::ldexp(4, -cast<FloatType>(element).getFPMantissaWidth());
+  terms = inWholeBatch(op, terms);
   double samples = static_cast<double>(terms);
   if (std::abs(scale * samples - 1) > rounding)
     refuse(op, "has scale " + std::to_string(scale) + ", expected 1 / " +
@@ -249,7 +250,8 @@ void PlacementCheck::checkLossScale(Operation *op, double scale,
 
 void PlacementCheck::checkLoss(Value loss) {
   Operation *op = loss.getDefiningOp();
-  while (op && (isa<spmd::AllReduceOp>(op) || spmd::isMove(op)))
+  while (op &&
+         (isa<spmd::AllReduceOp, nn::AccumulateOp>(op) || spmd::isMove(op)))
     op = op->getOperand(0).getDefiningOp();
   auto reduce = dyn_cast_or_null<nn::ReduceOp>(op);
   const Placement *terms = reduce ? placementOf(reduce, 0) : nullptr;
@@ -267,10 +269,8 @@ void PlacementCheck::checkLoss(Value loss) {
 
 void PlacementCheck::visitAllReduce(spmd::AllReduceOp op) {
   const Placement *value = placementOf(op, 0);
-  if (!value) {
-    failed = true;
+  if (!value)
     return;
-  }
   Placement combined = *value;
   std::string call;
   llvm::raw_string_ostream(call)
@@ -355,10 +355,8 @@ void PlacementCheck::visitMove(Operation *op) {
   auto toAttr = op->getAttrOfType<LayoutAttr>("to");
   auto whole = dyn_cast<RankedTensorType>(
       op->getAttrOfType<TypeAttr>("global").getValue());
-  if (!value) {
-    failed = true;
+  if (!value)
     return;
-  }
   if (!isa<spmd::SliceOp>(op)) {
     std::string call;
     llvm::raw_string_ostream(call)

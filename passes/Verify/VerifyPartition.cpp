@@ -50,8 +50,8 @@ struct VerifyPartitionPass
           std::make_unique<PlacementCheck>(module, grid, function, ranks);
       bool isGood = check->run();
       failedAny |= !isGood;
-      auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-      phases[phase ? phase.str() : ""].push_back(
+      std::optional<spmd::Phase> phase = spmd::phaseOf(function);
+      phases[phase ? stringifyEnum(*phase).str() : ""].push_back(
           {function, ranks, std::move(check), isGood});
     }
     for (auto &[name, functions] : phases)

@@ -11,6 +11,7 @@
 
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Verify/Passes.h"
 
@@ -125,6 +126,11 @@ private:
       return variable.emitError()
              << "contract of the plan phase: parameter '"
              << variable.getSymName() << "' has no dist.sync";
+    const dist::SyncDefinition &method = dist::definitionOf(sync.getMethod());
+    if (std::string why = method.whyIllegalIn(getOperation()); !why.empty())
+      return variable.emitError()
+             << "parameter '" << variable.getSymName() << "' cannot have "
+             << method.name() << ": " << why;
     for (StringAttr axis : sync.getAxes())
       if (failed(verifyAxis(variable, axis)))
         return failure();

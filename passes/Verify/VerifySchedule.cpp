@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Verify/Passes.h"
@@ -45,24 +46,10 @@ struct Call {
   spmd::CommunicateOp op;
   /// What all classes agree on: kind, reduction, axes and move.
   std::string what;
-  /// Whether it is with servers, and for which of a server's groups.
-  bool hasServers = false;
-  int64_t group = 0;
   int64_t elements = 0;
   /// Of a flat buffer whose parts have owners.
   Attribute parts;
 };
-
-/// Whether a launch is one of the two that a move needs beside its
-/// communication.
-bool isPack(spmd::LaunchOp launch) { return launch.getKernel() == "spmd.pack"; }
-bool isUnpack(spmd::LaunchOp launch) {
-  return launch.getKernel() == "spmd.unpack";
-}
-
-int64_t bytesOf(MemRefType type) {
-  return type.getNumElements() * ((type.getElementTypeBitWidth() + 7) / 8);
-}
 
 /// The checks of one function.
 class FunctionCheck {
@@ -78,9 +65,8 @@ public:
     walk();
     // What one run leaves under way meets the next run.
     auto waits = function.getOps<spmd::WaitOp>();
-    bool isLinked = llvm::any_of(waits, [](spmd::WaitOp wait) {
-      return wait->hasAttr(spmd::kPreviousAttr);
-    });
+    bool isLinked = llvm::any_of(
+        waits, [](spmd::WaitOp wait) { return wait.getPrevious(); });
     if (isLinked && !failedAny) {
       isSecond = true;
       finishRun();
@@ -138,12 +124,10 @@ private:
   }
 
   void checkBuffer(spmd::BufferOp buffer) {
-    auto type = cast<MemRefType>(buffer.getBuffer().getType());
-    int64_t begin = buffer.getOffset();
-    if (begin + bytesOf(type) > arenaBytes)
+    int64_t end = int64_t(buffer.getOffset()) + spmd::bufferBytes(buffer);
+    if (end > arenaBytes)
       refuse(buffer, "buffer '" + buffer.getName() + "' ends at byte " +
-                         Twine(begin + bytesOf(type)) + " of an arena of " +
-                         Twine(arenaBytes));
+                         Twine(end) + " of an arena of " + Twine(arenaBytes));
   }
 
   Access accessOf(Operation *op, Value value, bool writes, unsigned stream) {
@@ -152,7 +136,7 @@ private:
     access.op = op;
     if (buffer) {
       access.begin = buffer.getOffset();
-      access.end = access.begin + bytesOf(cast<MemRefType>(value.getType()));
+      access.end = access.begin + spmd::bufferBytes(value);
     }
     access.writes = writes;
     access.stream = stream;
@@ -203,7 +187,7 @@ private:
 
   void addWrite(Value value) {
     auto buffer = value.getDefiningOp<spmd::BufferOp>();
-    int64_t bytes = buffer ? bytesOf(cast<MemRefType>(value.getType())) : 0;
+    int64_t bytes = buffer ? spmd::bufferBytes(value) : 0;
     if (bytes == 0)
       return;
     int64_t begin = buffer.getOffset(), end = begin + bytes;
@@ -227,7 +211,7 @@ private:
   /// that shares its bytes was written since.
   void checkRead(Operation *op, Value value) {
     auto buffer = value.getDefiningOp<spmd::BufferOp>();
-    int64_t bytes = buffer ? bytesOf(cast<MemRefType>(value.getType())) : 0;
+    int64_t bytes = buffer ? spmd::bufferBytes(value) : 0;
     if (bytes == 0)
       return;
     int64_t begin = buffer.getOffset(), end = begin + bytes;
@@ -282,23 +266,21 @@ private:
   }
 
   /// Whether a value has no bytes; then there is nothing to follow.
-  static bool isEmpty(Value value) {
-    return bytesOf(cast<MemRefType>(value.getType())) == 0;
-  }
+  static bool isEmpty(Value value) { return spmd::bufferBytes(value) == 0; }
 
   void checkPack(spmd::LaunchOp launch) {
     if (launch.getInputs().size() != 1 || launch.getOutputs().size() != 1)
       return refuse(launch, "a pack has one operand and one staging buffer");
     auto staging = launch.getOutputs()[0].getDefiningOp<spmd::BufferOp>();
     if (staging && !isEmpty(staging.getBuffer()))
-      openMoves.push_back({launch, staging, launch.getParamsAttr(), false});
+      openMoves.push_back({launch, staging, launch.getReshardAttr(), false});
   }
 
   void checkSent(spmd::CommunicateOp communicate) {
-    if (!communicate.getMoveAttr() || isEmpty(communicate.getBuffer()))
+    if (!communicate.getReshardAttr() || isEmpty(communicate.getBuffer()))
       return;
     OpenMove *move = findMove(communicate.getBuffer());
-    if (!move || move->isSent || move->move != communicate.getMoveAttr())
+    if (!move || move->isSent || move->move != communicate.getReshardAttr())
       return refuse(communicate, "buffer '" +
                                      bufferName(communicate.getBuffer()) +
                                      "' was not packed for this move");
@@ -313,7 +295,7 @@ private:
     for (Operation *op = communicate->getNextNode(); op; op = op->getNextNode())
       if (llvm::is_contained(op->getOperands(), communicate.getBuffer())) {
         auto launch = dyn_cast<spmd::LaunchOp>(op);
-        return launch && isUnpack(launch);
+        return launch && launch.isUnpack();
       }
     return false;
   }
@@ -330,7 +312,7 @@ private:
     if (isEmpty(staging))
       return;
     OpenMove *move = findMove(staging);
-    if (!move || !move->isSent || move->move != launch.getParamsAttr())
+    if (!move || !move->isSent || move->move != launch.getReshardAttr())
       return refuse(launch, "buffer '" + bufferName(staging) +
                                 "' holds nothing that this move has received");
     close(move);
@@ -344,7 +326,7 @@ private:
   void checkLaunch(spmd::LaunchOp launch) {
     unsigned stream = index(launch.getStream());
     ++clocks[stream][stream];
-    if (isUnpack(launch))
+    if (launch.isUnpack())
       checkUnpack(launch);
     for (Value input : launch.getInputs()) {
       add(accessOf(launch, input, /*writes=*/false, stream));
@@ -355,11 +337,9 @@ private:
       add(accessOf(launch, output, /*writes=*/true, stream));
       addWrite(output);
     }
-    if (isPack(launch))
+    if (launch.isPack())
       checkPack(launch);
-    bool isElementwise =
-        launch.getKernel() == "nn.fused" || launch.getKernel() == "nn.sgd" ||
-        launch.getKernel() == "nn.adam" || launch.getKernel() == "copy";
+    bool isElementwise = nn::mayRunInPlace(launch.getKernel());
     // A kernel that works on windows or sums must not overwrite its operands.
     for (Value input : launch.getInputs())
       for (Value output : launch.getOutputs()) {
@@ -390,11 +370,9 @@ private:
         << communicate.getKind() << ' '
         << stringifyReduction(communicate.getReduction()) << ' '
         << communicate.getAxes() << ' ' << type.getElementType() << ' '
-        << communicate.getMoveAttr() << ' '
-        << communicate->getAttr(spmd::kAlgorithmAttr);
-    call.parts = communicate->getAttr(spmd::kPartsAttr);
-    call.hasServers = communicate->hasAttr(spmd::kServersAttr);
-    call.group = spmd::numberOf(communicate, spmd::kGroupAttr);
+        << communicate.getReshardAttr() << ' '
+        << communicate.getAlgorithmAttr();
+    call.parts = communicate.getPartsAttr();
     if (!isSecond)
       calls.push_back(std::move(call));
   }
@@ -419,7 +397,7 @@ public:
 
   void add(spmd::ClassOp classOp, func::FuncOp function,
            std::vector<Call> calls) {
-    (classOp->hasAttr(spmd::kServersAttr) ? servers : classes)
+    (classOp.getServers() ? servers : classes)
         .push_back({classOp, function, std::move(calls)});
   }
 
@@ -465,11 +443,11 @@ private:
     llvm::DenseMap<Attribute, Calls> expected;
     llvm::DenseMap<std::pair<Attribute, int64_t>, Calls> found;
     for (const Call &call : classes.front().calls)
-      if (spmd::CommunicateOp op = call.op; call.hasServers)
+      if (spmd::CommunicateOp op = call.op; op.getServers() > 0)
         expected[op.getAxes()].push_back(call.what);
     for (const Call &call : entry.calls) {
       spmd::CommunicateOp op = call.op;
-      found[{op.getAxes(), call.group}].push_back(call.what);
+      found[{op.getAxes(), op.getGroup()}].push_back(call.what);
     }
     bool isSame = llvm::all_of(expected, [&](const auto &each) {
       return found.contains({each.first, 0});
@@ -493,7 +471,7 @@ private:
       return entry.calls[i].elements == first.elements &&
              entry.calls[i].parts == first.parts;
     });
-    if (op.getMoveAttr() || isEqual)
+    if (op.getReshardAttr() || isEqual)
       return success();
     std::map<std::vector<int64_t>, std::pair<const Entry *, int64_t>> groups;
     for (const Entry &entry : classes) {
@@ -543,13 +521,9 @@ struct VerifySchedulePass
     ModuleOp module = getOperation();
     bool failedAny = false;
     auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-    std::map<std::string, CallComparison> callsOfPhase;
+    std::map<std::optional<spmd::Phase>, CallComparison> callsOfPhase;
     for (auto function : module.getOps<func::FuncOp>()) {
-      auto symbol =
-          function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-      auto classOp = symbol
-                         ? module.lookupSymbol<spmd::ClassOp>(symbol.getValue())
-                         : spmd::ClassOp();
+      spmd::ClassOp classOp = spmd::classOf(function);
       if (!classOp || !classOp.getArenaBytes()) {
         function.emitError("contract of the schedule phase: the function "
                            "belongs to no class with an arena");
@@ -558,8 +532,7 @@ struct VerifySchedulePass
       }
       FunctionCheck check(function, *classOp.getArenaBytes());
       failedAny |= failed(check.run());
-      auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-      callsOfPhase.try_emplace(phase ? phase.str() : "", grid)
+      callsOfPhase.try_emplace(spmd::phaseOf(function), grid)
           .first->second.add(classOp, function, check.getCalls());
     }
     for (const auto &[phase, comparison] : callsOfPhase)

@@ -19,7 +19,7 @@ module attributes {dist.grid = #dist.grid<row = 3>, nn.model = "borders", partit
   spmd.class @c0 ranks [0] {arena_bytes = 16384 : i64}
   spmd.class @c1 ranks [1] {arena_bytes = 16384 : i64}
   spmd.class @c2 ranks [2] {arena_bytes = 16384 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer temporary "x" at 0 : memref<1x1x10x8xf32>
     %w = spmd.buffer temporary "w" at 2048 : memref<1x1x3x3xf32>
     %y = spmd.buffer temporary "y" at 4096 : memref<1x1x9x8xf32>
@@ -36,7 +36,7 @@ module attributes {dist.grid = #dist.grid<row = 3>, nn.model = "borders", partit
     spmd.launch "nn.reduce" on compute(%y) -> (%loss) {axes = array<i64: 0, 1, 2, 3>, kind = #nn<kind sum>} : (memref<1x1x9x8xf32>) -> (memref<f32>) loc("loss")
     return
   }
-  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = "step"} {
+  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer temporary "x" at 0 : memref<1x1x10x8xf32>
     %w = spmd.buffer temporary "w" at 2048 : memref<1x1x3x3xf32>
     %y = spmd.buffer temporary "y" at 4096 : memref<1x1x9x8xf32>
@@ -49,7 +49,7 @@ module attributes {dist.grid = #dist.grid<row = 3>, nn.model = "borders", partit
     spmd.launch "nn.reduce" on compute(%y) -> (%loss) {axes = array<i64: 0, 1, 2, 3>, kind = #nn<kind sum>} : (memref<1x1x9x8xf32>) -> (memref<f32>) loc("loss")
     return
   }
-  func.func @step_c2() attributes {spmd.class = @c2, spmd.phase = "step"} {
+  func.func @step_c2() attributes {spmd.class = @c2, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer temporary "x" at 0 : memref<1x1x11x8xf32>
     %w = spmd.buffer temporary "w" at 2048 : memref<1x1x3x3xf32>
     %y = spmd.buffer temporary "y" at 4096 : memref<1x1x9x8xf32>

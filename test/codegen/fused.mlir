@@ -66,7 +66,7 @@ module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 2 : i64} {
   // CUDA-NEXT: const float b0 = b[i1];
   // CUDA: yNext4.at[k] = fusedAddElement(a4.at[k], b0);
   // CUDA: cuda::launch(fusedAddKernel, cuda::blocksFor(n0 * n1 * n2 / 4),
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer temporary "x" at 0 : memref<2x3x4x4xf32>
     %b = spmd.buffer temporary "b" at 8192 : memref<3x1x1xf32>
     %y = spmd.buffer temporary "y" at 16384 : memref<2x3x4x4xf32>

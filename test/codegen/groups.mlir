@@ -41,7 +41,7 @@ module attributes {dist.grid = #dist.grid<x = 2, data = 2>, nn.model = "two kind
   // CHECK-NEXT: return std::make_unique<TwoKindsTraining0>(rank);
   // CHECK-NEXT: case 1:
   // CHECK-NEXT: return std::make_unique<TwoKindsTraining1>(rank);
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<3x3xf32> {layout = #dist.layout<[[x, data], []]>} : memref<2x3xf32>
     %loss = spmd.buffer result "loss" at 64 of tensor<f32> {layout = #dist.layout<[]>} : memref<f32>
     spmd.launch "nn.fused" on compute(%x) -> (%x) : (memref<2x3xf32>) -> (memref<2x3xf32>) {
@@ -51,17 +51,17 @@ module attributes {dist.grid = #dist.grid<x = 2, data = 2>, nn.model = "two kind
     }
     spmd.launch "nn.dropout_mask" on compute() -> (%x) {ratio = 2.5e-01 : f64, stream = 7 : i64, global_shape = array<i64: 6, 3>, start = array<i64: 0, 0>, layout = #dist.layout<[[x, data], []]>} : () -> (memref<2x3xf32>) loc("drop")
     spmd.launch "nn.reduce" on compute(%x) -> (%loss) {axes = array<i64: 0, 1>, kind = #nn<kind sum>, scale = 5.0e-01 : f64} : (memref<2x3xf32>) -> (memref<f32>) loc("loss")
-    spmd.communicate "all_reduce" sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
+    spmd.communicate all_reduce sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
     return
   }
-  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = "step"} {
+  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<3x3xf32> {layout = #dist.layout<[[x, data], []]>} : memref<1x3xf32>
     %loss = spmd.buffer result "loss" at 64 of tensor<f32> {layout = #dist.layout<[]>} : memref<f32>
     spmd.launch "nn.reduce" on compute(%x) -> (%loss) {axes = array<i64: 0, 1>, kind = #nn<kind sum>, scale = 5.0e-01 : f64} : (memref<1x3xf32>) -> (memref<f32>) loc("loss")
-    spmd.communicate "all_reduce" sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
+    spmd.communicate all_reduce sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
     return
   }
-  func.func @step_c2() attributes {spmd.class = @c2, spmd.phase = "step"} {
+  func.func @step_c2() attributes {spmd.class = @c2, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<3x3xf32> {layout = #dist.layout<[[x, data], []]>} : memref<1x3xf32>
     %loss = spmd.buffer result "loss" at 64 of tensor<f32> {layout = #dist.layout<[]>} : memref<f32>
     spmd.launch "nn.fused" on compute(%x) -> (%x) : (memref<1x3xf32>) -> (memref<1x3xf32>) {
@@ -71,7 +71,7 @@ module attributes {dist.grid = #dist.grid<x = 2, data = 2>, nn.model = "two kind
     }
     spmd.launch "nn.dropout_mask" on compute() -> (%x) {ratio = 2.5e-01 : f64, stream = 7 : i64, global_shape = array<i64: 6, 3>, start = array<i64: 0, 0>, layout = #dist.layout<[[x, data], []]>} : () -> (memref<1x3xf32>) loc("drop")
     spmd.launch "nn.reduce" on compute(%x) -> (%loss) {axes = array<i64: 0, 1>, kind = #nn<kind sum>, scale = 2.5e-01 : f64} : (memref<1x3xf32>) -> (memref<f32>) loc("loss")
-    spmd.communicate "all_reduce" sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
+    spmd.communicate all_reduce sum %loss on comm over ["data", "x"] label "loss" : memref<f32>
     return
   }
 }

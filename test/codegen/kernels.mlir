@@ -9,7 +9,7 @@
 
 module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 2 : i64} {
   spmd.class @c0 ranks [0] {arena_bytes = 1048576 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %img = spmd.buffer temporary "img" at 0 : memref<2x4x9x9xf32>
     %half = spmd.buffer temporary "half" at 4096 : memref<2x4x5x5xf32>
     %w = spmd.buffer temporary "w" at 8192 : memref<6x2x3x3xf32>

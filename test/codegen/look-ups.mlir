@@ -14,7 +14,7 @@ module attributes {dist.grid = #dist.grid<data = 2, model = 2>, nn.model = "toke
   // CHECK-NEXT: kSplitModel8.range(rank.coordinate(1)).first}};
   // CHECK: ScatterAdd embedGrad{device, GatherSizes{1, 4, 3, 2, 8,
   // CHECK-NEXT: kSplitModel8.range(rank.coordinate(1)).first}};
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %t = spmd.buffer temporary "table" at 0 : memref<4x3xf32>
     %i = spmd.buffer input "tokens" at 64 of tensor<4xi64> {layout = #dist.layout<[[data]]>, limit = 8 : i64} : memref<2xi64>
     %y = spmd.buffer temporary "y" at 128 : memref<2x3xf32>

@@ -16,7 +16,7 @@ module attributes {dist.grid = #dist.grid<data = 1>, nn.model = "*/ \22); system
   nn.variable @"\E9\87\8D" constant : tensor<4xi1> = dense<true> : tensor<4xi1>
   // CHECK: // train.cpp - trains */ "); system("x"); //<0a>#error<5c>, printed by partita
   // CHECK: // semantics exact<0a>#error
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "gpu_0/data_0" at 0 of tensor<2x4xf32> {layout = #dist.layout<[[data], []]>} : memref<2x4xf32>
     %a = spmd.buffer variable "a-b" at 64 of tensor<4xf32> {layout = #dist.layout<[[]]>} : memref<4xf32>
     %b = spmd.buffer variable "a_b" at 128 of tensor<4xf32> {layout = #dist.layout<[[]]>} : memref<4xf32>

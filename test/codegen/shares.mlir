@@ -47,7 +47,7 @@
 // CHECK: p.overlapsSteps = true;
 module attributes {dist.grid = #dist.grid<data = 2>, partita.batch = 2 : i64} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 65536 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %w = spmd.buffer bucket "parameters of bucket 0" at 0 : memref<40xf32>
     %g = spmd.buffer bucket "gradients of bucket 0" at 512 : memref<40xf32>
     %m = spmd.buffer bucket "momentum of bucket 0" at 1024 : memref<40xf32>
@@ -58,16 +58,16 @@ module attributes {dist.grid = #dist.grid<data = 2>, partita.batch = 2 : i64} {
     spmd.launch "nn.reduce" on compute(%w) -> (%loss) {axes = array<i64: 0>, kind = #nn<kind sum>} : (memref<40xf32>) -> (memref<f32>)
     spmd.record 1 on compute
     spmd.wait 1 on comm
-    spmd.communicate "reduce_scatter" sum %g on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 16, 24>} : memref<40xf32>
-    spmd.launch "nn.sgd" on comm(%w, %g, %m) -> (%w, %m) {momentum = 9.0e-01 : f64} attributes {axes = ["data"], parts = array<i64: 16, 24>, section = "update"} : (memref<40xf32>, memref<40xf32>, memref<40xf32>) -> (memref<40xf32>, memref<40xf32>) loc("bucket 0: a, b")
-    spmd.communicate "all_gather" sum %w on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 24>} : memref<40xf32>
+    spmd.communicate reduce_scatter sum %g on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 16, 24>} : memref<40xf32>
+    spmd.launch "nn.sgd" on comm(%w, %g, %m) -> (%w, %m) {momentum = 9.0e-01 : f64} attributes {axes = ["data"], parts = array<i64: 16, 24>, section = #spmd.section<update>} : (memref<40xf32>, memref<40xf32>, memref<40xf32>) -> (memref<40xf32>, memref<40xf32>) loc("bucket 0: a, b")
+    spmd.communicate all_gather sum %w on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 24>} : memref<40xf32>
     spmd.record 0 on comm
     spmd.wait 2 on compute {previous}
     spmd.launch "nn.reduce" on compute(%v) -> (%loss) {axes = array<i64: 0>, kind = #nn<kind sum>} : (memref<40xf32>) -> (memref<f32>)
-    spmd.communicate "all_reduce" sum %h on comm over ["data"] label "bucket 1: c" {algorithm = "ring"} : memref<40xf32>
+    spmd.communicate all_reduce sum %h on comm over ["data"] label "bucket 1: c" {algorithm = #spmd.algorithm<ring>} : memref<40xf32>
     spmd.record 3 on compute
     spmd.wait 3 on comm
-    spmd.launch "nn.sgd" on comm(%v, %h) -> (%v) {} attributes {section = "update"} : (memref<40xf32>, memref<40xf32>) -> (memref<40xf32>) loc("bucket 1: c")
+    spmd.launch "nn.sgd" on comm(%v, %h) -> (%v) {} attributes {section = #spmd.section<update>} : (memref<40xf32>, memref<40xf32>) -> (memref<40xf32>) loc("bucket 1: c")
     spmd.record 2 on comm
     return
   }

@@ -25,7 +25,7 @@ module attributes {dist.grid = #dist.grid<data = 1>, nn.model = "weights", parti
   // CHECK: addVariable(p, Role::state, 0.0,
   // CHECK-NEXT: tensor(p, "zero"
   // CHECK-NOT: unused
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %0 = spmd.buffer variable "file/\E9\87\8D" at 0 of tensor<2x450002xf32> {layout = #dist.layout<[[], []]>} : memref<2x450002xf32>
     %1 = spmd.buffer variable "uniform" at 4000000 of tensor<10xf32> {layout = #dist.layout<[[]]>} : memref<10xf32>
     %2 = spmd.buffer variable "normal" at 4000064 of tensor<4001xf64> {layout = #dist.layout<[[]]>} : memref<4001xf64>

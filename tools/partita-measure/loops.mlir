@@ -12,7 +12,7 @@
 module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 1 : i64} {
   spmd.class @c0 ranks [0] {arena_bytes = 65536 : i64}
 
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %flat0 = spmd.buffer temporary "flat0" at 0 : !flat
     %flat1 = spmd.buffer temporary "flat1" at 256 : !flat
     %flat2 = spmd.buffer temporary "flat2" at 512 : !flat
@@ -198,16 +198,9 @@ module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 1 : i64} {
       spmd.yield %y : f32
     }
 
-    // Updates: what they change is an input and, in the same place, a result.
-    spmd.launch "nn.sgd" on compute(%flat0, %flat1) -> (%flat0) {}
+    // Stands for the updates of all optimizers.
+    spmd.launch "nn.update" on compute(%flat0, %flat1) -> (%flat0)
         : (!flat, !flat) -> (!flat)
-    spmd.launch "nn.sgd" on compute(%flat0, %flat1, %flat2) -> (%flat0, %flat2)
-        {momentum = 9.0e-01 : f64}
-        : (!flat, !flat, !flat) -> (!flat, !flat)
-    spmd.launch "nn.adam" on compute(%flat0, %flat1, %flat2, %flat3)
-        -> (%flat0, %flat2, %flat3) {}
-        : (!flat, !flat, !flat, !flat)
-        -> (!flat, !flat, !flat)
 
     // ---- A value for each channel of an image ----
 

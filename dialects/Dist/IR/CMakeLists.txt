@@ -11,6 +11,7 @@ partita_add_library(PartitaDist
   DistDialect.cpp
   Layout.cpp
   MachineAttributes.cpp
+  MicroSteps.cpp
   Partition.cpp
   Redistribution.cpp
   Servers.cpp

@@ -11,6 +11,7 @@
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "mlir/IR/Builders.h"
+#include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
@@ -178,6 +179,11 @@ LogicalResult GridAttr::verify(Verifier emitError, ArrayRef<StringAttr> axes,
       return emitError() << "grid axis '" << axis.getValue() << "' has size "
                          << size << ", expected a positive one";
   return success();
+}
+
+GridAttr partita::dist::gridOf(Operation *op) {
+  Operation *module = isa<ModuleOp>(op) ? op : op->getParentOfType<ModuleOp>();
+  return module ? module->getAttrOfType<GridAttr>(kGridAttr) : GridAttr();
 }
 
 int64_t GridAttr::getNumRanks() const {

@@ -59,6 +59,13 @@ constexpr llvm::StringLiteral kCalibrationsAttr = "dist.calibrations";
 /// operands travel as soon as they are ready, and the product is made last.
 constexpr llvm::StringLiteral kFactorsAttr = "dist.factors";
 
+/// Discardable attribute of the module: the samples of a micro-batch, an array
+/// of positive i64 with one size, or one for each shard of the batch.
+constexpr llvm::StringLiteral kMicroBatchAttr = "dist.micro_batch";
+
+/// The grid of the module that is or contains `op`; null if it has none.
+GridAttr gridOf(mlir::Operation *op);
+
 } // namespace partita::dist
 
 #endif // PARTITA_DIALECTS_DIST_IR_DISTDIALECT_H

@@ -187,6 +187,40 @@ def Dist_SyncAttr : Dist_Attr<"Sync", "sync"> {
                         "::partita::dist::Algorithm":$algorithm);
 }
 
+def Dist_MicroStepsAttr : Dist_Attr<"MicroSteps", "micro_steps"> {
+  let summary = "how the shards of the batch fall into micro-batches";
+  let description = [{
+    The module attribute `dist.micro_steps`. The batch is sharded over `axes`.
+    Shard i runs @accumulate `trips[i]` times on `sizes[i]` samples, then @step
+    on `last[i]` samples. `batchNorm`: statistics are taken per micro-batch.
+
+        #dist.micro_steps<axes = ["data"], sizes = [4, 4], trips = [3, 3],
+                          last = [2, 1]>
+
+    Constraints: (C1) one entry per shard in each list; (C2) entries lie in
+    [0, 2^24], and no last micro-batch is larger than the others; (C3) both
+    functions have samples.
+  }];
+  let parameters = (ins "::mlir::ArrayAttr":$axes,
+    "::mlir::DenseI64ArrayAttr":$sizes, "::mlir::DenseI64ArrayAttr":$trips,
+    "::mlir::DenseI64ArrayAttr":$last,
+    DefaultValuedParameter<"bool", "false">:$batchNorm);
+  let hasCustomAssemblyFormat = 0;
+  let assemblyFormat = "`<` struct(params) `>`";
+  let genVerifyDecl = 1;
+  let extraClassDeclaration = [{
+    static constexpr ::llvm::StringLiteral kKey = "dist.micro_steps";
+    /// Positions in the batch are exact in f32 up to here.
+    static constexpr int64_t kMostSamples = 1 << 24;
+    /// That of the module that is or holds `op`; null without accumulation.
+    static MicroStepsAttr of(::mlir::Operation *op);
+    /// Samples over all shards: of @step or of the other functions; of a step.
+    int64_t getSamples(bool ofStep) const;
+    int64_t getBatch() const;
+    int64_t getTripsOf(GridAttr grid, int64_t rank) const;
+  }];
+}
+
 def Dist_Sharing : I32EnumAttr<"Sharing", "who has a port of a link alone", [
     I32EnumAttrCase<"device", 0>, I32EnumAttrCase<"node", 1>]> {
   let cppNamespace = "::partita::dist";
@@ -257,14 +291,14 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
   let summary = "the cluster a program is planned for";
   let description = [{
     Groups of nodes and the links between devices, as a machine file describes
-    them (passes/Analysis/Cost/Machine.h), on the module as `dist.machine`.
+    them (dialects/Dist/Machine/Machine.h), on the module as `dist.machine`.
 
         dist.machine = #dist.machine<"home",
           groups = [#dist.devices<"cpu-core", nodes = 4, ...>],
           between = #dist.link<"ethernet-1", ...>>
 
     Measured times stand beside it, as the text of the calibration files
-    (passes/Analysis/Cost/Calibration.h):
+    (passes/Analysis/Calibration/Calibration.h):
 
         dist.calibrations = {"host.json" = dense_resource<...> : tensor<...xi8>}
 

@@ -412,6 +412,15 @@ static LogicalResult verifyMachine(Operation *op, Attribute attribute) {
 
 LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
                                                     NamedAttribute attribute) {
+  if (attribute.getName() == kMicroBatchAttr) {
+    auto sizes = dyn_cast<DenseI64ArrayAttr>(attribute.getValue());
+    if (!isa<ModuleOp>(op) || !sizes || sizes.empty() ||
+        *llvm::min_element(sizes.asArrayRef()) < 1)
+      return op->emitError()
+             << "'" << kMicroBatchAttr
+             << "' must be an array of positive i64 on the module; found "
+             << attribute.getValue();
+  }
   bool isMachine = attribute.getName() == kMachineAttr;
   if (!isMachine && attribute.getName() != kCalibrationsAttr)
     return success();

@@ -12,11 +12,6 @@
 #include "dialects/Dist/IR/Partition.h"
 #include <algorithm>
 
-int64_t partita::dist::partBegin(int64_t size, int64_t parts, int64_t part,
-                                 int64_t block) {
-  return partBounds(size, parts, part, block).first;
-}
-
 std::pair<int64_t, int64_t> partita::dist::partBounds(int64_t size,
                                                       int64_t parts,
                                                       int64_t part,

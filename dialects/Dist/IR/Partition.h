@@ -23,11 +23,8 @@
 
 namespace partita::dist {
 
-/// First element of part `part` of `parts` when whole blocks of `block`
-/// elements are dealt out; part == parts gives `size`. `block` divides `size`.
-int64_t partBegin(int64_t size, int64_t parts, int64_t part, int64_t block = 1);
-
-/// The half-open range of part `part`.
+/// The half-open range of part `part` of `parts` when whole blocks of `block`
+/// elements are dealt out. `block` divides `size`.
 std::pair<int64_t, int64_t> partBounds(int64_t size, int64_t parts,
                                        int64_t part, int64_t block = 1);
 

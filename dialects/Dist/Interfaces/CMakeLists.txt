@@ -1,2 +1,3 @@
-partita_add_library(PartitaLayouts Layouts.cpp ValueLayouts.cpp LINK PartitaNN
-                        PartitaDist DEPENDS PartitaNNIncGen PartitaDistIncGen)
+partita_add_library(PartitaLayouts Layouts.cpp SyncMethods.cpp ValueLayouts.cpp
+  LINK PartitaNN PartitaDist PartitaSPMD
+  DEPENDS PartitaNNIncGen PartitaDistIncGen PartitaSPMDIncGen)

@@ -12,7 +12,6 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "mlir/IR/Operation.h"
 #include "llvm/ADT/STLExtras.h"
-#include "llvm/ADT/StringSwitch.h"
 
 using namespace mlir;
 using namespace partita;
@@ -34,29 +33,11 @@ StringRef partita::dist::combinerName(nn::Combiner combiner) {
 
 namespace {
 
-StringRef combineName(Combine combine) {
-  switch (combine) {
-  case Combine::none:
-    return "";
-  case Combine::sum:
-    return "sum";
-  case Combine::max:
-    return "max";
-  case Combine::min:
-    return "min";
-  case Combine::prod:
-    return "prod";
-  }
-  llvm_unreachable("unknown combination");
-}
+/// In the order of Combine.
+constexpr StringRef kCombineNames[] = {"", "sum", "max", "min", "prod"};
 
 Combine combineOf(StringRef kind) {
-  return llvm::StringSwitch<Combine>(kind)
-      .Case("sum", Combine::sum)
-      .Case("max", Combine::max)
-      .Case("min", Combine::min)
-      .Case("prod", Combine::prod)
-      .Default(Combine::none);
+  return Combine(llvm::find(kCombineNames, kind) - kCombineNames);
 }
 
 std::vector<int> sortedAxes(GridAttr grid, ArrayRef<StringAttr> axes) {
@@ -336,9 +317,10 @@ LayoutAttr partita::dist::toAttr(MLIRContext *context, GridAttr grid,
     partial.push_back(grid.getAxes()[axis]);
   for (int axis : layout.varying)
     varying.push_back(grid.getAxes()[axis]);
-  return LayoutAttr::get(context, dims, blocks, ranges,
-                         StringAttr::get(context, combineName(layout.combine)),
-                         partial, varying);
+  return LayoutAttr::get(
+      context, dims, blocks, ranges,
+      StringAttr::get(context, kCombineNames[size_t(layout.combine)]), partial,
+      varying);
 }
 
 Sizes partita::dist::sizesOf(RankedTensorType type) {

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A sum over positions or a zero padding can be applied to each partial sum
-// before they are reduced. The plan decides where that is done.
+// A sum over positions or micro-steps, or a zero padding can be applied to each
+// partial sum before they are reduced. The plan decides where that is done.
 //
 //===----------------------------------------------------------------------===//
 
@@ -24,7 +24,7 @@ inline bool canWorkOnPartials(mlir::Operation *op) {
   if (auto reduce = llvm::dyn_cast<nn::ReduceOp>(op))
     return reduce.getKind() == nn::ReduceKind::sum && !reduce.getLocal();
   auto pad = llvm::dyn_cast<nn::PadOp>(op);
-  return pad && pad.getValue().isZero();
+  return pad ? pad.getValue().isZero() : llvm::isa<nn::AccumulateOp>(op);
 }
 
 inline bool worksOnPartials(mlir::Operation *op) {

@@ -5,6 +5,8 @@ mlir_tablegen(SPMDEnums.h.inc -gen-enum-decls)
 mlir_tablegen(SPMDEnums.cpp.inc -gen-enum-defs)
 mlir_tablegen(SPMDAttrs.h.inc -gen-attrdef-decls -attrdefs-dialect=spmd)
 mlir_tablegen(SPMDAttrs.cpp.inc -gen-attrdef-defs -attrdefs-dialect=spmd)
+mlir_tablegen(SPMDInterfaces.h.inc -gen-op-interface-decls)
+mlir_tablegen(SPMDInterfaces.cpp.inc -gen-op-interface-defs)
 mlir_tablegen(SPMDOps.h.inc -gen-op-decls)
 mlir_tablegen(SPMDOps.cpp.inc -gen-op-defs)
 add_public_tablegen_target(PartitaSPMDIncGen)
@@ -12,6 +14,7 @@ add_public_tablegen_target(PartitaSPMDIncGen)
 partita_add_library(PartitaSPMD
   LayerNames.cpp
   SPMDDialect.cpp
+  Upgrade.cpp
   Verifiers.cpp
   LINK PartitaDist
   DEPENDS PartitaSPMDIncGen PartitaDistIncGen)

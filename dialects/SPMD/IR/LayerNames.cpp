@@ -51,9 +51,18 @@ std::string layerName(CommunicateOp call) {
                                                                         : name;
 }
 
-StringRef sectionOf(LaunchOp launch) {
-  auto section = launch->getAttrOfType<StringAttr>("section");
-  return section ? section.getValue() : StringRef("forward");
+std::string locationName(Location loc) {
+  if (auto name = dyn_cast<NameLoc>(loc))
+    return name.getName().str();
+  if (auto fused = dyn_cast<FusedLoc>(loc)) {
+    // The consumer of a fused chain comes last and names it.
+    for (Location part : llvm::reverse(fused.getLocations()))
+      if (std::string name = locationName(part); !name.empty())
+        return name;
+  }
+  if (auto call = dyn_cast<CallSiteLoc>(loc))
+    return locationName(call.getCallee());
+  return "";
 }
 
 } // namespace partita::spmd

@@ -28,8 +28,8 @@ std::string layerName(mlir::Location loc);
 /// them in their label.
 std::string layerName(CommunicateOp call);
 
-/// What a launch is part of: "forward", "loss", "backward" or "update".
-llvm::StringRef sectionOf(LaunchOp launch);
+/// The name of the last node of a location, or "".
+std::string locationName(mlir::Location loc);
 
 } // namespace partita::spmd
 

@@ -14,6 +14,7 @@
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "mlir/Bytecode/BytecodeOpInterface.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/Builders.h"
 #include "mlir/IR/BuiltinTypes.h"
 #include "mlir/IR/Dialect.h"
@@ -29,15 +30,20 @@
 #define GET_ATTRDEF_CLASSES
 #include "dialects/SPMD/IR/SPMDAttrs.h.inc"
 
+#include "dialects/SPMD/IR/SPMDInterfaces.h.inc"
+
 #define GET_OP_CLASSES
 #include "dialects/SPMD/IR/SPMDOps.h.inc"
 
 namespace partita::spmd {
 
 /// Discardable attributes of a class's functions: the class (a symbol) and the
-/// phase ("step", "eval" or "predict").
+/// phase (a PhaseAttr).
 constexpr llvm::StringLiteral kClassAttr = "spmd.class";
 constexpr llvm::StringLiteral kPhaseAttr = "spmd.phase";
+/// Discardable attribute of a function of Phase::accumulate: how often it runs
+/// before the step, an i64.
+constexpr llvm::StringLiteral kTripsAttr = "spmd.trips";
 
 /// Discardable attribute of a local operation: the split it is a part of, for
 /// readers of the emitted program.
@@ -60,28 +66,13 @@ constexpr llvm::StringLiteral kWholeAttr = "spmd.whole";
 /// Operations that only prepare the value have the name alone.
 constexpr llvm::StringLiteral kStandsForAttr = "spmd.stands_for";
 
-/// Attributes of scheduled operations. `parts`: elements per rank of the
-/// communicator, in its order; of a flat buffer that a reduce_scatter or an
-/// all_gather works on in place, or of the flat buffers of a launch that works
-/// on its rank's part only, over `axes`. `algorithm`: how an all_reduce
-/// travels. `previous`: a wait for what the previous run of the function has
-/// recorded. `finite`: of a launch that is only asked whether its result is a
-/// finite number, and so may read what a reduce_scatter has left of values that
-/// others own now.
-constexpr llvm::StringLiteral kPartsAttr = "parts";
-constexpr llvm::StringLiteral kAxesAttr = "axes";
-constexpr llvm::StringLiteral kAlgorithmAttr = "algorithm";
-constexpr llvm::StringLiteral kPreviousAttr = "previous";
-constexpr llvm::StringLiteral kFiniteAttr = "finite";
+/// The class and the phase of a function, if it has them.
+ClassOp classOf(mlir::func::FuncOp function);
+std::optional<Phase> phaseOf(mlir::func::FuncOp function);
+void setPhase(mlir::func::FuncOp function, Phase phase);
 
-/// Attributes of what works with servers (see dialects/Dist/IR/Servers.h).
-/// `servers`: on a class, a unit: its ranks are servers, which stand behind
-/// those of the grid; on a communicate and a launch with `parts` the number of
-/// servers in the communicator, behind the ranks over the axes. `group`: which
-/// of the groups that a server serves it is for, from 0; on buffers of
-/// variables and gradients, too. Without it the first.
-constexpr llvm::StringLiteral kServersAttr = "servers";
-constexpr llvm::StringLiteral kGroupAttr = "group";
+/// The size of a value of static memref type.
+int64_t bufferBytes(mlir::Value buffer);
 
 /// The number in an attribute of `op`, 0 without it.
 inline int64_t numberOf(mlir::Operation *op, llvm::StringRef name) {
@@ -102,6 +93,9 @@ inline bool isCollective(mlir::Operation *op) {
 /// Every buffer begins at a multiple of this many bytes: a cache line, and
 /// the widest vector.
 constexpr int64_t kAlignment = 64;
+inline int64_t alignUp(int64_t bytes) {
+  return static_cast<int64_t>(llvm::alignTo(bytes, kAlignment));
+}
 
 } // namespace partita::spmd
 

@@ -38,32 +38,97 @@ def SPMD_Dialect : Dialect {
         comm:       wait 0 ── communicate ── record 1
   }];
   let useDefaultAttributePrinterParser = 1;
+  let hasOperationAttrVerify = 1;
   let dependentDialects = ["::partita::dist::DistDialect"];
 }
 
-def SPMD_Reduction : I32EnumAttr<"Reduction", "how ranks' values combine", [
-    I32EnumAttrCase<"sum", 0>, I32EnumAttrCase<"max", 1>,
-    I32EnumAttrCase<"min", 2>, I32EnumAttrCase<"prod", 3>]> {
+//===----------------------------------------------------------------------===//
+// Attributes
+//===----------------------------------------------------------------------===//
+
+class SPMD_Enum<string name, string summary, list<string> cases>
+    : I32EnumAttr<name, summary, !foreach(i, !range(cases),
+                                          I32EnumAttrCase<cases[i], i>)> {
   let cppNamespace = "::partita::spmd";
   let genSpecializedAttr = 0;
 }
+
+def SPMD_Reduction : SPMD_Enum<"Reduction", "how ranks' values combine",
+    ["sum", "max", "min", "prod"]>;
+def SPMD_Stream : SPMD_Enum<"Stream", "a queue of work in order",
+    ["compute", "comm"]>;
+def SPMD_Purpose : SPMD_Enum<"Purpose", "what a buffer holds",
+    ["input", "variable", "gradient", "bucket", "result", "temporary",
+     "accumulator"]>;
+def SPMD_Collective : SPMD_Enum<"Collective", "the kind of a collective",
+    ["all_reduce", "broadcast", "reduce_scatter", "all_gather", "all_to_all",
+     "halo_exchange", "exchange"]>;
+def SPMD_Section : SPMD_Enum<"Section", "a section of a training step",
+    ["forward", "loss", "backward", "update"]>;
+def SPMD_Phase : SPMD_Enum<"Phase", "what a function of a class does",
+    ["step", "eval", "predict", "accumulate"]>;
+
 def SPMD_ReductionAttr : EnumAttr<SPMD_Dialect, SPMD_Reduction, "reduction">;
-
-def SPMD_Stream : I32EnumAttr<"Stream", "a queue of work in order", [
-    I32EnumAttrCase<"compute", 0>, I32EnumAttrCase<"comm", 1>]> {
-  let cppNamespace = "::partita::spmd";
-  let genSpecializedAttr = 0;
-}
 def SPMD_StreamAttr : EnumAttr<SPMD_Dialect, SPMD_Stream, "stream">;
-
-def SPMD_Purpose : I32EnumAttr<"Purpose", "what a buffer holds", [
-    I32EnumAttrCase<"input", 0>, I32EnumAttrCase<"variable", 1>,
-    I32EnumAttrCase<"gradient", 2>, I32EnumAttrCase<"bucket", 3>,
-    I32EnumAttrCase<"result", 4>, I32EnumAttrCase<"temporary", 5>]> {
-  let cppNamespace = "::partita::spmd";
-  let genSpecializedAttr = 0;
-}
 def SPMD_PurposeAttr : EnumAttr<SPMD_Dialect, SPMD_Purpose, "purpose">;
+let assemblyFormat = "`<` $value `>`" in {
+  def SPMD_CollectiveAttr
+      : EnumAttr<SPMD_Dialect, SPMD_Collective, "collective">;
+  def SPMD_SectionAttr : EnumAttr<SPMD_Dialect, SPMD_Section, "section">;
+  def SPMD_PhaseAttr : EnumAttr<SPMD_Dialect, SPMD_Phase, "phase">;
+  def SPMD_AlgorithmAttr : AttrDef<SPMD_Dialect, "Algorithm"> {
+    let mnemonic = "algorithm";
+    let summary = "the algorithm of an all-reduce";
+    let parameters = (ins "::partita::dist::Algorithm":$value);
+    let returnType = "::partita::dist::Algorithm";
+    let convertFromStorage = "$_self.getValue()";
+  }
+}
+
+def SPMD_ReshardAttr : AttrDef<SPMD_Dialect, "Reshard"> {
+  let mnemonic = "reshard";
+  let summary = "a change of a tensor's layout";
+  let description = [{
+    The pack, the collective and the unpack of one reshard carry the same
+    attribute. A slice sends nothing, and has neither `kind` nor `axes`.
+
+        #spmd.reshard<from = <[[row]]>, to = <[[]]>, global = tensor<8xf32>,
+                      kind = all_gather, axes = ["row"]>
+
+    Constraints: (C1) both layouts have the rank of `global`; (C2) axes are
+    strings.
+  }];
+  let parameters = (ins "::partita::dist::LayoutAttr":$from,
+    "::partita::dist::LayoutAttr":$to, "::mlir::RankedTensorType":$global,
+    OptionalParameter<"std::optional<Collective>">:$kind,
+    OptionalParameter<"::mlir::ArrayAttr">:$axes);
+  let assemblyFormat = "`<` struct(params) `>`";
+  let genVerifyDecl = 1;
+}
+
+// An i64 that is 0 where it is left out.
+def SPMD_Count : DefaultValuedOptionalAttr<I64Attr, "0"> {
+  let returnType = "int64_t";
+  let convertFromStorage = "$_self.getInt()";
+}
+
+def SPMD_CommunicatorOp : OpInterface<"CommunicatorOp"> {
+  let cppNamespace = "::partita::spmd";
+  let description = [{
+    A scheduled operation that may involve a communicator: the ranks over
+    `axes`, followed by `servers` server ranks.
+  }];
+  let methods = [
+    InterfaceMethod<"The grid axes, or null.",
+                    "::mlir::ArrayAttr", "getAxesAttr">,
+    InterfaceMethod<"The elements that each member owns, or null.",
+                    "::mlir::DenseI64ArrayAttr", "getPartsAttr">,
+    InterfaceMethod<"The number of servers.", "int64_t", "getServers">,
+    InterfaceMethod<"Which of its groups a server works for, from 0.",
+                    "int64_t", "getGroup">,
+    InterfaceMethod<"The reshard that this is a step of, or null.",
+                    "::partita::spmd::ReshardAttr", "getReshardAttr">];
+}
 
 class SPMD_Op<string mnemonic, list<Trait> traits = []>
     : Op<SPMD_Dialect, mnemonic, traits>;
@@ -91,7 +156,13 @@ def SPMD_ClassOp : SPMD_Op<"class", [Symbol]> {
   }];
   let arguments = (ins SymbolNameAttr:$sym_name, DenseI64ArrayAttr:$ranks,
                        OptionalAttr<I64Attr>:$arena_bytes,
-                       OptionalAttr<I64Attr>:$persistent_bytes);
+                       OptionalAttr<I64Attr>:$persistent_bytes,
+                       UnitAttr:$servers);
+  let extraClassDeclaration = [{
+    /// The functions of this class; that of one phase, or null.
+    ::llvm::SmallVector<::mlir::func::FuncOp> getFunctions();
+    ::mlir::func::FuncOp getFunction(Phase phase);
+  }];
   let assemblyFormat = "$sym_name `ranks` $ranks attr-dict";
   let hasVerifier = 1;
 }
@@ -232,16 +303,21 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
             {layout = #dist.layout<[[data], []]>} : memref<16x784xf32>
 
     On servers a variable is the part of the workers of a `group`, and `axes`
-    are those over which they share it.
+    are those over which they share it. An input may be a `label`; its values
+    lie below a positive `limit`, or are the `ignore_index`.
 
     Constraints: (C1) the offset is a multiple of 64 and not negative;
     (C2) the type is a static memref with identity layout; (C3) inputs,
     variables and results have `global` and `layout`.
   }];
   let arguments = (ins SPMD_PurposeAttr:$purpose, StrAttr:$name,
-    I64Attr:$offset, OptionalAttr<TypeAttr>:$global,
-    OptionalAttr<AnyAttr>:$layout);
+    I64Attr:$offset, OptionalAttr<TypeAttrOf<AnyRankedTensor>>:$global,
+    OptionalAttr<SPMD_Layout>:$layout, OptionalAttr<StrArrayAttr>:$axes,
+    SPMD_Count:$group, UnitAttr:$label, SPMD_Count:$limit,
+    OptionalAttr<I64Attr>:$ignore_index);
   let results = (outs AnyMemRef:$buffer);
+  let builders = [OpBuilder<(ins "::mlir::Type":$type, "Purpose":$purpose,
+    "::llvm::StringRef":$name, "int64_t":$offset)>];
   let assemblyFormat = [{
     $purpose $name `at` $offset (`of` $global^)? attr-dict
     `:` type($buffer)
@@ -250,7 +326,7 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
 }
 
 def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
-                                       NoTerminator]> {
+                                       NoTerminator, SPMD_CommunicatorOp]> {
   let summary = "one kernel on a stream";
   let description = [{
     `kernel` is the nn operation's name (or "copy"); `params` are that
@@ -266,6 +342,10 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     stream runs such updates between the calls that bring gradients and take
     parameters.
 
+    The kernels "spmd.pack", "spmd.unpack" and "spmd.slice" have a `reshard`.
+    A `finite` launch is only asked whether its result is a finite number, so it
+    may read what a reduce_scatter has left of the shards of other ranks.
+
     Constraints: (C1) the kernel's name is not empty; (C2) there is at least
     one output; (C3) `parts` has an entry for each rank of the communicator over
     `axes`, and for each of its `servers`, which add up to the elements of each
@@ -273,39 +353,50 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
   }];
   let arguments = (ins StrAttr:$kernel, SPMD_StreamAttr:$stream,
     Variadic<AnyMemRef>:$inputs, Variadic<AnyMemRef>:$outputs,
-    OptionalAttr<DictionaryAttr>:$params);
+    OptionalAttr<DictionaryAttr>:$params,
+    DefaultValuedOptionalAttr<SPMD_SectionAttr, "Section::forward">:$section,
+    OptionalAttr<SPMD_ReshardAttr>:$reshard, OptionalAttr<StrArrayAttr>:$axes,
+    OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
+    SPMD_Count:$group, UnitAttr:$finite);
+  let builders = [OpBuilder<(ins "::llvm::StringRef":$kernel, "Stream":$stream,
+    "::mlir::ValueRange":$inputs, "::mlir::ValueRange":$outputs)>];
+  let extraClassDeclaration = [{
+    static constexpr ::llvm::StringLiteral kPack = "spmd.pack",
+        kUnpack = "spmd.unpack", kSlice = "spmd.slice";
+    bool isPack() { return getKernel() == kPack; }
+    bool isUnpack() { return getKernel() == kUnpack; }
+    bool isSlice() { return getKernel() == kSlice; }
+  }];
   let regions = (region AnyRegion:$body);
   let assemblyFormat = [{
     $kernel `on` $stream `(` $inputs `)` `->` `(` $outputs `)`
-    ($params^)? attr-dict-with-keyword
+    `` custom<LaunchAttributes>(ref($kernel), attr-dict)
     `:` functional-type($inputs, $outputs) ($body^)?
   }];
   let hasVerifier = 1;
 }
 
-def SPMD_CommunicateOp : SPMD_Op<"communicate", []> {
+def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
   let summary = "a collective in place on a buffer";
   let description = [{
     Every rank of the communicator over `axes` issues the same communications
     in the same order. `label` says what is sent and why now.
 
-        spmd.communicate "all_reduce" sum %b on comm over ["data"]
+        spmd.communicate all_reduce sum %b on comm over ["data"]
             label "bucket 0: fc3.weight" : memref<850xf32>
 
     The buffer of a move is its staging buffer, which launches of "spmd.pack"
-    fill and "spmd.unpack" empty. These three carry the same `move`: what is
-    moved between which layouts.
+    fill and "spmd.unpack" empty. These three carry the same `reshard`.
 
-        spmd.communicate "halo_exchange" sum %s on comm over ["row"]
-            label "conv1 reads x" {move = {from = #dist.layout<...>,
-            to = #dist.layout<...>, global = tensor<8x16x32x32xf32>}}
+        spmd.communicate halo_exchange sum %s on comm over ["row"]
+            label "conv1 reads x" {reshard = #spmd.reshard<...>}
             : memref<1024xf32>
 
     With `parts` a reduce_scatter leaves each rank the sum of its part of a flat
     buffer, and an all_gather takes each rank's part to all: gradients go to
     the ranks that own shares of the parameters, and parameters come back.
 
-        spmd.communicate "reduce_scatter" sum %b on comm over ["data"]
+        spmd.communicate reduce_scatter sum %b on comm over ["data"]
             label "push bucket 0: fc3.weight" {parts = array<i64: 432, 418>}
             : memref<850xf32>
 
@@ -314,32 +405,39 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", []> {
     empty. A server that serves several groups says by `group` for which one it
     is.
 
-        spmd.communicate "reduce_scatter" sum %b on comm over ["data"]
+        spmd.communicate reduce_scatter sum %b on comm over ["data"]
             label "push bucket 0: fc3.weight"
             {parts = array<i64: 0, 0, 850>, servers = 1} : memref<850xf32>
 
     A broadcast takes what the first rank of the communicator has to all others.
     With `servers` it tells these what all ranks over the axes know.
 
-        spmd.communicate "broadcast" sum %b on comm over ["data"]
+        spmd.communicate broadcast sum %b on comm over ["data"]
             label "tell servers by how much to unscale" {servers = 1}
             : memref<f32>
 
     Constraints: (C1) the kind is all_reduce, broadcast, reduce_scatter,
     all_gather, all_to_all, halo_exchange or exchange; (C2) at least one axis,
     each one of the module's grid, none twice; (C3) all kinds but all_reduce and
-    broadcast have a `move` with `from`, `to` and `global`, or `parts`; (C4)
+    broadcast have a `reshard` or `parts`; (C4)
     only an all_reduce has an `algorithm`: direct, ring, tree or hierarchical;
     (C5) `parts` has an entry for each rank of the communicator, which add up to
     the buffer's elements; (C6) `servers` is positive and stands at a broadcast
     or beside `parts`, which are 0 for all ranks but the servers.
   }];
-  let arguments = (ins StrAttr:$kind, SPMD_ReductionAttr:$reduction,
+  let arguments = (ins SPMD_CollectiveAttr:$kind, SPMD_ReductionAttr:$reduction,
     AnyMemRef:$buffer, SPMD_StreamAttr:$stream, StrArrayAttr:$axes,
-    StrAttr:$label, OptionalAttr<DictionaryAttr>:$move);
+    StrAttr:$label, OptionalAttr<SPMD_ReshardAttr>:$reshard,
+    OptionalAttr<SPMD_AlgorithmAttr>:$algorithm,
+    OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
+    SPMD_Count:$group);
+  let builders = [OpBuilder<(ins "Collective":$kind, "Reduction":$reduction,
+    "::mlir::Value":$buffer, "Stream":$stream, "::mlir::ArrayAttr":$axes,
+    "const ::llvm::Twine &":$label)>];
   let assemblyFormat = [{
-    $kind $reduction $buffer `on` $stream `over` $axes `label` $label
-    attr-dict `:` type($buffer)
+    custom<Collective>($kind) `` $reduction $buffer `on` $stream `over` $axes
+    `label` $label `` custom<CommunicateAttributes>(attr-dict)
+    `:` type($buffer)
   }];
   let hasVerifier = 1;
 }
@@ -366,7 +464,8 @@ def SPMD_WaitOp : SPMD_Op<"wait", []> {
     Constraints: (C1) the event was recorded earlier in the function; (C2) with
     `previous` it is recorded later.
   }];
-  let arguments = (ins I64Attr:$event, SPMD_StreamAttr:$stream);
+  let arguments = (ins I64Attr:$event, SPMD_StreamAttr:$stream,
+                       UnitAttr:$previous);
   let assemblyFormat = "$event `on` $stream attr-dict";
   let hasVerifier = 1;
 }

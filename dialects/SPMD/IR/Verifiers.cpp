@@ -25,9 +25,7 @@ namespace {
 LogicalResult verifyAxes(Operation *op, ArrayAttr axes) {
   if (axes.empty())
     return op->emitOpError("needs at least one axis");
-  auto module = op->getParentOfType<ModuleOp>();
-  auto grid = module ? module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)
-                     : dist::GridAttr();
+  dist::GridAttr grid = dist::gridOf(op);
   llvm::StringSet<> seen;
   for (auto axis : axes.getAsRange<StringAttr>()) {
     if (!seen.insert(axis.getValue()).second)
@@ -50,19 +48,13 @@ bool isRecordedBefore(Operation *op, int64_t event) {
   return false;
 }
 
-bool isBroadcast(Operation *op) {
-  auto communicate = dyn_cast<CommunicateOp>(op);
-  return communicate && communicate.getKind() == "broadcast";
-}
-
 /// The number of servers beside `parts`; none is no attribute. A broadcast has
 /// no parts.
-LogicalResult verifyServers(Operation *op) {
-  Attribute servers = op->getAttr(kServersAttr);
-  if (!servers && !op->hasAttr(kGroupAttr))
+template <typename OpT> LogicalResult verifyServers(OpT op, bool needsParts) {
+  if (!op.getServersAttr() && !op.getGroupAttr())
     return success();
-  if (numberOf(op, kServersAttr) < 1 || numberOf(op, kGroupAttr) < 0 ||
-      !(op->hasAttr(kPartsAttr) || isBroadcast(op)))
+  if (op.getServers() < 1 || op.getGroup() < 0 ||
+      (needsParts && !op.getParts()))
     return op->emitOpError() << "'servers' must be a positive number beside "
                                 "'parts', and 'group' one beside both";
   return success();
@@ -70,10 +62,8 @@ LogicalResult verifyServers(Operation *op) {
 
 /// Shares of flat buffers: one for each rank of the communicator over `axes`,
 /// and for each of its servers, which together are each of `buffers`.
-LogicalResult verifyParts(Operation *op, DenseI64ArrayAttr parts,
-                          ArrayAttr axes, ValueRange buffers) {
-  if (!parts)
-    return op->emitOpError() << "'parts' must be an array of i64";
+LogicalResult verifyParts(CommunicatorOp op, ValueRange buffers) {
+  DenseI64ArrayAttr parts = op.getPartsAttr();
   int64_t total = 0, ranks = 1;
   for (int64_t part : parts.asArrayRef()) {
     if (part < 0)
@@ -87,14 +77,12 @@ LogicalResult verifyParts(Operation *op, DenseI64ArrayAttr parts,
              << "parts have " << total << " elements in all, the buffer has "
              << elements;
   }
-  auto module = op->getParentOfType<ModuleOp>();
-  auto grid = module ? module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)
-                     : dist::GridAttr();
+  dist::GridAttr grid = dist::gridOf(op);
   if (!grid)
     return success();
-  for (auto axis : axes.getAsRange<StringAttr>())
+  for (auto axis : op.getAxesAttr().getAsRange<StringAttr>())
     ranks *= grid.getAxisSize(axis.getValue());
-  int64_t servers = numberOf(op, kServersAttr);
+  int64_t servers = op.getServers();
   for (int64_t worker = 0; servers > 0 && worker < ranks; ++worker)
     if (worker < parts.size() && parts[worker] != 0)
       return op->emitOpError()
@@ -108,6 +96,38 @@ LogicalResult verifyParts(Operation *op, DenseI64ArrayAttr parts,
 }
 
 } // namespace
+
+LogicalResult SPMDDialect::verifyOperationAttribute(Operation *op,
+                                                    NamedAttribute attribute) {
+  auto function = dyn_cast<func::FuncOp>(op);
+  if (attribute.getName() == kPhaseAttr && !(function && phaseOf(function)))
+    return op->emitError() << "'" << kPhaseAttr
+                           << "' must be a #spmd.phase on a function; found "
+                           << attribute.getValue();
+  if (attribute.getName() != kTripsAttr)
+    return success();
+  auto trips = dyn_cast<IntegerAttr>(attribute.getValue());
+  if (trips && trips.getType().isSignlessInteger(64) && trips.getInt() >= 0)
+    return success();
+  return op->emitError() << "'" << kTripsAttr
+                         << "' must be an i64 that is not negative; found "
+                         << attribute.getValue();
+}
+
+LogicalResult ReshardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
+                                  dist::LayoutAttr from, dist::LayoutAttr to,
+                                  RankedTensorType global,
+                                  std::optional<Collective>, ArrayAttr axes) {
+  // C1
+  size_t rank = global.getRank();
+  if (from.getDims().size() != rank || to.getDims().size() != rank)
+    return emitError() << "layouts " << from << " and " << to
+                       << " do not belong to " << global;
+  // C2
+  if (axes && !llvm::all_of(axes, llvm::IsaPred<StringAttr>))
+    return emitError() << "axes are strings, found " << axes;
+  return success();
+}
 
 LogicalResult ClassOp::verify() {
   // C1
@@ -125,10 +145,8 @@ LogicalResult ClassOp::verify() {
                          << " bytes does not lie inside the arena of " << arena
                          << " bytes";
   // C3
-  auto module = (*this)->getParentOfType<ModuleOp>();
-  auto grid = module ? module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)
-                     : dist::GridAttr();
-  if (grid && (*this)->hasAttr(kServersAttr))
+  dist::GridAttr grid = dist::gridOf(*this);
+  if (grid && getServers())
     for (int64_t rank : getRanks())
       if (rank < grid.getNumRanks())
         return emitOpError()
@@ -297,9 +315,7 @@ LogicalResult BufferOp::verify() {
   Purpose purpose = getPurpose();
   bool isPart = purpose == Purpose::input || purpose == Purpose::variable ||
                 purpose == Purpose::result;
-  auto layout =
-      dyn_cast_or_null<dist::LayoutAttr>(getLayout().value_or(Attribute()));
-  if (isPart && (!getGlobal() || !layout))
+  if (isPart && (!getGlobal() || !getLayout()))
     return emitOpError() << "purpose " << stringifyPurpose(purpose)
                          << " needs `of` the whole tensor and a layout";
   return success();
@@ -313,10 +329,10 @@ LogicalResult LaunchOp::verify() {
   if (getOutputs().empty())
     return emitOpError("needs at least one output");
   // C3
-  if (failed(verifyServers(*this)))
+  if (failed(verifyServers(*this, /*needsParts=*/true)))
     return failure();
-  Attribute parts = (*this)->getAttr(kPartsAttr);
-  auto axes = (*this)->getAttrOfType<ArrayAttr>(kAxesAttr);
+  Attribute parts = getPartsAttr();
+  ArrayAttr axes = getAxesAttr();
   if (!parts && !axes)
     return success();
   if (!parts || !axes)
@@ -328,53 +344,37 @@ LogicalResult LaunchOp::verify() {
       llvm::to_vector(llvm::make_filter_range(getOperands(), [](Value operand) {
         return cast<MemRefType>(operand.getType()).getRank() > 0;
       }));
-  return verifyParts(*this, dyn_cast<DenseI64ArrayAttr>(parts), axes, buffers);
+  return verifyParts(*this, buffers);
 }
 
 LogicalResult CommunicateOp::verify() {
-  // C1
-  static constexpr StringRef kinds[] = {
-      "all_reduce", "broadcast",     "reduce_scatter", "all_gather",
-      "all_to_all", "halo_exchange", "exchange"};
-  if (!llvm::is_contained(kinds, getKind()))
-    return emitOpError() << "kind must be "
-                         << llvm::join(ArrayRef<StringRef>(kinds), ", ")
-                         << "; found '" << getKind() << "'";
-  if (failed(verifyAxes(*this, getAxes()))) // C2
-    return failure();
-  if (failed(verifyServers(*this))) // C6
+  Collective kind = getKind();
+  if (failed(verifyAxes(*this, getAxes())) ||                      // C2
+      failed(verifyServers(*this, kind != Collective::broadcast))) // C6
     return failure();
   // C4
-  if (Attribute algorithm = (*this)->getAttr(kAlgorithmAttr)) {
-    if (getKind() != "all_reduce")
-      return emitOpError() << "only an all_reduce has an algorithm; found "
-                           << algorithm << " of kind '" << getKind() << "'";
-    auto name = dyn_cast<StringAttr>(algorithm);
-    std::optional<dist::Algorithm> named =
-        name ? dist::symbolizeAlgorithm(name.getValue()) : std::nullopt;
-    // Without the attribute the channel decides.
-    if (!named || *named == dist::Algorithm::automatic)
-      return emitOpError() << "algorithm must be direct, ring, tree or "
-                              "hierarchical; found "
-                           << algorithm;
-  }
+  if (getAlgorithm() && kind != Collective::all_reduce)
+    return emitOpError() << "only an all_reduce has an algorithm; found "
+                         << getAlgorithmAttr() << " of kind '"
+                         << stringifyEnum(kind) << "'";
+  // Without the attribute the communication backend decides.
+  if (getAlgorithm() == dist::Algorithm::automatic)
+    return emitOpError(
+               "algorithm must be direct, ring, tree or hierarchical; found ")
+           << getAlgorithmAttr();
   // C5
-  if (Attribute parts = (*this)->getAttr(kPartsAttr)) {
-    if (getMoveAttr() ||
-        (getKind() != "reduce_scatter" && getKind() != "all_gather"))
+  if (getParts()) {
+    if (getReshard() ||
+        (kind != Collective::reduce_scatter && kind != Collective::all_gather))
       return emitOpError("only a reduce_scatter or an all_gather of a flat "
                          "buffer has 'parts'");
-    return verifyParts(*this, dyn_cast<DenseI64ArrayAttr>(parts), getAxes(),
-                       getBuffer());
+    return verifyParts(*this, getBuffer());
   }
   // C3
-  DictionaryAttr move = getMoveAttr();
-  if (getKind() != "all_reduce" && !isBroadcast(*this) &&
-      (!move || !isa_and_nonnull<dist::LayoutAttr>(move.get("from")) ||
-       !isa_and_nonnull<dist::LayoutAttr>(move.get("to")) ||
-       !isa_and_nonnull<TypeAttr>(move.get("global"))))
-    return emitOpError() << "kind '" << getKind()
-                         << "' needs a move with from, to and global";
+  if (kind != Collective::all_reduce && kind != Collective::broadcast &&
+      !getReshard())
+    return emitOpError() << "kind '" << stringifyEnum(kind)
+                         << "' needs a reshard";
   return success();
 }
 
@@ -392,7 +392,7 @@ LogicalResult RecordOp::verify() {
 LogicalResult WaitOp::verify() {
   int64_t event = getEvent();
   // C2
-  if ((*this)->hasAttr(kPreviousAttr)) {
+  if (getPrevious()) {
     for (Operation *after = (*this)->getNextNode(); after;
          after = after->getNextNode())
       if (auto record = dyn_cast<RecordOp>(after);

@@ -294,7 +294,7 @@ private:
     for (SimAction &action : llvm::reverse(actions)) {
       if (action.kind == SimAction::Kind::launch)
         break;
-      if (action.layer.empty())
+      if (action.layer.empty() && action.index < 0)
         action.layer = "(runtime)";
     }
   }

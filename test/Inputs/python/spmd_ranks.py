@@ -271,7 +271,7 @@ def parse_attribute(text):
         return tuple(int(v) for v in match[1].split(",")) if match[1] else ()
     if match := re.fullmatch(r"(\S+) : (\w+)", text):
         return number(match[1], match[2].startswith("f"))
-    if match := re.fullmatch(r"#\w+<\w+ (\w+)>", text):
+    if match := re.fullmatch(r"#[\w.]+<(?:\w+ )?(\w+)>", text):
         return match[1]
     if text.startswith("["):
         return tuple(part.strip('"') for part in split_top(text[1:-1]))

@@ -23,7 +23,7 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       = dense<0.0> : tensor<128x784xf32>
   nn.variable @fc1.bias.momentum optimizer : tensor<128xf32>
       = dense<0.0> : tensor<128xf32>
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<22x784xf32>
     %y = spmd.buffer input "labels" at 1290304 of tensor<64xi64> {label, layout = #dist.layout<[[data]]>, limit = 10 : i64} : memref<22xi64>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
@@ -50,9 +50,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %l = spmd.buffer temporary "loss" at 1303872 : memref<22xf32>
     %dfc2 = spmd.buffer temporary "loss.grad" at 1304000 : memref<22x10xf32>
     %dfc1 = spmd.buffer temporary "/fc1/Gemm.grad" at 1304896 : memref<22x128xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x784xf32>, memref<128x784xf32>) -> (memref<22x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<128xf32>) -> (memref<22x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -60,37 +60,37 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<10x128xf32>) -> (memref<22x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x10xf32>, memref<10xf32>) -> (memref<22x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
       spmd.yield %2 : f32
     } loc("/fc2/Gemm")
-    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%l) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "loss"}
+    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%l) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<loss>}
         : (memref<22x10xf32>, memref<22xi64>) -> (memref<22xf32>) loc("loss")
-    spmd.launch "nn.reduce" on compute(%l) -> (%loss) {kind = #nn<kind sum>, axes = array<i64: 0>, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = "loss"}
+    spmd.launch "nn.reduce" on compute(%l) -> (%loss) {kind = #nn<kind sum>, axes = array<i64: 0>, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<loss>}
         : (memref<22xf32>) -> (memref<f32>) loc("loss")
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %loss on comm over ["data"]
+    spmd.communicate all_reduce sum %loss on comm over ["data"]
         label "loss" : memref<f32>
     spmd.record 1 on comm
-    spmd.launch "nn.cross_entropy_grad" on compute(%fc2, %y) -> (%dfc2) {axis = 1 : i64, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.cross_entropy_grad" on compute(%fc2, %y) -> (%dfc2) {axis = 1 : i64, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x10xf32>, memref<22xi64>) -> (memref<22x10xf32>) loc("loss")
-    spmd.launch "nn.reduce" on compute(%dfc2) -> (%g1) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.reduce" on compute(%dfc2) -> (%g1) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x10xf32>) -> (memref<10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.matmul" on compute(%dfc2, %fc1) -> (%g0) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc2, %fc1) -> (%g0) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x10xf32>, memref<22x128xf32>) -> (memref<10x128xf32>) loc("/fc2/Gemm")
     spmd.record 2 on compute
     spmd.wait 2 on comm
-    spmd.communicate "all_reduce" sum %gb0 on comm over ["data"]
+    spmd.communicate all_reduce sum %gb0 on comm over ["data"]
         label "bucket 0: fc2.weight, fc2.bias" : memref<1290xf32>
     spmd.record 3 on comm
-    spmd.launch "nn.matmul" on compute(%dfc2, %p0) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc2, %p0) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x10xf32>, memref<10x128xf32>) -> (memref<22x128xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%dfc1, %fc1) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.fused" on compute(%dfc1, %fc1) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x128xf32>, memref<22x128xf32>) -> (memref<22x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.constant 0.0 : f32
@@ -98,25 +98,25 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.select %3, %0, %2 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.reduce" on compute(%dfc1) -> (%g3) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.reduce" on compute(%dfc1) -> (%g3) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x128xf32>) -> (memref<128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.matmul" on compute(%dfc1, %x) -> (%g2) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc1, %x) -> (%g2) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<22x128xf32>, memref<22x784xf32>) -> (memref<128x784xf32>) loc("/fc1/Gemm")
     spmd.record 4 on compute
     spmd.wait 4 on comm
-    spmd.communicate "all_reduce" sum %gb1 on comm over ["data"]
+    spmd.communicate all_reduce sum %gb1 on comm over ["data"]
         label "bucket 1: fc1.weight, fc1.bias" : memref<100480xf32>
     spmd.record 5 on comm
     spmd.wait 3 on compute
-    spmd.launch "nn.sgd" on compute(%wb0, %gb0, %mb0) -> (%wb0, %mb0) {momentum = 9.000000e-01 : f64} attributes {section = "update"}
+    spmd.launch "nn.sgd" on compute(%wb0, %gb0, %mb0) -> (%wb0, %mb0) {momentum = 9.000000e-01 : f64} attributes {section = #spmd.section<update>}
         : (memref<1290xf32>, memref<1290xf32>, memref<1290xf32>) -> (memref<1290xf32>, memref<1290xf32>) loc("bucket 0: fc2.weight, fc2.bias")
     spmd.wait 5 on compute
-    spmd.launch "nn.sgd" on compute(%wb1, %gb1, %mb1) -> (%wb1, %mb1) {momentum = 9.000000e-01 : f64} attributes {section = "update"}
+    spmd.launch "nn.sgd" on compute(%wb1, %gb1, %mb1) -> (%wb1, %mb1) {momentum = 9.000000e-01 : f64} attributes {section = #spmd.section<update>}
         : (memref<100480xf32>, memref<100480xf32>, memref<100480xf32>) -> (memref<100480xf32>, memref<100480xf32>) loc("bucket 1: fc1.weight, fc1.bias")
     spmd.wait 1 on compute
     return
   }
-  func.func @eval_c0() attributes {spmd.class = @c0, spmd.phase = "eval"} {
+  func.func @eval_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<eval>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<22x784xf32>
     %y = spmd.buffer input "labels" at 1290304 of tensor<64xi64> {label, layout = #dist.layout<[[data]]>, limit = 10 : i64} : memref<22xi64>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
@@ -127,9 +127,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %hits = spmd.buffer result "hits" at 1290688 of tensor<64xf32> {layout = #dist.layout<[[data]]>} : memref<22xf32>
     %fc1 = spmd.buffer temporary "/fc1/Gemm" at 1291712 : memref<22x128xf32>
     %fc2 = spmd.buffer temporary "/fc2/Gemm" at 1302976 : memref<22x10xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x784xf32>, memref<128x784xf32>) -> (memref<22x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<128xf32>) -> (memref<22x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -137,21 +137,21 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<10x128xf32>) -> (memref<22x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x10xf32>, memref<10xf32>) -> (memref<22x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
       spmd.yield %2 : f32
     } loc("/fc2/Gemm")
-    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%losses) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%losses) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x10xf32>, memref<22xi64>) -> (memref<22xf32>) loc("loss")
-    spmd.launch "nn.correct" on compute(%fc2, %y) -> (%hits) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.correct" on compute(%fc2, %y) -> (%hits) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x10xf32>, memref<22xi64>) -> (memref<22xf32>) loc("loss")
     return
   }
-  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<22x784xf32>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
     %p1 = spmd.buffer variable "fc2.bias" at 5120 of tensor<10xf32> {layout = #dist.layout<[[]]>} : memref<10xf32>
@@ -159,9 +159,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %p3 = spmd.buffer variable "fc1.bias" at 406592 of tensor<128xf32> {layout = #dist.layout<[[]]>} : memref<128xf32>
     %out = spmd.buffer result "logits" at 1290816 of tensor<64x10xf32> {layout = #dist.layout<[[data], []]>} : memref<22x10xf32>
     %fc1 = spmd.buffer temporary "/fc1/Gemm" at 1291712 : memref<22x128xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x784xf32>, memref<128x784xf32>) -> (memref<22x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<128xf32>) -> (memref<22x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -169,9 +169,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%out) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%out) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x128xf32>, memref<10x128xf32>) -> (memref<22x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%out, %p1) -> (%out) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%out, %p1) -> (%out) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<22x10xf32>, memref<10xf32>) -> (memref<22x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -179,7 +179,7 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     } loc("/fc2/Gemm")
     return
   }
-  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = "step"} {
+  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<21x784xf32>
     %y = spmd.buffer input "labels" at 1287168 of tensor<64xi64> {label, layout = #dist.layout<[[data]]>, limit = 10 : i64} : memref<21xi64>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
@@ -206,9 +206,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %l = spmd.buffer temporary "loss" at 1300224 : memref<21xf32>
     %dfc2 = spmd.buffer temporary "loss.grad" at 1300352 : memref<21x10xf32>
     %dfc1 = spmd.buffer temporary "/fc1/Gemm.grad" at 1301248 : memref<21x128xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x784xf32>, memref<128x784xf32>) -> (memref<21x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<128xf32>) -> (memref<21x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -216,37 +216,37 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<10x128xf32>) -> (memref<21x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x10xf32>, memref<10xf32>) -> (memref<21x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
       spmd.yield %2 : f32
     } loc("/fc2/Gemm")
-    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%l) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "loss"}
+    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%l) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<loss>}
         : (memref<21x10xf32>, memref<21xi64>) -> (memref<21xf32>) loc("loss")
-    spmd.launch "nn.reduce" on compute(%l) -> (%loss) {kind = #nn<kind sum>, axes = array<i64: 0>, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = "loss"}
+    spmd.launch "nn.reduce" on compute(%l) -> (%loss) {kind = #nn<kind sum>, axes = array<i64: 0>, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<loss>}
         : (memref<21xf32>) -> (memref<f32>) loc("loss")
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %loss on comm over ["data"]
+    spmd.communicate all_reduce sum %loss on comm over ["data"]
         label "loss" : memref<f32>
     spmd.record 1 on comm
-    spmd.launch "nn.cross_entropy_grad" on compute(%fc2, %y) -> (%dfc2) {axis = 1 : i64, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.cross_entropy_grad" on compute(%fc2, %y) -> (%dfc2) {axis = 1 : i64, scale = 1.562500e-02 : f64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x10xf32>, memref<21xi64>) -> (memref<21x10xf32>) loc("loss")
-    spmd.launch "nn.reduce" on compute(%dfc2) -> (%g1) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.reduce" on compute(%dfc2) -> (%g1) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x10xf32>) -> (memref<10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.matmul" on compute(%dfc2, %fc1) -> (%g0) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc2, %fc1) -> (%g0) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x10xf32>, memref<21x128xf32>) -> (memref<10x128xf32>) loc("/fc2/Gemm")
     spmd.record 2 on compute
     spmd.wait 2 on comm
-    spmd.communicate "all_reduce" sum %gb0 on comm over ["data"]
+    spmd.communicate all_reduce sum %gb0 on comm over ["data"]
         label "bucket 0: fc2.weight, fc2.bias" : memref<1290xf32>
     spmd.record 3 on comm
-    spmd.launch "nn.matmul" on compute(%dfc2, %p0) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc2, %p0) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x10xf32>, memref<10x128xf32>) -> (memref<21x128xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%dfc1, %fc1) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.fused" on compute(%dfc1, %fc1) -> (%dfc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x128xf32>, memref<21x128xf32>) -> (memref<21x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.constant 0.0 : f32
@@ -254,25 +254,25 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.select %3, %0, %2 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.reduce" on compute(%dfc1) -> (%g3) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.reduce" on compute(%dfc1) -> (%g3) {kind = #nn<kind sum>, axes = array<i64: 0>, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x128xf32>) -> (memref<128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.matmul" on compute(%dfc1, %x) -> (%g2) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = "backward"}
+    spmd.launch "nn.matmul" on compute(%dfc1, %x) -> (%g2) {transpose_a, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<backward>}
         : (memref<21x128xf32>, memref<21x784xf32>) -> (memref<128x784xf32>) loc("/fc1/Gemm")
     spmd.record 4 on compute
     spmd.wait 4 on comm
-    spmd.communicate "all_reduce" sum %gb1 on comm over ["data"]
+    spmd.communicate all_reduce sum %gb1 on comm over ["data"]
         label "bucket 1: fc1.weight, fc1.bias" : memref<100480xf32>
     spmd.record 5 on comm
     spmd.wait 3 on compute
-    spmd.launch "nn.sgd" on compute(%wb0, %gb0, %mb0) -> (%wb0, %mb0) {momentum = 9.000000e-01 : f64} attributes {section = "update"}
+    spmd.launch "nn.sgd" on compute(%wb0, %gb0, %mb0) -> (%wb0, %mb0) {momentum = 9.000000e-01 : f64} attributes {section = #spmd.section<update>}
         : (memref<1290xf32>, memref<1290xf32>, memref<1290xf32>) -> (memref<1290xf32>, memref<1290xf32>) loc("bucket 0: fc2.weight, fc2.bias")
     spmd.wait 5 on compute
-    spmd.launch "nn.sgd" on compute(%wb1, %gb1, %mb1) -> (%wb1, %mb1) {momentum = 9.000000e-01 : f64} attributes {section = "update"}
+    spmd.launch "nn.sgd" on compute(%wb1, %gb1, %mb1) -> (%wb1, %mb1) {momentum = 9.000000e-01 : f64} attributes {section = #spmd.section<update>}
         : (memref<100480xf32>, memref<100480xf32>, memref<100480xf32>) -> (memref<100480xf32>, memref<100480xf32>) loc("bucket 1: fc1.weight, fc1.bias")
     spmd.wait 1 on compute
     return
   }
-  func.func @eval_c1() attributes {spmd.class = @c1, spmd.phase = "eval"} {
+  func.func @eval_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<eval>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<21x784xf32>
     %y = spmd.buffer input "labels" at 1287168 of tensor<64xi64> {label, layout = #dist.layout<[[data]]>, limit = 10 : i64} : memref<21xi64>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
@@ -283,9 +283,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %hits = spmd.buffer result "hits" at 1287552 of tensor<64xf32> {layout = #dist.layout<[[data]]>} : memref<21xf32>
     %fc1 = spmd.buffer temporary "/fc1/Gemm" at 1288576 : memref<21x128xf32>
     %fc2 = spmd.buffer temporary "/fc2/Gemm" at 1299328 : memref<21x10xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x784xf32>, memref<128x784xf32>) -> (memref<21x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<128xf32>) -> (memref<21x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -293,21 +293,21 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%fc2) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<10x128xf32>) -> (memref<21x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc2, %p1) -> (%fc2) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x10xf32>, memref<10xf32>) -> (memref<21x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
       spmd.yield %2 : f32
     } loc("/fc2/Gemm")
-    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%losses) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.cross_entropy" on compute(%fc2, %y) -> (%losses) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x10xf32>, memref<21xi64>) -> (memref<21xf32>) loc("loss")
-    spmd.launch "nn.correct" on compute(%fc2, %y) -> (%hits) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.correct" on compute(%fc2, %y) -> (%hits) {axis = 1 : i64, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x10xf32>, memref<21xi64>) -> (memref<21xf32>) loc("loss")
     return
   }
-  func.func @predict_c1() attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %x = spmd.buffer input "input" at 1221312 of tensor<64x784xf32> {layout = #dist.layout<[[data], []]>} : memref<21x784xf32>
     %p0 = spmd.buffer variable "fc2.weight" at 0 of tensor<10x128xf32> {layout = #dist.layout<[[], []]>} : memref<10x128xf32>
     %p1 = spmd.buffer variable "fc2.bias" at 5120 of tensor<10xf32> {layout = #dist.layout<[[]]>} : memref<10xf32>
@@ -315,9 +315,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
     %p3 = spmd.buffer variable "fc1.bias" at 406592 of tensor<128xf32> {layout = #dist.layout<[[]]>} : memref<128xf32>
     %out = spmd.buffer result "logits" at 1287680 of tensor<64x10xf32> {layout = #dist.layout<[[data], []]>} : memref<21x10xf32>
     %fc1 = spmd.buffer temporary "/fc1/Gemm" at 1288576 : memref<21x128xf32>
-    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%x, %p2) -> (%fc1) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x784xf32>, memref<128x784xf32>) -> (memref<21x128xf32>) loc("/fc1/Gemm")
-    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%fc1, %p3) -> (%fc1) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<128xf32>) -> (memref<21x128xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32
@@ -325,9 +325,9 @@ module @mlp attributes {dist.grid = #dist.grid<data = 3>, nn.model = "mlp",
       %4 = arith.maximumf %2, %3 : f32
       spmd.yield %4 : f32
     } loc("/relu/Relu")
-    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%out) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.matmul" on compute(%fc1, %p0) -> (%out) {transpose_b, dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x128xf32>, memref<10x128xf32>) -> (memref<21x10xf32>) loc("/fc2/Gemm")
-    spmd.launch "nn.fused" on compute(%out, %p1) -> (%out) {dist.split = #dist.split<n = [data]>} attributes {section = "forward"}
+    spmd.launch "nn.fused" on compute(%out, %p1) -> (%out) {dist.split = #dist.split<n = [data]>} attributes {section = #spmd.section<forward>}
         : (memref<21x10xf32>, memref<10xf32>) -> (memref<21x10xf32>)    {
     ^bb0(%0: f32, %1: f32):
       %2 = arith.addf %0, %1 : f32

@@ -24,7 +24,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
   func.func @step_c0(%x: tensor<4x1x4x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x3xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x4x6xf32> -> tensor<4x1x5x6xf32> loc("conv1")
@@ -63,7 +63,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<2xf32> {nn.name = "losses", dist.layout = #dist.layout<[[row]]>, spmd.global = tensor<4xf32>},
           tensor<2xf32> {nn.name = "hits", dist.layout = #dist.layout<[[row]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "eval"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<eval>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x3xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x4x6xf32> -> tensor<4x1x5x6xf32> loc("conv1")
@@ -81,7 +81,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
   }
   func.func @predict_c0(%x: tensor<4x1x4x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>})
       -> (tensor<2x5xf32> {nn.name = "logits", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<4x5xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x3xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x4x6xf32> -> tensor<4x1x5x6xf32> loc("conv1")
@@ -97,7 +97,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
   func.func @step_c1(%x: tensor<4x1x3x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>},
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x2xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x3x6xf32> -> tensor<4x1x4x6xf32> loc("conv1")
@@ -136,7 +136,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
       %y: tensor<4xi64> {nn.name = "labels", nn.label, nn.limit = 5 : i64, dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xi64>})
       -> (tensor<2xf32> {nn.name = "losses", dist.layout = #dist.layout<[[row]]>, spmd.global = tensor<4xf32>},
           tensor<2xf32> {nn.name = "hits", dist.layout = #dist.layout<[[row]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "eval"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<eval>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x2xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x3x6xf32> -> tensor<4x1x4x6xf32> loc("conv1")
@@ -154,7 +154,7 @@ module @moves attributes {dist.grid = #dist.grid<row = 2>, nn.model = "moves",
   }
   func.func @predict_c1(%x: tensor<4x1x3x6xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<4x1x7x6xf32>})
       -> (tensor<2x5xf32> {nn.name = "logits", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<4x5xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "predict"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @conv1.weight : tensor<2x1x3x3xf32>
     %v = nn.read @fc.weight : tensor<84x2xf32>
     %xh = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<4x1x7x6xf32> : tensor<4x1x3x6xf32> -> tensor<4x1x4x6xf32> loc("conv1")

@@ -33,7 +33,7 @@ def InjectFault : Pass<"partita-inject-fault", "::mlir::ModuleOp"> {
       spmd.class @c0 ranks [0, 1]
       nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
       func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-          attributes {spmd.class = @c0, spmd.phase = "step"} {
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
         %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
         %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
         nn.sgd @w, %s : tensor<3xf32>

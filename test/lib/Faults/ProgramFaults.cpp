@@ -39,8 +39,9 @@ Program::Program(ModuleOp module)
       }
       entry.sequence.push_back(&op);
     }
-    auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-    byPhase[phase ? phase.str() : ""].push_back(std::move(entry));
+    std::optional<spmd::Phase> phase = spmd::phaseOf(function);
+    byPhase[phase ? stringifyEnum(*phase).str() : ""].push_back(
+        std::move(entry));
   }
   // The training step first.
   if (auto step = byPhase.find("step"); step != byPhase.end())
@@ -482,12 +483,7 @@ void findNarrow(const Program &program, std::vector<Place> &places) {
           return;
         Operation *user = windowUser(op);
         auto exchange = cast<spmd::HaloExchangeOp>(op);
-        auto function = op->getParentOfType<func::FuncOp>();
-        auto symbol =
-            function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-        auto classOp =
-            op->getParentOfType<ModuleOp>().lookupSymbol<spmd::ClassOp>(
-                symbol.getValue());
+        auto classOp = spmd::classOf(op->getParentOfType<func::FuncOp>());
         auto whole = cast<RankedTensorType>(exchange.getGlobal());
         RankedTensorType local =
             localType(grid, layout, whole, classOp.getRanks().front());

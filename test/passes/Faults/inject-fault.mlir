@@ -16,7 +16,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
     nn.sgd @w, %s : tensor<3xf32>
@@ -40,14 +40,14 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
-  func.func @step_c0(%x: tensor<1xf32>) -> tensor<f32> attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0(%x: tensor<1xf32>) -> tensor<f32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %a = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     %b = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     %0 = spmd.all_reduce max %a over ["data"] : tensor<f32>
     %1 = spmd.all_reduce sum %b over ["data"] : tensor<f32>
     return %0 : tensor<f32>
   }
-  func.func @step_c1(%x: tensor<0xf32>) -> tensor<f32> attributes {spmd.class = @c1, spmd.phase = "step"} {
+  func.func @step_c1(%x: tensor<0xf32>) -> tensor<f32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %a = nn.constant dense<0xFF800000> : tensor<f32> {spmd.stands_for = {op = "nn.reduce", result = 0 : i64, of = tensor<f32>, layout = #dist.layout<[], partial max [data]>}}
     %b = nn.constant dense<0.0> : tensor<f32> {spmd.stands_for = {op = "nn.reduce", result = 0 : i64, of = tensor<f32>, layout = #dist.layout<[], partial sum [data]>}}
     %0 = spmd.all_reduce max %a over ["data"] : tensor<f32>

@@ -98,7 +98,7 @@ func.func @predict(%x: tensor<4x6xf32>, %w: tensor<6x8xf32>, %rows: tensor<4x1xf
 // CHECK: nn.matmul %arg3, %arg1 bias %arg4 {relu, spmd.split = #dist.split<n = [row]>}
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @predict_c0(%x: tensor<4x3xf32>, %w: tensor<3x8xf32>, %b: tensor<8xf32>, %z: tensor<2x3xf32>, %part: tensor<8xf32>) -> (tensor<4x8xf32>, tensor<2x8xf32>) attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<4x3xf32>, %w: tensor<3x8xf32>, %b: tensor<8xf32>, %z: tensor<2x3xf32>, %part: tensor<8xf32>) -> (tensor<4x8xf32>, tensor<2x8xf32>) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %p = nn.matmul %x, %w {spmd.split = #dist.split<k = [row]>} : tensor<4x3xf32>, tensor<3x8xf32>
     %s = spmd.all_reduce sum %p over ["row"] : tensor<4x8xf32>
     %y = nn.add %s, %b : tensor<4x8xf32>, tensor<8xf32>
@@ -116,7 +116,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NOT: bias
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @predict_c0(%x: tensor<1x3xf32>, %w: tensor<3x8xf32>, %b: tensor<8xf32>) -> tensor<1x8xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x3xf32>, %w: tensor<3x8xf32>, %b: tensor<8xf32>) -> tensor<1x8xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %p = nn.matmul %x, %w {spmd.split = #dist.split<k = [row]>} : tensor<1x3xf32>, tensor<3x8xf32>
     %s = nn.add %p, %b : tensor<1x8xf32>, tensor<8xf32>
     %y = spmd.all_reduce sum %s over ["row"] : tensor<1x8xf32>

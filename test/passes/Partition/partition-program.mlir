@@ -5,7 +5,7 @@
 // CHECK-LABEL: func.func @step_c0(
 // CHECK-SAME: %[[X:[a-z0-9]+]]: tensor<2x4xf32> {dist.layout = #dist.layout<{{\[\[}}data], []]>, nn.name = "x", spmd.global = tensor<3x4xf32>}
 // CHECK-SAME: -> (tensor<f32> {dist.layout = #dist.layout<[]>, nn.name = "loss", spmd.global = tensor<f32>})
-// CHECK-SAME: attributes {spmd.class = @c0, spmd.phase = "step"}
+// CHECK-SAME: attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>}
 // CHECK-NEXT: %[[S:.*]] = nn.reduce sum %[[X]] {axes = array<i64: 0, 1>{{.*}}} : tensor<2x4xf32>
 // CHECK-NEXT: %[[T:.*]] = spmd.all_reduce sum %[[S]] over ["data"] : tensor<f32>
 // CHECK-NEXT: return %[[T]]
@@ -43,7 +43,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK-LABEL: func.func @step_c1(%arg0: tensor<2xf32>
 // CHECK-LABEL: func.func @predict_c0(%arg0: tensor<3xf32>
 // CHECK-SAME: -> (tensor<3xf32> {dist.layout = #dist.layout<{{\[\[}}data]]>, spmd.global = tensor<7xf32>})
-// CHECK-SAME: spmd.phase = "predict"
+// CHECK-SAME: spmd.phase = #spmd.phase<predict>
 // CHECK-LABEL: func.func @predict_c1(%arg0: tensor<2xf32>
 module attributes {dist.grid = #dist.grid<data = 3>} {
   func.func @step(%x: tensor<7xf32> {dist.layout = #dist.layout<[[data]]>}) -> tensor<7xf32> {

@@ -17,7 +17,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @v state : tensor<3xf32> = dense<0.0> : tensor<3xf32>
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<4x3xf32>) -> tensor<4x3xf32>
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %m = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 2.500000e-01 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<4x3xf32>
     %part = nn.reduce sum %x {axes = array<i64: 0>, scale = 1.250000e-01 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<4x3xf32>
     %whole = spmd.all_reduce sum %part over ["data"] : tensor<3xf32>
@@ -65,7 +65,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c1 ranks [0]
   spmd.class @c2 ranks [1]
   func.func @step_c1(%x: tensor<8192x3xf32>) -> tensor<f32>
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %own = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 1.220703125E-4 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<8192x3xf32>
     %spread = nn.variance %x, %own {axes = array<i64: 0>, local, scale = 1.220703125E-4 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<8192x3xf32>, tensor<3xf32>
     %part = nn.reduce sum %x {axes = array<i64: 0>, scale = 6.103515625E-5 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<8192x3xf32>
@@ -82,7 +82,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     return %loss : tensor<f32>
   }
   func.func @step_c2(%x: tensor<0x3xf32>) -> tensor<f32>
-      attributes {spmd.class = @c2, spmd.phase = "step"} {
+      attributes {spmd.class = @c2, spmd.phase = #spmd.phase<step>} {
     %part = nn.constant dense<0.0> : tensor<3xf32>
     %mean = spmd.all_reduce sum %part over ["data"] : tensor<3xf32>
     nn.assign @m, %mean : tensor<3xf32>

@@ -10,18 +10,18 @@
 // CHECK-NEXT: spmd.launch "nn.fused"
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 128 : i64, persistent_bytes = 0 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %a = spmd.buffer temporary "a" at 0 : memref<4xf32>
     %b = spmd.buffer result "b" at 64 of tensor<4xf32> {layout = #dist.layout<[[]]>} : memref<4xf32>
     spmd.launch "nn.fill" on compute() -> (%a) : () -> (memref<4xf32>)
     spmd.launch "nn.fill" on compute() -> (%b) : () -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %a on comm over ["data"] label "a" : memref<4xf32>
+    spmd.communicate all_reduce sum %a on comm over ["data"] label "a" : memref<4xf32>
     spmd.record 1 on comm
     spmd.record 2 on compute
     spmd.wait 2 on comm
-    spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
     spmd.record 3 on comm
     spmd.wait 1 on compute
     spmd.wait 3 on compute
@@ -43,7 +43,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK: spmd.wait 2 on compute
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 256 : i64, persistent_bytes = 128 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %p = spmd.buffer bucket "p" at 0 : memref<4xf32>
     %q = spmd.buffer bucket "q" at 64 : memref<4xf32>
     %y = spmd.buffer temporary "y" at 128 : memref<4xf32>
@@ -54,11 +54,11 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     spmd.launch "nn.fused" on compute(%y, %q) -> (%l) : (memref<4xf32>, memref<4xf32>) -> (memref<4xf32>)
     spmd.record 3 on compute
     spmd.wait 3 on comm
-    spmd.communicate "all_reduce" sum %p on comm over ["data"] label "p" : memref<4xf32>
+    spmd.communicate all_reduce sum %p on comm over ["data"] label "p" : memref<4xf32>
     spmd.record 0 on comm
-    spmd.communicate "all_reduce" sum %l on comm over ["data"] label "loss" : memref<4xf32>
+    spmd.communicate all_reduce sum %l on comm over ["data"] label "loss" : memref<4xf32>
     spmd.record 2 on comm
-    spmd.communicate "all_reduce" sum %q on comm over ["data"] label "q" : memref<4xf32>
+    spmd.communicate all_reduce sum %q on comm over ["data"] label "q" : memref<4xf32>
     spmd.record 1 on comm
     spmd.wait 2 on compute
     return
@@ -78,16 +78,16 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 192 : i64, persistent_bytes = 0 : i64}
-  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %a = spmd.buffer temporary "a" at 0 : memref<32xf32>
     %b = spmd.buffer temporary "b" at 64 : memref<2xf32>
     %c = spmd.buffer bucket "c" at 128 : memref<4xf32>
     spmd.launch "nn.fill" on compute() -> (%a) : () -> (memref<32xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %a on comm over ["data"] label "first" : memref<32xf32>
+    spmd.communicate all_reduce sum %a on comm over ["data"] label "first" : memref<32xf32>
     spmd.record 1 on comm
-    spmd.communicate "all_reduce" sum %c on comm over ["data"] label "second" : memref<4xf32>
+    spmd.communicate all_reduce sum %c on comm over ["data"] label "second" : memref<4xf32>
     spmd.record 2 on comm
     spmd.wait 1 on compute
     spmd.wait 2 on compute
@@ -107,22 +107,22 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0] {arena_bytes = 128 : i64, persistent_bytes = 0 : i64}
   spmd.class @c1 ranks [1] {arena_bytes = 128 : i64, persistent_bytes = 0 : i64}
-  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %a = spmd.buffer temporary "a" at 0 : memref<4xf32>
     %b = spmd.buffer bucket "b" at 64 : memref<4xf32>
     spmd.launch "nn.fill" on compute() -> (%a) : () -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
     return
   }
-  func.func @predict_c1() attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %a = spmd.buffer temporary "a" at 0 : memref<4xf32>
     %b = spmd.buffer bucket "b" at 0 : memref<4xf32>
     spmd.launch "nn.fill" on compute() -> (%a) : () -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
     return
   }
 }

@@ -22,19 +22,19 @@
 // ONE-DAG: spmd.buffer variable "a" at 0 of tensor<16xf32>
 // ONE-DAG: spmd.buffer variable "b" at 64 of tensor<4xf32>
 // ONE-DAG: spmd.buffer variable "c" at 128 of tensor<16xf32>
-// ONE: spmd.launch "nn.reduce" on compute(%[[X]]) -> (%[[LOSS]]) {{.*}}section = "loss"
+// ONE: spmd.launch "nn.reduce" on compute(%[[X]]) -> (%[[LOSS]]) {{.*}}section = #spmd.section<loss>
 // ONE-NEXT: spmd.record [[R:.*]] on compute
 // ONE-NEXT: spmd.wait [[R]] on comm
-// ONE-NEXT: spmd.communicate "all_reduce" sum %[[LOSS]] on comm over ["data"] label "loss"
+// ONE-NEXT: spmd.communicate all_reduce sum %[[LOSS]] on comm over ["data"] label "loss"
 // ONE-NEXT: spmd.record [[L:.*]] on comm
 // ONE-NEXT: spmd.wait [[U:.*]] on compute {previous}
-// ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GA]]) {{.*}}section = "backward"
+// ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GA]]) {{.*}}section = #spmd.section<backward>
 // ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GB]])
 // ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GC]])
 // ONE-NEXT: spmd.record [[S:.*]] on compute
 // ONE-NEXT: spmd.wait [[S]] on comm
-// ONE-NEXT: spmd.communicate "all_reduce" sum %[[G]] on comm over ["data"] label "bucket 0: a, b, c" : memref<48xf32>
-// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]]) -> (%[[P]]) {{.*}}section = "update"
+// ONE-NEXT: spmd.communicate all_reduce sum %[[G]] on comm over ["data"] label "bucket 0: a, b, c" : memref<48xf32>
+// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]]) -> (%[[P]]) {{.*}}section = #spmd.section<update>
 // ONE-NEXT: spmd.record [[U]] on comm
 // ONE-NEXT: spmd.wait [[L]] on compute
 // ONE-NEXT: return
@@ -46,7 +46,7 @@
 
 // Each gradient leaves as soon as it is ready. Updates follow on the comm
 // stream; nobody waits for them in this step.
-// EACH: spmd.launch "nn.reduce"{{.*}}section = "loss"
+// EACH: spmd.launch "nn.reduce"{{.*}}section = #spmd.section<loss>
 // EACH: spmd.wait [[A:.*]] on compute {previous}
 // EACH-NEXT: spmd.launch "nn.reduce"
 // EACH: spmd.communicate {{.*}} label "bucket 0: a"
@@ -105,7 +105,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @c parameter : tensor<16xf32> = dense<1.0> : tensor<16xf32>
   func.func @step_c0(%x: tensor<2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x16xf32>}, %y: tensor<2x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1>} : tensor<2x16xf32> loc("loss")
     %loss = spmd.all_reduce sum %l over ["data"] : tensor<f32> loc("loss")
     %ga = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x16xf32> loc("/a")

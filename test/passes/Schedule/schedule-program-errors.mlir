@@ -15,7 +15,7 @@ func.func @predict() {
 // -----
 
 spmd.class @c0 ranks [0, 1]
-func.func @predict_c0(%x: tensor<2xf32>) -> tensor<4xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+func.func @predict_c0(%x: tensor<2xf32>) -> tensor<4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
   // expected-error @+1 {{a move needs the grid of its layouts, but the module has no attribute dist.grid; partition the module first}}
   %y = spmd.all_gather %x over ["row"] from #dist.layout<[[row]]> to #dist.layout<[[]]> of tensor<4xf32> : tensor<2xf32> -> tensor<4xf32>
   return %y : tensor<4xf32>
@@ -25,7 +25,7 @@ func.func @predict_c0(%x: tensor<2xf32>) -> tensor<4xf32> attributes {spmd.class
 
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @predict_c0(%x: tensor<3xf32>) -> tensor<5xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<3xf32>) -> tensor<5xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     // expected-error @+1 {{the operand has type 'tensor<3xf32>', but the part of 'tensor<5xf32>' that rank 1 has in layout #dist.layout<}}
     %y = spmd.all_gather %x over ["row"] from #dist.layout<[[row]]> to #dist.layout<[[]]> of tensor<5xf32> : tensor<3xf32> -> tensor<5xf32>
     return %y : tensor<5xf32>
@@ -36,7 +36,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @predict_c0(%x: tensor<4xf32>) -> tensor<1xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<4xf32>) -> tensor<1xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     // expected-error @+1 {{the result has type 'tensor<1xf32>', but the part of 'tensor<4xf32>' that rank 0 has in layout}}
     %y = spmd.slice %x from #dist.layout<[[]]> to #dist.layout<[[row]]> of tensor<4xf32> : tensor<4xf32> -> tensor<1xf32>
     return %y : tensor<1xf32>
@@ -49,7 +49,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // them, which itself only gets one.
 module attributes {dist.grid = #dist.grid<row = 3>} {
   spmd.class @c0 ranks [0, 1, 2]
-  func.func @predict_c0(%x: tensor<2xf32>) -> tensor<3xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<2xf32>) -> tensor<3xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     // expected-error @+1 {{rank 1 sends and receives 3 elements, but rank 0 of the same class @c0 2; ranks of one class need equal staging buffers, put these into classes of their own}}
     %y = spmd.halo_exchange %x over ["row"] from #dist.layout<[[row]]> to #dist.layout<[[row] at [0:3, 1:4, 3:6]]> of tensor<6xf32> : tensor<2xf32> -> tensor<3xf32>
     return %y : tensor<3xf32>
@@ -61,7 +61,7 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32> {dist.layout = #dist.layout<[[row]]>}
-  func.func @step_c0() -> tensor<4xf32> attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() -> tensor<4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{the value of 'w' has type 'tensor<4xf32>', but the part of 'tensor<4xf32>' that rank 0 has in layout #dist.layout<}}
     %w = nn.read @w : tensor<4xf32>
     nn.sgd @w, %w : tensor<4xf32>

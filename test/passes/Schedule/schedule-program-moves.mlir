@@ -8,13 +8,13 @@
 // CHECK-DAG: %[[H:.*]] = spmd.buffer temporary "x for conv1" at 192 : memref<1x1x5x4xf32>
 // CHECK-DAG: %[[S:.*]] = spmd.buffer temporary "staging of conv1" at 320 : memref<8xf32>
 // CHECK-DAG: %[[Y:.*]] = spmd.buffer result "y"
-// CHECK: spmd.launch "spmd.pack" on compute(%[[X]]) -> (%[[S]]) {[[MOVE:axes = \["row"\], from = .*, global = tensor<1x1x7x4xf32>, kind = "halo_exchange", to = .*at \[0:5, 3:7\], \[\]\]>]]}
+// CHECK: spmd.launch "spmd.pack" on compute(%[[X]]) -> (%[[S]]) attributes {reshard = [[MOVE:#spmd.reshard<from = .*, to = .*at \[0:5, 3:7\], \[\]\]>, global = tensor<1x1x7x4xf32>, kind = halo_exchange, axes = \["row"\]>]]
 // CHECK-NEXT: spmd.record 0 on compute
 // CHECK-NEXT: spmd.wait 0 on comm
-// CHECK-NEXT: spmd.communicate "halo_exchange" sum %[[S]] on comm over ["row"] label "conv1 reads x" {move = {[[MOVE]]}} : memref<8xf32>
+// CHECK-NEXT: spmd.communicate halo_exchange sum %[[S]] on comm over ["row"] label "conv1 reads x" {reshard = [[MOVE]]} : memref<8xf32>
 // CHECK-NEXT: spmd.record 1 on comm
 // CHECK-NEXT: spmd.wait 1 on compute
-// CHECK-NEXT: spmd.launch "spmd.unpack" on compute(%[[X]], %[[S]]) -> (%[[H]]) {[[MOVE]]}
+// CHECK-NEXT: spmd.launch "spmd.unpack" on compute(%[[X]], %[[S]]) -> (%[[H]]) attributes {reshard = [[MOVE]]
 // CHECK-NEXT: spmd.launch "nn.conv" on compute(%[[H]], %{{.*}}) -> (%[[Y]]) {{.*}}pads = array<i64: 1, 1, 0, 1>
 // CHECK-LABEL: func.func @predict_c1
 // CHECK-DAG: spmd.buffer temporary "x for conv1" at 192 : memref<1x1x4x4xf32>
@@ -26,7 +26,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   nn.variable @w parameter : tensor<1x1x3x3xf32> = dense<1.0> : tensor<1x1x3x3xf32>
   func.func @predict_c0(%x: tensor<1x1x4x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<1x1x7x4xf32>})
       -> (tensor<1x1x4x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<1x1x7x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @w : tensor<1x1x3x3xf32>
     %h = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<1x1x7x4xf32> : tensor<1x1x4x4xf32> -> tensor<1x1x5x4xf32> loc("conv1")
     %y = nn.conv %h, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 1>, groups = 1 : i64} : tensor<1x1x5x4xf32>, tensor<1x1x3x3xf32> loc("conv1")
@@ -34,7 +34,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   }
   func.func @predict_c1(%x: tensor<1x1x3x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<1x1x7x4xf32>})
       -> (tensor<1x1x3x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], [], [row], []]>, spmd.global = tensor<1x1x7x4xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "predict"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @w : tensor<1x1x3x3xf32>
     %h = spmd.halo_exchange %x over ["row"] from #dist.layout<[[], [], [row], []]> to #dist.layout<[[], [], [row] at [0:5, 3:7], []]> of tensor<1x1x7x4xf32> : tensor<1x1x3x4xf32> -> tensor<1x1x4x4xf32> loc("conv1")
     %y = nn.conv %h, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 1, 1, 1>, groups = 1 : i64} : tensor<1x1x4x4xf32>, tensor<1x1x3x3xf32> loc("conv1")
@@ -55,9 +55,9 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-DAG: %[[Y:.*]] = spmd.buffer result "y"
 // CHECK-DAG: %[[T:.*]] = spmd.buffer temporary "m for next.grad"
 // CHECK-DAG: %[[C:.*]] = spmd.buffer temporary "a for part" {{.*}} : memref<2xf32>
-// CHECK: spmd.launch "spmd.slice" on compute(%{{.*}}) -> (%[[C]]) {from = {{.*}}, global = tensor<4xf32>, to = {{.*}}}
+// CHECK: spmd.launch "spmd.slice" on compute(%{{.*}}) -> (%[[C]]) attributes {reshard = #spmd.reshard<from = {{.*}}, to = {{.*}}, global = tensor<4xf32>>
 // CHECK-NEXT: spmd.launch "spmd.pack" on compute(%[[X]])
-// CHECK: spmd.communicate "all_to_all" {{.*}} label "turned reads x"
+// CHECK: spmd.communicate all_to_all {{.*}} label "turned reads x"
 // CHECK-NEXT: spmd.record [[D:.*]] on comm
 // CHECK-NEXT: spmd.launch "spmd.pack" on compute(%[[C]])
 // CHECK: spmd.launch "spmd.pack" on compute(%[[M]])
@@ -73,7 +73,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   nn.variable @n state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   func.func @step_c0(%x: tensor<2x2xf32> {nn.name = "x", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<4x2xf32>})
       -> (tensor<4x1xf32> {nn.name = "y", dist.layout = #dist.layout<[[], [row]]>, spmd.global = tensor<4x2xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %m = nn.read @m : tensor<4xf32>
     %n = nn.read @n : tensor<4xf32>
     %a = nn.softmax %n {axis = 0 : i64} : tensor<4xf32> loc("a")
@@ -100,8 +100,8 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-DAG: spmd.buffer variable "w.momentum" {{.*}} of tensor<5x16xf32> {layout = #dist.layout<{{\[\[}}model], []]>} : memref<3x16xf32>
 // CHECK-DAG: %[[GV:.*]] = spmd.buffer gradient "v" {{.*}} of tensor<16xf32> {layout = #dist.layout<{{\[\[}}data]]>} : memref<8xf32>
 // CHECK-DAG: %[[PV:.*]] = spmd.buffer bucket "parameters of bucket 2" {{.*}} : memref<8xf32>
-// CHECK: spmd.communicate "all_reduce" sum %{{.*}} on comm over ["data"] label "bucket 0: w" : memref<48xf32>
-// CHECK: spmd.communicate "all_reduce" sum %{{.*}} on comm over ["data"] label "bucket 1: b" : memref<16xf32>
+// CHECK: spmd.communicate all_reduce sum %{{.*}} on comm over ["data"] label "bucket 0: w" : memref<48xf32>
+// CHECK: spmd.communicate all_reduce sum %{{.*}} on comm over ["data"] label "bucket 1: b" : memref<16xf32>
 // CHECK: spmd.launch "nn.sgd" on comm({{.*}} : (memref<48xf32>, memref<48xf32>, memref<48xf32>)
 // CHECK: spmd.launch "spmd.unpack" on compute(%{{.*}}, %{{.*}}) -> (%[[GV]])
 // CHECK: spmd.launch "nn.sgd" on compute(%[[PV]]
@@ -119,7 +119,7 @@ module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
   nn.variable @v.momentum optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
   func.func @step_c0(%x: tensor<3x2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[model], [data], []]>, spmd.global = tensor<5x4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[], varying [model, data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1, 2>} : tensor<3x2x16xf32> loc("loss")
     %gw = nn.reduce sum %x {axes = array<i64: 1>} : tensor<3x2x16xf32> loc("w")
     %gb = nn.reduce max %x {axes = array<i64: 0, 1>} : tensor<3x2x16xf32> loc("b")
@@ -134,7 +134,7 @@ module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
   }
   func.func @step_c1(%x: tensor<2x2x16xf32> {nn.name = "x", dist.layout = #dist.layout<[[model], [data], []]>, spmd.global = tensor<5x4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[], varying [model, data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1, 2>} : tensor<2x2x16xf32> loc("loss")
     %gw = nn.reduce sum %x {axes = array<i64: 1>} : tensor<2x2x16xf32> loc("w")
     %gb = nn.reduce max %x {axes = array<i64: 0, 1>} : tensor<2x2x16xf32> loc("b")
@@ -163,12 +163,12 @@ module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
 // CHECK-NOT: "spmd.pack"
 // CHECK: spmd.record 0 on compute
 // CHECK-NEXT: spmd.wait 0 on comm
-// CHECK-NEXT: spmd.communicate "exchange" sum %[[E]] on comm over ["row"] label "stay reads soft" {{.*}} : memref<0xf32>
+// CHECK-NEXT: spmd.communicate exchange sum %[[E]] on comm over ["row"] label "stay reads soft" {{.*}} : memref<0xf32>
 // CHECK-NEXT: spmd.record 1 on comm
 // CHECK-NEXT: spmd.wait 1 on compute
 // CHECK-NOT: "spmd.unpack"
 // CHECK: spmd.launch "spmd.pack" on compute(%[[R]])
-// CHECK: spmd.communicate "all_gather"
+// CHECK: spmd.communicate all_gather
 // CHECK: spmd.launch "spmd.unpack" on compute(%[[R]], %{{.*}}) -> (%[[Y]])
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<row = 2>} {
@@ -177,7 +177,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   nn.variable @w parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
   func.func @predict_c0(%x: tensor<1x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<1x4xf32>})
       -> (tensor<1x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<1x4xf32>}, tensor<1x4xf32> {nn.name = "r", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<1x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @w : tensor<4xf32>
     %s = nn.softmax %x {axis = 1 : i64} : tensor<1x4xf32> loc("soft")
     %f = nn.fused(%s, %w : tensor<1x4xf32>, tensor<4xf32>) -> tensor<1x4xf32> {
@@ -191,7 +191,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   }
   func.func @predict_c1(%x: tensor<0x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<1x4xf32>})
       -> (tensor<1x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<1x4xf32>}, tensor<0x4xf32> {nn.name = "r", dist.layout = #dist.layout<[[row], []]>, spmd.global = tensor<1x4xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "predict"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %w = nn.read @w : tensor<4xf32>
     %s = nn.softmax %x {axis = 1 : i64} : tensor<0x4xf32> loc("soft")
     %f = nn.fused(%s, %w : tensor<0x4xf32>, tensor<4xf32>) -> tensor<0x4xf32> {

@@ -14,13 +14,13 @@
 // ONE: spmd.wait [[U:.*]] on compute {previous}
 // ONE-NEXT: spmd.launch "nn.mul"
 // ONE-NEXT: spmd.launch "nn.mul"
-// ONE: spmd.launch "nn.reduce" {{.*}}section = "backward"
-// ONE-NEXT: spmd.launch "nn.reduce" {{.*}}section = "backward"
+// ONE: spmd.launch "nn.reduce" {{.*}}section = #spmd.section<backward>
+// ONE-NEXT: spmd.launch "nn.reduce" {{.*}}section = #spmd.section<backward>
 // ONE-NEXT: spmd.record [[R:.*]] on compute
 // ONE-NEXT: spmd.wait [[R]] on comm
-// ONE-NEXT: spmd.communicate "reduce_scatter" sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
-// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 16, 32>, section = "update"}
-// ONE-NEXT: spmd.communicate "all_gather" sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
+// ONE-NEXT: spmd.communicate reduce_scatter sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
+// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 16, 32>, section = #spmd.section<update>}
+// ONE-NEXT: spmd.communicate all_gather sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
 // ONE-NEXT: spmd.record [[U]] on comm
 // ONE-NEXT: spmd.wait {{.*}} on compute
 // ONE-NEXT: return
@@ -93,7 +93,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @b.m optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
   func.func @step_c0(%x: tensor<2x20xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x20xf32>}, %y: tensor<2x16xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %a = nn.read @a : tensor<20xf32>
     %s = nn.mul %x, %a : tensor<2x20xf32>, tensor<20xf32> loc("/first")
     %b = nn.read @b : tensor<16xf32>

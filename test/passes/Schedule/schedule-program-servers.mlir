@@ -11,21 +11,21 @@
 // CHECK-NOT: momentum
 // CHECK: spmd.wait [[U:.*]] on compute {previous}
 // CHECK-NEXT: spmd.launch "nn.mul"
-// CHECK: spmd.communicate "reduce_scatter" sum %[[G:.*]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
-// CHECK-NEXT: spmd.communicate "all_gather" sum %[[P:.*]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
+// CHECK: spmd.communicate reduce_scatter sum %[[G:.*]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
+// CHECK-NEXT: spmd.communicate all_gather sum %[[P:.*]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
 // CHECK-NEXT: spmd.record [[U]] on comm
 // CHECK-NEXT: spmd.wait {{.*}} on compute
 // CHECK-NEXT: return
 
-// CHECK-LABEL: func.func @step_s0() attributes {spmd.class = @s0, spmd.phase = "step"}
+// CHECK-LABEL: func.func @step_s0() attributes {spmd.class = @s0, spmd.phase = #spmd.phase<step>}
 // CHECK-DAG: %[[P:.*]] = spmd.buffer bucket "parameters of bucket 0" at 0 : memref<48xf32>
 // CHECK-DAG: %[[G:.*]] = spmd.buffer bucket "gradients of bucket 0" at 192 : memref<48xf32>
 // CHECK-DAG: %[[M:.*]] = spmd.buffer bucket "momentum of bucket 0" at 384 : memref<48xf32>
 // CHECK-DAG: spmd.buffer variable "b" at 128 of tensor<16xf32> {axes = ["data"], layout = #dist.layout<{{.*}}>} : memref<16xf32>
 // CHECK-DAG: spmd.buffer variable "b.m" at 512 of tensor<16xf32> {axes = ["data"], layout
-// CHECK: spmd.communicate "reduce_scatter" sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64}
-// CHECK-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 0, 0, 16, 16, 16>, section = "update", servers = 3 : i64}
-// CHECK-NEXT: spmd.communicate "all_gather" sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64}
+// CHECK: spmd.communicate reduce_scatter sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64}
+// CHECK-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 0, 0, 16, 16, 16>, section = #spmd.section<update>, servers = 3 : i64}
+// CHECK-NEXT: spmd.communicate all_gather sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64}
 // CHECK-NEXT: return
 
 // Within a step nothing waits for the update but what is fetched at its end.
@@ -55,7 +55,7 @@ module attributes {dist.grid = #dist.grid<data = 2>, dist.servers = 3 : i64} {
   nn.variable @b.m optimizer : tensor<16xf32> = dense<0.0> : tensor<16xf32>
   func.func @step_c0(%x: tensor<2x20xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x20xf32>}, %y: tensor<2x16xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x16xf32>})
       -> (tensor<f32> {nn.name = "loss", dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %a = nn.read @a : tensor<20xf32>
     %s = nn.mul %x, %a : tensor<2x20xf32>, tensor<20xf32> loc("/first")
     %b = nn.read @b : tensor<16xf32>

@@ -3,16 +3,16 @@
 // RUN: partita-opt %s -split-input-file -partita-schedule-program | partita-opt -split-input-file -partita-verify-schedule | FileCheck %s
 
 // CHECK: spmd.class @c0 ranks [0] {arena_bytes = 128 : i64, persistent_bytes = 128 : i64}
-// CHECK-LABEL: func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = "predict"}
+// CHECK-LABEL: func.func @predict_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>}
 // CHECK-NEXT: %[[X:.*]] = spmd.buffer input "x" at 0 of tensor<4xf32> {layout = #dist.layout<{{\[\[}}data]]>} : memref<4xf32>
 // CHECK-NEXT: %[[Y:.*]] = spmd.buffer result "y" at 64 of tensor<4xf32> {layout = #dist.layout<{{\[\[}}data]]>} : memref<4xf32>
-// CHECK-NEXT: spmd.launch "nn.softmax" on compute(%[[X]]) -> (%[[Y]]) {axis = 0 : i64} attributes {section = "forward"} : (memref<4xf32>) -> memref<4xf32>
+// CHECK-NEXT: spmd.launch "nn.softmax" on compute(%[[X]]) -> (%[[Y]]) {axis = 0 : i64} attributes {section = #spmd.section<forward>} : (memref<4xf32>) -> memref<4xf32>
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
       -> (tensor<4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %y = nn.softmax %x {axis = 0 : i64} : tensor<4xf32>
     return %y : tensor<4xf32>
   }
@@ -35,7 +35,7 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<16xf32> {nn.name = "x", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<16xf32>})
       -> (tensor<16xf32> {nn.name = "y", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<16xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %0 = nn.softmax %x {axis = 0 : i64} : tensor<16xf32> loc("/soft")
     %1 = nn.fused(%0 : tensor<16xf32>) -> tensor<16xf32> {
     ^bb0(%e: f32):
@@ -61,9 +61,9 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
 // CHECK-DAG: %[[J:.*]] = spmd.buffer bucket "/bn values" at 128 : memref<17xf32>
 // CHECK: spmd.record [[R:.*]] on compute
 // CHECK-NEXT: spmd.wait [[R]] on comm
-// CHECK-NEXT: spmd.communicate "all_reduce" sum %[[J]] on comm over ["data"] label "values of /bn" : memref<17xf32>
+// CHECK-NEXT: spmd.communicate all_reduce sum %[[J]] on comm over ["data"] label "values of /bn" : memref<17xf32>
 // CHECK-NEXT: spmd.record [[D:.*]] on comm
-// CHECK: spmd.communicate "all_reduce" max %[[M]] on comm over ["data"] label "values of /max" : memref<4xf32>
+// CHECK: spmd.communicate all_reduce max %[[M]] on comm over ["data"] label "values of /max" : memref<4xf32>
 // CHECK-NEXT: spmd.record [[E:.*]] on comm
 // CHECK-NEXT: spmd.wait [[D]] on compute
 // CHECK-NEXT: spmd.wait [[E]] on compute
@@ -73,7 +73,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @predict_c0(%x: tensor<2x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<2x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %a = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x4xf32> loc("/bn")
     %b = nn.reduce sum %x {axes = array<i64: 0, 1>} : tensor<2x4xf32> loc("/bn")
     %c = nn.reduce max %x {axes = array<i64: 0>} : tensor<2x4xf32> loc("/max")
@@ -102,14 +102,14 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK-DAG: %[[AGAIN:.*]] = spmd.buffer result "x_again"
 // CHECK: spmd.launch "nn.reduce" on compute(%[[X]]) -> (%[[OWN]])
 // CHECK-NEXT: spmd.launch "copy" on compute(%[[OWN]]) -> (%[[SUM]])
-// CHECK: spmd.communicate "all_reduce" sum %[[SUM]]
+// CHECK: spmd.communicate all_reduce sum %[[SUM]]
 // CHECK: spmd.launch "nn.fused" on compute(%[[SUM]], %[[OWN]]) -> (%{{.*}})
 // CHECK: spmd.launch "copy" on compute(%[[X]]) -> (%[[AGAIN]])
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @predict_c0(%x: tensor<2x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<2x4xf32> {nn.name = "x_again", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>}, tensor<4xf32> {nn.name = "own", dist.layout = #dist.layout<[[]], varying [data]>, spmd.global = tensor<4xf32>}, tensor<4xf32> {nn.name = "e", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %a = nn.reduce sum %x {axes = array<i64: 0>} : tensor<2x4xf32> loc("/sum")
     %sa = spmd.all_reduce sum %a over ["data"] : tensor<4xf32> loc("/sum")
     %e = nn.fused(%sa, %a : tensor<4xf32>, tensor<4xf32>) -> tensor<4xf32> {
@@ -139,7 +139,7 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   nn.variable @n state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   func.func @step_c0(%x: tensor<4xf32> {nn.name = "x", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xf32>})
       -> (tensor<4xf32> {nn.name = "y", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %m = nn.read @m : tensor<4xf32>
     %n = nn.read @n : tensor<4xf32>
     %0 = nn.fused(%m, %x : tensor<4xf32>, tensor<4xf32>) -> tensor<4xf32> {
@@ -172,7 +172,7 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   func.func @eval_c0(%l: tensor<2xi64> {nn.name = "labels", nn.label, nn.limit = 3 : i64, dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<2xi64>})
       -> (tensor<2xf32> {nn.name = "losses", dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<2xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "eval"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<eval>} {
     %c = nn.constant dense<[[1.0, 2.0, 3.0], [4.0, 5.0, 6.0]]> : tensor<2x3xf32>
     %d = nn.constant dense<[[1.0, 2.0, 3.0], [4.0, 5.0, 6.0]]> : tensor<2x3xf32>
     %0 = nn.concat %c, %d {axis = 0 : i64} : tensor<2x3xf32>, tensor<2x3xf32>
@@ -195,7 +195,7 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<16xf32> {nn.name = "x", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<16xf32>})
       -> (tensor<16xf32> {nn.name = "y", dist.layout = #dist.layout<[[]]>, spmd.global = tensor<16xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %1 = nn.softmax %x {axis = 0 : i64} : tensor<16xf32> loc("/1")
     %2 = nn.softmax %1 {axis = 0 : i64} : tensor<16xf32> loc("/2")
     %3 = nn.softmax %2 {axis = 0 : i64} : tensor<16xf32> loc("/3")
@@ -208,12 +208,12 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
 
 // A launch says of which split it is a part; its kernel does not see that.
 // CHECK-LABEL: func.func @predict_c0
-// CHECK: spmd.launch "nn.softmax" on compute(%{{.*}}) -> (%{{.*}}) {axis = 1 : i64} attributes {dist.split = #dist.split<d0 = [data]>, section = "forward"}
+// CHECK: spmd.launch "nn.softmax" on compute(%{{.*}}) -> (%{{.*}}) {axis = 1 : i64} attributes {dist.split = #dist.split<d0 = [data]>, section = #spmd.section<forward>}
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @predict_c0(%x: tensor<2x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<2x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %y = nn.softmax %x {axis = 1 : i64, spmd.split = #dist.split<d0 = [data]>} : tensor<2x4xf32>
     return %y : tensor<2x4xf32>
   }
@@ -232,7 +232,7 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<4x4xf32> {nn.name = "x", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<4x4xf32>})
       -> (tensor<8x4xf32> {nn.name = "y", dist.layout = #dist.layout<[[], []]>, spmd.global = tensor<8x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %v = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4x4xf32> loc("/v")
     %s = nn.softmax %x {axis = 0 : i64} : tensor<4x4xf32> loc("/s")
     %f = nn.fused(%s, %v : tensor<4x4xf32>, tensor<4xf32>) -> tensor<4x4xf32> {
@@ -267,28 +267,28 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c1 ranks [1]
   func.func @eval_c0(%x: tensor<32xf32> {nn.name = "x", dist.layout = #dist.layout<[[data] by 16]>, spmd.global = tensor<48xf32>})
       -> (tensor<f32> {nn.name = "z", dist.layout = #dist.layout<[], varying [data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "eval"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<eval>} {
     %s = nn.softmax %x {axis = 0 : i64} : tensor<32xf32> loc("/s")
     %z = nn.reduce sum %s {axes = array<i64: 0>} : tensor<32xf32> loc("/z")
     return %z : tensor<f32>
   }
   func.func @predict_c0(%x: tensor<32xf32> {nn.name = "x", dist.layout = #dist.layout<[[data] by 16]>, spmd.global = tensor<48xf32>})
       -> (tensor<f32> {nn.name = "z", dist.layout = #dist.layout<[], varying [data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %t = nn.log_softmax %x {axis = 0 : i64} : tensor<32xf32> loc("/t")
     %z = nn.reduce max %t {axes = array<i64: 0>} : tensor<32xf32> loc("/z")
     return %z : tensor<f32>
   }
   func.func @eval_c1(%x: tensor<16xf32> {nn.name = "x", dist.layout = #dist.layout<[[data] by 16]>, spmd.global = tensor<48xf32>})
       -> (tensor<f32> {nn.name = "z", dist.layout = #dist.layout<[], varying [data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c1, spmd.phase = "eval"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<eval>} {
     %s = nn.softmax %x {axis = 0 : i64} : tensor<16xf32> loc("/s")
     %z = nn.reduce sum %s {axes = array<i64: 0>} : tensor<16xf32> loc("/z")
     return %z : tensor<f32>
   }
   func.func @predict_c1(%x: tensor<16xf32> {nn.name = "x", dist.layout = #dist.layout<[[data] by 16]>, spmd.global = tensor<48xf32>})
       -> (tensor<f32> {nn.name = "z", dist.layout = #dist.layout<[], varying [data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c1, spmd.phase = "predict"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %t = nn.log_softmax %x {axis = 0 : i64} : tensor<16xf32> loc("/t")
     %z = nn.reduce max %t {axes = array<i64: 0>} : tensor<16xf32> loc("/z")
     return %z : tensor<f32>

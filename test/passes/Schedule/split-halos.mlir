@@ -9,7 +9,7 @@
 // CHECK-NEXT: return %[[Y]]
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @predict_c0(%x: tensor<1x1x4x6xf32>) -> tensor<1x1x4x6xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x4x6xf32>) -> tensor<1x1x4x6xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"]
         from <[[], [], [row], []]>
         to <[[], [], [row] at [0:5, 3:8], []]>
@@ -33,7 +33,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: nn.concat %[[TOP]], %[[IN]], %[[END]] {axis = 2 : i64} : tensor<1x1x2x4xf32>, tensor<1x1x1x4xf32>, tensor<1x1x1x4xf32>
 module attributes {dist.grid = #dist.grid<row = 3>} {
   spmd.class @c1 ranks [1]
-  func.func @predict_c1(%x: tensor<1x1x4x4xf32>, %w: tensor<1x1x4x1xf32>, %b: tensor<1xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1(%x: tensor<1x1x4x4xf32>, %w: tensor<1x1x4x1xf32>, %b: tensor<1xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row], []]> to <[[], [], [row] at [0:5, 2:9, 6:12], []]> of tensor<1x1x12x4xf32> : tensor<1x1x4x4xf32> -> tensor<1x1x7x4xf32>
     %y = nn.conv %h, %w bias %b {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<1x1x7x4xf32>, tensor<1x1x4x1xf32>, tensor<1xf32>
     return %y : tensor<1x1x4x4xf32>
@@ -56,12 +56,12 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
-  func.func @predict_c0(%x: tensor<1x1x8xf32>) -> tensor<1x1x4xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x8xf32>) -> tensor<1x1x4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:8, 7:16]]> of tensor<1x1x16xf32> : tensor<1x1x8xf32> -> tensor<1x1x8xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3>, strides = array<i64: 2>, dilations = array<i64: 1>, pads = array<i64: 1, 0>} : tensor<1x1x8xf32> -> tensor<1x1x4xf32>
     return %y : tensor<1x1x4xf32>
   }
-  func.func @predict_c1(%x: tensor<1x1x8xf32>) -> tensor<1x1x4xf32> attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1(%x: tensor<1x1x8xf32>) -> tensor<1x1x4xf32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:8, 7:16]]> of tensor<1x1x16xf32> : tensor<1x1x8xf32> -> tensor<1x1x9xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3>, strides = array<i64: 2>, dilations = array<i64: 1>, pads = array<i64: 0, 0>} : tensor<1x1x9xf32> -> tensor<1x1x4xf32>
     return %y : tensor<1x1x4xf32>
@@ -79,7 +79,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: nn.concat %[[IN]], %[[END]]
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @predict_c0(%x: tensor<1x1x8xf32>) -> tensor<1x1x8xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x8xf32>) -> tensor<1x1x8xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:10, 6:16]]> of tensor<1x1x16xf32> : tensor<1x1x8xf32> -> tensor<1x1x10xf32>
     %y = nn.avg_pool %h {kernel = array<i64: 3>, strides = array<i64: 1>, dilations = array<i64: 2>, pads = array<i64: 2, 0>, count_include_pad} : tensor<1x1x10xf32> -> tensor<1x1x8xf32>
     return %y : tensor<1x1x8xf32>
@@ -101,7 +101,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: nn.concat %[[UP]], %[[LOW]] {axis = 2 : i64}
 module attributes {dist.grid = #dist.grid<row = 2, col = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @predict_c0(%x: tensor<1x1x4x4xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x4x4xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row", "col"] from <[[], [], [row], [col]]> to <[[], [], [row] at [0:5, 3:8], [col] at [0:5, 3:8]]> of tensor<1x1x8x8xf32> : tensor<1x1x4x4xf32> -> tensor<1x1x5x5xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3, 3>, strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 0>} : tensor<1x1x5x5xf32> -> tensor<1x1x4x4xf32>
     return %y : tensor<1x1x4x4xf32>
@@ -123,7 +123,7 @@ module attributes {dist.grid = #dist.grid<row = 2, col = 2>} {
 // CHECK: nn.concat
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c1 ranks [1]
-  func.func @predict_c1(%x: tensor<1x1x3xf32>, %z: tensor<1x1x3xf32>) -> (tensor<1x1x2xf32>, tensor<1x1x2xf32>) attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1(%x: tensor<1x1x3xf32>, %z: tensor<1x1x3xf32>) -> (tensor<1x1x2xf32>, tensor<1x1x2xf32>) attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row] at [0:5, 5:8]]> to <[[], [], [row] at [0:5, 4:8]]> of tensor<1x1x8xf32> : tensor<1x1x3xf32> -> tensor<1x1x4xf32>
     %y = nn.avg_pool %h {kernel = array<i64: 3>, strides = array<i64: 2>, dilations = array<i64: 1>, pads = array<i64: 0, 0>, count_include_pad} : tensor<1x1x4xf32> -> tensor<1x1x2xf32>
     %g = spmd.halo_exchange %z over ["row"] from <[[], [], [row] at [0:5, 5:8]]> to <[[], [], [row] at [0:5, 4:8]]> of tensor<1x1x8xf32> : tensor<1x1x3xf32> -> tensor<1x1x4xf32>
@@ -141,7 +141,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NOT: nn.max_pool
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]
-  func.func @predict_c0(%x: tensor<1x1x4xf32>) -> tensor<1x1x3xf32> attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x4xf32>) -> tensor<1x1x3xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3>, strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 0, 0>} : tensor<1x1x5xf32> -> tensor<1x1x3xf32>
     return %y : tensor<1x1x3xf32>
@@ -156,7 +156,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NOT: nn.max_pool
 module attributes {dist.grid = #dist.grid<row = 3>} {
   spmd.class @c1 ranks [1]
-  func.func @predict_c1(%x: tensor<1x1x1xf32>) -> tensor<1x1x1xf32> attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c1(%x: tensor<1x1x1xf32>) -> tensor<1x1x1xf32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:2, 0:3, 1:3]]> of tensor<1x1x3xf32> : tensor<1x1x1xf32> -> tensor<1x1x3xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3>, strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 0, 0>} : tensor<1x1x3xf32> -> tensor<1x1x1xf32>
     return %y : tensor<1x1x1xf32>
@@ -173,7 +173,7 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 // CHECK-NEXT: nn.avg_pool %[[H]] {{.*}} : tensor<1x1x5xf32> -> tensor<1x1x4xf32>
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @predict_c0(%x: tensor<1x1x4xf32>) -> (tensor<1x1x4xf32>, tensor<1x1x4xf32>) attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<1x1x4xf32>) -> (tensor<1x1x4xf32>, tensor<1x1x4xf32>) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
     %y = nn.max_pool %h {kernel = array<i64: 3>, strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 1, 0>} : tensor<1x1x5xf32> -> tensor<1x1x4xf32>
     %z = nn.avg_pool %h {kernel = array<i64: 3>, strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 1, 0>} : tensor<1x1x5xf32> -> tensor<1x1x4xf32>
@@ -191,7 +191,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @step_c0(%x: tensor<1x1x4xf32>) -> tensor<1x1x5xf32> attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0(%x: tensor<1x1x4xf32>) -> tensor<1x1x5xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
     %y = nn.relu %h : tensor<1x1x5xf32>
     return %y : tensor<1x1x5xf32>

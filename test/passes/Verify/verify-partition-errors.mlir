@@ -34,7 +34,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   // expected-error @+1 {{contract of the partition phase: argument 0 has no spmd.global or dist.layout}}
-  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>}) attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     return
   }
 }
@@ -44,7 +44,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   // expected-error @+1 {{contract of the partition phase: argument 0: layout #dist.layout<[[data], []]> does not fit tensor<4xf32>}}
-  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4xf32>}) attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4xf32>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     return
   }
 }
@@ -54,7 +54,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   // expected-error @+1 {{contract of the partition phase: it belongs to no class}}
-  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>}) attributes {spmd.class = @c1, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>}) attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
     return
   }
 }
@@ -65,7 +65,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   // expected-error @+1 {{contract of the partition phase: argument 0 has type tensor<3xf32>, but rank 1 holds tensor<2xf32> of tensor<5xf32>}}
-  func.func @predict_c0(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<5xf32>}) attributes {spmd.class = @c0, spmd.phase = "predict"} {
+  func.func @predict_c0(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<5xf32>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     return
   }
 }
@@ -77,7 +77,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   // expected-error @+1 {{contract of the partition phase: result 0 has type tensor<2xf32>, but rank 0 holds tensor<4xf32> of tensor<4xf32>}}
   func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
       -> (tensor<2xf32> {dist.layout = #dist.layout<[[]], varying [data]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     return %x : tensor<2xf32>
   }
 }
@@ -114,12 +114,12 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c1 ranks [1]
   // expected-error @+1 {{contract of the partition phase: argument 0: parts of #dist.layout<[[data] at [0:3, 2:5]]> overlap or leave gaps in tensor<5xf32>}}
   func.func @step_c0(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data] at [0:3, 2:5]]>, spmd.global = tensor<5xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     return
   }
   // expected-error @+1 {{contract of the partition phase: argument 0: parts of}}
   func.func @step_c1(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data] at [0:3, 2:5]]>, spmd.global = tensor<5xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     return
   }
 }
@@ -132,7 +132,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c1 ranks [1]
   // expected-error @+1 {{contract of the partition phase: phase 'step' has 1 functions for 2 classes; expected one for each}}
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     return
   }
 }
@@ -144,12 +144,12 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     return
   }
   // expected-error @+1 {{contract of the partition phase: arguments and results are parts of others than those of @step_c0}}
   func.func @step_c1(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<6xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     return
   }
 }
@@ -161,14 +161,14 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     %0 = spmd.all_reduce sum %s over ["data"] : tensor<f32>
     return
   }
   // expected-error @+1 {{contract of the partition phase: the class makes 0 calls, but @step_c0 makes 1}}
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     return
   }
@@ -181,7 +181,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     %m = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     %0 = spmd.all_reduce sum %s over ["data"] : tensor<f32>
@@ -189,7 +189,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     return
   }
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     %m = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     // expected-error @+1 {{contract of the partition phase: call 0 of the class is spmd.all_reduce max ["data"] of tensor<f32> #dist.layout<[], partial max [data]>, but @step_c0 calls spmd.all_reduce sum}}
@@ -206,7 +206,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: the value for variable 'w' is partial, found #dist.layout<[[]], partial sum [data]>; combine it over these axes first}}
     nn.sgd @w, %g : tensor<3xf32>
@@ -221,7 +221,7 @@ module attributes {dist.grid = #dist.grid<node = 2, data = 2>} {
   spmd.class @c0 ranks [0, 1, 2, 3]
   nn.variable @s state : tensor<3xf32> = dense<1.0> : tensor<3xf32>
   func.func @step_c0(%x: tensor<1x3xf32> {dist.layout = #dist.layout<[[node, data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [node, data]>} : tensor<1x3xf32>
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
     // expected-error @+1 {{contract of the partition phase: the value for variable 's' is partial, found #dist.layout<[[]], partial sum [node]>}}
@@ -237,7 +237,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 0.5 : f64, spmd.split = #dist.split<d0 = [data]>, spmd.whole = {scale = 0.25 : f64}} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: the value for variable 'w' is each rank's own, found #dist.layout<[[]], varying [data]>, so that ranks would give the variable different values}}
     nn.sgd @w, %g : tensor<3xf32>
@@ -251,7 +251,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @s state : tensor<2xf32> = dense<1.0> : tensor<2xf32> {dist.layout = #dist.layout<[[data]]>}
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[]]>, spmd.global = tensor<2xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: the value for variable 's' lies as #dist.layout<[[]]>, expected the variable's layout #dist.layout<[[data]]>}}
     nn.assign @s, %x : tensor<2xf32>
     return
@@ -264,7 +264,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @s state : tensor<2xf32> = dense<1.0> : tensor<2xf32> {dist.layout = #dist.layout<[[data]]>}
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: the value is a part of tensor<4xf32>, expected one of tensor<2xf32> for variable 's'}}
     nn.assign @s, %x : tensor<2xf32>
     return
@@ -279,7 +279,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @w parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32> {dist.layout = #dist.layout<[[data]]>}
   nn.variable @w.momentum state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: state 'w.momentum' lies as #dist.layout<[[]]>, expected the layout of its parameter 'w', #dist.layout<[[data]]>}}
     nn.sgd @w state @w.momentum, %x {momentum = 0.9 : f64} : tensor<2xf32>
     return
@@ -293,7 +293,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @s state : tensor<4xf32> = dense<1.0> : tensor<4xf32> {dist.layout = #dist.layout<[[data]]>}
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: a value has type tensor<4xf32>, but rank 0 holds tensor<2xf32> of tensor<4xf32> as #dist.layout<[[data]]>}}
     %s = nn.read @s : tensor<4xf32>
     return
@@ -307,7 +307,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @m state : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %m = nn.dropout_mask {global_shape = array<i64: 4, 3>, layout = #dist.layout<[[data], []]>, ratio = 0.5 : f64, spmd.split = #dist.split<d0 = [data]>, spmd.whole = {results = [tensor<4x3xf32>]}, start = array<i64: 0, 0>, stream = 1 : i64} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: the value for variable 'm' lies as #dist.layout<[[data], []]>, expected}}
     nn.assign @m, %m : tensor<2x3xf32>
@@ -323,7 +323,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   // expected-error @+1 {{contract of the partition phase: result 0 is a part of tensor<f32> and lies as #dist.layout<[], partial sum [data]>, but is stated to be one of tensor<f32> as #dist.layout<[]>}}
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
       -> (tensor<f32> {dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     return %l : tensor<f32>
   }
@@ -336,7 +336,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   // expected-error @+1 {{contract of the partition phase: result 0 is stated to be partial, found #dist.layout<[], partial sum [data]>; combine it first}}
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
       -> (tensor<f32> {dist.layout = #dist.layout<[], partial sum [data]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0, 1>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     return %l : tensor<f32>
   }
@@ -348,7 +348,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
     %r = nn.reshape %s : tensor<3xf32> -> tensor<3x1xf32>
@@ -364,7 +364,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: the value is combined by sum, but its parts are not, found #dist.layout<[[]], partial max [data]>}}
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
@@ -378,7 +378,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: operand 0 is partial, found #dist.layout<[[]], partial sum [data]>; combine it first}}
     %s = nn.relu %g : tensor<3xf32>
@@ -392,7 +392,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>}, %b: tensor<3xf32> {dist.layout = #dist.layout<[[]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: all operands must be partial alike, found operand 0 #dist.layout<[[]], partial sum [data]> and operand 1 #dist.layout<[[]]>; what is whole would be counted once per rank}}
     %s = nn.add %g, %b : tensor<3xf32>, tensor<3xf32>
@@ -406,7 +406,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %h = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %t = spmd.all_reduce sum %h over ["data"] : tensor<3xf32>
@@ -421,7 +421,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     // expected-error @+1 {{contract of the partition phase: operands are partial by another kind than sum, found #dist.layout<[[]], partial max [data]>}}
     %s = nn.add %g, %g : tensor<3xf32>, tensor<3xf32>
@@ -434,7 +434,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x4xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x4xf32>
     // expected-error @+1 {{contract of the partition phase: is split over an axis over which its operands are partial, found #dist.split<d0 = [data]> and #dist.layout<[[]], partial sum [data]>}}
     %s = nn.neg %g {spmd.split = #dist.split<d0 = [data]>} : tensor<4xf32>
@@ -448,7 +448,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: has scale 5.000000e-01, expected 1 / 4, the elements of the whole tensor, for a mean or 1 for a sum}}
     %m = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.5 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     return
@@ -461,7 +461,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>}, %b: tensor<3xf32> {dist.layout = #dist.layout<[[]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: has scale 5.000000e-01, expected 1 / 4, the elements of the whole tensor}}
     %v = nn.variance %x, %b {axes = array<i64: 0>, scale = 0.5 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>, tensor<3xf32>
     return
@@ -473,7 +473,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: has scale 2.500000e-01, but on rank 0 expected 5.000000e-01 for its own 2.000000e+00 of 4.000000e+00 elements}}
     %l = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 0.25 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     return
@@ -487,7 +487,7 @@ module attributes {dist.grid = #dist.grid<data = 2>, partita.loss = "cross_entro
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2x5xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<4x5xf32>}, %y: tensor<2xi64> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xi64>})
       -> (tensor<f32> {dist.layout = #dist.layout<[]>, nn.name = "loss", spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.cross_entropy %x, %y {axis = 1 : i64, spmd.split = #dist.split<d0 = [data]>} : tensor<2x5xf32>, tensor<2xi64>
     // expected-error @+1 {{contract of the partition phase: has scale 1.000000, expected 1 / 4, the terms of the mean loss on all ranks}}
     %m = nn.reduce sum %l {axes = array<i64: 0>, scale = 1.0 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
@@ -505,13 +505,13 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, scale = 1.0 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     %t = spmd.all_reduce sum %s over ["data"] : tensor<f32>
     return
   }
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: is a part of nn.reduce tensor<f32> #dist.layout<[], partial sum [data]> by}}
     %s = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.33333333333333331 : f64, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     %t = spmd.all_reduce sum %s over ["data"] : tensor<f32>
@@ -525,12 +525,12 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.relu %x {spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     return
   }
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: makes nn.tanh tensor<3xf32> #dist.layout<[[data]]>, but @step_c0 makes nn.relu}}
     %s = nn.tanh %x {spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     return
@@ -543,13 +543,13 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.relu %x {spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     return
   }
   // expected-error @+1 {{contract of the partition phase: the class runs 0 operations, but @step_c0 runs 1}}
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     return
   }
 }
@@ -561,12 +561,12 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2xf32>
     return
   }
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: rank 1 leaves out its part of an operation, which is not empty}}
     %s = nn.constant dense<0.0> : tensor<f32> {spmd.stands_for = {op = "nn.reduce", result = 0 : i64, of = tensor<f32>, layout = #dist.layout<[], partial sum [data]>}}
     return
@@ -580,12 +580,12 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<1xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     return
   }
   func.func @step_c1(%x: tensor<0xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<1xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: stands for the empty part of nn.reduce, but would change what others add to it, found #dist.layout<[], partial max [data]>}}
     %s = nn.constant dense<0.0> : tensor<f32> {spmd.stands_for = {op = "nn.reduce", result = 0 : i64, of = tensor<f32>, layout = #dist.layout<[], partial max [data]>}}
     return
@@ -598,7 +598,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: a value has type tensor<1xf32>, but rank 1 holds tensor<0xf32> of tensor<1xf32> as #dist.layout<[[data]]>}}
     %s = nn.constant dense<0.0> : tensor<1xf32> {spmd.stands_for = {op = "nn.relu", result = 0 : i64, of = tensor<1xf32>, layout = #dist.layout<[[data]]>}}
     return
@@ -610,7 +610,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: spmd.stands_for names no operation}}
     %s = nn.constant dense<0.0> : tensor<0xf32> {spmd.stands_for = {}}
     return
@@ -622,7 +622,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: spmd.stands_for needs a whole type, a layout and the number of the result}}
     %s = nn.constant dense<0.0> : tensor<0xf32> {spmd.stands_for = {op = "nn.relu", result = 0 : i64}}
     return
@@ -634,7 +634,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: layout #dist.layout<[[model]]> names axis 'model'}}
     %s = nn.constant dense<0.0> : tensor<0xf32> {spmd.stands_for = {op = "nn.relu", result = 0 : i64, of = tensor<4xf32>, layout = #dist.layout<[[model]]>}}
     return
@@ -647,13 +647,13 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
   func.func @step_c0()
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: stands for a result without the ones before it}}
     %s = nn.constant dense<0.0> : tensor<0xf32> {spmd.stands_for = {op = "nn.x", result = 1 : i64, of = tensor<4xf32>, layout = #dist.layout<[[data] at [0:0, 0:4]]>}}
     return
   }
   func.func @step_c1()
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     return
   }
 }
@@ -663,7 +663,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     // expected-error @+1 {{contract of the partition phase: stands for nothing that others can use}}
     %r = nn.reshape %x {spmd.stands_for = {op = "nn.conv"}} : tensor<2xf32> -> tensor<2x1xf32>
     %s = nn.relu %r : tensor<2x1xf32>

@@ -4,7 +4,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]
   func.func @predict_c0(%x: tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
       -> (tensor<2xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<4xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "predict"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
     return %x : tensor<2xf32>
   }
 }
@@ -19,7 +19,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
   func.func @step_c0(%x: tensor<2x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<3x3xf32>})
       -> (tensor<3xf32> {dist.layout = #dist.layout<[[]], varying [data]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 0.5 : f64, spmd.split = #dist.split<d0 = [data]>, spmd.whole = {scale = 0.33333333333333331 : f64}} : tensor<2x3xf32>
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<2x3xf32>
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
@@ -28,7 +28,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   }
   func.func @step_c1(%x: tensor<1x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<3x3xf32>})
       -> (tensor<3xf32> {dist.layout = #dist.layout<[[]], varying [data]>, spmd.global = tensor<3xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %l = nn.reduce sum %x {axes = array<i64: 0>, local, scale = 1.0 : f64, spmd.split = #dist.split<d0 = [data]>, spmd.whole = {scale = 0.33333333333333331 : f64}} : tensor<1x3xf32>
     %g = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1x3xf32>
     %s = spmd.all_reduce sum %g over ["data"] : tensor<3xf32>
@@ -43,7 +43,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]
   nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
-  func.func @step_c0(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>}) attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0(%x: tensor<3xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>}) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     nn.sgd @w, %x : tensor<3xf32>
     return
   }
@@ -58,7 +58,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<1x1x4xf32> {dist.layout = #dist.layout<[[], [], [row]]>, spmd.global = tensor<1x1x8xf32>}, %w: tensor<1x1x3xf32> {dist.layout = #dist.layout<[[], [], []]>, spmd.global = tensor<1x1x3xf32>})
       -> (tensor<1x1x4xf32> {dist.layout = #dist.layout<[[], [], [row]]>, spmd.global = tensor<1x1x8xf32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %0 = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
     %1 = nn.conv %0, %w {dilations = array<i64: 1>, pads = array<i64: 1, 0>, spmd.split = #dist.split<w = [row]>, spmd.whole = {pads = array<i64: 1, 1>}, strides = array<i64: 1>} : tensor<1x1x5xf32>, tensor<1x1x3xf32>
     %2 = spmd.halo_exchange %1 over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
@@ -68,7 +68,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
   }
   func.func @step_c1(%x: tensor<1x1x4xf32> {dist.layout = #dist.layout<[[], [], [row]]>, spmd.global = tensor<1x1x8xf32>}, %w: tensor<1x1x3xf32> {dist.layout = #dist.layout<[[], [], []]>, spmd.global = tensor<1x1x3xf32>})
       -> (tensor<1x1x4xf32> {dist.layout = #dist.layout<[[], [], [row]]>, spmd.global = tensor<1x1x8xf32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %0 = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
     %1 = nn.conv %0, %w {dilations = array<i64: 1>, pads = array<i64: 0, 1>, spmd.split = #dist.split<w = [row]>, spmd.whole = {pads = array<i64: 1, 1>}, strides = array<i64: 1>} : tensor<1x1x5xf32>, tensor<1x1x3xf32>
     %2 = spmd.halo_exchange %1 over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:5, 3:8]]> of tensor<1x1x8xf32> : tensor<1x1x4xf32> -> tensor<1x1x5xf32>
@@ -86,7 +86,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c1 ranks [1]
   func.func @step_c0(%x: tensor<1x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<1x3xf32>})
       -> (tensor<f32> {dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c0, spmd.phase = "step"} {
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %y = nn.relu %x {spmd.split = #dist.split<d0 = [data]>} : tensor<1x3xf32>
     %m = nn.reduce max %y {axes = array<i64: 0, 1>, spmd.split = #dist.split<d0 = [data]>} : tensor<1x3xf32>
     %s = spmd.all_reduce max %m over ["data"] : tensor<f32>
@@ -94,7 +94,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   }
   func.func @step_c1(%x: tensor<0x3xf32> {dist.layout = #dist.layout<[[data], []]>, spmd.global = tensor<1x3xf32>})
       -> (tensor<f32> {dist.layout = #dist.layout<[]>, spmd.global = tensor<f32>})
-      attributes {spmd.class = @c1, spmd.phase = "step"} {
+      attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %y = nn.constant dense<0.0> : tensor<0x3xf32> {spmd.stands_for = {op = "nn.relu", result = 0 : i64, of = tensor<1x3xf32>, layout = #dist.layout<[[data], []]>}}
     %m = nn.constant dense<0xFF800000> : tensor<f32> {spmd.stands_for = {op = "nn.reduce", result = 0 : i64, of = tensor<f32>, layout = #dist.layout<[], partial max [data]>}}
     %s = spmd.all_reduce max %m over ["data"] : tensor<f32>

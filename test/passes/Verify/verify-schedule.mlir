@@ -2,12 +2,12 @@
 
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 64 : i64, persistent_bytes = 0 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %b = spmd.buffer temporary "b" at 0 : memref<4xf32>
     spmd.launch "nn.fill" on compute() -> (%b) : () -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
     return
   }
 }
@@ -19,7 +19,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // one has waited for.
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 192 : i64, persistent_bytes = 64 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<8xf32> {layout = #dist.layout<[[data]]>} : memref<4xf32>
     %a = spmd.buffer temporary "a" at 64 : memref<4xf32>
     %b = spmd.buffer temporary "b" at 128 : memref<4xf32>
@@ -27,7 +27,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     spmd.launch "nn.softmax" on compute(%x) -> (%b) : (memref<4xf32>) -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_reduce" sum %b on comm over ["data"] label "b" : memref<4xf32>
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
     spmd.record 1 on comm
     spmd.wait 1 on compute
     spmd.launch "nn.concat" on compute(%b, %a) -> (%x) : (memref<4xf32>, memref<4xf32>) -> (memref<4xf32>)
@@ -41,7 +41,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // the gradients in it.
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0] {arena_bytes = 320 : i64, persistent_bytes = 256 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %x = spmd.buffer input "x" at 0 of tensor<4xf32> {layout = #dist.layout<[[]]>} : memref<4xf32>
     %p = spmd.buffer bucket "parameters" at 64 : memref<4xf32>
     %g = spmd.buffer gradient "g" at 128 : memref<4xf32>
@@ -68,34 +68,34 @@ module attributes {dist.grid = #dist.grid<data = 1>} {
 module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 256 : i64}
   spmd.class @c1 ranks [2, 3] {arena_bytes = 256 : i64}
-  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = "step"} {
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
     %g = spmd.buffer bucket "g" at 0 : memref<5xf32>
     %x = spmd.buffer input "x" at 64 of tensor<4xf32> {layout = #dist.layout<[[data]]>} : memref<2xf32>
     %s = spmd.buffer temporary "s" at 128 : memref<4xf32>
     %y = spmd.buffer temporary "y" at 192 : memref<4xf32>
-    spmd.communicate "all_reduce" sum %g on comm over ["data"] label "g" : memref<5xf32>
-    spmd.launch "spmd.pack" on compute(%x) -> (%s) {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>, global = tensor<4xf32>} : (memref<2xf32>) -> (memref<4xf32>)
+    spmd.communicate all_reduce sum %g on comm over ["data"] label "g" : memref<5xf32>
+    spmd.launch "spmd.pack" on compute(%x) -> (%s) attributes {reshard = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>>} : (memref<2xf32>) -> (memref<4xf32>)
     spmd.record 0 on compute
     spmd.wait 0 on comm
-    spmd.communicate "all_gather" sum %s on comm over ["data"] label "s" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>, global = tensor<4xf32>}} : memref<4xf32>
+    spmd.communicate all_gather sum %s on comm over ["data"] label "s" {reshard = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>>} : memref<4xf32>
     spmd.record 1 on comm
     spmd.wait 1 on compute
-    spmd.launch "spmd.unpack" on compute(%x, %s) -> (%y) {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>, global = tensor<4xf32>} : (memref<2xf32>, memref<4xf32>) -> (memref<4xf32>)
-    spmd.launch "spmd.pack" on compute(%x) -> (%s) {from = #dist.layout<[[data]]>, to = #dist.layout<[[data] at [0:4, 4:4]]>, global = tensor<4xf32>} : (memref<2xf32>) -> (memref<4xf32>)
+    spmd.launch "spmd.unpack" on compute(%x, %s) -> (%y) attributes {reshard = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>>} : (memref<2xf32>, memref<4xf32>) -> (memref<4xf32>)
+    spmd.launch "spmd.pack" on compute(%x) -> (%s) attributes {reshard = #spmd.reshard<from = <[[data]]>, to = <[[data] at [0:4, 4:4]]>, global = tensor<4xf32>>} : (memref<2xf32>) -> (memref<4xf32>)
     spmd.record 2 on compute
     spmd.wait 2 on comm
-    spmd.communicate "exchange" sum %s on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[data] at [0:4, 4:4]]>, global = tensor<4xf32>}} : memref<4xf32>
+    spmd.communicate exchange sum %s on comm over ["data"] label "t" {reshard = #spmd.reshard<from = <[[data]]>, to = <[[data] at [0:4, 4:4]]>, global = tensor<4xf32>>} : memref<4xf32>
     spmd.record 3 on comm
     spmd.wait 3 on compute
     spmd.launch "nn.fill" on compute() -> (%s) : () -> (memref<4xf32>)
     return
   }
-  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = "step"} {
+  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %g = spmd.buffer bucket "g" at 0 : memref<4xf32>
     %s = spmd.buffer temporary "s" at 128 : memref<0xf32>
-    spmd.communicate "all_reduce" sum %g on comm over ["data"] label "g" : memref<4xf32>
-    spmd.communicate "all_gather" sum %s on comm over ["data"] label "s" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>, global = tensor<4xf32>}} : memref<0xf32>
-    spmd.communicate "exchange" sum %s on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[data] at [0:4, 4:4]]>, global = tensor<4xf32>}} : memref<0xf32>
+    spmd.communicate all_reduce sum %g on comm over ["data"] label "g" : memref<4xf32>
+    spmd.communicate all_gather sum %s on comm over ["data"] label "s" {reshard = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>>} : memref<0xf32>
+    spmd.communicate exchange sum %s on comm over ["data"] label "t" {reshard = #spmd.reshard<from = <[[data]]>, to = <[[data] at [0:4, 4:4]]>, global = tensor<4xf32>>} : memref<0xf32>
     return
   }
 }

@@ -64,7 +64,7 @@ TEST(Partition, PartsTileTheDimension) {
         for (int64_t part = 0; part < parts; ++part) {
           auto bounds = partBounds(size, parts, part, block);
           EXPECT_EQ(bounds.first, end);
-          EXPECT_EQ(bounds.first, partBegin(size, parts, part, block));
+          EXPECT_EQ(bounds.first, partTable(size, parts, block)[part]);
           end = bounds.second;
           int64_t count = bounds.second - bounds.first;
           EXPECT_EQ(count % block, 0);

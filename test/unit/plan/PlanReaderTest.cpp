@@ -66,8 +66,8 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
     "a": {"split": 3, "axis": "pr"},
     "b": "batch:pc",
     "c": {"op": "nn.conv"},
-    "d": {"split": "batch"},
-    "d": {"split": "batch:pc"}
+    "d": {"split": "whole"},
+    "e": {"split": "batch:pc"}
   },
   "layer": {},
   "parameters": {"w": {"sync": "all_gather", "axes": ["pc", 1], "by": 2},
@@ -85,10 +85,9 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "5:5 key 'b' of 'layers': found a string, expected an object",
           "6:5 key 'c' of 'layers': key 'split' is missing; expected a split "
           "such as \"batch:pc\", or \"whole\"",
-          "8:5 key 'd' of 'layers': it stands here a second time; the first "
-          "is in line 7",
           "10:3 key 'layer': there is no such key; the keys here are "
-          "'version', 'grid', 'servers', 'bucket_bytes', 'semantics', "
+          "'version', 'grid', 'servers', 'bucket_bytes', 'micro_batch', "
+          "'semantics', "
           "'layers', 'parameters', 'rewrites'",
           "11:24 key 'sync' of 'parameters' / 'w': found 'all_gather', "
           "expected a method: all_reduce, parameter_server, "
@@ -132,12 +131,42 @@ TEST(PlanReader, WhatIsNoPlan) {
             Faults{"1:2 key 'version': found a string, expected 1"});
 }
 
+TEST(PlanReader, AKeyStandsOnce) {
+  EXPECT_EQ(faultsOf("{\"version\": 1,\n \"version\": 1}"),
+            Faults{"2:10 no JSON: the name \"version\" appears twice"});
+}
+
+TEST(PlanReader, PositionsSurviveEscapesAndNestedKeys) {
+  EXPECT_EQ(faultsOf(R"({"semantics": [{"a:\\": "\":"}], "version": true})"),
+            (Faults{"1:2 key 'semantics': found a list, expected a string",
+                    "1:34 key 'version': found a boolean, expected 1"}));
+}
+
+TEST(PlanReader, IntegersMayBeWrittenAsReals) {
+  EXPECT_EQ(faultsOf(R"({"version": 1.0, "bucket_bytes": 1e6})"), Faults{});
+  EXPECT_EQ(faultsOf(R"({"version": 1.5, "bucket_bytes": 1e30})").size(), 2U);
+}
+
+TEST(PlanReader, MicroBatches) {
+  auto with = [](const std::string &value) {
+    return R"({"version": 1, "micro_batch": )" + value + "}";
+  };
+  auto never = [](PlanPosition, const std::string &text) { FAIL() << text; };
+  EXPECT_EQ(parsePlan(with("3"), never)->microBatch, std::vector<int64_t>{3});
+  EXPECT_EQ(parsePlan(with("[4, 2]"), never)->microBatch,
+            (std::vector<int64_t>{4, 2}));
+  EXPECT_EQ(faultsOf(with("[4, 0]")),
+            Faults{"1:16 key 'micro_batch': found 0, expected a positive "
+                   "number of samples"});
+  EXPECT_EQ(faultsOf(with("[]")).size(), 1U);
+  EXPECT_EQ(faultsOf(with("\"3\"")).size(), 1U);
+}
+
 TEST(PlanReader, DepthIsLimited) {
   std::string deep = "{\"version\": 1, \"layers\": ";
   for (int i = 0; i < 100000; ++i)
     deep += '[';
-  EXPECT_EQ(faultsOf(deep),
-            Faults{"1:41 nested deeper than 16 levels; a plan has five"});
+  EXPECT_EQ(faultsOf(deep), Faults{"1:41 no JSON: nested deeper than 16"});
 }
 
 } // namespace

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/SyncText.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 
 #include "gtest/gtest.h"
 
@@ -125,7 +126,8 @@ TEST(SyncText, FactorsAreWorthItUpToSoManyRanks) {
   };
   for (const LayerLimit &layer : layers)
     for (int64_t ranks = 2; ranks <= 256; ++ranks)
-      EXPECT_EQ(prefersFactors(layer.m, layer.n, ranks * layer.batch, ranks),
+      EXPECT_EQ(partita::dist::prefersFactors(layer.m, layer.n,
+                                              ranks * layer.batch, ranks),
                 ranks <= layer.ranks)
           << layer.name << ", " << layer.batch << " samples on each of "
           << ranks << " ranks";
@@ -133,8 +135,8 @@ TEST(SyncText, FactorsAreWorthItUpToSoManyRanks) {
 
 TEST(SyncText, ATieGoesToFactors) {
   // 65.0 million floats either way.
-  EXPECT_TRUE(prefersFactors(4096, 4096, 32 * 128, 32));
-  EXPECT_FALSE(prefersFactors(4096, 4096, 32 * 128 + 1, 32));
+  EXPECT_TRUE(partita::dist::prefersFactors(4096, 4096, 32 * 128, 32));
+  EXPECT_FALSE(partita::dist::prefersFactors(4096, 4096, 32 * 128 + 1, 32));
 }
 
 // Two columns of the paper's table: a worker has 2 M N, a server 2 P1 M N / P2.
@@ -142,7 +144,7 @@ TEST(SyncText, ATieGoesToFactors) {
 TEST(SyncText, ServersBesideTheWorkers) {
   int64_t n = 4096;
   auto withServers = [&](int64_t batch, double servers) {
-    return prefersFactors(n, n, 8 * batch, 8, 8 / servers);
+    return partita::dist::prefersFactors(n, n, 8 * batch, 8, 8 / servers);
   };
   // As many as workers: 33.6 million, 2 K 7 * 8192 at K = 292.
   EXPECT_TRUE(withServers(32, 8));
@@ -157,13 +159,13 @@ TEST(SyncText, ServersBesideTheWorkers) {
 }
 
 TEST(SyncText, NothingTravelsOnOneRank) {
-  EXPECT_FALSE(prefersFactors(4096, 4096, 1, 1));
+  EXPECT_FALSE(partita::dist::prefersFactors(4096, 4096, 1, 1));
 }
 
 TEST(SyncText, SizesBeyondSixtyFourBitsAreCompared) {
   int64_t large = int64_t(1) << 40;
-  EXPECT_TRUE(prefersFactors(large, large, large, 1 << 20));
-  EXPECT_FALSE(prefersFactors(large, large, 2 * large, 1 << 20));
+  EXPECT_TRUE(partita::dist::prefersFactors(large, large, large, 1 << 20));
+  EXPECT_FALSE(partita::dist::prefersFactors(large, large, 2 * large, 1 << 20));
 }
 
 } // namespace

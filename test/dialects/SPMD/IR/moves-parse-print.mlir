@@ -35,17 +35,17 @@ module attributes {dist.grid = #dist.grid<row = 2, col = 2>} {
   func.func @scheduled() {
     // CHECK: %[[S:.*]] = spmd.buffer
     %s = spmd.buffer temporary "rows of x" at 0 : memref<40xf32>
-    // CHECK: spmd.communicate "all_gather" sum %[[S]] on comm over ["row"] label "fc reads x" {move = {
-    // CHECK-SAME{LITERAL}: from = #dist.layout<[[row], []]>, global = tensor<5x8xf32>, to = #dist.layout<[[], []]>}} : memref<40xf32>
-    spmd.communicate "all_gather" sum %s on comm over ["row"] label "fc reads x" {move = {from = #dist.layout<[[row], []]>, to = #dist.layout<[[], []]>, global = tensor<5x8xf32>}} : memref<40xf32>
-    // CHECK: spmd.communicate "reduce_scatter" max
-    spmd.communicate "reduce_scatter" max %s on comm over ["row"] label "x" {move = {from = #dist.layout<[[], []], partial max [row]>, to = #dist.layout<[[row], []]>, global = tensor<5x8xf32>}} : memref<40xf32>
-    // CHECK: spmd.communicate "all_to_all" sum
-    spmd.communicate "all_to_all" sum %s on comm over ["row"] label "x" {move = {from = #dist.layout<[[row], []]>, to = #dist.layout<[[], [row]]>, global = tensor<5x8xf32>}} : memref<40xf32>
-    // CHECK: spmd.communicate "halo_exchange" sum
-    spmd.communicate "halo_exchange" sum %s on comm over ["row"] label "x" {move = {from = #dist.layout<[[row], []]>, to = #dist.layout<[[row] at [0:4, 2:5], []]>, global = tensor<5x8xf32>}} : memref<40xf32>
-    // CHECK: spmd.communicate "exchange" sum
-    spmd.communicate "exchange" sum %s on comm over ["row", "col"] label "x" {move = {from = #dist.layout<[[row], [col]]>, to = #dist.layout<[[col], [row]]>, global = tensor<5x8xf32>}} : memref<40xf32>
+    // CHECK: spmd.communicate all_gather sum %[[S]] on comm over ["row"] label "fc reads x" {reshard = #spmd.reshard<
+    // CHECK-SAME{LITERAL}: from = <[[row], []]>, to = <[[], []]>, global = tensor<5x8xf32>>} : memref<40xf32>
+    spmd.communicate all_gather sum %s on comm over ["row"] label "fc reads x" {reshard = #spmd.reshard<from = <[[row], []]>, to = <[[], []]>, global = tensor<5x8xf32>>} : memref<40xf32>
+    // CHECK: spmd.communicate reduce_scatter max
+    spmd.communicate reduce_scatter max %s on comm over ["row"] label "x" {reshard = #spmd.reshard<from = <[[], []], partial max [row]>, to = <[[row], []]>, global = tensor<5x8xf32>>} : memref<40xf32>
+    // CHECK: spmd.communicate all_to_all sum
+    spmd.communicate all_to_all sum %s on comm over ["row"] label "x" {reshard = #spmd.reshard<from = <[[row], []]>, to = <[[], [row]]>, global = tensor<5x8xf32>>} : memref<40xf32>
+    // CHECK: spmd.communicate halo_exchange sum
+    spmd.communicate halo_exchange sum %s on comm over ["row"] label "x" {reshard = #spmd.reshard<from = <[[row], []]>, to = <[[row] at [0:4, 2:5], []]>, global = tensor<5x8xf32>>} : memref<40xf32>
+    // CHECK: spmd.communicate exchange sum
+    spmd.communicate exchange sum %s on comm over ["row", "col"] label "x" {reshard = #spmd.reshard<from = <[[row], [col]]>, to = <[[col], [row]]>, global = tensor<5x8xf32>>} : memref<40xf32>
     return
   }
 }

@@ -108,7 +108,7 @@ func.func @buffer_c3_no_whole() {
 // -----
 
 func.func @buffer_c3_other_attribute() {
-  // expected-error @+1 {{'spmd.buffer' op purpose result needs `of` the whole tensor and a layout}}
+  // expected-error @+1 {{'spmd.buffer' op attribute 'layout' failed to satisfy constraint: a #dist.layout}}
   %0 = spmd.buffer result "y" at 0 of tensor<4xf32> {layout = "whole"} : memref<4xf32>
   return
 }
@@ -193,7 +193,7 @@ module attributes {dist.grid = #dist.grid<data = 2, model = 2>} {
 module attributes {dist.grid = #dist.grid<data = 2>} {
   func.func @launch_c3_type() {
     %0 = spmd.buffer bucket "p" at 0 : memref<4xf32>
-    // expected-error @+1 {{'spmd.launch' op 'parts' must be an array of i64}}
+    // expected-error @+1 {{attribute 'parts' failed to satisfy constraint}}
     spmd.launch "nn.sgd" on comm(%0) -> (%0) attributes {axes = ["data"], parts = "half"} : (memref<4xf32>) -> (memref<4xf32>)
     return
   }
@@ -203,8 +203,8 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 
 func.func @communicate_c1_kind() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op kind must be all_reduce, broadcast, reduce_scatter, all_gather, all_to_all, halo_exchange, exchange; found 'gossip'}}
-  spmd.communicate "gossip" sum %0 on comm over ["data"] label "t" : memref<4xf32>
+  // expected-error @+1 {{'spmd.communicate' kind must be all_reduce, broadcast, reduce_scatter, all_gather, all_to_all, halo_exchange, exchange; found 'gossip'}}
+  spmd.communicate gossip sum %0 on comm over ["data"] label "t" : memref<4xf32>
   return
 }
 
@@ -213,7 +213,7 @@ func.func @communicate_c1_kind() {
 func.func @communicate_c2_no_axis() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op needs at least one axis}}
-  spmd.communicate "all_reduce" sum %0 on comm over [] label "t" : memref<4xf32>
+  spmd.communicate all_reduce sum %0 on comm over [] label "t" : memref<4xf32>
   return
 }
 
@@ -223,7 +223,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   func.func @communicate_c2_not_in_grid() {
     %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
     // expected-error @+1 {{'spmd.communicate' op axis 'node' is not one of the grid #dist.grid<data = 2>}}
-    spmd.communicate "all_reduce" sum %0 on comm over ["node"] label "t" : memref<4xf32>
+    spmd.communicate all_reduce sum %0 on comm over ["node"] label "t" : memref<4xf32>
     return
   }
 }
@@ -232,8 +232,8 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 
 func.func @communicate_c3_no_move() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op kind 'all_gather' needs a move with from, to and global}}
-  spmd.communicate "all_gather" sum %0 on comm over ["data"] label "t" : memref<4xf32>
+  // expected-error @+1 {{'spmd.communicate' op kind 'all_gather' needs a reshard}}
+  spmd.communicate all_gather sum %0 on comm over ["data"] label "t" : memref<4xf32>
   return
 }
 
@@ -241,8 +241,8 @@ func.func @communicate_c3_no_move() {
 
 func.func @communicate_c3_no_whole() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op kind 'exchange' needs a move with from, to and global}}
-  spmd.communicate "exchange" sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>}} : memref<4xf32>
+  // expected-error @+1 {{attribute 'reshard' failed to satisfy constraint}}
+  spmd.communicate exchange sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>}} : memref<4xf32>
   return
 }
 
@@ -250,8 +250,8 @@ func.func @communicate_c3_no_whole() {
 
 func.func @communicate_c3_no_layout() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op kind 'halo_exchange' needs a move with from, to and global}}
-  spmd.communicate "halo_exchange" sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = "whole", global = tensor<8xf32>}} : memref<4xf32>
+  // expected-error @+1 {{attribute 'reshard' failed to satisfy constraint}}
+  spmd.communicate halo_exchange sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = "whole", global = tensor<8xf32>}} : memref<4xf32>
   return
 }
 
@@ -259,8 +259,8 @@ func.func @communicate_c3_no_layout() {
 
 func.func @communicate_c4_kind() {
   %0 = spmd.buffer bucket "p" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op only an all_reduce has an algorithm; found "ring" of kind 'all_gather'}}
-  spmd.communicate "all_gather" sum %0 on comm over ["data"] label "p" {algorithm = "ring", parts = array<i64: 2, 2>} : memref<4xf32>
+  // expected-error @+1 {{'spmd.communicate' op only an all_reduce has an algorithm; found #spmd.algorithm<ring> of kind 'all_gather'}}
+  spmd.communicate all_gather sum %0 on comm over ["data"] label "p" {algorithm = #spmd.algorithm<ring>, parts = array<i64: 2, 2>} : memref<4xf32>
   return
 }
 
@@ -268,8 +268,8 @@ func.func @communicate_c4_kind() {
 
 func.func @communicate_c4_name() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op algorithm must be direct, ring, tree or hierarchical; found "star"}}
-  spmd.communicate "all_reduce" sum %0 on comm over ["data"] label "g" {algorithm = "star"} : memref<4xf32>
+  // expected-error @+1 {{attribute 'algorithm' failed to satisfy constraint}}
+  spmd.communicate all_reduce sum %0 on comm over ["data"] label "g" {algorithm = "star"} : memref<4xf32>
   return
 }
 
@@ -278,8 +278,8 @@ func.func @communicate_c4_name() {
 // Which is said by saying nothing.
 func.func @communicate_c4_automatic() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op algorithm must be direct, ring, tree or hierarchical; found "automatic"}}
-  spmd.communicate "all_reduce" sum %0 on comm over ["data"] label "g" {algorithm = "automatic"} : memref<4xf32>
+  // expected-error @+1 {{'spmd.communicate' op algorithm must be direct, ring, tree or hierarchical; found #spmd.algorithm<automatic>}}
+  spmd.communicate all_reduce sum %0 on comm over ["data"] label "g" {algorithm = #spmd.algorithm<automatic>} : memref<4xf32>
   return
 }
 
@@ -287,8 +287,8 @@ func.func @communicate_c4_automatic() {
 
 func.func @communicate_c4_text() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op algorithm must be direct, ring, tree or hierarchical; found 1 : i64}}
-  spmd.communicate "all_reduce" sum %0 on comm over ["data"] label "g" {algorithm = 1 : i64} : memref<4xf32>
+  // expected-error @+1 {{attribute 'algorithm' failed to satisfy constraint}}
+  spmd.communicate all_reduce sum %0 on comm over ["data"] label "g" {algorithm = 1 : i64} : memref<4xf32>
   return
 }
 
@@ -297,7 +297,7 @@ func.func @communicate_c4_text() {
 func.func @communicate_c5_kind() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op only a reduce_scatter or an all_gather of a flat buffer has 'parts'}}
-  spmd.communicate "all_reduce" sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 2>} : memref<4xf32>
+  spmd.communicate all_reduce sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 2>} : memref<4xf32>
   return
 }
 
@@ -306,7 +306,7 @@ func.func @communicate_c5_kind() {
 func.func @communicate_c5_move() {
   %0 = spmd.buffer temporary "t" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op only a reduce_scatter or an all_gather of a flat buffer has 'parts'}}
-  spmd.communicate "all_gather" sum %0 on comm over ["data"] label "t" {move = {from = #dist.layout<[[data]]>, to = #dist.layout<[[]]>, global = tensor<4xf32>}, parts = array<i64: 2, 2>} : memref<4xf32>
+  spmd.communicate all_gather sum %0 on comm over ["data"] label "t" {reshard = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>>, parts = array<i64: 2, 2>} : memref<4xf32>
   return
 }
 
@@ -315,7 +315,7 @@ func.func @communicate_c5_move() {
 func.func @communicate_c5_elements() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op parts have 5 elements in all, the buffer has 4}}
-  spmd.communicate "reduce_scatter" sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 3>} : memref<4xf32>
+  spmd.communicate reduce_scatter sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 3>} : memref<4xf32>
   return
 }
 
@@ -324,7 +324,7 @@ func.func @communicate_c5_elements() {
 func.func @communicate_c5_negative() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op part of -1 elements}}
-  spmd.communicate "reduce_scatter" sum %0 on comm over ["data"] label "g" {parts = array<i64: 5, -1>} : memref<4xf32>
+  spmd.communicate reduce_scatter sum %0 on comm over ["data"] label "g" {parts = array<i64: 5, -1>} : memref<4xf32>
   return
 }
 
@@ -334,7 +334,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   func.func @communicate_c5_ranks() {
     %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
     // expected-error @+1 {{'spmd.communicate' op has 3 parts for 2 ranks}}
-    spmd.communicate "reduce_scatter" sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 1, 1>} : memref<4xf32>
+    spmd.communicate reduce_scatter sum %0 on comm over ["data"] label "g" {parts = array<i64: 2, 1, 1>} : memref<4xf32>
     return
   }
 }
@@ -343,8 +343,8 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 
 func.func @communicate_c5_type() {
   %0 = spmd.buffer bucket "g" at 0 : memref<4xf32>
-  // expected-error @+1 {{'spmd.communicate' op 'parts' must be an array of i64}}
-  spmd.communicate "reduce_scatter" sum %0 on comm over ["data"] label "g" {parts = array<i32: 2, 2>} : memref<4xf32>
+  // expected-error @+1 {{attribute 'parts' failed to satisfy constraint}}
+  spmd.communicate reduce_scatter sum %0 on comm over ["data"] label "g" {parts = array<i32: 2, 2>} : memref<4xf32>
   return
 }
 
@@ -406,7 +406,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   func.func @communicate_c5_parts_of_servers() {
     %0 = spmd.buffer bucket "b" at 0 : memref<4xf32>
     // expected-error @+1 {{'spmd.communicate' op has 3 parts for 4 ranks}}
-    spmd.communicate "reduce_scatter" sum %0 on comm over ["data"] label "t" {parts = array<i64: 0, 0, 4>, servers = 2 : i64} : memref<4xf32>
+    spmd.communicate reduce_scatter sum %0 on comm over ["data"] label "t" {parts = array<i64: 0, 0, 4>, servers = 2 : i64} : memref<4xf32>
     return
   }
 }
@@ -417,7 +417,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
   func.func @communicate_c6_part_of_a_worker() {
     %0 = spmd.buffer bucket "b" at 0 : memref<4xf32>
     // expected-error @+1 {{'spmd.communicate' op gives rank 1 of its communicator a part of 1 elements, expected 0 beside servers}}
-    spmd.communicate "all_gather" sum %0 on comm over ["data"] label "t" {parts = array<i64: 0, 1, 3>, servers = 1 : i64} : memref<4xf32>
+    spmd.communicate all_gather sum %0 on comm over ["data"] label "t" {parts = array<i64: 0, 1, 3>, servers = 1 : i64} : memref<4xf32>
     return
   }
 }
@@ -427,6 +427,26 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 func.func @communicate_c6_no_parts() {
   %0 = spmd.buffer bucket "b" at 0 : memref<4xf32>
   // expected-error @+1 {{'spmd.communicate' op 'servers' must be a positive number beside 'parts', and 'group' one beside both}}
-  spmd.communicate "all_reduce" sum %0 on comm over ["data"] label "t" {servers = 1 : i64} : memref<4xf32>
+  spmd.communicate all_reduce sum %0 on comm over ["data"] label "t" {servers = 1 : i64} : memref<4xf32>
   return
 }
+
+// -----
+
+// expected-error @+1 {{do not belong to 'tensor<4x4xf32>'}}
+#reshard_c1_rank = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4x4xf32>>
+
+// -----
+
+// expected-error @+1 {{axes are strings, found [1]}}
+#reshard_c2_axes = #spmd.reshard<from = <[[data]]>, to = <[[]]>, global = tensor<4xf32>, kind = all_gather, axes = [1]>
+
+// -----
+
+// expected-error @+1 {{'spmd.phase' must be a #spmd.phase on a function; found "train"}}
+func.func private @phase() attributes {spmd.phase = "train"}
+
+// -----
+
+// expected-error @+1 {{'spmd.trips' must be an i64 that is not negative; found -1}}
+func.func private @trips() attributes {spmd.trips = -1}

@@ -36,11 +36,11 @@ module attributes {dist.grid = #dist.grid<node = 2, data = 2>} {
     %t = spmd.buffer temporary "relu" at 256 : memref<32x784xf32>
     // CHECK: spmd.launch "nn.relu" on compute(%[[X]]) -> (%[[T]]) : (memref<32x784xf32>) -> memref<32x784xf32>
     spmd.launch "nn.relu" on compute (%x) -> (%t) : (memref<32x784xf32>) -> memref<32x784xf32>
-    // CHECK: spmd.launch "nn.softmax" on compute(%[[X]]) -> (%[[T]]) {axis = 1 : i64} attributes {section = "forward"} : (memref<32x784xf32>) -> memref<32x784xf32>
-    spmd.launch "nn.softmax" on compute (%x) -> (%t) {axis = 1 : i64} attributes {section = "forward"} : (memref<32x784xf32>) -> memref<32x784xf32>
+    // CHECK: spmd.launch "nn.softmax" on compute(%[[X]]) -> (%[[T]]) {axis = 1 : i64} attributes {section = #spmd.section<forward>} : (memref<32x784xf32>) -> memref<32x784xf32>
+    spmd.launch "nn.softmax" on compute (%x) -> (%t) {axis = 1 : i64} attributes {section = #spmd.section<forward>} : (memref<32x784xf32>) -> memref<32x784xf32>
     // Attributes that are no parameters of the kernel.
-    // CHECK: spmd.launch "nn.relu" on compute(%[[X]]) -> (%[[T]]) attributes {section = "forward"} : (memref<32x784xf32>) -> memref<32x784xf32>
-    spmd.launch "nn.relu" on compute (%x) -> (%t) attributes {section = "forward"} : (memref<32x784xf32>) -> memref<32x784xf32>
+    // CHECK: spmd.launch "nn.relu" on compute(%[[X]]) -> (%[[T]]) attributes {section = #spmd.section<forward>} : (memref<32x784xf32>) -> memref<32x784xf32>
+    spmd.launch "nn.relu" on compute (%x) -> (%t) attributes {section = #spmd.section<forward>} : (memref<32x784xf32>) -> memref<32x784xf32>
     // CHECK: spmd.launch "nn.fill" on compute() -> (%[[G]]) : () -> memref<850xf32>
     spmd.launch "nn.fill" on compute () -> (%g) : () -> memref<850xf32>
     // CHECK: spmd.launch "nn.fused" on compute(%[[G]], %[[W]]) -> (%[[W]]) : (memref<850xf32>, memref<850xf32>) -> memref<850xf32> {
@@ -56,10 +56,10 @@ module attributes {dist.grid = #dist.grid<node = 2, data = 2>} {
     spmd.record 0 on compute
     // CHECK: spmd.wait 0 on comm
     spmd.wait 0 on comm
-    // CHECK: spmd.communicate "all_reduce" sum %[[B]] on comm over ["node", "data"] label "bucket 0: w" : memref<850xf32>
-    spmd.communicate "all_reduce" sum %b on comm over ["node", "data"] label "bucket 0: w" : memref<850xf32>
-    // CHECK: spmd.communicate "broadcast" sum %[[B]] on comm over ["data"] label "t" {servers = 1 : i64} : memref<850xf32>
-    spmd.communicate "broadcast" sum %b on comm over ["data"] label "t" {servers = 1 : i64} : memref<850xf32>
+    // CHECK: spmd.communicate all_reduce sum %[[B]] on comm over ["node", "data"] label "bucket 0: w" : memref<850xf32>
+    spmd.communicate all_reduce sum %b on comm over ["node", "data"] label "bucket 0: w" : memref<850xf32>
+    // CHECK: spmd.communicate broadcast sum %[[B]] on comm over ["data"] label "t" {servers = 1 : i64} : memref<850xf32>
+    spmd.communicate broadcast sum %b on comm over ["data"] label "t" {servers = 1 : i64} : memref<850xf32>
     return
   }
 }

@@ -1,0 +1,267 @@
+//===- SyncMethods.cpp - The sync methods ---------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// One class for each method, and their registry.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/IR/NNOps.h"
+
+using namespace mlir;
+
+namespace partita::dist {
+
+std::string SyncDefinition::whyIllegal(const SyncSite &site) const {
+  std::string why = whyIllegalIn(site.update->getParentOfType<ModuleOp>());
+  return why.empty() ? whyIllegalAt(site) : why;
+}
+
+std::optional<SyncWork> SyncDefinition::work(const SyncSizes &sizes) const {
+  Placements placed = placements(/*hasServers=*/false);
+  SyncWork work;
+  work.collectives.push_back({placed.reduction(), sizes.gradientBytes});
+  if (placed.gathersValue())
+    work.collectives.push_back(
+        {spmd::Collective::all_gather, sizes.gradientBytes});
+  if (placed.shardsUpdate())
+    work.updateShare = 1 / double(sizes.ranks);
+  return work;
+}
+
+namespace {
+
+struct AllReduce : SyncDefinition {
+  AllReduce()
+      : SyncDefinition(SyncMethod::all_reduce,
+                       "every rank gets the sum and updates") {}
+
+  bool takesAlgorithm() const override { return true; }
+};
+
+/// Li et al., OSDI'14, with shards that span layers as in Poseidon.
+struct ParameterServer : SyncDefinition {
+  ParameterServer()
+      : SyncDefinition(SyncMethod::parameter_server,
+                       "the owner of a shard updates it, the others fetch it") {
+  }
+
+  /// With a scaled loss no update starts before the last gradient has arrived,
+  /// so that no fetch overlaps the backward pass.
+  bool isSearched(Operation *module) const override {
+    return !module->hasAttr(nn::kLossScaleAttr);
+  }
+
+  Placements placements(bool hasServers) const override {
+    Holders owners = hasServers ? Holders::servers : Holders::sharded;
+    return {Holders::replicated, owners, owners};
+  }
+};
+
+/// A gradient that is one product over samples.
+struct Product {
+  Operation *matmul = nullptr;
+  /// The product and what follows it up to the update: reshapes, transposes
+  /// and sums over the samples.
+  SmallVector<Operation *> chain;
+};
+
+constexpr const char *kSumOfSamples =
+    "its gradient is a sum over the samples, not a product of two factors";
+
+/// The product that `update`'s gradient is, or why it is none.
+std::optional<Product> findProduct(Operation *update, std::string &why) {
+  Product product;
+  Value value = update->getOperand(0);
+  while (true) {
+    Operation *op = value.getDefiningOp();
+    bool isSummed = llvm::any_of(
+        product.chain, [](Operation *each) { return isa<nn::ReduceOp>(each); });
+    if (!op) {
+      why = isSummed ? kSumOfSamples : "its gradient is an input of the step";
+      return std::nullopt;
+    }
+    // A bias: its layer's weight needs what is summed as well.
+    if (!value.hasOneUse()) {
+      why = isSummed ? kSumOfSamples
+                     : "its gradient is used for more than its update";
+      return std::nullopt;
+    }
+    product.chain.push_back(op);
+    if (isa<nn::MatmulOp>(op)) {
+      product.matmul = op;
+      return product;
+    }
+    auto reduce = dyn_cast<nn::ReduceOp>(op);
+    bool isSum =
+        reduce && reduce.getKind() == nn::ReduceKind::sum && !reduce.getLocal();
+    if (isSum || isa<nn::ReshapeOp, nn::TransposeOp>(op)) {
+      value = op->getOperand(0);
+      continue;
+    }
+    StringRef name = op->getName().stripDialect();
+    if (isSummed)
+      why = kSumOfSamples;
+    else if (name.starts_with("conv"))
+      why = "the gradient of a convolution's filter is no plain product: every "
+            "place of the image adds to it";
+    else if (name == "scatter_add")
+      why = "the gradient of a table adds rows where samples looked them up, "
+            "it is no product of two factors";
+    else if (isa<nn::AddOp>(op))
+      why =
+          "the parameter is used at several places, and its gradient is a sum "
+          "of several products";
+    else
+      why = "its gradient is made by " + op->getName().getStringRef().str() +
+            ", not by one product over samples";
+    return std::nullopt;
+  }
+}
+
+/// `split` without `axes`.
+SplitAttr without(GridAttr grid, Operation *op, SplitAttr split,
+                  ArrayRef<StringAttr> axes) {
+  nn::IterationSpace space = cast<nn::PartitionableOp>(op).getIterationSpace();
+  SmallVector<DimCut> cuts(space.dims.size());
+  for (auto [i, dim] : llvm::enumerate(space.dims)) {
+    cuts[i] = cutOf(grid, split, dim.name);
+    size_t before = cuts[i].axes.size();
+    llvm::erase_if(cuts[i].axes, [&](int axis) {
+      return llvm::is_contained(axes, grid.getAxes()[axis]);
+    });
+    // Sizes that were given for all parts do not fit fewer.
+    if (cuts[i].axes.size() != before)
+      cuts[i].ranges.clear();
+    if (cuts[i].axes.empty())
+      cuts[i] = DimCut();
+  }
+  return makeSplit(op->getContext(), grid, space, cuts);
+}
+
+/// Xie et al., UAI'16. It needs no collective of its own: the gradient's matmul
+/// is no longer sharded over the samples, so that its operands are gathered
+/// like any resharded tensor, and nothing is left to reduce.
+struct FactorBroadcast : SyncDefinition {
+  FactorBroadcast()
+      : SyncDefinition(
+            SyncMethod::factor_broadcast,
+            "ranks all-gather the two factors of a dense layer's gradient") {}
+
+  std::string whyIllegalIn(Operation *module) const override {
+    if (!module->hasAttr(kMicroBatchAttr))
+      return "";
+    return "with micro-batches the factors would be sent in every micro-step; "
+           "use all_reduce or parameter_server, or leave out --micro-batch";
+  }
+
+  std::string whyIllegalAt(const SyncSite &site) const override {
+    std::string why;
+    std::optional<Product> product = findProduct(site.update, why);
+    if (!product)
+      return why;
+    auto split = product->matmul->getAttrOfType<SplitAttr>(kSplitAttr);
+    for (StringAttr axis : site.axes)
+      if (!split || llvm::none_of(split.getAxes(), [&](ArrayAttr axes) {
+            return llvm::is_contained(axes, axis);
+          }))
+        return "the product that is its gradient is not split over axis '" +
+               axis.str() + "'";
+    return "";
+  }
+
+  bool reducesGradient() const override { return false; }
+
+  std::optional<SyncWork> work(const SyncSizes &sizes) const override {
+    if (sizes.ranks < 2 || sizes.factorBytes.empty())
+      return std::nullopt;
+    SyncWork work;
+    for (double bytes : sizes.factorBytes)
+      work.collectives.push_back(
+          {spmd::Collective::all_gather, bytes * double(sizes.ranks)});
+    work.extraMatmuls = double(sizes.ranks - 1);
+    return work;
+  }
+
+  void rewrite(const SyncSite &site) const override {
+    std::string why;
+    Product product = *findProduct(site.update, why);
+    for (Operation *op : product.chain) {
+      if (auto split = cast_or_null<SplitAttr>(op->removeAttr(kSplitAttr)))
+        if (SplitAttr left = without(gridOf(op), op, split, site.axes))
+          op->setAttr(kSplitAttr, left);
+      op->setAttr(kFactorsAttr, UnitAttr::get(op->getContext()));
+    }
+  }
+};
+
+} // namespace
+
+ArrayRef<const SyncDefinition *> syncDefinitions() {
+  static const AllReduce allReduce;
+  static const ParameterServer parameterServer;
+  static const FactorBroadcast factorBroadcast;
+  static const SyncDefinition *const all[] = {&allReduce, &parameterServer,
+                                              &factorBroadcast};
+  static_assert(std::size(all) == getMaxEnumValForSyncMethod() + 1,
+                "every SyncMethod needs a definition");
+  return all;
+}
+
+const SyncDefinition &definitionOf(SyncMethod method) {
+  return *syncDefinitions()[size_t(method)];
+}
+
+Placements placementsOf(SyncAttr sync, bool hasServers) {
+  return sync ? definitionOf(sync.getMethod()).placements(hasServers)
+              : Placements();
+}
+
+bool prefersFactors(int64_t m, int64_t n, int64_t samples, int64_t ranks,
+                    double serverLoad) {
+  // Both sides times P1 / 2: a tie must not depend on a division.
+  double factors = double(samples) * double(ranks - 1) * double(m + n);
+  double copies = serverLoad > 0 ? double(ranks) * std::max(1.0, serverLoad)
+                                 : 2 * double(ranks - 1);
+  return ranks > 1 && factors <= double(m) * double(n) * copies;
+}
+
+SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers) {
+  std::string why = FactorBroadcast().whyIllegal(site);
+  if (!why.empty())
+    return SyncMethod::parameter_server;
+  auto matmul =
+      cast<nn::PartitionableOp>(findProduct(site.update, why)->matmul);
+  auto split = matmul->getAttrOfType<SplitAttr>(kSplitAttr);
+  GridAttr grid = gridOf(matmul);
+  nn::IterationSpace space = matmul.getIterationSpace();
+  int64_t m = 1, n = 1, samples = 1;
+  for (const nn::IterationDim &dim : space.dims) {
+    // Other axes shard the features: the largest shard counts.
+    int64_t shards = 1;
+    for (Attribute axis : split.getAxesOf(dim.name))
+      if (!llvm::is_contained(site.axes, axis))
+        shards *= grid.getAxisSize(cast<StringAttr>(axis));
+    (dim.name == "m"   ? m
+     : dim.name == "n" ? n
+                       : samples) *= (dim.size + shards - 1) / shards;
+  }
+  // The first server has the most groups, and the last group the fewest
+  // servers.
+  ServerGroups groups(grid, site.axes, servers);
+  double load = servers == 0
+                    ? 0
+                    : double(groups.numWorkers() * groups.numServed(0)) /
+                          double(groups.numServers(groups.numGroups() - 1));
+  return prefersFactors(m, n, samples, groups.numWorkers(), load)
+             ? SyncMethod::factor_broadcast
+             : SyncMethod::parameter_server;
+}
+
+} // namespace partita::dist

@@ -1,0 +1,101 @@
+//===- ScheduleBuilder.cpp - Builds a scheduled function ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Implements ScheduleBuilder.h.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Schedule/ScheduleBuilder.h"
+
+using namespace mlir;
+using namespace partita;
+using spmd::Stream;
+
+ScheduleBuilder::ScheduleBuilder(OpBuilder outer, Location loc, StringRef name)
+    : function(
+          outer.create<func::FuncOp>(loc, name, outer.getFunctionType({}, {}))),
+      builder(OpBuilder::atBlockEnd(function.addEntryBlock())) {
+  builder.setInsertionPoint(builder.create<func::ReturnOp>(loc));
+}
+
+spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
+                                        int64_t group) {
+  Type memref = MemRefType::get(type.getShape(), type.getElementType());
+  // The empty shards of a parameter and its gradient agree in all else.
+  spmd::BufferOp &buffer =
+      buffers[{storage.purpose == spmd::Purpose::gradient, storage.name,
+               storage.offset, memref.getAsOpaquePointer(), group}];
+  if (buffer)
+    return buffer;
+  auto front = OpBuilder::atBlockBegin(&function.front());
+  if (lastBuffer)
+    front.setInsertionPointAfter(lastBuffer);
+  buffer = front.create<spmd::BufferOp>(
+      function.getLoc(), memref, storage.purpose, storage.name, storage.offset);
+  if (storage.global) {
+    buffer.setGlobalAttr(TypeAttr::get(storage.global));
+    buffer.setLayoutAttr(storage.layout);
+  }
+  if (group > 0)
+    buffer.setGroup(group);
+  for (NamedAttribute each : NamedAttrList(storage.inputAttributes))
+    buffer->setAttr(each.getName(), each.getValue());
+  names.insert({storage.purpose, storage.name});
+  return lastBuffer = buffer;
+}
+
+Value ScheduleBuilder::declareFlat(spmd::Purpose purpose, const Twine &name,
+                                   int64_t offset, int64_t bytes, Type element,
+                                   int64_t group) {
+  Storage storage;
+  storage.purpose = purpose;
+  storage.name = name.str();
+  storage.offset = offset;
+  int64_t width = (element.getIntOrFloatBitWidth() + 7) / 8;
+  return declare(storage, MemRefType::get({bytes / width}, element), group);
+}
+
+spmd::LaunchOp ScheduleBuilder::launch(Location loc, StringRef kernel,
+                                       ValueRange inputs, ValueRange outputs,
+                                       DictionaryAttr params) {
+  auto isEmpty = [](Value value) { return spmd::bufferBytes(value) == 0; };
+  bool endsReshard = kernel == spmd::LaunchOp::kUnpack && !isEmpty(inputs[1]);
+  if (llvm::all_of(outputs, isEmpty) && !endsReshard)
+    return {};
+  auto op = builder.create<spmd::LaunchOp>(loc, kernel, Stream::compute, inputs,
+                                           outputs);
+  op.setSection(section);
+  if (params && !params.empty())
+    op.setParamsAttr(params);
+  return op;
+}
+
+spmd::CommunicateOp ScheduleBuilder::communicate(Location loc,
+                                                 spmd::Collective kind,
+                                                 Value buffer, ArrayAttr axes,
+                                                 const Twine &label,
+                                                 spmd::Reduction reduction) {
+  return builder.create<spmd::CommunicateOp>(loc, kind, reduction, buffer,
+                                             Stream::comm, axes, label);
+}
+
+void ScheduleBuilder::release() {
+  int64_t event = newEvent();
+  builder.create<spmd::RecordOp>(function.getLoc(), event, Stream::compute);
+  builder.create<spmd::WaitOp>(function.getLoc(), event, Stream::comm);
+}
+
+int64_t ScheduleBuilder::recordDone(std::optional<int64_t> event) {
+  int64_t done = event ? *event : newEvent();
+  builder.create<spmd::RecordOp>(function.getLoc(), done, Stream::comm);
+  return done;
+}
+
+void ScheduleBuilder::wait(int64_t event, bool previous) {
+  builder.create<spmd::WaitOp>(function.getLoc(), event, Stream::compute,
+                               previous);
+}

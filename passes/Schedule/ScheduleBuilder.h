@@ -1,0 +1,77 @@
+//===- ScheduleBuilder.h - Builds a scheduled function ----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Buffers, launches, collectives and events, for workers and servers alike.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_SCHEDULE_SCHEDULEBUILDER_H
+#define PARTITA_PASSES_SCHEDULE_SCHEDULEBUILDER_H
+
+#include "passes/Schedule/BufferAssignment.h"
+#include <set>
+
+namespace partita {
+
+class ScheduleBuilder {
+public:
+  /// Creates a function without arguments at the insertion point of `outer`.
+  ScheduleBuilder(mlir::OpBuilder outer, mlir::Location loc,
+                  llvm::StringRef name);
+
+  mlir::func::FuncOp getFunction() const { return function; }
+  mlir::MLIRContext *getContext() const { return builder.getContext(); }
+
+  /// The buffer of a placed storage, declared once before all other operations.
+  /// `group`: which of its groups a server holds it for.
+  spmd::BufferOp declare(const Storage &storage, mlir::ShapedType type,
+                         int64_t group = 0);
+  /// A one-dimensional buffer over a range of the arena.
+  mlir::Value declareFlat(spmd::Purpose purpose, const llvm::Twine &name,
+                          int64_t offset, int64_t bytes, mlir::Type element,
+                          int64_t group = 0);
+  bool isDeclared(const Storage &storage) const {
+    return names.count({storage.purpose, storage.name}) != 0;
+  }
+
+  /// On the compute stream. Null if all outputs are empty; an unpack stays,
+  /// because it also ends the use of its staging buffer.
+  spmd::LaunchOp launch(mlir::Location loc, llvm::StringRef kernel,
+                        mlir::ValueRange inputs, mlir::ValueRange outputs,
+                        mlir::DictionaryAttr params = {});
+  /// On the comm stream.
+  spmd::CommunicateOp
+  communicate(mlir::Location loc, spmd::Collective kind, mlir::Value buffer,
+              mlir::ArrayAttr axes, const llvm::Twine &label,
+              spmd::Reduction reduction = spmd::Reduction::sum);
+
+  int64_t newEvent() { return nextEvent++; }
+  /// Makes the comm stream wait until the compute stream has come this far.
+  void release();
+  /// Records an event on the comm stream, by default a new one, and returns it.
+  int64_t recordDone(std::optional<int64_t> event = {});
+  /// Makes the compute stream wait for an event of this or the previous run.
+  void wait(int64_t event, bool previous = false);
+
+  /// Of the launches that follow.
+  spmd::Section section = spmd::Section::forward;
+
+private:
+  mlir::func::FuncOp function;
+  mlir::OpBuilder builder;
+  spmd::BufferOp lastBuffer;
+  /// By whether it is a gradient, name, offset, type and group.
+  std::map<std::tuple<bool, std::string, int64_t, const void *, int64_t>,
+           spmd::BufferOp>
+      buffers;
+  std::set<std::pair<spmd::Purpose, std::string>> names;
+  int64_t nextEvent = 0;
+};
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_SCHEDULE_SCHEDULEBUILDER_H

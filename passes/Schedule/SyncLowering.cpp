@@ -1,0 +1,72 @@
+//===- SyncLowering.cpp - From placements to collectives ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Implements SyncLowering.h.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Schedule/SyncLowering.h"
+
+using namespace mlir;
+using namespace partita;
+using spmd::Collective;
+
+template <typename OpT> void SyncLowering::addServers(OpT op) {
+  if (bucket.hasServers())
+    op.setServers(bucket.servers);
+  if (group > 0)
+    op.setGroup(group);
+}
+
+template <typename OpT> void SyncLowering::addShards(OpT op, Value buffer) {
+  op.setAxesAttr(bucket.axes);
+  op.setParts(
+      bucket.shares(cast<MemRefType>(buffer.getType()).getNumElements()));
+  addServers(op);
+}
+
+void SyncLowering::reduceGradients(Value gradients) {
+  auto reduce =
+      bucket.updates.front()->getOperand(0).getDefiningOp<spmd::AllReduceOp>();
+  Collective kind = bucket.placements.reduction();
+  bool scatters = kind == Collective::reduce_scatter;
+  auto call =
+      out.communicate(reduce.getLoc(), kind, gradients, bucket.axes,
+                      (scatters ? "push " : "") + label, reduce.getReduction());
+  if (scatters)
+    addShards(call, gradients);
+  if (bucket.sync && bucket.sync.getAlgorithm() != dist::Algorithm::automatic)
+    call.setAlgorithmAttr(
+        spmd::AlgorithmAttr::get(out.getContext(), bucket.sync.getAlgorithm()));
+}
+
+void SyncLowering::update(UpdateOperands operands, Value unscale,
+                          spmd::Stream stream) {
+  if (unscale)
+    operands.inputs.push_back(unscale);
+  Operation *update = bucket.updates.front();
+  auto launch =
+      out.launch(loc, nn::updateKernel(update).getValue(), operands.inputs,
+                 operands.outputs, nn::updateParameters(update));
+  if (!launch)
+    return;
+  launch.setSection(spmd::Section::update);
+  launch.setStream(stream);
+  if (bucket.placements.shardsUpdate())
+    addShards(launch, operands.parameters);
+}
+
+void SyncLowering::gatherValues(Value parameters) {
+  addShards(out.communicate(loc, Collective::all_gather, parameters,
+                            bucket.axes, "fetch " + label),
+            parameters);
+}
+
+void SyncLowering::broadcastUnscale(Value unscale) {
+  addServers(out.communicate(scaleLoc(out.getContext()), Collective::broadcast,
+                             unscale, bucket.axes, kUnscaleLabel));
+}

@@ -1,0 +1,55 @@
+//===- SyncLowering.h - From placements to collectives ----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The one lowering of all sync methods, on workers and on servers:
+//
+//   gradient   replicated: all-reduce         else: reduce-scatter to owners
+//   state      replicated: update everything  else: owners update their shard
+//   value      placed as the state: nothing   else: all-gather after the update
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_SCHEDULE_SYNCLOWERING_H
+#define PARTITA_PASSES_SCHEDULE_SYNCLOWERING_H
+
+#include "passes/Schedule/LossScaling.h"
+#include "passes/Schedule/ScheduleBuilder.h"
+
+namespace partita {
+
+/// Emits the operations of one bucket. The caller decides when.
+class SyncLowering {
+public:
+  /// `group`: which of its groups a server works for.
+  SyncLowering(ScheduleBuilder &out, const Bucket &bucket, size_t number,
+               int64_t group = 0)
+      : out(out), bucket(bucket), group(group), label(bucket.label(number)),
+        loc(mlir::NameLoc::get(
+            mlir::StringAttr::get(out.getContext(), label))) {}
+
+  void reduceGradients(mlir::Value gradients);
+  /// `unscale` is null unless the loss is scaled.
+  void update(UpdateOperands operands, mlir::Value unscale,
+              spmd::Stream stream);
+  void gatherValues(mlir::Value parameters);
+  /// Tells the bucket's servers what to multiply gradients by (LossScaling.h).
+  void broadcastUnscale(mlir::Value unscale);
+
+private:
+  template <typename OpT> void addServers(OpT op);
+  template <typename OpT> void addShards(OpT op, mlir::Value buffer);
+
+  ScheduleBuilder &out;
+  const Bucket &bucket;
+  int64_t group;
+  std::string label;
+  mlir::Location loc;
+};
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_SCHEDULE_SYNCLOWERING_H
