@@ -9,15 +9,17 @@
 #===----------------------------------------------------------------------===#
 
 # The searches and the simulator are the compiler's hot loops.
-partita_optimize(-O2 PartitaSearch PartitaCost PartitaPlanner PartitaCheck)
+partita_optimize(-O2 PartitaSearch PartitaCost PartitaCalibration
+  PartitaSimulator PartitaPlanner PartitaCheck)
 partita_optimize(-O3 PartitaDist)
 # GCC 12 crashes at -O2 on a header that was precompiled at -O1.
-foreach(name IN ITEMS PartitaCost PartitaDist PartitaPlanner PartitaSearch)
+foreach(name IN ITEMS PartitaCost PartitaCalibration PartitaSimulator
+    PartitaDist PartitaPlanner PartitaSearch)
   if(TARGET ${name})
     set_target_properties(${name} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()
 endforeach()
-partita_optimize(-O1 PartitaReport PartitaOnnxProto PartitaEmulation
+partita_optimize(-O1 PartitaOnnxProto PartitaEmulation
   PartitaEmulatedRuntime HandWrittenMlp MpiChannelTest)
 
 # partita_unity_build(NAME [source...]): compiles a target as one translation
@@ -39,28 +41,38 @@ function(partita_unity_build name)
 endfunction()
 
 partita_unity_build(PartitaCertificate)
-partita_unity_build(PartitaCheck)
+partita_unity_build(PartitaCheck Json.cpp)
 partita_unity_build(PartitaCodegenEmit Schedule.cpp)
 partita_unity_build(PartitaCodegenProgram)
 partita_unity_build(PartitaCompare)
-partita_unity_build(PartitaCost
-  Calibration.cpp MachineAttribute.cpp MachineReader.cpp)
+partita_unity_build(PartitaCost)
+partita_unity_build(PartitaCalibration Calibration.cpp)
+partita_unity_build(PartitaMachine)
+partita_unity_build(PartitaAutoPlan)
+partita_unity_build(PartitaPipelines)
+partita_unity_build(PartitaSimulator)
 partita_unity_build(PartitaDeviceCuda)
 partita_unity_build(PartitaDist)
 partita_unity_build(PartitaFuse)
+partita_unity_build(PartitaPartition)
+partita_unity_build(PartitaNNKernels)
+partita_unity_build(PartitaOptimizers)
 partita_unity_build(PartitaNN NNDialect.cpp NNOps.cpp)
-partita_unity_build(PartitaPublished BytePS.cpp Poseidon.cpp)
+partita_unity_build(PartitaPublished Networks.cpp)
 partita_unity_build(PartitaReport)
-partita_unity_build(PartitaRuntimeCore
-  RankLog.cpp Safetensors.cpp Timeline.cpp Watchdog.cpp)
+partita_unity_build(PartitaRuntimeBase CommandLine.cpp Host.cpp)
+partita_unity_build(PartitaRuntimeData)
+partita_unity_build(PartitaRuntimeIO)
+partita_unity_build(PartitaRuntimeTrace)
+partita_unity_build(PartitaRuntimeTrain)
 partita_unity_build(PartitaSchedule GroupStatistics.cpp)
-partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp Solvers.cpp)
+partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp)
 partita_unity_build(PartitaSPMD)
 partita_unity_build(PartitaVerify)
 
 foreach(name IN ITEMS EmulationTest PartitaCompareTests PartitaPlanTests
     PartitaPublishedTests PartitaReportTests PartitaScheduleTests
-    PartitaSearchTests RuntimeCoreTest codegen-emit)
+    PartitaSearchTests RuntimeTest codegen-emit)
   partita_unity_build(${name})
 endforeach()
 partita_unity_build(EmulatedKernelTests ../unit/kernels/PoolTest.cpp)
@@ -69,14 +81,16 @@ partita_unity_build(PartitaCostTests
 partita_unity_build(PartitaDistTests LayoutTest.cpp)
 partita_unity_build(PartitaKernelTests PoolTest.cpp)
 
-partita_unity_build(PartitaPlan SplitText.cpp)
-partita_unity_build(PartitaPlanner Walk.cpp)
+partita_unity_build(PartitaPlan PlanReader.cpp SplitText.cpp)
+partita_unity_build(PartitaPlanner)
 partita_unity_build(PartitaSimplify)
 partita_unity_build(PartitaTrain)
-partita_unity_build(partita Machines.cpp OtherMachines.cpp Plan.cpp Report.cpp
-  Reproduce.cpp SimulationReport.cpp StepSimulator.cpp Sweep.cpp)
-partita_unity_build(PartitaNNImport Fold.cpp ModelWriter.cpp Recurrent.cpp
-  Resize.cpp Safetensors.cpp Subgraphs.cpp TensorData.cpp Unfold.cpp)
+partita_unity_build(partita)
+partita_unity_build(PartitaFrontend)
+partita_unity_build(PartitaSweep)
+partita_unity_build(PartitaNNExport)
+partita_unity_build(PartitaNNImport Fold.cpp Recurrent.cpp
+  Resize.cpp Subgraphs.cpp TensorData.cpp Unfold.cpp)
 
 # Two units: names such as StringSet are ambiguous once mlir's are visible too.
 if(TARGET PartitaNNImport)

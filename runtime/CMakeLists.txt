@@ -58,49 +58,47 @@ function(partita_add_runtime_library name)
   target_include_directories(${name} PUBLIC
     "$<BUILD_INTERFACE:${PARTITA_RUNTIME_SOURCE_DIR}>")
   target_link_libraries(${name} PUBLIC PartitaRuntimeHeaders ${arg_LINK})
+  install(TARGETS ${name} EXPORT PartitaRuntimeTargets)
 endfunction()
 set(PARTITA_RUNTIME_SOURCE_DIR "${CMAKE_CURRENT_SOURCE_DIR}")
 
-foreach(room IN ITEMS core comm/combine comm/threads comm/mpi device/cpu kernels
-    redistribution device/cuda comm/nccl comm/staged launch/cpu launch/cuda host measure)
+foreach(room IN ITEMS base io device/stream device/cpu device/cuda comm/group
+    comm/combine comm/threads comm/mpi comm/nccl comm/staged kernels trace data
+    train train/reshard train/cpu train/cuda measure)
   partita_add_room(${room})
 endforeach()
 
-# What an emitted program for cpus links.
-add_library(PartitaRuntimeCpu INTERFACE)
-target_link_libraries(PartitaRuntimeCpu INTERFACE
-  PartitaLaunchCpu PartitaRedistribution PartitaKernelsCpu)
+# partita_add_runtime_bundle(NAME library...): a name for users to link.
+function(partita_add_runtime_bundle name)
+  add_library(${name} INTERFACE)
+  target_link_libraries(${name} INTERFACE ${ARGN})
+  install(TARGETS ${name} EXPORT PartitaRuntimeTargets)
+endfunction()
 
-# And one for GPUs.
+partita_add_runtime_bundle(PartitaRuntimeCpu
+  PartitaLaunchCpu PartitaRedistribution PartitaKernelsCpu)
 if(TARGET PartitaLaunchCuda)
-  add_library(PartitaRuntimeCuda INTERFACE)
-  target_link_libraries(PartitaRuntimeCuda INTERFACE
+  partita_add_runtime_bundle(PartitaRuntimeCuda
     PartitaLaunchCuda PartitaRedistribution PartitaKernelsCuda)
 endif()
+# Names that version 0.1.0 exported.
+partita_add_runtime_bundle(PartitaRuntimeCore PartitaRuntimeTrain)
+partita_add_runtime_bundle(PartitaHost PartitaRuntimeBase)
 
 # The package that emitted folders find with find_package(PartitaRuntime), in
 # the build tree and installed.
-set(PARTITA_RUNTIME_TARGETS
-  PartitaRuntimeHeaders PartitaRuntimeCore PartitaCommCombine
-  PartitaCommThreads PartitaDeviceCpu PartitaKernelSizes PartitaKernelsCpu
-  PartitaRedistribution PartitaLaunchCpu PartitaRuntimeCpu PartitaHost
-  PartitaMeasureCore PartitaMeasureCpu)
-foreach(target IN ITEMS PartitaCommMpi PartitaDeviceCuda PartitaCommNccl
-    PartitaCommStaged PartitaKernelsCuda PartitaLaunchCuda PartitaRuntimeCuda
-    PartitaMeasureCuda)
-  if(TARGET ${target})
-    list(APPEND PARTITA_RUNTIME_TARGETS ${target})
-  endif()
-endforeach()
 include(CMakePackageConfigHelpers)
 set(packageDir "${CMAKE_INSTALL_LIBDIR}/cmake/PartitaRuntime")
 configure_package_config_file(PartitaRuntimeConfig.cmake.in
   "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeConfig.cmake"
   INSTALL_DESTINATION "${packageDir}")
-install(TARGETS ${PARTITA_RUNTIME_TARGETS} EXPORT PartitaRuntimeTargets)
+configure_file(kernels/cpu/PartitaCpuLevel.cmake
+  "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaCpuLevel.cmake" COPYONLY)
+install(TARGETS PartitaRuntimeHeaders
+  EXPORT PartitaRuntimeTargets)
 install(EXPORT PartitaRuntimeTargets DESTINATION "${packageDir}")
 install(DIRECTORY include/ DESTINATION "${CMAKE_INSTALL_INCLUDEDIR}")
 install(FILES "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeConfig.cmake"
-  DESTINATION "${packageDir}")
+  kernels/cpu/PartitaCpuLevel.cmake DESTINATION "${packageDir}")
 export(EXPORT PartitaRuntimeTargets
   FILE "${PROJECT_BINARY_DIR}/PartitaRuntime/PartitaRuntimeTargets.cmake")

@@ -8,7 +8,7 @@ partita_add_library(PartitaCodegenProgram
   SourcePrinter.cpp
   TablePrinter.cpp
   Weights.cpp
-  LINK PartitaCodegenCpu PartitaCodegenCuda)
+  LINK PartitaRuntimeIO PartitaCodegenCpu PartitaCodegenCuda)
 # Weights are drawn by the generator that the programs use.
 target_include_directories(PartitaCodegenProgram PRIVATE
   "${PROJECT_SOURCE_DIR}/runtime/include")

@@ -13,6 +13,7 @@
 #include "codegen/Program/Weights.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "partita/philox.h"
+#include "runtime/io/SafetensorsFormat.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/Endian.h"
 #include "llvm/Support/FileSystem.h"
@@ -169,16 +170,18 @@ LogicalResult writeDense(nn::VariableOp op, DenseElementsAttr dense,
 
 LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
                            llvm::raw_ostream &os) {
-  SmallVector<std::pair<StringRef, RankedTensorType>> tensors;
+  std::vector<safetensors::Tensor> tensors;
   for (ProgramVariable variable : variables) {
     RankedTensorType type = variable.op.getTensorType();
     if (auto shape =
             variable.op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
       type = type.clone(shape.asArrayRef());
     if (!variable.fill)
-      tensors.emplace_back(variable.op.getSymName(), type);
+      tensors.push_back({variable.op.getSymName().str(),
+                         nn::safetensorsType(type.getElementType()),
+                         type.getShape()});
   }
-  nn::writeSafetensorsHeader(tensors, os);
+  os << safetensors::header(tensors);
   for (const ProgramVariable &variable : variables) {
     if (variable.fill)
       continue;

@@ -1,2 +1,5 @@
 add_subdirectory(IR)
-partita_add_room(Import)
+add_subdirectory(Import)
+add_subdirectory(Export)
+add_subdirectory(Kernels)
+add_subdirectory(Optimizers)

@@ -10,7 +10,7 @@
 
 # What both back ends check before they prepare anything.
 partita_add_runtime_library(PartitaKernelSizes Boxes.cpp Sizes.cpp
-  LINK PartitaRuntimeCore)
+  LINK PartitaDeviceStream)
 
 add_subdirectory(cpu)
 partita_add_room(cuda)

@@ -10,8 +10,11 @@
 
 #include "measure/CalibrationFile.h"
 
-#include "core/File.h"
+#include "io/File.h"
+#include "io/Json.h"
 #include "partita/host.h"
+
+#include <nlohmann/json.hpp>
 
 #include <cmath>
 #include <cstdio>
@@ -23,41 +26,51 @@ using namespace partita::measure;
 namespace {
 
 /// Enough digits to tell times apart, and few enough to read.
-std::string numberText(double value) {
-  char text[32];
-  std::snprintf(text, sizeof(text), "%.6g", value);
-  return text;
+constexpr int kDigits = 6;
+
+Json parse(std::string_view text) {
+  Json value;
+  if (auto error = parseJson(text, value))
+    throw Error(error->str());
+  return value;
 }
 
-std::string timeText(const Measured &time) {
-  return "\"seconds\": " + numberText(time.seconds) +
-         ", \"spread\": " + numberText(time.spread) +
-         ", \"times\": " + std::to_string(time.times) +
-         (time.isDisturbed ? ", \"disturbed\": true" : "");
+Json objectOf(const Measured &time) {
+  Json object = {{"seconds", roundedJson(time.seconds, kDigits)},
+                 {"spread", roundedJson(time.spread, kDigits)},
+                 {"times", time.times}};
+  if (time.isDisturbed)
+    object["disturbed"] = true;
+  return object;
+}
+
+Json objectOf(const LaunchSpec &launch) {
+  Json object = {{"kernel", launch.kernel},
+                 {"inputs", Json::array()},
+                 {"outputs", Json::array()}};
+  for (const TensorSpec &tensor : launch.inputs)
+    object["inputs"] += textOf(tensor);
+  for (const TensorSpec &tensor : launch.outputs)
+    object["outputs"] += textOf(tensor);
+  if (!launch.params.empty())
+    object["params"] = launch.params;
+  return object;
 }
 
 std::string keyOf(const LaunchSpec &launch, NodeLoad load) {
-  return jsonOf(launch) + ", \"threads\": " + std::to_string(load.threads) +
-         ", \"busy\": " + std::to_string(load.busy);
+  Json key = objectOf(launch);
+  key.update({{"threads", load.threads}, {"busy", load.busy}});
+  return dumpJson(key);
 }
 
 std::string keyOf(const CallSpec &call) {
-  std::string text = "\"level\": " + quoteJson(call.level) +
-                     ", \"call\": " + quoteJson(call.call);
+  Json key = {{"level", call.level}, {"call", call.call}};
   if (!call.algorithm.empty())
-    text += ", \"algorithm\": " + quoteJson(call.algorithm);
-  return text + ", \"ranks\": " + std::to_string(call.ranks) +
-         ", \"per_node\": " + std::to_string(call.perNode) +
-         ", \"bytes\": " + std::to_string(call.bytes);
-}
-
-std::string fingerprintText(const Fingerprint &device) {
-  return "{\"device\": " + quoteJson(device.device) +
-         ", \"processor\": " + quoteJson(device.processor) +
-         ", \"cores\": " + std::to_string(device.cores) +
-         ", \"memory_bytes\": " + std::to_string(device.memory) +
-         ", \"libraries\": " + quoteJson(device.libraries) +
-         ", \"runtime\": " + quoteJson(runtimeVersion()) + "}";
+    key["algorithm"] = call.algorithm;
+  key.update({{"ranks", call.ranks},
+              {"per_node", call.perNode},
+              {"bytes", call.bytes}});
+  return dumpJson(key);
 }
 
 std::string dateText() {
@@ -69,32 +82,33 @@ std::string dateText() {
   return text;
 }
 
-double numberOf(const Json &object, const char *key) {
-  const Json *value = object.find(key);
-  if (!value || value->kind != Json::Kind::number)
-    throw Error(std::string("a point has no number '") + key + "'");
-  return value->number;
-}
-
-std::int64_t integerOf(const Json &object, const char *key) {
-  const Json *value = object.find(key);
-  if (!value || !value->isInteger)
-    throw Error(std::string("a point has no integer '") + key + "'");
-  return value->integer;
-}
-
-std::string stringOf(const Json &object, const char *key,
-                     const char *fallback = "") {
-  const Json *value = object.find(key);
-  return value ? value->string : fallback;
-}
-
 Measured readTime(const Json &object) {
-  return {numberOf(object, "seconds"), numberOf(object, "spread"),
-          integerOf(object, "times"), object.find("disturbed") != nullptr};
+  return {object.at("seconds"), object.at("spread"), object.at("times"),
+          object.contains("disturbed")};
+}
+
+LaunchSpec readLaunch(const Json &object) {
+  LaunchSpec launch;
+  launch.kernel = object.at("kernel");
+  for (const Json &tensor : object.at("inputs"))
+    launch.inputs.push_back(parseTensor(tensor));
+  for (const Json &tensor : object.at("outputs"))
+    launch.outputs.push_back(parseTensor(tensor));
+  for (const auto &[name, values] : memberOf(object, "params").items())
+    for (const Json &value : values)
+      launch.params[name].push_back(value);
+  return launch;
 }
 
 } // namespace
+
+std::string measure::jsonOf(const LaunchSpec &launch) {
+  return dumpJson(objectOf(launch));
+}
+
+LaunchSpec measure::parseLaunch(const std::string &json) {
+  return readLaunch(parse(json));
+}
 
 CalibrationFile::CalibrationFile(std::string path, Fingerprint measured,
                                  bool overwrites)
@@ -109,57 +123,45 @@ void CalibrationFile::read(bool overwrites) {
   if (file.size() > kLargest)
     throw Error("'" + name + "' has more than 32 MiB and is no calibration");
   try {
-    Json root =
-        parseJson(reinterpret_cast<const char *>(file.data()), file.size());
-    const Json *version = root.find("calibration");
-    if (!version || version->integer != 1)
+    const Json root = parse(file.text());
+    if (memberOf(root, "calibration") != 1)
       throw Error("it has no \"calibration\": 1");
-    const Json *print = root.find("fingerprint");
-    if (!print)
-      throw Error("it has no fingerprint");
+    const Json &print = root.at("fingerprint");
     // Files from before GPUs were measured do not say so.
-    Fingerprint other{stringOf(*print, "device", "cpu"),
-                      stringOf(*print, "processor"),
-                      static_cast<int>(integerOf(*print, "cores")),
-                      /*memory=*/0, stringOf(*print, "libraries")};
+    Fingerprint other{print.value("device", "cpu"),
+                      print.value("processor", ""), print.at("cores"),
+                      /*memory=*/0, print.value("libraries", "")};
     // The system's part of the memory changes a little from boot to boot.
-    double memory = numberOf(*print, "memory_bytes");
+    double memory = print.at("memory_bytes");
     double here = static_cast<double>(device.memory);
     bool isSame =
         other.device == device.device && other.processor == device.processor &&
         other.cores == device.cores && std::abs(memory - here) < 0.1 * here &&
         other.libraries == device.libraries &&
-        stringOf(*print, "runtime") == runtimeVersion();
+        print.value("runtime", "") == runtimeVersion();
     if (!isSame) {
       isChanged = true;
       if (overwrites)
         return;
       throw Error("it was measured on " + std::to_string(other.cores) +
                   " cores of '" + other.processor + "' with " +
-                  other.libraries + ", runtime " + stringOf(*print, "runtime") +
+                  other.libraries + ", runtime " + print.value("runtime", "") +
                   ", and this is '" + device.processor + "' with " +
                   device.libraries +
                   "; name another file, or replace it with --overwrite");
     }
-    if (const Json *list = root.find("launches"))
-      for (const Json &point : list->elements)
-        add(parseLaunch(point),
-            {static_cast<int>(integerOf(point, "threads")),
-             static_cast<int>(integerOf(point, "busy"))},
-            readTime(point));
-    if (const Json *list = root.find("calls"))
-      for (const Json &point : list->elements)
-        add(CallSpec{stringOf(point, "level"), stringOf(point, "call"),
-                     stringOf(point, "algorithm"),
-                     static_cast<int>(integerOf(point, "ranks")),
-                     static_cast<int>(integerOf(point, "per_node")),
-                     integerOf(point, "bytes")},
-            readTime(point), numberOf(point, "cpu_seconds"));
-    if (const Json *list = root.find("costs"))
-      for (const auto &[key, cost] : list->members)
-        costs[key] = readTime(cost);
+    for (const Json &point : memberOf(root, "launches"))
+      add(readLaunch(point), NodeLoad{point.at("threads"), point.at("busy")},
+          readTime(point));
+    for (const Json &point : memberOf(root, "calls"))
+      add(CallSpec{point.at("level"), point.at("call"),
+                   point.value("algorithm", ""), point.at("ranks"),
+                   point.at("per_node"), point.at("bytes")},
+          readTime(point), point.at("cpu_seconds"));
+    for (const auto &[key, cost] : memberOf(root, "costs").items())
+      costs[key] = readTime(cost);
     isChanged = false;
-  } catch (const Error &error) {
+  } catch (const std::exception &error) {
     throw Error("cannot go on with '" + name + "': " + error.what());
   }
 }
@@ -226,32 +228,30 @@ void CalibrationFile::addCosts(
 void CalibrationFile::save() {
   if (!isChanged && fileExists(name))
     return;
-  std::string text =
-      "{\"calibration\": 1,\n\"fingerprint\": " + fingerprintText(device) +
-      ",\n\"date\": " + quoteJson(dateText()) + ",\n\"costs\": {";
-  bool isFirst = true;
-  for (const auto &[key, cost] : costs) {
-    text += std::string(isFirst ? "" : ",") + "\n " + quoteJson(key) + ": {" +
-            timeText(cost) + "}";
-    isFirst = false;
+  Json root = {{"calibration", 1},
+               {"fingerprint",
+                {{"device", device.device},
+                 {"processor", device.processor},
+                 {"cores", device.cores},
+                 {"memory_bytes", device.memory},
+                 {"libraries", device.libraries},
+                 {"runtime", runtimeVersion()}}},
+               {"date", dateText()},
+               {"costs", Json::object()},
+               {"launches", Json::array()},
+               {"calls", Json::array()}};
+  for (const auto &[key, cost] : costs)
+    root["costs"][key] = objectOf(cost);
+  for (const std::string &key : launchOrder)
+    root["launches"]
+        .emplace_back(parse(key))
+        .update(objectOf(launches[key].time));
+  for (const std::string &key : callOrder) {
+    Json &point = root["calls"].emplace_back(parse(key));
+    point.update(objectOf(calls[key].time));
+    point["cpu_seconds"] = roundedJson(calls[key].cpuSeconds, kDigits);
   }
-  auto addList = [&](const char *key, const std::vector<std::string> &order,
-                     const std::map<std::string, Point> &points, bool isCall) {
-    text += std::string(",\n\"") + key + "\": [";
-    for (std::size_t i = 0; i < order.size(); ++i) {
-      const Point &point = points.at(order[i]);
-      text += std::string(i ? "," : "") + "\n {" + order[i] + ", " +
-              timeText(point.time);
-      if (isCall)
-        text += ", \"cpu_seconds\": " + numberText(point.cpuSeconds);
-      text += "}";
-    }
-    text += "]";
-  };
-  text += "}";
-  addList("launches", launchOrder, launches, /*isCall=*/false);
-  addList("calls", callOrder, calls, /*isCall=*/true);
-  text += "}\n";
+  std::string text = dumpJson(root, 1) + '\n';
   NewFile file(name);
   file.write(text.data(), text.size());
   file.commit();

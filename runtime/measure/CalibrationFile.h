@@ -7,7 +7,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Keeps and writes the points of a calibration; its format is described in
-// passes/Analysis/Cost/Calibration.h. The file is always complete: it is
+// passes/Analysis/Calibration/Calibration.h. The file is always complete: it is
 // written beside its place and renamed.
 //
 //===----------------------------------------------------------------------===//
@@ -77,7 +77,7 @@ private:
   };
   void read(bool overwrites);
 
-  /// By what identifies a point, as JSON without braces.
+  /// By what identifies a point, as a JSON object.
   std::map<std::string, Point> launches, calls;
   /// Their order in the file.
   std::vector<std::string> launchOrder, callOrder;

@@ -10,70 +10,37 @@
 
 #include "measure/Request.h"
 
-#include "core/Options.h"
-
-#include <cstdlib>
+#include "base/CommandLine.h"
 
 using namespace partita;
-using namespace partita::measure;
 
-const char *measure::requestHelp() {
-  return R"(usage: partita-measure [options]
-
-Measures how long kernels and communication take on this machine and writes a
-calibration file. partita profile starts it. Under mpirun it measures the links
-between the processes.
-
-options:
-  -o FILE          the calibration (default calibration.json); what it has
-                   already is kept
-  --minutes N      time for all of it, default 5; the most important comes first
-  --devices        kernels only
-  --links          communication only
-  --overwrite      replace a file that was measured on another machine
-  --help           this text
-)";
-}
-
-Request measure::parseRequest(int argc, char **argv) {
-  Request request;
+std::optional<int> measure::parseRequest(int argc, char **argv,
+                                         Request &request) {
+  CommandLine line(
+      "partita-measure", "[options]",
+      "Measures how long kernels and communication take on this machine and "
+      "writes a calibration file. partita profile starts it. Under mpirun it "
+      "measures the links between the processes.");
   bool onlyDevices = false, onlyLinks = false;
-  for (int i = 1; i < argc; ++i) {
-    std::string option = argv[i];
-    auto value = [&]() -> std::string {
-      if (++i == argc)
-        throw UsageError(option + " expects a value");
-      return argv[i];
-    };
-    if (option == "--help" || option == "-h") {
-      request.help = true;
-    } else if (option == "-o") {
-      request.output = value();
-    } else if (option == "--minutes") {
-      std::string text = value();
-      char *end = nullptr;
-      request.minutes = std::strtod(text.c_str(), &end);
-      constexpr double kMost = 1440;
-      if (end == text.c_str() || *end ||
-          !(request.minutes > 0 && request.minutes <= kMost))
-        throw UsageError("--minutes: found '" + text +
-                         "', expected a number above 0 and up to 1440");
-    } else if (option == "--devices") {
-      onlyDevices = true;
-    } else if (option == "--links") {
-      onlyLinks = true;
-    } else if (option == "--overwrite") {
-      request.overwrite = true;
-    } else if (option == "--child") {
-      request.isChild = true;
-    } else {
-      throw UsageError("unknown argument '" + option +
-                       "'; --help lists the options");
-    }
-  }
-  if (onlyDevices != onlyLinks) {
-    request.devices = onlyDevices;
-    request.links = onlyLinks;
-  }
-  return request;
+  line.heading("options");
+  line.text(
+      "-o", "FILE",
+      "the calibration (default calibration.json); what it has already is kept",
+      request.output);
+  line.number("--minutes", "N",
+              "time for all of it, default 5; the most important comes first",
+              request.minutes, 0, 1440);
+  line.toggle("--devices", "kernels only", onlyDevices);
+  line.toggle("--links", "communication only", onlyLinks);
+  line.toggle("--overwrite",
+              "replace a file that was measured on another machine",
+              request.overwrite);
+  line.toggle("--child", "", request.isChild);
+  if (std::optional<int> code = line.parse({argv + 1, argv + argc}))
+    return code;
+  if (request.minutes == 0)
+    return line.usageError("option --minutes: expected a number above 0");
+  request.devices = onlyDevices || !onlyLinks;
+  request.links = onlyLinks || !onlyDevices;
+  return std::nullopt;
 }

@@ -16,11 +16,12 @@
 #include "partita/types.h"
 
 #include <chrono>
+#include <optional>
 
 namespace partita::measure {
 
 struct Request {
-  bool help = false;
+
   std::string output = "calibration.json";
   double minutes = 5;
   bool devices = true, links = true;
@@ -42,11 +43,8 @@ struct Request {
   }
 };
 
-/// Throws `UsageError`.
-Request parseRequest(int argc, char **argv);
-
-/// The text of --help.
-const char *requestHelp();
+/// Returns the exit code if the program is to end, as after --help.
+std::optional<int> parseRequest(int argc, char **argv, Request &request);
 
 } // namespace partita::measure
 

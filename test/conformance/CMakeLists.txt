@@ -15,7 +15,7 @@ endif()
 
 add_library(PartitaChannelCases STATIC
   AlgorithmCases.cpp ChannelCases.cpp FieldCases.cpp ServerCases.cpp)
-target_link_libraries(PartitaChannelCases PUBLIC PartitaRuntimeCore)
+target_link_libraries(PartitaChannelCases PUBLIC PartitaCommGroup)
 
 partita_add_unit_test(ThreadChannelTest ThreadChannelTest.cpp RUNTIME
   SLOW "LargeBuffersOn[4-8]"
@@ -69,7 +69,7 @@ if(TARGET PartitaCommMpi)
 endif()
 
 partita_add_unit_test(HandWrittenMlpTest HandWrittenMlpTest.cpp RUNTIME
-  LINK PartitaRuntimeCore)
+  LINK PartitaRuntimeIO)
 target_compile_definitions(HandWrittenMlpTest PRIVATE
   PARTITA_MPIEXEC="${launcher}"
   PARTITA_HAND_WRITTEN_MLP="$<TARGET_FILE:HandWrittenMlp>")

@@ -11,10 +11,11 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "core/Json.h"
-#include "core/NpyFile.h"
-#include "core/Safetensors.h"
+#include "io/Json.h"
+#include "io/NpyFile.h"
+#include "io/Safetensors.h"
 #include "partita/philox.h"
+#include <nlohmann/json.hpp>
 
 #include "gtest/gtest.h"
 #include <cmath>
@@ -129,9 +130,9 @@ protected:
     std::ifstream lines(path(file));
     std::vector<double> losses;
     for (std::string line; std::getline(lines, line);) {
-      Json json = parseJson(line.data(), line.size());
-      if (const Json *loss = json.find("loss"))
-        losses.push_back(loss->number);
+      Json json = Json::parse(line);
+      if (json.contains("loss"))
+        losses.push_back(json["loss"]);
     }
     return losses;
   }

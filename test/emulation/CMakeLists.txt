@@ -69,13 +69,13 @@ file(GLOB emulated CONFIGURE_DEPENDS
   "${runtime}/comm/staged/*.cpp"
   "${runtime}/kernels/cuda/*.cpp"
   "${runtime}/kernels/cuda/*.cu"
-  "${runtime}/launch/cuda/*.cpp"
+  "${runtime}/train/cuda/*.cpp"
   "${runtime}/measure/cuda/*.cpp")
 partita_compile_as_cxx(${emulated})
 add_library(PartitaEmulatedRuntime STATIC ${emulated})
 target_link_libraries(PartitaEmulatedRuntime PUBLIC
   PartitaEmulation PartitaKernelSizes PartitaCommThreads PartitaRedistribution
-  PartitaMeasureCore PartitaRuntimeCore)
+  PartitaMeasureCore PartitaRuntimeTrain)
 if(TARGET PartitaCommMpi)
   target_link_libraries(PartitaEmulatedRuntime PUBLIC PartitaCommMpi)
   target_compile_definitions(PartitaEmulatedRuntime PRIVATE PARTITA_HAVE_MPI)
@@ -189,9 +189,19 @@ partita_add_unit_test(EmulatedDeviceTests
   RUNTIME
   LINK PartitaEmulatedRuntime)
 
-partita_add_unit_test(EmulatedMeasureTests unit/MeasuredLaunchesTest.cpp
-  RUNTIME
-  LINK PartitaMeasureCore PartitaEmulatedRuntime)
+# The compiler prints the launches, so a build of the runtime alone has none.
+if(TARGET partita-measure-cuda-source)
+  partita_add_unit_test(EmulatedMeasureTests unit/MeasuredLaunchesTest.cpp
+    RUNTIME
+    LINK PartitaMeasureCore PartitaEmulatedRuntime)
+endif()
+if(TARGET EmulatedMeasureTests)
+  add_dependencies(EmulatedMeasureTests partita-measure-cuda-source)
+  target_compile_definitions(EmulatedMeasureTests PRIVATE __CUDACC__)
+  target_compile_options(EmulatedMeasureTests PRIVATE -Wno-unknown-pragmas)
+  target_include_directories(EmulatedMeasureTests PRIVATE
+    "${PROJECT_BINARY_DIR}/tools/partita-measure")
+endif()
 
 if(TARGET EmulatedKernelTests)
   target_compile_definitions(EmulatedKernelTests PRIVATE PARTITA_TEST_CUDA)

@@ -116,7 +116,7 @@ def graphs(setting):
     check("CUDA graphs" not in result.stdout, result.stdout)
     result = setting.run(program, 3, ["--graphs", "maybe"])
     check(result.returncode == 2, "exit code %d" % result.returncode)
-    says(result, "error: ", "--graphs: found 'maybe', expected on or off")
+    says(result, "error: ", "--graphs: found 'maybe', expected on|off")
 
 
 CASES = {"refusals": refusals, "graphs": graphs, "trace": trace,

@@ -18,12 +18,13 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "base/Clock.h"
+#include "base/CommandLine.h"
 #include "partita/backend.h"
 
 #include <algorithm>
 #include <cstdio>
-#include <cstdlib>
-#include <cstring>
+
 #include <mpi.h>
 #include <sys/resource.h>
 
@@ -32,10 +33,6 @@ using namespace partita;
 namespace {
 
 using Clock = std::chrono::steady_clock;
-
-double secondsSince(Clock::time_point start) {
-  return std::chrono::duration<double>(Clock::now() - start).count();
-}
 
 /// Microseconds that this process has had of the processors.
 double processorMicroseconds() {
@@ -156,6 +153,14 @@ private:
 } // namespace
 
 int main(int argc, char **argv) {
+  CommandLine line("ChannelsBench", "[--busy] BYTES...",
+                   "Times collectives over MPI; start it with mpirun.");
+  bool isBusy = false;
+  CommandLine::Words sizes;
+  line.toggle("--busy", "compute meanwhile", isBusy);
+  line.positional(sizes);
+  if (std::optional<int> code = line.parse({argv + 1, argv + argc}))
+    return *code;
   const ProcessLauncher &launcher = mpiLauncher();
   Failure failure;
   auto world = launcher.join(failure);
@@ -163,10 +168,9 @@ int main(int argc, char **argv) {
     auto device = makeCpuDevice(world->rank, {launcher.localRank()}, failure);
     auto compute = device->makeCompute();
     auto comm = device->makeComm(*compute);
-    bool isBusy = argc > 1 && std::strcmp(argv[1], "--busy") == 0;
     Bench bench(*world, *comm, isBusy);
-    for (int i = isBusy ? 2 : 1; i < argc; ++i)
-      bench.run(std::atoll(argv[i]));
+    for (const std::string &bytes : sizes)
+      bench.run(std::stoll(bytes));
   } catch (const std::exception &error) {
     std::fprintf(stderr, "ChannelsBench: error: %s\n",
                  failure.raised() ? failure.message().c_str() : error.what());

@@ -11,9 +11,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/TensorBytes.h"
-#include "dialects/NN/IR/NNOps.h"
-#include "llvm/Support/EndianStream.h"
-#include "llvm/Support/JSON.h"
 #include <cstring>
 
 using namespace mlir;
@@ -74,34 +71,6 @@ std::string safetensorsType(Type type) {
                      : type.isUnsignedInteger() ? "U"
                                                 : "I";
   return kind + std::to_string(type.getIntOrFloatBitWidth());
-}
-
-void writeSafetensorsHeader(
-    ArrayRef<std::pair<StringRef, RankedTensorType>> tensors,
-    llvm::raw_ostream &os, StringRef format) {
-  std::string text;
-  llvm::raw_string_ostream stream(text);
-  llvm::json::OStream json(stream);
-  int64_t begin = 0;
-  json.object([&] {
-    if (!format.empty())
-      json.attribute("__metadata__", llvm::json::Object{{"format", format}});
-    for (const auto &tensor : tensors) {
-      RankedTensorType type = tensor.second;
-      int64_t end = begin + byteSize(type);
-      json.attributeObject(llvm::json::fixUTF8(tensor.first), [&] {
-        json.attribute("dtype", safetensorsType(type.getElementType()));
-        json.attribute("shape", llvm::json::Array(type.getShape()));
-        json.attribute("data_offsets", llvm::json::Array{begin, end});
-      });
-      begin = end;
-    }
-  });
-  // The data begin at a multiple of eight.
-  text.resize(llvm::alignTo(text.size(), 8), ' ');
-  llvm::support::endian::write<uint64_t>(os, text.size(),
-                                         llvm::endianness::little);
-  os << text;
 }
 
 } // namespace partita::nn

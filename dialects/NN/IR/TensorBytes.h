@@ -5,8 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Little-endian, row-major elements: conversion, transposition, and the header
-// that makes them a safetensors file.
+// Little-endian, row-major elements: conversion and transposition.
 //
 //===----------------------------------------------------------------------===//
 
@@ -14,7 +13,6 @@
 #define PARTITA_DIALECTS_NN_IR_TENSORBYTES_H
 
 #include "mlir/IR/BuiltinTypes.h"
-#include "llvm/Support/raw_ostream.h"
 #include <string>
 
 namespace partita::nn {
@@ -30,12 +28,6 @@ std::string transposeBytes(llvm::StringRef bytes, int64_t rows, int64_t width);
 
 /// The safetensors name of an element type: F32, I64, BOOL...
 std::string safetensorsType(mlir::Type type);
-
-/// Writes what precedes the bytes of `tensors` in a safetensors file. `format`,
-/// if given, becomes the metadata entry of that name.
-void writeSafetensorsHeader(
-    llvm::ArrayRef<std::pair<llvm::StringRef, mlir::RankedTensorType>> tensors,
-    llvm::raw_ostream &os, llvm::StringRef format = {});
 
 } // namespace partita::nn
 

@@ -17,8 +17,6 @@ partita_add_library(PartitaNNImport
   DataInputs.cpp
   Einsum.cpp
   Evaluate.cpp
-  ExportOnnx.cpp
-  ExportStateDict.cpp
   Expr.cpp
   ExternalData.cpp
   Fold.cpp
@@ -33,7 +31,6 @@ partita_add_library(PartitaNNImport
   InputLimits.cpp
   Layers.cpp
   Losses.cpp
-  ModelWriter.cpp
   Movement.cpp
   NeededOutputs.cpp
   NodeContext.cpp
@@ -49,13 +46,11 @@ partita_add_library(PartitaNNImport
   RestoreParameters.cpp
   RestoreTorchScript.cpp
   RestoreTrainingMode.cpp
-  Safetensors.cpp
   Sequences.cpp
   Slicing.cpp
   Subgraphs.cpp
   TensorData.cpp
   TorchMetadata.cpp
-  TrainedModel.cpp
   Unfold.cpp
   WireFormat.cpp
   LINK PartitaNN PartitaOnnxProto

@@ -24,24 +24,6 @@ using namespace mlir;
 namespace partita::nn::importer {
 namespace {
 
-template <typename Op>
-LogicalResult buildFunction(NodeContext &c, Function function,
-                            bool takesIntegers = false) {
-  if (c.elementType(0).isInteger(1) || !takesIntegers)
-    if (failed(c.requireFloat(0)))
-      return failure();
-  if (const Constant *x = c.constant(0))
-    if (std::optional<Constant> value = evaluate(function, *x)) {
-      c.set(0, std::move(*value));
-      return success();
-    }
-  Value x = c.operand(0);
-  if (!x)
-    return failure();
-  c.set(0, c.create<Op>(x));
-  return success();
-}
-
 /// A composition of operations on x.
 LogicalResult
 compose(NodeContext &c,
@@ -84,55 +66,6 @@ Value selectPositive(NodeContext &c, Value x, Value otherwise) {
 }
 
 } // namespace
-
-LogicalResult buildAbs(NodeContext &c) {
-  return buildFunction<AbsOp>(c, Function::abs, /*takesIntegers=*/true);
-}
-LogicalResult buildNeg(NodeContext &c) {
-  return buildFunction<NegOp>(c, Function::neg, /*takesIntegers=*/true);
-}
-LogicalResult buildExp(NodeContext &c) {
-  return buildFunction<ExpOp>(c, Function::exp);
-}
-LogicalResult buildLog(NodeContext &c) {
-  return buildFunction<LogOp>(c, Function::log);
-}
-LogicalResult buildSqrt(NodeContext &c) {
-  return buildFunction<SqrtOp>(c, Function::sqrt);
-}
-LogicalResult buildErf(NodeContext &c) {
-  return buildFunction<ErfOp>(c, Function::erf);
-}
-LogicalResult buildTanh(NodeContext &c) {
-  return buildFunction<TanhOp>(c, Function::tanh);
-}
-LogicalResult buildSin(NodeContext &c) {
-  return buildFunction<SinOp>(c, Function::sin);
-}
-LogicalResult buildCos(NodeContext &c) {
-  return buildFunction<CosOp>(c, Function::cos);
-}
-LogicalResult buildSigmoid(NodeContext &c) {
-  return buildFunction<SigmoidOp>(c, Function::sigmoid);
-}
-LogicalResult buildSoftplus(NodeContext &c) {
-  return buildFunction<SoftplusOp>(c, Function::softplus);
-}
-LogicalResult buildRelu(NodeContext &c) {
-  return buildFunction<ReluOp>(c, Function::relu, /*takesIntegers=*/true);
-}
-LogicalResult buildFloor(NodeContext &c) {
-  return buildFunction<FloorOp>(c, Function::floor);
-}
-LogicalResult buildCeil(NodeContext &c) {
-  return buildFunction<CeilOp>(c, Function::ceil);
-}
-LogicalResult buildRound(NodeContext &c) {
-  return buildFunction<RoundOp>(c, Function::round);
-}
-LogicalResult buildSign(NodeContext &c) {
-  return buildFunction<SignOp>(c, Function::sign, /*takesIntegers=*/true);
-}
 
 LogicalResult buildTan(NodeContext &c) {
   return compose(c, [&](Value x, auto) {

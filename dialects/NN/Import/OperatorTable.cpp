@@ -15,6 +15,7 @@
 #include "dialects/NN/Import/OperatorTable.h"
 
 #include "dialects/NN/Import/Builders.h"
+#include "dialects/NN/Import/Evaluate.h"
 #include "dialects/NN/Import/Expr.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSwitch.h"
@@ -30,6 +31,28 @@ template <typename Op> LogicalResult buildUnary(NodeContext &c) {
   if (failed(c.requireFloat(0)))
     return failure();
   return Expr::input(c, 0).apply<Op>().setResult();
+}
+
+/// A function of one tensor that is folded where its input is known.
+template <typename Op, Function function, bool takesIntegers = false>
+LogicalResult buildFunction(NodeContext &c) {
+  if (c.elementType(0).isInteger(1) || !takesIntegers)
+    if (failed(c.requireFloat(0)))
+      return failure();
+  if (const Constant *x = c.constant(0))
+    if (std::optional<Constant> value = evaluate(function, *x)) {
+      c.set(0, std::move(*value));
+      return success();
+    }
+  mlir::Value x = c.operand(0);
+  if (!x)
+    return failure();
+  c.set(0, c.create<Op>(x));
+  return success();
+}
+
+template <Predicate predicate> LogicalResult buildCompare(NodeContext &c) {
+  return buildComparison(c, predicate);
 }
 
 // Name, since, until, least inputs, most inputs, most outputs, builder, note.
@@ -70,7 +93,8 @@ constexpr Operator kOperators[] = {
     {"LogSoftmax", 13, kNow, 1, 1, 1, buildLogSoftmax},
 
     // Activations
-    {"Relu", 6, kNow, 1, 1, 1, buildRelu},
+    {"Relu", 6, kNow, 1, 1, 1,
+     buildFunction<ReluOp, Function::relu, /*takesIntegers=*/true>},
     {"Elu", 6, kNow, 1, 1, 1, buildElu},
     {"Selu", 6, kNow, 1, 1, 1, buildSelu},
     {"Celu", 12, kNow, 1, 1, 1, buildCelu},
@@ -86,19 +110,22 @@ constexpr Operator kOperators[] = {
     {"SwiGLU", 28, kNow, 2, 2, 1, buildSwish},
     {"GeGLU", 29, kNow, 2, 2, 1, buildGelu},
     {"Softsign", 1, kNow, 1, 1, 1, buildSoftsign},
-    {"Softplus", 1, kNow, 1, 1, 1, buildSoftplus},
-    {"Sigmoid", 6, kNow, 1, 1, 1, buildSigmoid},
-    {"Tanh", 6, kNow, 1, 1, 1, buildTanh},
+    {"Softplus", 1, kNow, 1, 1, 1,
+     buildFunction<SoftplusOp, Function::softplus>},
+    {"Sigmoid", 6, kNow, 1, 1, 1, buildFunction<SigmoidOp, Function::sigmoid>},
+    {"Tanh", 6, kNow, 1, 1, 1, buildFunction<TanhOp, Function::tanh>},
 
     // Functions of one tensor
-    {"Abs", 6, kNow, 1, 1, 1, buildAbs},
-    {"Neg", 6, kNow, 1, 1, 1, buildNeg},
-    {"Exp", 6, kNow, 1, 1, 1, buildExp},
-    {"Log", 6, kNow, 1, 1, 1, buildLog},
-    {"Sqrt", 6, kNow, 1, 1, 1, buildSqrt},
-    {"Erf", 9, kNow, 1, 1, 1, buildErf},
-    {"Sin", 7, kNow, 1, 1, 1, buildSin},
-    {"Cos", 7, kNow, 1, 1, 1, buildCos},
+    {"Abs", 6, kNow, 1, 1, 1,
+     buildFunction<AbsOp, Function::abs, /*takesIntegers=*/true>},
+    {"Neg", 6, kNow, 1, 1, 1,
+     buildFunction<NegOp, Function::neg, /*takesIntegers=*/true>},
+    {"Exp", 6, kNow, 1, 1, 1, buildFunction<ExpOp, Function::exp>},
+    {"Log", 6, kNow, 1, 1, 1, buildFunction<LogOp, Function::log>},
+    {"Sqrt", 6, kNow, 1, 1, 1, buildFunction<SqrtOp, Function::sqrt>},
+    {"Erf", 9, kNow, 1, 1, 1, buildFunction<ErfOp, Function::erf>},
+    {"Sin", 7, kNow, 1, 1, 1, buildFunction<SinOp, Function::sin>},
+    {"Cos", 7, kNow, 1, 1, 1, buildFunction<CosOp, Function::cos>},
     {"Tan", 7, kNow, 1, 1, 1, buildTan},
     {"Asin", 7, kNow, 1, 1, 1, buildUnary<AsinOp>},
     {"Acos", 7, kNow, 1, 1, 1, buildUnary<AcosOp>},
@@ -110,10 +137,11 @@ constexpr Operator kOperators[] = {
     {"Atanh", 9, kNow, 1, 1, 1, buildUnary<AtanhOp>},
     {"Log1p", 29, kNow, 1, 1, 1, buildUnary<Log1pOp>},
     {"Expm1", 29, kNow, 1, 1, 1, buildUnary<Expm1Op>},
-    {"Floor", 6, kNow, 1, 1, 1, buildFloor},
-    {"Ceil", 6, kNow, 1, 1, 1, buildCeil},
-    {"Round", 11, kNow, 1, 1, 1, buildRound},
-    {"Sign", 9, kNow, 1, 1, 1, buildSign},
+    {"Floor", 6, kNow, 1, 1, 1, buildFunction<FloorOp, Function::floor>},
+    {"Ceil", 6, kNow, 1, 1, 1, buildFunction<CeilOp, Function::ceil>},
+    {"Round", 11, kNow, 1, 1, 1, buildFunction<RoundOp, Function::round>},
+    {"Sign", 9, kNow, 1, 1, 1,
+     buildFunction<SignOp, Function::sign, /*takesIntegers=*/true>},
     {"Reciprocal", 6, kNow, 1, 1, 1, buildReciprocal},
     {"Clip", 6, 10, 1, 1, 1, buildClipByAttributes},
     {"Clip", 11, kNow, 1, 3, 1, buildClip},
@@ -129,11 +157,11 @@ constexpr Operator kOperators[] = {
     {"Mean", 6, kNow, 1, kVariadic, 1, buildMean},
     {"Max", 6, kNow, 1, kVariadic, 1, buildMax},
     {"Min", 6, kNow, 1, kVariadic, 1, buildMin},
-    {"Equal", 7, kNow, 2, 2, 1, buildEqual},
-    {"Greater", 7, kNow, 2, 2, 1, buildGreater},
-    {"GreaterOrEqual", 12, kNow, 2, 2, 1, buildGreaterOrEqual},
-    {"Less", 7, kNow, 2, 2, 1, buildLess},
-    {"LessOrEqual", 12, kNow, 2, 2, 1, buildLessOrEqual},
+    {"Equal", 7, kNow, 2, 2, 1, buildCompare<Predicate::eq>},
+    {"Greater", 7, kNow, 2, 2, 1, buildCompare<Predicate::gt>},
+    {"GreaterOrEqual", 12, kNow, 2, 2, 1, buildCompare<Predicate::ge>},
+    {"Less", 7, kNow, 2, 2, 1, buildCompare<Predicate::lt>},
+    {"LessOrEqual", 12, kNow, 2, 2, 1, buildCompare<Predicate::le>},
     {"And", 7, kNow, 2, 2, 1, buildAnd},
     {"Or", 7, kNow, 2, 2, 1, buildOr},
     {"Xor", 7, kNow, 2, 2, 1, buildXor},

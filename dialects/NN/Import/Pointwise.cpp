@@ -109,22 +109,6 @@ LogicalResult buildVariadic(NodeContext &c, Arithmetic op, bool mean = false) {
   return success();
 }
 
-LogicalResult buildComparison(NodeContext &c, Predicate predicate) {
-  if (failed(c.requireSameElements(0, 1)) || failed(requireBroadcast(c, 0, 1)))
-    return failure();
-  const Constant *a = c.constant(0), *b = c.constant(1);
-  if (a && b)
-    if (std::optional<Constant> value = evaluate(predicate, *a, *b)) {
-      c.set(0, std::move(*value));
-      return success();
-    }
-  Value x = c.operand(0), y = c.operand(1);
-  if (!x || !y)
-    return failure();
-  c.set(0, c.create<CompareOp>(predicate, x, y));
-  return success();
-}
-
 LogicalResult requireBool(NodeContext &c, unsigned index) {
   if (c.elementType(index).isInteger(1))
     return success();
@@ -349,21 +333,22 @@ LogicalResult buildMin(NodeContext &c) {
   return buildVariadic<MinOp>(c, Arithmetic::min);
 }
 
-LogicalResult buildEqual(NodeContext &c) {
-  return buildComparison(c, Predicate::eq);
+LogicalResult buildComparison(NodeContext &c, Predicate predicate) {
+  if (failed(c.requireSameElements(0, 1)) || failed(requireBroadcast(c, 0, 1)))
+    return failure();
+  const Constant *a = c.constant(0), *b = c.constant(1);
+  if (a && b)
+    if (std::optional<Constant> value = evaluate(predicate, *a, *b)) {
+      c.set(0, std::move(*value));
+      return success();
+    }
+  Value x = c.operand(0), y = c.operand(1);
+  if (!x || !y)
+    return failure();
+  c.set(0, c.create<CompareOp>(predicate, x, y));
+  return success();
 }
-LogicalResult buildGreater(NodeContext &c) {
-  return buildComparison(c, Predicate::gt);
-}
-LogicalResult buildGreaterOrEqual(NodeContext &c) {
-  return buildComparison(c, Predicate::ge);
-}
-LogicalResult buildLess(NodeContext &c) {
-  return buildComparison(c, Predicate::lt);
-}
-LogicalResult buildLessOrEqual(NodeContext &c) {
-  return buildComparison(c, Predicate::le);
-}
+
 LogicalResult buildAnd(NodeContext &c) {
   return buildLogic(c, Logic::conjunction);
 }

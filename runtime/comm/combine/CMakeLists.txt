@@ -6,7 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaCommCombine Combine.cpp Patterns.cpp
-  LINK PartitaRuntimeCore)
+  LINK PartitaCommGroup)
 
 # Sums of large gradients: worth the vectoriser in every optimised build.
 target_compile_options(PartitaCommCombine PRIVATE

@@ -11,5 +11,5 @@ endif()
 
 partita_add_runtime_library(PartitaCommMpi
   Channel.cpp Collectives.cpp MpiBeacon.cpp MpiWorld.cpp
-  LINK PartitaCommCombine PartitaRuntimeCore)
+  LINK PartitaCommCombine PartitaCommGroup)
 target_link_libraries(PartitaCommMpi PRIVATE MPI::MPI_CXX)

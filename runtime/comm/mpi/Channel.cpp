@@ -12,7 +12,7 @@
 
 #include "comm/mpi/Channel.h"
 
-#include "core/Turn.h"
+#include "device/stream/Turn.h"
 
 #include <algorithm>
 #include <sys/prctl.h>

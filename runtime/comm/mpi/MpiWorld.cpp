@@ -11,120 +11,60 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "comm/group/Transfer.h"
 #include "comm/mpi/Collectives.h"
 #include "comm/mpi/MpiBeacon.h"
 
 #include <algorithm>
+#include <numeric>
 
 using namespace partita;
 
 namespace {
 
-class MpiCommunicator final : public Communicator {
+class MpiCommunicator final : public TransferCommunicator {
 public:
   /// Rank r of the group runs on the node nodeOf[r].
   MpiCommunicator(MPI_Comm comm, int rank, const std::vector<int> &nodeOf,
                   const Failure &failure)
-      : Communicator(rank, static_cast<int>(nodeOf.size())),
+      : TransferCommunicator(rank, static_cast<int>(nodeOf.size())),
         channel(comm, failure), collectives(channel, rank, Nodes(nodeOf)) {}
 
-protected:
-  void doAllReduce(Stream &stream, void *data, std::int64_t count, DType type,
-                   Reduction reduction, Algorithm algorithm,
-                   const IssuedCall &issued) override {
-    Elements elements{static_cast<char *>(data), count, type, reduction};
-    queue(stream, issued, [=] { collectives.allReduce(elements, algorithm); });
-  }
-
-  void doAllGather(Stream &stream, void *data, const Counts &counts, DType type,
-                   const IssuedCall &issued) override {
-    queue(stream, issued, [=] {
-      collectives.gather(elementsOf(data, counts, type), shardsOf(counts),
-                         members(0, size()));
-    });
-  }
-
-  void doReduceScatter(Stream &stream, void *data, const Counts &counts,
-                       DType type, Reduction reduction,
-                       const IssuedCall &issued) override {
-    queue(stream, issued, [=] {
-      collectives.reduce(elementsOf(data, counts, type, reduction),
-                         shardsOf(counts), members(0, size()));
-    });
-  }
-
-  void doPush(Stream &stream, void *data, const Counts &counts, DType type,
-              Reduction reduction, int workers,
-              const IssuedCall &issued) override {
-    queue(stream, issued, [=] {
-      collectives.reduce(elementsOf(data, counts, type, reduction),
-                         shardsOf(counts), members(0, workers));
-    });
-  }
-
-  void doFetch(Stream &stream, void *data, const Counts &counts, DType type,
-               int workers, const IssuedCall &issued) override {
-    queue(stream, issued, [=] {
-      collectives.gather(elementsOf(data, counts, type), shardsOf(counts),
-                         members(0, workers));
-    });
-  }
-
-  void doBroadcast(Stream &stream, void *data, std::int64_t count, DType type,
-                   int root, const IssuedCall &issued) override {
-    Elements elements{static_cast<char *>(data), count, type, Reduction::sum};
-    queue(stream, issued, [=] { collectives.broadcast(elements, root); });
-  }
-
-  void doExchange(Stream &stream, const void *send, const Counts &sendCounts,
-                  void *receive, const Counts &receiveCounts, DType type,
-                  const IssuedCall &issued) override {
-    queue(stream, issued, [=] {
-      std::int64_t bytes = sizeOf(type);
-      std::vector<Message> receives, sends;
-      auto *in = static_cast<char *>(receive);
-      // MPI reads what it sends and takes no pointer to const.
-      auto *out = static_cast<char *>(const_cast<void *>(send));
-      for (int peer = 0; peer < size(); ++peer) {
-        std::int64_t arrives = receiveCounts[peer] * bytes;
-        std::int64_t leaves = sendCounts[peer] * bytes;
-        receives.push_back({peer, in, arrives});
-        sends.push_back({peer, out, leaves});
-        in += arrives;
-        out += leaves;
-      }
-      channel.exchange(receives, sends);
-    });
-  }
-
 private:
-  /// Queues `work` and counts what it sends.
-  template <typename Work>
-  void queue(Stream &stream, const IssuedCall &issued, Work work) {
-    communicate(stream, issued, [this, work]() mutable {
-      work();
-      countSent(channel.takeSentBytes());
-    });
+  std::int64_t perform(const Transfer &t) override {
+    Elements elements{t.data, t.call.count, t.call.type, t.call.reduction};
+    if (t.kind == Transfer::allReduce)
+      collectives.allReduce(elements, t.call.algorithm);
+    else if (t.kind == Transfer::broadcast)
+      collectives.broadcast(elements, t.call.root);
+    else if (t.kind == Transfer::exchange)
+      exchangeMessages(t);
+    else
+      shareShards(t, elements);
+    return channel.takeSentBytes();
   }
 
-  static Elements elementsOf(void *data, const Counts &counts, DType type,
-                             Reduction reduction = Reduction::sum) {
-    return {static_cast<char *>(data), counts.total(), type, reduction};
+  void exchangeMessages(const Transfer &t) {
+    std::vector<Message> receives, sends;
+    for (int peer = 0; peer < size(); ++peer) {
+      if (t.awaited[peer] > 0)
+        receives.push_back({peer, t.from(peer).data, t.from(peer).size});
+      if (t.shards[peer] > 0)
+        sends.push_back({peer, t.shard(peer).data, t.shard(peer).size});
+    }
+    channel.exchange(receives, sends);
   }
 
-  static std::vector<Shard> shardsOf(const Counts &counts) {
-    std::vector<Shard> shards;
-    for (int owner = 0; owner < counts.size(); ++owner)
-      shards.push_back({owner, counts.offset(owner), counts[owner]});
-    return shards;
-  }
-
-  /// The ranks [from, to) of the group.
-  static std::vector<int> members(int from, int to) {
-    std::vector<int> ranks;
-    for (int rank = from; rank < to; ++rank)
-      ranks.push_back(rank);
-    return ranks;
+  void shareShards(const Transfer &t, const Elements &elements) {
+    std::vector<Shard> shards(size());
+    for (int owner = 0; owner < size(); ++owner)
+      shards[owner] = {owner, t.shards.offset(owner), t.shards[owner]};
+    std::vector<int> workers(t.call.workers);
+    std::iota(workers.begin(), workers.end(), 0);
+    if (t.kind == Transfer::reduceScatter)
+      collectives.reduce(elements, shards, workers);
+    else
+      collectives.gather(elements, shards, workers);
   }
 
   Channel channel;

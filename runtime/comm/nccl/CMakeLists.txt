@@ -10,7 +10,7 @@ if(NOT PARTITA_CUDA_FOUND)
 endif()
 
 partita_add_runtime_library(PartitaCommNccl NcclCommunicator.cpp
-  LINK PartitaDeviceCuda PartitaRuntimeCore)
+  LINK PartitaDeviceCuda PartitaCommGroup)
 target_include_directories(PartitaCommNccl SYSTEM PRIVATE
   "${PARTITA_NCCL_INCLUDE_DIR}")
 target_link_libraries(PartitaCommNccl PRIVATE "${PARTITA_NCCL_LIBRARY}")

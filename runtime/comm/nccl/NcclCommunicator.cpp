@@ -14,6 +14,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "comm/group/Transfer.h"
 #include "device/cuda/CudaDevice.h"
 
 #include <algorithm>
@@ -89,7 +90,8 @@ static ncclRedOp_t operationOf(Reduction reduction) {
 
 namespace {
 
-class NcclCommunicator final : public Communicator, CudaDevice::Watched {
+class NcclCommunicator final : public TransferCommunicator,
+                               CudaDevice::Watched {
 public:
   /// Returns when all ranks of the group have joined.
   NcclCommunicator(CudaDevice &device, const ncclUniqueId &id, int rank,
@@ -98,32 +100,13 @@ public:
 
   bool fitsGraphs() const override { return true; }
 
-protected:
-  void doAllReduce(Stream &stream, void *data, std::int64_t count, DType type,
-                   Reduction reduction, Algorithm algorithm,
-                   const IssuedCall &issued) override;
-  void doAllGather(Stream &stream, void *data, const Counts &counts, DType type,
-                   const IssuedCall &issued) override;
-  void doReduceScatter(Stream &stream, void *data, const Counts &counts,
-                       DType type, Reduction reduction,
-                       const IssuedCall &issued) override;
-  void doPush(Stream &stream, void *data, const Counts &counts, DType type,
-              Reduction reduction, int workers,
-              const IssuedCall &issued) override;
-  void doFetch(Stream &stream, void *data, const Counts &counts, DType type,
-               int workers, const IssuedCall &issued) override;
-  void doBroadcast(Stream &stream, void *data, std::int64_t count, DType type,
-                   int root, const IssuedCall &issued) override;
-  void doExchange(Stream &stream, const void *send, const Counts &sendCounts,
-                  void *receive, const Counts &receiveCounts, DType type,
-                  const IssuedCall &issued) override;
-
 private:
-  /// The bytes of a part of a buffer.
-  struct Bytes {
-    std::byte *data;
-    std::size_t size;
-  };
+  std::int64_t perform(const Transfer &t) override;
+  void reduceShards(const Transfer &t);
+  void gatherShards(const Transfer &t);
+  /// Inside `grouped`. An empty message is none.
+  ncclResult_t sendAndReceive(int peer, Transfer::Bytes out,
+                              Transfer::Bytes in);
 
   void poll() override;
   void abandon() noexcept override;
@@ -141,16 +124,6 @@ private:
   /// Calls part(r) for every rank r of the group as one collective.
   template <typename Part> void grouped(const char *call, const Part &part);
 
-  /// Gives every rank the reduction of its part; parts may differ in size.
-  void reduceToOwners(void *data, const Counts &counts, DType type,
-                      Reduction reduction);
-
-  Bytes partOf(void *data, const Counts &counts, DType type, int peer) const {
-    auto size = static_cast<std::int64_t>(sizeOf(type));
-    return {static_cast<std::byte *>(data) + counts.offset(peer) * size,
-            static_cast<std::size_t>(counts[peer] * size)};
-  }
-
   /// Where all collectives run.
   cudaStream_t channel() const {
     return cuda::nativeStream(device.commFor("a collective"));
@@ -165,7 +138,7 @@ private:
 
 NcclCommunicator::NcclCommunicator(CudaDevice &device, const ncclUniqueId &id,
                                    int rank, int size)
-    : Communicator(rank, size), device(device) {
+    : TransferCommunicator(rank, size), device(device) {
   ncclConfig_t config = NCCL_CONFIG_INITIALIZER;
   config.blocking = 0;
   try {
@@ -234,35 +207,6 @@ void NcclCommunicator::grouped(const char *call, const Part &part) {
   settle(end, call);
 }
 
-void NcclCommunicator::reduceToOwners(void *data, const Counts &counts,
-                                      DType type, Reduction reduction) {
-  grouped("ncclReduce", [&](int owner) {
-    Bytes part = partOf(data, counts, type, owner);
-    return part.size == 0 ? ncclSuccess
-                          : ncclReduce(part.data, part.data,
-                                       static_cast<std::size_t>(counts[owner]),
-                                       typeOf(type), operationOf(reduction),
-                                       owner, comm, channel());
-  });
-}
-
-// NCCL measures its links when a communicator is made and chooses by that; the
-// algorithm asked for is a hint that it cannot be given for one call.
-void NcclCommunicator::doAllReduce(Stream &stream, void *data,
-                                   std::int64_t count, DType type,
-                                   Reduction reduction, Algorithm /*algorithm*/,
-                                   const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
-    single("ncclAllReduce", [&] {
-      return ncclAllReduce(data, data, static_cast<std::size_t>(count),
-                           typeOf(type), operationOf(reduction), comm,
-                           channel());
-    });
-    std::int64_t bytes = count * static_cast<std::int64_t>(sizeOf(type));
-    countSent(2 * bytes * (size() - 1) / size());
-  });
-}
-
 /// Whether all ranks have the same number of elements.
 static bool areEven(const Counts &counts) {
   for (int rank = 1; rank < counts.size(); ++rank)
@@ -271,122 +215,89 @@ static bool areEven(const Counts &counts) {
   return true;
 }
 
-void NcclCommunicator::doAllGather(Stream &stream, void *data,
-                                   const Counts &counts, DType type,
-                                   const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
-    Bytes mine = partOf(data, counts, type, rank());
-    if (areEven(counts)) {
-      single("ncclAllGather", [&] {
-        return ncclAllGather(mine.data, data, mine.size, ncclUint8, comm,
-                             channel());
-      });
-    } else {
-      grouped("ncclBroadcast", [&](int peer) {
-        Bytes part = partOf(data, counts, type, peer);
-        return part.size == 0 ? ncclSuccess
-                              : ncclBroadcast(part.data, part.data, part.size,
-                                              ncclUint8, peer, comm, channel());
-      });
-    }
-    countSent(static_cast<std::int64_t>(mine.size) * (size() - 1));
-  });
+ncclResult_t NcclCommunicator::sendAndReceive(int peer, Transfer::Bytes out,
+                                              Transfer::Bytes in) {
+  ncclResult_t status = ncclSuccess;
+  if (out.size > 0)
+    status = ncclSend(out.data, out.size, ncclUint8, peer, comm, channel());
+  if (in.size > 0 && (status == ncclSuccess || status == ncclInProgress))
+    status = ncclRecv(in.data, in.size, ncclUint8, peer, comm, channel());
+  return status;
 }
 
-void NcclCommunicator::doReduceScatter(Stream &stream, void *data,
-                                       const Counts &counts, DType type,
-                                       Reduction reduction,
-                                       const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
-    Bytes mine = partOf(data, counts, type, rank());
-    if (areEven(counts)) {
-      single("ncclReduceScatter", [&] {
-        return ncclReduceScatter(
-            data, mine.data, static_cast<std::size_t>(counts[rank()]),
-            typeOf(type), operationOf(reduction), comm, channel());
-      });
-    } else {
-      reduceToOwners(data, counts, type, reduction);
-    }
-    std::int64_t all = counts.total() * static_cast<std::int64_t>(sizeOf(type));
-    countSent(all - static_cast<std::int64_t>(mine.size));
-  });
-}
-
-// NCCL reduces over all ranks of a group only. Servers take part with zeros,
-// which leaves the sums of the workers as they are.
-void NcclCommunicator::doPush(Stream &stream, void *data, const Counts &counts,
-                              DType type, Reduction reduction, int workers,
-                              const IssuedCall &issued) {
-  if (reduction != Reduction::sum)
+void NcclCommunicator::reduceShards(const Transfer &t) {
+  ncclDataType_t type = typeOf(t.call.type);
+  ncclRedOp_t operation = operationOf(t.call.reduction);
+  if (areEven(t.shards))
+    return single("ncclReduceScatter", [&] {
+      return ncclReduceScatter(t.data, t.shard(rank()).data, t.shards[rank()],
+                               type, operation, comm, channel());
+    });
+  // NCCL reduces over all ranks of a group only. Servers take part with zeros,
+  // which leaves the sums of the workers as they are.
+  if (t.hasServers() && operation != ncclSum)
     throw Error(std::string("a push over NCCL was given the reduction ") +
-                nameOf(reduction) + ", expected sum");
-  communicate(stream, issued, [=] {
-    std::int64_t all = counts.total() * static_cast<std::int64_t>(sizeOf(type));
-    if (rank() >= workers && !device.captured().isRepeating())
-      cuda::check(
-          cudaMemsetAsync(data, 0, static_cast<std::size_t>(all), channel()),
-          "cudaMemsetAsync");
-    reduceToOwners(data, counts, type, reduction);
-    std::int64_t mine =
-        counts[rank()] * static_cast<std::int64_t>(sizeOf(type));
-    countSent(all - mine);
+                nameOf(t.call.reduction) + ", expected sum");
+  if (!t.isWorker(rank()) && !device.captured().isRepeating())
+    cuda::check(cudaMemsetAsync(t.data, 0, t.all().size, channel()),
+                "cudaMemsetAsync");
+  grouped("ncclReduce", [&](int owner) {
+    auto [data, bytes] = t.shard(owner);
+    return bytes == 0 ? ncclSuccess
+                      : ncclReduce(data, data, t.shards[owner], type, operation,
+                                   owner, comm, channel());
   });
 }
 
-void NcclCommunicator::doFetch(Stream &stream, void *data, const Counts &counts,
-                               DType type, int workers,
-                               const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
-    Bytes mine = partOf(data, counts, type, rank());
-    bool serves = rank() >= workers;
-    grouped("ncclSend and ncclRecv", [&](int peer) {
-      Bytes part = partOf(data, counts, type, peer);
-      if (serves && peer < workers && mine.size > 0)
-        return ncclSend(mine.data, mine.size, ncclUint8, peer, comm, channel());
-      if (!serves && peer >= workers && part.size > 0)
-        return ncclRecv(part.data, part.size, ncclUint8, peer, comm, channel());
-      return ncclSuccess;
+void NcclCommunicator::gatherShards(const Transfer &t) {
+  Transfer::Bytes mine = t.shard(rank()), none{};
+  if (t.hasServers())
+    return grouped("ncclSend and ncclRecv", [&](int peer) {
+      return sendAndReceive(peer, t.isWorker(peer) ? mine : none,
+                            t.isWorker(rank()) ? t.shard(peer) : none);
     });
-    if (serves)
-      countSent(static_cast<std::int64_t>(mine.size) * workers);
+  if (areEven(t.shards))
+    return single("ncclAllGather", [&] {
+      return ncclAllGather(mine.data, t.data, mine.size, ncclUint8, comm,
+                           channel());
+    });
+  grouped("ncclBroadcast", [&](int owner) {
+    auto [data, bytes] = t.shard(owner);
+    return bytes == 0 ? ncclSuccess
+                      : ncclBroadcast(data, data, bytes, ncclUint8, owner, comm,
+                                      channel());
   });
 }
 
-void NcclCommunicator::doBroadcast(Stream &stream, void *data,
-                                   std::int64_t count, DType type, int root,
-                                   const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
-    std::size_t bytes = static_cast<std::size_t>(count) * sizeOf(type);
+std::int64_t NcclCommunicator::perform(const Transfer &t) {
+  std::int64_t bytes = t.all().size;
+  switch (t.kind) {
+  case Transfer::allReduce:
+    // NCCL measures its links when a communicator is made and chooses by that;
+    // it cannot be given an algorithm for one call.
+    single("ncclAllReduce", [&] {
+      return ncclAllReduce(t.data, t.data, t.call.count, typeOf(t.call.type),
+                           operationOf(t.call.reduction), comm, channel());
+    });
+    return 2 * bytes * (size() - 1) / size();
+  case Transfer::reduceScatter:
+    reduceShards(t);
+    return bytes - t.shard(rank()).size;
+  case Transfer::allGather:
+    gatherShards(t);
+    return t.gatheredFrom(rank());
+  case Transfer::broadcast:
     single("ncclBroadcast", [&] {
-      return ncclBroadcast(data, data, bytes, ncclUint8, root, comm, channel());
+      return ncclBroadcast(t.data, t.data, bytes, ncclUint8, t.call.root, comm,
+                           channel());
     });
-    if (rank() == root)
-      countSent(static_cast<std::int64_t>(bytes) * (size() - 1));
-  });
-}
-
-void NcclCommunicator::doExchange(Stream &stream, const void *send,
-                                  const Counts &sendCounts, void *receive,
-                                  const Counts &receiveCounts, DType type,
-                                  const IssuedCall &issued) {
-  communicate(stream, issued, [=] {
+    return rank() == t.call.root ? bytes * (size() - 1) : 0;
+  case Transfer::exchange:
     grouped("ncclSend and ncclRecv", [&](int peer) {
-      // Only read, in spite of the type of `Bytes`.
-      Bytes leaves = partOf(const_cast<void *>(send), sendCounts, type, peer);
-      Bytes arrives = partOf(receive, receiveCounts, type, peer);
-      ncclResult_t status = ncclSuccess;
-      if (leaves.size > 0)
-        status = ncclSend(leaves.data, leaves.size, ncclUint8, peer, comm,
-                          channel());
-      if (arrives.size > 0 &&
-          (status == ncclSuccess || status == ncclInProgress))
-        status = ncclRecv(arrives.data, arrives.size, ncclUint8, peer, comm,
-                          channel());
-      return status;
+      return sendAndReceive(peer, t.shard(peer), t.from(peer));
     });
-    countSent(sendCounts.total() * static_cast<std::int64_t>(sizeOf(type)));
-  });
+  }
+  return bytes;
 }
 
 //===----------------------------------------------------------------------===//

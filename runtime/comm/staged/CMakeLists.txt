@@ -10,4 +10,4 @@ if(NOT PARTITA_CUDA_FOUND)
 endif()
 
 partita_add_runtime_library(PartitaCommStaged StagedCommunicator.cpp
-  LINK PartitaDeviceCuda PartitaRuntimeCore)
+  LINK PartitaDeviceCuda PartitaCommGroup)

@@ -12,64 +12,27 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "core/AtOnceStream.h"
+#include "comm/group/Transfer.h"
 #include "device/cuda/HostComm.h"
+#include "device/stream/AtOnceStream.h"
 
 using namespace partita;
 
 namespace partita {
 
-class StagedCommunicator final : public Communicator {
+class StagedCommunicator final : public TransferCommunicator {
 public:
   /// `host` is the same group over the host's memory.
   StagedCommunicator(Device &device, std::unique_ptr<Communicator> host)
-      : Communicator(host->rank(), host->size()), host(std::move(host)),
+      : TransferCommunicator(host->rank(), host->size()), host(std::move(host)),
         atOnce(device) {
     this->host->setTraffic(&sent);
   }
 
-protected:
-  void doAllReduce(Stream &stream, void *data, std::int64_t count, DType type,
-                   Reduction reduction, Algorithm algorithm,
-                   const IssuedCall &issued) override;
-  void doAllGather(Stream &stream, void *data, const Counts &counts, DType type,
-                   const IssuedCall &issued) override;
-  void doReduceScatter(Stream &stream, void *data, const Counts &counts,
-                       DType type, Reduction reduction,
-                       const IssuedCall &issued) override;
-  void doPush(Stream &stream, void *data, const Counts &counts, DType type,
-              Reduction reduction, int workers,
-              const IssuedCall &issued) override;
-  void doFetch(Stream &stream, void *data, const Counts &counts, DType type,
-               int workers, const IssuedCall &issued) override;
-  void doBroadcast(Stream &stream, void *data, std::int64_t count, DType type,
-                   int root, const IssuedCall &issued) override;
-  void doExchange(Stream &stream, const void *send, const Counts &sendCounts,
-                  void *receive, const Counts &receiveCounts, DType type,
-                  const IssuedCall &issued) override;
-
 private:
-  /// Bytes at a place of a buffer.
-  struct Range {
-    std::size_t begin, bytes;
-  };
-  static Range range(std::int64_t begin, std::int64_t count, DType type) {
-    return {static_cast<std::size_t>(begin) * sizeOf(type),
-            static_cast<std::size_t>(count) * sizeOf(type)};
-  }
-  /// The part of this rank, and all parts.
-  Range mine(const Counts &counts, DType type) const {
-    return range(counts.offset(rank()), counts[rank()], type);
-  }
-  static Range all(const Counts &counts, DType type) {
-    return range(0, counts.total(), type);
-  }
-
-  /// Queues work(copy) with room for a copy of `data`, of which `read` is
-  /// copied there before and `written` is copied back.
-  template <typename Work>
-  void stage(Stream &stream, const IssuedCall &issued, void *data, Range read,
-             Range written, const Work &work);
+  std::int64_t perform(const Transfer &t) override;
+  /// The transfer among the hosts, with `copy` for its data.
+  void forward(const Transfer &t, std::byte *copy);
 
   std::unique_ptr<Communicator> host;
   AtOnceStream atOnce;
@@ -78,112 +41,66 @@ private:
 
 } // namespace partita
 
-static HostComm &commOf(Stream &stream) {
-  auto &device = static_cast<CudaDevice &>(stream.device);
-  return static_cast<HostComm &>(device.commFor("a collective"));
+/// What a transfer reads on a rank, and what it writes.
+static std::pair<Transfer::Bytes, Transfer::Bytes> accessOf(const Transfer &t,
+                                                            int rank) {
+  auto allIf = [&](bool condition) {
+    return condition ? t.all() : Transfer::Bytes{t.data, 0};
+  };
+  switch (t.kind) {
+  case Transfer::reduceScatter:
+    return {allIf(t.isWorker(rank)), t.shard(rank)};
+  case Transfer::allGather:
+    return {t.shard(rank), allIf(t.isWorker(rank))};
+  case Transfer::broadcast:
+    return {allIf(rank == t.call.root), allIf(rank != t.call.root)};
+  case Transfer::exchange:
+    return {t.all(), {t.received, t.bytes(t.awaited.total())}};
+  case Transfer::allReduce:
+    break;
+  }
+  return {t.all(), t.all()};
 }
 
-template <typename Work>
-void StagedCommunicator::stage(Stream &stream, const IssuedCall &issued,
-                               void *data, Range read, Range written,
-                               const Work &work) {
-  HostComm &comm = commOf(stream);
-  std::size_t bytes =
-      static_cast<std::size_t>(issued.count) * sizeOf(issued.type);
-  communicate(stream, issued, [=, &comm] {
-    auto *onDevice = static_cast<std::byte *>(data);
-    std::byte *copy = comm.staging(bytes);
-    comm.copy(copy + read.begin, onDevice + read.begin, read.bytes,
-              cudaMemcpyDeviceToHost);
-    comm.settle();
-    std::int64_t before = sent.totalBytes();
-    work(copy);
-    countSent(sent.totalBytes() - before);
-    comm.copy(onDevice + written.begin, copy + written.begin, written.bytes,
-              cudaMemcpyHostToDevice);
-  });
+std::int64_t StagedCommunicator::perform(const Transfer &t) {
+  auto &device = static_cast<CudaDevice &>(atOnce.device);
+  auto &comm = static_cast<HostComm &>(device.commFor("a collective"));
+  auto [read, written] = accessOf(t, rank());
+  std::byte *copy = comm.staging(t.bytes(t.call.count + t.awaited.total()));
+  comm.copy(copy + (read.data - t.data), read.data, read.size,
+            cudaMemcpyDeviceToHost);
+  comm.settle();
+  std::int64_t before = sent.totalBytes();
+  forward(t, copy);
+  // An exchange receives behind what it sends.
+  copy += t.kind == Transfer::exchange ? read.size : written.data - t.data;
+  comm.copy(written.data, copy, written.size, cudaMemcpyHostToDevice);
+  return sent.totalBytes() - before;
 }
 
-void StagedCommunicator::doAllReduce(Stream &stream, void *data,
-                                     std::int64_t count, DType type,
-                                     Reduction reduction, Algorithm algorithm,
-                                     const IssuedCall &issued) {
-  Range whole = range(0, count, type);
-  stage(stream, issued, data, whole, whole,
-        [=, site = issued.site](void *copy) {
-          host->startAllReduce(atOnce, copy, count, type, reduction, algorithm,
-                               site);
-        });
-}
-
-void StagedCommunicator::doAllGather(Stream &stream, void *data,
-                                     const Counts &counts, DType type,
-                                     const IssuedCall &issued) {
-  stage(stream, issued, data, mine(counts, type), all(counts, type),
-        [=, site = issued.site](void *copy) {
-          host->startAllGather(atOnce, copy, counts, type, site);
-        });
-}
-
-void StagedCommunicator::doReduceScatter(Stream &stream, void *data,
-                                         const Counts &counts, DType type,
-                                         Reduction reduction,
-                                         const IssuedCall &issued) {
-  stage(stream, issued, data, all(counts, type), mine(counts, type),
-        [=, site = issued.site](void *copy) {
-          host->startReduceScatter(atOnce, copy, counts, type, reduction, site);
-        });
-}
-
-void StagedCommunicator::doPush(Stream &stream, void *data,
-                                const Counts &counts, DType type,
-                                Reduction reduction, int workers,
-                                const IssuedCall &issued) {
-  // A worker owns nothing, a server contributes nothing.
-  Range nothing{0, 0};
-  stage(stream, issued, data, rank() < workers ? all(counts, type) : nothing,
-        mine(counts, type), [=, site = issued.site](void *copy) {
-          host->startPush(atOnce, copy, counts, type, reduction, workers, site);
-        });
-}
-
-void StagedCommunicator::doFetch(Stream &stream, void *data,
-                                 const Counts &counts, DType type, int workers,
-                                 const IssuedCall &issued) {
-  Range nothing{0, 0};
-  stage(stream, issued, data, mine(counts, type),
-        rank() < workers ? all(counts, type) : nothing,
-        [=, site = issued.site](void *copy) {
-          host->startFetch(atOnce, copy, counts, type, workers, site);
-        });
-}
-
-void StagedCommunicator::doBroadcast(Stream &stream, void *data,
-                                     std::int64_t count, DType type, int root,
-                                     const IssuedCall &issued) {
-  Range whole = range(0, count, type), nothing{0, 0};
-  stage(stream, issued, data, rank() == root ? whole : nothing,
-        rank() == root ? nothing : whole, [=, site = issued.site](void *copy) {
-          host->startBroadcast(atOnce, copy, count, type, root, site);
-        });
-}
-
-void StagedCommunicator::doExchange(Stream &stream, const void *send,
-                                    const Counts &sendCounts, void *receive,
-                                    const Counts &receiveCounts, DType type,
-                                    const IssuedCall &issued) {
-  HostComm &comm = commOf(stream);
-  std::size_t leaves = all(sendCounts, type).bytes;
-  std::size_t arrives = all(receiveCounts, type).bytes;
-  communicate(stream, issued, [=, &comm, site = issued.site] {
-    std::byte *out = comm.staging(leaves + arrives), *in = out + leaves;
-    comm.copy(out, send, leaves, cudaMemcpyDeviceToHost);
-    comm.settle();
-    std::int64_t before = sent.totalBytes();
-    host->startExchange(atOnce, out, sendCounts, in, receiveCounts, type, site);
-    countSent(sent.totalBytes() - before);
-    comm.copy(receive, in, arrives, cudaMemcpyHostToDevice);
-  });
+void StagedCommunicator::forward(const Transfer &t, std::byte *copy) {
+  const IssuedCall &c = t.call;
+  switch (t.kind) {
+  case Transfer::allReduce:
+    return host->startAllReduce(atOnce, copy, c.count, c.type, c.reduction,
+                                c.algorithm, c.site);
+  case Transfer::reduceScatter:
+    if (t.hasServers())
+      return host->startPush(atOnce, copy, t.shards, c.type, c.reduction,
+                             c.workers, c.site);
+    return host->startReduceScatter(atOnce, copy, t.shards, c.type, c.reduction,
+                                    c.site);
+  case Transfer::allGather:
+    if (t.hasServers())
+      return host->startFetch(atOnce, copy, t.shards, c.type, c.workers,
+                              c.site);
+    return host->startAllGather(atOnce, copy, t.shards, c.type, c.site);
+  case Transfer::broadcast:
+    return host->startBroadcast(atOnce, copy, c.count, c.type, c.root, c.site);
+  case Transfer::exchange:
+    return host->startExchange(atOnce, copy, t.shards, copy + t.all().size,
+                               t.awaited, c.type, c.site);
+  }
 }
 
 std::unique_ptr<Communicator>

@@ -13,7 +13,7 @@
 
 #include "comm/threads/Barrier.h"
 
-#include "core/Spin.h"
+#include "device/stream/Spin.h"
 
 using namespace partita;
 

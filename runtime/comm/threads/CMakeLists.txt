@@ -6,4 +6,4 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaCommThreads Barrier.cpp ThreadWorld.cpp
-  LINK PartitaCommCombine PartitaRuntimeCore)
+  LINK PartitaCommCombine PartitaCommGroup)

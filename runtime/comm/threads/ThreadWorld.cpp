@@ -19,6 +19,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "comm/combine/Patterns.h"
+#include "comm/group/Transfer.h"
 #include "comm/threads/Barrier.h"
 
 #include <algorithm>
@@ -32,40 +33,24 @@ namespace {
 /// Up to this size ranks show copies, and every rank combines everything.
 constexpr std::int64_t kSmallBytes = 16 * 1024;
 
-/// What a rank sends and awaits in an exchange, by rank of the group.
-struct Messages {
-  Counts sent, awaited;
-};
-
-/// What a rank is about to do, shown to the others before it is done.
-struct Call {
-  const char *kind = "";
-  void *data = nullptr;
+/// What a rank is about to do, shown to the others before it is done. It is a
+/// copy, because others may still look at it when this rank has stopped.
+struct Call : Transfer {
   /// Whether `data` is a copy that others may read until the next call but one.
   bool isCopy = false;
-  std::int64_t count = 0;
-  DType type = DType::f32;
-  Reduction reduction = Reduction::sum;
-  /// The root of a broadcast, the workers of a push or fetch.
-  int root = 0;
-  Algorithm algorithm = Algorithm::automatic;
-  /// Of an exchange. Shared, because others may still look at it when this rank
-  /// has stopped.
-  std::shared_ptr<const Messages> messages = nullptr;
 
-  bool matches(const Call &other) const {
-    return std::strcmp(kind, other.kind) == 0 && count == other.count &&
-           type == other.type && reduction == other.reduction &&
-           root == other.root && algorithm == other.algorithm;
+  auto agreed() const {
+    return std::tuple(kind, kind == exchange ? 0 : call.count, call.type,
+                      call.reduction, call.root, call.workers, call.algorithm);
   }
-
   std::string text() const {
-    return std::string(kind) + " of " + std::to_string(count) + " " +
-           nameOf(type) + " (" + nameOf(reduction) + ", root " +
-           std::to_string(root) +
-           (algorithm == Algorithm::automatic
+    return std::string(call.kind) + " of " + std::to_string(call.count) + " " +
+           nameOf(call.type) + " (" + nameOf(call.reduction) +
+           (hasServers() ? ", workers " + std::to_string(call.workers)
+                         : ", root " + std::to_string(call.root)) +
+           (call.algorithm == Algorithm::automatic
                 ? ""
-                : std::string(", ") + nameOf(algorithm)) +
+                : std::string(", ") + nameOf(call.algorithm)) +
            ")";
   }
 };
@@ -102,87 +87,63 @@ private:
   }
 };
 
-class ThreadCommunicator final : public Communicator {
+class ThreadCommunicator final : public TransferCommunicator {
 public:
   ThreadCommunicator(std::shared_ptr<Group> group, int rank)
-      : Communicator(rank, static_cast<int>(group->members.size())),
+      : TransferCommunicator(rank, static_cast<int>(group->members.size())),
         group(std::move(group)) {}
 
-protected:
-  void doAllReduce(Stream &stream, void *data, std::int64_t count, DType type,
-                   Reduction reduction, Algorithm algorithm,
-                   const IssuedCall &issued) override;
-  void doAllGather(Stream &stream, void *data, const Counts &counts, DType type,
-                   const IssuedCall &issued) override;
-  void doReduceScatter(Stream &stream, void *data, const Counts &counts,
-                       DType type, Reduction reduction,
-                       const IssuedCall &issued) override;
-  void doPush(Stream &stream, void *data, const Counts &counts, DType type,
-              Reduction reduction, int workers,
-              const IssuedCall &issued) override;
-  void doFetch(Stream &stream, void *data, const Counts &counts, DType type,
-               int workers, const IssuedCall &issued) override;
-  void doBroadcast(Stream &stream, void *data, std::int64_t count, DType type,
-                   int root, const IssuedCall &issued) override;
-  void doExchange(Stream &stream, const void *send, const Counts &sendCounts,
-                  void *receive, const Counts &receiveCounts, DType type,
-                  const IssuedCall &issued) override;
-
 private:
-  /// Shows the call to the group, of whose buffer others will read `bytes`
-  /// bytes from byte `from` on, and returns when all have shown theirs.
-  void meet(const Call &call, std::int64_t from, std::int64_t bytes);
+  std::int64_t perform(const Transfer &t) override;
+  std::int64_t reduceAll(const Transfer &t);
+  /// Shows the transfer to the group, which will read `read` of its buffer, and
+  /// returns when all have shown theirs.
+  void meet(const Transfer &t, Transfer::Bytes read);
   /// Returns when nobody reads this rank's buffer any more.
   void part();
   /// Throws `Error` when a rank sends what its peer does not await.
   void checkMessages() const;
-  void allReduceLarge(const Call &call, Pattern pattern);
-  /// Combines part `part` of all ranks' buffers; `out` is its first element.
-  void combinePart(const Call &call, Pattern pattern, int part, char *out);
-
   const std::vector<Call> &calls() const { return group->turns[turn].calls; }
 
-  /// An element of this rank's own buffer, and of what a rank shows.
-  static char *bytesIn(const Call &call, std::int64_t element) {
-    return static_cast<char *>(call.data) +
-           element * static_cast<std::int64_t>(sizeOf(call.type));
-  }
-  const char *bytesOf(int peer, std::int64_t element) const {
-    return bytesIn(calls()[peer], element);
-  }
-
-  /// All ranks' buffers from `element` on, in rank order.
-  std::vector<const void *> partsAt(std::int64_t element) const {
-    std::vector<const void *> parts(size());
-    for (int peer = 0; peer < size(); ++peer)
-      parts[peer] = bytesOf(peer, element);
+  /// The workers' buffers at the place that `own` has in this rank's.
+  std::vector<const void *> partsAt(const Transfer &t, const char *own) const {
+    std::vector<const void *> parts(t.call.workers);
+    for (int peer = 0; t.isWorker(peer); ++peer)
+      parts[peer] = calls()[peer].data + (own - t.data);
     return parts;
+  }
+  /// Copies to `own` what a peer has at the same place.
+  void copyFrom(int peer, const Transfer &t, Transfer::Bytes own) const {
+    std::copy_n(calls()[peer].data + (own.data - t.data), own.size, own.data);
+  }
+  /// Beginning with the next rank spreads the reads over all buffers.
+  template <typename Visit> void forOthers(const Visit &visit) const {
+    for (int step = 1; step < size(); ++step)
+      visit((rank() + step) % size());
   }
 
   std::shared_ptr<Group> group;
   int turn = 0;
 };
 
-void ThreadCommunicator::meet(const Call &call, std::int64_t from,
-                              std::int64_t bytes) {
+void ThreadCommunicator::meet(const Transfer &t, Transfer::Bytes read) {
   turn = 1 - turn;
   Call &shown = group->turns[turn].calls[rank()];
-  shown = call;
-  if (from + bytes <= kSmallBytes) {
+  static_cast<Transfer &>(shown) = t;
+  std::int64_t from = read.data - t.data;
+  shown.isCopy = from + read.size <= kSmallBytes;
+  if (shown.isCopy) {
     std::vector<char> &copy = group->turns[turn].copies[rank()];
     copy.resize(kSmallBytes);
-    if (bytes > 0)
-      std::memcpy(copy.data() + from, static_cast<char *>(call.data) + from,
-                  bytes);
+    std::copy_n(read.data, read.size, copy.data() + from);
     shown.data = copy.data();
-    shown.isCopy = true;
   }
   group->barrier.arriveAndWait();
   // All ranks look at all calls, so that all stop before one of them reads a
   // buffer that another gives up.
   const Call &first = calls()[0];
   for (int peer = 1; peer < size(); ++peer)
-    if (!calls()[peer].matches(first))
+    if (calls()[peer].agreed() != first.agreed())
       throw Error("ranks " + std::to_string(group->members[0]) + " and " +
                   std::to_string(group->members[peer]) +
                   " disagree on the next collective of their group: found " +
@@ -196,144 +157,35 @@ void ThreadCommunicator::part() {
     group->barrier.arriveAndWait();
 }
 
-void ThreadCommunicator::doAllReduce(Stream &stream, void *data,
-                                     std::int64_t count, DType type,
-                                     Reduction reduction, Algorithm algorithm,
-                                     const IssuedCall &issued) {
-  Call call{"allReduce", data, false, count, type, reduction, 0, algorithm};
-  communicate(stream, issued, [this, call] {
-    std::int64_t bytes = call.count * std::int64_t(sizeOf(call.type));
-    meet(call, 0, bytes);
-    Pattern pattern = patternFor(call.algorithm, bytes, group->nodes);
-    if (bytes <= kSmallBytes)
-      for (int part = 0; part < size(); ++part)
-        combinePart(call, pattern, part,
-                    bytesIn(call, partStart(call.count, part, size())));
-    else
-      allReduceLarge(call, pattern);
-    countSent(elementsSent(pattern, call.count, rank(), group->nodes) *
-              std::int64_t(sizeOf(call.type)));
-  });
-}
-
-void ThreadCommunicator::combinePart(const Call &call, Pattern pattern,
-                                     int part, char *out) {
-  std::int64_t start = partStart(call.count, part, size());
-  combineInPattern(pattern, part, group->nodes, out, partsAt(start),
-                   partStart(call.count, part + 1, size()) - start, call.type,
-                   call.reduction);
-}
-
-void ThreadCommunicator::allReduceLarge(const Call &call, Pattern pattern) {
-  combinePart(call, pattern, rank(),
-              bytesIn(call, partStart(call.count, rank(), size())));
-  group->barrier.arriveAndWait();
-  // Beginning with the next rank spreads the reads over all buffers.
-  for (int step = 1; step < size(); ++step) {
-    int peer = (rank() + step) % size();
-    std::int64_t from = partStart(call.count, peer, size());
-    std::memcpy(bytesIn(call, from), bytesOf(peer, from),
-                (partStart(call.count, peer + 1, size()) - from) *
-                    sizeOf(call.type));
+std::int64_t ThreadCommunicator::reduceAll(const Transfer &t) {
+  meet(t, t.all());
+  Pattern pattern = patternFor(t.call.algorithm, t.all().size, group->nodes);
+  auto shardOf = [&](int owner) -> Transfer::Bytes {
+    std::int64_t begin = t.bytes(partStart(t.call.count, owner, size()));
+    std::int64_t end = t.bytes(partStart(t.call.count, owner + 1, size()));
+    return {t.data + begin, end - begin};
+  };
+  auto reduce = [&](int owner) {
+    auto [data, bytes] = shardOf(owner);
+    combineInPattern(pattern, owner, group->nodes, data, partsAt(t, data),
+                     bytes / t.bytes(1), t.call.type, t.call.reduction);
+  };
+  reduce(rank());
+  if (t.all().size <= kSmallBytes) {
+    forOthers(reduce);
+  } else {
+    group->barrier.arriveAndWait();
+    forOthers([&](int peer) { copyFrom(peer, t, shardOf(peer)); });
   }
-  group->barrier.arriveAndWait();
-}
-
-void ThreadCommunicator::doAllGather(Stream &stream, void *data,
-                                     const Counts &counts, DType type,
-                                     const IssuedCall &issued) {
-  Call call{"allGather", data, false, counts.total(), type, Reduction::sum, 0};
-  communicate(stream, issued, [this, call, counts] {
-    auto size = static_cast<std::int64_t>(sizeOf(call.type));
-    meet(call, counts.offset(rank()) * size, counts[rank()] * size);
-    for (int step = 1; step < this->size(); ++step) {
-      int peer = (rank() + step) % this->size();
-      std::int64_t from = counts.offset(peer);
-      std::memcpy(bytesIn(call, from), bytesOf(peer, from),
-                  counts[peer] * size);
-    }
-    part();
-    countSent(counts[rank()] * size * (this->size() - 1));
-  });
-}
-
-void ThreadCommunicator::doReduceScatter(Stream &stream, void *data,
-                                         const Counts &counts, DType type,
-                                         Reduction reduction,
-                                         const IssuedCall &issued) {
-  Call call{"reduceScatter", data, false, counts.total(), type, reduction, 0};
-  communicate(stream, issued, [this, call, counts] {
-    meet(call, 0, call.count * std::int64_t(sizeOf(call.type)));
-    std::int64_t from = counts.offset(rank());
-    combineInOrder(bytesIn(call, from), partsAt(from), counts[rank()],
-                   call.type, call.reduction);
-    part();
-    countSent((call.count - counts[rank()]) * std::int64_t(sizeOf(call.type)));
-  });
-}
-
-void ThreadCommunicator::doPush(Stream &stream, void *data,
-                                const Counts &counts, DType type,
-                                Reduction reduction, int workers,
-                                const IssuedCall &issued) {
-  Call call{"push", data, false, counts.total(), type, reduction, workers};
-  communicate(stream, issued, [this, call, counts, workers] {
-    meet(call, 0, call.count * std::int64_t(sizeOf(call.type)));
-    if (rank() >= workers) {
-      std::int64_t from = counts.offset(rank());
-      std::vector<const void *> parts = partsAt(from);
-      parts.resize(workers);
-      combineInOrder(bytesIn(call, from), parts, counts[rank()], call.type,
-                     call.reduction);
-    }
-    part();
-    if (rank() < workers)
-      countSent(call.count * std::int64_t(sizeOf(call.type)));
-  });
-}
-
-void ThreadCommunicator::doFetch(Stream &stream, void *data,
-                                 const Counts &counts, DType type, int workers,
-                                 const IssuedCall &issued) {
-  Call call{"fetch", data,           false,  counts.total(),
-            type,    Reduction::sum, workers};
-  communicate(stream, issued, [this, call, counts, workers] {
-    auto size = static_cast<std::int64_t>(sizeOf(call.type));
-    meet(call, counts.offset(rank()) * size, counts[rank()] * size);
-    for (int server = workers; rank() < workers && server < this->size();
-         ++server) {
-      std::int64_t from = counts.offset(server);
-      std::memcpy(bytesIn(call, from), bytesOf(server, from),
-                  counts[server] * size);
-    }
-    part();
-    if (rank() >= workers)
-      countSent(counts[rank()] * size * workers);
-  });
-}
-
-void ThreadCommunicator::doBroadcast(Stream &stream, void *data,
-                                     std::int64_t count, DType type, int root,
-                                     const IssuedCall &issued) {
-  Call call{"broadcast", data, false, count, type, Reduction::sum, root};
-  communicate(stream, issued, [this, call] {
-    std::int64_t bytes = call.count * std::int64_t(sizeOf(call.type));
-    meet(call, 0, rank() == call.root ? bytes : 0);
-    if (rank() != call.root)
-      std::memcpy(call.data, bytesOf(call.root, 0), bytes);
-    part();
-    countSent(
-        elementsSentInBroadcast(call.count, bytes, rank(), call.root, size()) *
-        std::int64_t(sizeOf(call.type)));
-  });
+  return t.bytes(elementsSent(pattern, t.call.count, rank(), group->nodes));
 }
 
 void ThreadCommunicator::checkMessages() const {
   // As in `meet`: all ranks look at all messages.
   for (int from = 0; from < size(); ++from)
     for (int to = 0; to < size(); ++to) {
-      std::int64_t sent = calls()[from].messages->sent[to];
-      std::int64_t awaited = calls()[to].messages->awaited[from];
+      std::int64_t sent = calls()[from].shards[to];
+      std::int64_t awaited = calls()[to].awaited[from];
       if (sent != awaited)
         throw Error("rank " + std::to_string(group->members[from]) + " sends " +
                     std::to_string(sent) + " elements to rank " +
@@ -342,37 +194,43 @@ void ThreadCommunicator::checkMessages() const {
     }
 }
 
-void ThreadCommunicator::doExchange(Stream &stream, const void *send,
-                                    const Counts &sendCounts, void *receive,
-                                    const Counts &receiveCounts, DType type,
-                                    const IssuedCall &issued) {
-  // The others only read what is shown to them.
-  Call call{"exchange",
-            const_cast<void *>(send),
-            false,
-            0,
-            type,
-            Reduction::sum,
-            0,
-            Algorithm::automatic,
-            std::make_shared<Messages>(Messages{sendCounts, receiveCounts})};
-  communicate(stream, issued, [this, call, receive] {
-    auto bytes = static_cast<std::int64_t>(sizeOf(call.type));
-    meet(call, 0, call.messages->sent.total() * bytes);
+std::int64_t ThreadCommunicator::perform(const Transfer &t) {
+  std::int64_t sent = t.all().size;
+  switch (t.kind) {
+  case Transfer::allReduce:
+    sent = reduceAll(t);
+    break;
+  case Transfer::reduceScatter: {
+    meet(t, t.all());
+    auto [data, bytes] = t.shard(rank());
+    combineInOrder(data, partsAt(t, data), t.shards[rank()], t.call.type,
+                   t.call.reduction);
+    sent = t.isWorker(rank()) ? sent - bytes : 0;
+    break;
+  }
+  case Transfer::allGather:
+    meet(t, t.shard(rank()));
+    if (t.isWorker(rank()))
+      forOthers([&](int peer) { copyFrom(peer, t, t.shard(peer)); });
+    sent = t.gatheredFrom(rank());
+    break;
+  case Transfer::broadcast:
+    meet(t, {t.data, rank() == t.call.root ? t.all().size : 0});
+    if (rank() != t.call.root)
+      copyFrom(t.call.root, t, t.all());
+    sent = t.bytes(elementsSentInBroadcast(t.call.count, t.all().size, rank(),
+                                           t.call.root, size()));
+    break;
+  case Transfer::exchange:
+    meet(t, t.all());
     checkMessages();
-    const Counts &awaited = call.messages->awaited;
-    for (int step = 1; step < size(); ++step) {
-      int peer = (rank() + step) % size();
-      if (awaited[peer] == 0)
-        continue;
-      std::int64_t start = calls()[peer].messages->sent.offset(rank());
-      std::memcpy(static_cast<char *>(receive) + awaited.offset(peer) * bytes,
-                  bytesOf(peer, start),
-                  static_cast<std::size_t>(awaited[peer] * bytes));
-    }
-    part();
-    countSent(call.messages->sent.total() * bytes);
-  });
+    forOthers([&](int peer) {
+      auto [data, bytes] = calls()[peer].shard(rank());
+      std::copy_n(data, bytes, t.from(peer).data);
+    });
+  }
+  part();
+  return sent;
 }
 
 //===----------------------------------------------------------------------===//
@@ -383,13 +241,10 @@ void ThreadCommunicator::doExchange(Stream &stream, const void *send,
 class Hub {
 public:
   Hub(int ranks, Failure &failure)
-      : failure(failure), nodeOf(nodesByEnvironment(ranks)) {
+      : failure(failure), barrier(ranks, failure), shown(ranks),
+        nodeOf(nodesByEnvironment(ranks)) {
     // One process is on one node.
     nodeOf.resize(ranks, 0);
-    std::vector<int> everybody(ranks);
-    for (int i = 0; i < ranks; ++i)
-      everybody[i] = i;
-    all = std::make_shared<Group>(everybody, nodeOf, failure);
   }
 
   /// The group of these members made in this round; the first to ask makes it.
@@ -402,7 +257,9 @@ public:
   }
 
   Failure &failure;
-  std::shared_ptr<Group> all;
+  Barrier barrier;
+  /// Each rank's buffer and its bytes, in a call of the world.
+  std::vector<std::pair<const std::byte *, std::size_t>> shown;
 
 private:
   std::vector<int> nodeOf;
@@ -413,8 +270,7 @@ private:
 class ThreadWorld final : public World {
 public:
   ThreadWorld(std::shared_ptr<Hub> hub, int rank)
-      : World(rank, static_cast<int>(hub->all->members.size())),
-        hub(std::move(hub)) {}
+      : World(rank, static_cast<int>(hub->shown.size())), hub(std::move(hub)) {}
 
   void maximum(std::int64_t *values, int count) override {
     reduce(values, count, DType::i64, Reduction::max);
@@ -427,20 +283,18 @@ public:
   void broadcast(void *data, std::size_t bytes, int root) override {
     show(data, bytes);
     if (rank != root)
-      std::memcpy(data, hub->all->turns[0].calls[root].data, bytes);
-    hub->all->barrier.arriveAndWait();
+      std::memcpy(data, hub->shown[root].first, bytes);
+    hub->barrier.arriveAndWait();
   }
 
   std::vector<std::vector<std::byte>> gather(const void *data,
                                              std::size_t bytes) override {
-    show(const_cast<void *>(data), bytes);
+    show(data, bytes);
     std::vector<std::vector<std::byte>> all;
     if (rank == 0)
-      for (const Call &call : hub->all->turns[0].calls) {
-        auto *from = static_cast<const std::byte *>(call.data);
-        all.emplace_back(from, from + call.count);
-      }
-    hub->all->barrier.arriveAndWait();
+      for (auto [from, length] : hub->shown)
+        all.emplace_back(from, from + length);
+    hub->barrier.arriveAndWait();
     return all;
   }
 
@@ -453,11 +307,9 @@ public:
   }
 
 private:
-  void show(void *data, std::size_t bytes) {
-    Call &call = hub->all->turns[0].calls[rank];
-    call.data = data;
-    call.count = static_cast<std::int64_t>(bytes);
-    hub->all->barrier.arriveAndWait();
+  void show(const void *data, std::size_t bytes) {
+    hub->shown[rank] = {static_cast<const std::byte *>(data), bytes};
+    hub->barrier.arriveAndWait();
   }
 
   void reduce(void *values, int count, DType type, Reduction reduction) {
@@ -465,10 +317,10 @@ private:
     std::vector<std::byte> result(bytes);
     show(values, bytes);
     std::vector<const void *> parts;
-    for (const Call &call : hub->all->turns[0].calls)
-      parts.push_back(call.data);
+    for (const auto &buffer : hub->shown)
+      parts.push_back(buffer.first);
     combineInOrder(result.data(), parts, count, type, reduction);
-    hub->all->barrier.arriveAndWait();
+    hub->barrier.arriveAndWait();
     std::memcpy(values, result.data(), bytes);
   }
 

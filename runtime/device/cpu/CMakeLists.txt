@@ -6,7 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaDeviceCpu CpuDevice.cpp Spinning.cpp
-  LINK PartitaRuntimeCore)
+  LINK PartitaDeviceStream)
 # For the number of threads that the kernels of a rank use.
 if(TARGET OpenMP::OpenMP_CXX)
   target_link_libraries(PartitaDeviceCpu PRIVATE OpenMP::OpenMP_CXX)

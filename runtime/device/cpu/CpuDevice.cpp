@@ -12,7 +12,7 @@
 
 #include "device/cpu/CpuDevice.h"
 
-#include "core/Clock.h"
+#include "base/Clock.h"
 
 #include <cstdlib>
 #include <cstring>

@@ -14,7 +14,7 @@
 #ifndef PARTITA_DEVICE_CPU_CPUDEVICE_H
 #define PARTITA_DEVICE_CPU_CPUDEVICE_H
 
-#include "core/WorkQueue.h"
+#include "device/stream/WorkQueue.h"
 
 namespace partita {
 

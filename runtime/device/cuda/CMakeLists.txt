@@ -13,4 +13,4 @@ endif()
 partita_add_runtime_library(PartitaDeviceCuda
   CapturedStep.cpp CudaDevice.cpp CudaPrefetch.cpp CudaStream.cpp HostComm.cpp
   Staging.cpp Status.cpp
-  LINK PartitaRuntimeCore CUDA::cudart_static)
+  LINK PartitaDeviceStream CUDA::cudart_static)

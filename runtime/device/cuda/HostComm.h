@@ -20,9 +20,9 @@
 #ifndef PARTITA_DEVICE_CUDA_HOSTCOMM_H
 #define PARTITA_DEVICE_CUDA_HOSTCOMM_H
 
-#include "core/WorkQueue.h"
 #include "device/cuda/CudaDevice.h"
 #include "device/cuda/PinnedMemory.h"
+#include "device/stream/WorkQueue.h"
 
 #include <optional>
 

@@ -11,7 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "core/Loader.h"
+#include "data/Loader.h"
 #include "partita/cuda.h"
 
 #include "gtest/gtest.h"

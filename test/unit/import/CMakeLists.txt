@@ -4,10 +4,10 @@ endif()
 
 # Started by the lit tests of dialects/NN/Import, thus among the tools.
 partita_add_tool(partita-import-tool ImportTool.cpp
-  LINK PartitaNN PartitaNNImport)
+  LINK PartitaNN PartitaNNExport)
 
 partita_add_unit_test(PartitaImportTests
   EvaluateTest.cpp
   ModelWriterTest.cpp
   WireFormatTest.cpp
-  LINK PartitaNN PartitaNNImport)
+  LINK PartitaNN PartitaNNExport)

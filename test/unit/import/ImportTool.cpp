@@ -11,8 +11,8 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Export/ExportOnnx.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/NN/Import/ExportOnnx.h"
 #include "dialects/NN/Import/ImportOnnx.h"
 #include "dialects/NN/Import/OperatorTable.h"
 #include "mlir/IR/AsmState.h"

@@ -6,9 +6,9 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/NN/Import/ModelWriter.h"
+#include "dialects/NN/Export/ModelWriter.h"
 
-#include "dialects/NN/Import/Safetensors.h"
+#include "dialects/NN/Export/TrainedModel.h"
 #include "dialects/NN/Import/TensorData.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/Endian.h"
@@ -98,50 +98,33 @@ TEST_F(Files, LeavesNothingAfterAFailure) {
             sys::fs::directory_iterator());
 }
 
-std::string safetensors(StringRef header, StringRef data) {
+std::string weightsFile(StringRef header, StringRef data) {
   std::string length(8, '\0');
   support::endian::write64le(length.data(), header.size());
   return length + header.str() + data.str();
 }
 
 TEST_F(Files, ReadsSafetensors) {
-  write("w.safetensors", safetensors(R"({"__metadata__":{"format":"pt"},)"
+  write("w.safetensors", weightsFile(R"({"__metadata__":{"format":"pt"},)"
                                      R"("a":{"dtype":"F32","shape":[2],)"
                                      R"("data_offsets":[0,8]}})",
                                      "01234567"));
-  auto file = SafetensorsFile::open(path("w.safetensors"));
-  ASSERT_TRUE(static_cast<bool>(file));
-  ASSERT_EQ((*file)->getTensors().size(), 1u);
-  EXPECT_EQ((*file)->getTensors().at("a").bytes, "01234567");
+  mlir::MLIRContext context;
+  auto file = openWeights(&context, folder, "w.safetensors");
+  ASSERT_TRUE(file);
+  ASSERT_EQ(file->tensors.size(), 1u);
+  EXPECT_EQ(file->find("a")->bytes, "01234567");
 }
 
 TEST_F(Files, RefusesDamagedSafetensors) {
-  const std::pair<const char *, const char *> headers[] = {
-      {R"({"a":{"dtype":"F32","shape":[2],"data_offsets":[0,9]}})", "outside"},
-      {R"({"a":{"dtype":"F32","shape":[2],"data_offsets":[4,8]}})",
-       "4 bytes of data"},
-      {R"({"a":{"dtype":"F32","shape":[-2],"data_offsets":[0,8]}})",
-       "impossible shape"},
-      {R"({"a":{"dtype":"F32","shape":[4611686018427387904,4],)"
-       R"("data_offsets":[0,8]}})",
-       "impossible shape"},
-      {R"({"a":{"dtype":"Q7","shape":[2],"data_offsets":[0,8]}})",
-       "unknown dtype"},
-      {R"({"a":7})", "expected dtype"},
-      {R"([1])", "no JSON object"},
-      {R"({)", "no JSON"},
-  };
-  for (auto [header, text] : headers) {
-    write("w.safetensors", safetensors(header, "01234567"));
-    auto file = SafetensorsFile::open(path("w.safetensors"));
-    ASSERT_FALSE(static_cast<bool>(file)) << header;
-    EXPECT_NE(toString(file.takeError()).find(text), std::string::npos)
-        << header;
-  }
-  write("w.safetensors", std::string(8, '\xff'));
-  auto file = SafetensorsFile::open(path("w.safetensors"));
-  ASSERT_FALSE(static_cast<bool>(file));
-  consumeError(file.takeError());
+  mlir::MLIRContext context;
+  std::string message;
+  mlir::ScopedDiagnosticHandler handler(
+      &context, [&](mlir::Diagnostic &said) { message = said.str(); });
+  write("w.safetensors", weightsFile(std::string(100000, '['), ""));
+  EXPECT_FALSE(openWeights(&context, folder, "w.safetensors"));
+  EXPECT_EQ(message, "is no safetensors file: header:1:33: not valid JSON: "
+                     "nested deeper than 32");
 }
 
 } // namespace

@@ -1,29 +1,31 @@
-#===- CMakeLists.txt - unit tests of the runtime --------------------------===#
+#===- CMakeLists.txt - unit tests of the runtime -------------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 #===----------------------------------------------------------------------===#
 
-partita_add_unit_test(RuntimeCoreTest
-  CallCheckTest.cpp
-  DataTest.cpp
-  GridProgramTest.cpp
-  JsonTest.cpp
-  NpyFileTest.cpp
-  OptionsTest.cpp
-  PhiloxTest.cpp
-  SafetensorsTest.cpp
-  SampleOrderTest.cpp
-  ServerGroupsTest.cpp
-  StreamTest.cpp
-  TileTest.cpp
-  TimelineTest.cpp
-  TimingTest.cpp
-  WatchdogTest.cpp
+partita_add_unit_test(RuntimeTest
+  base/CommandLineTest.cpp
+  base/PhiloxTest.cpp
+  base/ServerGroupsTest.cpp
+  base/TileTest.cpp
+  data/DataTest.cpp
+  data/SampleOrderTest.cpp
+  device/StreamTest.cpp
+  io/JsonTest.cpp
+  io/NpyFileTest.cpp
+  io/SafetensorsTest.cpp
+  measure/TimingTest.cpp
+  trace/CallCheckTest.cpp
+  trace/TimelineTest.cpp
+  trace/WatchdogTest.cpp
+  train/GridProgramTest.cpp
+  train/OptionsTest.cpp
   RUNTIME
-  LINK PartitaCommThreads PartitaDeviceCpu PartitaMeasureCore PartitaRuntimeCore)
+  LINK PartitaCommThreads PartitaDeviceCpu PartitaMeasureCore
+    PartitaRuntimeTrain)
 
-partita_add_unit_test(RedistributionTest RedistributionTest.cpp RUNTIME
+partita_add_unit_test(RedistributionTest train/RedistributionTest.cpp RUNTIME
   LINK PartitaRedistribution PartitaKernelsCpu PartitaCommThreads
-    PartitaDeviceCpu PartitaRuntimeCore)
+    PartitaDeviceCpu)

@@ -14,8 +14,8 @@
 #ifndef PARTITA_TEST_UNIT_RUNTIME_RANKTHREADS_H
 #define PARTITA_TEST_UNIT_RUNTIME_RANKTHREADS_H
 
-#include "core/RankLog.h"
-#include "core/RankParts.h"
+#include "trace/RankLog.h"
+#include "train/RankParts.h"
 
 #include <functional>
 #include <thread>

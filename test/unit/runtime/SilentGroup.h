@@ -13,7 +13,7 @@
 #ifndef PARTITA_TEST_UNIT_RUNTIME_SILENTGROUP_H
 #define PARTITA_TEST_UNIT_RUNTIME_SILENTGROUP_H
 
-#include "core/SilentCommunicator.h"
+#include "comm/group/SilentCommunicator.h"
 
 namespace partita {
 

@@ -1,0 +1,6 @@
+partita_add_library(PartitaNNExport
+  ExportOnnx.cpp
+  ExportStateDict.cpp
+  ModelWriter.cpp
+  TrainedModel.cpp
+  LINK PartitaNNImport PartitaRuntimeIO)

@@ -1,0 +1,24 @@
+#===- CMakeLists.txt - types, a program's tables, the process ------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+
+partita_add_runtime_library(PartitaRuntimeBase
+  CommandLine.cpp
+  Failure.cpp
+  Host.cpp
+  ServerGroups.cpp
+  Signals.cpp
+  Tables.cpp
+  Tile.cpp
+  Types.cpp
+  LINK Threads::Threads)
+target_compile_definitions(PartitaRuntimeBase PRIVATE
+  PARTITA_RUNTIME_VERSION="${PROJECT_VERSION}")
+
+# Headers only, so that users of the installed runtime need not have it.
+find_path(PARTITA_CLI11_DIR CLI/App.hpp REQUIRED)
+target_include_directories(PartitaRuntimeBase SYSTEM PRIVATE
+  "${PARTITA_CLI11_DIR}")

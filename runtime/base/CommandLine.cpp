@@ -1,0 +1,276 @@
+//===- CommandLine.cpp - Options, their help and their errors -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The only source that includes CLI11, which is slow to compile.
+//
+//===----------------------------------------------------------------------===//
+
+#include "base/CommandLine.h"
+
+#include <CLI/App.hpp>
+#include <CLI/Config.hpp>
+#include <CLI/Formatter.hpp>
+
+using namespace partita;
+
+namespace {
+
+constexpr std::size_t kHelpColumn = 26;
+constexpr std::size_t kWidth = 79;
+
+/// `left`, then `text` wrapped between `indent` and the margin.
+std::string helpRow(std::string left, const std::string &text,
+                    std::size_t indent) {
+  std::string rows, row = std::move(left);
+  if (!row.empty() && row.size() + 2 > indent)
+    rows = std::exchange(row, "") + '\n';
+  row.resize(indent, ' ');
+  std::istringstream words(text);
+  for (std::string word; words >> word;) {
+    if (row.size() > indent && row.size() + 1 + word.size() > kWidth)
+      rows += std::exchange(row, std::string(indent, ' ')) + '\n';
+    row += (row.size() > indent ? " " : "") + word;
+  }
+  return rows + row + '\n';
+}
+
+std::size_t editDistance(const std::string &a, const std::string &b) {
+  std::vector<std::size_t> row(b.size() + 1);
+  std::iota(row.begin(), row.end(), 0);
+  for (char letter : a) {
+    std::size_t diagonal = row[0]++;
+    for (std::size_t j = 1; j <= b.size(); ++j)
+      diagonal =
+          std::exchange(row[j], std::min({diagonal + (letter != b[j - 1]),
+                                          row[j] + 1, row[j - 1] + 1}));
+  }
+  return row.back();
+}
+
+bool needsValue(const CommandLine::Option &option) {
+  return !option.value.empty() && option.value.rfind("[=", 0) != 0;
+}
+
+[[noreturn]] void refuse(const std::string &message) {
+  throw CLI::ValidationError(message);
+}
+
+} // namespace
+
+CommandLine::CommandLine(std::string command, std::string usage,
+                         std::string summary)
+    : command(std::move(command)), usage(std::move(usage)),
+      summary(std::move(summary)) {}
+
+void CommandLine::custom(Option option) {
+  options.push_back(std::move(option));
+}
+
+void CommandLine::heading(std::string text) {
+  custom({"", "", std::move(text), nullptr});
+}
+
+void CommandLine::subcommand(std::string name, std::string help,
+                             std::function<int(const Words &)> run) {
+  subcommands.push_back({std::move(name), std::move(help), std::move(run)});
+}
+
+void CommandLine::text(std::string name, std::string value, std::string help,
+                       std::string &target) {
+  custom({std::move(name), std::move(value), std::move(help),
+          [&target](const std::string &given) {
+            target = given;
+            return given.empty() ? "a value that is not empty" : "";
+          }});
+}
+
+void CommandLine::number(std::string name, std::string value, std::string help,
+                         double &target, double low, double high) {
+  custom({std::move(name), std::move(value), std::move(help),
+          [&target, low, high](const std::string &given) -> std::string {
+            // CLI11 would round twice, by way of long double.
+            char *end = nullptr;
+            target = std::strtod(given.c_str(), &end);
+            if (!given.empty() && !*end && target >= low && target <= high)
+              return "";
+            std::ostringstream expected;
+            if (high == std::numeric_limits<double>::max())
+              expected << "a number not below " << low;
+            else
+              expected << "a number between " << low << " and " << high;
+            return expected.str();
+          }});
+}
+
+std::string CommandLine::readInteger(const std::string &text, std::int64_t low,
+                                     std::int64_t high, std::int64_t &value) {
+  // CLI11 would read 010 as 8 and ignore an overflow.
+  char *end = nullptr;
+  errno = 0;
+  value = std::strtoll(text.c_str(), &end, 10);
+  if (!text.empty() && !*end && errno == 0 && value >= low && value <= high)
+    return "";
+  if (high < INT64_MAX)
+    return "an integer between " + std::to_string(low) + " and " +
+           std::to_string(high);
+  return low == INT64_MIN ? "an integer"
+                          : "an integer not below " + std::to_string(low);
+}
+
+void CommandLine::choice(std::string name, const Words &choices,
+                         std::string help, std::string &target) {
+  std::string value = CLI::detail::join(choices, "|");
+  custom({std::move(name), value, std::move(help),
+          [&target, choices, value](const std::string &given) {
+            target = given;
+            return std::count(choices.begin(), choices.end(), given) ? ""
+                                                                     : value;
+          }});
+}
+
+void CommandLine::toggle(std::string name, std::string help, bool &target,
+                         bool to) {
+  custom({std::move(name), "", std::move(help),
+          [&target, to](const std::string &) {
+            target = to;
+            return "";
+          }});
+}
+
+std::string CommandLine::unknown(const std::string &word) const {
+  if (!subcommands.empty())
+    return "unknown command '" + word + "'; the commands are " +
+           CLI::detail::join(
+               subcommands, [](const Subcommand &each) { return each.name; },
+               ", ");
+  if (word[0] != '-')
+    return "found '" + word + "', expected an option that begins with --";
+  std::string hint;
+  std::size_t least = std::max<std::size_t>(4, word.size() / 2);
+  for (const Option &option : options) {
+    std::size_t distance = editDistance(word, option.name);
+    if (option.set && !option.help.empty() && distance < least) {
+      least = distance;
+      hint = "; did you mean " + option.name + "?";
+    }
+  }
+  return "unknown option '" + word + "'" + hint;
+}
+
+/// CLI11 would take "-o=x" for the file "=x", "-opt" for the file "pt", and the
+/// word after "--name=" for its value. This gives every option one value, in
+/// a word of its own.
+CommandLine::Words CommandLine::normalize(const Words &words) const {
+  Words result;
+  for (auto word = words.begin(); word != words.end(); ++word) {
+    std::string name = word->substr(0, word->find('='));
+    if (name.size() < 2 || name[0] != '-') {
+      if (!subcommands.empty())
+        refuse(unknown(*word));
+      result.push_back(*word);
+      continue;
+    }
+    if (name == "-h" || name == "--help")
+      throw CLI::CallForHelp();
+    auto option =
+        std::find_if(options.begin(), options.end(),
+                     [&](const Option &each) { return each.name == name; });
+    if (option == options.end())
+      refuse(unknown(name));
+    bool attached = name != *word;
+    std::string value = word->substr(name.size() + attached);
+    if (attached && option->value.empty())
+      refuse("option " + name + " takes no value");
+    bool follows = !attached && needsValue(*option);
+    if (follows ? word + 1 == words.end()
+                : attached && value.empty() && !needsValue(*option))
+      refuse("option " + name + " needs a value: " + option->value);
+    result.insert(result.end(), {name, follows ? *++word : value});
+  }
+  return result;
+}
+
+CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
+  if (words == Words{"--list-options"})
+    return {listOptions(), ""};
+  try {
+    CLI::App app;
+    app.allow_extras();
+    for (const Option &option : options) {
+      auto set = [&option](const CLI::results_t &given) {
+        std::string expected = option.set(given.back());
+        if (!expected.empty())
+          refuse("option " + option.name + ": found '" + given.back() +
+                 "', expected " + expected);
+        return true;
+      };
+      if (option.set)
+        app.add_option(option.name, CLI::callback_t(set))->trigger_on_parse();
+    }
+    Words normal = normalize(words);
+    app.parse(Words(normal.rbegin(), normal.rend()));
+    if (operands)
+      *operands = app.remaining();
+    else if (app.remaining_size() > 0)
+      refuse(unknown(app.remaining().front()));
+    return {};
+  } catch (const CLI::CallForHelp &) {
+    return {help(), ""};
+  } catch (const CLI::Error &error) {
+    return {"", error.what()};
+  }
+}
+
+std::optional<int> CommandLine::parse(const Words &words) const {
+  for (const Subcommand &each : subcommands)
+    if (!words.empty() && words.front() == each.name)
+      return each.run({words.begin() + 1, words.end()});
+  Outcome outcome = parseSilently(words);
+  if (!outcome.error.empty())
+    return usageError(outcome.error);
+  if (outcome.output.empty())
+    return std::nullopt;
+  std::cout << outcome.output << std::flush;
+  return kSuccess;
+}
+
+int CommandLine::usageError(const std::string &message) const {
+  std::cerr << command.substr(0, command.find(' ')) << ": " << message
+            << "\nusage: " << command << ' ' << usage << "\n(" << command
+            << " --help explains every option)\n";
+  return kUsage;
+}
+
+std::string CommandLine::listOptions() const {
+  std::string list;
+  for (const Subcommand &each : subcommands)
+    list += each.name + "\t\n";
+  for (const Option &option : options)
+    if (option.set && !option.help.empty())
+      list += option.name + '\t' + option.value + '\n';
+  return list + "--help\t\n";
+}
+
+std::string CommandLine::help() const {
+  std::string text =
+      "usage: " + command + ' ' + usage + "\n\n" + helpRow("", summary, 0);
+  if (!subcommands.empty())
+    text += "\ncommands:\n";
+  for (const Subcommand &each : subcommands)
+    text += helpRow("  " + each.name, each.help, kHelpColumn / 2);
+  for (const Option &option : options) {
+    if (!option.set)
+      text += '\n' + option.help + ":\n";
+    else if (!option.help.empty())
+      text += helpRow("  " + option.name + (needsValue(option) ? " " : "") +
+                          option.value,
+                      option.help, kHelpColumn);
+  }
+  if (!options.empty())
+    text += helpRow("  --help", "print this text", kHelpColumn);
+  return closing.empty() ? text : text + '\n' + closing;
+}

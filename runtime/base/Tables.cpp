@@ -1,0 +1,73 @@
+//===- Tables.cpp - Rows of a program's tables ------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Implements partita/tables.h.
+//
+//===----------------------------------------------------------------------===//
+
+#include "partita/tables.h"
+
+using namespace partita;
+
+int Program::workers() const {
+  int ranks = 1;
+  for (const GridAxis &axis : grid)
+    ranks *= axis.size;
+  return ranks;
+}
+
+Tensor partita::tensor(const Program &p, const char *name, DType type,
+                       std::initializer_list<std::int64_t> dims,
+                       std::initializer_list<std::int64_t> offsets,
+                       std::vector<Split> splits) {
+  Tensor t{name, type, dims, std::move(splits), offsets};
+  t.offsets.resize(p.arenaBytes.size(), t.offsets.front());
+  return t;
+}
+
+void partita::addInput(Program &p, Tensor t, bool isLabel, std::int64_t limit,
+                       std::optional<std::int64_t> ignoreIndex) {
+  p.inputs.push_back({std::move(t), isLabel, limit, ignoreIndex});
+}
+
+void partita::addVariable(Program &p, Role role, std::optional<double> fill,
+                          Tensor t) {
+  p.variables.push_back({std::move(t), role, fill});
+}
+
+void partita::addParameter(Program &p, const char *name, DType type,
+                           std::initializer_list<std::int64_t> dims,
+                           std::initializer_list<std::int64_t> offsets,
+                           std::vector<Split> splits) {
+  addVariable(p, Role::parameter, {},
+              tensor(p, name, type, dims, offsets, std::move(splits)));
+}
+
+void partita::setSavedShape(Program &p, const char *name,
+                            std::initializer_list<std::int64_t> dims) {
+  for (Variable &variable : p.variables)
+    if (variable.tensor.name == name)
+      variable.savedDims = dims;
+}
+
+void partita::setOnnxName(Program &p, const char *name, const char *onnxName,
+                          bool transposed) {
+  for (Variable &variable : p.variables)
+    if (variable.tensor.name == name) {
+      variable.onnxName = onnxName;
+      variable.onnxTransposed = transposed;
+    }
+}
+
+void partita::addGradient(Program &p, const char *name, DType type,
+                          std::initializer_list<std::int64_t> dims,
+                          std::initializer_list<std::int64_t> offsets,
+                          std::vector<Split> splits) {
+  p.gradients.push_back(
+      tensor(p, name, type, dims, offsets, std::move(splits)));
+}

@@ -1,0 +1,15 @@
+#===- CMakeLists.txt - samples, their order and their loader -------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+
+partita_add_runtime_library(PartitaRuntimeData
+  Labels.cpp
+  Loader.cpp
+  MicroSteps.cpp
+  SampleOrder.cpp
+  Samples.cpp
+  SyntheticSamples.cpp
+  LINK PartitaRuntimeIO PartitaRuntimeTrace)

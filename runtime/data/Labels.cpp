@@ -1,0 +1,202 @@
+//===- Labels.cpp - Labels that are derived or ignored --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Implements Labels.h.
+//
+//===----------------------------------------------------------------------===//
+
+#include "data/Labels.h"
+
+#include "base/Signals.h"
+#include "trace/RankLog.h"
+
+#include <algorithm>
+
+using namespace partita;
+
+namespace {
+
+/// What kernels see in place of an ignored label.
+constexpr std::int64_t kIgnored = -1;
+
+/// Samples whose counts the ranks exchange at a time.
+constexpr std::int64_t kScanChunk = 2048;
+
+/// Labels with kIgnored in place of the ignore index, which may be a class.
+class IgnoringSource final : public SampleSource {
+public:
+  IgnoringSource(std::unique_ptr<SampleSource> labels, std::int64_t ignoreIndex)
+      : labels(std::move(labels)), ignoreIndex(ignoreIndex) {}
+
+  std::int64_t samples() const override { return labels->samples(); }
+
+  void read(const std::vector<std::int64_t> &ids, const Tile &tile,
+            std::byte *out) const override {
+    labels->read(ids, tile, out);
+    std::size_t count = ids.size();
+    for (std::size_t d = 1; d < tile.size.size(); ++d)
+      count *= tile.size[d];
+    auto *values = reinterpret_cast<std::int64_t *>(out);
+    std::replace(values, values + count, ignoreIndex, kIgnored);
+  }
+
+private:
+  std::unique_ptr<SampleSource> labels;
+  std::int64_t ignoreIndex;
+};
+
+/// A source of [samples, sequence] and the type that it gives.
+struct Sequences {
+  const SampleSource *source = nullptr;
+  DType type = DType::i64;
+
+  /// `count` elements of one sample from `begin` on.
+  std::vector<std::byte> read(std::int64_t id, std::int64_t begin,
+                              std::int64_t count) const {
+    std::vector<std::byte> bytes(source ? count * sizeOf(type) : 0);
+    if (!bytes.empty())
+      source->read({id}, Tile{{0, begin}, {1, count}}, bytes.data());
+    return bytes;
+  }
+};
+
+Sequences sequencesOf(const Program &program, const DataSet &data,
+                      const std::string &name) {
+  for (std::size_t i = 0; i < program.inputs.size(); ++i)
+    if (program.inputs[i].tensor.name == name)
+      return {data.sources[i].get(), program.inputs[i].tensor.type};
+  return {};
+}
+
+/// The label of a position is the token after it. It is ignored where there is
+/// none, or where that token is padding or the ignore index.
+class NextTokenSource final : public SampleSource {
+public:
+  NextTokenSource(const Program &program, const DataSet &data,
+                  const Input &labels, std::unique_ptr<SampleSource> maskFile)
+      : labels(labels), tokens(sequencesOf(program, data, program.tokenInput)),
+        mask(sequencesOf(program, data, kAttentionMask)),
+        ownedMask(std::move(maskFile)),
+        name("'" + program.tokenInput + "' in " + data.name) {
+    if (!tokens.source || labels.tensor.dims.size() != 2)
+      throw Error("program '" + program.name + "' has no sequences '" +
+                  program.tokenInput + "' to take its labels from");
+    if (ownedMask)
+      mask = {ownedMask.get(), DType::i64};
+  }
+
+  std::int64_t samples() const override { return tokens.source->samples(); }
+
+  void read(const std::vector<std::int64_t> &ids, const Tile &tile,
+            std::byte *out) const override {
+    std::int64_t begin = tile.start[1] + 1;
+    std::int64_t count = std::clamp<std::int64_t>(labels.tensor.dims[1] - begin,
+                                                  0, tile.size[1]);
+    auto *row = reinterpret_cast<std::int64_t *>(out);
+    for (std::int64_t id : ids) {
+      std::vector<std::byte> next = tokens.read(id, begin, count);
+      std::vector<std::byte> attends = mask.read(id, begin, count);
+      std::fill_n(row, tile.size[1], kIgnored);
+      for (std::int64_t i = 0; i < count; ++i)
+        if (!mask.source || numberAt(attends.data(), mask.type, i) != 0)
+          row[i] = labelOf(integerAt(next.data(), tokens.type, i), id);
+      row += tile.size[1];
+    }
+  }
+
+private:
+  std::int64_t labelOf(std::int64_t token, std::int64_t id) const {
+    if (token == labels.ignoreIndex)
+      return kIgnored;
+    if (token < 0 || token >= labels.limit)
+      throw Error("sample " + std::to_string(id) + " of " + name +
+                  " has the token " + std::to_string(token) +
+                  ", expected 0 to " + std::to_string(labels.limit - 1) +
+                  ", which the model predicts");
+    return token;
+  }
+
+  const Input &labels;
+  Sequences tokens, mask;
+  std::unique_ptr<SampleSource> ownedMask;
+  std::string name;
+};
+
+} // namespace
+
+const Input *partita::ignorableLabels(const Program &program) {
+  for (const Input &input : program.inputs)
+    if (input.isLabel && input.ignoreIndex && input.tensor.type == DType::i64)
+      return &input;
+  return nullptr;
+}
+
+void partita::prepareLabels(const Program &program, DataSet &data,
+                            std::unique_ptr<SampleSource> mask) {
+  const Input *labels = ignorableLabels(program);
+  if (!labels)
+    return;
+  auto &source = data.sources[labels - program.inputs.data()];
+  if (isNextTokens(program, *labels))
+    source = std::make_unique<NextTokenSource>(program, data, *labels,
+                                               std::move(mask));
+  else
+    source = std::make_unique<IgnoringSource>(std::move(source),
+                                              *labels->ignoreIndex);
+}
+
+int LabelCounts::scan(const Program &program, const DataSet &data,
+                      std::int64_t places, const Order &order, World &world,
+                      RankLog &log) {
+  const Input *labels = ignorableLabels(program);
+  if (!labels)
+    return 0;
+  const SampleSource &source = *data.sources[labels - program.inputs.data()];
+  Tile sample{Dims(labels->tensor.dims.size(), 0), labels->tensor.dims};
+  sample.size[0] = 1;
+  perSample = sample.elements();
+  std::vector<std::int64_t> row(perSample);
+  for (std::int64_t begin = 0; begin < places; begin += kScanChunk) {
+    std::int64_t size = std::min(kScanChunk, places - begin);
+    std::vector<double> counts(size);
+    for (std::int64_t i = size * world.rank / world.size;
+         i < size * (world.rank + 1) / world.size; ++i) {
+      RankLog::Doing doing(log, Activity::data);
+      source.read({order(begin + i)}, sample,
+                  reinterpret_cast<std::byte *>(row.data()));
+      counts[i] = double(std::count(row.begin(), row.end(), kIgnored));
+    }
+    RankLog::Doing doing(log, Activity::ranks);
+    std::int64_t agreed[] = {SignalWatch::pending(),
+                             *std::max_element(counts.begin(), counts.end()) >
+                                 0};
+    world.maximum(agreed, 2);
+    auto [signal, anyIgnored] = agreed;
+    if (signal)
+      return static_cast<int>(signal);
+    if (!anyIgnored)
+      continue;
+    world.sum(counts.data(), static_cast<int>(size));
+    ignoredOf.resize(data.samples);
+    for (std::int64_t i = 0; i < size; ++i) {
+      auto count = static_cast<std::int64_t>(counts[i]);
+      ignoredOf[order(begin + i)] = count;
+      total += count;
+    }
+  }
+  return 0;
+}
+
+double LabelCounts::countedShare(std::int64_t batch, const Order &order) const {
+  if (ignoredOf.empty())
+    return 1;
+  std::int64_t counted = 0;
+  for (std::int64_t place = 0; place < batch; ++place)
+    counted += perSample - ignoredOf[order(place)];
+  return double(counted) / double(batch * perSample);
+}

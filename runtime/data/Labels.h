@@ -1,0 +1,72 @@
+//===- Labels.h - Labels that are derived or ignored ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The labels of a causal language model, and the count of ignored labels.
+// Counting before the first step lets every rank know each batch's denominator
+// without a collective in the step.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DATA_LABELS_H
+#define PARTITA_DATA_LABELS_H
+
+#include "data/Samples.h"
+#include "partita/backend.h"
+
+namespace partita {
+
+class RankLog;
+
+/// The input or file that is 0 at the padding of a causal language model.
+inline constexpr const char *kAttentionMask = "attention_mask";
+
+/// The program's labels if some of them may be ignored, else null.
+const Input *ignorableLabels(const Program &program);
+
+/// Whether an input is computed from Program::tokenInput and has no file.
+inline bool isNextTokens(const Program &program, const Input &input) {
+  return input.isLabel && !program.tokenInput.empty();
+}
+
+/// Whether an input holds the targets of binary cross-entropy.
+inline bool isBinaryTarget(const Input &input) {
+  return input.isLabel && input.tensor.type == DType::f32 && input.limit == 2;
+}
+
+/// Makes the class labels of `data` what kernels take: next tokens for a causal
+/// language model, and -1 where ignored. `mask`, of i64, is the attention mask
+/// of a model that has no such input, or null.
+void prepareLabels(const Program &program, DataSet &data,
+                   std::unique_ptr<SampleSource> mask = nullptr);
+
+/// How many labels of each sample are ignored.
+class LabelCounts {
+public:
+  /// Gives the sample at a place.
+  using Order = std::function<std::int64_t(std::int64_t)>;
+
+  /// Reads, and so checks, the labels at the first `places` places. All ranks
+  /// call it and share the work. Returns the signal that stopped it, or 0.
+  int scan(const Program &program, const DataSet &data, std::int64_t places,
+           const Order &order, World &world, RankLog &log);
+
+  /// Over all scanned samples.
+  std::int64_t ignored() const { return total; }
+
+  /// The share of a batch's labels that are not ignored.
+  double countedShare(std::int64_t batch, const Order &order) const;
+
+private:
+  std::int64_t perSample = 0, total = 0;
+  /// Empty while no label is ignored.
+  std::vector<std::int64_t> ignoredOf;
+};
+
+} // namespace partita
+
+#endif // PARTITA_DATA_LABELS_H

@@ -1,0 +1,102 @@
+//===- Loader.h - Batches, read ahead ---------------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Each rank has a loader: a thread that reads the rank's part of the next
+// batch while the current one is trained.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DATA_LOADER_H
+#define PARTITA_DATA_LOADER_H
+
+#include "data/Samples.h"
+#include "partita/backend.h"
+
+#include <condition_variable>
+#include <exception>
+#include <functional>
+#include <mutex>
+#include <thread>
+
+namespace partita {
+
+/// A rank's parts of one batch, one dense buffer per input; empty for inputs
+/// that were not asked for, and all of them where batches are prefetched.
+struct Batch {
+  std::vector<std::vector<std::byte>> inputs;
+};
+
+/// Who reads a batch: a thread of the loader while the rank computes the one
+/// before, or the rank's own thread when it takes it.
+enum class Reading { ahead, whenTaken };
+
+/// Reads a rank's parts of a sequence of batches.
+class Loader {
+public:
+  /// `idOf(k, i)` names the i-th sample of the k-th batch over all ranks; it is
+  /// called by whoever reads, for k from 0 to `batches` - 1.
+  /// Everything given must outlive the loader. Where `prefetch` is given,
+  /// batches are read ahead and taken by `deliver` only, else by `takeTo` or,
+  /// where they are read ahead, `next`. In training, `microSteps` batches are
+  /// one step, whose last may be smaller.
+  Loader(const Program &program, const DataSet &data, int rank,
+         std::int64_t batches,
+         std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
+         Prefetch *prefetch = nullptr, Reading reading = Reading::ahead,
+         std::int64_t microSteps = 0);
+  Loader(const Loader &) = delete;
+  Loader &operator=(const Loader &) = delete;
+  ~Loader();
+
+  /// The next batch, valid until the next call. Throws what reading it threw.
+  const Batch &next();
+
+  /// Copies or reads the next batch to where its inputs are in host memory, one
+  /// place for each. Throws what reading it threw.
+  void takeTo(const std::vector<std::byte *> &places);
+
+  /// Makes the next batch the inputs of what is issued on `compute` from now
+  /// on; the one after it begins to travel as soon as it has been read. Throws
+  /// what reading it threw.
+  void deliver(Stream &compute);
+
+  /// Seconds spent in either because the batch was not ready.
+  double waitedSeconds() const { return waited; }
+
+private:
+  void serve();
+  /// Waits until `count` has come to `least`; false when the loader ends.
+  bool await(const std::int64_t &count, std::int64_t least);
+  void read(std::int64_t index, const std::vector<std::byte *> &places);
+  std::vector<std::byte *> placesIn(int slot);
+
+  const DataSet &data;
+  std::int64_t batches;
+  std::function<std::int64_t(std::int64_t, std::int64_t)> idOf;
+  Prefetch *prefetch;
+  Reading reading;
+  std::int64_t microSteps;
+  std::vector<Tile> tiles, lastTiles;
+
+  /// One batch is in use while the other is filled.
+  Batch slots[2];
+  std::mutex mutex;
+  std::condition_variable changed;
+  std::int64_t ready = 0;
+  std::int64_t taken = 0;
+  /// Of the batches taken, those that lie in the inputs of a device.
+  std::int64_t delivered = 0;
+  bool closing = false;
+  std::exception_ptr failure;
+  double waited = 0;
+  std::thread thread;
+};
+
+} // namespace partita
+
+#endif // PARTITA_DATA_LOADER_H

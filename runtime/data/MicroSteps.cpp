@@ -1,0 +1,60 @@
+//===- MicroSteps.cpp - Which samples a micro-step takes ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "data/MicroSteps.h"
+
+#include <algorithm>
+#include <set>
+
+using namespace partita;
+
+Tensor partita::lastInput(const Program &program, std::size_t input) {
+  Tensor tensor = program.inputs[input].tensor;
+  if (program.accumulation) {
+    tensor.dims[0] = program.accumulation->lastBatch;
+    tensor.splits.resize(tensor.dims.size());
+    tensor.splits[0] = program.accumulation->lastSplits[input];
+  }
+  return tensor;
+}
+
+MicroSteps::MicroSteps(const Program &program, int rank) {
+  if (!program.accumulation || rank >= program.workers())
+    return;
+  const Accumulation &plan = *program.accumulation;
+  trips = plan.trips[program.classOfRank[rank]];
+  firstOfLast = program.globalBatch - plan.lastBatch;
+  // Where trips differ, all inputs that training reads are sharded alike.
+  auto input =
+      std::find_if(program.inputs.begin(), program.inputs.end(),
+                   [](const Input &each) { return !each.onlyPredicts; });
+  if (input == program.inputs.end())
+    return;
+  std::int64_t own = tileOf(program, input->tensor, rank).start[0];
+  std::set<std::int64_t> seen;
+  for (int other = 0; other < program.workers(); ++other) {
+    Tile shard = tileOf(program, input->tensor, other);
+    if (shard.size[0] == 0 || !seen.insert(shard.start[0]).second)
+      continue;
+    Samples &samples = byTrips[plan.trips[program.classOfRank[other]]];
+    samples.all += shard.size[0];
+    if (shard.start[0] < own)
+      samples.beforeThisRank += shard.size[0];
+  }
+}
+
+std::int64_t MicroSteps::firstSample(std::int64_t microStep) const {
+  if (microStep == trips)
+    return firstOfLast;
+  std::int64_t first = 0;
+  for (const auto &[theirs, samples] : byTrips) {
+    first += std::min(theirs, microStep) * samples.all;
+    if (theirs <= microStep)
+      first -= samples.beforeThisRank;
+  }
+  return first;
+}

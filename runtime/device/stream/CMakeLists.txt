@@ -1,0 +1,11 @@
+#===- CMakeLists.txt - what the streams of all devices share -------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+
+partita_add_runtime_library(PartitaDeviceStream
+  Device.cpp
+  WorkQueue.cpp
+  LINK PartitaRuntimeBase)

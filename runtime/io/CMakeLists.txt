@@ -1,0 +1,18 @@
+#===- CMakeLists.txt - files and their formats ---------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+
+partita_add_runtime_library(PartitaRuntimeIO
+  File.cpp
+  Json.cpp
+  NpyFile.cpp
+  Safetensors.cpp
+  SafetensorsFormat.cpp
+  LINK PartitaRuntimeBase)
+
+find_path(PARTITA_NLOHMANN_JSON_DIR nlohmann/json.hpp REQUIRED)
+target_include_directories(PartitaRuntimeIO SYSTEM PUBLIC
+  "$<BUILD_INTERFACE:${PARTITA_NLOHMANN_JSON_DIR}>")

@@ -1,0 +1,169 @@
+//===- Expected.cpp - The collectives a certificate lists ----- -*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Implements Expected.h. The certificate was proved when the program was
+// compiled; here it is only looked things up in, and what is missing is said.
+//
+//===----------------------------------------------------------------------===//
+
+#include "trace/Expected.h"
+
+#include "io/File.h"
+
+#include <nlohmann/json.hpp>
+
+#include <unistd.h>
+
+using namespace partita;
+
+namespace {
+
+/// What the runtime calls a kind of the schedule.
+std::string kindOf(const std::string &kind, bool hasServers) {
+  if (kind == "all_reduce")
+    return "allReduce";
+  if (kind == "reduce_scatter")
+    return hasServers ? "push" : "reduceScatter";
+  if (kind == "all_gather")
+    return hasServers ? "fetch" : "allGather";
+  if (kind == "broadcast")
+    return "broadcast";
+  return "exchange";
+}
+
+/// Whether ranks [first, last, step] lists, ranges of them, name a rank.
+bool contains(const Json &ranges, int rank) {
+  return std::any_of(ranges.begin(), ranges.end(), [&](const Json &range) {
+    std::int64_t first = range.at(0), last = range.at(1);
+    std::int64_t step = range.size() > 2 ? range[2].get<std::int64_t>() : 1;
+    return rank >= first && rank <= last && step > 0 &&
+           (rank - first) % step == 0;
+  });
+}
+
+/// [elements, members] runs, one number per member.
+std::vector<std::int64_t> partsOf(const Json &runs, std::size_t ranks) {
+  std::vector<std::int64_t> parts;
+  for (const Json &run : runs)
+    parts.insert(parts.end(),
+                 std::min(run.at(1).get<std::size_t>(), ranks - parts.size()),
+                 run.at(0).get<std::int64_t>());
+  return parts;
+}
+
+/// [delta, stride, count, elements] runs, by rank.
+std::map<int, std::int64_t> messagesOf(const Json &runs, int rank, int ranks) {
+  std::map<int, std::int64_t> messages;
+  for (const Json &run : runs) {
+    std::int64_t delta = run.at(0), stride = run.at(1), count = run.at(2);
+    for (std::int64_t i = 0; i < count && i < ranks; ++i)
+      messages[static_cast<int>(rank + delta + i * stride)] = run.at(3);
+  }
+  return messages;
+}
+
+} // namespace
+
+void Expected::refuse(const std::string &what) const {
+  throw Error(
+      "'" + path + "' " + what +
+      "; compile the program again, or run without --debug-collectives");
+}
+
+Expected::Expected(const std::string &path, const Program &program)
+    : path(path), ranks(program.ranks()), root(std::make_shared<Json>()) {
+  if (auto error = parseJson(MappedFile(path).text(), *root))
+    refuse("at " + error->str());
+  auto expect = [&](const char *name, const Json &expected,
+                    const std::string &otherwise) {
+    if (const Json &found = memberOf(*root, name); found != expected)
+      refuse(otherwise + ": its \"" + name + "\" is " +
+             dumpJson(found).substr(0, 200) + ", expected " +
+             dumpJson(expected));
+  };
+  Json grid = Json::array();
+  for (const GridAxis &axis : program.grid)
+    grid.push_back(Json::array({axis.name, axis.size}));
+  expect("format", "partita-certificate", "is no certificate");
+  expect("version", 1, "cannot be read");
+  expect("grid", grid, "belongs to another program");
+  expect("batch", program.globalBatch, "belongs to another program");
+  root->emplace("servers", 0);
+  expect("servers", program.servers, "belongs to another program");
+}
+
+ExpectedCall Expected::read(const Json &action, int rank) const {
+  ExpectedCall call;
+  int servers = action.value("servers", 0);
+  call.index = action.at("call");
+  call.kind = kindOf(action.value("kind", ""), servers > 0);
+  call.label = action.value("label", "");
+  call.type = action.value("type", "");
+  if (call.type == "i1")
+    call.type = nameOf(DType::boolean);
+  call.reduction = action.value("reduction", "");
+  call.algorithm = action.value("algorithm", "");
+  call.count = action.at("count");
+  call.parts = partsOf(memberOf(action, "parts"), ranks);
+  if (action.contains("table")) {
+    const Json &table =
+        root->at("tables").at(action["table"].get<std::size_t>());
+    for (const Json &entry :
+         table.at(table.contains("parts") ? "parts" : "messages"))
+      if (contains(entry.at("ranks"), rank)) {
+        call.parts = partsOf(memberOf(entry, "parts"), ranks);
+        call.sends = messagesOf(memberOf(entry, "send"), rank, ranks);
+        call.awaits = messagesOf(memberOf(entry, "receive"), rank, ranks);
+      }
+  }
+  bool isAlone = servers == 0;
+  for (const Json &axis : root->at("grid"))
+    for (const Json &name : action.at("axes"))
+      isAlone &= axis[0] != name || axis[1] == 1;
+  call.isSkipped = isAlone || (call.kind != "exchange" && call.count == 0);
+  if (call.kind == "exchange") {
+    call.count = 0;
+    for (auto [peer, elements] : call.sends)
+      call.count += elements;
+  }
+  return call;
+}
+
+std::vector<ExpectedCall> Expected::calls(int rank,
+                                          const std::string &phase) const {
+  try {
+    for (const Json &each : root->at("classes")) {
+      if (!contains(each.at("ranks"), rank))
+        continue;
+      std::vector<ExpectedCall> calls;
+      for (const Json &candidate : each.at("phases"))
+        if (candidate.at("phase") == phase)
+          for (const Json &action : candidate.at("actions"))
+            if (action.contains("call"))
+              calls.push_back(read(action, rank));
+      return calls;
+    }
+  } catch (const Json::exception &error) {
+    refuse(std::string("is faulty: ") + error.what());
+  }
+  refuse("does not speak of rank " + std::to_string(rank));
+}
+
+std::string partita::findCertificate() {
+  char buffer[4096];
+  ssize_t length = readlink("/proc/self/exe", buffer, sizeof(buffer));
+  if (length <= 0 || length == static_cast<ssize_t>(sizeof(buffer)))
+    return "";
+  std::string program(buffer, static_cast<std::size_t>(length));
+  std::string folder = program.substr(0, program.find_last_of('/'));
+  for (const std::string &path : {program + ".src/certificate.json",
+                                  joinPath(folder, "certificate.json")})
+    if (fileExists(path))
+      return path;
+  return "";
+}

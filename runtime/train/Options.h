@@ -1,0 +1,91 @@
+//===- Options.h - The command line of an emitted program -------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Reads the options and writes --help. Everything a user can get wrong on the
+// command line is a UsageError.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TRAIN_OPTIONS_H
+#define PARTITA_TRAIN_OPTIONS_H
+
+#include "partita/program.h"
+
+#include <optional>
+
+namespace partita {
+
+/// A wrong command line; the program exits with 2.
+class UsageError : public Error {
+public:
+  using Error::Error;
+};
+
+/// What the command line asks for.
+struct Options {
+  /// What to print instead of running, as for --help.
+  std::string help;
+
+  /// The number of ranks the user named; 0 when not named.
+  int ranks = 0;
+  /// "nccl", "mpi" or "threads"; empty for the target's own.
+  std::string channel;
+  /// Threads per rank; 0: cores divided by the ranks on this machine.
+  int threads = 0;
+
+  /// Of programs for CPUs: whether ranks communicate while they compute; not
+  /// set: as the machine has cores for it (MachineShare).
+  std::optional<bool> commThread;
+  /// Of programs for GPUs: whether steps are repeated as graphs.
+  bool graphs = true;
+
+  /// A folder of .npy files, or empty.
+  std::string data;
+  bool synthetic = false;
+  std::optional<std::int64_t> epochs;
+  std::optional<std::int64_t> steps;
+  std::uint64_t seed = 0;
+  bool shuffle = true;
+  double lr = 0;
+
+  bool eval = false;
+  /// A folder to evaluate and predict on in place of `data`, or empty.
+  std::string evalData;
+  /// A .npy file or a folder, or empty.
+  std::string predict;
+
+  std::string weights;
+  std::string save;
+  std::string metrics;
+  std::string dumpStep;
+  bool gradientNorm = false;
+  bool checkReplicas = false;
+
+  /// A file for the trace, or empty, and of how many steps it is: the last
+  /// ones.
+  std::string trace;
+  std::int64_t traceSteps = 5;
+  /// Seconds without progress after which the job is ended; 0: never.
+  double watchdog = 60;
+  /// Compare collectives before they begin; with this certificate, or with the
+  /// one beside the program.
+  bool debugCollectives = false;
+  std::string certificate;
+  bool quiet = false;
+
+  /// Training is what a program does unless it is asked only to evaluate or to
+  /// predict.
+  bool trains() const { return epochs || steps || (!eval && predict.empty()); }
+};
+
+/// Throws `UsageError`.
+Options parseOptions(int argc, const char *const *argv, const Program &program);
+
+} // namespace partita
+
+#endif // PARTITA_TRAIN_OPTIONS_H

@@ -1,0 +1,32 @@
+//===- Launch.cpp - runProgram for the cpu target ---------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Gives the training loop the functions of the cpu target.
+//
+//===----------------------------------------------------------------------===//
+
+#include "device/cpu/Spinning.h"
+#include "partita/backend.h"
+
+using namespace partita;
+
+static std::unique_ptr<Communicator>
+makeHostCommunicator(World &world, const std::vector<int> &members,
+                     Device & /*device*/, Failure & /*failure*/) {
+  return world.communicator(members);
+}
+
+int partita::runProgram(int argc, char **argv, const Program &program) {
+  limitSpinning(argv);
+  Backend backend{"cpu", makeCpuDevice, makeHostCommunicator, makeThreadWorlds,
+                  nullptr};
+#ifdef PARTITA_HAVE_MPI
+  backend.processes = &mpiLauncher();
+#endif
+  return runProgramOn(argc, argv, program, backend);
+}

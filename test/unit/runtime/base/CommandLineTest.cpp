@@ -1,0 +1,65 @@
+//===- CommandLineTest.cpp - Spellings of options -------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "base/CommandLine.h"
+
+#include <gtest/gtest.h>
+
+using namespace partita;
+
+namespace {
+
+struct CommandLineTest : testing::Test {
+  using Words = CommandLine::Words;
+
+  CommandLineTest() {
+    for (std::string name : {"-o", "--split"})
+      line.custom({name, "X", "help", [this, name](const std::string &value) {
+                     seen.push_back(name + ":" + value);
+                     return "";
+                   }});
+    line.integer("--count", "N", "", count, -5);
+    line.positional(files);
+  }
+
+  CommandLine line{"tool", "FILE", "Summary."};
+  Words seen, files;
+  std::int64_t count = 0;
+};
+
+TEST_F(CommandLineTest, SettersSeeEveryValueInOrder) {
+  EXPECT_FALSE(line.parse({"--split", "a=b", "-o=x", "--split=", "file", "-o",
+                           "-", "--split=[c,d]", "-", "-o", "--help", "--count",
+                           "010", "k=v"}));
+  EXPECT_EQ(seen, (Words{"--split:a=b", "-o:x", "--split:", "-o:-",
+                         "--split:[c,d]", "-o:--help"}));
+  EXPECT_EQ(files, (Words{"file", "-", "k=v"}));
+  EXPECT_EQ(count, 10);
+}
+
+TEST_F(CommandLineTest, AMissingDashIsNoFileName) {
+  EXPECT_EQ(line.parseSilently({"-optimizer", "adam"}).error,
+            "unknown option '-optimizer'");
+}
+
+TEST_F(CommandLineTest, ListsWhatIsNotHidden) {
+  EXPECT_EQ(line.parseSilently({"--list-options"}).output,
+            "-o\tX\n--split\tX\n--help\t\n");
+}
+
+TEST_F(CommandLineTest, ASubcommandGetsTheRest) {
+  CommandLine top("tool", "COMMAND", "");
+  top.subcommand("run", "", [&](const Words &rest) {
+    return line.parse(rest).value_or(7);
+  });
+  EXPECT_EQ(top.parse({"run", "--count", "-3"}), 7);
+  EXPECT_EQ(count, -3);
+  EXPECT_EQ(top.parseSilently({"walk"}).error,
+            "unknown command 'walk'; the commands are run");
+}
+
+} // namespace
