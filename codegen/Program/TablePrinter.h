@@ -47,6 +47,8 @@ private:
   struct Place {
     spmd::BufferOp op;
     std::vector<int64_t> offsets;
+    /// Of an input: as step() reads it after accumulate().
+    spmd::BufferOp last;
   };
   /// Where a variable lies on servers: per class one place for each group that
   /// a server serves.
@@ -56,6 +58,7 @@ private:
   };
   mlir::LogicalResult collect();
   void noteServed(const Group &group, const Buffer &buffer);
+  void printAccumulation(llvm::raw_ostream &os);
   void printServed(llvm::raw_ostream &os) const;
   std::string tensorArguments(const Place &place, llvm::StringRef tensorName,
                               mlir::RankedTensorType type,

@@ -183,7 +183,12 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
   auto copy = builder.create<func::FuncOp>(
       function.getLoc(), name, builder.getFunctionType(inputs, results));
   copy->setAttr(spmd::kClassAttr, classSymbol);
-  copy->setAttr(spmd::kPhaseAttr, builder.getStringAttr(function.getName()));
+  if (auto phase = spmd::symbolizePhase(function.getName()))
+    spmd::setPhase(copy, *phase);
+  if (auto steps = MicroStepsAttr::of(function);
+      steps && spmd::phaseOf(copy) == spmd::Phase::accumulate)
+    copy->setAttr(spmd::kTripsAttr,
+                  builder.getI64IntegerAttr(steps.getTripsOf(grid, rank)));
   Block *body = copy.addEntryBlock();
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
     body->getArgument(i).setLoc(argument.getLoc());

@@ -12,6 +12,7 @@
 
 #include "dialects/Dist/IR/Redistribution.h"
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -144,6 +145,12 @@ struct PartitionProgramPass
     for (auto [function, values] : llvm::zip(functions, layouts))
       describeRanks(function, values, grid, paths, signatures);
     describeServers(module, grid, signatures);
+    if (auto steps = MicroStepsAttr::of(module)) {
+      auto axes = llvm::seq<int>(grid.getAxes().size());
+      signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
+        return steps.getTripsOf(grid, rank);
+      });
+    }
     std::vector<SmallVector<int64_t>> classes = signatures.classes();
     numClasses = classes.size();
     OpBuilder builder = OpBuilder::atBlockEnd(module.getBody());
@@ -178,7 +185,7 @@ private:
     for (auto variable : module.getOps<nn::VariableOp>()) {
       auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
       if (servers == 0 || !sync || !seen.insert(sync).second ||
-          sync.getMethod() != SyncMethod::parameter_server)
+          !placementsOf(sync, /*hasServers=*/true).usesServers())
         continue;
       std::vector<int> others;
       for (auto [i, axis] : llvm::enumerate(grid.getAxes()))

@@ -12,6 +12,91 @@
 
 include "mlir/Pass/PassBase.td"
 
+def PrepareAccumulation : Pass<"partita-prepare-accumulation",
+                               "::mlir::ModuleOp"> {
+  let summary = "make the backward pass independent of sums over the batch";
+  let description = [{
+    What: where the loss is divided by a count taken from the data, divides the
+    finished gradients by it instead of every sample's. Does nothing without
+    `dist.micro_batch`.
+
+    Needs: `@step` after the train phase.
+
+    Holds afterwards: all functions can be split into micro-batches.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.micro_batch = array<i64: 2>} {
+      nn.variable @w parameter : tensor<f32> = dense<1.0> : tensor<f32>
+      func.func @step(%x: tensor<4xf32> {nn.batch_dim = 0 : i64}) -> tensor<f32> {
+        %w = nn.read @w : tensor<f32>
+        %count = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4xf32>
+        %loss = nn.div %w, %count : tensor<f32>, tensor<f32>
+        %terms = nn.div %x, %count : tensor<4xf32>, tensor<f32>
+        %g = nn.reduce sum %terms {axes = array<i64: 0>} : tensor<4xf32>
+        nn.sgd @w, %g : tensor<f32>
+        return %loss : tensor<f32>
+      }
+    }
+    ```
+
+    `%terms` is divided by 1 afterwards, and `%g` by `%count`.
+
+    Refuses: samples that depend on each other other than through batch norm, as
+    in a contrastive loss; a batch of more than 2^24 samples.
+  }];
+}
+
+def SplitMicroBatches : Pass<"partita-split-micro-batches",
+                             "::mlir::ModuleOp"> {
+  let summary = "accumulate gradients over micro-batches, then update";
+  let description = [{
+    What: makes `@accumulate`, the forward and backward pass of a micro-batch of
+    `dist.micro_batch` samples per batch shard. `@step` becomes the last
+    micro-step, on the remaining samples, followed by the update. Gradients stay
+    partial until then. Shards have their own trip counts unless they
+    communicate in a micro-step. `@eval` and `@predict` take one micro-batch.
+
+    Needs: a planned module.
+
+    Holds afterwards: `dist.micro_steps` gives sizes and trip counts; it is
+    absent if every shard fits one micro-batch.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 1>, dist.micro_batch = array<i64: 3>} {
+      nn.variable @w parameter : tensor<f32> = dense<1.0> : tensor<f32>
+      func.func @step(%x: tensor<8xf32> {nn.batch_dim = 0 : i64}) {
+        %g = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.125 : f64} : tensor<8xf32>
+        nn.sgd @w, %g : tensor<f32>
+        return
+      }
+    }
+    ```
+
+    becomes, with two trips,
+
+    ```mlir
+    func.func @accumulate(%x: tensor<3xf32>) {
+      %g = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.125} : tensor<3xf32>
+      %total = nn.accumulate 0, %g : tensor<f32>
+      return
+    }
+    func.func @step(%x: tensor<2xf32>) {
+      %g = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.125} : tensor<2xf32>
+      %total = nn.accumulate 0, %g : tensor<f32>
+      nn.sgd @w, %total : tensor<f32>
+      return
+    }
+    ```
+
+    Refuses: a list of sizes that is not one per batch shard; batch norm over a
+    single value.
+  }];
+}
+
 def PartitionProgram : Pass<"partita-partition-program", "::mlir::ModuleOp"> {
   let summary = "make one program per rank class, on local shapes";
   let description = [{

@@ -3,6 +3,7 @@ add_library(PartitaCheck STATIC
   Certificate.cpp
   Check.cpp
   CallValues.cpp
+  CheckAccumulation.cpp
   CheckCalls.cpp
   CheckOrder.cpp
   CheckRanks.cpp
@@ -15,6 +16,8 @@ add_library(PartitaCheck STATIC
   Run.cpp
   UpdateValues.cpp)
 target_include_directories(PartitaCheck PUBLIC "${PROJECT_SOURCE_DIR}")
+target_include_directories(PartitaCheck SYSTEM PRIVATE
+  "${PARTITA_NLOHMANN_JSON_DIR}")
 add_executable(partita-check Main.cpp)
 target_link_libraries(partita-check PRIVATE PartitaCheck)
 set_target_properties(partita-check PROPERTIES

@@ -109,7 +109,15 @@ struct Table {
   std::vector<TableEntry> entries;
 };
 
-enum class Purpose { input, variable, gradient, bucket, result, temporary };
+enum class Purpose {
+  input,
+  variable,
+  gradient,
+  bucket,
+  result,
+  temporary,
+  accumulator
+};
 enum class Reduction { none, sum, max, min, prod };
 const char *nameOf(Reduction reduction);
 
@@ -177,8 +185,14 @@ struct InputShare {
   AxisSet axes = 0;
 };
 
+/// The phase that runs before "step", and the kernel that carries sums over.
+constexpr const char *kAccumulatePhase = "accumulate";
+constexpr const char *kAccumulateKernel = "nn.accumulate";
+
 struct Phase {
   std::string name;
+  /// How often it runs in a step.
+  std::int64_t trips = 1;
   std::vector<InputShare> inputs;
   std::vector<Buffer> buffers;
   std::vector<Action> actions;
@@ -214,7 +228,8 @@ struct RankClass {
 
 struct Certificate {
   std::string program;
-  std::int64_t batch = 0;
+  /// Samples of a step, and of one run of evaluation or prediction.
+  std::int64_t batch = 0, microBatch = 0;
   std::vector<Axis> grid;
   std::int64_t servers = 0;
   std::vector<Parameter> parameters;

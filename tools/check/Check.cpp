@@ -72,7 +72,9 @@ public:
     if (classOf.empty())
       return;
     checkWeights(certificate, classOf, report);
+    checkAccumulation(certificate, report);
     checkCalls(certificate, classOf, report, counts);
+    AccumulatedTerms terms;
     for (const std::string &name : phasesOf(certificate)) {
       std::vector<ClassPhase> classes;
       for (const RankClass &each : certificate.classes)
@@ -83,7 +85,7 @@ public:
       for (auto [in, phase] : classes)
         checkStreams(*in, *phase, report);
       if (report.getFindings().size() == before)
-        checkValues(certificate, classes, report);
+        checkValues(certificate, classes, terms, report);
     }
     // Orders are compared call by call, once it is known which calls meet.
     if (report.isEmpty())

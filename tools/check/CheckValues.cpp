@@ -76,11 +76,12 @@ void ValueCheck::fillByHost(Purpose purpose) {
 }
 
 void checkValues(const Certificate &certificate,
-                 const std::vector<ClassPhase> &classes, Report &report) {
+                 const std::vector<ClassPhase> &classes,
+                 AccumulatedTerms &terms, Report &report) {
   SentValues sent;
   auto visit = [&](Report *to) {
     for (auto [in, phase] : classes)
-      ValueCheck(certificate, *in, *phase, sent, to).run();
+      ValueCheck(certificate, *in, *phase, sent, terms, to).run();
   };
   Report first;
   visit(&first);

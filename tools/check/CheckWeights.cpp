@@ -11,6 +11,7 @@
 
 #include "Checks.h"
 
+#include <algorithm>
 #include <cmath>
 
 namespace partita::check {
@@ -36,6 +37,21 @@ private:
   template <typename Visit> void forRanks(AxisSet axes, Visit visit) {
     for (std::int64_t r = 0; r < certificate.gridRanks(); ++r)
       visit(certificate.leaderOf(r, axes), classOf[r], r);
+  }
+
+  static bool trains(const std::string &name) {
+    return name == "step" || name == kAccumulatePhase;
+  }
+
+  /// Whether the samples of `phase` count to the batch of the phase `name`.
+  static bool belongsTo(const Phase &phase, const std::string &name) {
+    return trains(name) ? trains(phase.name) : phase.name == name;
+  }
+
+  /// `count` in each trip of `phase`; saturates far above any batch.
+  static std::int64_t inAllTrips(const Phase &phase, std::int64_t count) {
+    return static_cast<std::int64_t>(
+        std::min(double(phase.trips) * double(count), 0x1p40));
   }
 
   void checkSamples(const std::string &name) {
@@ -65,16 +81,18 @@ private:
   void addUp(const std::string &name, const std::string &input, AxisSet axes) {
     std::vector<std::int64_t> ofClass(certificate.classes.size(), 0);
     for (std::size_t c = 0; c < certificate.classes.size(); ++c)
-      if (const Phase *phase = certificate.classes[c].findPhase(name))
-        for (const InputShare &share : phase->inputs)
-          if (share.name == input)
-            ofClass[c] = share.samples;
+      for (const Phase &phase : certificate.classes[c].phases)
+        for (const InputShare &share : phase.inputs)
+          if (share.name == input && belongsTo(phase, name))
+            ofClass[c] += inAllTrips(phase, share.samples);
+    std::int64_t batch =
+        trains(name) ? certificate.batch : certificate.microBatch;
     std::map<std::int64_t, std::int64_t> sums;
     forRanks(axes, [&](std::int64_t leader, int rankClass, std::int64_t) {
       sums[leader] += ofClass[rankClass];
     });
     for (auto [leader, sum] : sums) {
-      if (sum == certificate.batch)
+      if (sum == batch)
         continue;
       std::string each;
       for (std::size_t c = 0; c < certificate.classes.size() && c < 6; ++c)
@@ -85,7 +103,7 @@ private:
            "phase " + name + ", input '" + input + "', the group of rank " +
                std::to_string(leader) + " over " + certificate.describe(axes),
            std::to_string(sum) + " samples (per rank of class " + each + ")",
-           std::to_string(certificate.batch),
+           std::to_string(batch),
            "the remainder of the batch belongs to some rank too"});
       return;
     }
@@ -97,6 +115,8 @@ private:
     int action = -1;
     double tolerance = 0;
   };
+  /// By class.
+  using Terms = std::map<int, std::int64_t>;
 
   /// Scales are numbers of the loss's type, products of a few roundings.
   static double toleranceOf(const Phase &phase, const Action &launch) {
@@ -109,22 +129,27 @@ private:
   /// launch of a kernel in one class belongs to the nth one of the others.
   void checkMeans(const std::string &name) {
     std::map<std::pair<std::string, int>, std::map<int, Share>> means;
+    std::map<std::pair<std::string, int>, Terms> terms;
     for (std::size_t c = 0; c < certificate.classes.size(); ++c)
-      if (const Phase *phase = certificate.classes[c].findPhase(name)) {
+      for (const Phase &phase : certificate.classes[c].phases) {
         std::map<std::string, int> seen;
-        for (std::size_t i = 0; i < phase->actions.size(); ++i) {
-          const Action &launch = phase->actions[i];
-          if (launch.terms == 0)
+        for (std::size_t i = 0; i < phase.actions.size(); ++i) {
+          const Action &launch = phase.actions[i];
+          if (launch.terms == 0 || !belongsTo(phase, name))
             continue;
-          means[{launch.name, seen[launch.name]++}][static_cast<int>(c)] = {
-              &launch, static_cast<int>(i), toleranceOf(*phase, launch)};
+          std::pair key(launch.name, seen[launch.name]++);
+          terms[key][static_cast<int>(c)] += inAllTrips(phase, launch.terms);
+          if (phase.name == name)
+            means[key][static_cast<int>(c)] = {&launch, static_cast<int>(i),
+                                               toleranceOf(phase, launch)};
         }
       }
     for (const auto &[key, shares] : means)
-      checkMean(name, shares);
+      checkMean(name, shares, terms[key]);
   }
 
-  void checkMean(const std::string &name, const std::map<int, Share> &shares) {
+  void checkMean(const std::string &name, const std::map<int, Share> &shares,
+                 Terms &ofClass) {
     AxisSet over = shares.begin()->second.launch->over;
     for (const auto &[c, share] : shares)
       if (share.launch->over != over) {
@@ -137,8 +162,7 @@ private:
       }
     std::map<std::int64_t, std::int64_t> terms;
     forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t) {
-      auto share = shares.find(rankClass);
-      terms[leader] += share == shares.end() ? 0 : share->second.launch->terms;
+      terms[leader] += ofClass[rankClass];
     });
     std::set<int> reported;
     forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t rank) {

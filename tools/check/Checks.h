@@ -67,6 +67,11 @@ ClassOfRank checkRanks(const Certificate &certificate, Report &report);
 void checkWeights(const Certificate &certificate, const ClassOfRank &classOf,
                   Report &report);
 
+/// Every micro-step adds to the same accumulators once, nothing else touches
+/// them before the last has, and samples reach gradients and the loss through
+/// them alone. Ranks that communicate in micro-steps make equally many.
+void checkAccumulation(const Certificate &certificate, Report &report);
+
 /// Communicators over the same axes, one per group: the ranks that differ on
 /// `axes` only, and the servers of the group.
 struct Communicator {
@@ -128,12 +133,18 @@ struct ClassPhase {
   const Phase *phase;
 };
 
+/// The axes over which the terms of an accumulator are partial, by class and
+/// offset.
+using AccumulatedTerms =
+    std::map<std::pair<const RankClass *, std::int64_t>, AxisSet>;
+
 /// Follows the values of one phase through the arenas of its classes: what is
 /// partial is combined once over exactly its axes before it is used; parameters
 /// are updated once per step from their own gradient and are whole where they
 /// are read; buffers still hold what is read from them.
 void checkValues(const Certificate &certificate,
-                 const std::vector<ClassPhase> &classes, Report &report);
+                 const std::vector<ClassPhase> &classes,
+                 AccumulatedTerms &terms, Report &report);
 
 } // namespace partita::check
 

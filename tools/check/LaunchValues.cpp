@@ -27,8 +27,9 @@ bool isMover(const Action &launch) {
 
 /// Kernels whose result for a sum is the sum of their results.
 bool isLinear(const Action &launch) {
-  return isMover(launch) || launch.name == "nn.add" ||
-         launch.name == "nn.sub" || launch.name == "nn.neg" ||
+  return isMover(launch) || launch.name == kAccumulateKernel ||
+         launch.name == "nn.add" || launch.name == "nn.sub" ||
+         launch.name == "nn.neg" ||
          (launch.isLinear &&
           (launch.name == "nn.fused" || launch.name == "nn.reduce" ||
            launch.name == "nn.pad"));
@@ -136,6 +137,8 @@ void ValueCheck::visitLaunch(const Action &launch) {
   for (std::size_t w = 0; w < launch.writes.size() && isGood; ++w) {
     Value written = result;
     addPartial(launch, w, written);
+    if (launch.name == kAccumulateKernel)
+      checkTerm(phase.buffers[launch.writes[w]], written);
     if (isGood)
       write(launch, launch.writes[w], written, isUpdate);
   }
@@ -180,6 +183,27 @@ void ValueCheck::combineOperand(const Action &launch, int index,
   result.partial = value.partial;
   result.by = value.by;
   isFirst = allNeutral = false;
+}
+
+void ValueCheck::checkTerm(const Buffer &accumulator, Value &term) {
+  std::pair key(&in, accumulator.bytes.begin);
+  auto earlier = terms.find(key);
+  if (earlier == terms.end()) {
+    if (!term.isSilent())
+      terms[key] = term.partial;
+  } else if (term.isSilent()) {
+    // The last micro-batch is empty here, the others were not.
+    term.isUnknown = false;
+    term.neutral = Reduction::none;
+    term.partial = earlier->second;
+    term.by = term.partial ? Reduction::sum : Reduction::none;
+  } else if (term.partial != earlier->second) {
+    refuse("micro-steps add different kinds of terms to '" + accumulator.name +
+               "'",
+           "partial over " + axesText(term.partial),
+           "partial over " + axesText(earlier->second),
+           "reduce a gradient once, after the last micro-step");
+  }
 }
 
 void ValueCheck::finishResult(const Action &launch, Value &result,

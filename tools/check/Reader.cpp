@@ -150,6 +150,7 @@ public:
     for (const char *name : {"model", "loss", "optimizer", "semantics"})
       members.stringOr(name, "");
     certificate.batch = members.number("batch");
+    certificate.microBatch = members.numberOr("micro_batch", certificate.batch);
     readGrid(members);
     for (const Json &entry : members.list("parameters"))
       readParameter(entry);
@@ -438,6 +439,8 @@ private:
     Members members(value, "a phase");
     Phase phase;
     phase.name = members.string("phase");
+    if (phase.name == kAccumulatePhase)
+      phase.trips = members.number("trips");
     if (to.findPhase(phase.name))
       refuse(value, "phase \"" + phase.name + "\" is given twice");
     for (const Json &entry : members.list("inputs")) {
@@ -467,8 +470,8 @@ private:
     Buffer buffer;
     buffer.name = members.string("name");
     std::string purpose = members.string("purpose");
-    const char *const names[] = {"input",  "variable", "gradient",
-                                 "bucket", "result",   "temporary"};
+    const char *const names[] = {"input",  "variable",  "gradient",   "bucket",
+                                 "result", "temporary", "accumulator"};
     auto found = std::find(std::begin(names), std::end(names), purpose);
     if (found == std::end(names))
       refuse(members.take("purpose"), "unknown purpose \"" + purpose + "\"");

@@ -28,7 +28,7 @@ void printHelp(const std::string &program) {
       "\n"
       "Proves from certificates of compiled programs that their communication\n"
       "cannot hang or mix up data: ranks of a communicator issue the same\n"
-      "calls with matching counts, no ranks wait for each other in a circle,\n"
+      "collectives with matching counts, no ranks wait in a circle,\n"
       "streams do not race, every gradient is reduced once and every "
       "parameter\n"
       "updated once, and sample weights add up to the global batch.\n"

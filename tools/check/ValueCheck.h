@@ -43,9 +43,10 @@ public:
   /// Without a report it only tells `sent` what it sends, and goes on after a
   /// contradiction.
   ValueCheck(const Certificate &certificate, const RankClass &in,
-             const Phase &phase, SentValues &sent, Report *report)
+             const Phase &phase, SentValues &sent, AccumulatedTerms &terms,
+             Report *report)
       : certificate(certificate), in(in), phase(phase), sent(sent),
-        report(report), isStep(phase.name == "step") {}
+        terms(terms), report(report), isStep(phase.name == "step") {}
 
   void run();
 
@@ -77,6 +78,10 @@ private:
   /// Adds what an operand says of the result.
   void combineOperand(const Action &launch, int index, const Value &value,
                       Value &result, bool &isFirst, bool &allNeutral);
+  /// All micro-steps add terms of one kind to an accumulator, so that the sum
+  /// is what each of them is.
+  void checkTerm(const Buffer &accumulator, Value &term);
+
   void finishResult(const Action &launch, Value &result, bool isNeutral);
   /// A split reduction makes its result partial, beside what it was before.
   void addPartial(const Action &launch, std::size_t output, Value &result);
@@ -120,6 +125,7 @@ private:
   const RankClass &in;
   const Phase &phase;
   SentValues &sent;
+  AccumulatedTerms &terms;
   Report *report;
   bool isStep;
   bool isGood = true;

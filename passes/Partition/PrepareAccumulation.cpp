@@ -1,0 +1,118 @@
+//===- PrepareAccumulation.cpp - Free the samples from sums over the batch ===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Runs before planning, so that the plan sees the gradients that will be
+// communicated, and a model that cannot accumulate is refused before a search.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/NNOps.h"
+#include "passes/Partition/MicroStep.h"
+#include "passes/Partition/Passes.h"
+
+using namespace mlir;
+using namespace partita;
+
+namespace partita {
+#define GEN_PASS_DEF_PREPAREACCUMULATION
+#include "passes/Partition/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// Whether `value` depends on the inputs and on no parameter.
+bool isOfDataAlone(Value value) {
+  SymbolTableCollection symbols;
+  llvm::SetVector<Value> sources;
+  sources.insert(value);
+  for (size_t i = 0; i < sources.size(); ++i) {
+    Operation *op = sources[i].getDefiningOp();
+    if (auto read = dyn_cast_or_null<nn::ReadOp>(op))
+      if (symbols
+              .lookupNearestSymbolFrom<nn::VariableOp>(op,
+                                                       read.getVariableAttr())
+              .getRole() == nn::Role::parameter)
+        return false;
+    if (op)
+      sources.insert(op->operand_begin(), op->operand_end());
+  }
+  return llvm::any_of(sources, llvm::IsaPred<BlockArgument>);
+}
+
+/// A model's own loss may divide by a count of labels, which is known after the
+/// last micro-step only. Gradients are linear in that factor: divide them then.
+void deferDivisor(func::FuncOp step) {
+  Operation *exit = step.front().getTerminator();
+  Operation *op =
+      exit->getNumOperands() ? exit->getOperand(0).getDefiningOp() : nullptr;
+  while (isa_and_nonnull<nn::ReshapeOp, nn::ReduceOp>(op))
+    op = op->getOperand(0).getDefiningOp();
+  auto mean = dyn_cast_or_null<nn::DivOp>(op);
+  if (!mean || nn::tensorType(mean).getNumElements() != 1 ||
+      !isOfDataAlone(mean.getB()))
+    return;
+  Value count = mean.getB();
+  auto isBackward = [&](OpOperand &use) { return use.getOwner() != op; };
+  // Neither a count with other uses, nor one that has been deferred.
+  if (llvm::any_of(count.getUsers(), [&](Operation *user) {
+        return user->isBeforeInBlock(op) || isa<nn::ReshapeOp>(user);
+      }))
+    return;
+  OpBuilder builder(op);
+  RankedTensorType type = nn::tensorType(count);
+  count.replaceUsesWithIf(
+      builder.create<nn::ConstantOp>(
+          op->getLoc(), cast<ElementsAttr>(builder.getOneAttr(type))),
+      isBackward);
+  count = builder.create<nn::ReshapeOp>(op->getLoc(),
+                                        type.clone(ArrayRef<int64_t>()), count);
+  auto updates = llvm::make_filter_range(
+      step.front(), [](Operation &each) { return nn::isUpdate(&each); });
+  for (Operation &update : updates) {
+    builder.setInsertionPoint(&*updates.begin());
+    Value gradient = update.getOperand(0);
+    update.setOperand(
+        0, builder.create<nn::DivOp>(gradient.getLoc(), gradient, count));
+  }
+}
+
+struct PrepareAccumulationPass
+    : partita::impl::PrepareAccumulationBase<PrepareAccumulationPass> {
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    auto sizes =
+        module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr);
+    auto step = module.lookupSymbol<func::FuncOp>("step");
+    if (!sizes || !step)
+      return markAllAnalysesPreserved();
+    if (failed(nn::verifyFunctions(module)))
+      return signalPassFailure();
+    int64_t batch = batchOf(step);
+    if (batch < 1 || batch > dist::MicroStepsAttr::kMostSamples) {
+      emitError(module.getLoc())
+          << "--micro-batch needs inputs with a batch dimension of at most "
+          << dist::MicroStepsAttr::kMostSamples
+          << " samples; choose it by --batch";
+      return signalPassFailure();
+    }
+    if (*llvm::min_element(sizes.asArrayRef()) >= batch)
+      return;
+    deferDivisor(step);
+    // Frozen batch norm ignores its two sums; any vector can stand in for them.
+    for (auto grad : step.getOps<nn::NormalizeGradOp>())
+      if (grad.getScale().isZero())
+        for (OpOperand &sum : grad->getOpOperands().take_back(2))
+          sum.set(grad.getGamma());
+    for (auto function : module.getOps<func::FuncOp>()) {
+      eraseDeadOperations(function);
+      if (failed(SampleFlow::compute(function, batch, /*layouts=*/nullptr)))
+        return signalPassFailure();
+    }
+  }
+};
+
+} // namespace

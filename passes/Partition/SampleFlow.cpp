@@ -1,0 +1,192 @@
+//===- SampleFlow.cpp - How values depend on the samples ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Partition/SampleFlow.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
+#include "dialects/NN/IR/NNOps.h"
+
+using namespace mlir;
+using namespace partita;
+
+static SampleAxis axisOfArgument(func::FuncOp function,
+                                 BlockArgument argument) {
+  auto dim = function.getArgAttrOfType<IntegerAttr>(argument.getArgNumber(),
+                                                    "nn.batch_dim");
+  if (!dim || dim.getInt() >= nn::tensorType(argument).getRank())
+    return {};
+  return {static_cast<int>(dim.getInt()), 1};
+}
+
+int64_t partita::batchOf(func::FuncOp function) {
+  for (BlockArgument argument : function.getArguments())
+    if (SampleAxis axis = axisOfArgument(function, argument))
+      return nn::shapeOf(argument)[axis.dim];
+  return 0;
+}
+
+/// A reshape keeps the distance between samples. Unlike a shard, a micro-batch
+/// need not be contiguous, so [sequence * batch] is fine.
+static SampleAxis reshapeAxis(ArrayRef<int64_t> from, SampleAxis axis,
+                              ArrayRef<int64_t> to, int64_t batch) {
+  int64_t distance =
+      axis.inner * ShapedType::getNumElements(from.drop_front(axis.dim + 1));
+  int64_t stride = 1;
+  for (int d = static_cast<int>(to.size()) - 1; d >= 0 && distance && stride;
+       stride *= to[d--])
+    if (distance % stride == 0 && stride * to[d] % (distance * batch) == 0)
+      return {d, distance / stride};
+  return {};
+}
+
+std::optional<SampleAxes> partita::inferSampleAxes(Operation *op, bool isResult,
+                                                   unsigned index,
+                                                   SampleAxis axis,
+                                                   int64_t batch) {
+  if (auto reshape = dyn_cast<nn::ReshapeOp>(op)) {
+    ArrayRef<int64_t> x = nn::shapeOf(reshape.getX()),
+                      y = nn::shapeOf(reshape.getY());
+    SampleAxis other = isResult ? reshapeAxis(y, axis, x, batch)
+                                : reshapeAxis(x, axis, y, batch);
+    if (!other)
+      return std::nullopt;
+    return SampleAxes{{isResult ? other : axis}, {isResult ? axis : other}};
+  }
+  auto partitionable = dyn_cast<nn::PartitionableOp>(op);
+  if (!partitionable || isa<nn::IotaOp>(op))
+    return std::nullopt;
+  nn::IterationSpace space = partitionable.getIterationSpace();
+  int loop =
+      (isResult ? space.results[index] : space.operands[index])[axis.dim].dim;
+  if (loop < 0)
+    return std::nullopt;
+  const nn::IterationDim &dim = space.dims[loop];
+  SampleAxes axes;
+  axes.sums =
+      dim.kind == nn::DimKind::reduction && dim.combiner == nn::Combiner::sum;
+  // Indices may name any row of a table, and groups are an attribute.
+  bool canSplit = (axes.sums || dim.kind == nn::DimKind::parallel) &&
+                  dim.name != "v" && dim.name != "g";
+  auto axisIn = [&](const nn::TensorMap &map) {
+    SampleAxis found;
+    for (auto [d, entry] : llvm::enumerate(map))
+      if (entry.dim == loop) {
+        canSplit &= entry.kind == nn::DimMap::direct && entry.block == 1;
+        found = {static_cast<int>(d), axis.inner};
+      }
+    return found;
+  };
+  llvm::transform(space.operands, std::back_inserter(axes.operands), axisIn);
+  llvm::transform(space.results, std::back_inserter(axes.results), axisIn);
+  return canSplit ? std::optional(axes) : std::nullopt;
+}
+
+static LogicalResult refuseMixing(Operation *op, StringRef how) {
+  InFlightDiagnostic error = emitError(op->getLoc())
+                             << "cannot accumulate gradients: " << op->getName()
+                             << ' ' << how;
+  error.attachNote()
+      << "micro-batches would train something else; leave out --micro-batch, "
+         "and use a smaller --batch or more ranks";
+  return error;
+}
+
+static bool isBatchNormStatistic(Operation *op) {
+  return isa<nn::VarianceOp>(op) || op->hasAttr("local") ||
+         llvm::any_of(op->getUsers(), llvm::IsaPred<nn::VarianceOp>);
+}
+
+FailureOr<SampleFlow> SampleFlow::compute(func::FuncOp function, int64_t batch,
+                                          const dist::ValueLayouts *layouts) {
+  SampleFlow flow;
+  for (BlockArgument argument : function.getArguments())
+    if (SampleAxis axis = axisOfArgument(function, argument))
+      flow.values[argument] = axis;
+  for (Operation &op : function.front().without_terminator())
+    if (failed(flow.visit(&op, batch, layouts)))
+      return failure();
+  if (function.getName() == "step")
+    return flow;
+  for (Value result : function.front().getTerminator()->getOperands()) {
+    Dependence dependence = flow.of(result);
+    // Evaluation averages a loss that is known per batch only.
+    bool isAveraged =
+        function.getName() == "eval" && dependence == Dependence::total;
+    if (dependence != Dependence::none && !isAveraged &&
+        !(flow.axisOf(result) == SampleAxis{0, 1}) && result.getDefiningOp())
+      return refuseMixing(result.getDefiningOp(),
+                          "gives an output whose rows are not the samples");
+  }
+  return flow;
+}
+
+LogicalResult SampleFlow::visit(Operation *op, int64_t batch,
+                                const dist::ValueLayouts *layouts) {
+  Dependence most = Dependence::none;
+  for (OpOperand &operand : op->getOpOperands()) {
+    if (axisOf(operand.get()))
+      return visitSamples(operand, batch);
+    most = std::max(most, of(operand.get()));
+  }
+  if (nn::isUpdate(op) ||
+      (most == Dependence::partial && !staysPartial(op, layouts)))
+    most = Dependence::total;
+  operations[op] = most;
+  return success();
+}
+
+LogicalResult SampleFlow::visitSamples(OpOperand &sampled, int64_t batch) {
+  Operation *op = sampled.getOwner();
+  if (op->getNumResults() == 0)
+    return refuseMixing(
+        op, "writes a variable that has a row for each sample of the batch");
+  std::optional<SampleAxes> found =
+      inferSampleAxes(op, /*isResult=*/false, sampled.getOperandNumber(),
+                      axisOf(sampled.get()), batch);
+  if (!found)
+    return refuseMixing(op, "works across the samples of the batch");
+  for (auto [operand, axis] : llvm::zip(op->getOperands(), found->operands)) {
+    if (axisOf(operand) && !(axisOf(operand) == axis))
+      return refuseMixing(op, "combines each sample with the others");
+    // The gradient of batch norm takes the sums of its own micro-batch.
+    if (of(operand) >= Dependence::partial && !isa<nn::NormalizeGradOp>(op))
+      return refuseMixing(op,
+                          "needs a sum over the whole batch for each sample");
+  }
+  for (auto [result, axis] : llvm::zip(op->getResults(), found->results))
+    if (axis)
+      values[result] = axis;
+  operations[op] = found->results.front()     ? Dependence::sample
+                   : isBatchNormStatistic(op) ? Dependence::statistic
+                                              : Dependence::partial;
+  axes[op] = std::move(*found);
+  return success();
+}
+
+/// The later a sum is accumulated, the likelier the accumulator is a gradient,
+/// which needs no memory of its own.
+bool SampleFlow::staysPartial(Operation *op,
+                              const dist::ValueLayouts *layouts) const {
+  auto count = [&](Dependence wanted) -> unsigned {
+    return llvm::count_if(op->getOperands(),
+                          [&](Value operand) { return of(operand) == wanted; });
+  };
+  bool isLinear = isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp,
+                      nn::TransposeOp, nn::SliceOp, nn::ConcatOp>(op) ||
+                  dist::canWorkOnPartials(op);
+  if (isa<nn::MulOp>(op)
+          ? count(Dependence::none) != 1
+          : !isLinear || count(Dependence::partial) != op->getNumOperands())
+    return false;
+  if (!layouts)
+    return true;
+  for (auto [operand, want] :
+       llvm::zip(op->getOperands(), layouts->of(op).operands))
+    if (!dist::sameLayout(dist::gridOf(op), layouts->of(operand), want,
+                          nn::tensorType(operand)))
+      return false;
+  return true;
+}
