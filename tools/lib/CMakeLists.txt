@@ -1,3 +1,5 @@
+add_subdirectory(Frontend)
 add_subdirectory(Report)
+add_subdirectory(Sweep)
 add_subdirectory(Compare)
 add_subdirectory(Published)

@@ -62,6 +62,8 @@ static cl::opt<codegen::Target>
            cl::values(clEnumValN(codegen::Target::cpu, "cpu", "CPUs"),
                       clEnumValN(codegen::Target::cuda, "cuda", "NVIDIA GPUs")),
            cl::init(codegen::Target::cpu), cl::cat(category));
+static cl::opt<std::string> cpuArch("cpu-arch", cl::desc("As in -march"),
+                                    cl::init("native"), cl::cat(category));
 static cl::opt<std::string> name("name", cl::desc("Name of the program"),
                                  cl::cat(category));
 
@@ -84,6 +86,7 @@ static LogicalResult translate(std::unique_ptr<llvm::MemoryBuffer> buffer,
   codegen::EmitOptions options;
   options.target = target;
   options.name = name;
+  options.cpuArch = cpuArch;
   OwningOpRef<ModuleOp> module = parseSourceFile<ModuleOp>(sources, &context);
   LogicalResult result = failure();
   if (module)
@@ -116,6 +119,7 @@ int main(int argc, char **argv) {
   codegen::BuildOptions build;
   build.target = target;
   build.verbose = verbose;
+  build.cpuArch = cpuArch;
   if (llvm::Error error = codegen::buildProgram(folder, executable, build)) {
     llvm::errs() << "error: " << llvm::toString(std::move(error)) << '\n';
     return 1;

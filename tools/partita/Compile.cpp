@@ -1,391 +1,335 @@
-//===- Compile.cpp - partita compile --------------------------------------===//
+//===- Compile.cpp - partita compile and lint -----------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// Runs the phases from where the input stands to where the user wants to
-// stop, and writes and builds the program.
+// Runs the phases from where the input stands to where the user wants to stop.
+// lint is a compilation that writes nothing.
 //
 //===----------------------------------------------------------------------===//
 
-#include "Diagnostics.h"
-#include "Frontend.h"
-#include "PlanFile.h"
-#include "PlanSearch.h"
-#include "Subcommands.h"
+#include "ModelCommand.h"
 #include "codegen/Certificate/Certificate.h"
-#include "codegen/Program/BuildProgram.h"
 #include "codegen/Program/EmitProgram.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "mlir/IR/AsmState.h"
+#include "passes/Partition/MicroBatches.h"
+#include "passes/Plan/PlanWriter.h"
 #include "tools/check/Check.h"
-#include "llvm/Support/FileSystem.h"
-#include "llvm/Support/Format.h"
-#include "llvm/Support/Path.h"
+#include "tools/lib/Sweep/PlanReport.h"
+#include "llvm/Support/FormatVariadic.h"
 
 using namespace mlir;
-using namespace partita;
-using namespace partita::driver;
+using llvm::formatv;
+
+namespace partita::driver {
 
 namespace {
 
-struct CompileOptions {
-  ModelOptions model;
-  std::string target = "cpu";
-  std::string archs;
-  std::string emit;
-  std::string saveTemps;
-  std::string output;
-  std::string unproven = "refuse";
-  bool quiet = false;
-  bool verbose = false;
-  /// Generate the source and throw it away.
-  bool isRehearsal = false;
-};
-
-constexpr StringLiteral kSplitHelp =
-    "\nsplits (--split PATTERN=SPLIT, plan files):\n"
-    "  SPLIT       WHAT:AXES, several joined by ','; or whole\n"
-    "  WHAT        batch         samples\n"
-    "              model         output channels, features, heads, vocabulary\n"
-    "              model.in      input channels and features (partial sums)\n"
-    "              domain        the first dimension of space or sequence\n"
-    "              domain.h      the dimension h of space\n"
-    "              n, co, d0 ... a dimension of the operation by name; a "
-    "wrong\n"
-    "                            one makes the compiler list those there are\n"
-    "  AXES        axes of the grid joined by '+', the coarsest first\n"
-    "  AXES@16     parts of whole blocks of 16 elements\n"
-    "  AXES=3/3/2  parts of these sizes\n";
-
-Arguments makeArguments(CompileOptions &options) {
-  Arguments arguments(
-      "compile MODEL.onnx [options] -o PROGRAM",
-      "Compiles an ONNX model into a program that trains it on several ranks. "
-      "Writes the program's source to PROGRAM.src and builds PROGRAM. MODEL "
-      "may also be textual IR of any phase (a name that ends in .mlir).");
-  addModelOptions(arguments, options.model);
-  arguments.heading("Output");
-  arguments.choice("--target", {"cpu", "cuda"},
-                   "C++ with oneDNN and MPI, which runs anywhere (default), or "
-                   "CUDA with cuDNN and NCCL",
-                   options.target);
-  arguments.text("--arch", "LIST",
-                 "GPU architectures, for example sm_80,sm_90 (default both)",
-                 options.archs);
-  arguments.text("-o", "PROGRAM",
-                 "the program; with --emit=source the folder of its source, "
-                 "with another --emit the file of the IR",
-                 options.output);
-  arguments.choice("--emit",
-                   {"import", "train", "plan", "plan-file", "spmd", "schedule",
-                    "certificate", "source"},
-                   "stop after this phase and write what it gives (to the "
-                   "terminal without -o); plan-file is the plan as JSON for "
-                   "--plan, certificate what partita check proves",
-                   options.emit);
-  arguments.choice("--unproven", {"refuse", "warn"},
-                   "what to do when the checker cannot prove a program's "
-                   "communication (default refuse)",
-                   options.unproven);
-  arguments.text("--save-temps", "DIR",
-                 "also write the IR after every phase into DIR",
-                 options.saveTemps);
-  arguments.toggle("--quiet", "print errors only", options.quiet);
-  arguments.toggle("--verbose",
-                   "print what a grid shorthand leaves whole, and the commands "
-                   "that build the program",
-                   options.verbose);
-  std::string phases = "phases (--emit):\n";
-  for (Phase phase : {Phase::import, Phase::train, Phase::plan, Phase::spmd,
-                      Phase::schedule, Phase::source})
-    phases += "  " + phaseName(phase).str() +
-              std::string(10 - phaseName(phase).size(), ' ') +
-              phaseDescription(phase).str() + "\n";
-  arguments.epilogue(phases + kSplitHelp.str());
-  return arguments;
-}
-
-OpPrintingFlags printingFlags() {
-  OpPrintingFlags flags;
-  // Locations are the trail back to the ONNX file.
-  flags.enableDebugInfo(/*enable=*/true, /*prettyForm=*/false);
-  return flags;
-}
+constexpr char kSplitHelp[] = R"(
+splits (--split PATTERN=SPLIT, plan files):
+  SPLIT       WHAT:AXES, several joined by ','; or 'whole' to replicate
+  WHAT        batch         samples
+              model         output channels, features, heads, vocabulary
+              model.in      input channels and features (partial sums)
+              domain        the first spatial or sequence dimension
+              domain.h      the spatial dimension h
+              n, co, d0 ... a dimension of the operation by name; the error
+                            for a wrong name lists them
+  AXES        axes of the grid joined by '+', the outermost first
+  AXES@16     shard sizes are multiples of 16
+  AXES=3/3/2  shards of these sizes
+)";
 
 std::string textOf(ModuleOp module) {
   std::string text;
   llvm::raw_string_ostream os(text);
-  module.print(os, printingFlags());
+  // Locations are the trail back to the ONNX file.
+  module.print(os, OpPrintingFlags().enableDebugInfo());
   return text + "\n";
 }
 
-bool writeIr(ModuleOp module, const std::string &path) {
-  return writeFile(path, [&](llvm::raw_ostream &os) {
-    module.print(os, printingFlags());
-    os << '\n';
-  });
-}
-
-/// Runs the phases of one compilation.
-class Compilation {
+class Compilation : public ModelCommand {
 public:
-  explicit Compilation(CompileOptions options) : options(std::move(options)) {}
+  using ModelCommand::ModelCommand;
 
-  int run(StringRef input) {
-    std::unique_ptr<MLIRContext> context = makeContext();
-    DiagnosticPrinter diagnostics(context.get(), options.verbose);
-    Model model = readModel(*context, input, options.model);
-    return model.module ? run(model, input) : kFailure;
-  }
+  /// Without `output`, the program's source is generated and discarded.
+  int run(const frontend::Model &model);
 
-  int run(const Model &model, StringRef input) {
-    module = *model.module;
-    bool isText = input.ends_with(".mlir");
-    if (!isText)
-      finishImport(input, model.report);
-    bool isPlanFile = options.emit == "plan-file";
-    bool isCertificate = options.emit == "certificate";
-    std::optional<Phase> last = options.emit.empty() ? Phase::source
-                                : isPlanFile         ? Phase::plan
-                                : isCertificate      ? Phase::schedule
-                                                     : parsePhase(options.emit);
-    if (last < model.phase) {
-      llvm::errs() << "partita: error: " << input << " has been through phase "
-                   << phaseName(model.phase) << "; --emit=" << options.emit
-                   << " is behind it\n";
-      return kFailure;
-    }
-    if (!isText && failed(runPhase(Phase::import)))
-      return kFailure;
-    if (!isText && last >= Phase::train && failed(requireParameters(input)))
-      return kFailure;
-    for (Phase phase :
-         {Phase::train, Phase::plan, Phase::spmd, Phase::schedule})
-      if (phase > model.phase && phase <= *last && failed(runPhase(phase)))
-        return kFailure;
-    if (*last == Phase::source)
-      return writeProgram();
-    if (isPlanFile)
-      return writeText(planAsJson(module));
-    if (isCertificate) {
-      FailureOr<std::string> certificate = proveProgram();
-      return failed(certificate) ? kFailure : writeText(*certificate);
-    }
-    if (options.output.empty()) {
-      module.print(llvm::outs(), printingFlags());
-      llvm::outs() << '\n';
-      return kSuccess;
-    }
-    return writeIr(module, options.output) ? kSuccess : kFailure;
-  }
+  std::string emit, output, saveTemps, unproven = "refuse";
+  bool quiet = false;
 
 private:
-  llvm::raw_ostream &say() {
-    return options.quiet ? llvm::nulls() : llvm::errs();
-  }
+  llvm::raw_ostream &say() { return quiet ? llvm::nulls() : llvm::errs(); }
+  bool advance(Phase phase);
+  void describeProgram();
+  FailureOr<std::string> prove();
+  int writeProgram();
 
-  void finishImport(StringRef input, const nn::ImportReport &report) {
-    for (const std::string &finding : report.findings)
+  ModuleOp module;
+  std::string planJson;
+};
+
+int Compilation::run(const frontend::Model &model) {
+  module = *model.module;
+  const std::string &input = operands.front();
+  Phase done = phaseOf(module);
+  Phase last = emit == "plan-file" ? Phase::plan
+               : emit == "certificate"
+                   ? Phase::schedule
+                   : parsePhase(emit).value_or(Phase::source);
+  if (last < done)
+    return fail(input + " has been through phase " + phaseName(done) +
+                "; --emit=" + emit + " is behind it");
+  if (!frontend::isIrFile(input)) {
+    for (const std::string &finding : model.report.findings)
       say() << "partita: note: " << finding << '\n';
-    auto [elements, count] = countParameters(module);
-    say() << "imported  " << input << ": " << report.nodes << " nodes ("
-          << report.represented << " kept, " << report.folded << " folded), "
-          << count << " parameters with " << elements << " elements\n";
-    noteBatch(module);
+    auto [elements, count] = frontend::countParameters(module);
+    say() << formatv("imported  {0}: {1} nodes ({2} kept, {3} folded), {4} "
+                     "parameters with {5} elements\n",
+                     input, model.report.nodes, model.report.represented,
+                     model.report.folded, count, elements);
+    if (!advance(Phase::import))
+      return kFailure;
+    if (last >= Phase::train && frontend::countParameters(module).second == 0)
+      return fail(
+          input +
+          " has nothing to train: no floating-point weight reaches an output; "
+          "if its weights are Constant or ConstantOfShape nodes, pass "
+          "--train-constants (and --init RULE to draw initial values)");
   }
+  options.pipeline.onPlanFound = [this](const planner::FoundPlan &found) {
+    say() << "planned   " << sweep::describePlan(found) << '\n';
+    if (std::string idle = sweep::describeIdleRanks(found); !idle.empty())
+      say() << "partita: note: " << idle << '\n';
+  };
+  for (Phase phase : {Phase::train, Phase::plan, Phase::spmd, Phase::schedule})
+    if (phase > done && phase <= last && !advance(phase))
+      return kFailure;
+  for (const std::string &line : describeAccumulation(module))
+    say() << "batch     " << line << '\n';
+  if (last == Phase::source)
+    return writeProgram();
+  FailureOr<std::string> text = emit == "certificate" ? prove()
+                                : emit == "plan-file" ? plan::planAsJson(module)
+                                                      : textOf(module);
+  return exitCode(succeeded(text) && writeFile(output.empty() ? "-" : output,
+                                               [&](auto &os) { os << *text; }));
+}
 
-  LogicalResult requireParameters(StringRef input) {
-    if (countParameters(module).second > 0)
-      return success();
-    llvm::errs() << "partita: error: " << input
-                 << " has nothing to train: no floating-point weight reaches "
-                    "an output; if its weights are Constant or "
-                    "ConstantOfShape nodes, pass --train-constants (and "
-                    "--init RULE to draw initial values)\n";
+bool Compilation::advance(Phase phase) {
+  if (failed(runPhase(module, phase, options.pipeline))) {
+    llvm::errs() << "partita: phase " << phaseName(phase)
+                 << " failed; nothing was written\n";
+    return false;
+  }
+  if (phase == Phase::plan)
+    planJson = plan::planAsJson(module);
+  return saveTemps.empty() ||
+         (makeDirectory(saveTemps) &&
+          writeFile(formatv("{0}/{1}-{2}.mlir", saveTemps, int(phase) + 1,
+                            phaseName(phase)),
+                    [&](auto &os) { os << textOf(module); }));
+}
+
+void Compilation::describeProgram() {
+  for (auto classOp : module.getOps<spmd::ClassOp>()) {
+    ArrayRef<int64_t> ranks = classOp.getRanks();
+    bool isRange = ranks.size() == size_t(ranks.back() - ranks.front() + 1);
+    say() << "class " << classOp.getSymName() << "  ranks " << ranks.front();
+    if (ranks.size() > 1)
+      say() << (isRange ? "-" : ", ..., ") << ranks.back();
+    say() << formatv(
+        "{0}: arena {1} (peak, all buffers), of it {2} for parameters, "
+        "gradients, optimizer state, inputs\n",
+        classOp.getServers() ? ", servers" : "",
+        cost::formatBytes(classOp.getArenaBytes().value_or(0)),
+        cost::formatBytes(classOp.getPersistentBytes().value_or(0)));
+  }
+  int64_t collectives = 0, bytes = 0;
+  for (auto function : module.getOps<func::FuncOp>()) {
+    auto trips = function->getAttrOfType<IntegerAttr>(spmd::kTripsAttr);
+    int64_t times =
+        trips ? trips.getInt() : spmd::phaseOf(function) == spmd::Phase::step;
+    if (function.getName().ends_with("_c0"))
+      for (auto op : function.getOps<spmd::CommunicateOp>()) {
+        collectives += times;
+        bytes += times * spmd::bufferBytes(op.getBuffer());
+      }
+  }
+  if (collectives)
+    say() << formatv("per step  {0} collectives on {1}\n", collectives,
+                     cost::formatBytes(bytes));
+}
+
+/// The certificate, after the checker has proven it from its text alone.
+FailureOr<std::string> Compilation::prove() {
+  FailureOr<std::string> certificate = makeCertificate(module);
+  if (failed(certificate))
     return failure();
-  }
-
-  LogicalResult runPhase(Phase phase) {
-    if (phase == Phase::plan && wantsSearch(options.model)) {
-      std::optional<FoundPlan> found = searchPlan(options.model, module);
-      if (!found)
-        return failure();
-      say() << "planned   " << describePlan(*found) << '\n';
-      std::string idle = describeIdleRanks(*found);
-      if (!idle.empty())
-        say() << "partita: note: " << idle << '\n';
-      usePlan(found->result.chosen.planText(), options.model.pipeline);
-    }
-    if (failed(driver::runPhase(options.model, module, phase)))
-      return failure();
-    if (phase == Phase::plan)
-      plan = planAsJson(module);
-    if (options.saveTemps.empty())
-      return success();
-    if (std::error_code error =
-            llvm::sys::fs::create_directories(options.saveTemps)) {
-      llvm::errs() << "partita: error: cannot make folder " << options.saveTemps
-                   << ": " << error.message() << '\n';
-      return failure();
-    }
-    SmallString<128> path(options.saveTemps);
-    llvm::sys::path::append(path, std::to_string(static_cast<int>(phase) + 1) +
-                                      "-" + phaseName(phase).str() + ".mlir");
-    return success(writeIr(module, path.str().str()));
-  }
-
-  /// One line per rank class: ranks, their part of the batch, arena.
-  void describeClasses() {
-    for (auto classOp : module.getOps<spmd::ClassOp>()) {
-      ArrayRef<int64_t> ranks = classOp.getRanks();
-      say() << "class " << classOp.getSymName() << "  ranks " << ranks.front();
-      if (ranks.size() > 1)
-        say() << (ranks.size() == size_t(ranks.back() - ranks.front() + 1)
-                      ? "-"
-                      : ", ..., ")
-              << ranks.back();
-      say() << (classOp->hasAttr(spmd::kServersAttr) ? ", servers" : "")
-            << ": arena " << formatBytes(classOp.getArenaBytes().value_or(0))
-            << " (peak, all buffers), of it "
-            << formatBytes(classOp.getPersistentBytes().value_or(0))
-            << " for parameters, gradients, optimizer state, inputs\n";
-    }
-    int64_t buckets = 0, bytes = 0;
-    for (auto function : module.getOps<func::FuncOp>())
-      if (function.getName() == "step_c0")
-        function.walk([&](spmd::CommunicateOp op) {
-          auto type = cast<MemRefType>(op.getBuffer().getType());
-          bytes += type.getNumElements() * type.getElementTypeBitWidth() / 8;
-          ++buckets;
-        });
-    if (buckets)
-      say() << "per step  " << buckets << " collectives, " << formatBytes(bytes)
-            << " combined over ranks\n";
-  }
-
-  int writeText(const std::string &text) {
-    if (options.output.empty()) {
-      llvm::outs() << text;
-      return kSuccess;
-    }
-    return writeFile(options.output, [&](llvm::raw_ostream &os) { os << text; })
-               ? kSuccess
-               : kFailure;
-  }
-
-  /// The certificate of the scheduled program, after the checker has proven
-  /// it from its text alone.
-  FailureOr<std::string> proveProgram() {
-    FailureOr<std::string> certificate = makeCertificate(module);
-    if (failed(certificate))
-      return failure();
-    check::Result result = check::check(*certificate, "certificate.json");
-    for (const std::string &error : result.errors)
-      llvm::errs() << "partita: " << error << '\n';
-    if (!result.isProven && options.unproven == "warn") {
-      llvm::errs() << "partita: warning: the program's communication is not "
-                      "proven to be right\n";
-      return certificate;
-    }
-    if (!result.isProven) {
-      llvm::errs() << "partita: the program's communication is not proven to "
-                      "be right; nothing was written. This is a fault of the "
-                      "compiler: please report it with the model and options "
-                      "used; --unproven warn writes the program all the same\n";
-      return failure();
-    }
-    say() << result.summary << '\n';
+  check::Result result = check::check(*certificate, "certificate.json");
+  for (const std::string &error : result.errors)
+    llvm::errs() << "partita: " << error << '\n';
+  if (!result.isProven && unproven == "warn") {
+    llvm::errs() << "partita: warning: the program's communication is not "
+                    "proven to be right\n";
     return certificate;
   }
-
-  int writeProgram() {
-    describeClasses();
-    FailureOr<std::string> certificate = proveProgram();
-    if (failed(certificate))
-      return kFailure;
-    module->setAttr(kScheduleHashAttr,
-                    StringAttr::get(module.getContext(), hashOf(*certificate)));
-    codegen::EmitOptions emit;
-    emit.target =
-        options.target == "cuda" ? codegen::Target::cuda : codegen::Target::cpu;
-    if (!options.archs.empty())
-      emit.archs = splitList(options.archs);
-    if (options.isRehearsal)
-      return failed(codegen::printProgram(module, emit, llvm::nulls()))
-                 ? kFailure
-                 : kSuccess;
-    if (!plan.empty())
-      emit.extraFiles.push_back({"plan.json", plan});
-    emit.extraFiles.push_back({"certificate.json", *certificate});
-    // From which partita report and partita simulate predict.
-    emit.extraFiles.push_back({"schedule.mlir", textOf(module)});
-    bool sourceOnly = options.emit == "source";
-    std::string folder = sourceOnly ? options.output : options.output + ".src";
-    if (failed(codegen::emitProgram(module, emit, folder)))
-      return kFailure;
-    say() << "emitted   " << folder << '\n';
-    if (sourceOnly)
-      return kSuccess;
-    codegen::BuildOptions build;
-    build.target = emit.target;
-    build.archs = emit.archs;
-    build.verbose = options.verbose;
-    if (llvm::Error error =
-            codegen::buildProgram(folder, options.output, build)) {
-      llvm::errs() << "partita: error: " << llvm::toString(std::move(error))
-                   << '\n';
-      return kFailure;
-    }
-    say() << "built     " << options.output << "; run it with --help to see "
-          << "what it can do\n";
-    return kSuccess;
+  if (!result.isProven) {
+    llvm::errs() << "partita: the program's communication is not proven to "
+                    "be right; nothing was written. This is a fault of the "
+                    "compiler: please report it with the model and options "
+                    "used; --unproven warn writes the program all the same\n";
+    return failure();
   }
+  say() << result.summary << '\n';
+  return certificate;
+}
 
-  CompileOptions options;
-  ModuleOp module;
-  std::string plan;
-};
+int Compilation::writeProgram() {
+  describeProgram();
+  FailureOr<std::string> certificate = prove();
+  if (failed(certificate))
+    return kFailure;
+  module->setAttr(kScheduleHashAttr,
+                  StringAttr::get(module.getContext(), hashOf(*certificate)));
+  codegen::EmitOptions source;
+  source.target = build.target;
+  source.archs = build.archs;
+  source.cpuArch = build.cpuArch;
+  if (output.empty())
+    return exitCode(
+        succeeded(codegen::printProgram(module, source, llvm::nulls())));
+  if (!planJson.empty())
+    source.extraFiles.push_back({"plan.json", planJson});
+  source.extraFiles.push_back({"certificate.json", *certificate});
+  // From which partita report and partita simulate predict.
+  source.extraFiles.push_back({"schedule.mlir", textOf(module)});
+  std::string directory = emit == "source" ? output : output + ".src";
+  if (failed(codegen::emitProgram(module, source, directory)))
+    return kFailure;
+  say() << "emitted   " << directory << '\n';
+  if (emit == "source")
+    return kSuccess;
+  if (llvm::Error error = codegen::buildProgram(directory, output, build))
+    return fail(llvm::toString(std::move(error)));
+  say() << "built     " << output
+        << "; run it with --help to see what it can do\n";
+  return kSuccess;
+}
+
+void describeModel(ModuleOp module, const nn::ImportReport &report) {
+  llvm::outs() << "nodes       " << report.nodes << ": " << report.represented
+               << " kept, " << report.folded << " folded\n";
+  if (auto forward = module.lookupSymbol<func::FuncOp>("forward")) {
+    auto line = [](StringRef what, StringAttr name, Type type) {
+      llvm::outs() << what << (name ? name.getValue() : StringRef("?")) << ' '
+                   << type << '\n';
+    };
+    for (unsigned i = 0; i < forward.getNumArguments(); ++i)
+      line("input       ", forward.getArgAttrOfType<StringAttr>(i, "nn.name"),
+           forward.getArgumentTypes()[i]);
+    for (unsigned i = 0; i < forward.getNumResults(); ++i)
+      line("output      ",
+           forward.getResultAttrOfType<StringAttr>(i, "nn.name"),
+           forward.getResultTypes()[i]);
+  }
+  auto [elements, count] = frontend::countParameters(module);
+  llvm::outs() << "parameters  " << count << " with " << elements
+               << " elements\n";
+  for (const std::string &name : report.parameters)
+    if (auto variable = module.lookupSymbol<nn::VariableOp>(name))
+      llvm::outs() << "  " << name << ' ' << variable.getType() << '\n';
+  for (const std::string &finding : report.findings)
+    llvm::outs() << "note        " << finding << '\n';
+}
 
 } // namespace
 
-LogicalResult partita::driver::rehearseCompile(const ModelOptions &options,
-                                               const Model &model,
-                                               StringRef path) {
-  CompileOptions rehearsal;
-  rehearsal.model = options;
-  rehearsal.model.forGpus = options.pipeline.precision != "fp32";
-  rehearsal.target = rehearsal.model.forGpus ? "cuda" : "cpu";
-  rehearsal.quiet = rehearsal.isRehearsal = true;
-  return success(Compilation(rehearsal).run(model, path) == kSuccess);
+int runCompile(const Words &words) {
+  Compilation line(
+      "compile", "MODEL.onnx [options] -o PROGRAM",
+      "Compiles an ONNX model into a program that trains it on several ranks. "
+      "Writes the program's source to PROGRAM.src and builds PROGRAM. MODEL "
+      "may also be textual IR of any phase (a name that ends in .mlir).");
+  line.addModelOptions();
+  line.addTargetOptions();
+  line.heading("Output");
+  line.text("-o", "PROGRAM",
+            "the program; with --emit=source its source directory, with "
+            "another --emit the file to write",
+            line.output);
+  line.choice("--emit",
+              {"import", "train", "plan", "plan-file", "spmd", "schedule",
+               "certificate", "source"},
+              "stop after this phase and write its result (to stdout without "
+              "-o); plan-file is the JSON for --plan, certificate the input of "
+              "partita check",
+              line.emit);
+  line.choice("--unproven", {"refuse", "warn"},
+              "what to do when the checker cannot prove a program's "
+              "communication correct (default refuse)",
+              line.unproven);
+  line.text("--save-temps", "DIR",
+            "also write the IR after every phase into DIR", line.saveTemps);
+  line.toggle("--quiet", "print errors only", line.quiet);
+  line.toggle("--verbose",
+              "print the layers that a grid shorthand leaves replicated, and "
+              "the build commands",
+              line.build.verbose);
+  std::string phases = "phases (--emit):\n";
+  for (int phase = 0; phase <= int(Phase::source); ++phase)
+    phases += formatv("  {0,-10}{1}\n", phaseName(Phase(phase)),
+                      phaseDescription(Phase(phase)));
+  line.epilogue(phases + kSplitHelp);
+  if (std::optional<int> code = line.parseWithModel(words))
+    return *code;
+  const PipelineOptions &pipeline = line.options.pipeline;
+  bool writesProgram = line.emit.empty() || line.emit == "source";
+  if (writesProgram && line.output.empty())
+    return line.usageError("where to? give the program's name with -o");
+  if (writesProgram && !pipeline.forGpus && pipeline.precision != "fp32")
+    return line.usageError("--precision " + pipeline.precision +
+                           " is for GPUs; give --target cuda, or leave it out "
+                           "on cpus, which compute in fp32");
+
+  frontend::Context context(/*showRemarks=*/line.build.verbose);
+  frontend::Model model = readModel(context, line.operands[0], line.options);
+  return model.module ? line.run(model) : kFailure;
 }
 
-int partita::driver::runCompile(ArrayRef<const char *> given) {
-  CompileOptions options;
-  Arguments arguments = makeArguments(options);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  if (arguments.getPositional().size() != 1)
-    return arguments.usageError(
-        "expected one model, found " +
-        std::to_string(arguments.getPositional().size()));
-  std::string error = finishModelOptions(options.model);
-  if (!error.empty())
-    return arguments.usageError(error);
-  if (options.output.empty() &&
-      (options.emit.empty() || options.emit == "source"))
-    return arguments.usageError("where to? give the program's name with -o");
-  options.model.forGpus = options.target == "cuda";
-  bool writesProgram = options.emit.empty() || options.emit == "source";
-  if (const std::string &precision = options.model.pipeline.precision;
-      writesProgram && !options.model.forGpus && precision != "fp32")
-    return arguments.usageError("--precision " + precision +
-                                " is for GPUs; give --target cuda, or leave it "
-                                "out on cpus, which compute in fp32");
-  return Compilation(options).run(arguments.getPositional()[0]);
+int runLint(const Words &words) {
+  Compilation line(
+      "lint", "MODEL.onnx [options]",
+      "Checks whether a model can be trained. Lists all problems at once, the "
+      "trainable parameters, and what the exporter left out.");
+  line.addModelOptions();
+  if (std::optional<int> code = line.parseWithModel(words))
+    return *code;
+  line.quiet = true;
+  if (line.options.pipeline.precision != "fp32") {
+    line.options.pipeline.forGpus = true;
+    line.build.target = codegen::Target::cuda;
+  }
+
+  frontend::Context context;
+  frontend::Model model = readModel(context, line.operands[0], line.options);
+  std::string problem;
+  if (model.module)
+    describeModel(*model.module, model.report);
+  if (model.module && frontend::countParameters(*model.module).second == 0)
+    problem = "there is no parameter; if the weights are Constant or "
+              "ConstantOfShape nodes, try --train-constants";
+  else if (!model.module || line.run(model) != kSuccess)
+    problem = formatv("{0} problem(s), listed above",
+                      std::max(context.diagnostics.getNumErrors(), 1u));
+  llvm::outs() << (problem.empty() ? "can be trained" : "cannot be trained: ")
+               << problem << '\n';
+  return exitCode(problem.empty());
 }
+
+} // namespace partita::driver

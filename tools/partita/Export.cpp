@@ -4,65 +4,58 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Puts trained weights back into the ONNX model they came from.
-//
-//===----------------------------------------------------------------------===//
 
-#include "Diagnostics.h"
-#include "Frontend.h"
-#include "Subcommands.h"
-#include "dialects/NN/Import/ExportOnnx.h"
+#include "Command.h"
+#include "dialects/NN/Export/ExportOnnx.h"
+#include "tools/lib/Frontend/Model.h"
 
 using namespace mlir;
-using namespace partita;
-using namespace partita::driver;
 
-int partita::driver::runExport(ArrayRef<const char *> given) {
+namespace partita::driver {
+
+int runExport(const Words &words) {
   std::string weights;
   std::string output;
   std::string format = "onnx";
   std::string base;
-  Arguments arguments(
-      "export MODEL.onnx --weights DIR -o TRAINED.onnx",
+  Command line(
+      "export", "MODEL.onnx --weights DIR -o TRAINED.onnx",
       "Writes the model with trained weights, in the form for inference: "
       "BatchNormalization uses its running statistics, Dropout passes "
       "through.");
-  arguments.text("--weights", "DIR",
-                 "what a training program wrote with --save: the folder, or "
-                 "the .safetensors file",
-                 weights);
-  arguments.text("-o", "TRAINED.onnx", "the model to write", output);
-  arguments.choice("--format", {"onnx", "torch"},
-                   "an ONNX model (default), or a safetensors state dict with "
-                   "PyTorch's names and orientation",
-                   format);
-  arguments.text(
+  line.text("--weights", "DIR",
+            "what a training program wrote with --save: the directory, or "
+            "the .safetensors file",
+            weights);
+  line.text("-o", "TRAINED.onnx", "the model to write", output);
+  line.choice("--format", {"onnx", "torch"},
+              "an ONNX model (default), or a safetensors state dict with "
+              "PyTorch's names and orientation",
+              format);
+  line.text(
       "--base", "FILE",
       "with --format torch: the state dict (safetensors) that the model was "
       "exported from, for tensors and rows that the export left out",
       base);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  if (arguments.getPositional().size() != 1)
-    return arguments.usageError("expected one model");
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (line.operands.size() != 1)
+    return line.usageError("expected one model");
   if (weights.empty())
-    return arguments.usageError("which weights? give what --save wrote with "
-                                "--weights");
+    return line.usageError("which weights? give what --save wrote with "
+                           "--weights");
   if (output.empty())
-    return arguments.usageError("where to? give the new model's name with -o");
+    return line.usageError("where to? give the new model's name with -o");
   bool isTorch = format == "torch";
   if (!base.empty() && !isTorch)
-    return arguments.usageError("--base belongs to --format torch");
-  std::unique_ptr<MLIRContext> context = makeContext();
-  DiagnosticPrinter diagnostics(context.get());
+    return line.usageError("--base belongs to --format torch");
+  frontend::Context context;
   nn::ExportReport report;
-  StringRef model = arguments.getPositional()[0];
+  StringRef model = line.operands[0];
   if (failed(isTorch
-                 ? nn::exportStateDict(*context, model, weights, base, output,
+                 ? nn::exportStateDict(context, model, weights, base, output,
                                        report)
-                 : nn::exportTrained(*context, model, weights, output, report)))
+                 : nn::exportTrained(context, model, weights, output, report)))
     return kFailure;
   for (const std::string &finding : report.findings)
     llvm::errs() << "partita: note: " << finding << '\n';
@@ -75,3 +68,5 @@ int partita::driver::runExport(ArrayRef<const char *> given) {
     llvm::errs() << "          weights are in " << report.sideFile << '\n';
   return kSuccess;
 }
+
+} // namespace partita::driver

@@ -4,23 +4,15 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Lists the devices and links that machine files may name, and checks files.
-//
-//===----------------------------------------------------------------------===//
 
-#include "Arguments.h"
-#include "Subcommands.h"
-#include "ThisHost.h"
-#include "passes/Analysis/Cost/Calibration.h"
-#include "passes/Analysis/Cost/Offers.h"
+#include "Command.h"
+#include "passes/Analysis/Calibration/Calibration.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "tools/lib/Frontend/ThisHost.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/MemoryBuffer.h"
-#include "llvm/Support/raw_ostream.h"
 
-using namespace partita;
-using namespace partita::cost;
-using namespace partita::driver;
+namespace partita::driver {
 
 namespace {
 
@@ -56,37 +48,37 @@ A machine file is YAML:
                             # may pass at once after a pause
   calibration: host.json    # for groups and links that say nothing else
 
-Several machines stand in one file with a line --- between them: offers that
-partita simulate compares.
+A line --- separates several machines in one file, which partita simulate
+compares.
 )";
 
-const char *nameOf(Sharing sharing) {
-  return sharing == Sharing::node ? "node" : "device";
+const char *sharingName(cost::Sharing sharing) {
+  return sharing == cost::Sharing::node ? "node" : "device";
 }
 
 void listPresets() {
   llvm::raw_ostream &os = llvm::outs();
   os << llvm::formatv("{0,-16}{1,10}{2,14}{3,12}  {4}\n", "device", "memory GB",
                       "Tflop/s fp32", "GB/s", "source");
-  for (const DeviceKind &kind : deviceKinds())
+  for (const cost::DeviceKind &kind : cost::deviceKinds())
     os << llvm::formatv("{0,-16}{1,10:F0}{2,14:F2}{3,12:F1}  {4}\n", kind.name,
                         kind.memory / 1e9, kind.flops / 1e12,
                         kind.bandwidth / 1e9, kind.source);
   os << llvm::formatv("\n{0,-16}{1,10}{2,14}{3,12}  {4}\n", "link", "GB/s",
                       "latency us", "port of a", "source");
-  for (const LinkKind &kind : linkKinds())
+  for (const cost::LinkKind &kind : cost::linkKinds())
     os << llvm::formatv("{0,-16}{1,10:F3}{2,14:F0}{3,12}  {4}\n", kind.name,
                         1e-9 / kind.cost.beta, kind.cost.alpha * 1e6,
-                        nameOf(kind.sharing), kind.source);
+                        sharingName(kind.sharing), kind.source);
   os << kFormat;
 }
 
-void describe(llvm::StringRef where, const LinkKind &link) {
+void describe(llvm::StringRef where, const cost::LinkKind &link) {
   if (link.name.empty())
     return;
   llvm::outs() << llvm::formatv(
       "{0,-10}{1:F3} GB/s, {2:F0} us latency, a port for each {3}", where,
-      1e-9 / link.cost.beta, link.cost.alpha * 1e6, nameOf(link.sharing));
+      1e-9 / link.cost.beta, link.cost.alpha * 1e6, sharingName(link.sharing));
   if (link.oversubscription > 1)
     llvm::outs() << llvm::formatv(", oversubscribed {0:F1} times",
                                   link.oversubscription);
@@ -96,9 +88,10 @@ void describe(llvm::StringRef where, const LinkKind &link) {
   llvm::outs() << " (" << link.source << ")\n";
 }
 
-void describe(const Calibration &measured) {
+void describe(const cost::Calibration &measured) {
   llvm::outs() << llvm::formatv(
-      "{0,-10}'{1}': {2} launches and {3} calls, measured {4} on {5} ({6}, "
+      "{0,-10}'{1}': {2} kernels and {3} collectives, measured {4} on {5} "
+      "({6}, "
       "runtime {7})\n",
       "measured", measured.name, measured.launches.size(),
       measured.calls.size(), measured.date,
@@ -106,11 +99,11 @@ void describe(const Calibration &measured) {
       measured.fingerprint.runtime);
 }
 
-void describe(const Machine &machine) {
+void describe(const cost::Machine &machine) {
   llvm::raw_ostream &os = llvm::outs();
   if (!machine.name.empty())
     os << machine.name << '\n';
-  for (const DeviceGroup &group : machine.groups)
+  for (const cost::DeviceGroup &group : machine.groups)
     os << llvm::formatv("{0,-10}{1} x {2} {3}: {4:F0} GB, {5:F2} Tflop/s, "
                         "{6:F1} GB/s ({7})\n",
                         "group", group.nodes, group.devices, group.kind.name,
@@ -129,56 +122,42 @@ void describe(const Machine &machine) {
 
 } // namespace
 
-int partita::driver::runMachines(llvm::ArrayRef<const char *> given) {
-  Arguments arguments(
-      "machines [FILE]\n"
-      "       partita machines --this-host > FILE",
-      "Lists the devices and links that a machine file may name, with where "
-      "their figures come from, or checks a machine file and says what it "
-      "describes. Presets are data sheets, not measurements; "
-      "partita profile measures.");
+int runMachines(const Words &words) {
+  Command line("machines", "[FILE]\n       partita machines --this-host > FILE",
+               "Lists the device and link presets of machine files, or checks "
+               "and summarizes a machine file. Presets come from data sheets; "
+               "partita profile measures.");
   bool isThisHost = false;
-  arguments.toggle("--this-host",
-                   "write a machine file of this host, with nominal figures of "
-                   "its processor",
-                   isThisHost);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  if (arguments.getPositional().size() > 1)
-    return arguments.usageError("expected one machine file at most");
+  line.toggle("--this-host",
+              "print a machine file with nominal figures for this host",
+              isThisHost);
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (line.operands.size() > 1)
+    return line.usageError("expected one machine file at most");
+  if (isThisHost && !line.operands.empty())
+    return line.usageError("--this-host writes a machine file and reads none");
   if (isThisHost) {
-    if (!arguments.getPositional().empty())
-      return arguments.usageError("--this-host writes a machine file and reads "
-                                  "none");
-    std::string text = machineFileOfThisHost();
-    if (text.empty()) {
-      llvm::errs() << "partita: error: /proc does not say what this host has; "
-                      "partita profile measures it\n";
-      return kFailure;
-    }
+    std::string text = frontend::machineFileOfThisHost();
     llvm::outs() << text;
-    return kSuccess;
+    return text.empty() ? fail("/proc does not describe this host; partita "
+                               "profile measures it")
+                        : kSuccess;
   }
-  if (arguments.getPositional().empty()) {
+  if (line.operands.empty()) {
     listPresets();
     return kSuccess;
   }
-  const std::string &path = arguments.getPositional().front();
+  const std::string &path = line.operands.front();
   auto buffer = llvm::MemoryBuffer::getFile(path);
-  if (!buffer) {
-    llvm::errs() << "partita: error: cannot read '" << path
-                 << "': " << buffer.getError().message() << '\n';
-    return kFailure;
-  }
+  if (!buffer)
+    return fail("cannot read '" + path + "': " + buffer.getError().message());
   std::string error;
-  std::vector<Machine> machines =
-      readMachines((*buffer)->getBuffer(), path, error);
-  if (machines.empty()) {
-    llvm::errs() << "partita: error: " << error << '\n';
-    return kFailure;
-  }
-  for (const Machine &machine : machines)
+  std::vector<cost::Machine> machines =
+      cost::readMachines((*buffer)->getBuffer(), path, error);
+  for (const cost::Machine &machine : machines)
     describe(machine);
-  return kSuccess;
+  return machines.empty() ? fail(error) : kSuccess;
 }
+
+} // namespace partita::driver

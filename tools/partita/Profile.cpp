@@ -5,296 +5,194 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Measuring is done by programs that link the runtime: partita-measure, or one
-// that is written for the launches of a model. This one starts them, and checks
-// what they have measured.
+// Programs that link the runtime do the measuring: partita-measure, or one that
+// is generated for the kernels of a model. This starts them.
 //
 //===----------------------------------------------------------------------===//
 
-#include "Diagnostics.h"
-#include "Frontend.h"
-#include "Subcommands.h"
-#include "codegen/Program/BuildProgram.h"
+#include "ModelCommand.h"
 #include "codegen/Program/MeasuringProgram.h"
-#include "passes/Analysis/Cost/Curves.h"
+#include "passes/Analysis/Calibration/Curves.h"
+#include "tools/lib/Report/Printer.h"
+#include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/Errno.h"
 #include "llvm/Support/FileSystem.h"
-#include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/Path.h"
 #include "llvm/Support/Program.h"
+#include <numeric>
 #include <unistd.h>
 
 using namespace mlir;
-using namespace partita;
-using namespace partita::cost;
-using namespace partita::driver;
 
-namespace {
+namespace partita::driver {
 
-struct ProfileOptions {
-  ModelOptions model;
-  std::string output = "calibration.json", check, saveTemps;
-  std::string target = "cpu", archs;
-  double minutes = 5;
-  bool devices = false, links = false, overwrite = false;
-};
-
-Arguments makeArguments(ProfileOptions &options) {
-  Arguments arguments(
-      "profile [MODEL.onnx] [options]",
-      "Measures how long kernels and communication take on this machine and "
-      "writes a calibration, which machine files name: one for its CPUs, "
-      "another for its GPUs. Under mpirun it measures the links between the "
-      "processes and adds them. With a model it adds "
-      "exactly the launches that the ranks of its program make; takes the "
-      "options of partita compile about model, training and plan then. What "
-      "the file has is kept, and measured again only where others slowed the "
-      "host down, or to confirm it, so that it can be stopped and started at "
-      "any time.");
-  arguments.heading("Calibration");
-  arguments.text("-o", "FILE",
-                 "the calibration (default calibration.json); what it has "
-                 "already is kept",
-                 options.output);
-  arguments.choice("--target", {"cpu", "cuda"},
-                   "measure CPUs (default) or NVIDIA GPUs", options.target);
-  arguments.text("--arch", "LIST",
-                 "GPU architectures to compile the launches of a model for "
-                 "(default sm_80,sm_90)",
-                 options.archs);
-  constexpr double kDay = 1440;
-  arguments.number("--minutes", "N",
-                   "time for all of it (default 5); the most important comes "
-                   "first, what is left is told",
-                   options.minutes, /*low=*/0.001, kDay);
-  arguments.toggle("--devices", "measure kernels only", options.devices);
-  arguments.toggle("--links", "measure communication only", options.links);
-  arguments.toggle("--overwrite",
-                   "replace a file that was measured on another machine",
-                   options.overwrite);
-  arguments.text("--check", "FILE",
-                 "measure nothing; predict each point of a calibration from "
-                 "the others and tell by how much that is off",
-                 options.check);
-  arguments.text("--save-temps", "DIR",
-                 "keep the program that measures a model", options.saveTemps);
-  addModelOptions(arguments, options.model);
-  return arguments;
-}
-
-//===----------------------------------------------------------------------===//
-// --check
-//===----------------------------------------------------------------------===//
-
-struct Errors {
-  double median = 0, mean = 0;
-};
-
-Errors errorsOf(std::vector<double> all) {
-  Errors errors;
-  llvm::sort(all);
-  for (double each : all)
-    errors.mean += each / double(all.size());
-  if (!all.empty())
-    errors.median = all[all.size() / 2];
-  return errors;
-}
-
-int checkFile(const std::string &path) {
+static int checkCalibration(const std::string &path) {
+  using namespace report;
   std::string error;
-  std::optional<Calibration> calibration = loadCalibration(path, error);
-  if (!calibration) {
-    llvm::errs() << "partita: error: " << error << '\n';
-    return kFailure;
-  }
-  llvm::raw_ostream &os = llvm::outs();
-  os << llvm::formatv("measured on {0}, {1}\n",
-                      describeDevice(calibration->fingerprint),
-                      calibration->date);
-  os << "each measured launch predicted from the others; errors in % of what "
-        "was measured\n";
-  os << llvm::formatv("  {0,-24}{1,8}{2,6}{3,8}{4,9}{5,7}{6,8}  {7}\n",
-                      "kernel", "threads", "busy", "points", "median", "mean",
-                      "worst", "at");
-  std::vector<double> all, heavy;
-  for (const CrossValidation &each :
-       DeviceCurves(*calibration).crossValidate()) {
-    Errors errors = errorsOf(each.errors);
-    llvm::append_range(all, each.errors);
-    StringRef kernel = each.kernel;
-    if (kernel.starts_with("nn.conv") || kernel == "nn.matmul")
-      llvm::append_range(heavy, each.errors);
-    os << llvm::formatv(
-        "  {0,-24}{1,8}{2,6}{3,8}{4,9:F1}{5,7:F1}{6,8:F1}  {7}\n", kernel,
-        each.load.threads, each.load.busyRanks, each.errors.size(),
-        100 * errors.median, 100 * errors.mean, 100 * each.worst,
-        each.worstPoint);
-  }
-  auto total = [&](const char *name, const std::vector<double> &values) {
-    Errors errors = errorsOf(values);
-    os << llvm::formatv("  {0,-24}{1,22}{2,9:F1}{3,7:F1}\n", name,
-                        values.size(), 100 * errors.median, 100 * errors.mean);
+  std::optional<cost::Calibration> calibration =
+      cost::loadCalibration(path, error);
+  if (!calibration)
+    return fail(error);
+  Table table{"", "", {{"kernel"}}};
+  for (const char *name :
+       {"threads", "busy", "points", "median", "mean", "worst"})
+    table.columns.push_back(numberColumn(name));
+  table.columns.push_back({"at"});
+  auto add = [&](std::vector<double> errors, Cell name, Cell threads = "",
+                 Cell busy = "", Cell worstPoint = "") {
+    if (errors.empty())
+      return table.add({name, threads, busy, "0"});
+    llvm::sort(errors);
+    auto count = double(errors.size());
+    double mean = std::accumulate(errors.begin(), errors.end(), 0.0) / count;
+    table.add({name, threads, busy, numberCell(count),
+               fixedCell(100 * errors[errors.size() / 2], 1),
+               fixedCell(100 * mean, 1), fixedCell(100 * errors.back(), 1),
+               worstPoint});
   };
-  total("conv and matmul", heavy);
-  total("all", all);
+  std::vector<double> all, heavy;
+  for (const cost::CrossValidation &each :
+       cost::DeviceCurves(*calibration).crossValidate()) {
+    llvm::append_range(all, each.errors);
+    if (StringRef(each.kernel).starts_with("nn.conv") ||
+        each.kernel == "nn.matmul")
+      llvm::append_range(heavy, each.errors);
+    add(each.errors, each.kernel, std::to_string(each.load.threads),
+        std::to_string(each.load.busyRanks), each.worstPoint);
+  }
+  add(heavy, "conv and matmul");
+  add(all, "all");
+  Printer out(llvm::outs());
+  out.line("measured on " + describeDevice(calibration->fingerprint) + ", " +
+           calibration->date);
+  out.line("leave-one-out prediction errors, in % of the measured time");
+  out.table(table);
   return kSuccess;
-}
-
-//===----------------------------------------------------------------------===//
-// Measuring
-//===----------------------------------------------------------------------===//
-
-/// What a measuring program is called with.
-std::vector<std::string> argumentsOf(const std::string &program,
-                                     const ProfileOptions &options) {
-  std::vector<std::string> words = {program, "-o", options.output, "--minutes",
-                                    std::to_string(options.minutes)};
-  if (options.devices)
-    words.push_back("--devices");
-  if (options.links)
-    words.push_back("--links");
-  if (options.overwrite)
-    words.push_back("--overwrite");
-  return words;
 }
 
 /// Becomes the measuring program, which then has this process's place under
 /// mpirun and gets its signals.
-int become(const std::string &program, const ProfileOptions &options) {
-  std::vector<std::string> words = argumentsOf(program, options);
-  std::vector<char *> pointers;
-  for (std::string &word : words)
-    pointers.push_back(word.data());
-  pointers.push_back(nullptr);
-  execv(program.c_str(), pointers.data());
-  llvm::errs() << "partita: error: cannot start '" << program
-               << "': " << llvm::sys::StrError(errno) << '\n';
-  return kFailure;
-}
-
-std::string besidePartita(StringRef name) {
+static int measureMachine(bool isCuda, Words arguments) {
   static int anchor;
-  SmallString<128> path(llvm::sys::path::parent_path(
-      llvm::sys::fs::getMainExecutable(nullptr, &anchor)));
-  llvm::sys::path::append(path, name);
-  return path.str().str();
+  std::string self = llvm::sys::fs::getMainExecutable(nullptr, &anchor);
+  std::string program = llvm::sys::path::parent_path(self).str() +
+                        (isCuda ? "/partita-measure-cuda" : "/partita-measure");
+  if (!llvm::sys::fs::can_execute(program))
+    return fail("the program that measures is missing: no '" + program + "'; " +
+                (isCuda ? "build Partita where CUDA is installed"
+                        : "build the target partita-measure"));
+  std::vector<char *> argv = {program.data()};
+  for (std::string &word : arguments)
+    argv.push_back(word.data());
+  argv.push_back(nullptr);
+  execv(program.c_str(), argv.data());
+  return fail("cannot start '" + program + "': " + llvm::sys::StrError(errno));
 }
 
-int measureMachine(const ProfileOptions &options) {
-  bool isCuda = options.target == "cuda";
-  std::string program =
-      besidePartita(isCuda ? "partita-measure-cuda" : "partita-measure");
-  if (llvm::sys::fs::can_execute(program))
-    return become(program, options);
-  llvm::errs() << "partita: error: the program that measures is missing: no '"
-               << program << "'; "
-               << (isCuda ? "build Partita where CUDA is installed\n"
-                          : "build the target partita-measure\n");
-  return kFailure;
-}
+static int measureModel(ModelCommand &line, std::string directory,
+                        const Words &arguments) {
+  const std::string &input = line.operands.front();
+  frontend::Context context;
+  OwningOpRef<ModuleOp> module = line.lower(context, input, Phase::schedule);
+  if (!module)
+    return kFailure;
+  SmallString<128> temporary;
+  if (directory.empty()) {
+    if (auto code =
+            llvm::sys::fs::createUniqueDirectory("partita-profile", temporary))
+      return fail("cannot create a temporary directory: " + code.message());
+    directory = temporary.str();
+  }
+  auto cleanUp = llvm::make_scope_exit([&] {
+    if (!temporary.empty())
+      llvm::sys::fs::remove_directories(temporary);
+  });
 
-/// A folder that is removed with what is in it.
-class TemporaryFolder {
-public:
-  ~TemporaryFolder() {
-    if (!path.empty())
-      llvm::sys::fs::remove_directories(path);
-  }
-  SmallString<128> path;
-};
-
-int measureModel(StringRef input, const ProfileOptions &options) {
-  std::unique_ptr<MLIRContext> context = makeContext();
-  DiagnosticPrinter diagnostics(context.get());
-  ModelOptions modelOptions = options.model;
-  Model model = readModel(*context, input, modelOptions);
-  if (!model.module)
-    return kFailure;
-  ModuleOp module = *model.module;
-  if (failed(scheduleModel(options.model, model)))
-    return kFailure;
-  TemporaryFolder temporary;
-  SmallString<128> folder(options.saveTemps);
-  std::error_code code;
-  if (folder.empty()) {
-    code = llvm::sys::fs::createUniqueDirectory("partita-profile", folder);
-    temporary.path = folder;
-  } else {
-    code = llvm::sys::fs::create_directories(folder);
-  }
-  if (code) {
-    llvm::errs() << "partita: error: cannot make folder " << folder << ": "
-                 << code.message() << '\n';
-    return kFailure;
-  }
-  SmallString<128> source(folder), program(folder);
-  codegen::BuildOptions build;
-  build.program = "measure";
-  if (options.target == "cuda")
-    build.target = codegen::Target::cuda;
-  if (!options.archs.empty())
-    build.archs = splitList(options.archs);
-  llvm::sys::path::append(source, options.target == "cuda" ? "measure.cu"
-                                                           : "measure.cpp");
-  llvm::sys::path::append(program, "measure");
+  line.build.program = "measure";
+  std::string program = directory + "/measure", source;
+  llvm::raw_string_ostream text(source);
   size_t count = 0;
-  LogicalResult printed = success();
   auto describe = [](spmd::LaunchOp launch) {
-    return describeLaunch(launchShapeOf(launch));
+    return cost::describeLaunch(cost::launchShapeOf(launch));
   };
-  codegen::MeasuringOptions emit{input.str(), describe, build.target};
-  if (!writeFile(source.str().str(), [&](llvm::raw_ostream &os) {
-        printed = codegen::printMeasuringProgram(module, emit, os, count);
-      }))
-    return kFailure;
-  if (failed(printed))
+  if (failed(codegen::printMeasuringProgram(
+          *module, {input, describe, line.build.target}, text, count)) ||
+      !makeDirectory(directory) ||
+      !writeFile(program + (line.options.pipeline.forGpus ? ".cu" : ".cpp"),
+                 [&](auto &os) { os << source; }))
     return kFailure;
   llvm::errs() << "profile: " << count << " distinct launches of " << input
                << '\n';
-  if (llvm::Error error =
-          codegen::buildProgram(folder, program.str().str(), build)) {
-    llvm::errs() << "partita: error: " << llvm::toString(std::move(error))
-                 << '\n';
-    return kFailure;
-  }
-  std::vector<std::string> words = argumentsOf(program.str().str(), options);
-  SmallVector<StringRef> arguments(words.begin(), words.end());
+  if (llvm::Error error = codegen::buildProgram(directory, program, line.build))
+    return fail(llvm::toString(std::move(error)));
+
+  SmallVector<StringRef> argv = {program};
+  llvm::append_range(argv, arguments);
   std::string error;
-  int exitCode = llvm::sys::ExecuteAndWait(program, arguments, std::nullopt, {},
-                                           /*SecondsToWait=*/0,
-                                           /*MemoryLimit=*/0, &error);
-  if (exitCode < 0)
-    llvm::errs() << "partita: error: the measuring program ended: " << error
-                 << '\n';
-  return exitCode < 0 ? kFailure : exitCode;
+  int code =
+      llvm::sys::ExecuteAndWait(program, argv, std::nullopt, {},
+                                /*SecondsToWait=*/0, /*MemoryLimit=*/0, &error);
+  return code < 0 ? fail("the measuring program ended: " + error) : code;
 }
 
-} // namespace
-
-int partita::driver::runProfile(ArrayRef<const char *> given) {
-  ProfileOptions options;
-  Arguments arguments = makeArguments(options);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  const std::vector<std::string> &models = arguments.getPositional();
-  if (models.size() > 1)
-    return arguments.usageError("expected one model at most, found " +
-                                std::to_string(models.size()));
-  if (!options.check.empty()) {
-    if (!models.empty())
-      return arguments.usageError("--check measures nothing, and needs no "
-                                  "model");
-    return checkFile(options.check);
-  }
-  if (models.empty())
-    return measureMachine(options);
-  if (options.links)
-    return arguments.usageError("--links: a model has launches only; measure "
-                                "links without one");
-  options.model.forGpus = options.target == "cuda";
-  std::string error = finishModelOptions(options.model);
-  if (!error.empty())
-    return arguments.usageError(error);
-  return measureModel(models.front(), options);
+int runProfile(const Words &words) {
+  ModelCommand line(
+      "profile", "[MODEL.onnx] [options]",
+      "Measures kernels and collectives on this machine and writes a "
+      "calibration for machine files: one for its CPUs, another for its GPUs. "
+      "Under mpirun it measures the links between the processes. With a model "
+      "it measures exactly the kernels of its training program. Results add to "
+      "those in the file, so it can be stopped and restarted at any time.");
+  std::string output = "calibration.json", check, saveTemps;
+  double minutes = 5;
+  Words arguments;
+  auto passOn = [&](const char *name, const char *help) {
+    line.option(name, "", help, [&arguments, name](StringRef) {
+      arguments.emplace_back(name);
+      return "";
+    });
+  };
+  line.heading("Calibration");
+  line.text("-o", "FILE",
+            "the calibration to create or extend (default calibration.json)",
+            output);
+  line.number(
+      "--minutes", "N",
+      "time limit (default 5); the most important measurements come first",
+      minutes, /*low=*/0.001, /*high=*/24 * 60);
+  passOn("--devices", "measure kernels only");
+  passOn("--links", "measure communication only");
+  passOn("--overwrite", "replace a file that was measured on another machine");
+  line.text("--check", "FILE",
+            "measure nothing; predict each point of a calibration from the "
+            "others and print the errors",
+            check);
+  line.text("--save-temps", "DIR", "keep the program that measures a model",
+            saveTemps);
+  line.addTargetOptions();
+  line.addModelOptions();
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  size_t models = line.operands.size();
+  if (models > 1)
+    return line.usageError("expected one model at most, found " +
+                           std::to_string(models));
+  if (!check.empty())
+    return models
+               ? line.usageError("--check measures nothing, and needs no model")
+               : checkCalibration(check);
+  if (models && llvm::is_contained(arguments, "--links"))
+    return line.usageError(
+        "--links: a model has kernels only; measure links without one");
+  if (!models && line.build.cpuArch != "native")
+    return line.usageError(
+        "--cpu-arch applies to the kernels of a model; give one");
+  arguments.insert(arguments.end(),
+                   {"-o", output, "--minutes", std::to_string(minutes)});
+  if (!models)
+    return measureMachine(line.options.pipeline.forGpus, arguments);
+  if (std::string error = line.check(); !error.empty())
+    return line.usageError(error);
+  return measureModel(line, saveTemps, arguments);
 }
+
+} // namespace partita::driver

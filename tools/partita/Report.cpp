@@ -4,154 +4,123 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Simulates the program of a trace on a machine file and sets the two side by
-// side.
-//
-//===----------------------------------------------------------------------===//
 
-#include "Diagnostics.h"
-#include "Frontend.h"
-#include "Subcommands.h"
+#include "ModelCommand.h"
 #include "codegen/Certificate/Certificate.h"
-#include "passes/Analysis/Cost/ProgramCost.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
 #include "tools/lib/Compare/Comparison.h"
+#include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/MemoryBuffer.h"
 
 using namespace mlir;
-using namespace partita;
-using namespace partita::cost;
-using namespace partita::driver;
 
-namespace {
+namespace partita::driver {
 
-int fail(const llvm::Twine &text) {
-  llvm::errs() << "partita: error: " << text << '\n';
-  return kFailure;
+/// The scheduled program that wrote a trace; null after an error.
+static OwningOpRef<ModuleOp> programOf(const compare::Trace &trace,
+                                       ModelCommand &line,
+                                       MLIRContext &context) {
+  std::string program = line.operands[1], file = program;
+  if (llvm::sys::fs::is_directory(program)) {
+    file += "/schedule.mlir";
+    if (!llvm::sys::fs::exists(file)) {
+      fail("the directory '" + program +
+           "' has no schedule.mlir, expected the source of a program "
+           "(NAME.src)");
+      return nullptr;
+    }
+  }
+  OwningOpRef<ModuleOp> module = line.lower(context, file, Phase::schedule);
+  if (!module)
+    return nullptr;
+  FailureOr<std::string> certificate = makeCertificate(*module);
+  if (failed(certificate))
+    return nullptr;
+  if (hashOf(*certificate) == trace.schedule)
+    return module;
+  // It may have been compiled without this machine, and so without its search.
+  if (!frontend::isIrFile(file) &&
+      planner::wantsSearch(line.options.pipeline)) {
+    line.options.pipeline.search = "off";
+    return programOf(trace, line, context);
+  }
+  fail(llvm::formatv(
+      "{0}: follows the schedule '{1}' of program '{2}', and '{3}' has '{4}'; "
+      "give the directory of the program that ran (NAME.src), or the model "
+      "with the options it was compiled with",
+      trace.name, trace.schedule, trace.program, program,
+      hashOf(*certificate)));
+  return nullptr;
 }
 
-/// A run has as many threads as it was started with, whatever the machine file
-/// says of others.
-void useThreads(Machine &machine, int64_t threads) {
-  for (DeviceGroup &group : machine.groups)
-    if (group.isHost())
-      group.threads = threads;
-}
+int runReport(const Words &words) {
+  ModelCommand line(
+      "report", "TRACE.json PROGRAM --machine FILE [options]",
+      "Compares the trace of a run (its --trace) with the simulator's "
+      "prediction: each layer, each collective, the step and the memory. "
+      "PROGRAM is the program's source directory (NAME.src), scheduled IR, or "
+      "the model with the options it was compiled with.");
+  std::string csv, json, merged;
+  line.heading("Output");
+  line.text("--csv", "FILE", "also write the rows as CSV", csv);
+  line.text("--json", "FILE", "also write all figures as JSON", json);
+  line.text("--trace-out", "FILE",
+            "also write a Chrome trace with simulated and measured lanes side "
+            "by side",
+            merged);
+  line.addModelOptions();
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (line.operands.size() != 2)
+    return line.usageError("expected a trace and a program, found " +
+                           std::to_string(line.operands.size()) + " names");
+  if (line.machines.empty())
+    return line.usageError(
+        "expected --machine FILE; partita machines explains such files");
+  std::string error = line.check();
+  if (!error.empty())
+    return line.usageError(error);
 
-struct ReportOptions {
-  ModelOptions model;
-  std::string csv, json, combined;
-};
-
-/// Writes what was asked for beside the text; false after an error.
-bool writeFiles(const ReportOptions &options, ModuleOp module,
-                const std::vector<SimClass> &classes,
-                const Simulation &simulation, const compare::Trace &trace,
-                const compare::Comparison &comparison) {
-  auto write = [](const std::string &path, llvm::StringRef what,
-                  llvm::function_ref<void(llvm::raw_ostream &)> print) {
-    if (path.empty())
-      return true;
-    if (!writeFile(path, print))
-      return false;
-    llvm::outs() << llvm::formatv("{0,-12}", what) << "written to '" << path
-                 << "'\n";
-    return true;
-  };
-  return write(options.csv, "table",
-               [&](llvm::raw_ostream &os) {
-                 compare::printCsv(comparison, os);
-               }) &&
-         write(options.json, "figures",
-               [&](llvm::raw_ostream &os) {
-                 compare::printJson(comparison, trace, os);
-               }) &&
-         write(options.combined, "trace", [&](llvm::raw_ostream &os) {
-           compare::printCombinedTrace(module, classes, simulation, trace, os);
-         });
-}
-
-int report(const ReportOptions &options, const std::string &file,
-           const std::string &program) {
+  const std::string &file = line.operands[0];
   auto buffer = llvm::MemoryBuffer::getFile(file, /*IsText=*/true);
   if (!buffer)
     return fail("cannot read the trace '" + file +
                 "': " + buffer.getError().message() +
                 "; a program writes one with --trace");
-  std::string error;
   std::optional<compare::Trace> trace =
       compare::readTrace((*buffer)->getBuffer(), file, error);
   if (!trace)
     return fail(error);
-  std::unique_ptr<MLIRContext> context = makeContext();
-  DiagnosticPrinter diagnostics(context.get());
-  Model model = readScheduled(*context, program, options.model);
-  if (!model.module)
+  frontend::Context context;
+  OwningOpRef<ModuleOp> module = programOf(*trace, line, context);
+  if (!module)
     return kFailure;
-  FailureOr<std::string> certificate = makeCertificate(*model.module);
-  if (failed(certificate))
-    return kFailure;
-  if (hashOf(*certificate) != trace->schedule)
-    return fail(file + ": follows the schedule '" + trace->schedule +
-                "' of program '" + trace->program + "', and '" + program +
-                "' has '" + hashOf(*certificate) +
-                "'; give the folder of the program that ran (NAME.src), or "
-                "the model with the options it was compiled with");
-  Machine machine = *options.model.machine;
-  useThreads(machine, trace->threads);
-  std::vector<SimClass> classes = simulationOf(*model.module, machine);
-  Simulation simulation = simulate(classes);
+
+  // The run's own thread count wins over the machine file.
+  cost::Machine &machine = line.machines.front();
+  for (cost::DeviceGroup &group : machine.groups)
+    if (group.isHost())
+      group.threads = trace->threads;
+  std::vector<cost::SimClass> classes = cost::simulationOf(*module, machine);
+  cost::Simulation simulation = cost::simulate(classes);
   if (!simulation.error.empty())
     return fail(simulation.error);
-  std::optional<compare::Comparison> comparison =
-      compare::compare(*model.module, classes, simulation, *trace, error);
-  if (!comparison)
+  auto result = compare::compare(*module, classes, simulation, *trace, error);
+  if (!result)
     return fail(error);
-  compare::printText(*comparison, *trace, llvm::outs());
-  if (!writeFiles(options, *model.module, classes, simulation, *trace,
-                  *comparison))
+  printText(*result, *trace, llvm::outs());
+  if (!writeOutput("table", csv, [&](auto &os) { printCsv(*result, os); }) ||
+      !writeOutput("figures", json,
+                   [&](auto &os) { printJson(*result, *trace, os); }) ||
+      !writeOutput("trace", merged, [&](auto &os) {
+        printCombinedTrace(*module, classes, simulation, *trace, os);
+      }))
     return kFailure;
-  if (!comparison->memoryFault.empty())
-    return fail(comparison->memoryFault +
-                "; this is a fault of the compiler, please report it");
+  if (!result->memoryFault.empty())
+    return fail(result->memoryFault +
+                "; this is a compiler bug, please report it");
   return kSuccess;
 }
 
-} // namespace
-
-int partita::driver::runReport(ArrayRef<const char *> given) {
-  ReportOptions options;
-  Arguments arguments(
-      "report TRACE.json PROGRAM --machine FILE [options]",
-      "Sets what a run has taken (the file of its --trace) beside what the "
-      "simulator predicts for it on the machine of a machine file: each layer, "
-      "each collective, the step, and the memory. PROGRAM is the folder of the "
-      "program's source (NAME.src), a scheduled module, or the model with the "
-      "options it was compiled with.");
-  arguments.heading("report");
-  arguments.text("--csv", "FILE", "also write the rows as a table",
-                 options.csv);
-  arguments.text("--json", "FILE", "also write all figures for other programs",
-                 options.json);
-  arguments.text("--trace-out", "FILE",
-                 "also write a Chrome trace with simulated and measured lanes "
-                 "side by side",
-                 options.combined);
-  addModelOptions(arguments, options.model);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  if (arguments.getPositional().size() != 2)
-    return arguments.usageError(
-        "expected a trace and a program, found " +
-        std::to_string(arguments.getPositional().size()) + " names");
-  if (!options.model.machine)
-    return arguments.usageError("expected --machine FILE; partita machines "
-                                "explains such files");
-  std::string error = finishModelOptions(options.model);
-  if (!error.empty())
-    return arguments.usageError(error);
-  return report(options, arguments.getPositional()[0],
-                arguments.getPositional()[1]);
-}
+} // namespace partita::driver

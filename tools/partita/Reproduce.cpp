@@ -4,122 +4,65 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Prints the tables of tools/lib/Published. Nothing here is measured.
-//
-//===----------------------------------------------------------------------===//
 
-#include "Arguments.h"
-#include "Subcommands.h"
+#include "Command.h"
 #include "tools/lib/Published/Papers.h"
-#include "llvm/ADT/STLExtras.h"
+#include "tools/lib/Report/Printer.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/raw_ostream.h"
 
-using namespace partita;
-using namespace partita::driver;
-using namespace partita::published;
+namespace partita::driver {
 
-namespace {
-
-/// A field of CSV, in quotes where it needs them (RFC 4180).
-std::string csvField(const std::string &text) {
-  if (text.find_first_of(",\"\n") == std::string::npos)
-    return text;
-  std::string quoted = "\"";
-  for (char c : text)
-    quoted += c == '"' ? std::string("\"\"") : std::string(1, c);
-  return quoted + "\"";
+static void print(const report::Printer &out, const published::Table &given) {
+  report::Table table;
+  for (const std::string &title : given.head)
+    table.columns.push_back(report::numberColumn(title));
+  table.columns.front().isNumber = false;
+  for (const std::vector<std::string> &row : given.rows)
+    table.add({row.begin(), row.end()});
+  out.line(given.title);
+  out.table(table);
+  for (const std::string &note : given.notes)
+    out.line((out.isCsv() ? "" : "  ") + note);
+  out.blankLine();
 }
 
-void printCsv(const Table &table) {
-  llvm::raw_ostream &os = llvm::outs();
-  os << "# " << table.title << '\n';
-  std::vector<std::vector<std::string>> rows = {table.head};
-  llvm::append_range(rows, table.rows);
-  for (const std::vector<std::string> &row : rows) {
-    llvm::interleave(
-        row, os, [&](const std::string &text) { os << csvField(text); }, ",");
-    os << '\n';
-  }
-  for (const std::string &note : table.notes)
-    os << "# " << note << '\n';
-}
-
-/// Names to the left, numbers below each other to the right.
-void printText(const Table &table) {
-  llvm::raw_ostream &os = llvm::outs();
-  std::vector<std::vector<std::string>> rows = {table.head};
-  llvm::append_range(rows, table.rows);
-  std::vector<size_t> widths(table.head.size(), 0);
-  for (const std::vector<std::string> &row : rows)
-    for (auto [i, text] : llvm::enumerate(row))
-      widths[i] = std::max(widths[i], text.size());
-  os << table.title << '\n';
-  for (const std::vector<std::string> &row : rows) {
-    for (auto [i, text] : llvm::enumerate(row)) {
-      std::string space(widths[i] - text.size(), ' ');
-      os << "  " << (i == 0 ? text + space : space + text);
-    }
-    os << '\n';
-  }
-  for (const std::string &note : table.notes)
-    os << "  " << note << '\n';
-  os << '\n';
-}
-
-void listPapers() {
-  for (const Paper &paper : papers())
-    llvm::outs() << llvm::formatv("{0,-24}{1}: {2}\n", paper.name,
-                                  paper.reference, paper.summary);
-}
-
-std::string paperNames() {
-  std::string names;
-  for (const Paper &paper : papers())
-    names += (names.empty()                ? ""
-              : &paper == &papers().back() ? " or "
-                                           : ", ") +
-             std::string(paper.name);
-  return names;
-}
-
-} // namespace
-
-int partita::driver::runReproduce(llvm::ArrayRef<const char *> given) {
-  Arguments arguments(
-      "reproduce PAPER [options]",
-      "Prints tables of a paper from its own formulas, as Partita uses them, "
-      "and its published measurements beside what the simulator says, with the "
-      "deviation of each. What the simulator takes from a publication is "
-      "marked as input, what was fitted is said, and a deviation of more than "
-      "15 % has its reason beneath the table. Nothing is measured.");
+int runReproduce(const Words &words) {
+  Command line(
+      "reproduce", "PAPER [options]",
+      "Compiles the networks of a paper for its cluster, simulates them, and "
+      "prints the published figures beside the results. Fitted inputs are "
+      "listed below each table. Nothing is measured.");
   bool csv = false, list = false;
-  arguments.toggle("--csv",
-                   "comma-separated values, titles and notes as # "
-                   "comments",
-                   csv);
-  arguments.toggle("--list", "list the papers", list);
-  int exitCode = kSuccess;
-  if (!arguments.parse(given, exitCode))
-    return exitCode;
-  if (list) {
-    if (!arguments.getPositional().empty())
-      return arguments.usageError("--list takes no paper");
-    listPapers();
-    return kSuccess;
+  line.toggle("--csv", "print CSV, with titles and notes as # comments", csv);
+  line.toggle("--list", "list the papers", list);
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (list && !line.operands.empty())
+    return line.usageError("--list takes no paper");
+  Words names;
+  for (const published::Paper &paper : published::papers()) {
+    names.emplace_back(paper.name);
+    if (list)
+      llvm::outs() << llvm::formatv("{0,-24}{1}: {2}\n", paper.name,
+                                    paper.reference, paper.summary);
   }
-  if (arguments.getPositional().size() != 1)
-    return arguments.usageError("expected one paper: " + paperNames());
-  const std::string &name = arguments.getPositional().front();
-  const Paper *paper = findPaper(name);
+  if (list)
+    return kSuccess;
+  std::string known =
+      llvm::join(llvm::drop_end(names), ", ") + " or " + names.back();
+  if (line.operands.size() != 1)
+    return line.usageError("expected one paper: " + known);
+  const published::Paper *paper = published::findPaper(line.operands[0]);
   if (!paper)
-    return arguments.usageError("found paper '" + name + "', expected " +
-                                paperNames());
-  std::vector<Table> tables = paper->tables();
-  for (const Comparison &comparison : paper->comparisons())
-    tables.push_back(tableOf(comparison));
-  for (const Table &table : tables)
-    csv ? printCsv(table) : printText(table);
+    return line.usageError("found paper '" + line.operands[0] + "', expected " +
+                           known);
+  auto tables = published::reproduce(*paper);
+  if (!tables)
+    return fail(llvm::toString(tables.takeError()));
+  for (const published::Table &table : *tables)
+    print(report::Printer(llvm::outs(), csv), table);
   return kSuccess;
 }
+
+} // namespace partita::driver

@@ -1,44 +1,18 @@
-//===- partita.cpp - The command line of Partita --------------------------===//
+//===- partita.cpp - the compiler driver ----------------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// Chooses the subcommand.
-//
-//===----------------------------------------------------------------------===//
 
-#include "Arguments.h"
-#include "Subcommands.h"
+#include "Command.h"
 #include "tools/check/Run.h"
-#include "llvm/Support/raw_ostream.h"
 
 using namespace partita;
 using namespace partita::driver;
 
-namespace {
-
-constexpr char kHelp[] =
-    R"(usage: partita COMMAND ...
-
-Partita compiles ONNX models into programs that train them on several ranks.
-
-commands:
-  compile   make a training program of an ONNX model
-  lint      tell whether a model can be trained and what stands in the way
-  plan      find the plan for a cluster, and say why it is so
-  explain   show what a layer could have had instead, and what that costs
-  export    put trained weights back into the ONNX model
-  check     prove that a program's communication cannot hang or mix up data
-  machines  list the devices and links that machine files may name
-  profile   measure how long kernels and communication take on this machine
-  simulate  play a training step on a described cluster
-  report    set the trace of a run beside what was predicted
-  reproduce tables of the papers whose methods Partita has, by their formulas and
-            beside what the simulator says
-
-A first run, from a model to a trained model:
+static constexpr char kFirstRun[] =
+    R"(A first run, from a model to a trained model:
 
   partita compile model.onnx --batch 64 --ranks 4 --optimizer adam --lr 0.001 \
           -o train
@@ -49,49 +23,57 @@ partita COMMAND --help explains every option.
 Exit codes: 0 success, 1 failure, 2 wrong usage.
 )";
 
-} // namespace
+/// The checker parses its own options, as it shares no code with the compiler.
+static int runCheck(const Words &words) {
+  if (words != Words{"--list-options"})
+    return check::runCheck("partita check", words);
+  llvm::outs() << "--quiet\t\n--help\t\n";
+  return kSuccess;
+}
 
 int main(int argc, char **argv) {
-  llvm::ArrayRef<const char *> arguments(argv + 1, argv + argc);
-  if (arguments.empty()) {
-    llvm::errs() << kHelp;
-    return kUsage;
-  }
-  llvm::StringRef command = arguments.front();
-  arguments = arguments.drop_front();
-  if (command == "compile")
-    return runCompile(arguments);
-  if (command == "lint")
-    return runLint(arguments);
-  if (command == "export")
-    return runExport(arguments);
-  if (command == "check")
-    return check::runCheck("partita check",
-                           {arguments.begin(), arguments.end()});
-  if (command == "machines")
-    return runMachines(arguments);
-  if (command == "plan")
-    return runPlan(arguments);
-  if (command == "explain")
-    return runExplain(arguments);
-  if (command == "profile")
-    return runProfile(arguments);
-  if (command == "simulate")
-    return runSimulate(arguments);
-  if (command == "report")
-    return runReport(arguments);
-  if (command == "reproduce")
-    return runReproduce(arguments);
-  if (command == "--version") {
-    llvm::outs() << "partita " << PARTITA_VERSION << '\n';
+  CommandLine line("partita", "COMMAND ...",
+                   "Partita compiles ONNX models into programs that train them "
+                   "on several ranks.");
+  line.subcommand("compile", "compile an ONNX model into a training program",
+                  runCompile);
+  line.subcommand("lint", "check whether a model can be trained", runLint);
+  line.subcommand("plan", "find the best sharding for a cluster, with reasons",
+                  runPlan);
+  line.subcommand("explain",
+                  "list the other ways to shard a layer, and their cost",
+                  runExplain);
+  line.subcommand("export", "put trained weights back into the ONNX model",
+                  runExport);
+  line.subcommand(
+      "check",
+      "prove that a program's communication cannot hang or mix up data",
+      runCheck);
+  line.subcommand("machines",
+                  "list the device and link presets, or check a machine file",
+                  runMachines);
+  line.subcommand("profile", "measure kernels and collectives on this machine",
+                  runProfile);
+  line.subcommand("report", "compare the trace of a run with the prediction",
+                  runReport);
+  line.subcommand("simulate",
+                  "simulate a training step on one or many clusters",
+                  runSimulate);
+  line.subcommand("reproduce", "compare simulations with the results of papers",
+                  runReproduce);
+  line.subcommand("completion",
+                  "print a completion script for bash, zsh or fish",
+                  runCompletion);
+  line.epilogue(kFirstRun);
+  Words words(argv + 1, argv + argc);
+  std::string first = words.empty() ? "" : words.front();
+  if (first == "--version" || first == "help") {
+    llvm::outs() << (first == "help" ? line.help()
+                                     : "partita " PARTITA_VERSION "\n");
     return kSuccess;
   }
-  if (command == "--help" || command == "-h" || command == "help") {
-    llvm::outs() << kHelp;
-    return kSuccess;
-  }
-  llvm::errs() << "partita: unknown command '" << command
-               << "'; the commands are compile, lint, plan, explain, export, "
-                  "check, machines, profile, report, simulate and reproduce\n";
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  llvm::errs() << line.help();
   return kUsage;
 }

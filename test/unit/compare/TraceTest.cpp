@@ -62,7 +62,7 @@ TEST(Trace, SpansAndFacts) {
 }
 
 TEST(Trace, SaysWhatIsWrong) {
-  EXPECT_NE(errorOf(traceOf("").substr(0, 200)).find("this is no JSON"),
+  EXPECT_NE(errorOf(traceOf("").substr(0, 200)).find("not valid JSON"),
             std::string::npos);
   EXPECT_EQ(errorOf("{\"traceEvents\":[]}"),
             "t.json: has no 'otherData' and 'traceEvents'; expected what a "
@@ -91,7 +91,7 @@ TEST(Trace, SaysWhatIsWrong) {
                 .find("event 'b' without its rank"),
             std::string::npos);
   EXPECT_NE(errorOf(traceOf("7")).find("no object"), std::string::npos);
-  EXPECT_NE(errorOf(std::string(100000, '[')).find("more than 16 deep"),
+  EXPECT_NE(errorOf(std::string(100000, '[')).find("nested deeper than 16"),
             std::string::npos);
 }
 

@@ -1,8 +1,8 @@
 if(TARGET PartitaReport)
   partita_add_unit_test(PartitaReportTests
     MarkupTest.cpp
+    PrinterTest.cpp
     ReportTest.cpp
     ScaleTest.cpp
-    RUNTIME
     LINK PartitaReport)
 endif()

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/Markup.h"
+#include "tools/lib/Report/Scale.h"
 #include "gtest/gtest.h"
 
 using namespace partita::report;

@@ -24,9 +24,9 @@ Report everything(const std::string &name) {
   table.title = table.note = name;
   table.columns = {{name, Origin::none, /*isNumber=*/false, name},
                    {"ms", Origin::simulated, /*isNumber=*/true, ""}};
-  table.rows = {{{textCell(name), numberCell(1, Unit::seconds)}},
-                {{textCell(name)}, /*isMarked=*/true}};
-  table.total = {{textCell(name)}};
+  table.rows = {{{Cell(name), numberCell(1, Unit::seconds)}},
+                {{Cell(name)}, /*isMarked=*/true}};
+  table.total = {{Cell(name)}};
   Bars bars;
   bars.title = bars.note = bars.axis.title = name;
   bars.origin = Origin::simulated;
@@ -183,7 +183,7 @@ TEST(Report, ShortNeighboursAreJoinedAndNothingIsLost) {
   EXPECT_EQ(forward, backward);
   EXPECT_LT(page.size(), 1500000u);
   // The first and the last moment are covered.
-  EXPECT_NE(page.find("x=\"0.0000\""), std::string::npos);
+  EXPECT_NE(page.find("class=\"k0\" x=\"0\""), std::string::npos);
   EXPECT_NE(page.find(" and "), std::string::npos);
 }
 

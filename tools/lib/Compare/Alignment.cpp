@@ -21,9 +21,16 @@ namespace partita::compare {
 std::vector<size_t> launchesOf(const cost::SimClass &program,
                                cost::SimStream stream) {
   std::vector<size_t> launches;
-  for (auto [i, action] : llvm::enumerate(program.step))
-    if (action.kind == cost::SimAction::Kind::launch && action.stream == stream)
-      launches.push_back(i);
+  auto add = [&](size_t begin, size_t end) {
+    for (size_t i = begin; i < end; ++i)
+      if (program.step[i].kind == cost::SimAction::Kind::launch &&
+          program.step[i].stream == stream)
+        launches.push_back(i);
+  };
+  add(0, program.tripBegin);
+  for (int64_t trip = 0; trip < program.trips; ++trip)
+    add(program.tripBegin, program.tripEnd);
+  add(program.tripEnd, program.step.size());
   return launches;
 }
 
@@ -89,6 +96,27 @@ alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
            kernels[aligned.size()]->name + "'")
               .str();
   return std::nullopt;
+}
+
+std::map<const TraceSpan *, size_t> alignStep(const cost::SimClass &program,
+                                              const Trace &trace, int64_t rank,
+                                              int64_t step,
+                                              std::string &error) {
+  std::map<const TraceSpan *, size_t> found;
+  for (bool onComm : {false, true}) {
+    auto kernels = trace.select(rank, step, TraceSpan::Kind::kernel);
+    llvm::erase_if(
+        kernels, [&](const TraceSpan *span) { return span->onComm != onComm; });
+    auto stream = onComm ? cost::SimStream::comm : cost::SimStream::compute;
+    std::string reason;
+    if (auto actions =
+            alignKernels(program, launchesOf(program, stream), kernels, reason))
+      for (auto [span, action] : llvm::zip_equal(kernels, *actions))
+        found[span] = action;
+    else if (error.empty())
+      error = "rank " + std::to_string(rank) + ", " + reason;
+  }
+  return found;
 }
 
 } // namespace partita::compare

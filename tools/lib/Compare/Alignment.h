@@ -15,13 +15,15 @@
 #ifndef PARTITA_TOOLS_LIB_COMPARE_ALIGNMENT_H
 #define PARTITA_TOOLS_LIB_COMPARE_ALIGNMENT_H
 
-#include "passes/Analysis/Cost/Simulator.h"
+#include "passes/Analysis/Simulator/Simulator.h"
 #include "tools/lib/Compare/Trace.h"
 #include "llvm/ADT/ArrayRef.h"
+#include <map>
 
 namespace partita::compare {
 
-/// The launches of a stream: their places in the class's step.
+/// The launches of a stream: their places in the class's step, those of a
+/// micro-step once per trip.
 std::vector<size_t> launchesOf(const cost::SimClass &program,
                                cost::SimStream stream);
 
@@ -31,6 +33,12 @@ std::vector<size_t> launchesOf(const cost::SimClass &program,
 std::optional<std::vector<size_t>>
 alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
              llvm::ArrayRef<const TraceSpan *> kernels, std::string &error);
+
+/// The same for both streams of a rank. Sets `error` and leaves out the kernels
+/// of a stream that does not follow the schedule.
+std::map<const TraceSpan *, size_t> alignStep(const cost::SimClass &program,
+                                              const Trace &trace, int64_t rank,
+                                              int64_t step, std::string &error);
 
 } // namespace partita::compare
 

@@ -4,4 +4,5 @@ partita_add_library(PartitaCompare
   Comparison.cpp
   ComparisonText.cpp
   Trace.cpp
-  LINK PartitaCost PartitaSPMD PartitaDist)
+  LINK PartitaRuntimeIO
+    PartitaReport PartitaCalibration PartitaSimulator PartitaSPMD PartitaDist)

@@ -130,31 +130,14 @@ private:
     return computeLane;
   }
 
-  /// Which launches the kernels of a rank were, as far as that is known.
-  std::map<const TraceSpan *, size_t> actionsOf(int64_t rank) const {
-    std::map<const TraceSpan *, size_t> found;
-    std::map<std::pair<int64_t, bool>, std::vector<const TraceSpan *>> kernels;
-    for (const TraceSpan &span : trace.spans[size_t(rank)])
-      if (span.kind == TraceSpan::Kind::kernel)
-        kernels[{span.step, span.onComm}].push_back(&span);
-    const SimClass &program = classes[classOf[size_t(rank)]];
-    for (auto &[place, list] : kernels) {
-      llvm::stable_sort(list, [](const TraceSpan *a, const TraceSpan *b) {
-        return a->begin < b->begin;
-      });
-      std::string error;
-      std::vector<size_t> launches = launchesOf(
-          program, place.second ? SimStream::comm : SimStream::compute);
-      if (auto actions = alignKernels(program, launches, list, error))
-        for (auto [span, action] : llvm::zip_equal(list, *actions))
-          found[span] = action;
-    }
-    return found;
-  }
-
   void writeMeasured(int64_t rank) {
-    std::map<const TraceSpan *, size_t> actions = actionsOf(rank);
     const SimClass &program = classes[classOf[size_t(rank)]];
+    // Kernels that cannot be aligned keep the runtime's names.
+    std::map<const TraceSpan *, size_t> actions;
+    std::string ignored;
+    for (const TraceSpan &span : trace.spans[size_t(rank)])
+      if (span.kind == TraceSpan::Kind::step)
+        actions.merge(alignStep(program, trace, rank, span.step, ignored));
     for (const TraceSpan &span : trace.spans[size_t(rank)]) {
       // Layers hold their kernels, which are shown.
       if (span.kind == TraceSpan::Kind::layer && !actions.empty())

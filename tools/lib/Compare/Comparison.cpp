@@ -13,7 +13,7 @@
 #include "tools/lib/Compare/Comparison.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "passes/Analysis/Cost/RankPlaces.h"
+#include "passes/Analysis/Simulator/RankPlaces.h"
 #include "tools/lib/Compare/Alignment.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -59,19 +59,19 @@ public:
         classOf[rank] = c;
       calls.emplace_back();
       scheduledBytes.push_back(classOp.getArenaBytes().value_or(0));
-      for (auto function : module.getOps<func::FuncOp>()) {
-        auto symbol =
-            function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-        auto phase = function->getAttrOfType<StringAttr>(spmd::kPhaseAttr);
-        if (!symbol || symbol.getValue() != classOp.getSymName() || !phase ||
-            phase.getValue() != "step")
-          continue;
-        for (auto call : function.getOps<spmd::CommunicateOp>())
-          calls.back().push_back(call);
+      for (spmd::Phase phase : {spmd::Phase::accumulate, spmd::Phase::step}) {
+        auto function = classOp.getFunction(phase);
+        if (phase == spmd::Phase::step)
+          microCalls.push_back(int64_t(calls.back().size()));
+        if (function)
+          llvm::append_range(calls.back(),
+                             function.getOps<spmd::CommunicateOp>());
       }
     }
   }
 
+  /// The calls of a micro-step, which are numbered before those of the step.
+  int64_t microCallsOf(size_t c) const { return microCalls[c]; }
   size_t size() const { return classOf.size(); }
   size_t classOfRank(int64_t rank) const { return classOf.at(rank); }
   int64_t bytesOfRank(int64_t rank) const {
@@ -93,7 +93,7 @@ public:
           indices.push_back(int64_t(i));
     }
     // Servers and all that they serve are taken together.
-    if (op->hasAttr(spmd::kServersAttr))
+    if (op.getServers())
       return axes + "and servers";
     auto [it, isNew] = leaders.try_emplace(axes);
     if (isNew)
@@ -107,7 +107,7 @@ private:
   dist::GridAttr grid;
   std::map<int64_t, size_t> classOf;
   std::vector<std::vector<spmd::CommunicateOp>> calls;
-  std::vector<int64_t> scheduledBytes;
+  std::vector<int64_t> scheduledBytes, microCalls;
   std::map<std::string, std::map<int64_t, int64_t>> leaders;
 };
 
@@ -119,12 +119,12 @@ public:
         error(error), rowOf(classes.size()) {
     for (auto [c, program] : llvm::enumerate(classes)) {
       rowOf[c].resize(program.step.size(), kNone);
+      int64_t number = program.trips > 0 ? 0 : ranks.microCallsOf(c);
       for (auto [i, action] : llvm::enumerate(program.step))
-        if (action.kind == SimAction::Kind::call)
-          actionOfCall[{c, action.index, action.index < 0 ? action.name : ""}] =
-              i;
-      for (SimStream stream : {SimStream::compute, SimStream::comm})
-        launches[{c, stream}] = launchesOf(program, stream);
+        if (action.kind == SimAction::Kind::call && action.index < 0)
+          actionOfCall[{c, -1, action.name}] = i;
+        else if (action.kind == SimAction::Kind::call)
+          actionOfCall[{c, number++, ""}] = i;
     }
   }
 
@@ -180,12 +180,13 @@ private:
   void predict() {
     std::vector<const SimSpan *> ordered;
     for (const SimSpan &span : simulation.spans)
-      ordered.push_back(&span);
+      if (span.times > 0)
+        ordered.push_back(&span);
     llvm::stable_sort(ordered, [](const SimSpan *a, const SimSpan *b) {
       return a->begin < b->begin;
     });
     for (const SimSpan *span : ordered) {
-      double weight = weightOf(span->inClass);
+      double weight = weightOf(span->inClass) * double(span->times);
       if (span->lane == SimSpan::Lane::wait) {
         result.waiting.predicted += weight * (span->end - span->begin);
         continue;
@@ -276,48 +277,46 @@ private:
     std::map<std::pair<std::string, int64_t>, double> met;
     struct Call {
       const TraceSpan *span;
+      size_t row;
       std::pair<std::string, int64_t> key;
     };
     std::vector<Call> calls;
     for (int64_t rank = 0; rank < trace.ranks; ++rank) {
-      std::map<SimStream, std::vector<const TraceSpan *>> kernels;
-      std::vector<const TraceSpan *> own;
-      for (const TraceSpan &span : trace.spans[size_t(rank)]) {
-        if (span.step != step)
-          continue;
-        if (span.kind == TraceSpan::Kind::kernel)
-          kernels[span.onComm ? SimStream::comm : SimStream::compute].push_back(
-              &span);
-        if (span.kind == TraceSpan::Kind::wait)
-          sums.waiting += share * span.seconds();
-        if (span.kind == TraceSpan::Kind::step)
-          sums.step += share * span.seconds();
-        if (span.kind == TraceSpan::Kind::call)
-          own.push_back(&span);
-      }
-      if (result.hasLayers && !addKernels(rank, kernels, sums, reason))
+      for (const TraceSpan *span :
+           trace.select(rank, step, TraceSpan::Kind::wait))
+        sums.waiting += share * span->seconds();
+      for (const TraceSpan *span :
+           trace.select(rank, step, TraceSpan::Kind::step))
+        sums.step += share * span->seconds();
+      if (result.hasLayers && !addKernels(rank, step, sums, reason))
         return false;
-      llvm::stable_sort(own, [](const TraceSpan *a, const TraceSpan *b) {
-        return a->begin < b->begin;
-      });
       std::map<std::string, int64_t> counts;
-      for (const TraceSpan *call : own) {
-        if (call->call >= int64_t(ranks.callsOfRank(rank))) {
-          reason = "rank " + std::to_string(rank) + " has a call " +
+      size_t c = ranks.classOfRank(rank);
+      // A trace numbers the calls of each micro-step, and of the step, from 0.
+      int64_t microCallsLeft = classes[c].trips * ranks.microCallsOf(c);
+      for (const TraceSpan *call :
+           trace.select(rank, step, TraceSpan::Kind::call)) {
+        int64_t first =
+            call->call >= 0 && --microCallsLeft < 0 ? ranks.microCallsOf(c) : 0;
+        if (call->call >= int64_t(ranks.callsOfRank(rank)) - first) {
+          reason = "rank " + std::to_string(rank) + " has a collective " +
                    std::to_string(call->call) + " '" + call->name +
                    "', expected one of " +
                    std::to_string(ranks.callsOfRank(rank));
           return false;
         }
-        std::string group = call->call < 0 ? "runtime " + call->name
-                                           : ranks.groupOf(rank, call->call);
-        calls.push_back({call, {group, counts[group]++}});
+        int64_t number = first + call->call;
+        std::string group =
+            number < 0 ? "runtime " + call->name : ranks.groupOf(rank, number);
+        auto it = actionOfCall.find({c, number, number < 0 ? call->name : ""});
+        size_t row = it == actionOfCall.end() ? kNone : rowOf[c][it->second];
+        calls.push_back({call, row, {group, counts[group]++}});
         double &last = met[calls.back().key];
         last = std::max(last, call->begin);
       }
     }
     for (const Call &call : calls)
-      if (size_t at = rowOfCall(*call.span); at != kNone) {
+      if (size_t at = call.row; at != kNone) {
         double from =
             std::clamp(met[call.key], call.span->begin, call.span->end);
         sums.seconds[at] += share * (call.span->end - from);
@@ -326,32 +325,11 @@ private:
     return true;
   }
 
-  bool addKernels(int64_t rank,
-                  std::map<SimStream, std::vector<const TraceSpan *>> &kernels,
-                  Sums &sums, std::string &reason) {
+  bool addKernels(int64_t rank, int64_t step, Sums &sums, std::string &reason) {
     size_t c = ranks.classOfRank(rank);
-    for (SimStream stream : {SimStream::compute, SimStream::comm}) {
-      std::vector<const TraceSpan *> &own = kernels[stream];
-      llvm::stable_sort(own, [](const TraceSpan *a, const TraceSpan *b) {
-        return a->begin < b->begin;
-      });
-      std::optional<std::vector<size_t>> actions =
-          alignKernels(classes[c], launches.at({c, stream}), own, reason);
-      if (!actions) {
-        reason = "rank " + std::to_string(rank) + ", " + reason;
-        return false;
-      }
-      for (auto [span, action] : llvm::zip_equal(own, *actions)) {
-        sums.seconds[place(c, action)] += span->seconds() / double(trace.ranks);
-      }
-    }
-    return true;
-  }
-
-  size_t rowOfCall(const TraceSpan &span) {
-    size_t c = ranks.classOfRank(span.rank);
-    auto it = actionOfCall.find({c, span.call, span.call < 0 ? span.name : ""});
-    return it == actionOfCall.end() ? kNone : rowOf[c][it->second];
+    for (auto [span, action] : alignStep(classes[c], trace, rank, step, reason))
+      sums.seconds[place(c, action)] += span->seconds() / double(trace.ranks);
+    return reason.empty();
   }
 
   void finish() {
@@ -445,7 +423,6 @@ private:
   std::map<std::tuple<size_t, int64_t, std::string>, size_t> actionOfCall;
   /// By class and action.
   std::vector<std::vector<size_t>> rowOf;
-  std::map<std::pair<size_t, SimStream>, std::vector<size_t>> launches;
 };
 
 } // namespace

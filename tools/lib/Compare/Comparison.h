@@ -21,7 +21,7 @@
 #define PARTITA_TOOLS_LIB_COMPARE_COMPARISON_H
 
 #include "mlir/IR/BuiltinOps.h"
-#include "passes/Analysis/Cost/Simulator.h"
+#include "passes/Analysis/Simulator/Simulator.h"
 #include "tools/lib/Compare/Trace.h"
 
 namespace llvm {

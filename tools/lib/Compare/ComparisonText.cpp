@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Compare/Comparison.h"
+#include "tools/lib/Report/Printer.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
@@ -17,21 +18,17 @@
 
 using llvm::formatv;
 using llvm::StringRef;
+using partita::report::fixedCell;
+using partita::report::millisecondsCell;
+using partita::report::numberColumn;
 
 namespace partita::compare {
 
-static double milli(double seconds) { return 1e3 * seconds; }
-static double percent(double share) { return 100 * share; }
-
 /// Names of models may hold anything.
-static std::string shown(StringRef text, size_t most) {
-  std::string printable = text.str();
-  for (char &c : printable)
-    if (c < ' ' || c > '~')
-      c = '?';
-  if (printable.size() > most)
-    printable = printable.substr(0, most - 3) + "...";
-  return printable;
+static std::string shown(std::string text) {
+  std::replace_if(
+      text.begin(), text.end(), [](char c) { return c < ' ' || c > '~'; }, '?');
+  return report::truncated(text, 43);
 }
 
 static double shareOf(const Comparison &comparison, const Pair &pair) {
@@ -39,163 +36,123 @@ static double shareOf(const Comparison &comparison, const Pair &pair) {
                                       : 0;
 }
 
-static StringRef sectionOf(const Row &row) {
-  return row.isOnComm && row.call.empty() ? StringRef("update, on comm")
-                                          : StringRef(row.section);
+/// The totals of a step, by their keys in CSV and JSON.
+static std::vector<std::pair<const char *, Pair>> sumsOf(const Comparison &of) {
+  if (!of.hasLayers)
+    return {{"communicating", of.communicating},
+            {"waiting", of.waiting},
+            {"step", of.step}};
+  return {{"computing", of.computing},
+          {"updating", of.updating},
+          {"communicating", of.communicating},
+          {"waiting", of.waiting},
+          {"other", of.other},
+          {"step", of.step}};
 }
 
-static void printRow(const Comparison &comparison, StringRef name,
-                     StringRef section, double count, const Pair &pair,
-                     StringRef basis, llvm::raw_ostream &os) {
-  os << formatv("  {0,-44}{1,-16}{2,7:F1}{3,11:F3}{4,10:F3}{5,10:F3}{6,8:F1}  "
-                "{7}\n",
-                shown(name, 43), shown(section, 15), count,
-                milli(pair.predicted), milli(pair.measured),
-                milli(pair.residual()), percent(shareOf(comparison, pair)),
-                basis);
-}
-
-static void printSum(const Comparison &comparison, StringRef name,
-                     const Pair &pair, llvm::raw_ostream &os) {
-  os << formatv("  {0,-67}{1,11:F3}{2,10:F3}{3,10:F3}{4,8:F1}\n", name,
-                milli(pair.predicted), milli(pair.measured),
-                milli(pair.residual()), percent(shareOf(comparison, pair)));
-}
-
-static void printHead(StringRef name, StringRef section, StringRef count,
-                      llvm::raw_ostream &os) {
-  os << formatv("  {0,-44}{1,-16}{2,7}{3,11}{4,10}{5,10}{6,8}  {7}\n", name,
-                section, count, "simulated", "measured", "residual", "share %",
-                "constants");
-}
-
-static void printMemory(const Comparison &comparison, llvm::raw_ostream &os) {
-  if (!comparison.memoryFault.empty()) {
-    os << "memory      NOT as planned: " << comparison.memoryFault << '\n';
-    return;
+static report::Table timesOf(const Comparison &comparison) {
+  report::Table table;
+  table.columns = {{"layer or collective"},  {"in"},
+                   numberColumn("count"),    numberColumn("simulated"),
+                   numberColumn("measured"), numberColumn("residual"),
+                   numberColumn("share %"),  {"constants"}};
+  auto add = [&](const std::string &name, const Pair &pair,
+                 const Row *row = nullptr, const std::string &in = "") {
+    table.add(
+        {(row ? "  " : "") + shown(name), shown(in),
+         row ? fixedCell(row->count, 1) : "", millisecondsCell(pair.predicted),
+         millisecondsCell(pair.measured), millisecondsCell(pair.residual()),
+         fixedCell(100 * shareOf(comparison, pair), 1),
+         row ? cost::nameOf(row->basis).str() : ""});
+  };
+  for (const Row &row : comparison.layers)
+    add(row.layer, row.seconds, &row,
+        row.isOnComm ? "update, on comm" : row.section);
+  if (comparison.hasLayers)
+    add("compute", comparison.computing);
+  if (comparison.updating.predicted + comparison.updating.measured > 0)
+    add("compute on the communication stream", comparison.updating);
+  Pair late;
+  for (const Row &row : comparison.calls) {
+    add(row.call, row.seconds, &row, row.layer);
+    late += row.wait;
   }
-  int64_t least = comparison.arenaBytes.front(), most = least;
-  for (int64_t bytes : comparison.arenaBytes) {
-    least = std::min(least, bytes);
-    most = std::max(most, bytes);
+  if (!comparison.calls.empty()) {
+    add("communication", comparison.communicating);
+    add("waiting for stragglers", late);
+    add("exposed communication", comparison.waiting);
   }
-  os << "memory      arenas of " << least;
-  if (most != least)
-    os << " to " << most;
-  os << " bytes measured, on every rank to the byte what was planned\n";
-}
-
-static void printBlames(const Comparison &comparison, llvm::raw_ostream &os) {
-  double off = 0;
-  for (const Blame &blame : comparison.blames)
-    off += blame.off;
-  os << "constants   of the residuals by row, " << formatv("{0:F3}", milli(off))
-     << " ms in all:\n";
-  for (const Blame &blame : comparison.blames)
-    os << formatv("  {0,-13}{1,5} rows, {2,9:F3} ms simulated, {3,9:F3} "
-                  "measured, {4,5:F1} % of the residuals\n",
-                  cost::nameOf(blame.basis), blame.rows,
-                  milli(blame.seconds.predicted), milli(blame.seconds.measured),
-                  off > 0 ? percent(blame.off / off) : 0.0);
+  if (comparison.hasLayers)
+    add("rest of the step", comparison.other);
+  add("step", comparison.step);
+  return table;
 }
 
 void printText(const Comparison &comparison, const Trace &trace,
                llvm::raw_ostream &os) {
-  os << formatv("run         {0}, {1} {2} as {3}, {4} {5} each, {6} samples "
-                "per step, on {7}\n",
-                shown(trace.program, 60), trace.ranks,
-                trace.ranks == 1 ? "rank" : "ranks", trace.ranksAre,
-                trace.threads, trace.threads == 1 ? "thread" : "threads",
-                trace.batch, shown(trace.device, 20));
+  os << formatv("run         {0}, {1} rank(s) as {2}, {3} thread(s) each, "
+                "global batch {4}, on {5}\n",
+                shown(trace.program), trace.ranks, shown(trace.ranksAre),
+                trace.threads, trace.batch, shown(trace.device));
   os << formatv("step        {0:F3} ms simulated, {1:F3} ms measured (median "
                 "of {2} {3}, {4:F3} to {5:F3}); accuracy {6:F1} %\n",
-                milli(comparison.step.predicted),
-                milli(comparison.step.measured), comparison.steps,
-                comparison.steps == 1 ? "step" : "steps",
-                milli(comparison.fastest), milli(comparison.slowest),
-                percent(comparison.step.accuracy()));
-  os << "milliseconds per rank and step, mean of the ranks; share: of the "
-        "measured step\n";
-  if (comparison.hasLayers) {
-    printHead("layer", "section", "launches", os);
-    for (const Row &row : comparison.layers)
-      printRow(comparison, row.layer, sectionOf(row), row.count, row.seconds,
-               cost::nameOf(row.basis), os);
-    printSum(comparison, "computing", comparison.computing, os);
-    if (comparison.updating.predicted + comparison.updating.measured > 0)
-      printSum(comparison, "computing on the comm stream, beside that",
-               comparison.updating, os);
-  } else {
+                1e3 * comparison.step.predicted, 1e3 * comparison.step.measured,
+                comparison.steps, comparison.steps == 1 ? "step" : "steps",
+                1e3 * comparison.fastest, 1e3 * comparison.slowest,
+                100 * comparison.step.accuracy());
+  os << "milliseconds per step, averaged over ranks; a collective counts from "
+        "when its last rank joins\n";
+  if (!comparison.hasLayers)
     os << "  kernels of a GPU are not timed; layers cannot be compared\n";
-  }
-  if (!comparison.calls.empty()) {
-    os << "calls from when the last rank has begun them; waits of the compute "
-          "stream are what is not hidden\n";
-    printHead("call", "layer", "calls", os);
-    Pair late;
-    for (const Row &row : comparison.calls) {
-      printRow(comparison, row.call, row.layer, row.count, row.seconds,
-               cost::nameOf(row.basis), os);
-      late += row.wait;
-    }
-    printSum(comparison, "communicating", comparison.communicating, os);
-    printSum(comparison, "waiting for later ranks", late, os);
-    printSum(comparison, "the compute stream waits", comparison.waiting, os);
-  }
-  if (comparison.hasLayers)
-    printSum(comparison, "rest of the step", comparison.other, os);
-  printSum(comparison, "step", comparison.step, os);
-  printMemory(comparison, os);
-  printBlames(comparison, os);
+  report::Printer(os).table(timesOf(comparison));
+
+  int64_t least = *llvm::min_element(comparison.arenaBytes),
+          most = *llvm::max_element(comparison.arenaBytes);
+  if (comparison.memoryFault.empty())
+    os << "memory      arenas of " << least
+       << (most == least ? "" : " to " + std::to_string(most))
+       << " bytes measured, exactly as planned on every rank\n";
+  else
+    os << "memory      NOT as planned: " << comparison.memoryFault << '\n';
+
+  double off = 0;
+  for (const Blame &blame : comparison.blames)
+    off += blame.off;
+  os << formatv("constants   residuals of {0:F3} ms in total, by the source of "
+                "the prediction:\n",
+                1e3 * off);
+  for (const Blame &blame : comparison.blames)
+    os << formatv("  {0,-13}{1,5} rows, {2,9:F3} ms simulated, {3,9:F3} "
+                  "measured, {4,5:F1} % of the residuals\n",
+                  cost::nameOf(blame.basis), blame.rows,
+                  1e3 * blame.seconds.predicted, 1e3 * blame.seconds.measured,
+                  off > 0 ? 100 * blame.off / off : 0.0);
   if (!comparison.advice.empty())
     os << "advice      " << comparison.advice << '\n';
 }
 
-//===----------------------------------------------------------------------===//
-// For other programs
-//===----------------------------------------------------------------------===//
-
-static std::string quotedForCsv(StringRef text) {
-  if (text.find_first_of(",\"\n\r") == StringRef::npos)
-    return text.str();
-  std::string quoted = "\"";
-  for (char c : text)
-    quoted += c == '"' ? "\"\"" : std::string(1, c);
-  return quoted + "\"";
-}
-
 void printCsv(const Comparison &comparison, llvm::raw_ostream &os) {
-  os << "what,name,layer,section,count,ms_simulated,ms_measured,ms_residual,"
-        "share_of_step,accuracy,constants\n";
-  auto line = [&](StringRef what, StringRef name, StringRef layer,
-                  StringRef section, double count, const Pair &pair,
-                  StringRef basis) {
-    os << what << ',' << quotedForCsv(name) << ',' << quotedForCsv(layer) << ','
-       << section << ','
-       << formatv("{0:F2},{1:F6},{2:F6},{3:F6},{4:F4},{5:F4},", count,
-                  milli(pair.predicted), milli(pair.measured),
-                  milli(pair.residual()), shareOf(comparison, pair),
-                  pair.accuracy())
-       << basis << '\n';
+  report::Table table;
+  for (const char *key :
+       {"what", "name", "layer", "section", "count", "ms_simulated",
+        "ms_measured", "ms_residual", "share_of_step", "accuracy", "constants"})
+    table.columns.push_back({key});
+  auto add = [&](const char *what, const Row &row, StringRef basis) {
+    const Pair &pair = row.seconds;
+    table.add({what, row.call, row.layer, row.section, fixedCell(row.count, 2),
+               fixedCell(1e3 * pair.predicted, 6),
+               fixedCell(1e3 * pair.measured, 6),
+               fixedCell(1e3 * pair.residual(), 6),
+               fixedCell(shareOf(comparison, pair), 4),
+               fixedCell(pair.accuracy(), 4), basis.str()});
   };
   for (const Row &row : comparison.layers)
-    line(row.isOnComm ? "update" : "layer", "", row.layer, row.section,
-         row.count, row.seconds, cost::nameOf(row.basis));
+    add(row.isOnComm ? "update" : "layer", row, cost::nameOf(row.basis));
   for (const Row &row : comparison.calls)
-    line("call", row.call, row.layer, row.section, row.count, row.seconds,
-         cost::nameOf(row.basis));
-  auto sum = [&](StringRef name, const Pair &pair) {
-    line("sum", name, "", "", 1, pair, "");
-  };
-  if (comparison.hasLayers) {
-    sum("computing", comparison.computing);
-    sum("updating", comparison.updating);
-  }
-  sum("communicating", comparison.communicating);
-  sum("waiting", comparison.waiting);
-  if (comparison.hasLayers)
-    sum("other", comparison.other);
-  sum("step", comparison.step);
+    add("call", row, cost::nameOf(row.basis));
+  for (auto [key, pair] : sumsOf(comparison))
+    add("sum", {key, "", "", /*isOnComm=*/false, /*count=*/1, pair, {}}, "");
+  report::Printer(os, /*isCsv=*/true).table(table);
 }
 
 void printJson(const Comparison &comparison, const Trace &trace,
@@ -238,16 +195,10 @@ void printJson(const Comparison &comparison, const Trace &trace,
     json.attribute("threads_per_rank", trace.threads);
     json.attribute("batch", trace.batch);
     json.attribute("steps", comparison.steps);
-    json.attributeObject("step", [&] { pair(comparison.step); });
-    if (comparison.hasLayers) {
-      json.attributeObject("computing", [&] { pair(comparison.computing); });
-      json.attributeObject("updating", [&] { pair(comparison.updating); });
-      json.attributeObject("other", [&] { pair(comparison.other); });
+    for (const auto &sum : sumsOf(comparison))
+      json.attributeObject(sum.first, [&] { pair(sum.second); });
+    if (comparison.hasLayers)
       rows("layers", comparison.layers);
-    }
-    json.attributeObject("communicating",
-                         [&] { pair(comparison.communicating); });
-    json.attributeObject("waiting", [&] { pair(comparison.waiting); });
     rows("calls", comparison.calls);
     json.attributeArray("constants", [&] {
       for (const Blame &blame : comparison.blames)
@@ -258,15 +209,9 @@ void printJson(const Comparison &comparison, const Trace &trace,
           json.attribute("sum_of_residuals", blame.off);
         });
     });
-    auto bytes = [&](StringRef key, const std::vector<int64_t> &list) {
-      json.attributeArray(key, [&] {
-        for (int64_t value : list)
-          json.value(value);
-      });
-    };
-    bytes("arena_bytes_scheduled", comparison.scheduledBytes);
-    bytes("arena_bytes_planned", comparison.plannedBytes);
-    bytes("arena_bytes_measured", comparison.arenaBytes);
+    json.attribute("arena_bytes_scheduled", comparison.scheduledBytes);
+    json.attribute("arena_bytes_planned", comparison.plannedBytes);
+    json.attribute("arena_bytes_measured", comparison.arenaBytes);
     text("advice", comparison.advice);
   });
   os << '\n';

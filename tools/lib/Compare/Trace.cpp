@@ -1,194 +1,157 @@
-//===- Trace.cpp - What a run has recorded --------------------------------===//
+//===- Trace.cpp - the trace of a run -------------------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// On LLVM's JSON parser, which calls itself for each level of nesting: the
-// depth is looked at first.
-//
-//===----------------------------------------------------------------------===//
 
 #include "tools/lib/Compare/Trace.h"
-#include "passes/Analysis/Cost/JsonDepth.h"
+#include "runtime/io/Json.h"
+#include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSwitch.h"
-#include "llvm/ADT/Twine.h"
-#include "llvm/Support/Error.h"
-#include "llvm/Support/JSON.h"
-#include <cmath>
+#include "llvm/Support/FormatVariadic.h"
+#include <nlohmann/json.hpp>
+
+using llvm::formatv;
+using llvm::StringRef;
 
 namespace partita::compare {
 
-namespace {
+static std::string textOf(const Json &object, const char *key) {
+  const Json &value = memberOf(object, key);
+  return value.is_string() ? value.get<std::string>() : "";
+}
 
-using llvm::StringRef;
-using llvm::Twine;
-namespace json = llvm::json;
+static double numberOf(const Json &object, const char *key, double otherwise) {
+  const Json &value = memberOf(object, key);
+  return value.is_number() ? value.get<double>() : otherwise;
+}
 
-constexpr size_t kLargestFile = size_t(1) << 30;
-constexpr int kDeepest = 16;
-constexpr int64_t kVersion = 1, kMostRanks = 1 << 20;
-
-class Reader {
-public:
-  Reader(StringRef name, std::string &error) : error(error) {
-    trace.name = name.str();
+/// This and the functions below return what is wrong, or "".
+static std::string readFacts(const Json &facts, Trace &trace) {
+  constexpr int64_t kVersion = 1, kMostRanks = 1 << 20;
+  std::optional<int64_t> version = integerOf(memberOf(facts, "version"));
+  if (version != kVersion)
+    return formatv("{0}, expected a trace of version {1}; compile the program "
+                   "again with this Partita and run it with --trace",
+                   version ? "is of version " + std::to_string(*version)
+                           : "names no version",
+                   kVersion);
+  for (auto [key, text] : {std::pair("program", &trace.program),
+                           {"schedule", &trace.schedule},
+                           {"device", &trace.device},
+                           {"ranks_are", &trace.ranksAre}}) {
+    if (!memberOf(facts, key).is_string())
+      return formatv("has no text '{0}' in 'otherData'", key);
+    *text = textOf(facts, key);
   }
-
-  std::optional<Trace> read(const json::Value &root) {
-    const json::Object *object = root.getAsObject();
-    const json::Object *facts =
-        object ? object->getObject("otherData") : nullptr;
-    const json::Array *events =
-        object ? object->getArray("traceEvents") : nullptr;
-    if (!facts || !events) {
-      fail("has no 'otherData' and 'traceEvents'; expected what a program "
-           "writes with --trace");
-      return std::nullopt;
-    }
-    readFacts(*facts);
-    for (const json::Value &event : *events) {
-      if (!error.empty())
-        return std::nullopt;
-      readEvent(event);
-    }
-    if (!error.empty())
-      return std::nullopt;
-    return std::move(trace);
+  for (auto [key, count, most] :
+       {std::tuple("ranks", &trace.ranks, kMostRanks),
+        {"threads_per_rank", &trace.threads, kMostRanks},
+        {"batch", &trace.batch, int64_t(1) << 40}}) {
+    std::optional<int64_t> value = integerOf(memberOf(facts, key));
+    if (!value || *value < 1 || *value > most)
+      return formatv("'{0}' in 'otherData' is {1}, expected 1 to {2}", key,
+                     value ? std::to_string(*value) : "missing", most);
+    *count = *value;
   }
-
-private:
-  void fail(const Twine &what) {
-    if (error.empty())
-      error = (trace.name + ": " + what).str();
+  for (auto [key, list] :
+       {std::pair("planned_arena_bytes", &trace.plannedBytes),
+        {"arena_bytes", &trace.arenaBytes},
+        {"dropped_spans", &trace.droppedSpans}}) {
+    if (const Json &values = memberOf(facts, key); values.is_array())
+      for (const Json &value : values)
+        if (std::optional<int64_t> number = integerOf(value))
+          list->push_back(*number);
+    if (int64_t(list->size()) != trace.ranks)
+      return formatv("'{0}' in 'otherData' has {1} numbers, expected one for "
+                     "each of {2} ranks",
+                     key, list->size(), trace.ranks);
   }
+  trace.spans.resize(size_t(trace.ranks));
+  return "";
+}
 
-  std::string text(const json::Object &object, StringRef key) {
-    if (std::optional<StringRef> value = object.getString(key))
-      return value->str();
-    fail("has no text '" + key + "' in 'otherData'");
+static std::string readEvent(const Json &event, Trace &trace) {
+  using Kind = TraceSpan::Kind;
+  constexpr int64_t kCommTrack = 1, kCommWaitTrack = 3;
+  if (!event.is_object())
+    return "holds an event that is no object";
+  // Names of processes and threads have no times.
+  if (textOf(event, "ph") != "X")
     return "";
-  }
+  const Json &args = memberOf(event, "args");
+  std::optional<int64_t> track = integerOf(memberOf(event, "tid")),
+                         step = integerOf(memberOf(args, "step"));
+  TraceSpan span;
+  span.onComm = track == kCommTrack || track == kCommWaitTrack;
+  span.kind = llvm::StringSwitch<Kind>(textOf(event, "cat"))
+                  .Case("wait", span.onComm ? Kind::commWait : Kind::wait)
+                  .Case("step", Kind::step)
+                  .Case("layer", Kind::layer)
+                  .Case("communication", Kind::call)
+                  .Case("copy", Kind::copy)
+                  .Default(Kind::kernel);
+  span.name = textOf(event, "name");
+  span.rank = integerOf(memberOf(event, "pid")).value_or(-1);
+  double begin = numberOf(event, "ts", NAN),
+         length = numberOf(event, "dur", -1);
+  if (!step || !std::isfinite(begin + length) || length < 0 || span.rank < 0 ||
+      span.rank >= trace.ranks)
+    return "holds an event '" + span.name.substr(0, 80) +
+           "' without its rank, step, 'ts' and 'dur'";
+  span.step = *step;
+  span.begin = begin / 1e6;
+  span.end = (begin + length) / 1e6;
+  span.layer = textOf(args, "layer");
+  span.section = textOf(args, "phase");
+  span.call = integerOf(memberOf(args, "call")).value_or(-1);
+  span.bytes = numberOf(args, "bytes", 0);
+  trace.spans[size_t(span.rank)].push_back(std::move(span));
+  return "";
+}
 
-  int64_t number(const json::Object &object, StringRef key, int64_t low,
-                 int64_t high) {
-    std::optional<int64_t> value = object.getInteger(key);
-    if (value && *value >= low && *value <= high)
-      return *value;
-    fail("'" + key + "' in 'otherData' is " +
-         (value ? Twine(*value) : Twine("missing")) + ", expected " +
-         Twine(low) + " to " + Twine(high));
-    return low;
-  }
-
-  std::vector<int64_t> numbers(const json::Object &object, StringRef key) {
-    std::vector<int64_t> values;
-    if (const json::Array *list = object.getArray(key))
-      for (const json::Value &value : *list)
-        if (std::optional<int64_t> number = value.getAsInteger())
-          values.push_back(*number);
-    if (int64_t(values.size()) != trace.ranks)
-      fail("'" + key + "' in 'otherData' has " + Twine(values.size()) +
-           " numbers, expected one for each of " + Twine(trace.ranks) +
-           " ranks");
-    return values;
-  }
-
-  void readFacts(const json::Object &facts) {
-    std::optional<int64_t> version = facts.getInteger("version");
-    if (!version || *version != kVersion)
-      return fail((version ? "is of version " + Twine(*version)
-                           : Twine("names no version")) +
-                  ", expected a trace of version " + Twine(kVersion) +
-                  "; compile the program again with this Partita and run it "
-                  "with --trace");
-    trace.program = text(facts, "program");
-    trace.schedule = text(facts, "schedule");
-    trace.device = text(facts, "device");
-    trace.ranksAre = text(facts, "ranks_are");
-    trace.ranks = number(facts, "ranks", 1, kMostRanks);
-    trace.threads = number(facts, "threads_per_rank", 1, kMostRanks);
-    trace.batch = number(facts, "batch", 1, int64_t(1) << 40);
-    trace.plannedBytes = numbers(facts, "planned_arena_bytes");
-    trace.arenaBytes = numbers(facts, "arena_bytes");
-    trace.droppedSpans = numbers(facts, "dropped_spans");
-    trace.spans.resize(size_t(trace.ranks));
-  }
-
-  /// Names of processes and threads have no times and are left out.
-  void readEvent(const json::Value &value) {
-    const json::Object *event = value.getAsObject();
-    if (!event)
-      return fail("holds an event that is no object");
-    if (event->getString("ph").value_or("") != "X")
-      return;
-    TraceSpan span;
-    StringRef category = event->getString("cat").value_or("");
-    int64_t track = event->getInteger("tid").value_or(0);
-    constexpr int64_t kCommTrack = 1, kCommWaitTrack = 3;
-    span.onComm = track == kCommTrack || track == kCommWaitTrack;
-    if (category == "wait")
-      span.kind =
-          span.onComm ? TraceSpan::Kind::commWait : TraceSpan::Kind::wait;
-    else
-      span.kind = llvm::StringSwitch<TraceSpan::Kind>(category)
-                      .Case("step", TraceSpan::Kind::step)
-                      .Case("layer", TraceSpan::Kind::layer)
-                      .Case("communication", TraceSpan::Kind::call)
-                      .Case("copy", TraceSpan::Kind::copy)
-                      .Default(TraceSpan::Kind::kernel);
-    span.name = event->getString("name").value_or("").str();
-    std::optional<double> begin = event->getNumber("ts"),
-                          length = event->getNumber("dur");
-    const json::Object *args = event->getObject("args");
-    std::optional<int64_t> step =
-        args ? args->getInteger("step") : std::nullopt;
-    span.rank = event->getInteger("pid").value_or(-1);
-    bool isSound = begin && length && std::isfinite(*begin) &&
-                   std::isfinite(*length) && *length >= 0 && step;
-    if (!isSound || span.rank < 0 || span.rank >= trace.ranks)
-      return fail("holds an event '" + StringRef(span.name).take_front(80) +
-                  "' without its rank, step, 'ts' and 'dur'");
-    span.step = *step;
-    span.begin = *begin / 1e6;
-    span.end = (*begin + *length) / 1e6;
-    span.layer = args->getString("layer").value_or("").str();
-    span.section = args->getString("phase").value_or("").str();
-    span.callKind = args->getString("kind").value_or("").str();
-    span.call = args->getInteger("call").value_or(-1);
-    span.bytes = args->getNumber("bytes").value_or(0);
-    trace.spans[size_t(span.rank)].push_back(std::move(span));
-  }
-
-  std::string &error;
-  Trace trace;
-};
-
-} // namespace
+static std::string readText(StringRef text, Trace &trace) {
+  constexpr JsonLimits kLimits{/*depth=*/16, /*bytes=*/size_t(1) << 30};
+  if (text.size() > kLimits.bytes)
+    return formatv("has {0} bytes, expected a trace of at most 1 GiB; use a "
+                   "smaller --trace-steps",
+                   text.size());
+  Json root;
+  if (std::optional<JsonError> wrong = parseJson(text, root, kLimits))
+    return "at " + wrong->str() +
+           "; a run that was killed may have left an incomplete file";
+  const Json &facts = memberOf(root, "otherData"),
+             &events = memberOf(root, "traceEvents");
+  if (!facts.is_object() || !events.is_array())
+    return "has no 'otherData' and 'traceEvents'; expected what a program "
+           "writes with --trace";
+  std::string error = readFacts(facts, trace);
+  for (size_t i = 0; error.empty() && i < events.size(); ++i)
+    error = readEvent(events[i], trace);
+  return error;
+}
 
 std::optional<Trace> readTrace(StringRef text, StringRef name,
                                std::string &error) {
-  error.clear();
-  if (text.size() > kLargestFile)
-    error = (name + ": has " + Twine(text.size()) +
-             " bytes, expected a trace of at most 1 GiB; use a smaller "
-             "--trace-steps")
-                .str();
-  else if (cost::nestsDeeperThan(text, kDeepest))
-    error = (name + ": lists lie in each other more than " + Twine(kDeepest) +
-             " deep, expected what a program writes with --trace")
-                .str();
-  if (!error.empty())
-    return std::nullopt;
-  llvm::Expected<json::Value> root = json::parse(text);
-  if (!root) {
-    error = (name + ": this is no JSON: " + llvm::toString(root.takeError()) +
-             "; a run that was stopped may have left a part of a file")
-                .str();
-    return std::nullopt;
-  }
-  return Reader(name, error).read(*root);
+  Trace trace;
+  trace.name = name;
+  error = readText(text, trace);
+  if (error.empty())
+    return trace;
+  error = trace.name + ": " + error;
+  return std::nullopt;
+}
+
+std::vector<const TraceSpan *> Trace::select(int64_t rank, int64_t step,
+                                             TraceSpan::Kind kind) const {
+  std::vector<const TraceSpan *> found;
+  for (const TraceSpan &span : spans[size_t(rank)])
+    if (span.step == step && span.kind == kind)
+      found.push_back(&span);
+  llvm::stable_sort(found,
+                    [](auto *a, auto *b) { return a->begin < b->begin; });
+  return found;
 }
 
 } // namespace partita::compare

@@ -32,9 +32,8 @@ struct TraceSpan {
   /// Seconds, on a clock of the file.
   double begin = 0, end = 0;
   std::string name, layer, section;
-  /// Of a call: its kind, its place in the class's list of calls (-1: one of
+  /// Of a call: its place in the class's list of calls (-1: one of
   /// the runtime's), and the bytes that the rank sent.
-  std::string callKind;
   int64_t call = -1;
   double bytes = 0;
 
@@ -57,6 +56,10 @@ struct Trace {
   std::vector<int64_t> plannedBytes, arenaBytes, droppedSpans;
   /// By rank, each in the order of the file.
   std::vector<std::vector<TraceSpan>> spans;
+
+  /// The spans of one kind, in the order of their start.
+  std::vector<const TraceSpan *> select(int64_t rank, int64_t step,
+                                        TraceSpan::Kind kind) const;
 };
 
 /// Reads a trace. On failure `error` is "NAME: what was found, what was

@@ -302,7 +302,7 @@ const char *const kScript = R"js(
     button('all', () => show(0, units));
     const hint = document.createElement('span');
     hint.className = 'muted';
-    hint.textContent = 'drag to move, Ctrl and wheel or double click to zoom';
+    hint.textContent = 'drag to pan, Ctrl and wheel or double click to zoom';
     tools.append(hint);
     figure.querySelector('.scroll').before(tools);
     outer.addEventListener('wheel', event => {

@@ -1,11 +1,10 @@
-# The writer of reports: plain C++ that knows nothing of the compiler, so that
-# whatever has figures can use it.
-add_library(PartitaReport STATIC
+# The writers of reports, which know nothing of the compiler.
+partita_add_library(PartitaReport
   Assets.cpp
   Curves.cpp
   Html.cpp
   Markup.cpp
   Pictures.cpp
+  Printer.cpp
   Scale.cpp
   TimelinePicture.cpp)
-target_include_directories(PartitaReport PUBLIC "${PROJECT_SOURCE_DIR}")

@@ -33,12 +33,8 @@ void writeMarker(Markup &out, size_t series, double x, double y,
                         {"r", coordinate(kHalf)}});
     break;
   case 1:
-    out.open("rect", {{"class", colour},
-                      {"x", coordinate(x - kHalf)},
-                      {"y", coordinate(y - kHalf)},
-                      {"width", coordinate(2 * kHalf)},
-                      {"height", coordinate(2 * kHalf)}});
-    break;
+    return writeRect(out, colour, x - kHalf, y - kHalf, 2 * kHalf, 2 * kHalf,
+                     tip);
   case 2:
     add(0, -1.2 * kHalf), add(1.2 * kHalf, kHalf), add(-1.2 * kHalf, kHalf);
     out.open("polygon", {{"class", colour}, {"points", points}});
@@ -76,7 +72,14 @@ std::vector<double> valuesOfX(const Lines &lines) {
 
 } // namespace
 
-void writePicture(Markup &out, const Lines &lines) {
+void Series::add(Point point) {
+  auto next =
+      std::find_if(points.begin(), points.end(),
+                   [&](const Point &other) { return other.x > point.x; });
+  points.insert(next, std::move(point));
+}
+
+void writePart(Markup &out, const Lines &lines) {
   openFigure(out, "lines", lines.title, lines.origin, lines.note);
   Extent y;
   for (const Series &series : lines.series)
@@ -154,8 +157,7 @@ void writePicture(Markup &out, const Lines &lines) {
     }
     ++colour;
   }
-  out.close();
-  out.close();
+  out.close(2);
   writeLegend(out, names);
   bool hasGaps =
       std::any_of(lines.series.begin(), lines.series.end(),
@@ -166,7 +168,7 @@ void writePicture(Markup &out, const Lines &lines) {
   out.close();
 }
 
-void writePicture(Markup &out, const Steps &steps) {
+void writePart(Markup &out, const Steps &steps) {
   std::string note = steps.note;
   const Step *peak = nullptr;
   for (const Step &step : steps.steps)
@@ -216,14 +218,9 @@ void writePicture(Markup &out, const Steps &steps) {
                                coordinate(frame.left) + "Z"}});
   if (steps.base > 0) {
     double top = y.place(steps.base);
-    out.open("rect", {{"class", "area k1"},
-                      {"x", coordinate(frame.left)},
-                      {"y", coordinate(top)},
-                      {"width", coordinate(frame.right - frame.left)},
-                      {"height", coordinate(frame.bottom - top)}});
-    out.element("title", {},
-                steps.baseName + "\n" + formatValue(steps.base, steps.y.unit));
-    out.close();
+    writeRect(out, "area k1", frame.left, top, frame.right - frame.left,
+              frame.bottom - top,
+              steps.baseName + "\n" + formatValue(steps.base, steps.y.unit));
     if (frame.bottom - top > kLineHeight + 4)
       writeText(out, frame.left + 8, frame.bottom - 6, "start",
                 steps.baseName + ", " + formatValue(steps.base, steps.y.unit));
@@ -260,20 +257,13 @@ void writePicture(Markup &out, const Steps &steps) {
     for (size_t j = i; j < std::min(next, steps.steps.size()); ++j)
       if (steps.steps[j].value > most->value)
         most = &steps.steps[j];
-    out.open("rect", {{"class", "touch"},
-                      {"x", coordinate(from)},
-                      {"y", coordinate(frame.top)},
-                      {"width", coordinate(to - from)},
-                      {"height", coordinate(frame.bottom - frame.top)}});
-    out.element("title", {},
-                formatValue(most->value, steps.y.unit) + " at " +
-                    formatValue(most->at, steps.x.unit) +
-                    (most->name.empty() ? "" : "\n" + most->name));
-    out.close();
+    writeRect(out, "touch", from, frame.top, to - from,
+              frame.bottom - frame.top,
+              formatValue(most->value, steps.y.unit) + " at " +
+                  formatValue(most->at, steps.x.unit) +
+                  (most->name.empty() ? "" : "\n" + most->name));
   }
-  out.close();
-  out.close();
-  out.close();
+  out.close(3);
 }
 
 } // namespace partita::report

@@ -11,45 +11,19 @@
 
 #include "tools/lib/Report/Assets.h"
 #include "tools/lib/Report/Pictures.h"
-#include <cmath>
-#include <cstdio>
 
 namespace partita::report {
 
 const char *originName(Origin origin) {
-  switch (origin) {
-  case Origin::none:
-    return "";
-  case Origin::given:
-    return "given";
-  case Origin::planned:
-    return "planned";
-  case Origin::simulated:
-    return "simulated";
-  case Origin::measured:
-    return "measured";
-  }
-  return "";
+  constexpr const char *kNames[] = {"", "given", "planned", "simulated",
+                                    "measured"};
+  return kNames[size_t(origin)];
 }
-
-Cell numberCell(double value, Unit unit) {
-  return {formatValue(value, unit), value};
-}
-
-Cell textCell(std::string text) { return {std::move(text), 0}; }
 
 namespace {
 
 /// More rows get a window of their own, on the screen.
 constexpr size_t kTallTable = 24;
-
-std::string keyOf(double value) {
-  if (!std::isfinite(value))
-    return "";
-  char buffer[40];
-  std::snprintf(buffer, sizeof buffer, "%.9g", value);
-  return buffer;
-}
 
 void writeRow(Markup &out, const Table &table, const Row &row) {
   static const Cell kNone;
@@ -57,10 +31,11 @@ void writeRow(Markup &out, const Table &table, const Row &row) {
   for (size_t i = 0; i < table.columns.size(); ++i) {
     const Cell &cell = i < row.cells.size() ? row.cells[i] : kNone;
     if (table.columns[i].isNumber)
-      out.element("td",
-                  {{"class", "n"},
-                   {"data-key", cell.text.empty() ? "" : keyOf(cell.key)}},
-                  cell.text);
+      out.element(
+          "td",
+          {{"class", "n"},
+           {"data-key", cell.text.empty() ? "" : formatExact(cell.key)}},
+          cell.text);
     else
       out.element("td", {}, cell.text);
   }
@@ -84,13 +59,9 @@ void writePart(Markup &out, const Facts &facts) {
     out.text(fact.value);
     out.text(" ");
     writeOrigin(out, fact.origin);
-    out.close();
-    out.close();
+    out.close(2);
   }
-  out.close();
-  out.close();
-  out.close();
-  out.close();
+  out.close(4);
 }
 
 void writePart(Markup &out, const Table &table) {
@@ -115,8 +86,7 @@ void writePart(Markup &out, const Table &table) {
     writeOrigin(out, column.origin);
     out.close();
   }
-  out.close();
-  out.close();
+  out.close(2);
   out.open("tbody");
   for (const Row &row : table.rows)
     writeRow(out, table, row);
@@ -126,15 +96,8 @@ void writePart(Markup &out, const Table &table) {
     writeRow(out, table, table.total);
     out.close();
   }
-  out.close();
-  out.close();
-  out.close();
+  out.close(3);
 }
-
-void writePart(Markup &out, const Bars &bars) { writePicture(out, bars); }
-void writePart(Markup &out, const Timeline &part) { writePicture(out, part); }
-void writePart(Markup &out, const Steps &steps) { writePicture(out, steps); }
-void writePart(Markup &out, const Lines &lines) { writePicture(out, lines); }
 
 std::string anchorOf(size_t section) {
   return "section-" + std::to_string(section + 1);
@@ -153,8 +116,7 @@ void writeHead(Markup &out, const std::string &title) {
   out.element("title", {}, title);
   out.open("style");
   out.verbatim(kStyle);
-  out.close();
-  out.close();
+  out.close(2);
 }
 
 } // namespace
@@ -178,8 +140,7 @@ std::string writeHtml(const Report &report) {
       out.element("a", {{"href", "#" + anchorOf(i)}}, report.sections[i].title);
       out.close();
     }
-    out.close();
-    out.close();
+    out.close(2);
   }
   for (size_t i = 0; i < report.sections.size(); ++i) {
     const Section &section = report.sections[i];

@@ -6,9 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/Markup.h"
-#include <cmath>
+#include "llvm/Support/ConvertUTF.h"
 #include <cstdint>
-#include <cstdio>
 
 namespace partita::report {
 
@@ -20,26 +19,11 @@ constexpr const char *kReplacement = "\xEF\xBF\xBD";
 /// empty; 0 where there is none. Refuses overlong forms, halves of pairs and
 /// what lies behind U+10FFFF (RFC 3629).
 size_t characterAt(std::string_view text, uint32_t &code) {
-  auto byte = [&](size_t i) { return static_cast<unsigned char>(text[i]); };
-  unsigned first = byte(0);
-  if (first < 0x80) {
-    code = first;
-    return 1;
-  }
-  size_t length = first >= 0xF0 ? 4 : first >= 0xE0 ? 3 : 2;
-  if (first < 0xC2 || first > 0xF4 || text.size() < length)
-    return 0;
-  code = first & (0xFFU >> (length + 1));
-  for (size_t i = 1; i < length; ++i) {
-    if ((byte(i) & 0xC0U) != 0x80)
-      return 0;
-    code = code << 6 | (byte(i) & 0x3FU);
-  }
-  constexpr uint32_t kLeast[] = {0, 0, 0x80, 0x800, 0x10000};
-  if (code < kLeast[length] || code > 0x10FFFF ||
-      (code >= 0xD800 && code < 0xE000))
-    return 0;
-  return length;
+  const auto *begin = reinterpret_cast<const llvm::UTF8 *>(text.data());
+  const llvm::UTF8 *next = begin;
+  llvm::ConversionResult result = llvm::convertUTF8Sequence(
+      &next, begin + text.size(), &code, llvm::strictConversion);
+  return result == llvm::conversionOK ? size_t(next - begin) : 0;
 }
 
 /// Characters of XML 1.0, less those that end a line or change the direction of
@@ -80,31 +64,12 @@ std::string escaped(std::string_view text) {
   return out;
 }
 
-std::string coordinate(double value) {
-  if (!std::isfinite(value))
-    return "0";
-  char buffer[40];
-  std::snprintf(buffer, sizeof buffer, "%.2f", value);
-  std::string text = buffer;
-  while (text.back() == '0')
-    text.pop_back();
-  if (text.back() == '.')
-    text.pop_back();
-  return text == "-0" ? "0" : text;
-}
-
 void Markup::begin(const char *tag, Attributes attributes) {
   out += '<';
   out += tag;
-  for (const auto &[name, value] : attributes) {
-    if (value.empty())
-      continue;
-    out += ' ';
-    out += name;
-    out += "=\"";
-    out += escaped(value);
-    out += '"';
-  }
+  for (const auto &[name, value] : attributes)
+    if (!value.empty())
+      out += std::string(" ") + name + "=\"" + escaped(value) + '"';
 }
 
 void Markup::open(const char *tag, Attributes attributes) {
@@ -113,13 +78,11 @@ void Markup::open(const char *tag, Attributes attributes) {
   tags.push_back(tag);
 }
 
-void Markup::close() {
-  out += "</";
-  out += tags.back();
-  out += '>';
-  // Lines that people and tools can bear.
-  out += '\n';
-  tags.pop_back();
+void Markup::close(int count) {
+  for (int i = 0; i < count; ++i) {
+    out += std::string("</") + tags.back() + ">\n";
+    tags.pop_back();
+  }
 }
 
 void Markup::element(const char *tag, Attributes attributes,
@@ -139,8 +102,7 @@ void Markup::text(std::string_view content) { out += escaped(content); }
 void Markup::verbatim(std::string_view content) { out += content; }
 
 std::string Markup::take() {
-  while (!tags.empty())
-    close();
+  close(int(tags.size()));
   return std::move(out);
 }
 

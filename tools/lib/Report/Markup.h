@@ -25,9 +25,6 @@ namespace partita::report {
 /// no UTF-8, and characters that XML does not have, become U+FFFD.
 std::string escaped(std::string_view text);
 
-/// A coordinate with at most two decimals: "12", "0.5", "-3.25".
-std::string coordinate(double value);
-
 /// Names and values; those without a value are left out.
 using Attributes =
     std::initializer_list<std::pair<const char *, std::string_view>>;
@@ -35,7 +32,8 @@ using Attributes =
 class Markup {
 public:
   void open(const char *tag, Attributes attributes = {});
-  void close();
+  /// Closes the `count` innermost elements.
+  void close(int count = 1);
   /// An element with text and nothing else.
   void element(const char *tag, Attributes attributes, std::string_view text);
   /// An element without content: of HTML only those that never have any.

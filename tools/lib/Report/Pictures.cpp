@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/Pictures.h"
+#include "tools/lib/Report/Printer.h"
 #include <algorithm>
 
 namespace partita::report {
@@ -18,14 +19,8 @@ std::string fitted(const std::string &text, double width) {
   constexpr double kLeast = 4, kMost = 1e6;
   // Numbers that are undefined make widths that are.
   double room = width / kCharacterWidth;
-  auto most = size_t(room > kLeast ? std::min(room, kMost) : kLeast);
-  if (text.size() <= most)
-    return text;
-  std::string cut = text.substr(0, most - 3);
-  // Not within a character.
-  while (!cut.empty() && (static_cast<unsigned char>(cut.back()) & 0x80U))
-    cut.pop_back();
-  return cut + "...";
+  return truncated(text,
+                   size_t(room > kLeast ? std::min(room, kMost) : kLeast));
 }
 
 void writeOrigin(Markup &out, Origin origin) {
@@ -87,6 +82,29 @@ void writeLine(Markup &out, const char *style, double x1, double y1, double x2,
                      {"y2", coordinate(y2)}});
 }
 
+void writeRect(Markup &out, const std::string &style, double x, double y,
+               double width, double height, const std::string &tip) {
+  // Timelines zoom in horizontally, which takes more decimals.
+  auto precise = [](double value) { return coordinate(value, /*decimals=*/4); };
+  out.open("rect", {{"class", style},
+                    {"x", precise(x)},
+                    {"y", coordinate(y)},
+                    {"width", precise(width)},
+                    {"height", coordinate(height)}});
+  if (!tip.empty())
+    out.element("title", {}, tip);
+  out.close();
+}
+
+void writeTicks(Markup &out, const Scale &scale, const std::vector<Tick> &ticks,
+                double top, double bottom) {
+  for (const Tick &tick : ticks) {
+    double at = scale.place(tick.value);
+    writeLine(out, "grid", at, top, at, bottom);
+    writeText(out, at, bottom + 17, "middle", tick.text);
+  }
+}
+
 void writeAxes(Markup &out, const Frame &frame, const Scale &x, const Scale &y,
                const std::vector<Tick> &xTicks) {
   for (const Tick &tick : y.ticks(6)) {
@@ -94,11 +112,7 @@ void writeAxes(Markup &out, const Frame &frame, const Scale &x, const Scale &y,
     writeLine(out, "grid", frame.left, at, frame.right, at);
     writeText(out, frame.left - 8, at + 4, "end", tick.text);
   }
-  for (const Tick &tick : xTicks) {
-    double at = x.place(tick.value);
-    writeLine(out, "grid", at, frame.top, at, frame.bottom);
-    writeText(out, at, frame.bottom + 17, "middle", tick.text);
-  }
+  writeTicks(out, x, xTicks, frame.top, frame.bottom);
   writeLine(out, "axis", frame.left, frame.bottom, frame.right, frame.bottom);
   writeLine(out, "axis", frame.left, frame.top, frame.left, frame.bottom);
   // Above the axis, where it can be read without turning the head.
@@ -117,7 +131,7 @@ double lengthOf(const Bar &bar) {
 
 } // namespace
 
-void writePicture(Markup &out, const Bars &bars) {
+void writePart(Markup &out, const Bars &bars) {
   constexpr double kRow = 26, kThick = 16;
   size_t widest = 0;
   double longest = 0;
@@ -139,11 +153,7 @@ void writePicture(Markup &out, const Bars &bars) {
   axis.isLog = false;
   Scale scale(axis, 0, longest, frame.left, frame.right);
   openSvg(out, frame.bottom + 44, description);
-  for (const Tick &tick : scale.ticks(6)) {
-    double at = scale.place(tick.value);
-    writeLine(out, "grid", at, frame.top, at, frame.bottom);
-    writeText(out, at, frame.bottom + 17, "middle", tick.text);
-  }
+  writeTicks(out, scale, scale.ticks(6), frame.top, frame.bottom);
   for (size_t i = 0; i < bars.bars.size(); ++i) {
     const Bar &bar = bars.bars[i];
     double top = frame.top + kRow * double(i) + (kRow - kThick) / 2;
@@ -164,13 +174,7 @@ void writePicture(Markup &out, const Bars &bars) {
       if (part < bars.parts.size())
         tip += bars.parts[part] + " ";
       tip += formatValue(bar.parts[part], bars.axis.unit);
-      out.open("rect", {{"class", colourOf(part)},
-                        {"x", coordinate(from)},
-                        {"y", coordinate(top)},
-                        {"width", coordinate(to - from)},
-                        {"height", coordinate(kThick)}});
-      out.element("title", {}, tip);
-      out.close();
+      writeRect(out, colourOf(part), from, top, to - from, kThick, tip);
     }
     std::string behind = bar.parts.empty()
                              ? bar.note
@@ -182,8 +186,7 @@ void writePicture(Markup &out, const Bars &bars) {
   }
   writeLine(out, "axis", frame.left, frame.top, frame.left, frame.bottom);
   writeText(out, frame.right, frame.bottom + 36, "end", scale.title(), "title");
-  out.close();
-  out.close();
+  out.close(2);
   writeLegend(out, bars.parts);
   out.close();
 }

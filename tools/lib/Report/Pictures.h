@@ -28,10 +28,10 @@ constexpr double kLineHeight = 16;
 /// Colours of the page's style.
 constexpr size_t kColours = 8;
 
-void writePicture(Markup &out, const Bars &bars);
-void writePicture(Markup &out, const Timeline &timeline);
-void writePicture(Markup &out, const Steps &steps);
-void writePicture(Markup &out, const Lines &lines);
+void writePart(Markup &out, const Bars &bars);
+void writePart(Markup &out, const Timeline &timeline);
+void writePart(Markup &out, const Steps &steps);
+void writePart(Markup &out, const Lines &lines);
 
 /// "k3"
 std::string colourOf(size_t index);
@@ -52,6 +52,12 @@ void writeText(Markup &out, double x, double y, const char *anchor,
                const std::string &text, const char *style = "");
 void writeLine(Markup &out, const char *style, double x1, double y1, double x2,
                double y2);
+
+void writeRect(Markup &out, const std::string &style, double x, double y,
+               double width, double height, const std::string &tip = "");
+/// Vertical grid lines, with their labels below.
+void writeTicks(Markup &out, const Scale &scale, const std::vector<Tick> &ticks,
+                double top, double bottom);
 
 /// The frame of a picture with two axes.
 struct Frame {

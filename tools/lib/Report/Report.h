@@ -54,55 +54,82 @@ enum class Unit {
 
 /// Three significant digits and a unit with a fitting prefix. Infinite and
 /// undefined values are "-".
-std::string formatValue(double value, Unit unit);
+std::string formatValue(double value, Unit unit = Unit::none);
+inline std::string formatBytes(double bytes) {
+  return formatValue(bytes, Unit::bytes);
+}
+inline std::string formatSeconds(double seconds) {
+  return formatValue(seconds, Unit::seconds);
+}
 
 struct Fact {
-  std::string name, value;
+  std::string name = {}, value = {};
   Origin origin = Origin::none;
 };
 
 /// A list of names and values.
 struct Facts {
-  std::string title;
-  std::vector<Fact> facts;
+  std::string title = {};
+  std::vector<Fact> facts = {};
+
+  void add(std::string name, std::string value, Origin origin = Origin::none) {
+    facts.push_back({std::move(name), std::move(value), origin});
+  }
 };
 
 struct Column {
-  std::string title;
+  std::string title = {};
   Origin origin = Origin::none;
   /// Numbers stand at the right and are sorted as numbers.
   bool isNumber = false;
   /// Shown where the pointer rests on the title.
-  std::string help;
+  std::string help = {};
 };
 
+Column numberColumn(std::string title, Origin origin = Origin::simulated,
+                    std::string help = "");
+
 struct Cell {
+  Cell(const char *text = "") : text(text) {}
+  Cell(std::string text, double key = 0) : text(std::move(text)), key(key) {}
+
   std::string text;
   /// By which numbers are sorted.
   double key = 0;
 };
 
-/// The cell of a number.
-Cell numberCell(double value, Unit unit);
-Cell textCell(std::string text);
+/// A number with its unit, as formatValue writes it.
+Cell numberCell(double value, Unit unit = Unit::none);
+/// Numbers whose unit is in the title of their column.
+Cell fixedCell(double value, int decimals);
+inline Cell millisecondsCell(double seconds) {
+  return fixedCell(1e3 * seconds, 3);
+}
+
+/// Nine significant digits, for other programs; "" unless finite.
+std::string formatExact(double value);
 
 struct Row {
-  std::vector<Cell> cells;
+  std::vector<Cell> cells = {};
   /// The one that was chosen.
   bool isMarked = false;
 };
 
 /// Rows have as many cells as there are columns; missing ones are empty.
 struct Table {
-  std::string title, note;
-  std::vector<Column> columns;
-  std::vector<Row> rows;
+  std::string title = {}, note = {};
+  std::vector<Column> columns = {};
+  std::vector<Row> rows = {};
   /// A last row that is not sorted; may be empty.
-  Row total;
+  Row total = {};
+
+  void add(std::vector<Cell> cells, bool isMarked = false) {
+    rows.push_back({std::move(cells), isMarked});
+  }
 };
 
 struct Axis {
-  std::string title;
+  std::string title = {};
   Unit unit = Unit::none;
   /// Only where all values are positive; else the axis is linear.
   bool isLog = false;
@@ -110,26 +137,26 @@ struct Axis {
 
 /// One bar of parts that add up.
 struct Bar {
-  std::string label;
+  std::string label = {};
   /// As many as Bars has parts.
-  std::vector<double> parts;
+  std::vector<double> parts = {};
   /// Behind the bar; why it has none where it has no parts.
-  std::string note;
+  std::string note = {};
   bool isMarked = false;
 };
 
 struct Bars {
-  std::string title, note;
+  std::string title = {}, note = {};
   Origin origin = Origin::none;
-  Axis axis;
+  Axis axis = {};
   /// What the parts are called.
-  std::vector<std::string> parts;
-  std::vector<Bar> bars;
+  std::vector<std::string> parts = {};
+  std::vector<Bar> bars = {};
 };
 
 /// Lanes of a group stand together under its name.
 struct Lane {
-  std::string group, name;
+  std::string group = {}, name = {};
 };
 
 struct Span {
@@ -138,84 +165,87 @@ struct Span {
   double begin = 0, end = 0;
   /// Which of the timeline's categories: its colour.
   size_t category = 0;
-  std::string name, detail;
+  std::string name = {}, detail = {};
 };
 
 struct Timeline {
-  std::string title, note;
+  std::string title = {}, note = {};
   Origin origin = Origin::none;
-  std::vector<std::string> categories;
-  std::vector<Lane> lanes;
-  std::vector<Span> spans;
+  std::vector<std::string> categories = {};
+  std::vector<Lane> lanes = {};
+  std::vector<Span> spans = {};
   /// A moment that a line marks, for example the end of the step.
-  std::optional<double> mark;
-  std::string markName;
+  std::optional<double> mark = {};
+  std::string markName = {};
 };
 
 /// A value that holds from a moment on.
 struct Step {
   double at = 0, value = 0;
   /// What happens there.
-  std::string name;
+  std::string name = {};
 };
 
 /// A curve of steps, with the highest one marked.
 struct Steps {
-  std::string title, note;
+  std::string title = {}, note = {};
   Origin origin = Origin::none;
-  Axis x, y;
+  Axis x = {}, y = {};
   /// In the order of `at`.
-  std::vector<Step> steps;
+  std::vector<Step> steps = {};
   /// Where the last one ends.
   double end = 0;
   /// What is there all the time, as a part of all values.
   double base = 0;
-  std::string baseName;
+  std::string baseName = {};
   /// A value that must not be passed; drawn where that leaves the curve
   /// readable, told in any case.
-  std::optional<double> limit;
-  std::string limitName;
+  std::optional<double> limit = {};
+  std::string limitName = {};
 };
 
 struct Point {
   double x = 0, y = 0;
-  std::string detail;
+  std::string detail = {};
 };
 
 /// An x at which there is no y.
 struct Gap {
   double x = 0;
-  std::string why;
+  std::string why = {};
 };
 
 struct Series {
-  std::string name;
+  std::string name = {};
   /// In the order of x.
-  std::vector<Point> points;
-  std::vector<Gap> gaps;
+  std::vector<Point> points = {};
+  std::vector<Gap> gaps = {};
   /// Something to compare with, drawn as a thin dashed line.
   bool isReference = false;
+
+  /// Inserts a point at its place.
+  void add(Point point);
 };
 
 struct Lines {
-  std::string title, note;
+  std::string title = {}, note = {};
   Origin origin = Origin::none;
-  Axis x, y;
-  std::vector<Series> series;
+  Axis x = {}, y = {};
+  std::vector<Series> series = {};
 };
 
 using Part = std::variant<Facts, Table, Bars, Timeline, Steps, Lines>;
 
 struct Section {
-  std::string title;
+  std::string title = {};
   /// A paragraph; may be empty.
-  std::string text;
-  std::vector<Part> parts;
+  std::string text = {};
+  std::vector<Part> parts = {};
 };
 
 struct Report {
-  std::string title, subtitle;
-  std::vector<Section> sections;
+  std::string title = {}, subtitle = {};
+  std::vector<Section> sections = {};
 };
 
 /// The report as one HTML file that is also well-formed XML. The same report

@@ -6,9 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/Scale.h"
+#include "llvm/Support/Format.h"
+#include "llvm/Support/raw_ostream.h"
 #include <algorithm>
 #include <cmath>
-#include <cstdio>
 
 namespace partita::report {
 
@@ -56,28 +57,27 @@ Prefix prefixFor(double value, Unit unit) {
   return value == 0 && unit == Unit::seconds ? Prefix{1, "s"} : prefixes.back();
 }
 
-/// Three significant digits, whole numbers in full up to a million.
-std::string digits(double value) {
-  char buffer[40];
-  double size = std::abs(value);
-  if (size >= 1e15 || (size > 0 && size < 1e-7)) {
-    std::snprintf(buffer, sizeof buffer, "%.3g", value);
-    return buffer;
-  }
-  int decimals = 0;
-  if (value != std::floor(value) || size < 100)
-    decimals = size == 0    ? 0
-               : size < 1e2 ? 2 - int(std::floor(std::log10(size)))
-                            : 0;
-  std::snprintf(buffer, sizeof buffer, "%.*f", std::max(decimals, 0), value);
-  std::string text = buffer;
-  if (text.find('.') != std::string::npos) {
-    while (text.back() == '0')
-      text.pop_back();
-    if (text.back() == '.')
-      text.pop_back();
-  }
+std::string printed(const char *format, int precision, double value) {
+  std::string text;
+  llvm::raw_string_ostream(text) << llvm::format(format, precision, value);
+  return text;
+}
+
+std::string withoutZeros(double value, int decimals) {
+  std::string text = printed("%.*f", decimals, value);
+  if (decimals > 0)
+    text = llvm::StringRef(text).rtrim('0').rtrim('.').str();
   return text == "-0" ? "0" : text;
+}
+
+/// Three significant digits, and all digits before the point.
+std::string digits(double value) {
+  double size = std::abs(value);
+  if (size >= 1e15 || (size > 0 && size < 1e-7))
+    return printed("%.*g", 3, value);
+  bool hasDecimals = size > 0 && size < 100;
+  return withoutZeros(value,
+                      hasDecimals ? 2 - int(std::floor(std::log10(size))) : 0);
 }
 
 } // namespace
@@ -88,6 +88,26 @@ std::string formatValue(double value, Unit unit) {
   Prefix prefix = prefixFor(value, unit);
   std::string text = digits(value / prefix.factor);
   return *prefix.name ? text + " " + prefix.name : text;
+}
+
+std::string formatExact(double value) {
+  return std::isfinite(value) ? printed("%.*g", 9, value) : "";
+}
+
+Cell numberCell(double value, Unit unit) {
+  return {formatValue(value, unit), value};
+}
+
+Cell fixedCell(double value, int decimals) {
+  return {printed("%.*f", decimals, value), value};
+}
+
+Column numberColumn(std::string title, Origin origin, std::string help) {
+  return {std::move(title), origin, /*isNumber=*/true, std::move(help)};
+}
+
+std::string coordinate(double value, int decimals) {
+  return std::isfinite(value) ? withoutZeros(value, decimals) : "0";
 }
 
 double roundStep(double width, int count) {

@@ -16,6 +16,9 @@
 
 namespace partita::report {
 
+/// A coordinate without trailing zeros: "12", "0.5", "-3.25".
+std::string coordinate(double value, int decimals = 2);
+
 struct Tick {
   double value = 0;
   std::string text;

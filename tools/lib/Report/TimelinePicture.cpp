@@ -13,7 +13,6 @@
 
 #include "tools/lib/Report/Pictures.h"
 #include <algorithm>
-#include <cstdio>
 #include <tuple>
 
 namespace partita::report {
@@ -79,7 +78,7 @@ std::string tipOf(const Drawn &drawn) {
 
 } // namespace
 
-void writePicture(Markup &out, const Timeline &timeline) {
+void writePart(Markup &out, const Timeline &timeline) {
   openFigure(out, "timeline", timeline.title, timeline.origin, timeline.note);
   double begin = 0, end = timeline.mark.value_or(0);
   for (const Span &span : timeline.spans) {
@@ -106,11 +105,7 @@ void writePicture(Markup &out, const Timeline &timeline) {
           timeline.title + ", " + std::to_string(timeline.lanes.size()) +
               " lanes, " + formatValue(end - begin, Unit::seconds));
   out.open("g", {{"class", "ticks"}});
-  for (const Tick &tick : scale.ticks(8)) {
-    double at = scale.place(tick.value);
-    writeLine(out, "grid", at, 6, at, height);
-    writeText(out, at, height + 17, "middle", tick.text);
-  }
+  writeTicks(out, scale, scale.ticks(8), 6, height);
   out.close();
   for (size_t i = 0; i < timeline.lanes.size(); ++i) {
     const Lane &lane = timeline.lanes[i];
@@ -119,14 +114,10 @@ void writePicture(Markup &out, const Timeline &timeline) {
                 "marked");
     writeText(out, kLabels - 8, tops[i] + 13, "end",
               fitted(lane.name, kLabels - 12));
-    out.empty("rect", {{"class", "lane"},
-                       {"x", coordinate(kLabels)},
-                       {"y", coordinate(tops[i])},
-                       {"width", coordinate(kWidth - 16 - kLabels)},
-                       {"height", coordinate(kSpanHeight)}});
+    writeRect(out, "lane", kLabels, tops[i], kWidth - 16 - kLabels,
+              kSpanHeight);
   }
-  char range[64];
-  std::snprintf(range, sizeof range, "%.9g %.9g", begin, end);
+  std::string range = formatExact(begin) + " " + formatExact(end);
   out.open("svg",
            {{"class", "track"},
             {"x", coordinate(kLabels)},
@@ -141,17 +132,9 @@ void writePicture(Markup &out, const Timeline &timeline) {
     return (time - begin) / (end - begin) * kUnits;
   };
   for (const Drawn &span : drawn) {
-    char x[32], width[32];
-    std::snprintf(x, sizeof x, "%.4f", unitsOf(span.begin));
-    std::snprintf(width, sizeof width, "%.4f",
-                  unitsOf(span.end) - unitsOf(span.begin));
-    out.open("rect", {{"class", colourOf(span.first->category)},
-                      {"x", x},
-                      {"y", coordinate(tops[span.first->lane])},
-                      {"width", width},
-                      {"height", coordinate(kSpanHeight)}});
-    out.element("title", {}, tipOf(span));
-    out.close();
+    double x = unitsOf(span.begin);
+    writeRect(out, colourOf(span.first->category), x, tops[span.first->lane],
+              unitsOf(span.end) - x, kSpanHeight, tipOf(span));
   }
   if (timeline.mark)
     writeLine(out, "mark", unitsOf(*timeline.mark), 0, unitsOf(*timeline.mark),
@@ -180,8 +163,7 @@ void writePicture(Markup &out, const Timeline &timeline) {
               "mark-name");
   }
   writeText(out, kLabels - 8, height + 17, "end", scale.title(), "title");
-  out.close();
-  out.close();
+  out.close(2);
   writeLegend(out, timeline.categories);
   out.close();
 }

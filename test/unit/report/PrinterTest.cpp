@@ -1,0 +1,36 @@
+//===- PrinterTest.cpp - tables as text and CSV ---------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Report/Printer.h"
+#include "gtest/gtest.h"
+
+using namespace partita::report;
+
+static std::string printed(bool isCsv) {
+  Table table{"", "", {{"layer"}, numberColumn("ms"), {"why"}}};
+  table.add({"a,\"b\"", millisecondsCell(0.0125), "x"});
+  table.total = {{"all", fixedCell(7, 0)}};
+  std::string text;
+  llvm::raw_string_ostream os(text);
+  Printer out(os, isCsv);
+  out.line("title");
+  out.blankLine();
+  out.table(table);
+  return text;
+}
+
+TEST(Printer, AlignsNumbersRight) {
+  EXPECT_EQ(printed(/*isCsv=*/false), "title\n\n"
+                                      "  layer      ms  why\n"
+                                      "  a,\"b\"  12.500  x\n"
+                                      "  all         7\n");
+}
+
+TEST(Printer, QuotesCsvAndFillsShortRows) {
+  EXPECT_EQ(printed(/*isCsv=*/true),
+            "# title\nlayer,ms,why\n\"a,\"\"b\"\"\",12.500,x\nall,7,\n");
+}

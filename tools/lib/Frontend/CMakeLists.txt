@@ -1,0 +1,5 @@
+partita_add_library(PartitaFrontend
+  Diagnostics.cpp
+  Model.cpp
+  ThisHost.cpp
+  LINK PartitaPipelines PartitaCalibration PartitaNNImport PartitaRuntimeBase)

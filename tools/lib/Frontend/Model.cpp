@@ -1,0 +1,86 @@
+//===- Model.cpp - reading a model ----------------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Frontend/Model.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "mlir/Parser/Parser.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/SplitText.h"
+#include "passes/Plan/SyncText.h"
+#include "llvm/Support/FileSystem.h"
+
+using namespace mlir;
+
+namespace partita::frontend {
+
+std::string checkPlanOptions(const PipelineOptions &pipeline) {
+  std::string error;
+  if (!pipeline.grid.empty() &&
+      !plan::parseGrid(pipeline.grid, pipeline.ranks, error))
+    return "option --grid: " + error;
+  for (const std::string &split : pipeline.splits)
+    if (!plan::parseSplitRule(split, error))
+      return "option --split: " + error;
+  for (const std::string &sync : pipeline.syncs)
+    if (!plan::parseSyncRule(sync, error))
+      return "option --sync: " + error;
+  if (!pipeline.splits.empty() && pipeline.grid.empty() &&
+      pipeline.planFile.empty() && pipeline.ranks == 0)
+    return "--split needs a grid to split over; give --grid such as pr=2,pc=2, "
+           "or --ranks N with the one axis 'data'";
+  return "";
+}
+
+Context::Context(bool showRemarks)
+    : MLIRContext(Threading::DISABLED), diagnostics(this, showRemarks) {
+  DialectRegistry registry;
+  registerAllPartitaDialects(registry);
+  appendDialectRegistry(registry);
+  loadAllAvailableDialects();
+  // Users know the nodes of their ONNX file, not the IR.
+  printOpOnDiagnostic(false);
+}
+
+Model readModel(MLIRContext &context, StringRef path, ModelOptions &options) {
+  Model model;
+  if (!isIrFile(path)) {
+    StringRef loss = options.pipeline.loss;
+    options.import.trainedOutput =
+        loss.consume_front("output:") ? loss.str() : options.pipeline.output;
+    model.module = nn::importOnnx(context, path, options.import, model.report);
+    return model;
+  }
+  if (!llvm::sys::fs::exists(path)) {
+    emitError(FileLineColLoc::get(&context, path, 0, 0))
+        << "there is no such file";
+    return model;
+  }
+  model.module = parseSourceFile<ModuleOp>(path, ParserConfig(&context));
+  if (!model.module || options.pipeline.machine)
+    return model;
+  std::string error;
+  options.pipeline.machine = cost::machineOf(*model.module, error);
+  if (!error.empty()) {
+    emitError(FileLineColLoc::get(&context, path, 0, 0))
+        << "'" << dist::kMachineAttr << "' has a calibration that cannot be "
+        << "read: " << error;
+    model.module = nullptr;
+  }
+  return model;
+}
+
+std::pair<int64_t, int64_t> countParameters(ModuleOp module) {
+  int64_t elements = 0, count = 0;
+  for (auto variable : module.getOps<nn::VariableOp>())
+    if (variable.getRole() == nn::Role::parameter) {
+      elements += variable.getTensorType().getNumElements();
+      ++count;
+    }
+  return {elements, count};
+}
+
+} // namespace partita::frontend

@@ -1,0 +1,11 @@
+# What simulation says about a step, a plan or many machines, as reports.
+partita_add_library(PartitaSweep
+  OtherMachines.cpp
+  PlanDiff.cpp
+  PlanReport.cpp
+  StepReport.cpp
+  StepSimulator.cpp
+  Sweep.cpp
+  SweepKeys.cpp
+  SweepReport.cpp
+  LINK PartitaFrontend PartitaReport PartitaSimulator)

@@ -1,0 +1,45 @@
+//===- PlanDiff.cpp - how two plan files differ ---------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Sweep/PlanReport.h"
+#include "llvm/ADT/StringExtras.h"
+#include <map>
+
+namespace partita::sweep {
+
+void printDifferences(const report::Printer &out, const plan::PlanText &before,
+                      const plan::PlanText &after) {
+  llvm::MapVector<std::string, std::array<std::string, 2>,
+                  std::map<std::string, unsigned>>
+      entries;
+  for (size_t side : {0, 1}) {
+    const plan::PlanText &text = side ? after : before;
+    entries["grid"][side] = plan::describeAxes(text.grid);
+    entries["servers"][side] = std::to_string(text.servers);
+    entries["bucket_bytes"][side] =
+        text.bucketBytes ? std::to_string(text.bucketBytes) : "";
+    entries["micro_batch"][side] =
+        llvm::join(llvm::map_range(text.microBatch, llvm::itostr), ",");
+    for (const plan::PlanLayer &layer : text.layers)
+      entries["layer " + layer.name][side] = plan::printSplit(layer.items);
+    for (const plan::PlanParameter &parameter : text.parameters)
+      if (parameter.sync)
+        entries["parameter " + parameter.name][side] =
+            plan::syncText(*parameter.sync);
+  }
+  entries.remove_if(
+      [](const auto &entry) { return entry.second[0] == entry.second[1]; });
+  auto shown = [](const std::string &text) {
+    return text.empty() ? "unset" : text;
+  };
+  for (const auto &[name, texts] : entries)
+    out.line(name + ": " + shown(texts[0]) + " -> " + shown(texts[1]));
+  if (entries.empty())
+    out.line("the plans say the same");
+}
+
+} // namespace partita::sweep

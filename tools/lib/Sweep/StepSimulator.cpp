@@ -1,0 +1,296 @@
+//===- StepSimulator.cpp - from options to a simulated step ---------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Sweep/StepSimulator.h"
+#include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Analysis/Simulator/WhatIf.h"
+#include "passes/Partition/MicroBatches.h"
+#include "passes/Plan/LayerSplits.h"
+#include "passes/Plan/PlanWriter.h"
+#include "passes/Plan/SyncText.h"
+#include "llvm/ADT/ScopeExit.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringSet.h"
+#include "llvm/Support/FormatVariadic.h"
+#include <chrono>
+
+using namespace mlir;
+using llvm::formatv;
+
+namespace partita::sweep {
+
+namespace {
+
+/// Adds the lifetime of the result to `timing`.
+auto stopwatch(StepSimulator::Timing &timing) {
+  using Clock = std::chrono::steady_clock;
+  return llvm::make_scope_exit([&timing, begin = Clock::now()] {
+    timing.seconds +=
+        std::chrono::duration<double>(Clock::now() - begin).count();
+    ++timing.count;
+  });
+}
+
+std::string gridText(ModuleOp module) {
+  std::string text;
+  if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
+    for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
+      text += (text.empty() ? "" : ", ") + axis.getValue().str() + " = " +
+              std::to_string(size);
+  if (int64_t servers = dist::serversOf(module))
+    text += ", " + std::to_string(servers) + " servers";
+  return text;
+}
+
+/// "" or why some ranks would have no samples.
+std::string emptyShards(ModuleOp planned) {
+  auto step = planned.lookupSymbol<func::FuncOp>("step");
+  auto grid = planned->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
+  if (!step || !grid)
+    return "";
+  for (unsigned i = 0; i < step.getNumArguments(); ++i) {
+    auto dim = step.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
+    auto layout = step.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
+    auto type = dyn_cast<RankedTensorType>(step.getArgumentTypes()[i]);
+    if (!dim || !layout || !type ||
+        size_t(dim.getInt()) >= layout.getDims().size())
+      continue;
+    int64_t parts = 1;
+    for (Attribute axis : layout.getAxesOf(unsigned(dim.getInt())))
+      parts *= grid.getAxisSize(cast<StringAttr>(axis).getValue());
+    int64_t samples = type.getDimSize(dim.getInt());
+    if (parts > samples)
+      return ("the batch of " + Twine(samples) + " is split " + Twine(parts) +
+              " ways, so that some ranks have no samples; try a larger batch, "
+              "or a grid that also splits layers (model, domain)")
+          .str();
+  }
+  return "";
+}
+
+std::vector<PlannedLayer> layersOf(ModuleOp planned) {
+  // Bytes and synchronisation of the parameters that a node reads.
+  llvm::StringMap<std::pair<double, std::string>> parameters;
+  SymbolTable symbols(planned);
+  if (auto step = planned.lookupSymbol<func::FuncOp>("step"))
+    step.walk([&](nn::ReadOp read) {
+      auto variable = symbols.lookup<nn::VariableOp>(read.getVariable());
+      if (!variable || variable.getRole() != nn::Role::parameter)
+        return;
+      std::string sync;
+      if (auto attr = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
+        if (!attr.getAxes().empty())
+          sync = plan::syncText(attr.getMethod(), attr.getAlgorithm());
+      double bytes = double(variable.getTensorType().getNumElements()) * 4;
+      llvm::StringSet<> seen;
+      for (Operation *user : read->getUsers()) {
+        std::string layer = plan::layerName(user->getLoc());
+        if (layer.empty() || !seen.insert(layer).second)
+          continue;
+        auto &[sum, text] = parameters[layer];
+        sum += bytes;
+        if (!sync.empty() && !StringRef(text).contains(sync))
+          text += (text.empty() ? "" : ", ") + sync;
+      }
+    });
+  std::vector<PlannedLayer> layers;
+  for (const auto &[name, layer] : plan::layersOf(planned)) {
+    PlannedLayer planned;
+    planned.name = name;
+    const plan::LayerOp *main = &layer.ops.front();
+    for (const plan::LayerOp &op : llvm::reverse(layer.ops))
+      if (!op.follows)
+        main = &op;
+    planned.op = main->op->getName().stripDialect().str();
+    if (std::optional<plan::SplitItems> items = plan::describeLayer(layer))
+      planned.split = plan::printSplit(*items);
+    auto it = parameters.find(name);
+    if (it != parameters.end())
+      std::tie(planned.parameterBytes, planned.sync) = it->second;
+    layers.push_back(std::move(planned));
+  }
+  return layers;
+}
+
+/// What decides how collectives are ordered, beside the plan.
+std::string machineKey(const cost::Machine &machine) {
+  std::string text;
+  llvm::raw_string_ostream os(text);
+  for (const cost::DeviceGroup &group : machine.groups)
+    os << group.nodes << 'x' << group.devices << ' ' << group.kind.name << ' '
+       << group.kind.memory << ' ' << group.kind.flops << ' '
+       << group.kind.bandwidth << ' ' << group.kind.curves.get() << ';';
+  for (const cost::LinkKind *link : {&machine.inside, &machine.between})
+    os << link->cost.alpha << ' ' << link->cost.beta << ' '
+       << link->curves.get() << ';';
+  return text;
+}
+
+} // namespace
+
+std::string describePlan(const planner::FoundPlan &found) {
+  const planner::Candidate &chosen = found.result.chosen;
+  std::string text =
+      formatv("{0:F3} ms per step simulated on {1}", 1e3 * chosen.seconds(),
+              chosen.grid->shape().text());
+  if (chosen.name == "data parallel")
+    return text + ", data parallel";
+  if (const planner::Candidate *baseline = found.result.dataParallel())
+    text += formatv(", {0:F2} times as fast as data parallel",
+                    baseline->seconds() / chosen.seconds());
+  return text;
+}
+
+const Variant *StepResult::bottleneck() const {
+  auto best = llvm::min_element(gains, [](const Variant &a, const Variant &b) {
+    return a.seconds < b.seconds;
+  });
+  return best == gains.end() || best->seconds > 0.99 * seconds ? nullptr
+                                                               : &*best;
+}
+
+StepSimulator::Keys StepSimulator::keysOf(const ModelOptions &options) {
+  const PipelineOptions &pipeline = options.pipeline;
+  std::string machine = machineKey(*pipeline.machine);
+  // Without a search, planning only asks whether there are enough devices.
+  std::string plan =
+      formatv("{0};{1};{2};{3};{4};{5}", pipeline.grid, pipeline.ranks,
+              llvm::join(pipeline.splits, " "), pipeline.planFile,
+              pipeline.decisions ? plan::planAsJson(*pipeline.decisions) : "",
+              planner::wantsSearch(pipeline)
+                  ? machine
+                  : std::to_string(pipeline.machine->devices()));
+  return {std::to_string(options.import.batch), plan, machine};
+}
+
+bool StepSimulator::advance(ModuleOp module, Phase phase,
+                            const PipelineOptions &options) {
+  if (phaseOf(module) >= phase)
+    return true;
+  auto watch = stopwatch(timings[phaseName(phase)]);
+  return succeeded(runPhase(module, phase, options));
+}
+
+bool StepSimulator::partition(ModuleOp module, PipelineOptions &options) {
+
+  layers.clear();
+  search.clear();
+  // Fewer than for one machine, since there may be thousands of queries.
+  options.finalists = 3;
+  double searchSeconds = 0;
+  options.onPlanFound = [&](const planner::FoundPlan &found) {
+    search = describePlan(found);
+    searchSeconds = found.result.searchSeconds + found.simulatedSeconds;
+  };
+  bool wasPlanned = phaseOf(module) >= Phase::plan;
+  if (!advance(module, Phase::plan, options))
+    return false;
+  if (!search.empty()) {
+    timings["plan"].seconds -= searchSeconds;
+    timings["search"].seconds += searchSeconds;
+    ++timings["search"].count;
+  }
+  if (std::string empty = wasPlanned ? "" : emptyShards(module); !empty.empty())
+    return succeeded(emitError(UnknownLoc::get(&context), empty));
+  if (phaseOf(module) == Phase::plan)
+    layers = layersOf(module);
+  return advance(module, Phase::spmd, options);
+}
+
+OwningOpRef<ModuleOp> StepSimulator::build(StageKind kind,
+                                           ModelOptions options) {
+  PipelineOptions &pipeline = options.pipeline;
+  OwningOpRef<ModuleOp> module;
+  if (kind == trained) {
+    auto watch = stopwatch(timings["import"]);
+    module = frontend::readModel(context, path, options).module;
+    if (!module || (!frontend::isIrFile(path) &&
+                    failed(runPhase(*module, Phase::import, pipeline))))
+      return nullptr;
+  } else {
+    module = stages.back().module->clone();
+  }
+  // IR that is already planned has not been checked against this machine.
+  if (kind == scheduled && failed(cost::verifyRanks(&context, *pipeline.machine,
+                                                    cost::ranksOf(*module))))
+    return nullptr;
+  if (kind == partitioned
+          ? partition(*module, pipeline)
+          : advance(*module, kind == trained ? Phase::train : Phase::schedule,
+                    pipeline))
+    return module;
+  return nullptr;
+}
+
+Step StepSimulator::run(const ModelOptions &options, bool withMemoryCurve) {
+  Step step;
+  step.machine = *options.pipeline.machine;
+  step.hourPrice = step.machine.price();
+  step.batch = options.import.batch;
+  step.ranks = planner::ranksAskedFor(options.pipeline);
+  Keys keys = keysOf(options);
+  for (StageKind kind : {trained, partitioned, scheduled}) {
+    if (stages.size() <= kind || stages[kind].key != keys[kind]) {
+      stages.resize(kind);
+      frontend::CapturedDiagnostics errors(&context);
+      stages.push_back(
+          {keys[kind], build(kind, options), errors.reason(), errors.text()});
+    }
+    if (!stages[kind].module) {
+      step.reason = stages[kind].reason;
+      step.errors = stages[kind].errors;
+      return step;
+    }
+  }
+
+  auto watch = stopwatch(timings["simulate"]);
+  ModuleOp module = *stages.back().module;
+  if (auto batch = module->getAttrOfType<IntegerAttr>("partita.batch"))
+    step.batch = batch.getInt();
+  step.ranks = cost::ranksOf(module);
+  step.grid = gridText(module);
+  step.search = search;
+  step.layers = layers;
+  step.accumulation = describeAccumulation(module);
+  for (auto [i, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>()))
+    if (auto bytes = double(classOp.getArenaBytes().value_or(0));
+        bytes > step.memory) {
+      step.memory = bytes;
+      step.largestClass = i;
+    }
+  step.classes = cost::simulationOf(module, step.machine);
+  const cost::Simulation &simulation = step.simulation =
+      cost::simulate(step.classes);
+  if (!simulation.error.empty()) {
+    step.reason = simulation.error;
+    step.errors = "partita: error: " + simulation.error + "\n";
+    return step;
+  }
+  step.seconds = simulation.stepSeconds;
+  step.utilisation = *llvm::min_element(simulation.utilisation);
+  step.communication = simulation.totalSeconds();
+  step.exposed = simulation.exposedSeconds();
+  step.networkPeak = simulation.networkPeak;
+  for (cost::Resource resource : cost::resourcesOf(step.machine)) {
+    cost::Machine better = cost::withMore(step.machine, resource, 2);
+    cost::Simulation other = cost::simulate(
+        cost::withMore(cost::simulationOf(module, better), resource, 2));
+    step.gains.push_back(
+        {cost::nameOf(resource).str(), other.stepSeconds, step.batch});
+  }
+  if (withMemoryCurve)
+    step.memoryCurve = cost::memoryCurveOf(module, step.classes, simulation,
+                                           step.largestClass);
+  return step;
+}
+
+} // namespace partita::sweep

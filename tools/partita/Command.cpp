@@ -1,0 +1,52 @@
+//===- Command.cpp - what all subcommands share ---------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "Command.h"
+#include "llvm/Support/FileSystem.h"
+#include "llvm/Support/ToolOutputFile.h"
+
+namespace partita::driver {
+
+int fail(const llvm::Twine &message) {
+  llvm::errs() << "partita: error: " << message << '\n';
+  return kFailure;
+}
+
+bool writeFile(const std::string &path, Writer write) {
+  std::error_code error;
+  llvm::ToolOutputFile file(path, error, llvm::sys::fs::OF_Text);
+  if (!error) {
+    write(file.os());
+    file.os().flush();
+    error = file.os().error();
+    file.os().clear_error();
+  }
+  if (error)
+    fail("cannot write " + path + ": " + error.message());
+  else
+    file.keep();
+  return !error;
+}
+
+bool writeOutput(const llvm::Twine &what, const std::string &path,
+                 Writer write) {
+  if (path.empty())
+    return true;
+  if (!writeFile(path, write))
+    return false;
+  llvm::outs() << what << " written to " << path << '\n';
+  return true;
+}
+
+bool makeDirectory(const std::string &path) {
+  std::error_code error = llvm::sys::fs::create_directories(path);
+  if (error)
+    fail("cannot create directory " + path + ": " + error.message());
+  return !error;
+}
+
+} // namespace partita::driver

@@ -1,0 +1,67 @@
+//===- Command.h - what all subcommands share -------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_PARTITA_COMMAND_H
+#define PARTITA_TOOLS_PARTITA_COMMAND_H
+
+#include "runtime/base/CommandLine.h"
+#include "llvm/ADT/STLFunctionalExtras.h"
+#include "llvm/ADT/Twine.h"
+#include "llvm/Support/raw_ostream.h"
+
+namespace partita::driver {
+
+using Words = CommandLine::Words;
+
+/// Each takes the words after its name and returns the exit code.
+int runCompile(const Words &words);
+int runCompletion(const Words &words);
+int runExplain(const Words &words);
+int runExport(const Words &words);
+int runLint(const Words &words);
+int runMachines(const Words &words);
+int runPlan(const Words &words);
+int runProfile(const Words &words);
+int runReport(const Words &words);
+int runReproduce(const Words &words);
+int runSimulate(const Words &words);
+
+/// The command line of a subcommand. Its options point into it.
+struct Command : CommandLine {
+  Command(const std::string &name, std::string usage, std::string summary)
+      : CommandLine("partita " + name, std::move(usage), std::move(summary)) {
+    positional(operands);
+  }
+  Command(const Command &) = delete;
+
+  /// An option whose `set` returns what it expected instead, or "".
+  void option(std::string name, std::string value, std::string help,
+              std::function<std::string(llvm::StringRef)> set) {
+    custom(
+        {std::move(name), std::move(value), std::move(help), std::move(set)});
+  }
+
+  Words operands;
+};
+
+/// Prints an error and returns kFailure.
+int fail(const llvm::Twine &message);
+inline int exitCode(bool succeeded) { return succeeded ? kSuccess : kFailure; }
+
+using Writer = llvm::function_ref<void(llvm::raw_ostream &)>;
+
+/// Writes a file completely or not at all; "-" is stdout. These functions
+/// return false after printing an error.
+bool writeFile(const std::string &path, Writer write);
+/// Writes an optional output unless `path` is empty, and says so on stdout.
+bool writeOutput(const llvm::Twine &what, const std::string &path,
+                 Writer write);
+bool makeDirectory(const std::string &path);
+
+} // namespace partita::driver
+
+#endif // PARTITA_TOOLS_PARTITA_COMMAND_H

@@ -1,0 +1,365 @@
+//===- ModelCommand.cpp - options of model, training and plan -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "ModelCommand.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/SyncText.h"
+#include "tools/lib/Frontend/ThisHost.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/MemoryBuffer.h"
+
+using namespace mlir;
+
+namespace partita::driver {
+
+namespace {
+
+/// NAME=N of --dim.
+std::string addDim(StringRef given, nn::ImportOptions &options) {
+  auto [name, size] = given.rsplit('=');
+  int64_t parsed = 0;
+  if (name.empty() || size.getAsInteger(10, parsed) || parsed < 1)
+    return "NAME=N with a positive N, for example batch=64";
+  options.dims[name.str()] = parsed;
+  return "";
+}
+
+/// RULE or PATTERN=RULE of --init.
+std::string addInit(StringRef given, nn::ImportOptions &options) {
+  StringRef pattern, rule = given;
+  if (given.contains('='))
+    std::tie(pattern, rule) = given.rsplit('=');
+  if (!nn::isInitRule(rule))
+    return "RULE or PATTERN=RULE, where RULE is he_normal, he_uniform, "
+           "xavier_normal, xavier_uniform, lecun_normal, normal:STD, "
+           "uniform:A or zeros";
+  if (pattern.empty())
+    options.init = rule.str();
+  else
+    options.initPatterns.push_back({pattern.str(), rule.str()});
+  return "";
+}
+
+bool takesClassLabels(StringRef loss) {
+  return loss == "cross_entropy" || loss == "causal_lm";
+}
+
+/// Bytes with an optional K, M or G.
+std::string parseBytes(StringRef given, int64_t &bytes) {
+  int64_t unit = 1;
+  if (given.consume_back("K"))
+    unit = int64_t(1) << 10;
+  else if (given.consume_back("M"))
+    unit = int64_t(1) << 20;
+  else if (given.consume_back("G"))
+    unit = int64_t(1) << 30;
+  int64_t count = 0;
+  if (given.getAsInteger(10, count) || count < 1 || count > (1 << 20) * 1024)
+    return "a positive number of bytes, for example 4M";
+  bytes = count * unit;
+  return "";
+}
+
+/// "RATE" or "RATE,LATENCY": 100mbit, 10gbit,20us.
+std::string parseNetwork(StringRef given, PipelineOptions &pipeline) {
+  auto read = [](StringRef text, StringRef unit, double factor, double &value) {
+    return text.consume_back(unit) && !text.getAsDouble(value) &&
+           (value *= factor) > 0 && value < 1e15;
+  };
+  auto [rate, latency] = given.split(',');
+  double &speed = pipeline.linkBytesPerSecond, &seconds = pipeline.linkLatency;
+  bool isRate = read(rate, "kbit", 125, speed) ||
+                read(rate, "mbit", 125e3, speed) ||
+                read(rate, "gbit", 125e6, speed);
+  bool isLatency = !given.contains(',') || read(latency, "us", 1e-6, seconds) ||
+                   read(latency, "ms", 1e-3, seconds);
+  return isRate && isLatency
+             ? ""
+             : "a rate, and maybe a latency: 100mbit, 10gbit,20us";
+}
+
+std::string parseSizes(StringRef given, std::vector<int64_t> &sizes) {
+  sizes.clear();
+  for (StringRef each : llvm::split(given, ','))
+    if (each.getAsInteger(10, sizes.emplace_back()) || sizes.back() < 1 ||
+        sizes.back() > INT32_MAX)
+      return "a positive number of samples, or one per batch shard, for "
+             "example 8 or 8,8,2";
+  return "";
+}
+
+std::string addMachines(StringRef path, ModelCommand &line) {
+  auto buffer = llvm::MemoryBuffer::getFile(path);
+  if (!buffer)
+    return "a machine file (" + buffer.getError().message() + ")";
+  std::string error;
+  std::vector<cost::Machine> machines =
+      cost::readMachines((*buffer)->getBuffer(), path, error);
+  if (machines.empty())
+    return "a machine file; " + error;
+  frontend::warnOfCalibrations(machines);
+  llvm::append_range(line.machines, machines);
+  line.options.pipeline.machine = line.machines.front();
+  return "";
+}
+
+/// An option that takes one of `choices`, which are separated by '|'.
+void addChoice(Command &line, const char *name, const char *choices,
+               const char *help, const std::function<void(StringRef)> &set) {
+  line.option(name, choices, help, [=](StringRef given) {
+    set(given);
+    return llvm::is_contained(llvm::split(choices, '|'), given) ? "" : choices;
+  });
+}
+
+auto appendTo(std::vector<std::string> &list) {
+  return [&list](StringRef given) {
+    list.push_back(given.str());
+    return "";
+  };
+}
+
+void addImportOptions(Command &line, nn::ImportOptions &import) {
+  line.heading("Model");
+  line.integer("--batch", "N",
+               "global batch size, summed over ranks (default: that of the "
+               "file; required if it is dynamic)",
+               import.batch, 1);
+  line.option("--dim", "NAME=N", "size of a dynamic dimension; may be repeated",
+              [&](StringRef given) { return addDim(given, import); });
+  line.toggle("--strict",
+              "refuse a model whose export removed something that training "
+              "needs (default: warn)",
+              import.strict);
+  line.toggle("--train-constants",
+              "train floating-point Constant and ConstantOfShape nodes",
+              import.trainConstants);
+  line.option("--init", "[PATTERN=]RULE",
+              "reinitialize parameters: he_normal, he_uniform, xavier_normal, "
+              "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros; may "
+              "be repeated",
+              [&](StringRef given) { return addInit(given, import); });
+  line.integer("--seed", "N", "seed of --init (default 0)", import.seed, 0);
+  addChoice(line, "--batch-norm", "global|local|frozen|file",
+            "batch norm statistics: across ranks (as SyncBatchNorm), per rank, "
+            "or the running ones; default: global for nodes in training mode, "
+            "frozen for the others",
+            [&](StringRef given) {
+              import.batchNorm = nn::symbolizeBatchNormMode(given);
+            });
+  addChoice(
+      line, "--dropout", "file|training|off",
+      "which Dropout nodes are active: as exported (default), all, or none",
+      [&](StringRef given) {
+        import.dropout = given == "training" ? nn::DropoutMode::training
+                         : given == "off"    ? nn::DropoutMode::off
+                                             : nn::DropoutMode::asFile;
+      });
+}
+
+void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
+  line.heading("Training");
+  line.option(
+      "--loss", "LOSS",
+      "cross_entropy (default; integer labels), causal_lm (labels are the next "
+      "tokens of the input), bce (binary cross-entropy), mse, or output:NAME "
+      "for an output that is the loss",
+      [&](StringRef given) {
+        pipeline.loss = given;
+        bool isKnown = takesClassLabels(given) || given == "bce" ||
+                       given == "mse" ||
+                       (given.consume_front("output:") && !given.empty());
+        return isKnown ? ""
+                       : "cross_entropy, causal_lm, bce, mse or output:NAME";
+      });
+  line.text("--output", "NAME",
+            "the model output that feeds the loss (default: the first)",
+            pipeline.output);
+  line.integer("--class-axis", "N",
+               "class dimension of the output (default 1, for causal_lm the "
+               "last; negative counts from the end)",
+               pipeline.classAxis, INT32_MIN, INT32_MAX);
+  line.integer("--ignore-index", "N",
+               "the label that cross_entropy and causal_lm leave out of loss "
+               "and accuracy (default -100)",
+               pipeline.ignoreIndex, INT32_MIN, INT32_MAX);
+  Words optimizers;
+  for (const nn::Optimizer &optimizer : nn::optimizers())
+    optimizers.push_back(optimizer.name.str());
+  line.choice("--optimizer", optimizers, "default " + pipeline.optimizer,
+              pipeline.optimizer);
+  line.number(
+      "--lr", "X",
+      "learning rate, which the program's own --lr overrides (default 0.01)",
+      pipeline.lr, 0.0);
+  for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags())
+    line.option("--" + each.flag, each.isBoolean ? "" : "X", each.help,
+                [&](StringRef given) {
+                  double &value = pipeline.hyperparameters[each.name] = 1;
+                  return each.isBoolean || !given.getAsDouble(value)
+                             ? ""
+                             : "a number";
+                });
+  line.option(
+      "--micro-batch", "N[,N...]",
+      "accumulate gradients over micro-batches of N samples per rank, to save "
+      "activation memory; a list has one size per batch shard",
+      [&](StringRef given) { return parseSizes(given, pipeline.microBatch); });
+  line.choice("--precision", {"fp32", "bf16", "fp16"},
+              "mixed precision: the input type of matmuls and convolutions; "
+              "sums, weights and all else stay fp32 (default fp32; the others "
+              "need --target cuda)",
+              pipeline.precision);
+  line.number("--loss-scale", "X",
+              "initial loss scale with --precision fp16; halved when gradients "
+              "overflow, doubled after 2000 steps without (default 65536)",
+              pipeline.lossScale, 1.0, 1e30);
+}
+
+void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
+  line.heading("Parallel execution");
+  line.integer("--ranks", "N",
+               "world size (default: that of the grid or plan file, else the "
+               "devices of --machine, else 1)",
+               pipeline.ranks, 1);
+  line.text("--grid", "GRID",
+            "the device mesh: named axes (pr=2,pc=2), or a shorthand that also "
+            "shards the heavy layers: 4:batch (data parallel), 4:model (tensor "
+            "parallel), 4:domain (spatial or sequence parallel), "
+            "2x2:model+batch (the default of RxC), 2x2:domain+batch, 2x2:paper "
+            "(convolutions as domain+batch, matmuls as model+batch)",
+            pipeline.grid);
+  line.option("--split", "PATTERN=SPLIT",
+              "how to shard the layers whose ONNX node or parameter matches "
+              "PATTERN (with * and ?), for example "
+              "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; may be "
+              "repeated, later ones win; partita compile --help has the syntax",
+              appendTo(pipeline.splits));
+  line.text("--plan", "FILE",
+            "a plan file (JSON, as --emit=plan-file writes it) with the grid "
+            "and the split of every layer; --grid and --split win",
+            pipeline.planFile);
+  line.option("--sync", "[PATTERN=]METHOD",
+              "how to reduce the gradients of parameters or ONNX nodes (with * "
+              "and ?); may be repeated, later ones win. METHOD: " +
+                  plan::syncHelp(),
+              appendTo(pipeline.syncs));
+  line.integer("--servers", "N",
+               "dedicated parameter servers, in addition to the ranks that "
+               "train (default: those own the parameters themselves)",
+               pipeline.servers, 1);
+  line.option(
+      "--bucket-size", "BYTES",
+      "size of gradient buckets (default: an eighth of all gradients, from 64K "
+      "to 4M)",
+      [&](StringRef given) { return parseBytes(given, pipeline.bucketBytes); });
+  line.option("--network", "RATE[,LATENCY]",
+              "link speed assumed when ordering collectives, for example "
+              "100mbit or 10gbit,20us (default: that of --machine, else 1gbit)",
+              [&](StringRef given) { return parseNetwork(given, pipeline); });
+  line.option("--machine", "FILE",
+              "the cluster to plan for (see partita machines); a plan that "
+              "exceeds its devices or memory is refused",
+              [&](StringRef given) { return addMachines(given, line); });
+  line.choice("--search", {"auto", "on", "off"},
+              "search for the plan with the shortest simulated step; auto "
+              "(default): unless a grid, split, sync method or plan is given; "
+              "on: within what is given; off: data parallel",
+              pipeline.search);
+  line.onOff("--ties",
+             "give repeated blocks the same sharding in a search (default on)",
+             pipeline.ties);
+  line.onOff("--overlap", "overlap collectives with computation (default on)",
+             pipeline.overlap);
+  line.onOff("--priorities",
+             "send first what the next step needs first; off: in the order it "
+             "becomes ready (default on)",
+             pipeline.priorities);
+  line.onOff(
+      "--overlap-steps",
+      "let gradient sync overlap the next step's forward pass (default on)",
+      pipeline.overlapSteps);
+  line.onOff("--overlap-halos",
+             "compute the interior of a spatial shard during its halo exchange "
+             "(default on)",
+             pipeline.overlapHalos);
+}
+
+} // namespace
+
+void ModelCommand::addModelOptions() {
+  addImportOptions(*this, options.import);
+  addTrainingOptions(*this, options.pipeline);
+  addPlanOptions(*this, options.pipeline);
+}
+
+void ModelCommand::addTargetOptions() {
+  heading("Target");
+  addChoice(*this, "--target", "cpu|cuda",
+            "C++ with oneDNN and MPI (default), or CUDA with cuDNN and NCCL",
+            [this](StringRef given) {
+              options.pipeline.forGpus = given == "cuda";
+              build.target = given == "cuda" ? codegen::Target::cuda
+                                             : codegen::Target::cpu;
+            });
+  option("--arch", "LIST", "GPU architectures (default sm_80,sm_90)",
+         [this](StringRef given) {
+           build.archs.clear();
+           for (StringRef arch : llvm::split(given, ','))
+             build.archs.push_back(arch.str());
+           return given.empty() ? "a value that is not empty" : "";
+         });
+  text("--cpu-arch", "ARCH",
+       "CPU instruction set as in -march, for example x86-64-v3 for a cluster "
+       "of different CPUs (default native)",
+       build.cpuArch);
+}
+
+std::string ModelCommand::check() const {
+  const PipelineOptions &pipeline = options.pipeline;
+  if (machines.size() > 1 && !comparesMachines)
+    return "--machine names " + std::to_string(machines.size()) +
+           " machines, expected one; partita simulate compares several";
+  if (pipeline.ignoreIndex && !takesClassLabels(pipeline.loss))
+    return "--ignore-index belongs to --loss cross_entropy and causal_lm, not "
+           "to " +
+           pipeline.loss;
+  if (llvm::Error error = codegen::checkCpuArch(build.cpuArch))
+    return llvm::toString(std::move(error));
+  std::string error = nn::findOptimizer(pipeline.optimizer)
+                          ->check(pipeline.hyperparameters, /*asFlags=*/true);
+  if (!error.empty())
+    return error;
+  PipelineOptions checked = pipeline;
+  if (comparesMachines) {
+    checked.grid.clear();
+    checked.ranks = 1;
+  }
+  return frontend::checkPlanOptions(checked);
+}
+
+std::optional<int> ModelCommand::parseWithModel(const Words &words) {
+  if (std::optional<int> code = parse(words))
+    return code;
+  if (operands.size() != 1)
+    return usageError("expected one model, found " +
+                      std::to_string(operands.size()));
+  if (std::string error = check(); !error.empty())
+    return usageError(error);
+  return std::nullopt;
+}
+
+OwningOpRef<ModuleOp> ModelCommand::lower(MLIRContext &context, StringRef path,
+                                          Phase last) {
+  OwningOpRef<ModuleOp> module =
+      frontend::readModel(context, path, options).module;
+  if (module && failed(runPhases(*module, last, options.pipeline)))
+    return nullptr;
+  return module;
+}
+
+} // namespace partita::driver

@@ -1,0 +1,48 @@
+//===- ModelCommand.h - subcommands that take a model -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_PARTITA_MODELCOMMAND_H
+#define PARTITA_TOOLS_PARTITA_MODELCOMMAND_H
+
+#include "Command.h"
+#include "codegen/Program/BuildProgram.h"
+#include "tools/lib/Frontend/Model.h"
+#include "llvm/Support/Path.h"
+
+namespace partita::driver {
+
+struct ModelCommand : Command {
+  using Command::Command;
+
+  /// Adds the options about the model, its training and its plan.
+  void addModelOptions();
+  /// Adds --target, --arch and --cpu-arch.
+  void addTargetOptions();
+
+  /// What is wrong with the options taken together, or "".
+  std::string check() const;
+  /// Parses, expects one model and checks; an exit code if the command ends.
+  std::optional<int> parseWithModel(const Words &words);
+
+  /// Reads a model and runs the phases up to `last`; null after diagnostics.
+  mlir::OwningOpRef<mlir::ModuleOp> lower(mlir::MLIRContext &context,
+                                          llvm::StringRef path, Phase last);
+  std::string modelName() const {
+    return llvm::sys::path::stem(operands.front()).str();
+  }
+
+  frontend::ModelOptions options;
+  codegen::BuildOptions build;
+  /// Of all --machine options; `options` has the first.
+  std::vector<cost::Machine> machines;
+  /// Allows several machines, and leaves the grid to be checked for each.
+  bool comparesMachines = false;
+};
+
+} // namespace partita::driver
+
+#endif // PARTITA_TOOLS_PARTITA_MODELCOMMAND_H
