@@ -7,5 +7,5 @@ partita_add_library(PartitaCodegenEmit
   Schedule.cpp
   Splits.cpp
   Text.cpp
-  LINK PartitaNN PartitaDist PartitaSPMD PartitaLayouts
+  LINK PartitaNNKernels PartitaNN PartitaDist PartitaSPMD PartitaLayouts
   DEPENDS PartitaNNIncGen PartitaDistIncGen PartitaSPMDIncGen)

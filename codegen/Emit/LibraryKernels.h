@@ -5,9 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The table from launches of the IR to the classes of partita/kernels.h: the
-// arguments of the constructor, which are numbers, and those of the call, which
-// are buffers.
+// Prints the calls that the definitions in dialects/NN/Kernels describe.
 //
 //===----------------------------------------------------------------------===//
 
@@ -17,6 +15,7 @@
 #include "codegen/Emit/Numbers.h"
 #include "codegen/Emit/Schedule.h"
 #include "codegen/Emit/Splits.h"
+#include "dialects/NN/Kernels/KernelCall.h"
 
 #include <functional>
 #include <string>
@@ -44,6 +43,14 @@ std::vector<std::string>
 callArguments(const Launch &launch, NumberTable &numbers,
               llvm::function_ref<std::string(const Buffer &)> read,
               llvm::function_ref<std::string(const Buffer &)> written);
+
+nn::KernelSite siteOf(spmd::LaunchOp launch);
+
+/// Prints an argument list, given once per rank class. `leaf` prints what is
+/// neither code nor a group, from its form in each class.
+std::vector<std::string> printArguments(
+    llvm::ArrayRef<llvm::ArrayRef<nn::Arg>> lists,
+    llvm::function_ref<std::string(llvm::ArrayRef<const nn::Arg *>)> leaf);
 
 /// "{1, 2, 3}"
 std::string dimsText(llvm::ArrayRef<Number> dims, NumberTable &numbers);

@@ -15,6 +15,7 @@
 #define PARTITA_CODEGEN_PROGRAM_MEASURINGPROGRAM_H
 
 #include "codegen/Program/EmitProgram.h"
+#include "dialects/NN/Kernels/KernelCall.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/IR/BuiltinOps.h"
 
@@ -25,6 +26,15 @@ namespace partita::codegen {
 /// On a launch: it is measured after those of lower tiers, which are 0.
 constexpr llvm::StringLiteral kTierAttr = "tier";
 
+/// A launch of a library kernel. Fields are those of `LaunchToMeasure` in
+/// partita/measure.h.
+struct ListedLaunch {
+  nn::KernelSite site;
+  std::string description;
+  int64_t tier = 0;
+  bool isInStep = false;
+};
+
 struct MeasuringOptions {
   /// What the program says it is for.
   std::string name;
@@ -32,9 +42,9 @@ struct MeasuringOptions {
   /// the same text are the same. Empty for launches to leave out.
   llvm::function_ref<std::string(spmd::LaunchOp)> describe;
   Target target = Target::cpu;
-  /// Whether the launches stand for all generated code, so that the program
-  /// measures the rest of the machine, too.
-  bool isWhole = false;
+  /// Launches to measure beside those of the module. With them the program
+  /// stands for all kernels, and measures the rest of the machine too.
+  llvm::ArrayRef<ListedLaunch> library = {};
 };
 
 /// Prints the launches that the steps of all rank classes have. `count` becomes

@@ -63,17 +63,8 @@ Image imageOfValues(std::size_t bytes) {
   return image;
 }
 
-bool isScatter(const LaunchSpec &launch) {
-  return launch.kernel == "nn.scatter_add" ||
-         launch.kernel == "nn.scatter_reduce";
-}
-
-/// Labels and indices are those of a class or a row that there is.
-Image imageOfIndices(const LaunchSpec &launch, const TensorSpec &tensor) {
-  const TensorSpec &table =
-      isScatter(launch) ? launch.output(0) : launch.input(0);
-  std::size_t axis = static_cast<std::size_t>(launch.number("axis", 1));
-  std::int64_t rows = axis < table.dims.size() ? table.dims[axis] : 1;
+/// Random integers below `rows`.
+Image imageOfIndices(const TensorSpec &tensor, std::int64_t rows) {
   std::minstd_rand generator(1);
   Image image(tensor.bytes());
   for (std::size_t i = 0; i < static_cast<std::size_t>(tensor.elements());
@@ -91,14 +82,14 @@ Image imageOfIndices(const LaunchSpec &launch, const TensorSpec &tensor) {
 
 Image imageOf(const LaunchSpec &launch, std::size_t index) {
   const TensorSpec &tensor = launch.inputs[index];
-  bool isLookUp = launch.kernel == "nn.gather" || isScatter(launch);
-  if ((index == 1 && isLookUp) || tensor.elementBytes == 8)
-    return imageOfIndices(launch, tensor);
+  if (index == 1 && launch.code->indexLimit)
+    return imageOfIndices(tensor, launch.code->indexLimit);
+  if (tensor.elementBytes == 8)
+    return imageOfIndices(tensor, tensor.elements());
   Image image = imageOfValues(tensor.bytes());
-  // Variances and second moments are positive.
-  bool isSquare =
-      (launch.kernel == "nn.adam" && index == 3) ||
-      (launch.kernel.rfind("nn.normalize", 0) == 0 && tensor.dims.size() == 1);
+  // Variances and second moments, which are never among the first two inputs,
+  // must be positive.
+  bool isSquare = index >= 2 && tensor.elementBytes == sizeof(float);
   auto *squares = reinterpret_cast<float *>(image.data());
   for (std::int64_t i = 0; isSquare && i < tensor.elements(); ++i)
     squares[i] = squares[i] * squares[i] + 0.1f;
@@ -115,11 +106,9 @@ BufferSets::BufferSets(const LaunchSpec &launch, Device &device, Pool &pool,
     images.push_back(imageOf(launch, i));
   std::size_t bytes = std::max<std::size_t>(launch.bytes(), 1);
   sets.resize(std::clamp<std::size_t>(workingSet / bytes, 1, kMostSets));
-  // Rows of boxes lie apart.
-  std::size_t factor = launch.kernel == "copy_boxes" ? 2 : 1;
   for (std::vector<void *> &set : sets) {
     for (const Image &image : images) {
-      set.push_back(pool.take(image.size() * factor + kBehind));
+      set.push_back(pool.take(image.size() + kBehind));
       device.copyIn(set.back(), image.data(), image.size());
     }
     for (const TensorSpec &output : launch.outputs)

@@ -11,20 +11,17 @@ partita_add_runtime_library(PartitaMeasureCore
   Buffers.cpp
   CalibrationFile.cpp
   Calls.cpp
-  KernelFactory.cpp
-  LaunchList.cpp
   LaunchSpec.cpp
   Measure.cpp
   Request.cpp
   Target.cpp
   Timing.cpp
-  LINK PartitaHost PartitaCommThreads PartitaRuntimeCore)
+  LINK PartitaCommThreads PartitaRuntimeIO)
 if(TARGET PartitaCommMpi)
   target_link_libraries(PartitaMeasureCore PUBLIC PartitaCommMpi)
   target_compile_definitions(PartitaMeasureCore PRIVATE PARTITA_HAVE_MPI)
 endif()
 
-# The kernels that the core makes are those of the target.
 partita_add_runtime_library(PartitaMeasureCpu cpu/CoreWatch.cpp cpu/CpuTarget.cpp
   LINK PartitaMeasureCore PartitaKernelsCpu PartitaDeviceCpu)
 if(OpenMP_CXX_FOUND)

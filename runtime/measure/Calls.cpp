@@ -10,7 +10,7 @@
 
 #include "measure/Calls.h"
 
-#include "core/Turn.h"
+#include "device/stream/Turn.h"
 
 #include <algorithm>
 #include <limits>

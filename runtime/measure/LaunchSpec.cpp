@@ -58,11 +58,12 @@ TensorSpec measure::parseTensor(const std::string &text) {
   return tensor;
 }
 
-const Dims &LaunchSpec::list(const std::string &param) const {
-  auto it = params.find(param);
-  if (it == params.end())
-    throw Error("a launch of " + kernel + " has no parameter '" + param + "'");
-  return it->second;
+LaunchCall LaunchSpec::prepare(Device &device) const {
+  if (code->call)
+    return code->call;
+  if (!code->prepare)
+    throw Error("the program has no code for it; run partita profile again");
+  return code->prepare(device, code->numbers);
 }
 
 std::int64_t LaunchSpec::number(const std::string &param,
@@ -79,58 +80,4 @@ std::size_t LaunchSpec::bytes() const {
   for (const TensorSpec &tensor : outputs)
     sum += tensor.bytes();
   return sum;
-}
-
-const TensorSpec &LaunchSpec::at(const std::vector<TensorSpec> &tensors,
-                                 std::size_t i, const char *what) const {
-  if (i >= tensors.size())
-    throw Error("a launch of " + kernel + " has " +
-                std::to_string(tensors.size()) + " " + what +
-                "puts, expected at least " + std::to_string(i + 1));
-  return tensors[i];
-}
-
-std::string measure::jsonOf(const LaunchSpec &launch) {
-  auto list = [](const std::vector<TensorSpec> &tensors) {
-    std::string text;
-    for (const TensorSpec &tensor : tensors)
-      text += (text.empty() ? "" : ", ") + quoteJson(textOf(tensor));
-    return "[" + text + "]";
-  };
-  std::string text = "\"kernel\": " + quoteJson(launch.kernel) +
-                     ", \"inputs\": " + list(launch.inputs) +
-                     ", \"outputs\": " + list(launch.outputs);
-  std::string params;
-  for (const auto &[name, values] : launch.params) {
-    params += (params.empty() ? "" : ", ") + quoteJson(name) + ": [";
-    for (std::size_t i = 0; i < values.size(); ++i)
-      params += (i ? ", " : "") + std::to_string(values[i]);
-    params += "]";
-  }
-  if (!params.empty())
-    text += ", \"params\": {" + params + "}";
-  return text;
-}
-
-LaunchSpec measure::parseLaunch(const Json &object) {
-  LaunchSpec launch;
-  const Json *kernel = object.find("kernel");
-  if (!kernel || kernel->kind != Json::Kind::string)
-    throw Error("a launch has no 'kernel', expected a name as \"nn.conv\"");
-  launch.kernel = kernel->string;
-  auto read = [&](const char *key, std::vector<TensorSpec> &tensors) {
-    const Json *list = object.find(key);
-    if (!list || list->kind != Json::Kind::array)
-      throw Error("a launch of " + launch.kernel + " has no list '" + key +
-                  "'");
-    for (const Json &entry : list->elements)
-      tensors.push_back(parseTensor(entry.string));
-  };
-  read("inputs", launch.inputs);
-  read("outputs", launch.outputs);
-  if (const Json *params = object.find("params"))
-    for (const auto &[name, values] : params->members)
-      for (const Json &value : values.elements)
-        launch.params[name].push_back(value.integer);
-  return launch;
 }

@@ -7,15 +7,16 @@
 //===----------------------------------------------------------------------===//
 //
 // What a calibration file says of a launch: the kernel's name in the IR, the
-// sizes of its tensors and its parameters. passes/Analysis/Cost/Calibration.h
-// describes the file; the compiler and this program know it from there.
+// sizes of its tensors and its parameters.
+// passes/Analysis/Calibration/Calibration.h describes the file; the compiler
+// and this program know it from there.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_MEASURE_LAUNCHSPEC_H
 #define PARTITA_MEASURE_LAUNCHSPEC_H
 
-#include "core/Json.h"
+#include "partita/measure.h"
 
 #include <map>
 
@@ -41,28 +42,23 @@ struct LaunchSpec {
   std::vector<TensorSpec> inputs, outputs;
   std::map<std::string, Dims> params;
 
-  const TensorSpec &input(std::size_t i) const { return at(inputs, i, "in"); }
-  const TensorSpec &output(std::size_t i) const {
-    return at(outputs, i, "out");
-  }
-  /// A parameter's values; an `Error` without it.
-  const Dims &list(const std::string &param) const;
+  /// How to run it; null for a launch that was read from a file.
+  const LaunchToMeasure *code = nullptr;
+
+  /// Constructs the kernel on the calling thread. Throws `Error` for sizes that
+  /// it refuses.
+  LaunchCall prepare(Device &device) const;
   std::int64_t number(const std::string &param,
                       std::int64_t fallback = 0) const;
-  bool has(const std::string &param) const { return params.count(param) > 0; }
   /// Of all tensors.
   std::size_t bytes() const;
-
-private:
-  const TensorSpec &at(const std::vector<TensorSpec> &tensors, std::size_t i,
-                       const char *what) const;
 };
 
-/// The members "kernel", "inputs", "outputs" and "params" of a JSON object, in
-/// that order and without braces: equal launches have equal texts.
+/// A JSON object of "kernel", "inputs", "outputs" and "params": equal launches
+/// have equal texts. This and its reader are in CalibrationFile.cpp.
 std::string jsonOf(const LaunchSpec &launch);
-/// Reads them from an object; throws `Error`.
-LaunchSpec parseLaunch(const Json &object);
+/// Throws for a text that is no such object.
+LaunchSpec parseLaunch(const std::string &json);
 
 } // namespace partita::measure
 

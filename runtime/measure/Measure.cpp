@@ -10,10 +10,8 @@
 
 #include "measure/Measure.h"
 
-#include "core/Options.h"
-#include "core/Signals.h"
+#include "base/Signals.h"
 #include "measure/Calls.h"
-#include "measure/LaunchList.h"
 #include "measure/Request.h"
 
 #include <cstdio>
@@ -54,18 +52,9 @@ bool isUnderMpi() {
   return false;
 }
 
-/// A launch to measure.
-struct MeasuredLaunch {
-  LaunchSpec launch;
-  /// Does it, where it is generated code; empty for kernels of the library.
-  LaunchCall generated;
-  /// Lower tiers are measured first.
-  int tier = 0;
-};
-
 struct MeasuredSet {
-  std::vector<MeasuredLaunch> launches;
-  /// Also the launches of `libraryLaunches`, fixed costs and links.
+  std::vector<LaunchSpec> launches;
+  /// Also fixed costs and links.
   bool isWhole = false;
 };
 
@@ -99,7 +88,7 @@ public:
 private:
   void openFile();
   void measureDevices(Clock::time_point end);
-  void measureLaunch(const MeasuredLaunch &each, NodeLoad load);
+  void measureLaunch(const LaunchSpec &each, NodeLoad load);
   void measureThreads(const Channel &channel, Clock::time_point end);
   void measureCalls(World &world, CallTimer &timer, const std::string &level,
                     int perNode, Clock::time_point end);
@@ -118,7 +107,7 @@ private:
   std::unique_ptr<CalibrationFile> file;
   std::size_t measuredLaunches = 0, measuredCalls = 0;
   /// What could not be made or has failed.
-  std::set<const MeasuredLaunch *> refused;
+  std::set<const LaunchSpec *> refused;
 };
 
 void Measuring::openFile() {
@@ -132,28 +121,29 @@ void Measuring::openFile() {
 }
 
 void Measuring::measureDevices(Clock::time_point end) {
-  std::vector<MeasuredLaunch> launches = set.launches;
-  if (set.isWhole)
-    for (ListedLaunch &listed : libraryLaunches())
-      launches.push_back({std::move(listed.launch), {}, listed.tier});
+  std::vector<LaunchSpec> launches = set.launches;
+  std::vector<LaunchSpec> step;
+  for (const LaunchSpec &launch : launches)
+    if (launch.code->isInStep)
+      step.push_back(launch);
   std::stable_sort(launches.begin(), launches.end(),
-                   [](const MeasuredLaunch &a, const MeasuredLaunch &b) {
-                     return a.tier < b.tier;
+                   [](const LaunchSpec &a, const LaunchSpec &b) {
+                     return a.code->tier < b.code->tier;
                    });
   auto measureCosts = [&] {
     if (set.isWhole && file->timesOfCosts() < kTimes)
-      file->addCosts(target.timeFixedCosts());
+      file->addCosts(target.timeFixedCosts(step));
   };
   measureCosts();
   struct Task {
-    const MeasuredLaunch *launch;
+    const LaunchSpec *launch;
     NodeLoad load;
     Measured time;
   };
   std::vector<Task> tasks;
-  for (const MeasuredLaunch &launch : launches)
+  for (const LaunchSpec &launch : launches)
     for (NodeLoad load : target.loads())
-      tasks.push_back({&launch, load, file->timeOf(launch.launch, load)});
+      tasks.push_back({&launch, load, file->timeOf(launch, load)});
   auto isOver = [&] { return SignalWatch::pending() || Clock::now() > end; };
   std::size_t done = 0;
   auto measureAll = [&](const char *what, auto isWanted) {
@@ -164,7 +154,7 @@ void Measuring::measureDevices(Clock::time_point end) {
       if (!isWanted(task))
         continue;
       measureLaunch(*task.launch, task.load);
-      task.time = file->timeOf(task.launch->launch, task.load);
+      task.time = file->timeOf(*task.launch, task.load);
       progress.show(what, ++done, tasks.size());
     }
   };
@@ -199,7 +189,7 @@ void Measuring::measureDevices(Clock::time_point end) {
   repeatDisturbed(Clock::now() + (end - Clock::now()) / 2);
   // The loads of a launch differ by little; two threads that had to share a
   // core for a while stand out, and come first.
-  std::map<const MeasuredLaunch *, double> least;
+  std::map<const LaunchSpec *, double> least;
   for (const Task &task : tasks) {
     double &known =
         least.try_emplace(task.launch, task.time.seconds).first->second;
@@ -223,18 +213,15 @@ void Measuring::measureDevices(Clock::time_point end) {
          " launches were measured; start again to measure these again");
 }
 
-void Measuring::measureLaunch(const MeasuredLaunch &each, NodeLoad load) {
-  MakeLaunch make = [&](Device &device, const LaunchSpec &launch) {
-    return each.generated ? each.generated : makeLibraryLaunch(device, launch);
-  };
+void Measuring::measureLaunch(const LaunchSpec &each, NodeLoad load) {
   if (refused.count(&each))
     return;
   try {
-    Measured time = target.timeLaunch(each.launch, make, load, kLaunchSeconds);
-    measuredLaunches += file->timeOf(each.launch, load).times == 0;
-    file->add(each.launch, load, time);
+    Measured time = target.timeLaunch(each, load, kLaunchSeconds);
+    measuredLaunches += file->timeOf(each, load).times == 0;
+    file->add(each, load, time);
   } catch (const Error &error) {
-    note("a launch of " + each.launch.kernel + " is left out: " + error.what());
+    note("a launch of " + each.kernel + " is left out: " + error.what());
     refused.insert(&each);
   }
   file->saveNowAndThen();
@@ -473,38 +460,19 @@ int Measuring::run() {
 
 } // namespace
 
-static MeasuredSet setOf(std::initializer_list<LaunchToMeasure> launches,
-                         bool isWhole) {
-  MeasuredSet set;
-  set.isWhole = isWhole;
-  for (const LaunchToMeasure &each : launches) {
-    MeasuredLaunch launch;
-    launch.launch =
-        parseLaunch(parseJson(each.description, std::strlen(each.description)));
-    if (each.call)
-      launch.generated = each.call;
-    launch.tier = each.tier;
-    set.launches.push_back(std::move(launch));
-  }
-  return set;
-}
-
 int measure::runMeasurementOn(int argc, char **argv,
                               std::initializer_list<LaunchToMeasure> launches,
                               bool isWhole,
                               std::unique_ptr<Target> (*makeTarget)()) {
   try {
-    Request request = parseRequest(argc, argv);
-    if (request.help) {
-      std::fputs(requestHelp(), stdout);
-      return 0;
-    }
-    MeasuredSet set = setOf(launches, isWhole);
+    Request request;
+    if (std::optional<int> code = parseRequest(argc, argv, request))
+      return *code;
+    MeasuredSet set{{}, isWhole};
+    for (const LaunchToMeasure &each : launches)
+      set.launches.emplace_back(parseLaunch(each.description)).code = &each;
     std::unique_ptr<Target> target = makeTarget();
     return Measuring(request, set, *target).run();
-  } catch (const UsageError &error) {
-    std::fprintf(stderr, "profile: error: %s\n", error.what());
-    return 2;
   } catch (const std::exception &error) {
     std::fprintf(stderr, "profile: error: %s\n", error.what());
     return 1;

@@ -15,7 +15,7 @@
 #ifndef PARTITA_MEASURE_TARGET_H
 #define PARTITA_MEASURE_TARGET_H
 
-#include "measure/KernelFactory.h"
+#include "measure/LaunchSpec.h"
 #include "measure/Timing.h"
 #include "partita/backend.h"
 
@@ -36,13 +36,10 @@ struct Fingerprint {
   std::string libraries;
 };
 
-/// Prepares a launch on a rank's own device, on the rank's own thread.
-using MakeLaunch = std::function<LaunchCall(Device &, const LaunchSpec &)>;
-
 /// How ranks reach each other.
 struct Channel {
   /// "threads", "processes" or "shared"; see
-  /// passes/Analysis/Cost/Calibration.h.
+  /// passes/Analysis/Calibration/Calibration.h.
   std::string level;
   /// How many there are to measure between, at least two.
   int ranks = 2;
@@ -85,12 +82,14 @@ public:
 
   /// Measures for about `seconds`, but one round at least. Throws `Error`
   /// where the launch cannot be made or fails.
-  virtual Measured timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
-                              NodeLoad load, double seconds) = 0;
+  virtual Measured timeLaunch(const LaunchSpec &launch, NodeLoad load,
+                              double seconds) = 0;
 
-  /// What has no size, by the names that passes/Analysis/Cost/Calibration.h
-  /// explains.
-  virtual std::map<std::string, Measured> timeFixedCosts() = 0;
+  /// What has no size, by the names that
+  /// passes/Analysis/Calibration/Calibration.h explains. `step` has the
+  /// launches of a sample step.
+  virtual std::map<std::string, Measured>
+  timeFixedCosts(const std::vector<LaunchSpec> &step) = 0;
   /// What these have been before, on the same device.
   virtual void expect(const std::map<std::string, Measured> & /*costs*/) {}
 

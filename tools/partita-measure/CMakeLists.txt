@@ -7,8 +7,8 @@
 #
 #===----------------------------------------------------------------------===#
 
-partita_add_tool(print-loops PrintLoops.cpp
-  LINK PartitaCodegenProgram PartitaCost PartitaNN PartitaDist PartitaSPMD)
+partita_add_tool(print-loops LaunchList.cpp PrintLoops.cpp
+  LINK PartitaCodegenProgram PartitaCalibration PartitaNN PartitaDist PartitaSPMD)
 set_target_properties(print-loops PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}")
 
@@ -23,22 +23,36 @@ endfunction()
 
 set(source "${CMAKE_CURRENT_BINARY_DIR}/measure.cpp")
 partita_print_measure(cpu "${source}")
-add_executable(partita-measure "${source}")
-target_link_libraries(partita-measure PRIVATE PartitaMeasureCpu)
-# The flags of emitted programs (codegen/Program/CMakeFile.cpp).
-set_source_files_properties("${source}" PROPERTIES COMPILE_OPTIONS
-  "-O3;-march=native;-ffp-contract=fast;-fno-math-errno;-fno-trapping-math;-fopenmp-simd")
+add_custom_target(partita-measure-source DEPENDS "${source}")
 find_package(OpenMP COMPONENTS CXX QUIET)
-if(OpenMP_CXX_FOUND AND NOT PARTITA_SANITIZE STREQUAL "thread")
-  target_link_libraries(partita-measure PRIVATE OpenMP::OpenMP_CXX)
-endif()
+foreach(level IN LISTS PARTITA_CPU_LEVELS)
+  set(name partita-measure-${level})
+  # As objects, these kernels take precedence over PartitaMeasureCpu's.
+  add_executable(${name} "${source}"
+    $<TARGET_OBJECTS:PartitaKernelsCpu-${level}>)
+  add_dependencies(${name} partita-measure-source PartitaKernelsCpu-${level})
+  target_link_libraries(${name} PRIVATE PartitaMeasureCpu)
+  # The flags of emitted programs (codegen/Program/CMakeFile.cpp).
+  target_compile_options(${name} PRIVATE
+    -O3 -ffp-contract=fast -fno-math-errno -fno-trapping-math -fopenmp-simd
+    $<$<NOT:$<STREQUAL:${level},baseline>>:-march=${level}>)
+  if(OpenMP_CXX_FOUND AND NOT PARTITA_SANITIZE STREQUAL "thread")
+    target_link_libraries(${name} PRIVATE OpenMP::OpenMP_CXX)
+  endif()
+  set_target_properties(${name} PROPERTIES INSTALL_RPATH_USE_LINK_PATH ON
+    RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/libexec/partita")
+  install(TARGETS ${name} DESTINATION libexec/partita)
+endforeach()
+add_executable(partita-measure Dispatch.cpp)
+target_link_libraries(partita-measure PRIVATE PartitaRuntimeHeaders)
+add_dependencies(partita-measure partita-measure-${PARTITA_CPU_LEVEL})
 
 set(source "${CMAKE_CURRENT_BINARY_DIR}/measure.cu")
 partita_print_measure(cuda "${source}")
+# The tests also run it emulated.
+add_custom_target(partita-measure-cuda-source ALL DEPENDS "${source}")
 if(TARGET PartitaMeasureCuda)
   add_executable(partita-measure-cuda "${source}")
   target_link_libraries(partita-measure-cuda PRIVATE PartitaMeasureCuda)
-else()
-  # The tests run it, emulated.
-  add_custom_target(partita-measure-cuda-source ALL DEPENDS "${source}")
+  add_dependencies(partita-measure-cuda partita-measure-cuda-source)
 endif()

@@ -12,14 +12,15 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "codegen/Program/MeasuringProgram.h"
+#include "LaunchList.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "mlir/IR/IRMapping.h"
 #include "mlir/Parser/Parser.h"
-#include "passes/Analysis/Cost/Calibration.h"
+#include "passes/Analysis/Calibration/Calibration.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/ToolOutputFile.h"
 
@@ -89,6 +90,39 @@ void enlarge(spmd::LaunchOp launch) {
   launch->erase();
 }
 
+/// Replaces `pattern` by the update of every optimizer, once for each number of
+/// states that it can have.
+void expandUpdate(spmd::LaunchOp pattern) {
+  OpBuilder builder(pattern);
+  for (const nn::Optimizer &optimizer : nn::optimizers()) {
+    std::map<size_t, nn::Hyperparameters> byStates;
+    nn::Hyperparameters values;
+    auto record = [&] {
+      byStates.emplace(nn::UpdateFormula(optimizer, values).stateNames.size(),
+                       values);
+    };
+    record();
+    for (const nn::Hyperparameter &each : optimizer.hyperparameters)
+      if (each.defaultValue == 0) {
+        values[each.name.str()] =
+            each.range == nn::Hyperparameter::boolean ? 1 : 0.9;
+        record();
+      }
+    for (const auto &[count, given] : byStates) {
+      SmallVector<Value> states;
+      while (states.size() < count)
+        states.push_back(builder.clone(*pattern.getInputs()[0].getDefiningOp())
+                             ->getResult(0));
+      auto update = cast<spmd::LaunchOp>(builder.clone(*pattern));
+      update.setKernel(optimizer.kernel());
+      update.setParamsAttr(optimizer.toAttributes(builder.getContext(), given));
+      update.getInputsMutable().append(states);
+      update.getOutputsMutable().append(states);
+    }
+  }
+  pattern.erase();
+}
+
 LogicalResult print(StringRef target, StringRef input, raw_ostream &os) {
   MLIRContext context;
   context.loadDialect<func::FuncDialect, arith::ArithDialect, math::MathDialect,
@@ -96,14 +130,17 @@ LogicalResult print(StringRef target, StringRef input, raw_ostream &os) {
   OwningOpRef<ModuleOp> module = parseSourceFile<ModuleOp>(input, &context);
   if (!module)
     return failure();
-  SmallVector<spmd::LaunchOp> launches;
-  module->walk([&](spmd::LaunchOp launch) { launches.push_back(launch); });
-  llvm::for_each(launches, enlarge);
+  module->walk([](spmd::LaunchOp launch) {
+    if (launch.getKernel() == "nn.update")
+      expandUpdate(launch);
+  });
+  module->walk([](spmd::LaunchOp launch) { enlarge(launch); });
   codegen::MeasuringOptions options;
   options.name = "this machine";
   options.target =
       target == "cuda" ? codegen::Target::cuda : codegen::Target::cpu;
-  options.isWhole = true;
+  std::vector<codegen::ListedLaunch> library = libraryLaunches(context);
+  options.library = library;
   auto describe = [](spmd::LaunchOp launch) {
     return cost::describeLaunch(cost::launchShapeOf(launch));
   };

@@ -16,26 +16,36 @@
 
 #include "partita/device.h"
 
+#include <functional>
 #include <initializer_list>
 
 namespace partita {
 
-/// A launch: what a calibration file says of it, as a JSON object
-/// (passes/Analysis/Cost/Calibration.h), and generated code that does it on the
-/// buffers of its inputs and then of its outputs; null for kernels of the
-/// library.
+/// Runs a launch on the buffers of its inputs, followed by those of its
+/// outputs.
+using LaunchCall = std::function<void(Stream &, void *const *)>;
+
 struct LaunchToMeasure {
+  /// Its key in a calibration file, as a JSON object.
   const char *description;
+  /// A generated kernel; null for a library kernel.
   void (*call)(Stream &stream, void *const *buffers);
   /// Lower tiers are measured first.
   int tier = 0;
+  /// Constructs a library kernel from `numbers`.
+  LaunchCall (*prepare)(Device &device, const std::int64_t *numbers) = nullptr;
+  const std::int64_t *numbers = nullptr;
+  /// If not 0, the second input holds indices below this.
+  std::int64_t indexLimit = 0;
+  /// Whether it belongs to the sample step, which is also timed as a whole.
+  bool isInStep = false;
 };
 
 /// The main program: adds the times of these launches to the calibration file
-/// that the command line names. Where these stand for all generated code,
-/// `isWhole`, it also measures kernels of the library, fixed costs and links,
-/// so that the file describes the machine. Returns the exit code. There is one
-/// for each target; a program links one of them.
+/// that the command line names. Where these stand for all kernels,
+/// `isWhole`, it also measures fixed costs and links, so that the file
+/// describes the machine. Returns the exit code. There is one for each target;
+/// a program links one of them.
 int runMeasurement(int argc, char **argv,
                    std::initializer_list<LaunchToMeasure> launches,
                    bool isWhole = false);

@@ -10,7 +10,7 @@
 
 #include "measure/cpu/CoreWatch.h"
 
-#include "core/Clock.h"
+#include "base/Clock.h"
 
 #include <algorithm>
 #include <sched.h>

@@ -12,16 +12,15 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "core/Clock.h"
-#include "core/WorkQueue.h"
+#include "base/Clock.h"
 #include "device/cpu/Spinning.h"
+#include "device/stream/WorkQueue.h"
 #include "measure/Buffers.h"
-#include "measure/KernelFactory.h"
-#include "measure/LaunchList.h"
 #include "measure/Measure.h"
 #include "measure/Target.h"
 #include "measure/cpu/CoreWatch.h"
 #include "partita/host.h"
+#include "partita/kernels.h"
 #include "partita/measure.h"
 
 #include <cmath>
@@ -62,11 +61,10 @@ public:
 /// One rank: a device and a launch on sets of buffers.
 class BusyRank {
 public:
-  BusyRank(const LaunchSpec &launch, const MakeLaunch &make, int index,
-           int threads)
+  BusyRank(const LaunchSpec &launch, int index, int threads)
       : memory(HostMemory::of(static_cast<std::size_t>(index))),
         device(makeCpuDevice(index, {index, threads}, failure)),
-        stream(device->makeCompute()), call(make(*device, launch)),
+        stream(device->makeCompute()), call(launch.prepare(*device)),
         sets(launch, *device, memory.pool,
              static_cast<std::size_t>(launch.number(kAmong, kWorkingSet))) {}
 
@@ -87,7 +85,7 @@ class Sequence {
 public:
   explicit Sequence(const std::vector<LaunchSpec> &launches) {
     for (const LaunchSpec &launch : launches)
-      calls.emplace_back(makeLibraryLaunch(*device, launch),
+      calls.emplace_back(launch.prepare(*device),
                          BufferSets(launch, *device, memory.pool,
                                     kWorkingSet / launches.size()));
   }
@@ -184,9 +182,10 @@ public:
   bool isDisturbed(NodeLoad load) override {
     return cores.hasSlowCore(load.threads * load.busy);
   }
-  Measured timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
-                      NodeLoad load, double seconds) override;
-  std::map<std::string, Measured> timeFixedCosts() override;
+  Measured timeLaunch(const LaunchSpec &launch, NodeLoad load,
+                      double seconds) override;
+  std::map<std::string, Measured>
+  timeFixedCosts(const std::vector<LaunchSpec> &step) override;
   void expect(const std::map<std::string, Measured> &costs) override {
     if (auto core = costs.find("core"); core != costs.end())
       cores.expect(core->second.seconds);
@@ -206,10 +205,11 @@ public:
 
 private:
   static Channel channelOf(const char *level, int ranks);
-  void timeSequence(std::map<std::string, Measured> &costs);
+  void timeSequence(const std::vector<LaunchSpec> &launches,
+                    std::map<std::string, Measured> &costs);
 
   CoreWatch cores;
-  /// Of `launchesOfStep`, each by itself.
+  /// Of the sample step's launches, each by itself.
   std::vector<Measured> launchesAlone;
   Failure failure;
   /// Of the ranks, by the load.
@@ -240,8 +240,8 @@ std::vector<NodeLoad> CpuTarget::loads() const {
   return loads;
 }
 
-Measured CpuTarget::timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
-                               NodeLoad load, double seconds) {
+Measured CpuTarget::timeLaunch(const LaunchSpec &launch, NodeLoad load,
+                               double seconds) {
   // Every rank has a thread of its own, as in a program, and keeps it: the
   // system takes milliseconds to give new ones cores of their own. The first is
   // measured. All have begun before it measures, none stops before it is done.
@@ -251,7 +251,7 @@ Measured CpuTarget::timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
   Measured result;
   auto work = [&](int index) {
     try {
-      BusyRank rank(launch, make, index, load.threads);
+      BusyRank rank(launch, index, load.threads);
       rank.run();
       ++begun;
       if (index > 0) {
@@ -291,18 +291,17 @@ Measured CpuTarget::timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
 /// In a program, launches take longer than what each takes at best: they push
 /// each other's code out of the caches, and a core is not at its best all the
 /// time.
-void CpuTarget::timeSequence(std::map<std::string, Measured> &costs) {
+void CpuTarget::timeSequence(const std::vector<LaunchSpec> &launches,
+                             std::map<std::string, Measured> &costs) {
   constexpr int kRounds = 4;
   constexpr double kAloneSeconds = 1e-3, kSequenceSeconds = 0.05;
   constexpr NodeLoad kAlone{1, 1};
-  std::vector<LaunchSpec> launches = launchesOfStep();
   launchesAlone.resize(launches.size(), {0, 0, 0, false});
   Measured sequence{0, 0, 0, false};
   for (int round = 0; round < kRounds; ++round) {
     for (std::size_t i = 0; i < launches.size(); ++i)
-      launchesAlone[i] =
-          combine(launchesAlone[i], timeLaunch(launches[i], makeLibraryLaunch,
-                                               kAlone, kAloneSeconds));
+      launchesAlone[i] = combine(
+          launchesAlone[i], timeLaunch(launches[i], kAlone, kAloneSeconds));
     Sequence all(launches);
     all.run();
     bool isDisturbed = cores.hasSlowCore(1);
@@ -317,7 +316,8 @@ void CpuTarget::timeSequence(std::map<std::string, Measured> &costs) {
   costs["alone"] = summarise({alone});
 }
 
-std::map<std::string, Measured> CpuTarget::timeFixedCosts() {
+std::map<std::string, Measured>
+CpuTarget::timeFixedCosts(const std::vector<LaunchSpec> &step) {
   Failure failure;
   auto device = makeCpuDevice(0, {}, failure);
   auto compute = device->makeCompute();
@@ -359,7 +359,7 @@ std::map<std::string, Measured> CpuTarget::timeFixedCosts() {
   }
   costs["handover"] = summarise(std::move(handovers));
   costs["event"] = summarise(std::move(events));
-  timeSequence(costs);
+  timeSequence(step, costs);
   cores.hasSlowCore(describeHost().cores);
   costs["core"] = summarise({cores.shortest()});
   comm->finish();

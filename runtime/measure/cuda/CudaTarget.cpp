@@ -13,11 +13,12 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "core/Clock.h"
+#include "base/Clock.h"
 #include "device/cuda/CudaDevice.h"
 #include "measure/Buffers.h"
 #include "measure/Measure.h"
 #include "measure/Target.h"
+#include "partita/kernels.h"
 
 #include <fstream>
 
@@ -178,9 +179,10 @@ public:
   Fingerprint fingerprint() const override;
   /// Nothing else computes on a rank's GPU.
   std::vector<NodeLoad> loads() const override { return {{1, 1}}; }
-  Measured timeLaunch(const LaunchSpec &launch, const MakeLaunch &make,
-                      NodeLoad load, double seconds) override;
-  std::map<std::string, Measured> timeFixedCosts() override;
+  Measured timeLaunch(const LaunchSpec &launch, NodeLoad load,
+                      double seconds) override;
+  std::map<std::string, Measured>
+  timeFixedCosts(const std::vector<LaunchSpec> & /*step*/) override;
   std::vector<Channel> threadChannels() const override;
   Channel processChannel(int onHost) const override;
   int processesToStart() const override { return gpus; }
@@ -208,14 +210,13 @@ Fingerprint CudaTarget::fingerprint() const {
           driverText() + ", " + kernelLibraries() + ", " + ncclLibrary()};
 }
 
-Measured CudaTarget::timeLaunch(const LaunchSpec &launch,
-                                const MakeLaunch &make, NodeLoad /*load*/,
+Measured CudaTarget::timeLaunch(const LaunchSpec &launch, NodeLoad /*load*/,
                                 double seconds) {
   // Launches whose buffers do not stay in the cache find them in memory.
   static const std::size_t workingSet =
       2 * static_cast<std::size_t>(propertiesOf(0).l2CacheSize);
   ComputingRank &own = rank();
-  LaunchCall call = make(*own.device, launch);
+  LaunchCall call = launch.prepare(*own.device);
   own.pool.restart();
   BufferSets sets(launch, *own.device, own.pool,
                   static_cast<std::size_t>(launch.number(
@@ -223,7 +224,8 @@ Measured CudaTarget::timeLaunch(const LaunchSpec &launch,
   return own.time([&] { call(*own.compute, sets.next()); }, seconds);
 }
 
-std::map<std::string, Measured> CudaTarget::timeFixedCosts() {
+std::map<std::string, Measured>
+CudaTarget::timeFixedCosts(const std::vector<LaunchSpec> & /*step*/) {
   constexpr int kRounds = 100, kLaunches = 100;
   constexpr double kSeconds = 0.01;
   ComputingRank &own = rank();

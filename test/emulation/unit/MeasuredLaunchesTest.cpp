@@ -12,12 +12,15 @@
 //===----------------------------------------------------------------------===//
 
 #include "measure/Buffers.h"
-#include "measure/KernelFactory.h"
-#include "measure/LaunchList.h"
 #include "partita/backend.h"
 
 #include "gtest/gtest.h"
 #include <set>
+
+// The printed program, for its table `kLaunches`.
+#define main measureMain
+#include "measure.cu"
+#undef main
 
 using namespace partita;
 using namespace partita::measure;
@@ -33,15 +36,16 @@ TEST(MeasuredLaunches, RunOnGpus) {
   std::set<std::string> listed, run;
   {
     Pool pool(*device);
-    for (const ListedLaunch &each : libraryLaunches()) {
-      const LaunchSpec &launch = each.launch;
+    for (const LaunchToMeasure &each : kLaunches) {
+      LaunchSpec launch = parseLaunch(each.description);
+      launch.code = &each;
       listed.insert(launch.kernel);
       if (launch.bytes() > kMostBytes && launch.kernel != "stream")
         continue;
       SCOPED_TRACE(jsonOf(launch));
       BufferSets sets(launch, *device, pool, /*workingSet=*/1);
       ASSERT_NO_THROW({
-        LaunchCall call = makeLibraryLaunch(*device, launch);
+        LaunchCall call = launch.prepare(*device);
         call(*compute, sets.next());
         compute->sync();
       });

@@ -8,22 +8,22 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "measure/LaunchList.h"
-
-#include "measure/Buffers.h"
-
-#include <algorithm>
-#include <cmath>
+#include "LaunchList.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Calibration/Calibration.h"
 
 using namespace partita;
-using namespace partita::measure;
+using codegen::ListedLaunch;
+using nn::countOf;
 
 namespace {
 
-using Size = std::int64_t;
+using Size = int64_t;
+using Dims = std::vector<Size>;
+using Params = std::vector<mlir::NamedAttribute>;
 
 /// Operations and bytes of a launch that is worth its time.
-constexpr double kMostOperations = 4e8;
+constexpr double kMostOperations = 3 << 27;
 constexpr double kMostBytes = 32 << 20;
 
 /// The n-th member of the sequence of van der Corput in a base: numbers that
@@ -44,6 +44,8 @@ template <std::size_t N> Size pick(const Size (&from)[N], double share) {
 
 class List {
 public:
+  explicit List(mlir::MLIRContext &context) : builder(&context) {}
+
   std::vector<ListedLaunch> launches;
 
   void conv(int tier, Size n, Size ci, Size h, Size w, Size co, Size k,
@@ -53,15 +55,9 @@ public:
     if (oh < 1 || ow < 1)
       return;
     Dims x = {n, ci, h, w}, f = {co, ci / groups, k, k}, y = {n, co, oh, ow};
-    Size filter = elementsOf({ci / groups, k, k});
-    double operations =
-        2.0 * static_cast<double>(elementsOf(y)) * static_cast<double>(filter);
-    if (operations > kMostOperations)
-      return;
-    std::map<std::string, Dims> params = {{"strides", {stride, stride}},
-                                          {"dilations", {1, 1}},
-                                          {"pads", {pad, pad, pad, pad}},
-                                          {"groups", {groups}}};
+    Params params = {
+        list("strides", {stride, stride}), list("dilations", {1, 1}),
+        list("pads", {pad, pad, pad, pad}), integer("groups", groups)};
     add(tier, "nn.conv", {x, f}, {y}, params);
     add(tier, "nn.conv_input_grad", {y, f}, {x}, params);
     add(tier, "nn.conv_filter_grad", {x, y}, {f}, params);
@@ -70,13 +66,11 @@ public:
   /// A fully connected layer: forward with its bias, gradient by its input and
   /// by its weight.
   void linear(int tier, Size m, Size in, Size out) {
-    if (2.0 * static_cast<double>(m * in * out) > kMostOperations)
-      return;
     add(tier, "nn.matmul", {{m, in}, {out, in}, {out}}, {{m, out}},
-        {{"transpose_b", {1}}});
+        {flag("transpose_b")});
     add(tier, "nn.matmul", {{m, out}, {out, in}}, {{m, in}});
     add(tier, "nn.matmul", {{m, out}, {m, in}}, {{out, in}},
-        {{"transpose_a", {1}}});
+        {flag("transpose_a")});
   }
 
   /// Scores and values of attention with their gradients' products.
@@ -85,22 +79,21 @@ public:
     Dims k = {batch, heads, width, tokens};
     add(tier, "nn.matmul", {q, k}, {s});
     add(tier, "nn.matmul", {s, q}, {q});
-    add(tier, "nn.matmul", {s, q}, {q}, {{"transpose_a", {1}}});
-    add(tier, "nn.matmul", {q, q}, {s}, {{"transpose_b", {1}}});
-    std::map<std::string, Dims> axis = {{"axis", {3}}};
+    add(tier, "nn.matmul", {s, q}, {q}, {flag("transpose_a")});
+    add(tier, "nn.matmul", {q, q}, {s}, {flag("transpose_b")});
+    Params axis = {integer("axis", 3)};
     add(tier, "nn.softmax", {s}, {s}, axis);
     add(tier, "nn.softmax_grad", {s, s}, {s}, axis);
     add(tier, "nn.transpose", {{batch, tokens, heads, width}}, {q},
-        {{"permutation", {0, 2, 1, 3}}});
+        {list("permutation", {0, 2, 1, 3})});
   }
 
   void pools(int tier, Size n, Size c, Size h, Size k, Size stride, Size pad) {
     Size o = (h + 2 * pad - k) / stride + 1;
     Dims x = {n, c, h, h}, y = {n, c, o, o};
-    std::map<std::string, Dims> params = {{"kernel", {k, k}},
-                                          {"strides", {stride, stride}},
-                                          {"dilations", {1, 1}},
-                                          {"pads", {pad, pad, pad, pad}}};
+    Params params = {list("kernel", {k, k}), list("strides", {stride, stride}),
+                     list("dilations", {1, 1}),
+                     list("pads", {pad, pad, pad, pad})};
     add(tier, "nn.max_pool", {x}, {y}, params);
     add(tier, "nn.max_pool_grad", {x, y}, {x}, params);
     add(tier, "nn.avg_pool", {x}, {y}, params);
@@ -110,36 +103,31 @@ public:
   /// Statistics and sums over all but the channels.
   void channels(int tier, Size n, Size c, Size h) {
     Dims x = {n, c, h, h}, of = {c};
-    std::map<std::string, Dims> axes = {{"axes", {0, 2, 3}}};
-    std::map<std::string, Dims> axis = {{"axis", {1}}};
+    Params axes = sum({0, 2, 3});
+    Params axis = {integer("axis", 1)};
     add(tier, "nn.reduce", {x}, {of}, axes);
     add(tier, "nn.variance", {x, of}, {of}, axes);
-    add(tier, "nn.normalize_sums", {x, x, of, of}, {of, of}, axis);
-    add(tier, "nn.reduce", {x}, {{n, c}}, {{"axes", {2, 3}}});
+    add(tier, "nn.normalize_sums", {x, x, of, of}, {of, of},
+        {axis[0], real("eps", 1e-5)});
+    add(tier, "nn.reduce", {x}, {{n, c}}, sum({2, 3}));
   }
 
   /// Sums of rows and of columns, as of biases and layer normalisation.
   void matrix(int tier, Size rows, Size width) {
     Dims x = {rows, width};
-    add(tier, "nn.reduce", {x}, {{width}}, {{"axes", {0}}});
-    add(tier, "nn.reduce", {x}, {{rows}}, {{"axes", {1}}});
-    add(tier, "nn.variance", {x, {rows}}, {{rows}}, {{"axes", {1}}});
-    add(tier, "nn.transpose", {x}, {{width, rows}}, {{"permutation", {1, 0}}});
+    add(tier, "nn.reduce", {x}, {{width}}, sum({0}));
+    add(tier, "nn.reduce", {x}, {{rows}}, sum({1}));
+    add(tier, "nn.variance", {x, {rows}}, {{rows}}, sum({1}));
+    add(tier, "nn.transpose", {x}, {{width, rows}},
+        {list("permutation", {1, 0})});
   }
 
   void loss(int tier, Size n, Size classes) {
-    std::map<std::string, Dims> axis = {{"axis", {1}}};
-    for (const char *kernel :
-         {"nn.cross_entropy", "nn.cross_entropy_grad", "nn.correct"}) {
-      bool isGradient = std::string(kernel) == "nn.cross_entropy_grad";
-      ListedLaunch listed;
-      listed.tier = tier;
-      listed.launch.kernel = kernel;
-      listed.launch.inputs = {{{n, classes}}, {{n}, 8}};
-      listed.launch.outputs = {{isGradient ? Dims{n, classes} : Dims{n}}};
-      listed.launch.params = axis;
-      launches.push_back(std::move(listed));
-    }
+    Params axis = {integer("axis", 1)};
+    for (const char *kernel : {"nn.cross_entropy", "nn.correct"})
+      add(tier, kernel, {{n, classes}, {n}}, {{n}}, axis);
+    add(tier, "nn.cross_entropy_grad", {{n, classes}, {n}}, {{n, classes}},
+        {axis[0], real("scale", 1)});
     for (const char *kernel : {"nn.softmax", "nn.log_softmax"})
       add(tier, kernel, {{n, classes}}, {{n, classes}}, axis);
     for (const char *kernel : {"nn.softmax_grad", "nn.log_softmax_grad"})
@@ -147,60 +135,92 @@ public:
   }
 
   void embedding(int tier, Size rows, Size width, Size count) {
-    std::map<std::string, Dims> axis = {{"axis", {0}}};
-    ListedLaunch gather;
-    gather.tier = tier;
-    gather.launch = {
-        "nn.gather", {{{rows, width}}, {{count}, 8}}, {{{count, width}}}, axis};
-    launches.push_back(gather);
-    gather.launch = {"nn.scatter_add",
-                     {{{count, width}}, {{count}, 8}},
-                     {{{rows, width}}},
-                     axis};
-    launches.push_back(gather);
+    Params params = {integer("axis", 0), integer("limit", rows)};
+    add(tier, "nn.gather", {{rows, width}, {count}}, {{count, width}}, params);
+    add(tier, "nn.scatter_add", {{count, width}, {count}}, {{rows, width}},
+        params);
   }
 
   /// What moves elements and computes nothing.
   void moves(int tier, Size n, Size c, Size h) {
     Dims x = {n, c, h, h}, wide = {n, c, h + 2, h + 2};
-    add(tier, "copy", {{elementsOf(x)}}, {{elementsOf(x)}});
-    add(tier, "nn.fill", {}, {x});
-    add(tier, "nn.dropout_mask", {}, {x});
+    add(tier, "copy", {{countOf(x)}}, {{countOf(x)}});
+    add(tier, "nn.fill", {}, {x}, {real("value", 1)});
+    add(tier, "nn.dropout_mask", {}, {x},
+        {list("global_shape", x), real("ratio", 0.5), integer("stream", 0)});
+    add(tier, "nn.accumulate", {x}, {x});
     add(tier, "nn.pad", {x}, {wide},
-        {{"low", {0, 0, 1, 1}},
-         {"interior", {0, 0, 0, 0}},
-         {"high", {0, 0, 1, 1}}});
-    add(tier, "nn.slice", {wide}, {x}, {{"sizes", x}, {"steps", {1, 1, 1, 1}}});
-    add(tier, "nn.concat", {x, x}, {{n, 2 * c, h, h}}, {{"axis", {1}}});
+        {list("low", {0, 0, 1, 1}), list("interior", {0, 0, 0, 0}),
+         list("high", {0, 0, 1, 1})});
+    add(tier, "nn.slice", {wide}, {x},
+        {list("starts", {0, 0, 0, 0}), list("sizes", x),
+         list("steps", {1, 1, 1, 1})});
+    add(tier, "nn.concat", {x, x}, {{n, 2 * c, h, h}}, {integer("axis", 1)});
     for (Size run : {Size(2), h, h * h})
-      add(tier, "copy_boxes", {{elementsOf(x) / run, run}},
-          {{elementsOf(x) / run, run}});
-    add(tier, "nn.lrn", {x}, {x}, {{"size", {5}}});
-    add(tier, "nn.lrn_grad", {x, x}, {x}, {{"size", {5}}});
+      add(tier, "copy_boxes", {{countOf(x) / run, run}},
+          {{countOf(x) / run, run}});
+    Params lrn = {integer("size", 5), real("alpha", 1e-4), real("beta", 0.75),
+                  real("bias", 1)};
+    add(tier, "nn.lrn", {x}, {x}, lrn);
+    add(tier, "nn.lrn_grad", {x, x}, {x}, lrn);
   }
 
   /// Reading and writing memory of which so much else was used meanwhile.
   void streams() {
     constexpr Size kElements = 1 << 17, kLeast = 4 << 20, kMost = 64 << 20;
     for (Size bytes = kLeast; bytes <= kMost; bytes *= 2)
-      add(0, "stream", {{kElements}}, {{kElements}}, {{kAmong, {bytes}}});
+      add(0, "stream", {{kElements}}, {{kElements}}, {integer("among", bytes)});
   }
 
 private:
   void add(int tier, const char *kernel, const std::vector<Dims> &inputs,
-           const std::vector<Dims> &outputs,
-           std::map<std::string, Dims> params = {}) {
-    ListedLaunch listed;
-    listed.tier = tier;
-    listed.launch.kernel = kernel;
-    for (const Dims &dims : inputs)
-      listed.launch.inputs.push_back({dims});
-    for (const Dims &dims : outputs)
-      listed.launch.outputs.push_back({dims});
-    listed.launch.params = std::move(params);
-    if (static_cast<double>(listed.launch.bytes()) <= kMostBytes)
-      launches.push_back(std::move(listed));
+           const std::vector<Dims> &outputs, const Params &params = {}) {
+    nn::KernelSite site{
+        kernel, {}, inputs.size(), builder.getDictionaryAttr(params), {}};
+    const std::vector<nn::Elements> &takes =
+        nn::findKernel(kernel)->operands.inputs;
+    std::vector<nn::TensorShape> shapes;
+    for (const Dims &dims : llvm::concat<const Dims>(inputs, outputs)) {
+      size_t i = shapes.size();
+      bool isIndex = i < takes.size() && (takes[i] == nn::Elements::labels ||
+                                          takes[i] == nn::Elements::indices);
+      shapes.push_back({{dims.begin(), dims.end()}, isIndex ? 8 : 4});
+      site.operands.push_back(
+          mlir::MemRefType::get(dims, isIndex ? mlir::Type(builder.getI64Type())
+                                              : builder.getF32Type()));
+      site.names.push_back("sample");
+    }
+    llvm::ArrayRef all(shapes);
+    nn::LaunchShape shape =
+        cost::launchShape(kernel, all.take_front(inputs.size()),
+                          all.drop_front(inputs.size()), site.params);
+    // Embedding tables are measured at any size.
+    bool isLookUp = llvm::is_contained(takes, nn::Elements::indices);
+    if ((isLookUp || shape.bytes <= kMostBytes) &&
+        shape.operations <= kMostOperations)
+      launches.push_back({site, cost::describeLaunch(shape), tier});
   }
+
+  mlir::NamedAttribute list(const char *name, const Dims &values) {
+    return builder.getNamedAttr(name, builder.getDenseI64ArrayAttr(values));
+  }
+  mlir::NamedAttribute integer(const char *name, Size value) {
+    return builder.getNamedAttr(name, builder.getI64IntegerAttr(value));
+  }
+  mlir::NamedAttribute real(const char *name, double value) {
+    return builder.getNamedAttr(name, builder.getF64FloatAttr(value));
+  }
+  mlir::NamedAttribute flag(const char *name) {
+    return builder.getNamedAttr(name, builder.getUnitAttr());
+  }
+  /// The attributes of nn.reduce and nn.variance.
+  Params sum(const Dims &axes) {
+    auto kind = builder.getAttr<nn::ReduceKindAttr>(nn::ReduceKind::sum);
+    return {list("axes", axes), builder.getNamedAttr("kind", kind),
+            real("scale", 1)};
+  }
+
+  mlir::Builder builder;
 };
 
 /// A convolution of a network: channels, image, filters, window, stride,
@@ -389,33 +409,9 @@ void addMemoryBound(List &list) {
   }
 }
 
-} // namespace
-
-std::vector<ListedLaunch> measure::libraryLaunches() {
-  List list;
-  addNetworks(list);
-  addMemoryBound(list);
-  addParts(list);
-  addOtherSizes(list);
-  list.streams();
-  // The same layer may be one of several networks.
-  std::map<std::string, bool> seen;
-  std::vector<ListedLaunch> launches;
-  for (ListedLaunch &listed : list.launches)
-    if (!seen[jsonOf(listed.launch)]) {
-      seen[jsonOf(listed.launch)] = true;
-      launches.push_back(std::move(listed));
-    }
-  std::stable_sort(launches.begin(), launches.end(),
-                   [](const ListedLaunch &a, const ListedLaunch &b) {
-                     return a.tier < b.tier;
-                   });
-  return launches;
-}
-
-std::vector<LaunchSpec> measure::launchesOfStep() {
+/// One step of a small convolutional network.
+void addStep(List &list) {
   constexpr Size kBatch = 16;
-  List list;
   for (std::size_t layer : {0, 1, 5, 8, 11}) {
     addLayer(list, 0, kBatch, kSmallLayers[layer]);
     list.channels(0, kBatch, kSmallLayers[layer].co, kSmallLayers[layer].h);
@@ -425,8 +421,19 @@ std::vector<LaunchSpec> measure::launchesOfStep() {
   for (std::size_t layer : {0, 1, 2, 4})
     list.linear(0, kBatch, kLinears[layer].first, kLinears[layer].second);
   list.loss(0, kBatch, 10);
-  std::vector<LaunchSpec> launches;
+}
+
+} // namespace
+
+std::vector<ListedLaunch> partita::libraryLaunches(mlir::MLIRContext &context) {
+  List list(context);
+  addStep(list);
   for (ListedLaunch &listed : list.launches)
-    launches.push_back(std::move(listed.launch));
-  return launches;
+    listed.isInStep = true;
+  addNetworks(list);
+  addMemoryBound(list);
+  addParts(list);
+  addOtherSizes(list);
+  list.streams();
+  return std::move(list.launches);
 }

@@ -1,0 +1,156 @@
+//===- Kernel.cpp - The kernel registry -----------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Also the costs of everything that is not a library kernel.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Optimizers/Optimizer.h"
+#include <numeric>
+
+using namespace mlir;
+
+namespace partita::nn {
+
+double volumeOf(ArrayRef<int64_t> dims) {
+  return std::accumulate(dims.begin(), dims.end(), 1.0,
+                         std::multiplies<double>());
+}
+
+double TensorShape::elements() const { return volumeOf(dims); }
+
+double TensorShape::dim(int64_t i) const {
+  size_t index = i < 0 ? dims.size() + i : i;
+  return index < dims.size() ? double(dims[index]) : 1;
+}
+
+const TensorShape &LaunchShape::operand(int i) const {
+  static const TensorShape scalar;
+  ArrayRef<TensorShape> list = i < 0 ? ArrayRef(outputs) : ArrayRef(inputs);
+  size_t index = i < 0 ? -1 - i : i;
+  return index < list.size() ? list[index] : scalar;
+}
+
+ArrayRef<int64_t> LaunchShape::param(StringRef name) const {
+  auto it = llvm::find_if(params,
+                          [&](const LaunchParam &p) { return p.name == name; });
+  return it == params.end() ? ArrayRef<int64_t>() : ArrayRef(it->values);
+}
+
+int64_t LaunchShape::number(StringRef name, int64_t fallback) const {
+  ArrayRef<int64_t> values = param(name);
+  return values.empty() ? fallback : values.front();
+}
+
+double operandBytes(const LaunchShape &shape) {
+  double bytes = 0;
+  for (const TensorShape &tensor : shape.inputs)
+    bytes += tensor.bytes();
+  for (const TensorShape &tensor : shape.outputs)
+    bytes += tensor.bytes();
+  return bytes;
+}
+
+LaunchFeatures memoryFeatures(const LaunchShape &shape) {
+  TensorShape x = shape.operand(0), y = shape.operand(kResult);
+  double elements = std::max(x.elements(), y.elements());
+  double row = x.dim(-1);
+  double window = volumeOf(shape.param("kernel"));
+  return {{1, shape.bytes, x.elements(), y.elements() * window, elements / row},
+          {log2Of(shape.bytes), log2Of(elements) - log2Of(y.elements()),
+           log2Of(window), log2Of(volumeOf(shape.param("strides"))),
+           0.5 * log2Of(row), 0.5 * log2Of(x.dim(0)), 0.5 * log2Of(x.dim(1))}};
+}
+
+KernelCost memoryBound() {
+  return {[](const LaunchShape &shape) {
+    return shape.operand(kResult).elements();
+  }};
+}
+
+/// Loops over elements: bytes of memory, and for each element what the body
+/// has.
+static LaunchFeatures fusedFeatures(const LaunchShape &shape) {
+  auto count = [&](StringRef name) { return double(shape.number(name)); };
+  double elements = shape.operand(kResult).elements();
+  double streams = 0, still = 0;
+  for (const TensorShape &tensor : shape.inputs)
+    (tensor.elements() >= elements ? streams : still) += 1;
+  streams += double(shape.outputs.size());
+  double others = 0;
+  for (const LaunchParam &param : shape.params)
+    if (param.name != "simple" && param.name != "div" && param.name != "sqrt" &&
+        param.name != "exp")
+      others += double(param.values.front());
+  double simple = count("simple"), div = count("div");
+  double sqrt = count("sqrt"), exp = count("exp");
+  double row = shape.operand(kResult).dim(-1);
+  return {{1, shape.bytes, elements * simple, elements * (div + sqrt),
+           elements * exp, elements * others, still > 0 ? elements / row : 0.0},
+          {log2Of(shape.bytes), log2Of(streams), log2Of(1 + simple),
+           2 * log2Of(1 + div + sqrt), 2 * log2Of(1 + exp),
+           2 * log2Of(1 + others), still > 0 ? 1.0 : 0.0,
+           still > 0 ? 0.5 * log2Of(row) : 0.0}};
+}
+
+template <typename... Ops> static SmallVector<StringRef> pointwiseNames() {
+  SmallVector<StringRef> names = {
+      (Ops::template hasTrait<PointwiseOpInterface::Trait>()
+           ? StringRef(Ops::getOperationName())
+           : StringRef())...};
+  llvm::erase(names, StringRef());
+  return names;
+}
+
+static llvm::StringMap<KernelDefinition> allKernels() {
+  llvm::StringMap<KernelDefinition> all;
+  for (const auto &family : {layerKernels(), tensorKernels()})
+    for (const KernelDefinition &kernel : family)
+      all[kernel.name] = kernel;
+  auto add = [&](ArrayRef<StringRef> names, const KernelCost &cost,
+                 bool inPlace = false) {
+    for (StringRef name : names) {
+      auto &entry = *all.try_emplace(name).first;
+      entry.second = {entry.first(), {{}, {}, 0, 0, inPlace}, cost};
+    }
+  };
+  // Generated loops.
+  add({"nn.fused"}, {memoryBound().flops, fusedFeatures}, /*inPlace=*/true);
+  for (const Optimizer &optimizer : optimizers())
+    add({"nn." + optimizer.name.str()}, memoryBound(), /*inPlace=*/true);
+  // Operations that become generated loops or copies before they are launched.
+  add(pointwiseNames<
+#define GET_OP_LIST
+#include "dialects/NN/IR/NNOps.cpp.inc"
+          >(),
+      memoryBound());
+  add({"nn.assign", "nn.batch_norm", "nn.broadcast", "nn.constant",
+       "nn.dropout", "nn.update"},
+      memoryBound());
+  // The local copies of a reshard.
+  add({"spmd.pack", "spmd.slice", "spmd.unpack"}, memoryBound());
+  // Declarations and views.
+  auto zero = [](const LaunchShape &) { return 0.0; };
+  add({"nn.read", "nn.reshape", "nn.stop_gradient", "nn.variable", "nn.yield"},
+      {zero, memoryFeatures, zero});
+  return all;
+}
+
+const KernelDefinition *findKernel(StringRef name) {
+  static const llvm::StringMap<KernelDefinition> all = allKernels();
+  auto it = all.find(name);
+  return it == all.end() ? nullptr : &it->second;
+}
+
+bool mayRunInPlace(StringRef name) {
+  const KernelDefinition *kernel = findKernel(name);
+  return kernel && kernel->operands.inPlace;
+}
+
+} // namespace partita::nn

@@ -1,0 +1,205 @@
+//===- TensorKernels.cpp - Library kernels that reduce, index or copy -----===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Kernels/KernelCall.h"
+#include "llvm/ADT/StringExtras.h"
+
+using namespace mlir;
+
+namespace partita::nn {
+
+//===----------------------------------------------------------------------===//
+// Reductions
+//===----------------------------------------------------------------------===//
+
+static void reduce(CallBuilder &c) {
+  std::string kind = c.reduceKind();
+  c.construct("Reduce", llvm::convertToCamelFromSnakeCase(kind, true),
+              {"ReduceKind::" + kind, c.dims(0), c.list("axes"),
+               c.real("scale", 1).unless("1.0f")});
+}
+
+static void variance(CallBuilder &c) {
+  c.construct("Variance", "Variance",
+              {c.dims(0), c.list("axes"), c.real("scale")});
+}
+
+static void cumSum(CallBuilder &c) {
+  c.alongAxis("CumSum", "CumSum", c.flag("reverse"));
+}
+
+/// A partial sort compares each element with about log k others.
+static double topKFlops(const LaunchShape &shape) {
+  double k = shape.operand(kResult).dim(shape.number("axis"));
+  return shape.operand(0).elements() * std::log2(1 + k);
+}
+
+static void topK(CallBuilder &c) {
+  c.alongAxis("TopK", "TopK", {c.around(kResult)[1], c.flag("smallest")});
+}
+
+/// The total is read as well as written.
+static double accumulateBytes(const LaunchShape &shape) {
+  return 3 * shape.operand(0).bytes();
+}
+
+static void accumulate(CallBuilder &c) {
+  c.construct("Accumulate", "Accumulate", {countOf(c.shape(kResult))});
+  c.arguments.push_back(Arg::runTime("rank.microStep"));
+}
+
+//===----------------------------------------------------------------------===//
+// Indexing
+//===----------------------------------------------------------------------===//
+
+/// A kernel whose second input indexes the rows of operand `table`.
+static KernelDefinition lookUp(StringRef name, StringRef className,
+                               StringRef suffix, int table, Elements elements) {
+  auto call = [=](CallBuilder &c) {
+    int64_t batchDims = c.integer("batch_dims", 0), limit = c.integer("limit");
+    auto [outer, rows, inner] = c.around(table, batchDims);
+    if (c.hasFailed())
+      return;
+    ArrayRef<int64_t> batch = c.shape(1).take_front(batchDims);
+    int64_t count = countOf(c.shape(1).drop_front(batch.size()));
+    // Ranks of one class hold different rows of the table.
+    int64_t axis = c.integer("axis");
+    SmallVector<int64_t> global(c.shape(table).size(), 1);
+    global[axis] = limit;
+    Arg start =
+        Arg::shardBegin(global, axis, c.integer("start", 0)).unless("0");
+    Arg sizes =
+        Arg::group("GatherSizes{", {outer, rows, inner, count, limit, start,
+                                    Arg(countOf(batch)).unless("1")});
+    c.construct(className, suffix, {sizes});
+    if (c.elementBytes(table) != 4)
+      c.constructor.emplace_back(c.elementBytes(table));
+    if (className == "ScatterReduce")
+      c.constructor.emplace_back("ReduceKind::" + c.reduceKind());
+    c.indexLimit = rows;
+  };
+  KernelOperands operands{{elements, Elements::indices}, {elements}};
+  return {name, operands, memoryBound(), call, {"limit", "start"}};
+}
+
+static void iota(CallBuilder &c) {
+  c.construct(
+      "Iota", "Index",
+      {countOf(c.shape(kResult)), Arg::shardBegin(c.integer("size"), 0)});
+}
+
+//===----------------------------------------------------------------------===//
+// Copies
+//===----------------------------------------------------------------------===//
+
+/// Kernels that copy 4-byte words see an i64 as a last dimension of two.
+/// Lists `entries`, followed by `last` where there is that dimension.
+static Arg inWords(const CallBuilder &c, ArrayRef<int64_t> entries,
+                   int64_t last, StringRef hint = {}) {
+  SmallVector<int64_t> all(entries);
+  if (c.elementBytes(0) == 8)
+    all.push_back(last);
+  return Arg::list(all, hint);
+}
+
+static void transpose(CallBuilder &c) {
+  c.construct("Transpose", "Transpose",
+              {inWords(c, c.shape(0), 2),
+               inWords(c, c.integers("permutation"), c.type(0).getRank())});
+}
+
+static void slice(CallBuilder &c) {
+  c.construct(c.elementBytes(0) == 2 ? "HalfSlice" : "Slice", "Slice",
+              {inWords(c, c.shape(0), 2),
+               inWords(c, c.integers("starts"), 0, "Start"),
+               inWords(c, c.integers("sizes"), 2),
+               inWords(c, c.integers("steps"), 1, "Step")});
+}
+
+static void pad(CallBuilder &c) {
+  c.construct("Pad", "Pad",
+              {c.dims(0), c.list("low", "Low"), c.list("interior", "Interior"),
+               c.list("high", "High"), c.real("value", 0)});
+}
+
+static void concat(CallBuilder &c) {
+  SmallVector<int64_t> words;
+  for (int i = 0; i < int(c.numInputs()); ++i) {
+    auto [outer, axis, inner] = c.around(i);
+    words.push_back(axis * inner * c.elementBytes(i) / 4);
+  }
+  c.construct("Concat", "Concat", {c.around(kResult)[0], Arg::list(words)});
+  c.arguments = {Arg::group("{", ArrayRef(c.arguments).drop_back()),
+                 c.arguments.back()};
+}
+
+/// Fills with a run-time `expression`, or else with the attribute `value`.
+static auto fill(StringRef expression = {}) {
+  return [=](CallBuilder &c) {
+    c.construct("Fill", "Fill", {countOf(c.shape(kResult))});
+    c.arguments.insert(c.arguments.begin(), expression.empty()
+                                                ? c.real("value")
+                                                : Arg::runTime(expression));
+  };
+}
+
+static void copy(CallBuilder &c) {
+  int64_t bytes = countOf(c.shape(kResult)) * c.elementBytes(kResult);
+  c.construct("Copy", "Copy", {Arg(Arg::Kind::bytes, "", bytes)});
+}
+
+/// Stands for the packing of a reshard: even rows of a matrix, then odd rows.
+static void copyBoxes(CallBuilder &c) {
+  if (c.shape(0).size() != 2)
+    return c.fail("copy_boxes needs a matrix");
+  int64_t rows = c.shape(0)[0], run = c.shape(0)[1], even = (rows + 1) / 2;
+  auto box = [&](int64_t count, int64_t from, int64_t to) {
+    return Arg::group("BoxToCopy{",
+                      {Arg::list({count, run}), from, Arg::list({2 * run, 1}),
+                       to, Arg::list({run, 1})});
+  };
+  Arg boxes =
+      Arg::group("{", {box(even, 0, 0), box(rows - even, run, even * run)});
+  c.construct("CopyBoxes", "Copy",
+              {"\"copy boxes\"", c.elementBytes(0), boxes});
+}
+
+std::vector<KernelDefinition> tensorKernels() {
+  using E = Elements;
+  auto unary = [](E elements) {
+    return KernelOperands{{elements}, {elements}};
+  };
+  KernelCost memory = memoryBound();
+  return {
+      {"nn.reduce", floats(1), memory, reduce},
+      {"nn.variance", floats(2), memory, variance},
+      {"nn.cumsum", unary(E::f32OrI64), memory, cumSum},
+      {"nn.top_k", unary(E::f32OrI64), {topKFlops}, topK},
+      {"nn.accumulate",
+       floats(1),
+       {memory.flops, memoryFeatures, accumulateBytes},
+       accumulate,
+       {"id"}},
+      lookUp("nn.gather", "Gather", "", 0, E::any),
+      lookUp("nn.scatter_add", "ScatterAdd", "Grad", kResult, E::f32),
+      lookUp("nn.scatter_reduce", "ScatterReduce", "Scatter", kResult, E::f32),
+      {"nn.iota", floats(0), memory, iota},
+      {"nn.transpose", unary(E::words), memory, transpose},
+      {"nn.slice", unary(E::wordsOrHalves), memory, slice, {"starts"}},
+      {"nn.pad", floats(1), memory, pad},
+      {"nn.concat", {{E::words}, {E::words}, 1, SIZE_MAX}, memory, concat},
+      {"nn.fill", floats(0), memory, fill()},
+      {"nn.label_weight", floats(0), memory, fill("rank.labelWeight")},
+      {"nn.first_sample", floats(0), memory, fill("float(rank.firstSample)")},
+      {"copy", {{E::any}, {E::any}, 1, 1, /*inPlace=*/true}, memory, copy},
+      // Only measuring programs launch these.
+      {"copy_boxes", unary(E::any), memory, copyBoxes},
+      {"stream", unary(E::any), memory, copy},
+  };
+}
+
+} // namespace partita::nn
