@@ -6,9 +6,10 @@
 #===----------------------------------------------------------------------===#
 """Train the MLP five steps with every optimizer and compare with PyTorch.
 
-usage: optimizers_against_pytorch.py PARTITA MODELS-FOLDER WORKDIR
+usage: optimizers_against_pytorch.py PARTITA MODELS-FOLDER WORKDIR [LINK-FILE]
 
-On two ranks; parameters must agree within 1e-4 of their norm.
+Parameters must agree within 1e-4 of their norm. With the LINK-FILE of the
+emulated runtime, the programs are those for CUDA.
 """
 
 import os
@@ -17,11 +18,13 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "Inputs"))
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "sweep"))
 sys.path.insert(0, os.path.dirname(__file__))
 
 import numpy as np
 import torch
 from compare_with_pytorch import read_safetensors
+from exactness import Toolchain
 from torch_models import MODELS
 
 STEPS = 5
@@ -48,11 +51,29 @@ CASES = {
         "--optimizer adamw --lr 0.01 --weight-decay 0.1",
         lambda p: torch.optim.AdamW(p, lr=0.01, weight_decay=0.1),
     ),
+    "rmsprop": (
+        "--optimizer rmsprop --lr 0.001",
+        lambda p: torch.optim.RMSprop(p, lr=0.001),
+    ),
+    "rmsprop-sharded": (
+        "--optimizer rmsprop --lr 0.001 --centered --eps 1e-4"
+        " --ranks 3 --sync parameter_server",
+        lambda p: torch.optim.RMSprop(p, lr=0.001, centered=True, eps=1e-4),
+    ),
+    "rmsprop-servers": (
+        "--optimizer rmsprop --lr 0.001 --centered --momentum 0.8 --alpha 0.9"
+        " --eps 1e-5 --weight-decay 0.01 --sync parameter_server --servers 2",
+        lambda p: torch.optim.RMSprop(
+            p, lr=0.001, centered=True, momentum=0.8, alpha=0.9, eps=1e-5,
+            weight_decay=0.01,
+        ),
+    ),
 }
 
 
 def main():
-    partita, models, workdir = sys.argv[1:]
+    partita, models, workdir, *link = sys.argv[1:]
+    emulation = Toolchain(link[0], workdir, "train.cu") if link else None
     model_file = os.path.join(models, "mlp.onnx")
     reference = np.load(os.path.join(models, "mlp.npz"))
     x = reference["x"]
@@ -65,12 +86,17 @@ def main():
     for name, (options, make) in CASES.items():
         program = os.path.join(workdir, name)
         saved = program + ".saved"
+        output = ["-o", program]
+        if emulation:
+            output = ["--target", "cuda", "--emit=source", "-o", program + ".src"]
         subprocess.run(
             [partita, "compile", model_file, "--batch", str(len(x))]
-            + ["--ranks", "2", "--search", "off", "-o", program, "--quiet"]
-            + options.split(),
+            + ([] if "--ranks" in options else ["--ranks", "2"])
+            + ["--search", "off", "--quiet", *output, *options.split()],
             check=True,
         )
+        if emulation:
+            emulation.build(program + ".src", program)
         subprocess.run(
             [program, "--data", data, "--no-shuffle", "--steps", str(STEPS)]
             + ["--save", saved, "--check-replicas", "--quiet"],

@@ -53,6 +53,25 @@ static void adamw(UpdateFormula &f) {
   f.store(f.w, w - adamStep(f, f.g));
 }
 
+/// Divides by a running RMS of the gradient or, if centered, by its running
+/// standard deviation.
+static void rmsprop(UpdateFormula &f) {
+  double alpha = f["alpha"];
+  Term g = decayedGradient(f), v = f.state("square_avg", "v");
+  v = f.store(v, f.let("square", alpha * v + (1 - alpha) * g * g));
+  if (f["centered"] != 0) {
+    Term a = f.state("grad_avg", "a");
+    a = f.store(a, f.let("mean", a + (1 - alpha) * (g - a)));
+    v = v - a * a;
+  }
+  Term step = f.let("scaled", g / (sqrt(v) + f["eps"]));
+  if (double momentum = f["momentum"]; momentum != 0) {
+    Term m = f.state("momentum", "m");
+    step = f.store(m, f.let("moved", momentum * m + step));
+  }
+  f.store(f.w, f.w - f.lr * step);
+}
+
 llvm::ArrayRef<Optimizer> optimizers() {
   using H = Hyperparameter;
   constexpr H decay{"weight_decay", 0, H::nonNegative, "weight decay"};
@@ -62,10 +81,13 @@ llvm::ArrayRef<Optimizer> optimizers() {
   constexpr H beta1{"beta1", 0.9, H::fraction, "decay of the first moment"};
   constexpr H beta2{"beta2", 0.999, H::fraction, "decay of the second moment"};
   constexpr H eps{"eps", 1e-8, H::positive, "added to the denominator"};
+  constexpr H alpha{"alpha", 0.99, H::fraction, "decay of the mean square"};
+  constexpr H centered{"centered", 0, H::boolean, "normalize by the variance"};
   static const Optimizer all[] = {
       {"sgd", {momentum, nesterov, decay}, sgd},
       {"adam", {beta1, beta2, eps, decay}, adam},
       {"adamw", {beta1, beta2, eps, decay}, adamw, "adam", "decoupled"},
+      {"rmsprop", {alpha, eps, momentum, centered, decay}, rmsprop},
   };
   return all;
 }
