@@ -7,9 +7,10 @@
 //===----------------------------------------------------------------------===//
 //
 // Each convolution is a fixed sequence: reorder the operands into the layout
-// oneDNN computes fastest in, compute, reorder the result back. The README
-// says how the layouts were chosen. Layers of very few channels are computed by
-// NarrowConv, what oneDNN refuses (cropping pads, empty tensors) by ConvLoops.
+// oneDNN computes fastest in, compute, reorder the result back.
+// docs/benchmarks.md says how the layouts were chosen. Layers of very few
+// channels are computed by NarrowConv, what oneDNN refuses (cropping pads,
+// empty tensors) by ConvLoops.
 //
 //===----------------------------------------------------------------------===//
 
