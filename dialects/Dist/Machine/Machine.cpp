@@ -56,7 +56,7 @@ llvm::ArrayRef<DeviceKind> deviceKinds() {
        "Intel Xeon Phi 7250: 68 cores at 1.4 GHz, two vectors of 16 fused "
        "operations; MCDRAM"},
       {"cpu-core", 4 * kGiga, 0.1 * kTera, 10 * kGiga,
-       "nominal: a core with AVX2 at 3 GHz, its part of two memory channels"},
+       "nominal: a core with AVX2 at 3 GHz, its share of two memory channels"},
   });
   return kinds;
 }

@@ -227,27 +227,28 @@ const Evaluated &GridCost::evaluate(int number, LayoutId given,
                                     llvm::ArrayRef<LayoutId> operands,
                                     unsigned fused) {
   const Signature &signature = graph.signatures[number];
-  Numbers key = {number, given, int(fused)};
-  // Under a given split operands matter only where they can be partial.
-  if (given < 0 || signature.isLinear)
+  LayoutId chosen = given;
+  if (given < 0) {
+    Numbers key = {number};
     key.append(operands.begin(), operands.end());
-  auto [it, isNew] = evaluations.try_emplace(std::move(key));
-  Evaluated &made = it->second;
-  if (!isNew)
-    return made;
-  const nn::IterationSpace &space = *signature.space;
-  BitLayout split = given >= 0 ? layouts[given] : follow(signature, operands);
-  made.split = intern(split);
-  // Sums of partial values are partial; anything else needs the whole.
-  Axes partial = 0;
-  if (signature.isLinear) {
-    bool isFirst = true;
-    for (LayoutId operand : operands) {
-      Axes own = operand >= 0 ? layouts[operand].partial : 0;
-      partial = isFirst ? own : Axes(partial & own);
-      isFirst = false;
-    }
+    auto [known, isNew] = followed.try_emplace(std::move(key));
+    if (isNew)
+      known->second = intern(follow(signature, operands));
+    chosen = known->second;
   }
+  // Sums of partial values are partial; anything else needs them reduced.
+  Axes partial = signature.isLinear ? Axes(~0) : 0;
+  for (LayoutId operand : operands)
+    partial &= operand >= 0 ? layouts[operand].partial : 0;
+  std::unique_ptr<Evaluated> &slot =
+      evaluations[{number, chosen, fused, partial}];
+  if (slot)
+    return *slot;
+  slot = std::make_unique<Evaluated>();
+  Evaluated &made = *slot;
+  made.split = chosen;
+  const nn::IterationSpace &space = *signature.space;
+  BitLayout split = layouts[chosen];
   auto mapped = [&](const nn::TensorMap &map) {
     BitLayout layout;
     for (const nn::DimMap &dim : map)

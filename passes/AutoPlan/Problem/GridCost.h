@@ -109,6 +109,8 @@ public:
   MoveCost move(const Tensor &tensor, LayoutId from, LayoutId to, int signature,
                 unsigned index);
 
+  /// Micro-batches of a rank, if the batch is sharded over `axes`; at least 1.
+  double microBatches(Axes axes) const;
   /// Bytes that a rank keeps of an activation: those of one micro-batch.
   double savedBytes(const Tensor &tensor, LayoutId layout) const;
 
@@ -136,8 +138,6 @@ private:
                        const BitLayout &to, const nn::TensorMap &map);
   double localBytes(const cost::TensorShape &shape,
                     const BitLayout &layout) const;
-  /// Micro-batches of a rank, if the batch is sharded over `axes`; at least 1.
-  double microBatches(Axes axes) const;
 
   const StepGraph &graph;
   const cost::Machine &where;
@@ -150,8 +150,12 @@ private:
   std::vector<int64_t> parts;
   std::vector<BitLayout> layouts;
   llvm::StringMap<LayoutId> layoutIds;
-  /// By signature, split, fused operands and layouts of operands.
-  std::unordered_map<Numbers, Evaluated, NumbersHash> evaluations;
+  /// The split of a follower, by signature and layouts of operands.
+  std::unordered_map<Numbers, LayoutId, NumbersHash> followed;
+  /// By signature, split, fused operands and axes that stay partial.
+  llvm::DenseMap<std::tuple<int, LayoutId, unsigned, Axes>,
+                 std::unique_ptr<Evaluated>>
+      evaluations;
   /// By shape, layouts, and the operand whose windows read neighbours' rows.
   llvm::DenseMap<std::tuple<int, LayoutId, LayoutId, int, int>, MoveCost> moves;
   llvm::DenseMap<std::tuple<cost::CallKind, uint64_t, Axes>, double> calls;

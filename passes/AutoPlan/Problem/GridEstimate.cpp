@@ -214,6 +214,15 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
     layers->made.bucketBytes = bucketBytes;
   std::partial_sum(step.seconds.begin(), step.seconds.end(),
                    step.seconds.begin());
+  // Accumulated gradients have only the last micro-step to hide behind.
+  Axes shared = 0;
+  for (const Pending &one : pending)
+    if (cost.partsOf(one.axes) > cost.partsOf(shared))
+      shared = one.axes;
+  double microSteps = cost.microBatches(shared);
+  if (microSteps > 1)
+    for (double &end : step.seconds)
+      end = step.seconds.back() - (step.seconds.back() - end) / microSteps;
   cost::StepSketch sketch(step.seconds);
   // By transfer: the layer that waits for it, and whether that is a bucket.
   std::vector<std::pair<const std::string *, bool>> waiters;
@@ -225,7 +234,8 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
     auto bucket = llvm::ArrayRef(pending).slice(first, next - first);
     const Pending *urgent = llvm::min_element(
         bucket, [](auto &a, auto &b) { return a.need < b.need; });
-    sketch.communicate(bucketSeconds(bucket, filled), after, urgent->need);
+    sketch.communicate(bucketSeconds(bucket, filled), after,
+                       microSteps > 1 ? 0 : urgent->need);
     waiters.emplace_back(&layerOf(graph.parameters[urgent->parameter]), true);
     first = next;
     filled = 0;

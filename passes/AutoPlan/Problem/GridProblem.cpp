@@ -14,6 +14,7 @@
 #include "passes/Plan/SyncText.h"
 #include "llvm/ADT/StringExtras.h"
 #include <algorithm>
+#include <cmath>
 #include <set>
 
 using partita::dist::SyncMethod;
@@ -243,6 +244,10 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   double update =
       work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor));
   SyncCost made{factors.seconds * work->extraMatmuls, update, update};
+  // Each further micro-step reads the parameter twice, writes a gradient, and
+  // adds that to the total in three passes.
+  if (double more = std::ceil(cost.microBatches(axes)) - 1; more > 0)
+    made.serial += more * cost.stream(6 * bytes);
   for (auto [collective, size] : work->collectives) {
     cost::CallKind kind = cost::callKindOf(collective);
     made.serial += cost.cpuOf(kind, size, axes);

@@ -279,9 +279,12 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
   std::vector<GridShape> grids =
       options.grid ? std::vector<GridShape>{*options.grid}
                    : gridsOf(options.ranks, machine.devicesOfNode());
-  // A micro-batch size for every rank leaves only data parallelism.
-  if (int64_t(graph.microBatch.size()) == options.ranks)
-    grids.resize(1);
+  // A list of micro-batch sizes needs an axis with as many batch shards.
+  auto lacksShards = [&](const GridShape &grid) {
+    return !llvm::is_contained(grid.sizes, int64_t(graph.microBatch.size()));
+  };
+  if (graph.microBatch.size() > 1 && !llvm::all_of(grids, lacksShards))
+    llvm::erase_if(grids, lacksShards);
   result.grids = int(grids.size());
   // Most of a short search is pricing options, which grids do not share.
   std::vector<std::shared_ptr<GridProblem>> problems(grids.size());
@@ -343,6 +346,16 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
     // What is best depends on the buckets, and the other way round.
     if (options.bucketBytes == 0 && chooseBuckets(best))
       polish(best, trials);
+  }
+  // The solver spreads latency over full buckets, and so can miss that a small
+  // model is fastest without any collective.
+  if (options.triesReplication) {
+    std::vector<std::string> unused(grids.front().sizes.size(), "-");
+    Candidate replicated =
+        makeCandidate("searched", problems.front(),
+                      problems.front()->uniform(unused), options.bucketBytes);
+    if (best.grid && isBetter(replicated, best))
+      result.others.push_back(std::exchange(best, replicated));
   }
   for (const Candidate &baseline : {dataParallel, modelParallel, uniform}) {
     if (!baseline.grid)

@@ -31,6 +31,8 @@ struct PlannerOptions {
   /// Samples over all ranks stay the plan unless another one is faster by this
   /// share of the step: predictions are not better than that.
   double worthwhile = 0.01;
+  /// Also try the plan in which every rank computes everything.
+  bool triesReplication = true;
   /// Operations that may be looked at while single changes of the best plan
   /// are tried after the search; a number and not a time, so that the same
   /// question has the same answer.

@@ -119,6 +119,8 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
       options.bucketBytes ? options.bucketBytes : file->bucketBytes;
   if (!options.machine) {
     problem.worthwhile = kNominalDoubt;
+    // Guessed latencies are no reason to leave the ranks unused.
+    problem.triesReplication = false;
     options.machine = cost::nominalMachine(
         problem.ranks,
         options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu);

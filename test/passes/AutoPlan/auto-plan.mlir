@@ -10,9 +10,14 @@
 // BUG: note: this file reproduces it with --plan
 // BUG: "fc"
 
+// Two micro-batch sizes ask for two batch shards.
+// RUN: partita-opt %t "-partita-plan-pipeline=ranks=6 micro-batch=1,1" | FileCheck %s --check-prefix=MICRO
+// MICRO: dist.grid = #dist.grid<{{.*}}[[AXIS:p.]] = 2
+// MICRO: nn.matmul {{.*}} #dist.split<m = {{.}}[[AXIS]]]
+
 // A wrong rule is no bug of the compiler.
 // RUN: not partita-opt %t "-partita-plan-pipeline=ranks=2 search=on split=fc=h:data" 2>&1 | FileCheck %s --check-prefix=RULE
-// RULE: error: --split 'fc=h:data': nothing to split as 'h'
+// RULE: error: loc("fc"): --split 'fc=h:data': nothing to split as 'h'
 
 // RUN: not partita-opt %s -partita-auto-plan=ranks=2 2>&1 | FileCheck %s --check-prefix=EARLY
 // EARLY: error: there is no @step to plan

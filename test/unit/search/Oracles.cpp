@@ -18,10 +18,10 @@ using namespace partita::search;
 
 namespace {
 
-constexpr double kTolerance = 1e-9;
+constexpr double kSumTolerance = 1e-9;
 
 bool isNear(double a, double b) {
-  return std::abs(a - b) <= kTolerance * std::max(std::abs(a), std::abs(b));
+  return std::abs(a - b) <= kSumTolerance * std::max(std::abs(a), std::abs(b));
 }
 
 std::string text(double number) {
@@ -75,10 +75,10 @@ std::string claimFault(const Problem &problem, const Solution &solution,
     return "the plan takes " + text(memory) + " bytes, the limit is " +
            text(problem.memoryLimit) + ", but it is said " +
            (fits ? "not to fit" : "to fit");
-  if (!(solution.lowerBound <= seconds * (1 + kTolerance)))
+  if (!(solution.lowerBound <= seconds * (1 + kSumTolerance)))
     return "the bound is " + text(solution.lowerBound) +
            " seconds, but the plan takes " + text(seconds);
-  if (!(solution.memoryBound <= memory * (1 + kTolerance)))
+  if (!(solution.memoryBound <= memory * (1 + kSumTolerance)))
     return "no plan is to have less than " + text(solution.memoryBound) +
            " bytes, but this one has " + text(memory);
   if (solution.status == Status::optimal &&
@@ -97,7 +97,7 @@ std::string neighbourFault(const Problem &problem, const Solution &solution) {
       Amounts amounts = amountsOf(problem, choice);
       std::string plan = ", but option " + std::to_string(i) + " of " +
                          variableText(problem, v) + " leads to ";
-      if (amounts.memory < solution.memoryBound * (1 - kTolerance))
+      if (amounts.memory < solution.memoryBound * (1 - kSumTolerance))
         return "no plan is to have less than " + text(solution.memoryBound) +
                " bytes" + plan + text(amounts.memory);
       if (amounts.memory > problem.memoryLimit)
@@ -105,7 +105,7 @@ std::string neighbourFault(const Problem &problem, const Solution &solution) {
       if (solution.status == Status::doesNotFit)
         return "no plan is to fit in " + text(problem.memoryLimit) + " bytes" +
                plan + text(amounts.memory);
-      if (amounts.seconds() < solution.lowerBound * (1 - kTolerance))
+      if (amounts.seconds() < solution.lowerBound * (1 - kSumTolerance))
         return "no plan that fits is to take less than " +
                text(solution.lowerBound) + " seconds" + plan +
                text(amounts.seconds());
