@@ -178,10 +178,11 @@ private:
                << "batch norm needs more than one value per channel, but the "
                   "last micro-batch has one sample; choose another "
                   "--micro-batch or --batch";
-      getOperation()->setAttr(
-          "partita.semantics",
-          builder.getStringAttr("batch norm statistics per micro-batch"));
     }
+    getOperation()->setAttr(
+        "partita.semantics",
+        builder.getStringAttr(norms.empty() ? "exact up to reduction order"
+                                            : "changes the algorithm"));
     return success();
   }
 

@@ -194,8 +194,10 @@ public:
       if (user->hasTrait<OpTrait::IsTerminator>())
         continue;
       auto reduce = dyn_cast<spmd::AllReduceOp>(user);
-      bool canWait =
-          reduce ? !isBucketed(reduce) : isSmall(user) && !nn::isUpdate(user);
+      // The loss stays in place: in a class without samples it follows nothing.
+      bool canWait = reduce ? !isBucketed(reduce) && !isReturnedOnly(reduce)
+                            : isSmall(user) && !nn::isUpdate(user) &&
+                                  !isa<nn::AccumulateOp>(user);
       if (!canWait)
         return false;
       if (found.insert(user))

@@ -12,7 +12,7 @@ usage: exactness.py PARTITA LINK-FILE WORKDIR MODEL... [--batch N]
            [--methods N] [--ranks 2,3,4,8] [--uniform 2,4]
            [--alone] [--seed N] [--limit N] [--jobs N] [--channel threads|mpi]
            [--emulation LINK-FILE] [--shared-gpu] [--patience SECONDS]
-           [--execute N]
+           [--execute N] [--micro-batch N]
 
 Plans are every legal split of one dimension of every layer over one axis
 (--single: of these sizes) and random mixes, where every layer draws its own
@@ -604,6 +604,8 @@ def main():
     parser.add_argument("--methods", type=int, default=0)
     parser.add_argument("--ranks", default="2,3,4,8")
     parser.add_argument("--uniform", default="")
+    # Each plan draws a micro-batch of up to so many samples.
+    parser.add_argument("--micro-batch", type=int, default=0)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--alone", action="store_true")
     parser.add_argument("--limit", type=int, default=0)
@@ -656,6 +658,9 @@ def main():
                 model, [int(size) for size in arguments.uniform.split(",")
                         if size])
         ]
+        for _, options, *_ in plans if arguments.micro_batch else []:
+            size = draw.randint(1, arguments.micro_batch)
+            options += ["--micro-batch", str(size)]
         executed = sorted(draw.sample(range(len(plans)),
                                       min(arguments.execute, len(plans))))
         with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:

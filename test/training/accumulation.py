@@ -299,6 +299,9 @@ def refusals(h):
     normed = nn.Sequential(nn.Linear(5, 3), nn.BatchNorm1d(3))
     export(normed, {"x": randn(7, 5)}, 7, training=TRAINING)
     expect_text(h.lower("--micro-batch 3", status=1), "one value per channel")
+    run("partita", "compile", "model.onnx", "--emit=plan", "-o", "plan.mlir")
+    said = run("partita", "lint", "plan.mlir", "--micro-batch", 4, status=1)
+    expect_text(said, "planned without this --micro-batch")
 
 
 if __name__ == "__main__":

@@ -60,6 +60,15 @@ Model readModel(MLIRContext &context, StringRef path, ModelOptions &options) {
     return model;
   }
   model.module = parseSourceFile<ModuleOp>(path, ParserConfig(&context));
+  ArrayRef<int64_t> sizes = options.pipeline.microBatch;
+  if (model.module && !sizes.empty() && phaseOf(*model.module) >= Phase::plan &&
+      (*model.module)->getAttr(dist::kMicroBatchAttr) !=
+          DenseI64ArrayAttr::get(&context, sizes)) {
+    emitError(FileLineColLoc::get(&context, path, 0, 0))
+        << "was planned without this --micro-batch; start from the model or "
+           "from the IR of --emit=train";
+    model.module = nullptr;
+  }
   if (!model.module || options.pipeline.machine)
     return model;
   std::string error;
