@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "../Plans.h"
 #include "KernelState.h"
 #include "Parallel.h"
 
@@ -23,9 +24,8 @@ namespace {
 
 using Word = std::uint32_t;
 
-struct ConcatState final : Kernel::State {
-  std::int64_t outer = 0, total = 0;
-  Dims parts;
+struct ConcatState final : Kernel::State, ConcatPlan {
+  using ConcatPlan::ConcatPlan;
 };
 
 struct CountState final : Kernel::State {
@@ -47,28 +47,14 @@ constexpr std::int64_t kPiece = 1 << 14;
 
 } // namespace
 
-static std::unique_ptr<Kernel::State> prepareConcat(std::int64_t outer,
-                                                    const Dims &parts) {
-  checkShape("concat", {outer});
-  checkShape("concat", parts);
-  auto state = std::make_unique<ConcatState>();
-  state->outer = outer;
-  state->parts = parts;
-  for (std::int64_t part : parts)
-    state->total += part;
-  return state;
-}
-
 Concat::Concat(Device &, std::int64_t outer, Dims parts)
-    : Kernel(prepareConcat(outer, parts)) {}
+    : Kernel(std::make_unique<ConcatState>(outer, parts)) {}
 
 void Concat::operator()(Stream &stream,
                         std::initializer_list<const void *> inputs,
                         void *y) const {
   const auto &concat = as<ConcatState>(state);
-  if (inputs.size() != concat.parts.size())
-    throw Error("concat: found " + std::to_string(inputs.size()) +
-                " inputs, expected " + std::to_string(concat.parts.size()));
+  concat.checkInputs(inputs.size());
   std::int64_t at = 0;
   for (std::size_t first = 0; first < inputs.size(); first += kParts) {
     std::size_t count = std::min(kParts, inputs.size() - first);

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Elements.h"
+#include "../Plans.h"
 #include "KernelState.h"
 #include "Lanes.h"
 
@@ -19,14 +20,8 @@ using namespace partita::kernels;
 
 namespace {
 
-struct CumSumState final : Kernel::State {
-  CumSumState(std::int64_t outer, std::int64_t axis, std::int64_t inner,
-              bool reverse)
-      : outer(outer), axis(axis), inner(inner), reverse(reverse) {
-    checkShape("cumsum", {outer, axis, inner});
-  }
-  std::int64_t outer, axis, inner;
-  bool reverse;
+struct CumSumState final : Kernel::State, CumSumPlan {
+  using CumSumPlan::CumSumPlan;
 };
 
 template <int kLanes, typename T>
