@@ -1,7 +1,9 @@
 if(TARGET PartitaPublished)
   partita_add_unit_test(PartitaPublishedTests
+    FormulasTest.cpp
+    IntegratedParallelism.cpp
     NetworksTest.cpp
     PapersTest.cpp
-    StepsTest.cpp
+    ParameterServer.cpp
     LINK PartitaPublished)
 endif()

@@ -1,11 +1,9 @@
 partita_add_library(PartitaPublished
   BytePS.cpp
-  GridSteps.cpp
+  Experiment.cpp
   Horovod.cpp
   IntegratedParallelism.cpp
-  Nccl.cpp
   Networks.cpp
   Papers.cpp
   Poseidon.cpp
-  Steps.cpp
-  LINK PartitaCost)
+  LINK PartitaNNImport PartitaOnnxProto PartitaPipelines PartitaSimulator)

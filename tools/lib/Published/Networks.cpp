@@ -1,301 +1,258 @@
-//===- Networks.cpp - Layers of published networks ------------------------===//
+//===- Networks.cpp - The networks of the papers --------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// A builder that follows the shape of an image through the layers.
-//
-//===----------------------------------------------------------------------===//
 
 #include "tools/lib/Published/Networks.h"
-#include <algorithm>
-#include <array>
+#include "onnx.pb.h"
+#include <map>
+#include <vector>
 
 namespace partita::published {
 
 namespace {
 
-struct Image {
-  int64_t channels = 3, height = 224, width = 224;
+using Ints = std::vector<int64_t>;
 
-  double elements() const { return double(channels * height * width); }
-};
-
-enum class Padding { valid, same };
-
-struct Kernel {
-  Kernel(int64_t size) : height(size), width(size) {}
-  Kernel(int64_t height, int64_t width) : height(height), width(width) {}
-
-  int64_t height, width;
-};
-
-/// How the outputs of convolutions are normalised: not, but with a bias; with a
-/// scale and a shift; or with a shift alone.
-enum class Norm { bias, scaleAndShift, shift };
-
-class Builder {
-public:
-  Builder(std::string name, int64_t size, Norm norm) : norm(norm) {
-    network.name = std::move(name);
-    image.height = image.width = size;
-  }
-
-  void convolve(const std::string &name, int64_t outputs, Kernel kernel,
-                int64_t stride = 1, Padding padding = Padding::same) {
-    NetworkLayer layer;
-    layer.name = name;
-    layer.weight =
-        double(kernel.height * kernel.width * image.channels * outputs);
-    layer.rest = double(norm == Norm::scaleAndShift ? 2 * outputs : outputs);
-    image.height = windows(image.height, kernel.height, stride, padding);
-    image.width = windows(image.width, kernel.width, stride, padding);
-    image.channels = outputs;
-    layer.operations = 2 * layer.weight * double(image.height * image.width);
-    network.layers.push_back(layer);
-  }
-
-  void pool(int64_t size, int64_t stride, Padding padding = Padding::valid) {
-    image.height = windows(image.height, size, stride, padding);
-    image.width = windows(image.width, size, stride, padding);
-  }
-  void poolAll() { image.height = image.width = 1; }
-
-  void connect(const std::string &name, int64_t outputs) {
-    NetworkLayer layer;
-    layer.name = name;
-    layer.rows = double(outputs);
-    layer.columns = image.elements();
-    layer.weight = layer.rows * layer.columns;
-    layer.rest = double(outputs);
-    layer.operations = 2 * layer.weight;
-    network.layers.push_back(layer);
-    image = {outputs, 1, 1};
-  }
-
-  Image image;
-  Network network;
-
-private:
-  static int64_t windows(int64_t size, int64_t kernel, int64_t stride,
-                         Padding padding) {
-    return padding == Padding::same ? (size + stride - 1) / stride
-                                    : (size - kernel) / stride + 1;
-  }
-
-  Norm norm;
-};
-
-/// A module of Inception-V3: every branch begins at the same image, and their
-/// channels stand beside each other at the end.
-class Branches {
-public:
-  Branches(Builder &builder, std::string name)
-      : builder(builder), name(std::move(name)), input(builder.image) {}
-
-  /// A branch of convolutions with these outputs and kernels (height, width).
-  void branch(const std::vector<std::array<int64_t, 3>> &convolutions,
-              int64_t lastStride = 1) {
-    ++branches;
-    builder.image = input;
-    for (size_t i = 0; i < convolutions.size(); ++i) {
-      bool isLast = i + 1 == convolutions.size();
-      auto [outputs, height, width] = convolutions[i];
-      builder.convolve(
-          nameOf(i), outputs, Kernel(height, width), isLast ? lastStride : 1,
-          isLast && lastStride > 1 ? Padding::valid : Padding::same);
-    }
-    finish();
-  }
-
-  /// A branch that ends in a 1 x 3 and a 3 x 1 convolution side by side.
-  void fork(const std::vector<std::array<int64_t, 3>> &convolutions,
-            int64_t outputs) {
-    branch(convolutions);
-    channels -= builder.image.channels;
-    Image middle = builder.image;
-    builder.convolve(nameOf(convolutions.size()), outputs, Kernel(1, 3));
-    builder.image = middle;
-    builder.convolve(nameOf(convolutions.size() + 1), outputs, Kernel(3, 1));
-    channels += 2 * outputs;
-  }
-
-  /// The image itself, pooled with this stride.
-  void pass(int64_t stride) {
-    builder.image = input;
-    builder.pool(3, stride);
-    finish();
-  }
-
-  void join() { builder.image.channels = channels; }
-
-private:
-  std::string nameOf(size_t i) const {
-    return name + "/" + std::to_string(branches) + "/" + std::to_string(i);
-  }
-  void finish() { channels += builder.image.channels; }
-
-  Builder &builder;
+struct Tensor {
   std::string name;
-  Image input;
-  int branches = 0;
-  int64_t channels = 0;
+  int64_t channels;
 };
 
-void addStem(Builder &builder) {
-  builder.convolve("conv1", 32, 3, 2, Padding::valid);
-  builder.convolve("conv2", 32, 3, 1, Padding::valid);
-  builder.convolve("conv3", 64, 3);
-  builder.pool(3, 2);
-  builder.convolve("conv4", 80, 1, 1, Padding::valid);
-  builder.convolve("conv5", 192, 3, 1, Padding::valid);
-  builder.pool(3, 2);
-}
+enum class Padding { same, valid };
 
-/// Grids of 35 x 35.
-void addFirstModules(Builder &builder) {
-  int number = 0;
-  for (int64_t pooled : {32, 64, 64}) {
-    Branches module(builder, "35x35-" + std::to_string(++number));
-    module.branch({{64, 1, 1}});
-    module.branch({{48, 1, 1}, {64, 5, 5}});
-    module.branch({{64, 1, 1}, {96, 3, 3}, {96, 3, 3}});
-    module.branch({{pooled, 1, 1}});
-    module.join();
+struct Conv {
+  int64_t outputs, height = 1, width = 1, stride = 1;
+  Padding padding = Padding::same;
+  int64_t groups = 1;
+};
+
+class GraphBuilder {
+public:
+  /// Convolutions are followed by a batch norm, or else have a bias.
+  explicit GraphBuilder(bool hasBatchNorm) : hasBatchNorm(hasBatchNorm) {}
+
+  Tensor input(const Ints &sample) {
+    describe(*graph.add_input(), "x", sample);
+    return {"x", sample.front()};
   }
-  Branches reduction(builder, "to-17x17");
-  reduction.branch({{384, 3, 3}}, /*lastStride=*/2);
-  reduction.branch({{64, 1, 1}, {96, 3, 3}, {96, 3, 3}}, /*lastStride=*/2);
-  reduction.pass(/*stride=*/2);
-  reduction.join();
-}
 
-/// Grids of 17 x 17.
-void addSecondModules(Builder &builder) {
-  int number = 0;
-  for (int64_t inner : {128, 160, 160, 192}) {
-    Branches module(builder, "17x17-" + std::to_string(++number));
-    module.branch({{192, 1, 1}});
-    module.branch({{inner, 1, 1}, {inner, 1, 7}, {192, 7, 1}});
-    module.branch({{inner, 1, 1},
-                   {inner, 7, 1},
-                   {inner, 1, 7},
-                   {inner, 7, 1},
-                   {192, 1, 7}});
-    module.branch({{192, 1, 1}});
-    module.join();
+  Network finish(std::string name, const Tensor &logits) {
+    describe(*graph.add_output(), logits.name, {logits.channels});
+    model.set_ir_version(7);
+    model.add_opset_import()->set_version(13);
+    return {std::move(name), model.SerializeAsString()};
   }
-}
 
-/// The classifier beside the last grid of 17 x 17.
-void addAuxiliaryClassifier(Builder &builder) {
-  Image input = builder.image;
-  builder.pool(5, 3);
-  builder.convolve("auxiliary/conv1", 128, 1);
-  builder.convolve("auxiliary/conv2", 768, 5, 1, Padding::valid);
-  builder.connect("auxiliary/classes", 1000);
-  builder.image = input;
-}
-
-/// Grids of 8 x 8.
-void addLastModules(Builder &builder) {
-  Branches reduction(builder, "to-8x8");
-  reduction.branch({{192, 1, 1}, {320, 3, 3}}, /*lastStride=*/2);
-  reduction.branch({{192, 1, 1}, {192, 1, 7}, {192, 7, 1}, {192, 3, 3}},
-                   /*lastStride=*/2);
-  reduction.pass(/*stride=*/2);
-  reduction.join();
-  for (int number : {1, 2}) {
-    Branches module(builder, "8x8-" + std::to_string(number));
-    module.branch({{320, 1, 1}});
-    module.fork({{384, 1, 1}}, 384);
-    module.fork({{448, 1, 1}, {384, 3, 3}}, 384);
-    module.branch({{192, 1, 1}});
-    module.join();
+  /// An operator whose result has the channels of its first input.
+  Tensor apply(const std::string &op, const std::vector<Tensor> &inputs) {
+    std::string stem = op == "Conv" ? "conv" : op == "Gemm" ? "fc" : op;
+    last = graph.add_node();
+    last->set_op_type(op);
+    last->set_name(stem + std::to_string(++counts[stem]));
+    last->add_output(last->name());
+    for (const Tensor &input : inputs)
+      last->add_input(input.name);
+    return {last->name(), inputs.front().channels};
   }
-}
+
+  Tensor conv(const Tensor &x, const Conv &c) {
+    std::vector<Tensor> inputs = {
+        x, weight({c.outputs, x.channels / c.groups, c.height, c.width})};
+    if (!hasBatchNorm)
+      inputs.push_back(weight({c.outputs}));
+    Tensor y = {apply("Conv", inputs).name, c.outputs};
+    setWindow(c.height, c.width, c.stride, c.padding);
+    attribute("group", ::onnx::AttributeProto::INT).set_i(c.groups);
+    if (!hasBatchNorm)
+      return y;
+    Ints shape = {c.outputs};
+    return apply("BatchNormalization", {y, weight(shape), weight(shape),
+                                        weight(shape), weight(shape)});
+  }
+
+  /// Convolutions, each with a ReLU.
+  Tensor chain(Tensor x, std::initializer_list<Conv> convs) {
+    for (const Conv &c : convs)
+      x = apply("Relu", {conv(x, c)});
+    return x;
+  }
+
+  Tensor pool(const char *op, const Tensor &x, int64_t size, int64_t stride,
+              Padding padding = Padding::valid) {
+    Tensor y = apply(op, {x});
+    setWindow(size, size, stride, padding);
+    return y;
+  }
+
+  Tensor concat(const std::vector<Tensor> &branches) {
+    Tensor y = {apply("Concat", branches).name, 0};
+    attribute("axis", ::onnx::AttributeProto::INT).set_i(1);
+    for (const Tensor &branch : branches)
+      y.channels += branch.channels;
+    return y;
+  }
+
+  Tensor dense(const Tensor &x, int64_t outputs) {
+    return {apply("Gemm", {x, weight({x.channels, outputs}), weight({outputs})})
+                .name,
+            outputs};
+  }
+
+  /// Fully connected layers on feature maps of `side` x `side`.
+  Tensor classifier(Tensor x, int64_t side, const Ints &hidden,
+                    int64_t classes = 1000) {
+    x = apply("Flatten", {x});
+    x.channels *= side * side;
+    for (int64_t width : hidden)
+      x = apply("Relu", {dense(x, width)});
+    return dense(x, classes);
+  }
+
+private:
+  static void describe(::onnx::ValueInfoProto &value, const std::string &name,
+                       const Ints &sample) {
+    value.set_name(name);
+    auto &type = *value.mutable_type()->mutable_tensor_type();
+    type.set_elem_type(::onnx::TensorProto::FLOAT);
+    type.mutable_shape()->add_dim()->set_dim_param("batch");
+    for (int64_t size : sample)
+      type.mutable_shape()->add_dim()->set_dim_value(size);
+  }
+
+  Tensor weight(const Ints &sizes) {
+    ::onnx::TensorProto &shape = *graph.add_initializer();
+    shape.set_name("shape" + std::to_string(graph.initializer_size()));
+    shape.set_data_type(::onnx::TensorProto::INT64);
+    shape.add_dims(int64_t(sizes.size()));
+    shape.mutable_int64_data()->Add(sizes.begin(), sizes.end());
+    return apply("ConstantOfShape", {{shape.name(), 0}});
+  }
+
+  /// A new attribute of the last node.
+  ::onnx::AttributeProto &
+  attribute(const char *name, ::onnx::AttributeProto::AttributeType type) {
+    ::onnx::AttributeProto &added = *last->add_attribute();
+    added.set_name(name);
+    added.set_type(type);
+    return added;
+  }
+
+  void setWindow(int64_t height, int64_t width, int64_t stride,
+                 Padding padding) {
+    auto set = [&](const char *name, const Ints &values) {
+      attribute(name, ::onnx::AttributeProto::INTS)
+          .mutable_ints()
+          ->Add(values.begin(), values.end());
+    };
+    set("kernel_shape", {height, width});
+    set("strides", {stride, stride});
+    if (padding == Padding::same)
+      set("pads", {height / 2, width / 2, height / 2, width / 2});
+  }
+
+  bool hasBatchNorm;
+  ::onnx::ModelProto model;
+  ::onnx::GraphProto &graph = *model.mutable_graph();
+  ::onnx::NodeProto *last = nullptr;
+  std::map<std::string, int> counts;
+};
 
 } // namespace
 
-double Network::parameters() const {
-  double sum = 0;
-  for (const NetworkLayer &layer : layers)
-    sum += layer.parameters();
-  return sum;
+Network denseLayer(int64_t inputs, int64_t outputs) {
+  GraphBuilder b(/*hasBatchNorm=*/false);
+  return b.finish("one layer", b.dense(b.input({inputs}), outputs));
 }
 
-double Network::operations() const {
-  double sum = 0;
-  for (const NetworkLayer &layer : layers)
-    sum += layer.operations;
-  return sum;
-}
-
-double Network::largestTensor() const {
-  double largest = 0;
-  for (const NetworkLayer &layer : layers)
-    largest = std::max({largest, layer.weight, layer.rest});
-  return largest;
+Network alexNet(int64_t groups) {
+  GraphBuilder b(/*hasBatchNorm=*/false);
+  Tensor x = b.input({3, 227, 227});
+  auto stage = [&](std::initializer_list<Conv> convs) {
+    x = b.pool("MaxPool", b.chain(x, convs), 3, 2);
+  };
+  stage({{96, 11, 11, 4, Padding::valid}});
+  stage({{256, 5, 5, 1, Padding::same, groups}});
+  stage({{384, 3, 3},
+         {384, 3, 3, 1, Padding::same, groups},
+         {256, 3, 3, 1, Padding::same, groups}});
+  return b.finish("AlexNet", b.classifier(x, 6, {4096, 4096}));
 }
 
 Network vgg(int64_t depth, int64_t classes) {
-  Builder builder("VGG-" + std::to_string(depth), 224, Norm::bias);
-  int64_t channels = 64;
-  for (int64_t stage = 1; stage <= 5; ++stage) {
-    int64_t count = stage <= 2 ? 2 : depth == 16 ? 3 : 4;
-    for (int64_t i = 1; i <= count; ++i)
-      builder.convolve("conv" + std::to_string(stage) + "_" + std::to_string(i),
-                       channels, 3);
-    builder.pool(2, 2);
-    channels = std::min<int64_t>(2 * channels, 512);
+  GraphBuilder b(/*hasBatchNorm=*/false);
+  Tensor x = b.input({3, 224, 224});
+  for (int64_t channels : {64, 128, 256, 512, 512}) {
+    for (int i = channels <= 128 ? 2 : depth == 16 ? 3 : 4; i > 0; --i)
+      x = b.chain(x, {{channels, 3, 3}});
+    x = b.pool("MaxPool", x, 2, 2);
   }
-  builder.connect("fc6", 4096);
-  builder.connect("fc7", 4096);
-  builder.connect("fc8", classes);
-  return builder.network;
+  return b.finish("VGG-" + std::to_string(depth),
+                  b.classifier(x, 7, {4096, 4096}, classes));
 }
 
 Network resNet(int64_t depth) {
-  Builder builder("ResNet-" + std::to_string(depth), 224, Norm::scaleAndShift);
-  builder.convolve("conv1", 64, 7, 2);
-  builder.pool(3, 2, Padding::same);
-  const std::array<int64_t, 4> blocks = {3, depth == 152 ? 8 : 4,
-                                         depth == 50    ? 6
-                                         : depth == 101 ? 23
-                                                        : 36,
-                                         3};
-  for (int64_t stage = 0; stage < 4; ++stage)
-    for (int64_t i = 0; i < blocks[stage]; ++i) {
-      std::string name =
-          "conv" + std::to_string(stage + 2) + "_" + std::to_string(i + 1);
-      int64_t inner = int64_t(64) << stage;
-      int64_t stride = stage > 0 && i == 0 ? 2 : 1;
-      Image input = builder.image;
-      if (i == 0) {
-        builder.convolve(name + "/shortcut", 4 * inner, 1, stride);
-        builder.image = input;
-      }
-      builder.convolve(name + "/1", inner, 1);
-      builder.convolve(name + "/2", inner, 3, stride);
-      builder.convolve(name + "/3", 4 * inner, 1);
+  GraphBuilder b(/*hasBatchNorm=*/true);
+  Tensor x = b.chain(b.input({3, 224, 224}), {{64, 7, 7, 2}});
+  x = b.pool("MaxPool", x, 3, 2, Padding::same);
+  int64_t inner = 64;
+  for (int blocks : {3, 4, depth == 50 ? 6 : 23, 3}) {
+    for (int i = 0; i < blocks; ++i) {
+      int64_t stride = inner > 64 && i == 0 ? 2 : 1;
+      Tensor y =
+          b.conv(b.chain(x, {{inner}, {inner, 3, 3, stride}}), {4 * inner});
+      if (i == 0)
+        x = b.conv(x, {4 * inner, 1, 1, stride});
+      x = b.apply("Relu", {b.apply("Add", {x, y})});
     }
-  builder.poolAll();
-  builder.connect("classes", 1000);
-  return builder.network;
+    inner *= 2;
+  }
+  return b.finish("ResNet-" + std::to_string(depth),
+                  b.classifier(b.apply("GlobalAveragePool", {x}), 1, {}));
 }
 
 Network inceptionV3() {
-  Builder builder("Inception-V3", 299, Norm::shift);
-  addStem(builder);
-  addFirstModules(builder);
-  addSecondModules(builder);
-  addAuxiliaryClassifier(builder);
-  addLastModules(builder);
-  builder.poolAll();
-  builder.connect("classes", 1000);
-  return builder.network;
+  GraphBuilder b(/*hasBatchNorm=*/true);
+  Tensor x = b.input({3, 299, 299});
+  auto unpadded = [](int64_t outputs, int64_t stride) {
+    return Conv{outputs, 3, 3, stride, Padding::valid};
+  };
+  auto halve = [&](const Tensor &y) { return b.pool("MaxPool", y, 3, 2); };
+  auto pooled = [&](int64_t outputs) {
+    return b.chain(b.pool("AveragePool", x, 3, 1, Padding::same), {{outputs}});
+  };
+  auto fork = [&](const Tensor &y) {
+    return b.concat({b.chain(y, {{384, 1, 3}}), b.chain(y, {{384, 3, 1}})});
+  };
+  x = halve(b.chain(x, {unpadded(32, 2), unpadded(32, 1), {64, 3, 3}}));
+  x = halve(b.chain(x, {{80}, unpadded(192, 1)}));
+  // 35 x 35.
+  for (int64_t n : {32, 64, 64})
+    x = b.concat({b.chain(x, {{64}}), b.chain(x, {{48}, {64, 5, 5}}),
+                  b.chain(x, {{64}, {96, 3, 3}, {96, 3, 3}}), pooled(n)});
+  x = b.concat({b.chain(x, {unpadded(384, 2)}),
+                b.chain(x, {{64}, {96, 3, 3}, unpadded(96, 2)}), halve(x)});
+  // 17 x 17.
+  for (int64_t n : {128, 160, 160, 192})
+    x = b.concat(
+        {b.chain(x, {{192}}), b.chain(x, {{n}, {n, 1, 7}, {192, 7, 1}}),
+         b.chain(x, {{n}, {n, 7, 1}, {n, 1, 7}, {n, 7, 1}, {192, 1, 7}}),
+         pooled(192)});
+  Tensor auxiliary = b.chain(b.pool("AveragePool", x, 5, 3),
+                             {{128}, {768, 5, 5, 1, Padding::valid}});
+  auxiliary = b.classifier(auxiliary, 1, {});
+  x = b.concat({b.chain(x, {{192}, unpadded(320, 2)}),
+                b.chain(x, {{192}, {192, 1, 7}, {192, 7, 1}, unpadded(192, 2)}),
+                halve(x)});
+  // 8 x 8.
+  for (int i = 0; i < 2; ++i)
+    x = b.concat({b.chain(x, {{320}}), fork(b.chain(x, {{384}})),
+                  fork(b.chain(x, {{448}, {384, 3, 3}})), pooled(192)});
+  x = b.classifier(b.apply("GlobalAveragePool", {x}), 1, {});
+  // One loss of the sum costs what two losses would.
+  return b.finish("Inception-V3", b.apply("Add", {x, auxiliary}));
 }
 
 } // namespace partita::published

@@ -1,13 +1,12 @@
-//===- Networks.h - Layers of published networks ----------------*- C++ -*-===//
+//===- Networks.h - The networks of the papers ------------------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// The networks of the reproduced papers, layer by layer. Weights and operations
-// are computed from the shapes of their layers; the totals are checked against
-// published ones in the tests.
+// ONNX models whose weights are ConstantOfShape nodes, so that they have shapes
+// but no data. Layers with weights are called conv1, ... and fc1, ...
 //
 //===----------------------------------------------------------------------===//
 
@@ -16,48 +15,24 @@
 
 #include <cstdint>
 #include <string>
-#include <vector>
 
 namespace partita::published {
 
-/// A layer with a weight, and what is trained beside it.
-struct NetworkLayer {
-  std::string name;
-  /// Elements of the weight.
-  double weight = 0;
-  /// Elements of a bias, or of the scale and the shift of the normalisation
-  /// behind the layer.
-  double rest = 0;
-  /// Multiplications and additions for one sample going forward.
-  double operations = 0;
-  /// A connected layer's outputs and inputs: the weight is rows x columns.
-  /// Zero for a convolution.
-  double rows = 0, columns = 0;
-
-  bool isConnected() const { return rows > 0; }
-  double parameters() const { return weight + rest; }
-};
-
-/// Layers in the order of the forward pass. Branches stand one after the other,
-/// as devices run them.
 struct Network {
   std::string name;
-  std::vector<NetworkLayer> layers;
-
-  double parameters() const;
-  /// Going forward, for one sample.
-  double operations() const;
-  double largestTensor() const;
+  /// A serialized ModelProto with a symbolic batch.
+  std::string onnx;
 };
 
-/// `depth` is 16 or 19 (Simonyan and Zisserman, ICLR 2015), on images of 224 x
-/// 224. Poseidon's VGG19-22K is VGG-19 with 21841 classes.
-Network vgg(int64_t depth, int64_t classes);
-/// `depth` is 50, 101 or 152 (He et al., CVPR 2016), on images of 224 x 224, a
-/// block's stride in its convolution of 3 x 3 as frameworks have it.
+/// One fully connected layer.
+Network denseLayer(int64_t inputs, int64_t outputs);
+/// Krizhevsky et al., 2012, who ran three of its convolutions in two `groups`.
+Network alexNet(int64_t groups);
+/// `depth` is 16 or 19 (Simonyan and Zisserman, ICLR 2015).
+Network vgg(int64_t depth, int64_t classes = 1000);
+/// `depth` is 50 or 101 (He et al., CVPR 2016), with strides as in torchvision.
 Network resNet(int64_t depth);
-/// Inception-V3 with its auxiliary classifier (Szegedy et al., CVPR 2016), on
-/// images of 299 x 299.
+/// With its auxiliary classifier (Szegedy et al., CVPR 2016).
 Network inceptionV3();
 
 } // namespace partita::published

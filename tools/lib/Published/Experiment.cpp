@@ -1,0 +1,125 @@
+//===- Experiment.cpp - Compiles and simulates a published setting --------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Published/Experiment.h"
+#include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/NN/Import/ImportOnnx.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "llvm/Support/FileUtilities.h"
+#include "llvm/Support/FormatVariadic.h"
+
+namespace partita::published {
+
+cost::Machine cluster(const cost::DeviceKind &device, int64_t nodes,
+                      llvm::StringRef link, int64_t devicesPerNode) {
+  cost::Machine machine;
+  machine.name = "the paper's cluster";
+  machine.groups.push_back({nodes, devicesPerNode, device});
+  machine.inside = *cost::findLinkKind("pcie-3");
+  machine.between = *cost::findLinkKind(link);
+  return machine;
+}
+
+cost::DeviceKind scaled(cost::DeviceKind device, double speed) {
+  device.flops *= speed;
+  device.bandwidth *= speed;
+  return device;
+}
+
+PipelineOptions dataParallel(llvm::StringRef sync) {
+  PipelineOptions options;
+  options.search = "off";
+  options.syncs = {sync.str()};
+  options.priorities = options.overlapSteps = false;
+  return options;
+}
+
+PipelineOptions horovod() {
+  PipelineOptions options = dataParallel("all_reduce:ring");
+  options.bucketBytes = 64 << 20;
+  return options;
+}
+
+Experiments::Experiments() {
+  mlir::DialectRegistry registry;
+  registerAllPartitaDialects(registry);
+  context.appendDialectRegistry(registry);
+  context.loadAllAvailableDialects();
+  context.getDiagEngine().registerHandler([this](mlir::Diagnostic &found) {
+    if (found.getSeverity() == mlir::DiagnosticSeverity::Error && error.empty())
+      error = found.str();
+  });
+}
+
+mlir::OwningOpRef<mlir::ModuleOp> Experiments::import(const Network &network,
+                                                      int64_t batch) {
+  llvm::SmallString<128> path;
+  std::error_code code =
+      llvm::sys::fs::createTemporaryFile("partita", "onnx", path);
+  llvm::FileRemover remover(path, /*deleteIt=*/!code);
+  if (!code) {
+    llvm::raw_fd_ostream os(path, code);
+    os << network.onnx;
+    os.close();
+    code = os.error();
+    os.clear_error();
+  }
+  if (code) {
+    error = "cannot write a temporary file: " + code.message() + "; set TMPDIR";
+    return {};
+  }
+  nn::ImportOptions options;
+  options.batch = batch;
+  options.trainConstants = true;
+  options.batchNorm = nn::BatchNormMode::local;
+  nn::ImportReport report;
+  return nn::importOnnx(context, path, options, report);
+}
+
+Step Experiments::run(const Network &network, int64_t batch,
+                      const cost::Machine &machine, PipelineOptions options) {
+  if (!error.empty())
+    return {};
+  options.machine = machine;
+  options.ranks = machine.devices() - options.servers;
+  options.forGpus = machine.slowest().kind.type == cost::DeviceType::cuda;
+  options.checks = false;
+  mlir::OwningOpRef<mlir::ModuleOp> module = import(network, batch);
+  if (!module || failed(runPhases(*module, Phase::schedule, options))) {
+    error = llvm::formatv("{0} on {1} ranks: {2}", network.name, options.ranks,
+                          error);
+    return {};
+  }
+  cost::Simulation simulation =
+      cost::simulate(cost::simulationOf(*module, machine));
+  error = simulation.error;
+  Step step;
+  step.seconds = simulation.stepSeconds;
+  for (const cost::SimCall &call : simulation.calls)
+    step.bytes += call.bytes;
+  for (int64_t size : dist::gridOf(*module).getSizes())
+    step.grid += (step.grid.empty() ? "" : "x") + std::to_string(size);
+  return step;
+}
+
+cost::DeviceKind Experiments::fitDevice(llvm::StringRef preset,
+                                        const Network &network, int64_t batch,
+                                        double seconds, llvm::StringRef source,
+                                        Table &table) {
+  const cost::DeviceKind &device = *cost::findDeviceKind(preset);
+  // The time of every launch is inversely proportional to the speed.
+  double speed =
+      run(network, batch, cluster(device, 1, "ethernet-10"), {}).seconds /
+      seconds;
+  table.notes.push_back(llvm::formatv(
+      "fitted: {0:F2} times the speed of {1}, so that one device trains {2} at "
+      "{3:F1} images/s ({4})",
+      speed, preset, network.name, double(batch) / seconds, source));
+  return scaled(device, speed);
+}
+
+} // namespace partita::published
