@@ -49,6 +49,9 @@ if(PARTITA_BUILD_COMPILER)
   foreach(room IN ITEMS dialects passes codegen test/lib/Faults tools)
     partita_add_room(${room})
   endforeach()
+  configure_file(cmake/Reference.cmake.in Reference.cmake @ONLY)
+  add_custom_target(partita-reference COMMAND "${CMAKE_COMMAND}"
+    "-DOUTPUT=${PROJECT_SOURCE_DIR}/docs/reference" -P Reference.cmake VERBATIM)
 endif()
 
 if(PARTITA_BUILD_TESTS)

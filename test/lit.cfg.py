@@ -97,6 +97,9 @@ config.substitutions.append(
 
 if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
+for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish"]:
+    if shutil.which(program):
+        config.available_features.add(program)
 
 nvcc = shutil.which("nvcc") or shutil.which("nvcc", path="/usr/local/cuda/bin")
 if nvcc:

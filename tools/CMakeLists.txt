@@ -4,3 +4,5 @@ foreach(tool IN ITEMS
     channels-bench kernels-bench partita-measure)
   partita_add_room(${tool})
 endforeach()
+
+include(PartitaInstall)

@@ -118,7 +118,9 @@ Expected<std::string> findCompiler(StringRef chosen, const char *variable,
   else {
     if (const char *value = std::getenv(variable); value && *value)
       candidates.push_back(value);
-    candidates.push_back(builtWith);
+    // An installation may have been built on another host.
+    if (fs::can_execute(builtWith))
+      candidates.push_back(builtWith);
     candidates.insert(candidates.end(), names.begin(), names.end());
   }
   for (StringRef candidate : candidates)
@@ -128,8 +130,13 @@ Expected<std::string> findCompiler(StringRef chosen, const char *variable,
   return fail("no " + what + " found; install one or set " + variable);
 }
 
-/// Runs a command; the error holds what it wrote to stderr.
-Error run(ArrayRef<std::string> command, bool verbose) {
+Expected<std::string> findCxx(StringRef chosen) {
+  return findCompiler(chosen, "CXX", PARTITA_CXX_COMPILER,
+                      {"c++", "g++", "clang++"}, "C++ compiler");
+}
+
+/// Runs a command; the result or the error holds what it wrote.
+Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
   if (verbose) {
     for (const std::string &word : command) {
       sys::printArg(errs(), word, /*Quote=*/false);
@@ -154,7 +161,7 @@ Error run(ArrayRef<std::string> command, bool verbose) {
   if (code == 0) {
     if (verbose)
       errs() << said;
-    return Error::success();
+    return said;
   }
   std::string text = "'" + command.front() + "' failed on the emitted program";
   text += message.empty() ? " with exit code " + std::to_string(code)
@@ -162,7 +169,43 @@ Error run(ArrayRef<std::string> command, bool verbose) {
   return fail(said.empty() ? text : text + "\n" + said);
 }
 
+/// Links the variant of the CPU kernels that goes with the flags of `compile`.
+Error chooseKernels(std::vector<std::string> compile, RuntimeLink &runtime) {
+  compile.insert(compile.end(), {"-E", "-dM", "-include", "partita/cpu_check.h",
+                                 "-xc++", "/dev/null"});
+  Expected<std::string> macros = run(compile);
+  if (!macros)
+    return macros.takeError();
+  StringRef level =
+      StringRef(*macros).split("PARTITA_CPU_LEVEL \"").second.split('"').first;
+  constexpr StringLiteral stem = "libPartitaKernelsCpu-";
+  for (std::string &file : runtime.link)
+    if (path::filename(file).starts_with(stem))
+      file = (path::parent_path(file) + "/" + stem + level + ".a").str();
+  return Error::success();
+}
+
 } // namespace
+
+Error checkCpuArch(StringRef arch) {
+  if (arch == "native")
+    return Error::success();
+  bool isValid = !arch.empty() && all_of(arch, [](char c) {
+    return isAlnum(c) || StringRef("-+._").contains(c);
+  });
+  // Without a compiler, source can still be emitted for another host to build.
+  std::optional<std::string> compiler = expectedToOptional(findCxx(""));
+  if (isValid && compiler)
+    isValid = !errorToBool(run({*compiler, "-march=" + arch.str(),
+                                "-fsyntax-only", "-xc++", "/dev/null"})
+                               .takeError());
+  if (isValid)
+    return Error::success();
+  return fail(
+      "--cpu-arch: found '" + arch +
+      "', expected a processor that the C++ compiler takes as -march, such as "
+      "native, x86-64, x86-64-v3 (AVX2) or x86-64-v4 (AVX-512)");
+}
 
 Error buildProgram(StringRef folder, StringRef executable,
                    const BuildOptions &options) {
@@ -173,9 +216,7 @@ Error buildProgram(StringRef folder, StringRef executable,
   Expected<RuntimeLink> runtime = readLinkFile(*linkFile);
   if (!runtime)
     return runtime.takeError();
-  Expected<std::string> compiler =
-      findCompiler(options.compiler, "CXX", PARTITA_CXX_COMPILER,
-                   {"c++", "g++", "clang++"}, "C++ compiler");
+  Expected<std::string> compiler = findCxx(options.compiler);
   if (!compiler)
     return compiler.takeError();
 
@@ -208,11 +249,11 @@ Error buildProgram(StringRef folder, StringRef executable,
       compile.push_back(flag);
     }
   } else {
-    compile = {*compiler, "-std=c++17"};
-    for (StringRef flag : cpuFlags())
-      compile.push_back(flag == "-march=native" ? "-march=" + options.cpuArch
-                                                : flag.str());
+    compile = {*compiler, "-std=c++17", "-march=" + options.cpuArch};
+    append_range(compile, cpuFlags());
     append_range(compile, runtime->compile);
+    if (Error error = chooseKernels(compile, *runtime))
+      return error;
   }
   append_range(compile, std::vector<std::string>{"-c", source.str().str(), "-o",
                                                  object.str().str()});
@@ -220,9 +261,9 @@ Error buildProgram(StringRef folder, StringRef executable,
                                    partial.str().str()};
   append_range(link, runtime->link);
 
-  Error error = run(compile, options.verbose);
+  Error error = run(compile, options.verbose).takeError();
   if (!error)
-    error = run(link, options.verbose);
+    error = run(link, options.verbose).takeError();
   (void)fs::remove(object);
   if (!error)
     if (std::error_code code = fs::rename(partial, executable))

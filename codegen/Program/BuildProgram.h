@@ -39,6 +39,9 @@ struct BuildOptions {
   bool verbose = false;
 };
 
+/// Refuses a value of --cpu-arch that the C++ compiler does not take as -march.
+llvm::Error checkCpuArch(llvm::StringRef arch);
+
 /// Compiles train.cpp, measure.cpp or the same with .cu in `folder` to
 /// `executable`, which appears when it is complete. The error is one sentence
 /// followed, if a compiler failed, by what it said.

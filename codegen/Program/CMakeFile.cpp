@@ -18,17 +18,14 @@ using namespace llvm;
 namespace partita::codegen {
 
 ArrayRef<const char *> cpuFlags() {
-  static const char *const flags[] = {"-O3",
-                                      "-march=native",
-                                      "-ffp-contract=fast",
-                                      "-fno-math-errno",
-                                      "-fno-trapping-math",
+  static const char *const flags[] = {"-O3", "-ffp-contract=fast",
+                                      "-fno-math-errno", "-fno-trapping-math",
                                       "-fopenmp-simd"};
   return flags;
 }
 
-std::string cmakeFile(StringRef name, bool isCuda,
-                      ArrayRef<std::string> archs) {
+std::string cmakeFile(StringRef name, const EmitOptions &options) {
+  bool isCuda = options.target == Target::cuda;
   std::string text =
       "# Builds the program in this folder, which trains " + commentText(name) +
       ":\n"
@@ -38,6 +35,9 @@ std::string cmakeFile(StringRef name, bool isCuda,
       "cmake_minimum_required(VERSION 3.25)\n"
       "project(train LANGUAGES C CXX";
   text += isCuda ? " CUDA)\n" : ")\n";
+  if (!isCuda)
+    text += "\nset(PARTITA_CPU_ARCH \"" + options.cpuArch +
+            "\" CACHE STRING \"Processor to compile for (-march)\")";
   text += R"(
 set(PARTITA_RUNTIME "" CACHE PATH "Where the runtime is installed or built")
 if(PARTITA_RUNTIME)
@@ -56,7 +56,7 @@ endif()
   text += "target_compile_features(train PRIVATE cxx_std_17)\n";
   if (isCuda) {
     text += "set_target_properties(train PROPERTIES CUDA_ARCHITECTURES \"";
-    for (auto [i, arch] : enumerate(archs)) {
+    for (auto [i, arch] : enumerate(options.archs)) {
       StringRef number = arch;
       number.consume_front("sm_");
       text += (i ? ";" : "") + number.str();
@@ -65,7 +65,7 @@ endif()
     return text;
   }
   text += "# NaN and infinity keep their meaning: no -ffast-math.\n"
-          "target_compile_options(train PRIVATE";
+          "target_compile_options(train PRIVATE\n  -march=${PARTITA_CPU_ARCH}";
   for (const char *flag : cpuFlags())
     text += std::string("\n  ") + flag;
   text += ")\nfind_package(OpenMP COMPONENTS CXX)\n"

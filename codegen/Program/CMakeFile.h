@@ -12,17 +12,13 @@
 #ifndef PARTITA_CODEGEN_PROGRAM_CMAKEFILE_H
 #define PARTITA_CODEGEN_PROGRAM_CMAKEFILE_H
 
-#include "llvm/ADT/ArrayRef.h"
-#include "llvm/ADT/StringRef.h"
-
-#include <string>
+#include "codegen/Program/EmitProgram.h"
 
 namespace partita::codegen {
 
-/// The text for a program called `name`; `archs` are GPU architectures such as
-/// "sm_90". The folder of the runtime is a variable of the file.
-std::string cmakeFile(llvm::StringRef name, bool isCuda,
-                      llvm::ArrayRef<std::string> archs);
+/// The text for a program called `name`. The directory of the runtime and the
+/// processor are variables of the file.
+std::string cmakeFile(llvm::StringRef name, const EmitOptions &options);
 
 /// Flags for the compiler of train.cpp: what its loops are written for. NaN and
 /// infinity keep their meaning.

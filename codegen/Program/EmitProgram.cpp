@@ -167,8 +167,7 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
       return success();
     };
   };
-  std::string build =
-      cmakeFile(name, options.target == Target::cuda, options.archs);
+  std::string build = cmakeFile(name, options);
   if (failed(files.create()) ||
       failed(files.write(printer->fileName(), content(source))) ||
       failed(files.write("CMakeLists.txt", content(build))) ||

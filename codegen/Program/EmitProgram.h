@@ -41,6 +41,8 @@ struct EmitOptions {
   std::string name;
   /// GPU architectures, such as "sm_90", for the CMake file.
   std::vector<std::string> archs = {"sm_80", "sm_90"};
+  /// The processor to compile for, as -march, for the CMake file.
+  std::string cpuArch = "native";
   /// More files of the folder: name and content, for example plan.json.
   std::vector<std::pair<std::string, std::string>> extraFiles;
 };

@@ -12,12 +12,15 @@
 #   library FILE      of the runtime, relative to the file
 #   link ARGUMENT     any other argument of the linker
 #
+# The compiler replaces the CPU kernels by the variant that suits --cpu-arch.
+#
 #===----------------------------------------------------------------------===#
 
 # Adds what `item` and what it links bring to the lists `libraries`, `links`
 # and `compiles` of the caller, dependencies after those that use them.
 function(partita_walk_link item)
   string(REGEX REPLACE "^\\$<LINK_ONLY:(.*)>$" "\\1" item "${item}")
+  string(REGEX REPLACE "^\\$<BUILD_INTERFACE:(Partita.*)>$" "\\1" item "${item}")
   if(item STREQUAL "" OR item IN_LIST walked)
     return()
   endif()
@@ -82,7 +85,7 @@ function(partita_write_link_file target)
   foreach(flag IN LISTS compiles sanitizeFlags)
     string(APPEND text "compile ${flag}\n")
   endforeach()
-  # The libraries use each other in circles: the core calls the back ends.
+  # A group, because the walk lists a library before its second user.
   string(APPEND text "link -Wl,--start-group\n")
   foreach(library IN LISTS libraries)
     string(APPEND text "library $<TARGET_FILE_NAME:${library}>\n")
@@ -102,6 +105,9 @@ function(partita_write_link_file target)
     "include ${PROJECT_SOURCE_DIR}/runtime/include\n${text}")
   file(RELATIVE_PATH toInclude "/${CMAKE_INSTALL_LIBDIR}"
     "/${CMAKE_INSTALL_INCLUDEDIR}")
+  # Nothing that is installed depends on this host's CPU.
+  list(GET PARTITA_CPU_LEVELS 0 lowest)
+  string(REPLACE "Cpu-${PARTITA_CPU_LEVEL}" "Cpu-${lowest}" text "${text}")
   file(GENERATE OUTPUT "${installed}" CONTENT "include ${toInclude}\n${text}")
   install(FILES "${installed}" DESTINATION "${CMAKE_INSTALL_LIBDIR}")
   set(libraries "${libraries}" PARENT_SCOPE)

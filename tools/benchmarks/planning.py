@@ -62,7 +62,7 @@ def search(arguments, model, ranks, batch, machine):
         r"search: (\d+) grids, (\d+) anchors in (\d+) decisions, (\d+) "
         r"operations, ([0-9.]+) s", result.stdout)
     # Large models are left to the estimate of the search.
-    played = re.search(r"schedules: (\d+) plans played, ([0-9.]+) s",
+    played = re.search(r"schedules: (\d+) plans simulated, ([0-9.]+) s",
                        result.stdout)
     times = dict(re.findall(
         r"^(chosen|data parallel) .*?= \d+ +([0-9.]+) ", result.stdout, re.M))

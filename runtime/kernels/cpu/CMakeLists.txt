@@ -13,11 +13,7 @@ if(NOT dnnl_FOUND)
     "lib/cmake/dnnl of an installation")
 endif()
 
-set(PARTITA_CPU_ARCH "native" CACHE STRING
-  "Processor the cpu kernels are compiled for (-march); programs for a mixed \
-cluster need the oldest of its processors, e.g. x86-64-v3")
-
-partita_add_runtime_library(PartitaKernelsCpu
+set(sources
   AvgPool.cpp
   ConvLoops.cpp
   Convolution.cpp
@@ -39,25 +35,49 @@ partita_add_runtime_library(PartitaKernelsCpu
   Softmax.cpp
   TopK.cpp
   Transpose.cpp
-  Window.cpp
-  LINK PartitaKernelSizes)
-target_link_libraries(PartitaKernelsCpu PRIVATE DNNL::dnnl)
+  Window.cpp)
 
-# The loops are written for the vectoriser: -O3 whatever the build type, except
-# where someone wants to step through them.
-target_compile_options(PartitaKernelsCpu PRIVATE
-  -fopenmp-simd
-  -ffp-contract=fast
-  -fno-math-errno
-  -fno-trapping-math
-  # Vectors never cross a call, so it does not matter how they would.
-  -Wno-psabi
-  # A loop that clang cannot vectorise is slower, not wrong.
-  $<$<CXX_COMPILER_ID:Clang>:-Wno-pass-failed>
-  $<$<NOT:$<CONFIG:Debug>>:-O3>
-  $<$<BOOL:${PARTITA_CPU_ARCH}>:-march=${PARTITA_CPU_ARCH}>)
-
-# Threads inside a rank.
-if(OpenMP_CXX_FOUND)
-  target_link_libraries(PartitaKernelsCpu PRIVATE OpenMP::OpenMP_CXX)
+# One library per vector width, so that an installation serves every CPU at full
+# speed, whichever it was built on.
+include(PartitaCpuLevel.cmake)
+partita_cpu_level(ownLevel "${CMAKE_CURRENT_SOURCE_DIR}/../../include")
+set(levels ${ownLevel})
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT PARTITA_SANITIZE)
+  set(levels baseline x86-64-v3 x86-64-v4)
 endif()
+set(PARTITA_CPU_LEVELS "${levels}" CACHE INTERNAL "")
+set(PARTITA_CPU_LEVEL "${ownLevel}" CACHE INTERNAL "")
+
+foreach(level IN LISTS levels)
+  set(name PartitaKernelsCpu-${level})
+  partita_add_runtime_library(${name} ${sources} LINK PartitaKernelSizes)
+  if(NOT level STREQUAL ownLevel)
+    set_target_properties(${name} PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
+  endif()
+  target_link_libraries(${name} PRIVATE DNNL::dnnl)
+
+  # The loops are written for the vectoriser: -O3 whatever the build type, except
+  # where someone wants to step through them.
+  target_compile_options(${name} PRIVATE
+    -fopenmp-simd
+    -ffp-contract=fast
+    -fno-math-errno
+    -fno-trapping-math
+    # Vectors never cross a call, so it does not matter how they would.
+    -Wno-psabi
+    # A loop that clang cannot vectorise is slower, not wrong.
+    $<$<CXX_COMPILER_ID:Clang>:-Wno-pass-failed>
+    $<$<NOT:$<CONFIG:Debug>>:-O3>
+    $<$<NOT:$<STREQUAL:${level},baseline>>:-march=${level}>)
+
+  # Threads inside a rank.
+  if(OpenMP_CXX_FOUND)
+    target_link_libraries(${name} PRIVATE OpenMP::OpenMP_CXX)
+  endif()
+endforeach()
+
+# The package chooses again, for the program that finds it.
+add_library(PartitaKernelsCpu INTERFACE)
+target_link_libraries(PartitaKernelsCpu INTERFACE
+  $<BUILD_INTERFACE:PartitaKernelsCpu-${ownLevel}>)
+install(TARGETS PartitaKernelsCpu EXPORT PartitaRuntimeTargets)
