@@ -53,5 +53,5 @@ partita_add_library(PartitaNNImport
   TorchMetadata.cpp
   Unfold.cpp
   WireFormat.cpp
-  LINK PartitaNN PartitaOnnxProto
+  LINK PartitaNN PartitaOnnxProto PartitaRuntimeIO
   DEPENDS PartitaNNIncGen)

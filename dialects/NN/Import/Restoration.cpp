@@ -14,7 +14,8 @@
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/Reporter.h"
 #include "dialects/NN/Import/RestorePasses.h"
-#include "llvm/Support/JSON.h"
+#include "runtime/io/Json.h"
+#include <nlohmann/json.hpp>
 
 using namespace llvm;
 using namespace onnx;
@@ -22,31 +23,27 @@ using namespace onnx;
 namespace partita::nn::importer {
 
 /// The JSON list under `key`; empty where there is none.
-static json::Array listOf(const ModelProto &model, StringRef key) {
-  StringRef text = metadataOf(model, key);
-  // The parser recurses, and these lists are two levels deep.
-  constexpr size_t kMostLists = 4096;
-  if (text.count('[') + text.count('{') > kMostLists)
-    return {};
-  std::optional<json::Value> value = expectedToStdOptional(json::parse(text));
-  return value && value->getAsArray() ? *value->getAsArray() : json::Array();
+static Json listOf(const ModelProto &model, StringRef key) {
+  Json list;
+  bool isList = !parseJson(metadataOf(model, key), list) && list.is_array();
+  return isList ? list : Json::array();
 }
 
-static std::vector<std::string> stringsOf(const json::Array &list) {
+static std::vector<std::string> stringsOf(const Json &list) {
   std::vector<std::string> strings;
-  for (const json::Value &entry : list)
-    if (std::optional<StringRef> text = entry.getAsString())
-      strings.push_back(text->str());
+  for (const Json &entry : list)
+    if (entry.is_string())
+      strings.push_back(entry.get<std::string>());
   return strings;
 }
 
 static void readPackageMetadata(const ModelProto &model, Restoration &result) {
   for (const std::string &name : stringsOf(listOf(model, "partita.frozen")))
     result.untrained.insert(name);
-  for (const json::Value &group : listOf(model, "partita.tied")) {
-    if (!group.getAsArray())
+  for (const Json &group : listOf(model, "partita.tied")) {
+    if (!group.is_array())
       continue;
-    std::vector<std::string> names = stringsOf(*group.getAsArray());
+    std::vector<std::string> names = stringsOf(group);
     for (const std::string &name : names)
       if (auto found = result.tensors.find(name); found != result.tensors.end())
         found->second.ties = names;

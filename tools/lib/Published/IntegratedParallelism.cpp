@@ -70,13 +70,16 @@ public:
                      "data parallelism",
                      {"of the step", "overlap"}, 2);
     table.add({"communication", "off"}, plain.seconds / mixed.seconds, 9.7);
-    // Without overlap a step takes compute / speed + communication.
+    // Without overlap a step takes about compute / speed + communication;
+    // repeating the fit removes the rest.
     speed = 1;
-    double plainCompute = run(512, onGrid("")).seconds - plain.seconds;
-    double mixedCompute =
-        run(512, onMixedGrid(mixed.grid)).seconds - mixed.seconds;
-    speed = (kGain * mixedCompute - plainCompute) /
-            (plain.seconds - kGain * mixed.seconds);
+    for (int round = 0; round < 3; ++round) {
+      double plainCompute = run(512, onGrid("")).seconds - plain.seconds;
+      double mixedCompute =
+          run(512, onMixedGrid(mixed.grid)).seconds - mixed.seconds;
+      speed *= (kGain * mixedCompute - plainCompute) /
+               (plain.seconds - kGain * mixed.seconds);
+    }
     for (bool overlap : {false, true}) {
       PipelineOptions before = onGrid(""), after = onMixedGrid(mixed.grid);
       before.overlap = after.overlap = overlap;
