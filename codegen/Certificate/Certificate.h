@@ -7,7 +7,7 @@
 //
 // The certificate of a scheduled module: a JSON text that says for every rank
 // class which launches, calls, records and waits are issued in which order, on
-// which bytes, and where gradients go. tools/check/README.md describes the
+// which bytes, and where gradients go. docs/certificate.md describes the
 // format; the checker there proves it and shares no code with this.
 //
 //===----------------------------------------------------------------------===//

@@ -8,7 +8,7 @@
 //
 // What a calibration file says of a launch: the kernel's name in the IR, the
 // sizes of its tensors and its parameters.
-// passes/Analysis/Calibration/Calibration.h describes the file; the compiler
+// docs/cost-model.md describes the file; the compiler
 // and this program know it from there.
 //
 //===----------------------------------------------------------------------===//

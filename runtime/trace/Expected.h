@@ -7,7 +7,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Reads certificate.json, of which --debug-collectives needs one part: the
-// calls of each phase and what they send. tools/check/README.md describes the
+// calls of each phase and what they send. docs/certificate.md describes the
 // format.
 //
 //===----------------------------------------------------------------------===//

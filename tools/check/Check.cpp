@@ -104,7 +104,7 @@ public:
     };
     std::int64_t ranks = certificate.allRanks();
     std::string text =
-        "proved: " + number(counts.calls, "call") + " in " +
+        "proved: " + number(counts.calls, "collective") + " in " +
         number(counts.communicators, "communicator") + " on " +
         number(static_cast<std::size_t>(ranks), "rank") + " (" +
         std::to_string(certificate.classes.size()) +

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // The checker as a library. It shares nothing with the compiler: all it knows
-// is the text of the certificate. README.md says what is proven and under
-// which assumptions.
+// is the text of the certificate. docs/certificate.md says what is proven and
+// under which assumptions.
 //
 //===----------------------------------------------------------------------===//
 
@@ -24,8 +24,8 @@ struct Result {
   bool isProven = false;
   /// Messages of several lines, the first one being "NAME: error: ...".
   std::vector<std::string> errors;
-  /// "proved: 12 calls in 3 communicators on 4 ranks ..."; empty without a
-  /// proof. Holds no times.
+  /// "proved: 12 collectives in 3 communicators on 4 ranks ..."; empty without
+  /// a proof. Holds no times.
   std::string summary;
 };
 
