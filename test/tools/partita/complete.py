@@ -30,10 +30,16 @@ shell = sys.argv[1]
 flag, setup = SHELLS[shell]
 Path("model.onnx").touch()
 # Without this directory fish starts to index all manual pages.
-Path(".local/share/fish/generated_completions").mkdir(parents=True, exist_ok=True)
+Path(".local/share/fish/generated_completions").mkdir(
+    parents=True, exist_ok=True
+)
 child, terminal = pty.fork()
 if child == 0:
-    environment = {"PATH": os.environ["PATH"], "HOME": os.getcwd(), "TERM": "xterm"}
+    environment = {
+        "PATH": os.environ["PATH"],
+        "HOME": os.getcwd(),
+        "TERM": "xterm",
+    }
     os.execvpe(shell, [shell, flag, "-i"], environment)
 os.write(terminal, f"{setup}\n".encode())
 for text in TYPED:
