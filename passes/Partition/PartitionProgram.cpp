@@ -49,20 +49,19 @@ public:
     constexpr int64_t kUnknown = -1;
     std::vector<int64_t> ofPart(grid.partsOf(axes), kUnknown);
     std::map<decltype(describe(int64_t(0))), int64_t> ofDescription;
-    std::vector<int64_t> ofRank;
-    ofRank.reserve(signatures.size());
-    for (int64_t rank = 0, end = signatures.size(); rank < end; ++rank) {
-      int64_t &number = ofPart[grid.partOf(rank, axes)];
-      if (number == kUnknown)
-        number = ofDescription.try_emplace(describe(rank), ofDescription.size())
-                     .first->second;
-      ofRank.push_back(number);
-    }
+    std::vector<int64_t> &partOfRank = partsByAxes[axes];
+    for (size_t rank = partOfRank.size(); rank < signatures.size(); ++rank)
+      partOfRank.push_back(grid.partOf(rank, axes));
+    for (auto [rank, part] : llvm::enumerate(partOfRank))
+      if (ofPart[part] == kUnknown)
+        ofPart[part] =
+            ofDescription.try_emplace(describe(rank), ofDescription.size())
+                .first->second;
     // What is alike on all ranks tells none apart.
     if (ofDescription.size() < 2)
       return;
-    for (auto [signature, number] : llvm::zip(signatures, ofRank))
-      signature.push_back(number);
+    for (auto [signature, part] : llvm::zip(signatures, partOfRank))
+      signature.push_back(ofPart[part]);
   }
 
   /// Adds how many elements of a dimension of `size` every rank has.
@@ -94,6 +93,7 @@ public:
 private:
   Grid grid;
   std::vector<std::vector<int64_t>> signatures;
+  std::map<std::vector<int>, std::vector<int64_t>> partsByAxes;
   /// Dimensions that are in the signatures already.
   std::set<std::tuple<std::vector<int>, int64_t, std::vector<Range>, int64_t>>
       cuts;
@@ -262,8 +262,9 @@ private:
                       isIndexedDirectly(space, static_cast<int>(i))});
     }
     std::map<std::vector<int64_t>, const void *> known;
+    std::vector<int64_t> part;
     signatures.add(axes, [&](int64_t rank) {
-      std::vector<int64_t> part;
+      part.clear();
       for (const Cut &each : cuts) {
         Range range = each.cut.rangeOf(each.size, each.parts,
                                        grid.partOf(rank, each.cut.axes));

@@ -426,7 +426,7 @@ private:
 
   bool checkRank(int64_t rank) {
     SmallVector<Range> bounds = boundsOf(rank);
-    std::vector<bool> isPresent(whole->getNumOperands(), false);
+    SmallVector<bool> isPresent(whole->getNumOperands(), false);
     for (auto [i, operand] : llvm::enumerate(operands)) {
       unsigned at = present->operandOf(i);
       isPresent[at] = true;
@@ -448,8 +448,8 @@ private:
       }
     }
     for (auto [at, map] : llvm::enumerate(space.operands)) {
-      Box needed = boxOf(map, bounds, nn::shapeOf(whole->getOperand(at)));
-      if (isPresent[at] || isEmpty(needed))
+      if (isPresent[at] ||
+          isEmpty(boxOf(map, bounds, nn::shapeOf(whole->getOperand(at)))))
         continue;
       fault() << "leaves out operand " << at << " of the whole operation, of "
               << "which rank " << rank << " needs a part";

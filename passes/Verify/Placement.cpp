@@ -42,15 +42,16 @@ bool PlacementCheck::isSame(const Layout &a, const Layout &b,
 void PlacementCheck::place(Operation *op, Value value,
                            const Placement &placement) {
   auto local = cast<RankedTensorType>(value.getType());
+  Sizes sizes = sizesOf(placement.whole);
   for (int64_t rank : ranks) {
     SmallVector<int64_t> shape;
-    for (Range range :
-         dist::boxOf(grid, placement.held, sizesOf(placement.whole), rank))
+    for (Range range : dist::boxOf(grid, placement.held, sizes, rank))
       shape.push_back(range.size());
-    auto expected =
-        RankedTensorType::get(shape, placement.whole.getElementType());
-    if (expected == local)
+    Type element = placement.whole.getElementType();
+    if (local.getShape().equals(shape) && local.getElementType() == element &&
+        !local.getEncoding())
       continue;
+    auto expected = RankedTensorType::get(shape, element);
     std::string message;
     llvm::raw_string_ostream(message)
         << "a value has type " << local << ", but rank " << rank << " holds "

@@ -9,8 +9,8 @@
 Each line of the first table is one plan, made alone on the machine: operations
 of the training step, operations whose split is decided and decisions once
 repeated blocks are tied, grids; seconds of the search, plans that were then
-scheduled and played and the seconds of that, both together (all measured); and
-the chosen plan beside samples over all ranks (simulated). Two tables of growth
+scheduled and simulated and the seconds of that, both together (all measured); and
+the chosen plan beside data parallelism (simulated). Two tables of growth
 follow, seconds by operations and ranks. Models are published architectures
 without their weights.
 """
@@ -129,6 +129,6 @@ def run(arguments):
     print_table([list(lines[0])] + [list(line.values()) for line in lines],
                 arguments.csv)
     for column, text in (("search s", "the search"),
-                         ("total s", "search and played schedules")):
+                         ("total s", "search and simulated schedules")):
         print(f"\nseconds of {text} by operations and ranks, measured")
         print_table(growth(lines, column), arguments.csv)

@@ -258,6 +258,36 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   return made;
 }
 
+std::map<size_t, double> GridProblem::alikeParameters(const Walk &walk) const {
+  std::map<std::tuple<std::vector<int64_t>, const Evaluations *, double>,
+           size_t>
+      firstOf;
+  std::map<size_t, double> counts;
+  for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
+    if (!walk.layoutsOf(parameter.gradient) || parameter.value < 0)
+      continue;
+    std::vector<int64_t> key = {syncOfParameter[p], int64_t(fixedSync[p])};
+    auto add = [&](const auto &list) {
+      key.push_back(int64_t(list.size()));
+      llvm::append_range(key, list);
+    };
+    for (int tensor : {parameter.gradient, parameter.value}) {
+      add(graph.tensors[tensor].shape.dims);
+      if (const Table *layouts = walk.layoutsOf(tensor)) {
+        add(layouts->decisions);
+        add(layouts->values);
+      }
+    }
+    const Evaluations *product =
+        parameter.product < 0 ? nullptr : walk.evaluationsOf(parameter.product);
+    ++counts[firstOf
+                 .try_emplace({std::move(key), product, parameter.stateFactor},
+                              p)
+                 .first->second];
+  }
+  return counts;
+}
+
 void GridProblem::build() {
   std::vector<std::vector<LayoutId>> splits;
   for (const std::vector<SplitOption> &list : options) {
@@ -305,10 +335,9 @@ void GridProblem::build() {
     for (auto [amount, layout] : llvm::zip(amounts, layouts->values))
       amount.memory += cost.savedBytes(tensor, layout);
   }
-  for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
+  for (auto [p, times] : alikeParameters(walk)) {
+    const Parameter &parameter = graph.parameters[p];
     const Table *gradients = walk.layoutsOf(parameter.gradient);
-    if (!gradients || parameter.value < 0)
-      continue;
     const Table *values = walk.layoutsOf(parameter.value);
     // A gradient that depends on two decisions is taken as the layer's own
     // decision has it.
@@ -340,13 +369,14 @@ void GridProblem::build() {
                             *product->evaluated[at(product->own, c)]);
       if (values)
         (*own)[c].memory +=
+            times *
             cost.localBytes(graph.tensors[parameter.value].shape,
                             values->values[at(values->decisions, c)]) *
             (2 + parameter.stateFactor);
       if (variable < 0) {
         SyncCost sync = syncCost(int(p), fixedSync[p], gradient, factors);
-        (*own)[c].serial += sync.serial;
-        (*own)[c].overlapped += sync.overlapped;
+        (*own)[c].serial += times * sync.serial;
+        (*own)[c].overlapped += times * sync.overlapped;
         continue;
       }
       std::vector<int> key = withSync;
@@ -355,8 +385,8 @@ void GridProblem::build() {
       joint.resize(count * methods.size());
       for (auto [m, method] : llvm::enumerate(methods)) {
         SyncCost sync = syncCost(int(p), method, gradient, factors);
-        joint[c * methods.size() + m].serial += sync.serial;
-        joint[c * methods.size() + m].overlapped += sync.overlapped;
+        joint[c * methods.size() + m].serial += times * sync.serial;
+        joint[c * methods.size() + m].overlapped += times * sync.overlapped;
       }
     }
   }

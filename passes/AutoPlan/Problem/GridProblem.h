@@ -173,6 +173,9 @@ private:
   std::vector<SplitOption> freeOptions(const Operation &operation);
   void listSyncs(const Constraints &constraints);
   void build();
+  /// The first of each set of parameters that cost the same under every choice,
+  /// as in repeated blocks, and how many they are.
+  std::map<size_t, double> alikeParameters(const Walk &walk) const;
   bool takesMemory(const Tensor &tensor) const;
   Factors factorsOf(int product, const Evaluated &evaluated) const;
   SyncCost syncCost(int parameter, dist::SyncMethod method, LayoutId gradient,

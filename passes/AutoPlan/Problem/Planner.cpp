@@ -311,8 +311,14 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
       break;
     const std::shared_ptr<GridProblem> &problem = problems[index];
     search::EliminationOptions limits = limitsOf(problem->problem(), grids);
-    search::Solution solution =
-        search::solveByElimination(problem->problem(), limits);
+    search::Solution solution, serial;
+    llvm::parallelFor(0, 2, [&](size_t i) {
+      if (i == 0)
+        solution = search::solveByElimination(problem->problem(), limits);
+      else
+        serial = search::solveByElimination(withoutOverlap(problem->problem()),
+                                            limits);
+    });
     Candidate ofGrid = makeCandidate("searched", problem, solution.choice,
                                      options.bucketBytes);
     if (solution.status != search::Status::doesNotFit) {
@@ -322,12 +328,8 @@ PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
       solverBound = std::min(solverBound, solution.lowerBound);
       // Where even two busy streams are too slow, one is, too.
       if (solution.lowerBound < known) {
-        Candidate other =
-            makeCandidate("searched", problem,
-                          search::solveByElimination(
-                              withoutOverlap(problem->problem()), limits)
-                              .choice,
-                          options.bucketBytes);
+        Candidate other = makeCandidate("searched", problem, serial.choice,
+                                        options.bucketBytes);
         if (isBetter(other, ofGrid))
           ofGrid = std::move(other);
       }
