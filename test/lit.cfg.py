@@ -175,3 +175,9 @@ config.available_features.add(
         config.partita_sanitize, "not-sanitized"
     )
 )
+
+emulation = os.path.join(config.partita_binary_root, "lib",
+                         "PartitaEmulatedRuntime.link")
+if os.path.exists(emulation):
+    config.available_features.add("emulation")
+config.substitutions.append(("%emulation", emulation))
