@@ -84,6 +84,18 @@ Image imageOf(const LaunchSpec &launch, std::size_t index) {
   const TensorSpec &tensor = launch.inputs[index];
   if (index == 1 && launch.code->indexLimit)
     return imageOfIndices(tensor, launch.code->indexLimit);
+  bool isLookUp = index == 1 && (launch.kernel == "nn.gather" ||
+                                 launch.kernel == "nn.scatter_add");
+  // A program of the first release states no limit.
+  if (!launch.code->call && !launch.code->prepare &&
+      (isLookUp || tensor.elementBytes == 8)) {
+    const Dims &table =
+        (launch.kernel == "nn.scatter_add" ? launch.outputs : launch.inputs)
+            .at(0)
+            .dims;
+    auto axis = static_cast<std::size_t>(launch.number("axis", 1));
+    return imageOfIndices(tensor, axis < table.size() ? table[axis] : 1);
+  }
   if (tensor.elementBytes == 8)
     return imageOfIndices(tensor, tensor.elements());
   Image image = imageOfValues(tensor.bytes());
@@ -106,9 +118,11 @@ BufferSets::BufferSets(const LaunchSpec &launch, Device &device, Pool &pool,
     images.push_back(imageOf(launch, i));
   std::size_t bytes = std::max<std::size_t>(launch.bytes(), 1);
   sets.resize(std::clamp<std::size_t>(workingSet / bytes, 1, kMostSets));
+  // Rows of boxes lie apart.
+  std::size_t factor = launch.kernel == "copy_boxes" ? 2 : 1;
   for (std::vector<void *> &set : sets) {
     for (const Image &image : images) {
-      set.push_back(pool.take(image.size() + kBehind));
+      set.push_back(pool.take(image.size() * factor + kBehind));
       device.copyIn(set.back(), image.data(), image.size());
     }
     for (const TensorSpec &output : launch.outputs)

@@ -13,6 +13,7 @@ partita_add_runtime_library(PartitaMeasureCore
   Calls.cpp
   LaunchSpec.cpp
   Measure.cpp
+  ReleasedLaunches.cpp
   Request.cpp
   Target.cpp
   Timing.cpp

@@ -62,7 +62,7 @@ LaunchCall LaunchSpec::prepare(Device &device) const {
   if (code->call)
     return code->call;
   if (!code->prepare)
-    throw Error("the program has no code for it; run partita profile again");
+    return prepareReleasedLaunch(device, *this);
   return code->prepare(device, code->numbers);
 }
 

@@ -359,7 +359,8 @@ CpuTarget::timeFixedCosts(const std::vector<LaunchSpec> &step) {
   }
   costs["handover"] = summarise(std::move(handovers));
   costs["event"] = summarise(std::move(events));
-  timeSequence(step, costs);
+  if (!step.empty())
+    timeSequence(step, costs);
   cores.hasSlowCore(describeHost().cores);
   costs["core"] = summarise({cores.shortest()});
   comm->finish();
