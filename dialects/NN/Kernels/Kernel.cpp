@@ -58,7 +58,7 @@ double operandBytes(const LaunchShape &shape) {
 }
 
 LaunchFeatures memoryFeatures(const LaunchShape &shape) {
-  TensorShape x = shape.operand(0), y = shape.operand(kResult);
+  const TensorShape &x = shape.operand(0), &y = shape.operand(kResult);
   double elements = std::max(x.elements(), y.elements());
   double row = x.dim(-1);
   double window = volumeOf(shape.param("kernel"));

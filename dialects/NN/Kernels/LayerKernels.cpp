@@ -92,8 +92,8 @@ static double matmulFlops(const LaunchShape &shape) {
 }
 
 static LaunchFeatures matmulFeatures(const LaunchShape &shape) {
-  TensorShape a = shape.operand(0), b = shape.operand(1);
-  TensorShape y = shape.operand(kResult);
+  const TensorShape &a = shape.operand(0), &b = shape.operand(1);
+  const TensorShape &y = shape.operand(kResult);
   bool transA = shape.number("transpose_a") != 0;
   bool transB = shape.number("transpose_b") != 0;
   double m = y.dim(-2), n = y.dim(-1), k = matmulDepth(shape);

@@ -31,7 +31,7 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
   }
 
   LogicalResult initialize(MLIRContext *context) override {
-    for (auto [build, text] :
+    for (const auto &[build, text] :
          {std::pair(&lowering.partition, partitionPipeline.getValue()),
           std::pair(&lowering.schedule, schedulePipeline.getValue())}) {
       if (*build)
