@@ -185,6 +185,8 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
   copy->setAttr(spmd::kClassAttr, classSymbol);
   if (auto phase = spmd::symbolizePhase(function.getName()))
     spmd::setPhase(copy, *phase);
+  else
+    copy->setAttr(spmd::kPhaseAttr, function.getSymNameAttr());
   if (auto steps = MicroStepsAttr::of(function);
       steps && spmd::phaseOf(copy) == spmd::Phase::accumulate)
     copy->setAttr(spmd::kTripsAttr,

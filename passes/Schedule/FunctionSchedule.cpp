@@ -32,7 +32,8 @@ public:
       : function(function), classMemory(classMemory), lasting(lasting),
         memory(function, classMemory, order.overlap), overlap(order.overlap),
         out(OpBuilder(function), function.getLoc(), function.getName()) {
-    for (StringRef name : {spmd::kClassAttr, spmd::kTripsAttr})
+    for (StringRef name :
+         {spmd::kClassAttr, spmd::kPhaseAttr, spmd::kTripsAttr})
       if (Attribute value = function->getAttr(name))
         out.getFunction()->setAttr(name, value);
     if (std::optional<spmd::Phase> phase = spmd::phaseOf(function))

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Schedule/FunctionSchedule.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Schedule/ServerSchedule.h"
@@ -238,10 +239,10 @@ private:
   template <typename MarksOf>
   static void markEverywhere(std::vector<Scheduled> &classes, StringRef name,
                              MarksOf marksOf) {
-    std::map<std::optional<spmd::Phase>, SmallVector<bool>> marked;
+    std::map<StringRef, SmallVector<bool>> marked;
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
-        SmallVector<bool> &all = marked[spmd::phaseOf(function)];
+        SmallVector<bool> &all = marked[spmd::phaseNameOf(function)];
         for (auto [i, mark] : llvm::enumerate(marksOf(entry, function))) {
           if (i == all.size())
             all.push_back(false);
@@ -252,7 +253,7 @@ private:
       for (func::FuncOp function : entry.functions)
         for (auto [reduce, mark] :
              llvm::zip(function.getOps<spmd::AllReduceOp>(),
-                       marked[spmd::phaseOf(function)]))
+                       marked[spmd::phaseNameOf(function)]))
           if (mark)
             reduce->setAttr(name, UnitAttr::get(function.getContext()));
   }

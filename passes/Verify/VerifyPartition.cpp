@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Verify/Passes.h"
 #include "passes/Verify/Placement.h"
 #include <map>
@@ -50,8 +51,7 @@ struct VerifyPartitionPass
           std::make_unique<PlacementCheck>(module, grid, function, ranks);
       bool isGood = check->run();
       failedAny |= !isGood;
-      std::optional<spmd::Phase> phase = spmd::phaseOf(function);
-      phases[phase ? stringifyEnum(*phase).str() : ""].push_back(
+      phases[spmd::phaseNameOf(function).str()].push_back(
           {function, ranks, std::move(check), isGood});
     }
     for (auto &[name, functions] : phases)

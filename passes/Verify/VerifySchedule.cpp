@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Verify/Passes.h"
@@ -521,7 +522,7 @@ struct VerifySchedulePass
     ModuleOp module = getOperation();
     bool failedAny = false;
     auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-    std::map<std::optional<spmd::Phase>, CallComparison> callsOfPhase;
+    std::map<StringRef, CallComparison> callsOfPhase;
     for (auto function : module.getOps<func::FuncOp>()) {
       spmd::ClassOp classOp = spmd::classOf(function);
       if (!classOp || !classOp.getArenaBytes()) {
@@ -532,7 +533,7 @@ struct VerifySchedulePass
       }
       FunctionCheck check(function, *classOp.getArenaBytes());
       failedAny |= failed(check.run());
-      callsOfPhase.try_emplace(spmd::phaseOf(function), grid)
+      callsOfPhase.try_emplace(spmd::phaseNameOf(function), grid)
           .first->second.add(classOp, function, check.getCalls());
     }
     for (const auto &[phase, comparison] : callsOfPhase)

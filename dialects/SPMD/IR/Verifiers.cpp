@@ -100,7 +100,9 @@ LogicalResult verifyParts(CommunicatorOp op, ValueRange buffers) {
 LogicalResult SPMDDialect::verifyOperationAttribute(Operation *op,
                                                     NamedAttribute attribute) {
   auto function = dyn_cast<func::FuncOp>(op);
-  if (attribute.getName() == kPhaseAttr && !(function && phaseOf(function)))
+  // A function that is none of the phases goes by its original name.
+  if (attribute.getName() == kPhaseAttr &&
+      !(function && llvm::isa<PhaseAttr, StringAttr>(attribute.getValue())))
     return op->emitError() << "'" << kPhaseAttr
                            << "' must be a #spmd.phase on a function; found "
                            << attribute.getValue();

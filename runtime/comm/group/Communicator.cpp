@@ -43,7 +43,6 @@ const char *partita::nameOf(Algorithm algorithm) {
   return "unknown";
 }
 
-Observer::~Observer() = default;
 Communicator::~Communicator() = default;
 
 void Communicator::communicate(Stream &stream, const IssuedCall &issued,

@@ -15,6 +15,7 @@
 using namespace partita;
 
 Event::State::~State() = default;
+Observer::~Observer() = default;
 Stream::~Stream() = default;
 Device::~Device() = default;
 Prefetch::~Prefetch() = default;

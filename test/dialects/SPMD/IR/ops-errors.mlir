@@ -443,8 +443,8 @@ func.func @communicate_c6_no_parts() {
 
 // -----
 
-// expected-error @+1 {{'spmd.phase' must be a #spmd.phase on a function; found "train"}}
-func.func private @phase() attributes {spmd.phase = "train"}
+// expected-error @+1 {{'spmd.phase' must be a #spmd.phase on a function; found 3}}
+func.func private @phase() attributes {spmd.phase = 3}
 
 // -----
 
