@@ -80,12 +80,13 @@ void CommandLine::subcommand(std::string name, std::string help,
 }
 
 void CommandLine::text(std::string name, std::string value, std::string help,
-                       std::string &target) {
+                       std::string &target, Path path) {
   custom({std::move(name), std::move(value), std::move(help),
           [&target](const std::string &given) {
             target = given;
             return given.empty() ? "a value that is not empty" : "";
-          }});
+          },
+          path});
 }
 
 void CommandLine::number(std::string name, std::string value, std::string help,

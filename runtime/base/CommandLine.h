@@ -33,6 +33,9 @@ class CommandLine {
 public:
   using Words = std::vector<std::string>;
 
+  /// What the value of an option names. An input is a file or a directory.
+  enum class Path { none, input, outputFile, outputDirectory };
+
   struct Option {
     /// With its dashes: "--lr" or "-o". Empty for a heading.
     std::string name;
@@ -43,6 +46,7 @@ public:
     std::string help;
     /// Takes the value; returns what was expected instead, or "".
     std::function<std::string(const std::string &)> set;
+    Path path = Path::none;
   };
 
   /// `command` is "partita compile", `usage` what follows it: "MODEL
@@ -53,7 +57,7 @@ public:
   void heading(std::string text);
   void custom(Option option);
   void text(std::string name, std::string value, std::string help,
-            std::string &target);
+            std::string &target, Path path = Path::none);
   void number(std::string name, std::string value, std::string help,
               double &target, double low,
               double high = std::numeric_limits<double>::max());
@@ -105,6 +109,8 @@ public:
   };
   Outcome parseSilently(const Words &words) const;
   std::string help() const;
+  /// With the headings, for a command that passes options on to another.
+  const std::vector<Option> &allOptions() const { return options; }
 
 private:
   struct Subcommand {
