@@ -6,11 +6,13 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeTrain
+  GradientGuard.cpp
   Options.cpp
   Rank.cpp
   RankRun.cpp
   Report.cpp
   RunProgram.cpp
+  TensorBoard.cpp
   TraceFile.cpp
   Variables.cpp
   LINK PartitaRuntimeData PartitaRuntimeTrace)

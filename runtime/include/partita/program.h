@@ -123,7 +123,8 @@ enum class Role {
   parameter, ///< trained
   state,     ///< changed by the step without gradient, as running statistics
   optimizer, ///< moments and the like
-  constant   ///< never changed
+  constant,  ///< never changed
+  frozen     ///< a parameter that is saved but not trained
 };
 
 /// A tensor that lives from step to step.
@@ -170,6 +171,18 @@ struct Accumulation {
   std::vector<Split> lastSplits = {};
 };
 
+/// A flat buffer of optimizer state of which a rank updates one shard.
+struct OwnedShard {
+  /// `shares` are those of partita/shares.h by which the buffer is updated.
+  template <typename T>
+  OwnedShard(const T *buffer, const Shares &shares)
+      : buffer(buffer), bufferEnd(buffer + shares.counts.total()),
+        begin(buffer + shares.begin),
+        end(buffer + shares.begin + shares.count) {}
+
+  const void *buffer, *bufferEnd, *begin, *end;
+};
+
 class Rank;
 class RankProgram;
 
@@ -214,8 +227,9 @@ struct Program {
   /// `step()`.
   Tensor loss;
   /// Where gradients are those of a scaled loss, each one f32: the scale of the
-  /// next step, and what the last step's gradients were multiplied by before
-  /// the update, which is 0 where they were not finite and nothing was updated.
+  /// next step, and what undoes the scale of the last step's gradients, which
+  /// is 0 where they were not finite and the step was skipped. On servers it
+  /// only tells that.
   std::optional<Tensor> lossScale, unscale;
   /// The losses of `eval()`: f32 [batch, positions...], one per sample and
   /// position. Absent: the program cannot evaluate.
@@ -243,6 +257,24 @@ struct Program {
 
   /// Absent: `step()` takes the whole batch at once.
   std::optional<Accumulation> accumulation;
+
+  /// The weight of each class in the loss; empty where all count alike. A label
+  /// counts for its weight in Rank::labelWeight.
+  std::vector<float> classWeights;
+  /// Shaped as evalLoss, for top-k accuracy: the place of the label among the
+  /// classes by score, from 1; 0 where it is ignored.
+  std::optional<Tensor> evalLabelRank;
+  /// Shaped as evalLoss, for perplexity: the cross-entropy without smoothing
+  /// and class weights; 0 where the label is ignored. May be evalLoss itself.
+  std::optional<Tensor> evalCrossEntropy;
+
+  /// Whether the variables are all that a step leaves to the next, and
+  /// `ownedShards()` is implemented. Checkpoints need this.
+  bool isResumable = false;
+
+  /// One f32 on workers, where the step computes it: the global norm of the
+  /// last step's gradients, unscaled and before clipping.
+  std::optional<Tensor> gradientNorm;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
@@ -292,6 +324,9 @@ public:
 
   /// Who is told what this rank does; null for nobody.
   Observer *const observer;
+  /// Device memory in which updates note bad gradients, or null; see
+  /// partita/guard.h.
+  unsigned long long *badGradientNote = nullptr;
 
   /// The process grid.
   const std::vector<GridAxis> &grid() const;
@@ -340,6 +375,8 @@ public:
   virtual void gather() {}
   /// A micro-step before `step()`: adds to the gradients; see Accumulation.
   virtual void accumulate() {}
+  /// Outside these shards, the rank's copy of their buffers is out of date.
+  virtual std::vector<OwnedShard> ownedShards() { return {}; }
 
 protected:
   /// The arena's memory at a byte offset.

@@ -365,6 +365,15 @@ T __shfl_xor_sync(unsigned mask, T value, int lanes, int width = warpSize) {
   return emulation::shuffled(emulation::Shuffle::exclusive, mask, value, lanes,
                              width);
 }
+inline unsigned long long atomicMin(unsigned long long *address,
+                                    unsigned long long value) {
+  unsigned long long old = __atomic_load_n(address, __ATOMIC_RELAXED);
+  while (value < old &&
+         !__atomic_compare_exchange_n(address, &old, value, /*weak=*/true,
+                                      __ATOMIC_RELAXED, __ATOMIC_RELAXED)) {
+  }
+  return old;
+}
 inline int __all_sync(unsigned mask, int predicate) {
   return emulation::vote(mask, predicate != 0) == mask;
 }
