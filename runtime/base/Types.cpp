@@ -16,8 +16,13 @@ using namespace partita;
 
 /// Name and bytes, in the order of DType.
 static constexpr std::pair<const char *, std::size_t> kElementTypes[] = {
-    {"f32", 4}, {"f64", 8}, {"f16", 2}, {"bf16", 2}, {"bool", 1},
-    {"i8", 1},  {"u8", 1},  {"i16", 2}, {"i32", 4},  {"i64", 8}};
+    {"f32", 4},  {"f64", 8},
+    {"f16", 2},  {"bf16", 2},
+    {"bool", 1}, {"i8", 1},
+    {"u8", 1},   {"i16", 2},
+    {"i32", 4},  {"i64", 8},
+    {"u16", 2},  {"u32", 4},
+    {"u64", 8},  {"f128", sizeof(long double)}};
 
 std::size_t partita::sizeOf(DType type) {
   return kElementTypes[int(type)].second;

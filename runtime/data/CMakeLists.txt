@@ -11,5 +11,6 @@ partita_add_runtime_library(PartitaRuntimeData
   MicroSteps.cpp
   SampleOrder.cpp
   Samples.cpp
+  StartValues.cpp
   SyntheticSamples.cpp
   LINK PartitaRuntimeIO PartitaRuntimeTrace)

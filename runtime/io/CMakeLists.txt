@@ -6,6 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeIO
+  ArrayView.cpp
   File.cpp
   Json.cpp
   NpyFile.cpp

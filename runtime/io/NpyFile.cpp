@@ -14,6 +14,7 @@
 
 #include "io/NpyFile.h"
 
+#include <algorithm>
 #include <cstring>
 #include <limits>
 
@@ -26,15 +27,29 @@ constexpr char kMagic[] = {'\x93', 'N', 'U', 'M', 'P', 'Y'};
 /// NumPy itself never writes longer ones unless an array has fields.
 constexpr std::size_t kLongestHeader = 1 << 16;
 
+constexpr std::size_t kMostDimensions = 64;
+
 struct TypeCode {
   const char *code;
   DType type;
 };
 
 constexpr TypeCode kTypeCodes[] = {
-    {"<f4", DType::f32},     {"<f8", DType::f64}, {"<f2", DType::f16},
-    {"|b1", DType::boolean}, {"|i1", DType::i8},  {"|u1", DType::u8},
-    {"<i2", DType::i16},     {"<i4", DType::i32}, {"<i8", DType::i64},
+    {"<f4", DType::f32},
+    {"<f8", DType::f64},
+    {"<f2", DType::f16},
+    {"|b1", DType::boolean},
+    {"|i1", DType::i8},
+    {"|u1", DType::u8},
+    {"<i2", DType::i16},
+    {"<i4", DType::i32},
+    {"<i8", DType::i64},
+    {"<u2", DType::u16},
+    {"<u4", DType::u32},
+    {"<u8", DType::u64},
+    {"<f16", DType::f128},
+    // NumPy has no name for the bfloat16 of JAX and TensorFlow.
+    {"<V2", DType::bf16},
 };
 
 /// Reads the dictionary of a header.
@@ -137,7 +152,11 @@ private:
       }
       if (start == next)
         fail("its shape holds something that is not a size");
+      accept('L'); // of Python 2
       shape.push_back(dim);
+      if (shape.size() > kMostDimensions)
+        fail("its shape has more than " + std::to_string(kMostDimensions) +
+             " dimensions");
       if (!accept(',')) {
         expect(')');
         break;
@@ -152,26 +171,25 @@ private:
 };
 
 DType typeOf(const HeaderScanner &header) {
+  std::string_view code = header.descr;
+  if (code.find_first_of("<>|=") == 0)
+    code.remove_prefix(1);
   for (const TypeCode &known : kTypeCodes)
-    if (header.descr.size() == 3 && header.descr[1] == known.code[1] &&
-        header.descr[2] == known.code[2]) {
-      if (header.descr[0] == '>' && sizeOf(known.type) > 1)
-        header.fail("its numbers are big-endian (" + header.descr +
-                    "), expected little-endian; convert it with "
-                    "array.astype('" +
-                    known.code + "')");
+    if (code == known.code + 1)
       return known.type;
-    }
+  if (code == "O")
+    header.fail("it holds pickled Python objects, expected numbers; pad rows "
+                "to one length and convert it with array.astype(...)");
   header.fail("its element type is '" + header.descr +
-              "', expected one of <f4 <f8 <f2 |b1 |i1 |u1 <i2 <i4 <i8; convert "
-              "it with array.astype(...)");
+              "', expected one of NumPy's floating-point, integer or bool "
+              "types; convert it with array.astype(...)");
 }
 
 } // namespace
 
-NpyFile::NpyFile(const std::string &path) : file(path) {
+ArrayView partita::parseNpy(std::string_view file, const std::string &name) {
   auto fail = [&](const std::string &what) {
-    throw Error("'" + path + "' cannot be used: " + what);
+    throw Error("'" + name + "' cannot be used: " + what);
   };
   const auto *bytes = reinterpret_cast<const unsigned char *>(file.data());
   if (file.size() < 10 || std::memcmp(bytes, kMagic, sizeof(kMagic)) != 0)
@@ -195,34 +213,29 @@ NpyFile::NpyFile(const std::string &path) : file(path) {
   if (headerStart + headerLength > file.size())
     fail("it ends inside its header");
 
-  HeaderScanner header(reinterpret_cast<const char *>(bytes) + headerStart,
-                       headerLength, path);
+  HeaderScanner header(file.data() + headerStart, headerLength, name);
   header.scan();
-  elementType = typeOf(header);
-  sizes = header.shape;
-  if (header.fortran == "True" && sizes.size() > 1)
-    fail("it is stored column by column; write it with "
-         "numpy.save(file, numpy.ascontiguousarray(array))");
   if (header.fortran != "True" && header.fortran != "False")
     fail("its fortran_order is '" + header.fortran +
          "', expected True or False");
 
-  dataOffset = headerStart + headerLength;
-  std::size_t present = file.size() - dataOffset;
-  std::size_t expected = sizeOf(elementType);
-  bool empty = false;
-  for (std::int64_t dim : sizes)
-    empty |= dim == 0;
-  for (std::int64_t dim : sizes) {
-    auto factor = static_cast<std::size_t>(dim);
-    if (!empty && expected > std::numeric_limits<std::size_t>::max() / factor)
-      fail("its shape " + toString(sizes) + " is too large");
-    expected = empty ? 0 : expected * factor;
-  }
-  if (expected != present)
-    fail("it holds " + std::to_string(present) + " bytes of data, expected " +
-         std::to_string(expected) + " for shape " + toString(sizes) + " of " +
-         nameOf(elementType));
+  file.remove_prefix(headerStart + headerLength);
+  ArrayView array{typeOf(header), header.shape,
+                  reinterpret_cast<const std::byte *>(file.data()), file.size(),
+                  header.descr[0] == '>'};
+  std::int64_t bound = sizeOf(array.type);
+  for (std::int64_t dim : array.dims)
+    if (dim != 0 && __builtin_mul_overflow(bound, dim, &bound))
+      fail("its shape " + toString(array.dims) + " is too large");
+  std::size_t expected = elementsOf(array.dims) * sizeOf(array.type);
+  if (expected != array.bytes)
+    fail("it holds " + std::to_string(array.bytes) +
+         " bytes of data, expected " + std::to_string(expected) +
+         " for shape " + toString(array.dims) + " of " + nameOf(array.type));
+  if (header.fortran == "False")
+    return array;
+  std::reverse(array.dims.begin(), array.dims.end());
+  return array.transposed();
 }
 
 static std::string headerOf(DType type, const Dims &dims) {
@@ -230,9 +243,6 @@ static std::string headerOf(DType type, const Dims &dims) {
   for (const TypeCode &known : kTypeCodes)
     if (known.type == type)
       code = known.code;
-  if (code.empty())
-    throw Error(std::string("cannot write a .npy file of type ") +
-                nameOf(type));
   std::string text =
       "{'descr': '" + code + "', 'fortran_order': False, " + "'shape': (";
   for (std::int64_t dim : dims)

@@ -6,38 +6,37 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Reads and writes .npy files, versions 1 to 3, little-endian and in C order.
-// A file that is anything else is refused in one sentence.
+// Reads .npy files of real numbers, versions 1 to 3, and writes them.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_IO_NPYFILE_H
 #define PARTITA_IO_NPYFILE_H
 
+#include "io/ArrayView.h"
 #include "io/File.h"
-
-#include <memory>
 
 namespace partita {
 
-/// An array in a mapped .npy file. The constructor checks the header against
-/// the file's size, so that all elements can be read.
+/// The array in the bytes of a .npy file, all of whose elements can be read.
+/// Throws `Error` with `name` and what is wrong.
+ArrayView parseNpy(std::string_view file, const std::string &name);
+
+/// A mapped .npy file.
 class NpyFile {
 public:
-  /// Throws `Error` naming the file and what is wrong with it.
-  explicit NpyFile(const std::string &path);
+  explicit NpyFile(const std::string &path)
+      : file(path), array(parseNpy(file.text(), path)) {}
 
-  DType type() const { return elementType; }
-  const Dims &dims() const { return sizes; }
-  /// The elements, densely packed, row-major, perhaps not aligned.
-  const std::byte *data() const { return file.data() + dataOffset; }
+  const ArrayView &view() const { return array; }
+  DType type() const { return array.type; }
+  const Dims &dims() const { return array.dims; }
+  const std::byte *data() const { return array.data; }
   const std::string &path() const { return file.path(); }
 
 private:
   MappedFile file;
-  std::size_t dataOffset = 0;
-  DType elementType = DType::f32;
-  Dims sizes;
+  ArrayView array;
 };
 
 /// Writes an array row block by row block; the file appears when it is

@@ -25,7 +25,7 @@ static std::string storedName(DType type) {
 
 static DType typeOf(const safetensors::Tensor &tensor,
                     const std::string &path) {
-  for (int type = 0; type <= int(DType::i64); ++type)
+  for (int type = 0; type <= int(DType::u64); ++type)
     if (storedName(DType(type)) == tensor.type)
       return DType(type);
   throw Error("tensor '" + tensor.name + "' of '" + path +

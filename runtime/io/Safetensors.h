@@ -13,6 +13,7 @@
 #ifndef PARTITA_IO_SAFETENSORS_H
 #define PARTITA_IO_SAFETENSORS_H
 
+#include "io/ArrayView.h"
 #include "io/File.h"
 #include "io/SafetensorsFormat.h"
 
@@ -24,13 +25,8 @@ namespace partita {
 /// A mapped safetensors file.
 class Safetensors {
 public:
-  struct Entry {
-    DType type = DType::f32;
-    Dims dims;
-    /// Dense, row-major, perhaps not aligned.
-    const std::byte *data = nullptr;
-    std::size_t bytes = 0;
-  };
+  /// Always row-major and little-endian.
+  using Entry = ArrayView;
 
   /// Throws `Error` naming the file and what is wrong with it.
   explicit Safetensors(const std::string &path);

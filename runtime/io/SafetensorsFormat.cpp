@@ -29,13 +29,13 @@ static std::int64_t widthOf(const std::string &type) {
   return 0;
 }
 
-/// -1 if the number does not fit.
+/// -1 if the number does not fit, or would not without the sizes of 0.
 static std::int64_t bytesOf(const Tensor &tensor) {
   std::int64_t bytes = widthOf(tensor.type);
   for (std::int64_t size : tensor.shape)
-    if (__builtin_mul_overflow(bytes, size, &bytes))
+    if (size != 0 && __builtin_mul_overflow(bytes, size, &bytes))
       return -1;
-  return bytes;
+  return std::count(tensor.shape.begin(), tensor.shape.end(), 0) ? 0 : bytes;
 }
 
 static std::string readTensor(const Json &entry, std::string_view data,

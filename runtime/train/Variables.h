@@ -15,37 +15,12 @@
 #define PARTITA_TRAIN_VARIABLES_H
 
 #include "base/Tile.h"
-#include "io/Safetensors.h"
+#include "data/StartValues.h"
 #include "partita/backend.h"
 
 #include <memory>
 
 namespace partita {
-
-/// The files with start values, opened once per process.
-class StartValues {
-public:
-  /// Opens `weights` (the user's choice, may be empty) and, when that does not
-  /// have everything, the file that came with the program. Throws one `Error`
-  /// that lists every variable that is missing or has another shape.
-  StartValues(const Program &program, const std::string &weights);
-
-  /// The entry of a variable without fill value.
-  const Safetensors::Entry *find(const std::string &name) const;
-
-private:
-  /// Takes `variable` from the chosen file under its ONNX name, if it is there.
-  void adoptOnnxForm(const Variable &variable, const Dims &dims);
-
-  std::map<std::string, Safetensors::Entry> adopted;
-  std::vector<std::vector<std::byte>> transposes;
-  std::unique_ptr<Safetensors> chosen;
-  std::unique_ptr<Safetensors> own;
-};
-
-/// The weights that the compiler wrote for the program that is running:
-/// <its own path>.src/weights.safetensors.
-std::string ownWeightsPath();
 
 /// Fills one rank's tiles of all variables.
 void loadVariables(const Program &program, const StartValues &values, int rank,

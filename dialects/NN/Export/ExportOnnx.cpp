@@ -92,7 +92,7 @@ bool Exporter::setTrained(const TensorProto &tensor,
   mlir::Type to = storedTypeOf(file.getContext(), tensor.data_type());
   if (from == to)
     trained[tensor.name()] = stored.bytes;
-  else if (from.isF32() && isa_and_present<mlir::FloatType>(to))
+  else if (isa<mlir::FloatType>(from) && isa_and_present<mlir::FloatType>(to))
     trained[tensor.name()] =
         converted.emplace_back(convertFloats(stored.bytes, from, to));
   return trained.contains(tensor.name());

@@ -23,7 +23,22 @@ namespace partita {
 
 /// The type of one tensor element. Reductions and training use f32, f64, i32
 /// and i64; the others appear in files and in constants.
-enum class DType { f32, f64, f16, bf16, boolean, i8, u8, i16, i32, i64 };
+enum class DType {
+  f32,
+  f64,
+  f16,
+  bf16,
+  boolean,
+  i8,
+  u8,
+  i16,
+  i32,
+  i64,
+  u16,
+  u32,
+  u64,
+  f128 ///< the host's long double
+};
 
 /// Bytes of one element.
 std::size_t sizeOf(DType type);

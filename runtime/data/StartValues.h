@@ -1,0 +1,42 @@
+//===- StartValues.h - What variables start from ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_STARTVALUES_H
+#define PARTITA_RUNTIME_DATA_STARTVALUES_H
+
+#include "io/Safetensors.h"
+
+namespace partita {
+
+/// The shape of a variable in weights files.
+inline const Dims &savedDims(const Variable &variable) {
+  return variable.savedDims ? *variable.savedDims : variable.tensor.dims;
+}
+
+/// The files with start values, opened once per process.
+class StartValues {
+public:
+  /// Opens `weights` (the user's file or directory, may be empty) and, when
+  /// that does not have everything, the file that came with the program. Throws
+  /// one `Error` that lists every variable that is missing or has another
+  /// shape.
+  StartValues(const Program &program, const std::string &weights);
+
+  /// Writes a shard of the variable, dense and in the variable's type.
+  void read(const Variable &variable, const Tile &tile, std::byte *out) const;
+
+private:
+  /// Notes where the variable is stored; returns what is wrong, or "".
+  std::string locate(const Variable &variable);
+
+  std::unique_ptr<Safetensors> chosen, own;
+  std::map<std::string, ArrayView> stored;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_STARTVALUES_H
