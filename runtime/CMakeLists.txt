@@ -62,9 +62,10 @@ function(partita_add_runtime_library name)
 endfunction()
 set(PARTITA_RUNTIME_SOURCE_DIR "${CMAKE_CURRENT_SOURCE_DIR}")
 
-foreach(room IN ITEMS base io device/stream device/cpu device/cuda comm/group
-    comm/combine comm/threads comm/mpi comm/nccl comm/staged kernels trace data
-    train train/reshard train/cpu train/cuda measure)
+foreach(room IN ITEMS text base io device/stream device/cpu device/cuda
+    comm/group comm/combine comm/threads comm/mpi comm/nccl comm/staged kernels
+    trace decode data checkpoint train train/reshard train/cpu train/cuda
+    measure)
   partita_add_room(${room})
 endforeach()
 

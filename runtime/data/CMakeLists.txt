@@ -6,11 +6,21 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeData
+  ArrayData.cpp
+  ArrayFiles.cpp
+  ArraySource.cpp
+  DataOptions.cpp
+  FileNames.cpp
+  ImageData.cpp
+  ImageFolder.cpp
+  ImageTransform.cpp
   Labels.cpp
   Loader.cpp
   MicroSteps.cpp
+  OpenData.cpp
   SampleOrder.cpp
   Samples.cpp
   StartValues.cpp
   SyntheticSamples.cpp
-  LINK PartitaRuntimeIO PartitaRuntimeTrace)
+  Tokens.cpp
+  LINK PartitaRuntimeDecode PartitaRuntimeTrace)

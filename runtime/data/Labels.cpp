@@ -13,9 +13,12 @@
 #include "data/Labels.h"
 
 #include "base/Signals.h"
+#include "data/FileNames.h"
+#include "io/ArrayView.h"
 #include "trace/RankLog.h"
 
 #include <algorithm>
+#include <cmath>
 
 using namespace partita;
 
@@ -56,12 +59,16 @@ struct Sequences {
   DType type = DType::i64;
 
   /// `count` elements of one sample from `begin` on.
-  std::vector<std::byte> read(std::int64_t id, std::int64_t begin,
-                              std::int64_t count) const {
+  std::vector<double> read(std::int64_t id, std::int64_t begin,
+                           std::int64_t count) const {
     std::vector<std::byte> bytes(source ? count * sizeOf(type) : 0);
     if (!bytes.empty())
       source->read({id}, Tile{{0, begin}, {1, count}}, bytes.data());
-    return bytes;
+    std::vector<double> values(source ? count : 0);
+    ArrayView{type, {count}, bytes.data()}.read(
+        0, values.size(), DType::f64,
+        reinterpret_cast<std::byte *>(values.data()));
+    return values;
   }
 };
 
@@ -99,12 +106,12 @@ public:
                                                   0, tile.size[1]);
     auto *row = reinterpret_cast<std::int64_t *>(out);
     for (std::int64_t id : ids) {
-      std::vector<std::byte> next = tokens.read(id, begin, count);
-      std::vector<std::byte> attends = mask.read(id, begin, count);
+      std::vector<double> next = tokens.read(id, begin, count);
+      std::vector<double> attends = mask.read(id, begin, count);
       std::fill_n(row, tile.size[1], kIgnored);
       for (std::int64_t i = 0; i < count; ++i)
-        if (!mask.source || numberAt(attends.data(), mask.type, i) != 0)
-          row[i] = labelOf(integerAt(next.data(), tokens.type, i), id);
+        if (!mask.source || attends[i] != 0)
+          row[i] = labelOf(std::llrint(next[i]), id % samples());
       row += tile.size[1];
     }
   }
@@ -136,6 +143,16 @@ const Input *partita::ignorableLabels(const Program &program) {
   return nullptr;
 }
 
+bool partita::isTarget(const Program &program, const Input &input) {
+  for (const Input &other : program.inputs)
+    if (other.isLabel)
+      return input.isLabel;
+  for (const std::string &word : wordsOfName(input.tensor.name))
+    if (isOneOf(word, {"label", "labels", "target", "targets", "y"}))
+      return true;
+  return input.ignoreIndex.has_value();
+}
+
 void partita::prepareLabels(const Program &program, DataSet &data,
                             std::unique_ptr<SampleSource> mask) {
   const Input *labels = ignorableLabels(program);
@@ -154,49 +171,60 @@ int LabelCounts::scan(const Program &program, const DataSet &data,
                       std::int64_t places, const Order &order, World &world,
                       RankLog &log) {
   const Input *labels = ignorableLabels(program);
-  if (!labels)
+  if (!labels || places == 0)
     return 0;
   const SampleSource &source = *data.sources[labels - program.inputs.data()];
   Tile sample{Dims(labels->tensor.dims.size(), 0), labels->tensor.dims};
   sample.size[0] = 1;
   perSample = sample.elements();
   std::vector<std::int64_t> row(perSample);
+  auto weigh = [&](std::int64_t place) {
+    RankLog::Doing doing(log, Activity::data);
+    source.read({order(place)}, sample,
+                reinterpret_cast<std::byte *>(row.data()));
+    double weight = 0;
+    for (std::int64_t label : row)
+      if (label != kIgnored)
+        weight +=
+            program.classWeights.empty() ? 1 : program.classWeights[label];
+    return weight;
+  };
+  firstWeight = weigh(0);
+  weightOf.clear();
+  double ignoredLabels = 0;
   for (std::int64_t begin = 0; begin < places; begin += kScanChunk) {
     std::int64_t size = std::min(kScanChunk, places - begin);
-    std::vector<double> counts(size);
+    std::vector<double> weights(size);
+    bool differs = false;
     for (std::int64_t i = size * world.rank / world.size;
          i < size * (world.rank + 1) / world.size; ++i) {
-      RankLog::Doing doing(log, Activity::data);
-      source.read({order(begin + i)}, sample,
-                  reinterpret_cast<std::byte *>(row.data()));
-      counts[i] = double(std::count(row.begin(), row.end(), kIgnored));
+      weights[i] = weigh(begin + i);
+      differs |= weights[i] != firstWeight;
+      ignoredLabels += double(std::count(row.begin(), row.end(), kIgnored));
     }
     RankLog::Doing doing(log, Activity::ranks);
-    std::int64_t agreed[] = {SignalWatch::pending(),
-                             *std::max_element(counts.begin(), counts.end()) >
-                                 0};
+    std::int64_t agreed[] = {SignalWatch::pending(), differs};
     world.maximum(agreed, 2);
-    auto [signal, anyIgnored] = agreed;
+    auto [signal, anyDiffers] = agreed;
     if (signal)
       return static_cast<int>(signal);
-    if (!anyIgnored)
+    if (!anyDiffers)
       continue;
-    world.sum(counts.data(), static_cast<int>(size));
-    ignoredOf.resize(data.samples);
-    for (std::int64_t i = 0; i < size; ++i) {
-      auto count = static_cast<std::int64_t>(counts[i]);
-      ignoredOf[order(begin + i)] = count;
-      total += count;
-    }
+    world.sum(weights.data(), static_cast<int>(size));
+    weightOf.resize(data.samples, firstWeight);
+    for (std::int64_t i = 0; i < size; ++i)
+      weightOf[order(begin + i) % data.samples] = weights[i];
   }
+  RankLog::Doing doing(log, Activity::ranks);
+  world.sum(&ignoredLabels, 1);
+  total = static_cast<std::int64_t>(ignoredLabels);
   return 0;
 }
 
 double LabelCounts::countedShare(std::int64_t batch, const Order &order) const {
-  if (ignoredOf.empty())
-    return 1;
-  std::int64_t counted = 0;
+  double weight = 0;
   for (std::int64_t place = 0; place < batch; ++place)
-    counted += perSample - ignoredOf[order(place)];
-  return double(counted) / double(batch * perSample);
+    weight += weightOf.empty() ? firstWeight
+                               : weightOf[order(place) % weightOf.size()];
+  return weight / double(batch * perSample);
 }

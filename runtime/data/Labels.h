@@ -38,13 +38,18 @@ inline bool isBinaryTarget(const Input &input) {
   return input.isLabel && input.tensor.type == DType::f32 && input.limit == 2;
 }
 
+/// Whether the loss compares with an input. Of a model that computes its own
+/// loss, only the input's name may tell.
+bool isTarget(const Program &program, const Input &input);
+
 /// Makes the class labels of `data` what kernels take: next tokens for a causal
 /// language model, and -1 where ignored. `mask`, of i64, is the attention mask
 /// of a model that has no such input, or null.
 void prepareLabels(const Program &program, DataSet &data,
                    std::unique_ptr<SampleSource> mask = nullptr);
 
-/// How many labels of each sample are ignored.
+/// What the labels of each sample weigh in the loss: 0 where ignored, else 1 or
+/// the weight of their class.
 class LabelCounts {
 public:
   /// Gives the sample at a place.
@@ -58,13 +63,14 @@ public:
   /// Over all scanned samples.
   std::int64_t ignored() const { return total; }
 
-  /// The share of a batch's labels that are not ignored.
+  /// The mean weight of a batch's labels.
   double countedShare(std::int64_t batch, const Order &order) const;
 
 private:
-  std::int64_t perSample = 0, total = 0;
-  /// Empty while no label is ignored.
-  std::vector<std::int64_t> ignoredOf;
+  std::int64_t perSample = 1, total = 0;
+  double firstWeight = 1;
+  /// Empty while all samples weigh as much as the first.
+  std::vector<double> weightOf;
 };
 
 } // namespace partita

@@ -19,6 +19,7 @@
 namespace partita {
 
 constexpr std::uint32_t kPurposeOfOrder = 0x80000000u;
+constexpr std::uint32_t kPurposeOfAugmentation = 0x80000001u;
 /// Plus the index of the input.
 constexpr std::uint32_t kPurposeOfTemplates = 0x80020000u;
 /// Plus the index of the input.

@@ -6,8 +6,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A source gives the samples of one model input or label: from a .npy file,
-// or made up.
+// A source gives the samples of one model input or label: from arrays, from
+// images, or made up.
 //
 //===----------------------------------------------------------------------===//
 
@@ -30,7 +30,7 @@ public:
 
   /// Copies the part `tile` of the samples `ids`, one after the other, to
   /// `out`; the tile's first dimension is not looked at. Throws `Error` for a
-  /// value that the model cannot take.
+  /// value that the model cannot take. An id is epoch * samples() + sample.
   virtual void read(const std::vector<std::int64_t> &ids, const Tile &tile,
                     std::byte *out) const = 0;
 };
@@ -44,24 +44,19 @@ struct DataSet {
   bool isOnDisk = false;
   /// What messages call it: the folder, or "synthetic data".
   std::string name;
+  /// What the user should know about how the data is read.
+  std::vector<std::string> notes;
 };
 
-/// Element `index` of an array of integers or booleans, which may be unaligned.
-std::int64_t integerAt(const std::byte *array, DType type, std::int64_t index);
+/// A shape or a shard without its first dimension, which counts samples.
+Dims sampleDims(const Dims &dims);
+Tile sampleTile(const Tile &tile);
 
-/// The same of an array that may also hold f32 or f64.
-double numberAt(const std::byte *array, DType type, std::int64_t index);
+/// The name of the array that an input is read from, unless --array gives one.
+std::string arrayNameOf(const Program &program, const Input &input);
 
-/// The file name that an input is read from.
-std::string dataFileOf(const Program &program, const Input &input);
-
-/// Opens the .npy files of a folder: NAME.npy per input, labels.npy for the
-/// labels, or one file per label when there are several. Labels are left out
-/// when `withLabels` is not set; inputs that only predictions read may be
-/// missing unless `predicts` is. Throws one `Error` that lists every file that
-/// is missing or does not fit.
-DataSet openFolder(const Program &program, const std::string &folder,
-                   bool withLabels, bool predicts = true);
+/// "[samples, 28, 28] of f32"
+std::string describeSamples(const Tensor &tensor);
 
 /// Samples made of random numbers, functions of seed, sample and element.
 /// Where a sample has one label, its other inputs depend on the label, so that

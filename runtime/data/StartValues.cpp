@@ -39,6 +39,7 @@ static std::string weightsFileOf(const std::string &path) {
 
 /// The variable under its own name, or else as the ONNX file had it.
 static std::optional<ArrayView> findIn(const Safetensors &file,
+                                       const Program &program,
                                        const Variable &variable) {
   if (const ArrayView *array = file.find(variable.tensor.name))
     return *array;
@@ -49,8 +50,8 @@ static std::optional<ArrayView> findIn(const Safetensors &file,
   if (variable.onnxTransposed && onnx->dims.size() == 2)
     return onnx->transposed();
   ArrayView reshaped = *onnx;
-  if (elementsOf(onnx->dims) == elementsOf(savedDims(variable)))
-    reshaped.dims = savedDims(variable);
+  if (elementsOf(onnx->dims) == elementsOf(variable.tensor.dims))
+    reshaped.dims = savedDims(program, variable.tensor);
   return reshaped;
 }
 
@@ -65,21 +66,23 @@ StartValues::StartValues(const Program &program, const std::string &weights) {
   if (!weights.empty())
     chosen = std::make_unique<Safetensors>(weightsFileOf(weights));
   for (const Variable &variable : program.variables)
-    if (!own && !variable.fill && !(chosen && findIn(*chosen, variable)))
+    if (!own && !variable.fill &&
+        !(chosen && findIn(*chosen, program, variable)))
       own = std::make_unique<Safetensors>(ownWeightsPath());
   std::string complaints;
   for (const Variable &variable : program.variables)
-    if (std::string fault = locate(variable); !fault.empty())
+    if (std::string fault = locate(program, variable); !fault.empty())
       complaints += (complaints.empty() ? "'" : "; '") + variable.tensor.name +
                     "' " + fault;
   if (!complaints.empty())
     throw Error(complaints);
 }
 
-std::string StartValues::locate(const Variable &variable) {
+std::string StartValues::locate(const Program &program,
+                                const Variable &variable) {
   const Tensor &tensor = variable.tensor;
   std::optional<ArrayView> array =
-      chosen ? findIn(*chosen, variable) : std::nullopt;
+      chosen ? findIn(*chosen, program, variable) : std::nullopt;
   if (!array && chosen && isRequired(variable))
     return "is missing in '" + chosen->path() + "'" +
            (variable.onnxName
@@ -90,12 +93,12 @@ std::string StartValues::locate(const Variable &variable) {
     array = *own->find(tensor.name);
   if (!array)
     return variable.fill ? "" : "is missing in '" + own->path() + "'";
+  const Dims &dims = savedDims(program, tensor);
   // Integers in place of floats are quantized weights without their scales.
-  if (array->dims != savedDims(variable) ||
-      isFloating(array->type) != isFloating(tensor.type))
+  if (array->dims != dims || isFloating(array->type) != isFloating(tensor.type))
     return "has shape " + toString(array->dims) + " of " + nameOf(array->type) +
-           " in the weights file, expected " + toString(savedDims(variable)) +
-           " of " + nameOf(tensor.type);
+           " in the weights file, expected " + toString(dims) + " of " +
+           nameOf(tensor.type);
   stored[tensor.name] = *array;
   return "";
 }

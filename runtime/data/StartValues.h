@@ -12,11 +12,6 @@
 
 namespace partita {
 
-/// The shape of a variable in weights files.
-inline const Dims &savedDims(const Variable &variable) {
-  return variable.savedDims ? *variable.savedDims : variable.tensor.dims;
-}
-
 /// The files with start values, opened once per process.
 class StartValues {
 public:
@@ -31,7 +26,7 @@ public:
 
 private:
   /// Notes where the variable is stored; returns what is wrong, or "".
-  std::string locate(const Variable &variable);
+  std::string locate(const Program &program, const Variable &variable);
 
   std::unique_ptr<Safetensors> chosen, own;
   std::map<std::string, ArrayView> stored;

@@ -44,7 +44,7 @@ public:
         purpose(kPurposeOfInputs + static_cast<std::uint32_t>(index)),
         templates(kPurposeOfTemplates + static_cast<std::uint32_t>(index)),
         count(kSyntheticBatches * program.globalBatch),
-        sampleDims(input.tensor.dims.begin() + 1, input.tensor.dims.end()) {
+        dims(sampleDims(input.tensor.dims)) {
     if (isInteger())
       return;
     noise.reserve(kNoise);
@@ -57,14 +57,14 @@ public:
 
   void read(const std::vector<std::int64_t> &ids, const Tile &tile,
             std::byte *out) const override {
-    Tile part{Dims(tile.start.begin() + 1, tile.start.end()),
-              Dims(tile.size.begin() + 1, tile.size.end())};
+    Tile part = sampleTile(tile);
     std::size_t bytes = sizeOf(input.tensor.type);
     for (std::int64_t id : ids) {
+      id %= count;
       Windows windows = isInteger() ? Windows() : windowsOf(id);
       // Values follow from the place in the whole sample, whatever the cut.
       forRuns(
-          sampleDims, part,
+          dims, part,
           [&](std::int64_t inSample, std::int64_t inTile, std::int64_t count) {
             make(id, windows, inSample, count, out + inTile * bytes);
           });
@@ -156,7 +156,7 @@ private:
   std::uint32_t purpose;
   std::uint32_t templates;
   std::int64_t count;
-  Dims sampleDims;
+  Dims dims;
   std::vector<float> noise;
 };
 

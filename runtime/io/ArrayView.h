@@ -45,6 +45,13 @@ struct ArrayView {
   std::string textAt(std::int64_t index) const;
 };
 
+template <typename T> ArrayView viewOf(const std::vector<T> &values) {
+  return {DTypeOf<T>::value,
+          {std::int64_t(values.size())},
+          reinterpret_cast<const std::byte *>(values.data()),
+          values.size() * sizeof(T)};
+}
+
 /// Reads a shard of the array reshaped to `dims`. Throws `Error` for a value
 /// that would be lost, calling the array `name`.
 void readTile(const ArrayView &array, const Dims &dims, const Tile &tile,

@@ -32,7 +32,6 @@ public:
   DType type() const { return array.type; }
   const Dims &dims() const { return array.dims; }
   const std::byte *data() const { return array.data; }
-  const std::string &path() const { return file.path(); }
 
 private:
   MappedFile file;

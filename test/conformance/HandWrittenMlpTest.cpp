@@ -270,7 +270,7 @@ TEST_F(HandWrittenMlp, ALossThatIsNoNumberEndsAllRanks) {
 
 TEST_F(HandWrittenMlp, AllFilesThatDoNotFitAreListed) {
   fs::remove(path("x.npy"));
-  NpyWriter labels(path("labels.npy"), DType::f64, {4});
+  NpyWriter labels(path("labels.npy"), DType::f64, {2, 2});
   double zeros[4] = {};
   labels.append(zeros, sizeof(zeros));
   labels.commit();
@@ -281,7 +281,7 @@ TEST_F(HandWrittenMlp, AllFilesThatDoNotFitAreListed) {
             std::string::npos)
       << result.err;
   EXPECT_NE(result.err.find("'" + path("labels.npy") +
-                            "' holds [4] of f64, expected [samples] of i64"),
+                            "' holds [2, 2] of f64, expected [samples] of i64"),
             std::string::npos)
       << result.err;
 }

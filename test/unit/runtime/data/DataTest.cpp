@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "data/Loader.h"
+#include "data/OpenData.h"
 #include "io/NpyFile.h"
 
 #include "../TestFolder.h"
@@ -27,6 +28,9 @@ class DataTest : public TestFolder {
 protected:
   void SetUp() override {
     TestFolder::SetUp();
+    options.path = folder;
+    // Bad values are left to the loader.
+    options.checkedBytes = 0;
     program.name = "test";
     program.grid = {{"data", 2}};
     program.globalBatch = 5;
@@ -66,11 +70,12 @@ protected:
   }
 
   Program program;
+  DataOptions options;
 };
 
 TEST_F(DataTest, RanksGetTheirRows) {
   saveGood();
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   EXPECT_EQ(data.samples, 12);
   auto idOf = [](std::int64_t batch, std::int64_t place) {
     return std::vector<std::int64_t>{batch, 7, 3, 11, 2}[place];
@@ -92,7 +97,7 @@ TEST_F(DataTest, RanksGetTheirRows) {
 
 TEST_F(DataTest, BatchesReadWhenTakenAreTheSame) {
   saveGood();
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   auto idOf = [](std::int64_t batch, std::int64_t place) {
     return (5 * batch + place) % 12;
   };
@@ -107,12 +112,24 @@ TEST_F(DataTest, BatchesReadWhenTakenAreTheSame) {
   }
 }
 
+TEST_F(DataTest, LaterEpochsRepeatTheSamples) {
+  saveGood();
+  for (const DataSet &data :
+       {openTrainingData(program, options, 0), makeSynthetic(program, 1)}) {
+    std::vector<std::byte> first(16), later(16);
+    data.sources[0]->read({7}, {{0, 0}, {1, 4}}, first.data());
+    data.sources[0]->read({3 * data.samples + 7}, {{0, 0}, {1, 4}},
+                          later.data());
+    EXPECT_EQ(first, later);
+  }
+}
+
 TEST_F(DataTest, BytesBecomeFloatsAndLabels) {
   std::vector<std::uint8_t> x(48, 255), y(12, 9);
   x[0] = 51;
   save("in_x.npy", DType::u8, {12, 4}, x);
   save("labels.npy", DType::u8, {12}, y);
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   Loader loader(program, data, 0, 1,
                 [](std::int64_t, std::int64_t place) { return place; });
   const Batch &batch = loader.next();
@@ -125,7 +142,7 @@ TEST_F(DataTest, BytesBecomeFloatsAndLabels) {
 TEST_F(DataTest, OtherDimensionsAreCutToo) {
   saveGood();
   program.inputs[0].tensor.splits = {Split(), Split(0, {0, 1, 4})};
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   Loader loader(program, data, 1, 1,
                 [](std::int64_t, std::int64_t place) { return place; });
   EXPECT_EQ(valuesOf<float>(loader.next().inputs[0]),
@@ -137,7 +154,7 @@ TEST_F(DataTest, LabelsOutOfRangeAreNamed) {
   saveGood();
   save("labels.npy", DType::i32, {12},
        std::vector<std::int32_t>{0, 1, 2, 3, -1, 5, 6, 7, 8, 9, 0, 1});
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   Loader loader(
       program, data, 0, 2, [](std::int64_t batch, std::int64_t place) {
         return std::vector<std::int64_t>{0, batch == 1 ? 4 : 1, 2, 3, 4}[place];
@@ -154,7 +171,7 @@ TEST_F(DataTest, IndicesMayCountFromTheEnd) {
   std::filesystem::remove(path("labels.npy"));
   std::vector<std::int32_t> values = {-10, 9, 2, 3, 4, 5, 6, 7, -11, 9, 0, 1};
   save("y.npy", DType::i32, {12}, values);
-  DataSet data = openFolder(program, folder, true);
+  DataSet data = openTrainingData(program, options, 0);
   Loader loader(
       program, data, 0, 2, [](std::int64_t batch, std::int64_t place) {
         return std::vector<std::int64_t>{batch * 8, 1, 2, 3, 4}[place];
@@ -166,12 +183,14 @@ TEST_F(DataTest, IndicesMayCountFromTheEnd) {
 }
 
 TEST_F(DataTest, EverythingThatIsMissingIsListed) {
-  std::string message = messageOf([&] { openFolder(program, folder, true); });
+  std::string message =
+      messageOf([&] { openTrainingData(program, options, 0); });
   EXPECT_TRUE(says(message, "'" + path("in_x.npy") +
                                 "' is missing, expected [samples, 4] of f32"));
   EXPECT_TRUE(says(message, "'" + path("labels.npy") +
                                 "' is missing, expected [samples] of i64"));
-  EXPECT_TRUE(says(messageOf([&] { openFolder(program, path("no"), true); }),
+  options.path = path("no");
+  EXPECT_TRUE(says(messageOf([&] { openTrainingData(program, options, 0); }),
                    "is not a folder"));
 }
 
@@ -179,17 +198,18 @@ TEST_F(DataTest, WhatDoesNotFitIsListed) {
   saveGood();
   save("labels.npy", DType::i64, {2}, std::vector<std::int64_t>{1, 2});
   EXPECT_TRUE(
-      says(messageOf([&] { openFolder(program, folder, true); }),
+      says(messageOf([&] { openTrainingData(program, options, 0); }),
            "labels.npy' has 2 samples, and '" + path("in_x.npy") + "' has 12"));
   save("in_x.npy", DType::f32, {2, 2, 2}, std::vector<float>(8));
-  EXPECT_TRUE(says(messageOf([&] { openFolder(program, folder, true); }),
+  EXPECT_TRUE(says(messageOf([&] { openTrainingData(program, options, 0); }),
                    "holds [2, 2, 2] of f32, expected [samples, 4] of f32"));
 }
 
 TEST_F(DataTest, PredictionNeedsNoLabels) {
   saveGood();
   std::filesystem::remove(path("labels.npy"));
-  DataSet data = openFolder(program, folder, /*withLabels=*/false);
+  DataSet data = openEvaluationData(program, options, 0, /*withLabels=*/false,
+                                    /*predicts=*/true);
   EXPECT_FALSE(data.sources[1]);
   EXPECT_EQ(data.samples, 12);
 }
@@ -197,8 +217,8 @@ TEST_F(DataTest, PredictionNeedsNoLabels) {
 TEST_F(DataTest, SeveralLabelsHaveTheirOwnFiles) {
   program.inputs.push_back(program.inputs[1]);
   program.inputs.back().tensor.name = "../z";
-  EXPECT_EQ(dataFileOf(program, program.inputs[1]), "y.npy");
-  EXPECT_EQ(dataFileOf(program, program.inputs[2]), "_._z.npy");
+  EXPECT_EQ(arrayNameOf(program, program.inputs[1]), "y");
+  EXPECT_EQ(arrayNameOf(program, program.inputs[2]), "_._z");
 }
 
 TEST_F(DataTest, SyntheticSamplesDependOnSeedAndSampleOnly) {

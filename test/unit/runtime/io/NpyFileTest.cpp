@@ -69,6 +69,30 @@ TEST_F(NpyFileTest, ReadsUnusualHeaders) {
   EXPECT_EQ(empty.dims(), (Dims{0, 3}));
 }
 
+TEST_F(NpyFileTest, ReadsBigEndianColumnsOfPython2) {
+  NpyFile array(make(1, "{'descr':'>u2','fortran_order':True,'shape':(2L,3L)}",
+                     std::string("\0\1\0\4\0\2\0\5\0\3\1\0", 12)));
+  Dims values(5);
+  EXPECT_EQ(array.view().read(1, 5, DType::i64,
+                              reinterpret_cast<std::byte *>(values.data())),
+            5);
+  EXPECT_EQ(values, (Dims{2, 3, 4, 5, 256}));
+}
+
+TEST(ArrayViewTest, StopsAtTheFirstLostValue) {
+  std::byte out[64];
+  auto converted = [&](const auto &values, DType type) {
+    return viewOf(values).read(0, values.size(), type, out);
+  };
+  using Doubles = std::vector<double>;
+  EXPECT_EQ(converted(Doubles{-0x1p63, 0x1p62, 0x1p63}, DType::i64), 2);
+  EXPECT_EQ(converted(Doubles{-0.0, 255, 256}, DType::u8), 2);
+  EXPECT_EQ(converted(Doubles{0, 1, 0.5}, DType::boolean), 2);
+  EXPECT_EQ(converted(Doubles{0.1, 1e-300, 1e39}, DType::f32), 2);
+  EXPECT_EQ(converted(Dims{INT32_MIN, INT32_MAX, 1LL << 31}, DType::i32), 2);
+  EXPECT_EQ(converted(Dims{0, 1, -1}, DType::boolean), 2);
+}
+
 TEST_F(NpyFileTest, RefusesWhatIsNotNpy) {
   EXPECT_TRUE(
       says(messageOf([&] { NpyFile a(path("none.npy")); }), "cannot open"));
@@ -105,15 +129,10 @@ TEST_F(NpyFileTest, RefusesWhatItCannotUse) {
     return "{'descr': " + descr + ", 'fortran_order': " + fortran +
            ", 'shape': " + shape + "}";
   };
-  EXPECT_TRUE(says(complaint(with("'>f4'", "False", "(4,)"), kFour),
-                   "big-endian (>f4), expected little-endian; convert it with "
-                   "array.astype('<f4')"));
   EXPECT_TRUE(says(complaint(with("'<U5'", "False", "(4,)"), kFour),
                    "its element type is '<U5', expected one of"));
   EXPECT_TRUE(says(complaint(with("[('a', '<f4')]", "False", "(4,)"), kFour),
                    "named fields"));
-  EXPECT_TRUE(says(complaint(with("'<f4'", "True", "(2, 2)"), kFour),
-                   "column by column"));
   EXPECT_TRUE(says(complaint(with("'<f4'", "Perhaps", "(4,)"), kFour),
                    "fortran_order is 'Perhaps'"));
   EXPECT_TRUE(says(complaint(with("'<f4'", "False", "(-4,)"), kFour),

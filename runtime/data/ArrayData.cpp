@@ -1,0 +1,171 @@
+//===- ArrayData.cpp - A data set of arrays -------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "data/ArrayData.h"
+
+#include "data/Tokens.h"
+#include "io/File.h"
+
+#include <algorithm>
+
+using namespace partita;
+
+static std::string describeShards(const ArrayShards &shards) {
+  return "'" + shards[0].name + "'" +
+         (shards.size() > 1 ? " to '" + shards.back().name + "'" : "");
+}
+
+ArrayData::ArrayData(const DataRequest &request, DataSet &data)
+    : request(request), program(request.program), data(data),
+      tokens(tokenInputOf(program)),
+      files(request, arrayNames(/*onlyRequired=*/false),
+            arrayNames(/*onlyRequired=*/true), data.notes) {
+  NameList known;
+  for (const Input &input : program.inputs)
+    known.push_back(arrayNameOf(program, input));
+  for (const auto &[input, array] : request.options.arrayNames)
+    if (!std::count(known.begin(), known.end(), input))
+      throw Error("--array: found the input '" + input + "', expected one of " +
+                  quoteNames(known));
+}
+
+std::string ArrayData::arrayOf(const Input &input) const {
+  std::string name = arrayNameOf(program, input);
+  auto given = request.options.arrayNames.find(name);
+  return given == request.options.arrayNames.end() ? name : given->second;
+}
+
+NameList ArrayData::arrayNames(bool onlyRequired) const {
+  NameList names;
+  for (const Input &input : program.inputs)
+    if (!onlyRequired || request.needs(input))
+      names.push_back(arrayOf(input));
+  if (!onlyRequired && !program.tokenInput.empty())
+    names.push_back(kAttentionMask);
+  return names;
+}
+
+ArrayShards ArrayData::shardsOf(const Input &input) {
+  if (has(input) || !request.needs(input) ||
+      request.options.arrayNames.count(arrayNameOf(program, input)))
+    return files.open(arrayOf(input));
+  // An array needs no name where nothing else can be meant.
+  bool isOnlyChoice = !isFolder(request.path()) &&
+                      files.unnamed().size() == 1 &&
+                      arrayNames(/*onlyRequired=*/true).size() == 1;
+  if (!isOnlyChoice && &input != tokens)
+    return {};
+  return files.openUnnamed([&](const ArrayShard &shard) {
+    return isOnlyChoice ||
+           (shard.view.dims.size() == 1 && !isFloating(shard.view.type));
+  });
+}
+
+std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
+                                                  const ArrayShards &shards) {
+  if (shards.empty()) {
+    if (!request.needs(input))
+      return nullptr;
+    anyMissing = true;
+    const std::string &path = request.path();
+    throw Error("'" +
+                (isFolder(path) ? joinPath(path, arrayOf(input) + ".npy")
+                                : path + ":" + arrayOf(input)) +
+                "' is missing, expected " + describeSamples(input.tensor));
+  }
+  auto source = makeArraySource(request, input, shards, data.notes, windows);
+  if (counted.empty()) {
+    counted = describeShards(shards);
+    data.samples = source->samples();
+  } else if (source->samples() != data.samples) {
+    throw Error(describeShards(shards) + " has " +
+                std::to_string(source->samples()) + " samples, and " + counted +
+                " has " + std::to_string(data.samples));
+  }
+  return source;
+}
+
+/// Of models with their own loss, nanoGPT takes shifted "targets". Those that
+/// take "labels" may shift them themselves, so these are not made up.
+bool ArrayData::takesShiftedTokens(const Input &input) const {
+  return (input.isLabel || input.tensor.name == "targets") &&
+         input.tensor.dims == tokens->tensor.dims &&
+         !isNextTokens(program, input) && !has(input);
+}
+
+std::unique_ptr<SampleSource> ArrayData::openTokens() {
+  ArrayShards shards = shardsOf(*tokens);
+  if (shards.empty() || shards[0].view.dims.size() != 1)
+    return sourceOf(*tokens, shards);
+  bool shiftsLabels = std::any_of(
+      program.inputs.begin(), program.inputs.end(),
+      [&](const Input &input) { return takesShiftedTokens(input); });
+  windows = WindowRange{0, shiftsLabels};
+  typeRawTokens(shards, *tokens, request.options);
+  flatTokens = shards;
+  auto source = sourceOf(*tokens, shards);
+  data.notes.push_back(
+      describeShards(shards) + " is read as " + std::to_string(data.samples) +
+      " windows of " + std::to_string(tokens->tensor.dims[1]) + " tokens of " +
+      nameOf(shards[0].view.type) +
+      (shiftsLabels ? "; the labels are the next tokens" : ""));
+  return source;
+}
+
+std::unique_ptr<SampleSource> ArrayData::openInput(const Input &input) {
+  if (&input == tokens)
+    return openTokens();
+  if (windows && takesShiftedTokens(input))
+    return makeArraySource(request, input, flatTokens, data.notes,
+                           WindowRange{1, 0});
+  if (windows && !has(input))
+    if (auto constant = makeWindowConstant(input, data.samples))
+      return constant;
+  ArrayShards shards = shardsOf(input);
+  if (windows)
+    typeRawTokens(shards, *tokens, request.options);
+  return sourceOf(input, shards);
+}
+
+/// The attention mask for a causal language model that takes none itself, or
+/// null.
+std::unique_ptr<SampleSource> ArrayData::openExtraMask() {
+  const Input *labels = ignorableLabels(program);
+  if (!labels || !isNextTokens(program, *labels))
+    return nullptr;
+  for (const Input &input : program.inputs)
+    if (input.tensor.name == kAttentionMask)
+      return nullptr;
+  ArrayShards shards = files.open(kAttentionMask);
+  return shards.empty() ? nullptr : sourceOf(Input{labels->tensor}, shards);
+}
+
+void ArrayData::open() {
+  // The tokens decide how the others are read.
+  std::vector<const Input *> inputs;
+  for (const Input &input : program.inputs)
+    if (request.wants(input))
+      inputs.insert(&input == tokens ? inputs.begin() : inputs.end(), &input);
+  std::string complaints;
+  for (const Input *input : inputs)
+    try {
+      data.sources[input - program.inputs.data()] = openInput(*input);
+    } catch (const Error &error) {
+      complaints +=
+          (complaints.empty() ? "" : "; ") + std::string(error.what());
+      // The others would only fail with the tokens that they are made of.
+      if (input == tokens && windows)
+        break;
+    }
+  if (NameList others = files.unnamed(); anyMissing && !others.empty())
+    complaints += "; found " + quoteNames(others) +
+                  ": --array INPUT=NAME reads an array of another name";
+  if (!complaints.empty())
+    throw Error(complaints);
+  if (request.withLabels)
+    prepareLabels(program, data, openExtraMask());
+}

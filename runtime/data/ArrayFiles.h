@@ -1,0 +1,88 @@
+//===- ArrayFiles.h - Which files hold which array --------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// An array is named by its file, by its directory or as a member of an archive.
+// The other words of its path number its shards and name its subset.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_ARRAYFILES_H
+#define PARTITA_RUNTIME_DATA_ARRAYFILES_H
+
+#include "data/DataRequest.h"
+#include "data/FileNames.h"
+#include "io/ArrayView.h"
+
+namespace partita {
+
+/// The samples of an array that one file holds.
+struct ArrayShard {
+  /// For messages: "FILE" or "FILE:MEMBER".
+  std::string name;
+  ArrayView view;
+  /// Keeps the view valid.
+  std::shared_ptr<void> file;
+  /// A raw file, whose view is its bytes.
+  bool isRaw = false;
+};
+using ArrayShards = std::vector<ArrayShard>;
+
+/// The arrays at the path of a request. All functions throw `Error`.
+class ArrayFiles {
+public:
+  /// Looks for the arrays `names`. If each of `required` has a .npy file of
+  /// exactly its name, files of other formats are left alone.
+  ArrayFiles(const DataRequest &request, NameList names,
+             const NameList &required, NameList &notes);
+
+  bool has(const std::string &name) const;
+
+  /// The shards of an array in order; none if it is missing.
+  ArrayShards open(const std::string &name);
+  /// The same of the arrays that have none of the names and that `suits` takes.
+  ArrayShards openUnnamed(const std::function<bool(const ArrayShard &)> &suits);
+
+  /// What messages call the arrays that have none of the names.
+  NameList unnamed() const;
+
+private:
+  struct Entry {
+    std::string location;
+    /// For the argument see NpzFile::array.
+    std::function<ArrayShard(std::int64_t)> open;
+    int depth;
+    /// Of the array, or empty.
+    std::string name = {};
+    /// The other words of the path.
+    NameList words = {};
+
+    std::string subset() const;
+  };
+  using Entries = std::vector<const Entry *>;
+
+  void addFolder(const NameList &folders);
+  void addFile(const std::string &path, const NameList &folders,
+               const std::string &stem);
+  void add(Entry entry, const NameList &parts, bool onlyLastNames);
+  std::string subsetOf(const Entries &among) const;
+  void checkNumbering(const Entries &shards);
+  ArrayShards openShards(Entries shards, const std::string &chosenSubset);
+
+  const DataRequest &request;
+  NameList names;
+  NameList &notes;
+  bool isPlain = true;
+  std::vector<Entry> entries;
+  std::size_t fileCount = 0;
+  std::string subset;
+  /// The shards of the array that was opened last.
+  Entries previous;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_ARRAYFILES_H

@@ -1,0 +1,184 @@
+//===- DataOptions.cpp - The data options of a program --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "data/DataOptions.h"
+
+#include "base/CommandLine.h"
+#include "data/ArraySource.h"
+#include "data/ImageData.h"
+#include "data/Tokens.h"
+#include "io/File.h"
+
+#include <algorithm>
+#include <sstream>
+
+using namespace partita;
+
+namespace {
+
+constexpr std::int64_t kLongestSide = 16384;
+
+/// An option whose words stand for values.
+template <typename T>
+void addChoice(CommandLine &line, const char *name, const char *help, T &target,
+               std::vector<std::pair<const char *, T>> choices) {
+  std::string words;
+  for (const auto &choice : choices)
+    words += (words.empty() ? "" : "|") + std::string(choice.first);
+  line.custom({name, words, help, [=, &target](const std::string &given) {
+                 for (const auto &[word, value] : choices)
+                   if (given == word) {
+                     target = value;
+                     return std::string();
+                   }
+                 return words;
+               }});
+}
+
+/// Empty if the text is not such a list.
+template <typename T>
+std::vector<T> parseNumbers(const std::string &text, char separator) {
+  std::istringstream stream(text);
+  std::vector<T> numbers;
+  for (char next = separator;
+       next == separator && stream >> numbers.emplace_back();)
+    if (!(stream >> next))
+      return numbers;
+  return {};
+}
+
+std::string setResize(ImageOptions &images, const std::string &given) {
+  const Dims &sides = images.resize = parseNumbers<std::int64_t>(given, 'x');
+  auto isSide = [](std::int64_t side) {
+    return side > 0 && side <= kLongestSide;
+  };
+  if (!sides.empty() && sides.size() <= 2 && isSide(sides.front()) &&
+      isSide(sides.back()))
+    return "";
+  return "N or HEIGHTxWIDTH, from 1 to " + std::to_string(kLongestSide);
+}
+
+std::string setNormalization(ImageOptions &images, std::string given) {
+  if (lowerCase(given) == "imagenet")
+    given = "0.485,0.456,0.406/0.229,0.224,0.225";
+  std::size_t slash = given.find('/');
+  images.mean = parseNumbers<float>(given.substr(0, slash), ',');
+  images.deviation = parseNumbers<float>(given.substr(slash + 1), ',');
+  auto fits = [](const auto &list) {
+    return list.size() == 1 || list.size() == 3;
+  };
+  if (slash != std::string::npos && fits(images.mean) &&
+      fits(images.deviation) &&
+      *std::min_element(images.deviation.begin(), images.deviation.end()) > 0)
+    return "";
+  return "imagenet, or one or three means and positive standard deviations, "
+         "such as 0.5/0.25 or 0.5,0.5,0.4/0.2,0.2,0.3";
+}
+
+std::string setArrayName(DataOptions &options, const std::string &given) {
+  std::size_t equals = given.find('=');
+  if (equals == 0 || equals == std::string::npos || equals + 1 == given.size())
+    return "INPUT=NAME, such as labels=y";
+  std::string name = given.substr(equals + 1);
+  if (suffixOf(name) == ".npy")
+    name.resize(name.rfind('.'));
+  options.arrayNames[fileNameOf(given.substr(0, equals))] = name;
+  return "";
+}
+
+} // namespace
+
+void partita::addDataOptions(CommandLine &line, DataOptions &options) {
+  line.heading("Data");
+  line.text(
+      "--data", "DIR",
+      "directory of arrays or images, or a .npz, .safetensors or token file",
+      options.path, CommandLine::Path::input);
+  line.text("--eval-data", "DIR", "evaluate and predict on this data instead",
+            options.evalPath, CommandLine::Path::input);
+  line.toggle("--synthetic", "random samples that depend on the seed only",
+              options.synthetic);
+  line.toggle("--no-shuffle", "train on the samples in file order",
+              options.shuffle, false);
+  line.custom({"--array", "INPUT=NAME",
+               "read an input, or the labels, from the array NAME (repeatable)",
+               [&options](const std::string &given) {
+                 return setArrayName(options, given);
+               }});
+  addChoice(line, "--token-type",
+            "type of a raw .bin file (default: uint16 if the vocabulary fits, "
+            "else uint32)",
+            options.tokenType,
+            {{"uint8", DType::u8},
+             {"uint16", DType::u16},
+             {"uint32", DType::u32},
+             {"int32", DType::i32},
+             {"int64", DType::i64}});
+  addChoice(
+      line, "--check-data",
+      "how much to check before the first step (default quick: 64 MiB per "
+      "input)",
+      options.checkedBytes,
+      {{"quick", DataOptions::kQuickCheck}, {"all", INT64_MAX}, {"off", 0}});
+  line.toggle("--allow-non-finite", "accept NaN and infinity in the data",
+              options.allowsNonFinite);
+
+  using Crop = ImageOptions::Crop;
+  ImageOptions &images = options.images;
+  line.heading("Image files");
+  line.custom({"--resize", "SIZE",
+               "scale the shorter side to N, or both to HxW (default: just "
+               "cover the input)",
+               [&images](const std::string &given) {
+                 return setResize(images, given);
+               }});
+  addChoice(line, "--crop",
+            "crop in training (default center, which evaluation always uses)",
+            images.crop,
+            {{"center", Crop::center},
+             {"random", Crop::random},
+             {"random-resized", Crop::randomResized}});
+  line.integer("--pad", "N", "add a black border before --crop random",
+               images.pad, 0, kLongestSide);
+  line.toggle("--flip", "mirror half of the images in training", images.flip);
+  line.custom({"--normalize", "MEAN/STD",
+               "normalise pixels of 0 to 1: imagenet, 0.5/0.25 or R,G,B/R,G,B",
+               [&images](const std::string &given) {
+                 return setNormalization(images, given);
+               }});
+  line.integer("--data-threads", "N",
+               "decoding threads per rank (default: cores / 4, from 1 to 8)",
+               options.threads, 1, 256);
+}
+
+std::string partita::dataHelp(const Program &program) {
+  std::string text = "Files in DIR, one row per sample:\n";
+  for (const Input &input : program.inputs) {
+    if (isNextTokens(program, input))
+      continue;
+    text += "  " + arrayNameOf(program, input) + ".npy  " +
+            describeSamples(input.tensor);
+    if (scalesBytes(program, input))
+      text += " (u8 is divided by 255)";
+    if (input.limit > 0)
+      text += ", values 0 to " + std::to_string(input.limit - 1);
+    if (input.ignoreIndex)
+      text += ", " + std::to_string(*input.ignoreIndex) + " is ignored";
+    text += "\n";
+  }
+  text += "Other numeric types are converted. The arrays may also be members "
+          "of .npz or\n"
+          ".safetensors files, and in numbered shards (NAME-0.npy, NAME-1.npy, "
+          "...).\n";
+  if (tokenInputOf(program))
+    text += "Or: a flat file of tokens (.npy or raw .bin), which is cut into "
+            "windows.\n";
+  if (imageInputOf(program))
+    text +=
+        "Or: JPEG and PNG files in a directory per class (DIR/cat/1.jpg).\n";
+  return text;
+}

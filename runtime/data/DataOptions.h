@@ -1,0 +1,61 @@
+//===- DataOptions.h - The data options of a program ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_DATAOPTIONS_H
+#define PARTITA_RUNTIME_DATA_DATAOPTIONS_H
+
+#include "partita/program.h"
+
+#include <map>
+
+namespace partita {
+
+class CommandLine;
+
+/// How an image becomes a sample. The steps apply in this order.
+struct ImageOptions {
+  enum class Crop { center, random, randomResized };
+
+  /// The shorter side, or height and width. Empty: just covers the input.
+  Dims resize;
+  /// These three apply to training only.
+  std::int64_t pad = 0;
+  Crop crop = Crop::center;
+  bool flip = false;
+  /// One per channel, one for all, or none.
+  std::vector<float> mean, deviation;
+};
+
+struct DataOptions {
+  /// --data and --eval-data: a directory, a file or empty.
+  std::string path, evalPath;
+  bool synthetic = false;
+  bool shuffle = true;
+  /// The array of each input that is not named after it.
+  std::map<std::string, std::string> arrayNames;
+  /// Of raw token files. Absent: follows from the size of the vocabulary.
+  std::optional<DType> tokenType;
+
+  /// How much of each input is checked when the data is opened.
+  static constexpr std::int64_t kQuickCheck = 64 << 20;
+  std::int64_t checkedBytes = kQuickCheck;
+  bool allowsNonFinite = false;
+
+  ImageOptions images;
+  /// Threads of each rank that decode images; 0: by the number of cores.
+  int threads = 0;
+};
+
+/// Adds the options, under headings of their own.
+void addDataOptions(CommandLine &line, DataOptions &options);
+
+/// What --help says about the program's files.
+std::string dataHelp(const Program &program);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_DATAOPTIONS_H

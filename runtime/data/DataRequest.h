@@ -1,0 +1,38 @@
+//===- DataRequest.h - A data set to be opened ------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_DATAREQUEST_H
+#define PARTITA_RUNTIME_DATA_DATAREQUEST_H
+
+#include "data/DataOptions.h"
+#include "data/Labels.h"
+
+namespace partita {
+
+struct DataRequest {
+  const Program &program;
+  const DataOptions &options;
+  std::uint64_t seed;
+  bool trains, withLabels, predicts;
+
+  bool isHeldOut() const { return !trains && !options.evalPath.empty(); }
+  const std::string &path() const {
+    return isHeldOut() ? options.evalPath : options.path;
+  }
+
+  /// Whether an input is read if the data has it, and whether it must.
+  bool wants(const Input &input) const {
+    return (withLabels || !input.isLabel) && !isNextTokens(program, input);
+  }
+  bool needs(const Input &input) const {
+    return wants(input) && (predicts || !input.onlyPredicts);
+  }
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_DATAREQUEST_H

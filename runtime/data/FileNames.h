@@ -1,0 +1,55 @@
+//===- FileNames.h - What the names of data files say -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_FILENAMES_H
+#define PARTITA_RUNTIME_DATA_FILENAMES_H
+
+#include <set>
+#include <string>
+#include <vector>
+
+namespace partita {
+
+using NameList = std::vector<std::string>;
+
+/// The entries of a directory in byte order, without hidden ones and those of
+/// archivers and file systems. Links are followed.
+struct FolderListing {
+  explicit FolderListing(const std::string &path);
+
+  NameList files, folders;
+};
+
+std::string lowerCase(std::string text);
+
+/// In lower case, with its dot.
+std::string suffixOf(const std::string &path);
+
+/// The runs of letters, in lower case, and of digits, without leading zeros.
+NameList wordsOfName(const std::string &name);
+
+bool isNumeral(const std::string &word);
+bool isOneOf(const std::string &word,
+             std::initializer_list<const char *> words);
+
+/// Compares words with numerals by value, so that 9 precedes 10.
+bool precedesNaturally(const NameList &a, const NameList &b);
+
+/// Whether a word names a subset of a data set: "train", "val", "test"...
+bool isSubsetName(const std::string &word);
+
+/// The subset of `path` to read, for --eval-data if `isHeldOut`. "" stands for
+/// files that name none. Throws `Error` if none suits.
+std::string chooseSubset(const std::set<std::string> &subsets, bool isHeldOut,
+                         const std::string &path);
+
+/// "'a', 'b', 'c'", shortened if there are many.
+std::string quoteNames(const NameList &names);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_FILENAMES_H

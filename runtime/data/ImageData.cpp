@@ -1,0 +1,232 @@
+//===- ImageData.cpp - A data set of image files --------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "data/ImageData.h"
+
+#include "data/ImageFolder.h"
+#include "data/ImageTransform.h"
+#include "io/ArrayView.h"
+#include "io/File.h"
+
+#include <algorithm>
+#include <array>
+#include <future>
+#include <thread>
+
+using namespace partita;
+
+namespace {
+
+bool isChannelCount(std::int64_t size) { return size == 1 || size == 3; }
+
+class ImageSource final : public SampleSource {
+public:
+  ImageSource(const DataRequest &request, const Tensor &tensor,
+              std::shared_ptr<const ImageFolder> folder)
+      : folder(std::move(folder)), options(request.options.images),
+        seed(request.seed), threads(request.options.threads), type(tensor.type),
+        dims(sampleDims(tensor.dims)), isPlanar(isChannelCount(dims[0])),
+        levels(dims[isPlanar ? 0 : 2]) {
+    if (threads == 0)
+      threads = std::clamp(std::thread::hardware_concurrency() / 4, 1u, 8u);
+    if (!request.trains) {
+      options.crop = ImageOptions::Crop::center;
+      options.flip = false;
+    }
+    if (!options.mean.empty() &&
+        (type == DType::u8 ||
+         std::max(options.mean.size(), options.deviation.size()) >
+             levels.size()))
+      throw Error("--normalize needs a floating-point input with a channel for "
+                  "each value; '" +
+                  tensor.name + "' is " + describeSamples(tensor));
+    for (std::size_t c = 0; c < levels.size(); ++c)
+      for (int level = 0; level < 256; ++level) {
+        float &value = levels[c][level];
+        value = type == DType::u8 ? float(level) : float(level) / 255;
+        if (!options.mean.empty())
+          value = (value - options.mean[c % options.mean.size()]) /
+                  options.deviation[c % options.deviation.size()];
+      }
+  }
+
+  std::int64_t samples() const override { return folder->size(); }
+
+  void read(const std::vector<std::int64_t> &ids, const Tile &tile,
+            std::byte *out) const override {
+    Tile shard = sampleTile(tile);
+    std::size_t bytes = shard.elements() * sizeOf(type);
+    auto work = [&](std::size_t first) {
+      std::vector<float> sample(elementsOf(dims));
+      for (std::size_t i = first; i < ids.size(); i += threads) {
+        make(ids[i], sample);
+        readTile(viewOf(sample), dims, shard, type, out + i * bytes);
+      }
+    };
+    std::vector<std::future<void>> others;
+    for (std::size_t first = 1; first < std::min(threads, ids.size()); ++first)
+      others.push_back(std::async(std::launch::async, work, first));
+    work(0);
+    for (std::future<void> &other : others)
+      other.get();
+  }
+
+private:
+  void make(std::int64_t id, std::vector<float> &sample) const {
+    Image image =
+        transformImage(readImage(folder->pathOf(id % samples()), levels.size()),
+                       dims[isPlanar], dims[isPlanar + 1], options, seed, id);
+    std::int64_t pixels = image.height * image.width;
+    for (std::int64_t c = 0; c < image.channels; ++c)
+      for (std::int64_t i = 0; i < pixels; ++i) {
+        std::int64_t interleaved = i * image.channels + c;
+        sample[isPlanar ? c * pixels + i : interleaved] =
+            levels[c][image.pixels[interleaved]];
+      }
+  }
+
+  std::shared_ptr<const ImageFolder> folder;
+  ImageOptions options;
+  std::uint64_t seed;
+  std::size_t threads;
+  DType type;
+  Dims dims;
+  /// Whether channels come first.
+  bool isPlanar;
+  /// What each byte becomes, per channel.
+  std::vector<std::array<float, 256>> levels;
+};
+
+class ClassSource final : public SampleSource {
+public:
+  ClassSource(std::shared_ptr<const ImageFolder> folder,
+              std::vector<std::int64_t> numbers, DType type)
+      : folder(std::move(folder)), numbers(std::move(numbers)), type(type) {}
+
+  std::int64_t samples() const override { return folder->size(); }
+
+  void read(const std::vector<std::int64_t> &ids, const Tile &tile,
+            std::byte *out) const override {
+    std::vector<std::int64_t> labels;
+    for (std::int64_t id : ids)
+      labels.push_back(numbers[folder->classOf(id % samples())]);
+    viewOf(labels).read(0, labels.size() * sampleTile(tile).elements(), type,
+                        out);
+  }
+
+private:
+  std::shared_ptr<const ImageFolder> folder;
+  /// The label of each of the folder's classes.
+  std::vector<std::int64_t> numbers;
+  DType type;
+};
+
+/// The tree that was trained on, for held-out images, which may lack classes.
+std::optional<ImageFolder> trainingTreeOf(const DataRequest &request) {
+  if (request.isHeldOut())
+    for (const std::string &path : {request.options.path, request.path()})
+      if (isFolder(path))
+        if (ImageFolder tree(path, /*isHeldOut=*/false);
+            !tree.classes().empty())
+          return tree;
+  return std::nullopt;
+}
+
+std::vector<std::int64_t> numberClasses(const DataRequest &request,
+                                        const Input &labels,
+                                        const ImageFolder &folder,
+                                        NameList &notes) {
+  if (folder.classes().empty())
+    throw Error("the images of '" + folder.root() +
+                "' have no labels, expected a directory for each class");
+  std::optional<ImageFolder> training = trainingTreeOf(request);
+  const ImageFolder &numbered = training ? *training : folder;
+  const NameList &names = numbered.classes();
+  auto count = std::int64_t(names.size());
+  std::string found = "'" + numbered.root() + "' has " + std::to_string(count) +
+                      " classes (" + quoteNames(names) + ")";
+  std::string ofModel = ", and the model has " + std::to_string(labels.limit);
+  if (labels.limit > 0 && count > labels.limit)
+    throw Error(found + ofModel);
+  if (count < labels.limit && request.isHeldOut() &&
+      request.options.path.empty() && numbered.root() == folder.root())
+    throw Error(
+        found + ofModel +
+        ", so their numbers are unknown; name the training images with --data");
+  if (numbered.root() == folder.root())
+    notes.push_back(found + ", numbered from 0" +
+                    (count < labels.limit ? ofModel : ""));
+  std::vector<std::int64_t> numbers;
+  for (const std::string &name : folder.classes()) {
+    auto place = std::lower_bound(names.begin(), names.end(), name);
+    if (place == names.end() || *place != name)
+      throw Error("'" + joinPath(folder.root(), name) +
+                  "' is no class of the training data: " + found);
+    numbers.push_back(place - names.begin());
+  }
+  return numbers;
+}
+
+void checkImages(const ImageFolder &folder, std::int64_t budget) {
+  constexpr std::int64_t kPage = 4096;
+  for (std::int64_t i = 0; i < std::min(folder.size(), budget / kPage); ++i)
+    checkImageSignature(folder.pathOf(i));
+  for (std::int64_t i = 0; i < folder.size() && budget > 0; ++i)
+    budget -=
+        kPage + std::int64_t(readImage(folder.pathOf(i), 3).pixels.size());
+}
+
+} // namespace
+
+const Input *partita::imageInputOf(const Program &program) {
+  for (const Input &input : program.inputs) {
+    const Tensor &tensor = input.tensor;
+    if (!isTarget(program, input) && tensor.dims.size() == 4 &&
+        (isChannelCount(tensor.dims[1]) || isChannelCount(tensor.dims[3])) &&
+        (isFloating(tensor.type) || tensor.type == DType::u8))
+      return &input;
+  }
+  return nullptr;
+}
+
+bool partita::openImages(const DataRequest &request, DataSet &data) {
+  const Program &program = request.program;
+  auto folder =
+      std::make_shared<const ImageFolder>(request.path(), request.isHeldOut());
+  if (folder->size() == 0)
+    return false;
+  data.samples = folder->size();
+  data.name = "'" + folder->root() + "'";
+  data.notes = folder->notes();
+  for (std::size_t i = 0; i < program.inputs.size(); ++i) {
+    const Input &input = program.inputs[i];
+    const Tensor &tensor = input.tensor;
+    if (!request.needs(input))
+      continue;
+    if (&input == imageInputOf(program)) {
+      data.sources[i] = std::make_unique<ImageSource>(request, tensor, folder);
+      data.notes.push_back(
+          data.name + " has " + std::to_string(data.samples) + " images" +
+          (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
+    } else if (isTarget(program, input) &&
+               elementsOf(sampleDims(tensor.dims)) == 1) {
+      data.sources[i] = std::make_unique<ClassSource>(
+          folder, numberClasses(request, input, *folder, data.notes),
+          tensor.type);
+    } else {
+      throw Error(
+          data.name +
+          " holds images and their classes, but the model also needs '" +
+          arrayNameOf(program, input) + "', " + describeSamples(tensor) +
+          "; save the data as arrays");
+    }
+  }
+  checkImages(*folder, request.options.checkedBytes);
+  if (request.withLabels)
+    prepareLabels(program, data);
+  return true;
+}

@@ -1,0 +1,31 @@
+//===- OpenData.h - Opens the data of a run ---------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Both functions find out what kind of data the options name, check it, and
+// throw `Error` for what is missing or does not fit.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DATA_OPENDATA_H
+#define PARTITA_RUNTIME_DATA_OPENDATA_H
+
+#include "data/DataOptions.h"
+#include "data/Samples.h"
+
+namespace partita {
+
+/// Inputs that only predictions read may be missing.
+DataSet openTrainingData(const Program &program, const DataOptions &options,
+                         std::uint64_t seed);
+
+/// Opens --eval-data, or else the training data, without augmentation.
+DataSet openEvaluationData(const Program &program, const DataOptions &options,
+                           std::uint64_t seed, bool withLabels, bool predicts);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DATA_OPENDATA_H

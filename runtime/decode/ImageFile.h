@@ -1,0 +1,34 @@
+//===- ImageFile.h - JPEG and PNG files -------------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The content of a file tells its format, since suffixes are often wrong.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_DECODE_IMAGEFILE_H
+#define PARTITA_RUNTIME_DECODE_IMAGEFILE_H
+
+#include "partita/types.h"
+
+namespace partita {
+
+/// Rows of pixels, a byte per channel.
+struct Image {
+  std::int64_t height = 0, width = 0, channels = 3;
+  std::vector<std::uint8_t> pixels = {};
+};
+
+/// Decodes to RGB (3 channels) or grey (1) as Pillow's Image.convert does:
+/// alpha, gamma and orientation are ignored. Throws `Error` naming the file.
+Image readImage(const std::string &path, std::int64_t channels);
+
+/// Throws what readImage would for a file that is no image at all.
+void checkImageSignature(const std::string &path);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_DECODE_IMAGEFILE_H
