@@ -94,7 +94,9 @@ void RankPrinter::collectCommunicators() {
 Value partsOf(Operation *op) {
   if (auto communicate = dyn_cast<spmd::CommunicateOp>(op))
     return communicate.getBuffer();
-  return cast<spmd::LaunchOp>(op).getOutputs()[0];
+  auto launch = cast<spmd::LaunchOp>(op);
+  return launch.getKernel() == nn::kSumOfSquares ? launch->getOperand(0)
+                                                 : launch.getOutputs()[0];
 }
 
 const std::string &RankPrinter::sharesOf(const Phase &phase,
@@ -125,34 +127,37 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
   const Choice &choice = choices[&phase][action];
   std::vector<std::string> args = {
       stringifyStream(launch.op().getStream()).str()};
+  bool isOwned = launch.op().getParts().has_value();
+  std::string own = isOwned ? sharesOf(phase, phase.actions[action]) : "";
+  auto shard = [&](const Buffer &buffer) {
+    return isOwned && !buffer.shape.empty() ? " + " + own + ".begin" : "";
+  };
+  auto read = [&](const Buffer &buffer) {
+    return readName(os, buffer) + shard(buffer);
+  };
+  auto written = [&](const Buffer &buffer) {
+    return writtenName(os, buffer, launch.op()) + shard(buffer);
+  };
   std::string callee;
   if (choice.call) {
     const GeneratedCall &call = *choice.call;
     callee = call.kernel->name;
-    bool isOwned = launch.op().getParts().has_value();
-    std::string own = isOwned ? sharesOf(phase, phase.actions[action]) : "";
     for (const Number &size : call.sizes)
       args.push_back(isOwned ? own + ".count" : numbers.size(size));
     llvm::append_range(args, call.scalars);
     for (auto [buffer, operand] :
          llvm::zip_equal(call.buffers, call.kernel->operands))
-      args.push_back(
-          (operand.isRead ? readName(os, *buffer)
-                          : writtenName(os, *buffer, launch.op())) +
-          (isOwned && !buffer->shape.empty() ? " + " + own + ".begin" : ""));
+      args.push_back(operand.isRead ? read(*buffer) : written(*buffer));
+    if (call.kernel->isGuarded)
+      args.push_back("UpdateGuard(rank)");
     if (!call.preparation.empty() &&
         printedPreparations.insert(llvm::join(call.preparation, "\n")).second)
       for (const std::string &line : call.preparation)
         os << "    " << line << '\n';
   } else {
     callee = objects[choice.object].name;
-    llvm::append_range(
-        args, callArguments(
-                  launch, numbers,
-                  [&](const Buffer &buffer) { return readName(os, buffer); },
-                  [&](const Buffer &buffer) {
-                    return writtenName(os, buffer, launch.op());
-                  }));
+    llvm::append_range(args, callArguments(launch, numbers, read, written,
+                                           isOwned ? own + ".count" : ""));
   }
   printStatement(os, callee, args);
 }
@@ -181,7 +186,7 @@ void RankPrinter::printMove(raw_ostream &os, const Phase &phase,
 }
 
 void RankPrinter::printGather(raw_ostream &os) {
-  std::string calls;
+  std::string calls, owned;
   auto print = [&](const Phase &phase, const Action &action, StringRef function,
                    Value value) {
     std::string head = "    " +
@@ -205,7 +210,12 @@ void RankPrinter::printGather(raw_ostream &os) {
           push.getKind() == spmd::Collective::reduce_scatter)
         print(phase, action, "fetch", push.getBuffer());
       auto launch = dyn_cast<spmd::LaunchOp>(action.op());
-      if (!launch || hasServers)
+      if (!launch)
+        continue;
+      for (Value state : launch.getOutputs().drop_front())
+        owned += "        {" + locals[&phase.buffer(state)] + ", " +
+                 sharesOf(phase, action) + "},\n";
+      if (hasServers)
         continue;
       // The parameters come first, and have been fetched.
       for (Value value : launch.getInputs().drop_front())
@@ -214,6 +224,9 @@ void RankPrinter::printGather(raw_ostream &os) {
     }
   if (!calls.empty())
     os << "\n  void gather() override {\n" << calls << "  }\n";
+  if (!owned.empty())
+    os << "\n  std::vector<OwnedShard> ownedShards() override {\n    return {\n"
+       << owned << "    };\n  }\n";
 }
 
 std::string RankPrinter::callTable(const Phase &phase) const {

@@ -199,10 +199,13 @@ CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
   if (words == Words{"--list-options"})
     return {listOptions(), ""};
   try {
+    Outcome outcome;
     CLI::App app;
     app.allow_extras();
     for (const Option &option : options) {
-      auto set = [&option](const CLI::results_t &given) {
+      auto set = [&option, &outcome](const CLI::results_t &given) {
+        outcome.given.emplace_back(option.name,
+                                   option.value.empty() ? "" : given.back());
         std::string expected = option.set(given.back());
         if (!expected.empty())
           refuse("option " + option.name + ": found '" + given.back() +
@@ -218,7 +221,7 @@ CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
       *operands = app.remaining();
     else if (app.remaining_size() > 0)
       refuse(unknown(app.remaining().front()));
-    return {};
+    return outcome;
   } catch (const CLI::CallForHelp &) {
     return {help(), ""};
   } catch (const CLI::Error &error) {

@@ -106,6 +106,8 @@ public:
   /// What `parse` would print, for programs of which only one rank prints.
   struct Outcome {
     std::string output, error;
+    /// The name and value of each option that was given, in order.
+    std::vector<std::pair<std::string, std::string>> given = {};
   };
   Outcome parseSilently(const Words &words) const;
   std::string help() const;

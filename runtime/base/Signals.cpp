@@ -19,25 +19,38 @@
 using namespace partita;
 
 /// Lock-free, and therefore safe in a handler.
-static std::atomic<int> noted{0};
+static std::atomic<int> noted{0}, continued{0};
 
 extern "C" {
 static void noteSignal(int number) {
   if (number == SIGINT && noted == SIGINT)
     _exit(128 + number);
-  noted = number;
+  if (number == SIGCONT)
+    ++continued;
+  else
+    noted = number;
 }
 }
 
 SignalWatch::SignalWatch() {
   noted = 0;
-  std::signal(SIGINT, noteSignal);
-  std::signal(SIGTERM, noteSignal);
+  for (int number :
+       {SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2, SIGXCPU, SIGPIPE, SIGCONT}) {
+    auto *former = std::signal(number, noteSignal);
+    formerHandlers.emplace_back(number, former);
+    // As under nohup.
+    if (former == SIG_IGN && (number == SIGHUP || number == SIGPIPE))
+      std::signal(number, SIG_IGN);
+  }
+  // A file past its size limit is then an error of the write.
+  formerHandlers.emplace_back(SIGXFSZ, std::signal(SIGXFSZ, SIG_IGN));
 }
 
 SignalWatch::~SignalWatch() {
-  std::signal(SIGINT, SIG_DFL);
-  std::signal(SIGTERM, SIG_DFL);
+  for (auto [number, handler] : formerHandlers)
+    std::signal(number, handler);
 }
+
+int SignalWatch::continuations() { return continued; }
 
 int SignalWatch::pending() { return noted; }

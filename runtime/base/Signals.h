@@ -14,10 +14,13 @@
 #ifndef PARTITA_BASE_SIGNALS_H
 #define PARTITA_BASE_SIGNALS_H
 
+#include <utility>
+#include <vector>
+
 namespace partita {
 
-/// Notes SIGINT and SIGTERM from now on, and restores the former behaviour at
-/// the end. The second SIGINT ends the process at once.
+/// Notes the signals that ask a process to end from now on, and restores the
+/// former behaviour at the end. The second SIGINT ends the process at once.
 class SignalWatch {
 public:
   SignalWatch();
@@ -27,6 +30,11 @@ public:
 
   /// The signal that has come, or 0.
   static int pending();
+  /// How often SIGCONT has come, by which launchers announce SIGTERM.
+  static int continuations();
+
+private:
+  std::vector<std::pair<int, void (*)(int)>> formerHandlers;
 };
 
 } // namespace partita

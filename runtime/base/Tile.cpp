@@ -123,9 +123,33 @@ bool partita::ownsTile(const Program &program, const Tensor &tensor, int rank) {
   return true;
 }
 
-void partita::forRuns(const Dims &dims, const Tile &tile,
-                      const std::function<void(std::int64_t, std::int64_t,
-                                               std::int64_t)> &visit) {
+std::vector<LocalShard> partita::shardsOf(const Program &program,
+                                          const Tensor &tensor, int rank) {
+  int rankClass = program.classOfRank[rank];
+  if (hasTile(program, tensor, rank))
+    return {{rank, tensor.offsets[rankClass]}};
+  std::vector<LocalShard> shards;
+  for (const ServedVariable &served : program.served)
+    if (rank >= program.workers() && served.name == tensor.name) {
+      ServerGroups groups(program, served.axes);
+      for (int place = 0; place < groups.served(rank); ++place)
+        shards.push_back({groups.leaderOf(groups.servedGroup(rank, place)),
+                          served.offsets[rankClass][place]});
+    }
+  return shards;
+}
+
+const Dims &partita::savedDims(const Program &program, const Tensor &tensor) {
+  for (const Variable &variable : program.variables)
+    if (variable.savedDims && variable.tensor.name == tensor.name)
+      return *variable.savedDims;
+  return tensor.dims;
+}
+
+void partita::forRuns(
+    const Dims &dims, const Tile &tile,
+    const std::function<void(std::int64_t, std::int64_t, std::int64_t)> &visit,
+    std::int64_t begin, std::int64_t end) {
   if (tile.elements() == 0)
     return;
   // Inner dimensions that are held completely belong to one run.
@@ -139,26 +163,18 @@ void partita::forRuns(const Dims &dims, const Tile &tile,
       break;
     stride *= dims[outer];
   }
-  std::vector<std::int64_t> strides(dims.size(), 1);
-  for (std::size_t dim = dims.size(); dim-- > 1;)
-    strides[dim - 1] = strides[dim] * dims[dim];
-  std::int64_t first = 0;
-  for (std::size_t dim = outer; dim < dims.size(); ++dim)
-    first += tile.start[dim] * strides[dim];
-
-  Dims index(outer, 0);
-  std::int64_t done = 0;
-  for (;;) {
-    std::int64_t offset = first;
-    for (std::size_t dim = 0; dim < outer; ++dim)
-      offset += (tile.start[dim] + index[dim]) * strides[dim];
-    visit(offset, done, run);
-    done += run;
-    std::size_t dim = outer;
-    while (dim > 0 && ++index[dim - 1] == tile.size[dim - 1])
-      index[--dim] = 0;
-    if (dim == 0)
-      return;
+  end = std::min(end, tile.elements());
+  while (begin < end) {
+    std::int64_t offset = 0, rest = begin;
+    stride = 1;
+    for (std::size_t dim = dims.size(); dim-- > 0;) {
+      offset += (tile.start[dim] + rest % tile.size[dim]) * stride;
+      rest /= tile.size[dim];
+      stride *= dims[dim];
+    }
+    std::int64_t count = std::min(run - begin % run, end - begin);
+    visit(offset, begin, count);
+    begin += count;
   }
 }
 

@@ -62,11 +62,27 @@ bool liesInside(const Tile &inner, const Tile &outer);
 /// the owners cover the tensor exactly once.
 bool ownsTile(const Program &program, const Tensor &tensor, int rank);
 
+/// A shard in a rank's arena: the tile of `worker`, at a byte offset.
+struct LocalShard {
+  int worker;
+  std::int64_t offset;
+};
+
+/// What a rank holds of a variable. A server has a shard for each group that it
+/// serves.
+std::vector<LocalShard> shardsOf(const Program &program, const Tensor &tensor,
+                                 int rank);
+
+/// The shape that a variable or its gradient has in files.
+const Dims &savedDims(const Program &program, const Tensor &tensor);
+
 /// Calls visit(offset in the whole tensor, offset in the dense tile, elements)
-/// for every run of elements that follow each other in both, in order.
+/// for every run of elements that follow each other in both, in order. Only the
+/// elements [begin, end) of the tile are visited.
 void forRuns(
     const Dims &dims, const Tile &tile,
-    const std::function<void(std::int64_t, std::int64_t, std::int64_t)> &visit);
+    const std::function<void(std::int64_t, std::int64_t, std::int64_t)> &visit,
+    std::int64_t begin = 0, std::int64_t end = INT64_MAX);
 
 /// Copies the tile out of a whole row-major tensor into a dense buffer, and
 /// back. Neither needs to be aligned.

@@ -53,6 +53,11 @@ MappedFile::~MappedFile() {
     munmap(const_cast<std::byte *>(start), length);
 }
 
+void MappedFile::evict() const {
+  if (start)
+    madvise(const_cast<std::byte *>(start), length, MADV_DONTNEED);
+}
+
 NewFile::NewFile(std::string path)
     : path(std::move(path)),
       beside(this->path + ".new-" + std::to_string(getpid())) {
@@ -97,10 +102,17 @@ void NewFile::commit() {
     errno = error;
     failed("write");
   }
-  // The new name itself reaches the disk with the folder. Some file systems
-  // cannot sync folders; the content is safe then, too.
-  std::string folder = std::filesystem::path(path).parent_path().string();
-  int parent = open(folder.empty() ? "." : folder.c_str(),
+  syncFolder(std::filesystem::path(path).parent_path().string());
+}
+
+void partita::writeFile(const std::string &path, std::string_view text) {
+  NewFile file(path);
+  file.write(text.data(), text.size());
+  file.commit();
+}
+
+void partita::syncFolder(const std::string &path) {
+  int parent = open(path.empty() ? "." : path.c_str(),
                     O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (parent >= 0) {
     (void)fsync(parent);

@@ -34,6 +34,9 @@ public:
     return {reinterpret_cast<const char *>(start), length};
   }
   const std::string &path() const { return name; }
+  /// Takes what was read out of the process's resident memory. It stays
+  /// readable.
+  void evict() const;
 
 private:
   std::string name;
@@ -62,6 +65,12 @@ private:
   std::string beside;
   int descriptor = -1;
 };
+
+/// Writes a NewFile at once.
+void writeFile(const std::string &path, std::string_view text);
+
+/// Brings the names in a folder to the disk, where the file system can.
+void syncFolder(const std::string &path);
 
 /// Makes a folder and those above it, when they do not exist.
 void makeFolder(const std::string &path);

@@ -6,13 +6,19 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeTrain
+  Agreement.cpp
+  Evaluation.cpp
   GradientGuard.cpp
+  LrSchedule.cpp
   Options.cpp
+  Outputs.cpp
   Rank.cpp
   RankRun.cpp
   Report.cpp
   RunProgram.cpp
+  StepPlan.cpp
   TensorBoard.cpp
   TraceFile.cpp
+  TrainingLoop.cpp
   Variables.cpp
-  LINK PartitaRuntimeData PartitaRuntimeTrace)
+  LINK PartitaRuntimeCheckpoint PartitaRuntimeData PartitaRuntimeTrace)

@@ -13,36 +13,87 @@
 #include "train/Options.h"
 
 #include "base/CommandLine.h"
-#include "data/Labels.h"
-#include "data/Samples.h"
 
+#include <cctype>
+#include <set>
 #include <sstream>
 
 using namespace partita;
 
-namespace {
+using Path = CommandLine::Path;
 
-void addOptions(CommandLine &line, Options &o, const Program &program) {
-  line.heading("Data");
-  line.text("--data", "DIR", "directory with one .npy file per model input",
-            o.data);
-  line.toggle("--synthetic", "random samples that depend on the seed only",
-              o.synthetic);
-  line.toggle("--no-shuffle", "train on the samples in file order", o.shuffle,
-              false);
+/// Whether a checkpoint remembers an option.
+static bool isRecipe(const std::string &name) {
+  static const std::set<std::string> names = {
+      "--epochs", "--steps",        "--seed",     "--no-shuffle",
+      "--lr",     "--lr-schedule",  "--warmup",   "--schedule-steps",
+      "--min-lr", "--lr-step-size", "--lr-gamma", "--resize",
+      "--pad",    "--crop",         "--flip",     "--normalize"};
+  return names.count(name) > 0;
+}
+
+/// Takes "500", "10m" or "1h30m". Unlike in other quantities, m is minutes.
+static bool setCheckpointInterval(const std::string &text, Options &o) {
+  static const std::map<std::string, double> units = {
+      {"s", 1}, {"sec", 1}, {"m", 60}, {"min", 60}, {"h", 3600}, {"d", 86400}};
+  std::istringstream steps(text), times(text);
+  if (steps >> o.checkpointSteps && steps.eof())
+    return o.checkpointSteps > 0;
+  o.checkpointSteps = 0;
+  o.checkpointSeconds = 0;
+  while (!times.eof()) {
+    double number = 0;
+    std::string unit;
+    for (times >> number >> std::ws; std::isalpha(times.peek());)
+      unit += static_cast<char>(std::tolower(times.get()));
+    if (number < 0 || units.count(unit) == 0)
+      return false;
+    o.checkpointSeconds += number * units.at(unit);
+  }
+  return o.checkpointSeconds > 0;
+}
+
+void partita::addProgramOptions(CommandLine &line, Options &o,
+                                const Program &program) {
+  addDataOptions(line, o.data);
 
   line.heading("Training");
   line.integer("--epochs", "N", "passes over the data (default 1)", o.epochs,
                0);
-  line.integer("--steps", "N", "stop after N steps", o.steps, 0);
+  line.integer("--steps", "N", "stop after step N of the whole run", o.steps,
+               0);
   std::ostringstream rate;
   rate << "learning rate (default " << o.lr << ")";
   line.number("--lr", "X", rate.str(), o.lr, 0);
+  o.schedule.addOptions(line);
   line.integer("--seed", "N",
                "seed of sample order, dropout and synthetic data (default 0)",
                o.seed, 0);
-  line.text("--weights", "FILE", "start from these parameters (.safetensors)",
-            o.weights);
+  line.text(
+      "--weights", "FILE",
+      "start from these parameters (.safetensors, or a directory of --save)",
+      o.weights, Path::input);
+
+  line.heading("Checkpoints");
+  line.text(
+      "--checkpoint", "DIR",
+      "write checkpoints to DIR, also at the end and on errors and signals",
+      o.checkpoint, Path::outputDirectory);
+  line.custom(
+      {"--checkpoint-every", "N",
+       "steps between checkpoints, or a time such as 30s or 2h (default 10m)",
+       [&o](const std::string &given) {
+         return setCheckpointInterval(given, o)
+                    ? ""
+                    : "a positive number of steps, or a time such as 30s, 10m "
+                      "or 2h";
+       }});
+  line.integer("--keep", "N", "keep the last N checkpoints (default 3; 0: all)",
+               o.keep, 0);
+  line.text("--resume", "DIR",
+            "continue from the newest intact checkpoint in DIR; auto: from "
+            "that of --checkpoint, if it has one",
+            o.resume, Path::input);
 
   line.heading("Ranks");
   line.integer("--ranks", "N",
@@ -54,28 +105,34 @@ void addOptions(CommandLine &line, Options &o, const Program &program) {
               o.channel);
   line.integer("--threads", "N", "threads per rank (default: cores / ranks)",
                o.threads, 1, 4096);
-  if (program.target == "cuda")
+  // partita train asks without a target, and gets the options of both.
+  if (program.target != "cpu")
     line.onOff("--graphs",
                "replay steps as CUDA graphs (default on; off with --trace and "
                "--debug-collectives)",
                o.graphs);
-  else
+  if (program.target != "cuda")
     line.onOff(
         "--comm-thread",
         "overlap communication with computation, on one more thread per rank "
         "(default on, unless all ranks are on this machine and fill its cores)",
         o.commThread);
 
-  line.heading("After training, or without it");
+  line.heading("Evaluation and results");
   line.toggle("--eval", "print loss and accuracy on --data", o.eval);
-  line.text("--eval-data", "DIR", "evaluate and predict on this data instead",
-            o.evalData);
+  line.integer("--eval-every", "N", "evaluate every N steps and at the end",
+               o.evalEvery, 1);
+  line.integer("--top-k", "K", "also report top-K accuracy", o.topK, 1);
+  line.text("--keep-best", "DIR",
+            "write the parameters with the lowest evaluation loss to DIR",
+            o.keepBest, Path::outputDirectory);
   line.text(
       "--predict", "OUT",
       "write the model's outputs: OUT.npy, or a directory with one file each",
-      o.predict);
+      o.predict, Path::outputFile);
   line.text("--save", "DIR",
-            "write the parameters to DIR/parameters.safetensors", o.save);
+            "write the parameters to DIR/parameters.safetensors", o.save,
+            Path::outputDirectory);
 
   line.heading("Debugging");
   line.number(
@@ -88,28 +145,35 @@ void addOptions(CommandLine &line, Options &o, const Program &program) {
                  o.debugCollectives = true;
                  o.certificate = file;
                  return "";
-               }});
+               },
+               Path::input});
   line.text("--dump-step", "FILE",
-            "write the gradients of the first step (.safetensors)", o.dumpStep);
+            "write the gradients of the first step (.safetensors)", o.dumpStep,
+            Path::outputFile);
   line.toggle("--check-replicas",
               "after training, check that replicated tensors are bitwise equal",
               o.checkReplicas);
 
   line.heading("Reports");
-  line.text("--metrics", "FILE", "write one JSON line per step", o.metrics);
+  line.text("--metrics", "FILE", "write one JSON line per step", o.metrics,
+            Path::outputFile);
+  line.text("--tensorboard", "DIR", "write the metrics as TensorBoard events",
+            o.tensorBoard, Path::outputDirectory);
+  line.text("--status", "FILE", "write how the run ended, as JSON", o.status,
+            Path::outputFile);
   line.toggle("--grad-norm", "add the global gradient norm to --metrics",
               o.gradientNorm);
   line.text("--trace", "FILE",
             "write a timeline of all ranks for ui.perfetto.dev, and print how "
             "much communication overlaps computation",
-            o.trace);
+            o.trace, Path::outputFile);
   line.integer("--trace-steps", "N",
                "keep the last N steps in --trace (default 5)", o.traceSteps, 1,
                1000000);
   line.toggle("--quiet", "print errors only", o.quiet);
 }
 
-std::string summaryOf(const Program &program) {
+static std::string summaryOf(const Program &program) {
   return "Trains the model '" + program.name + "' on " +
          std::to_string(program.ranks()) +
          (program.ranks() == 1 ? " rank" : " ranks") +
@@ -121,45 +185,29 @@ std::string summaryOf(const Program &program) {
          ". Compiled by Partita.";
 }
 
-std::string epilogueOf(const Program &program) {
-  std::string text = "Files in DIR, one row per sample:\n";
-  for (const Input &input : program.inputs) {
-    if (isNextTokens(program, input))
-      continue;
-    Dims dims(input.tensor.dims.begin() + 1, input.tensor.dims.end());
-    std::string shape = toString(dims);
-    shape.insert(1, dims.empty() ? "samples" : "samples, ");
-    text += "  " + dataFileOf(program, input) + "  " + shape + " of " +
-            nameOf(input.tensor.type);
-    if (input.tensor.type == DType::f32 && !isBinaryTarget(input))
-      text += " (u8 is divided by 255)";
-    if (input.limit > 0)
-      text += ", values 0 to " + std::to_string(input.limit - 1);
-    if (input.ignoreIndex)
-      text += ", " + std::to_string(*input.ignoreIndex) + " is ignored";
-    text += "\n";
-  }
-  return text +
+static std::string epilogueOf(const Program &program) {
+  return dataHelp(program) +
          "\nTraining drops the last batch of an epoch if it is incomplete.\n"
          "The order of the samples depends on the seed, never on the number of "
          "ranks.\nExit codes: 0 done, 1 failed, 2 wrong usage, 128 + n stopped "
          "by signal n.\n";
 }
 
-/// What fits together and what does not.
-void checkTogether(const Options &options, const Program &program) {
-  if (!options.data.empty() && options.synthetic)
+void partita::checkOptions(const Options &options) {
+  if (!options.data.path.empty() && options.data.synthetic)
     throw UsageError("--data and --synthetic exclude each other");
-  bool hasData = !options.data.empty() || options.synthetic;
+  bool hasData = !options.data.path.empty() || options.data.synthetic;
   if (options.trains() && !hasData)
     throw UsageError("nothing to train on, expected --data DIR or "
                      "--synthetic");
-  if (!hasData && options.evalData.empty())
+  if (!hasData && options.data.evalPath.empty())
     throw UsageError("no data, expected --data DIR, --eval-data DIR or "
                      "--synthetic");
-  if (!options.evalData.empty() && !options.eval && options.predict.empty())
+  if (!options.data.evalPath.empty() && !options.evaluates() &&
+      options.predict.empty())
     throw UsageError("--eval-data is given, and neither --eval nor --predict");
-  if (options.gradientNorm && options.metrics.empty())
+  if (options.gradientNorm && options.metrics.empty() &&
+      options.tensorBoard.empty())
     throw UsageError("--grad-norm goes into the metrics file, expected "
                      "--metrics FILE as well");
   if (!options.dumpStep.empty() && !options.trains())
@@ -168,6 +216,28 @@ void checkTogether(const Options &options, const Program &program) {
   if (!options.trace.empty() && !options.trains())
     throw UsageError("--trace needs a training step, expected --steps or "
                      "--epochs");
+  if (options.resume == "auto" && options.checkpoint.empty())
+    throw UsageError(
+        "--resume auto continues from --checkpoint DIR, which is not given");
+  if (!options.evaluates() && (options.topK > 0 || !options.keepBest.empty()))
+    throw UsageError(std::string(options.topK > 0 ? "--top-k" : "--keep-best") +
+                     " needs an evaluation, expected --eval or --eval-every N");
+  if (!options.keepBest.empty() && options.keepBest == options.save)
+    throw UsageError(
+        "--save would overwrite --keep-best, expected two directories");
+}
+
+static void checkAgainstProgram(const Options &options,
+                                const Program &program) {
+  if (options.schedule.minimum > options.lr && options.resume.empty())
+    throw UsageError(
+        "--min-lr is above the learning rate, expected at most --lr");
+  if (!options.checkpoint.empty() && !program.isResumable)
+    throw UsageError("--checkpoint: this program does not describe its state; "
+                     "compile the model again");
+  if (options.topK > 0 && !program.evalLabelRank)
+    throw UsageError("--top-k: this program has no class scores, expected one "
+                     "with a cross-entropy loss");
   if (options.channel == "nccl" && program.target != "cuda")
     throw UsageError("--channel: found 'nccl', expected mpi or threads; this "
                      "program was compiled for CPUs");
@@ -184,15 +254,13 @@ void checkTogether(const Options &options, const Program &program) {
              : "; compile it again with 'partita compile ... "
                "--ranks " +
                    std::to_string(options.ranks) + "'"));
-  if (options.eval && !program.evalLoss)
+  if (options.evaluates() && !program.evalLoss)
     throw UsageError(
         "--eval: this program cannot evaluate, its loss is not one "
         "per sample");
   if (!options.predict.empty() && program.predictions.empty())
     throw UsageError("--predict: this program has no outputs to predict");
 }
-
-} // namespace
 
 Options partita::parseOptions(int argc, const char *const *argv,
                               const Program &program) {
@@ -205,13 +273,43 @@ Options partita::parseOptions(int argc, const char *const *argv,
           std::to_string(program.ranks()) + " " + executable +
           " --data DIR [options]  (ranks are processes)",
       summaryOf(program));
-  addOptions(line, options, program);
+  addProgramOptions(line, options, program);
   line.epilogue(epilogueOf(program));
-  auto [output, error] = line.parseSilently({argv + (argc > 0), argv + argc});
-  if (!error.empty())
-    throw UsageError(error);
-  options.help = output;
-  if (output.empty())
-    checkTogether(options, program);
+  CommandLine::Outcome outcome =
+      line.parseSilently({argv + (argc > 0), argv + argc});
+  if (!outcome.error.empty())
+    throw UsageError(outcome.error);
+  options.help = outcome.output;
+  if (!options.help.empty())
+    return options;
+  for (const auto &[name, value] : outcome.given) {
+    if (isRecipe(name))
+      options.recipe[name] = value;
+    if ((name == "--checkpoint-every" || name == "--keep") &&
+        options.checkpoint.empty())
+      throw UsageError(name + " needs a directory, expected --checkpoint DIR");
+  }
+  checkOptions(options);
+  checkAgainstProgram(options, program);
   return options;
+}
+
+void partita::adoptRecipe(Options &options,
+                          const std::map<std::string, std::string> &recipe,
+                          const Program &program) {
+  bool hasLength = options.steps || options.epochs || !options.trains();
+  CommandLine::Words words;
+  for (const auto &[name, value] : recipe) {
+    if (!isRecipe(name) ||
+        (hasLength && (name == "--steps" || name == "--epochs")) ||
+        !options.recipe.emplace(name, value).second)
+      continue;
+    words.push_back(name);
+    if (!value.empty())
+      words.back().append("=").append(value);
+  }
+  CommandLine line("", "", "");
+  addProgramOptions(line, options, program);
+  if (std::string error = line.parseSilently(words).error; !error.empty())
+    throw Error("in the checkpoint's index: " + error);
 }

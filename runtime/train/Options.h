@@ -14,7 +14,9 @@
 #ifndef PARTITA_TRAIN_OPTIONS_H
 #define PARTITA_TRAIN_OPTIONS_H
 
+#include "data/DataOptions.h"
 #include "partita/program.h"
+#include "train/LrSchedule.h"
 
 #include <optional>
 
@@ -44,24 +46,33 @@ struct Options {
   /// Of programs for GPUs: whether steps are repeated as graphs.
   bool graphs = true;
 
-  /// A folder of .npy files, or empty.
-  std::string data;
-  bool synthetic = false;
+  DataOptions data;
   std::optional<std::int64_t> epochs;
   std::optional<std::int64_t> steps;
   std::uint64_t seed = 0;
-  bool shuffle = true;
   double lr = 0;
+  LrSchedule schedule;
+  /// The options that a checkpoint remembers, as they were given.
+  std::map<std::string, std::string> recipe;
+
+  std::string checkpoint, resume;
+  /// Steps between checkpoints; 0: the seconds count.
+  std::int64_t checkpointSteps = 0;
+  double checkpointSeconds = 600;
+  std::int64_t keep = 3;
 
   bool eval = false;
-  /// A folder to evaluate and predict on in place of `data`, or empty.
-  std::string evalData;
+  /// Both are 0 for none.
+  std::int64_t evalEvery = 0, topK = 0;
+  std::string keepBest;
   /// A .npy file or a folder, or empty.
   std::string predict;
 
   std::string weights;
   std::string save;
   std::string metrics;
+  std::string tensorBoard;
+  std::string status;
   std::string dumpStep;
   bool gradientNorm = false;
   bool checkReplicas = false;
@@ -80,11 +91,32 @@ struct Options {
 
   /// Training is what a program does unless it is asked only to evaluate or to
   /// predict.
-  bool trains() const { return epochs || steps || (!eval && predict.empty()); }
+  bool trains() const {
+    return epochs || steps || evalEvery > 0 || (!eval && predict.empty());
+  }
+  bool takesSnapshots() const {
+    return trains() && !(save.empty() && checkpoint.empty());
+  }
+  bool evaluates() const { return eval || evalEvery > 0; }
+  bool predictsToFile() const {
+    return predict.size() > 4 && predict.substr(predict.size() - 4) == ".npy";
+  }
 };
+
+/// Of `program`, only the target counts.
+void addProgramOptions(CommandLine &line, Options &options,
+                       const Program &program);
+
+/// Throws the `UsageError`s that do not depend on the program.
+void checkOptions(const Options &options);
 
 /// Throws `UsageError`.
 Options parseOptions(int argc, const char *const *argv, const Program &program);
+
+/// Applies the recipe of a checkpoint, as far as `options` do not replace it.
+void adoptRecipe(Options &options,
+                 const std::map<std::string, std::string> &recipe,
+                 const Program &program);
 
 } // namespace partita
 

@@ -14,16 +14,13 @@
 
 #include "base/Clock.h"
 #include "base/Signals.h"
-#include "data/SampleOrder.h"
-#include "io/NpyFile.h"
+#include "text/Quantity.h"
+#include "train/TrainingLoop.h"
 
 #include <algorithm>
 #include <cmath>
 #include <cstring>
-#include <limits>
-#include <numeric>
-#include <optional>
-#include <sys/resource.h>
+#include <fstream>
 
 using namespace partita;
 
@@ -34,29 +31,26 @@ static std::size_t bytesOfArena(const Program &program, int rank) {
       program.arenaBytes[program.classOfRank[rank]]);
 }
 
-/// The most memory that this process has had, on the host.
-static std::int64_t residentBytes() {
-  rusage usage{};
-  // In units of 1024 bytes on Linux.
-  return getrusage(RUSAGE_SELF, &usage) == 0 ? usage.ru_maxrss * 1024 : 0;
+/// A figure from a line such as "VmHWM: 12 kB".
+static std::optional<std::int64_t> kernelBytes(const char *path,
+                                               std::string_view key) {
+  std::ifstream lines(path);
+  for (std::string line; std::getline(lines, line);)
+    if (line.rfind(key, 0) == 0)
+      return std::strtoll(&line[key.size()], nullptr, 10) * 1024;
+  return std::nullopt;
 }
 
-StepPlan partita::planSteps(const Options &options, std::int64_t samples,
-                            std::int64_t batch) {
-  StepPlan plan;
-  plan.perEpoch = samples / batch;
-  if (options.steps && !options.epochs)
-    plan.all = *options.steps;
-  else if (options.epochs.value_or(1) >
-           INT64_MAX / std::max<std::int64_t>(plan.perEpoch, 1))
-    plan.all = INT64_MAX;
-  else
-    plan.all = options.epochs.value_or(1) * plan.perEpoch;
-  if (options.steps)
-    plan.all = std::min(plan.all, *options.steps);
-  if (plan.perEpoch > 0)
-    plan.epochs = (plan.all + plan.perEpoch - 1) / plan.perEpoch;
-  return plan;
+/// The most memory that this process has had, on the host. getrusage would
+/// include that of its parent.
+static std::int64_t residentBytes() {
+  return kernelBytes("/proc/self/status", "VmHWM:").value_or(0);
+}
+
+void Job::rescue() {
+  std::lock_guard<std::mutex> lock(saverMutex);
+  if (saver)
+    saver->rescue();
 }
 
 RankRun::RankRun(Job &job, World &world, int localRank, RankLog &log)
@@ -72,7 +66,8 @@ RankRun::RankRun(Job &job, World &world, int localRank, RankLog &log)
                  : nullptr),
       parts{program,      job.backend, world, *device, *compute, *comm,
             arena.data(), job.failure, {},    {},      &log,     checks.get()},
-      rank(parts), signalsAnswered(*device) {
+      rank(parts), guard(program, rank), vote(rank, world),
+      state(job.checkpoints.start()) {
   compute->observeBy(&log, StreamRole::compute);
   comm->observeBy(&log, StreamRole::comm);
   log.check(checks.get());
@@ -82,25 +77,27 @@ RankRun::RankRun(Job &job, World &world, int localRank, RankLog &log)
   rank.lr = static_cast<float>(job.options.lr);
   loadVariables(program, job.values, world.rank, *device, arena.data());
   emitted = program.make(rank);
-  if (!serves()) {
-    std::vector<DeviceRange> inputs;
-    for (const Input &input : program.inputs)
-      inputs.push_back(
-          {arena.data() + input.tensor.offsets[rank.rankClass],
-           static_cast<std::size_t>(
-               tileOf(program, input.tensor, world.rank).elements()) *
-               sizeOf(input.tensor.type)});
-    prefetch = device->makePrefetch(inputs);
-  }
-  if (world.size > 1) {
-    std::vector<int> members(static_cast<std::size_t>(world.size));
-    std::iota(members.begin(), members.end(), 0);
-    everybody = world.communicator(members);
-    everybody->observeBy(parts.observer, std::move(members));
-  }
+  if (!serves())
+    prefetch = device->makePrefetch(inputRanges());
 }
 
-RankRun::~RankRun() { log.check(nullptr); }
+std::vector<DeviceRange> RankRun::inputRanges() {
+  std::vector<DeviceRange> inputs;
+  for (const Input &input : program.inputs)
+    inputs.push_back(
+        {arena.data() + input.tensor.offsets[rank.rankClass],
+         static_cast<std::size_t>(
+             tileOf(program, input.tensor, world.rank).elements()) *
+             sizeOf(input.tensor.type)});
+  return inputs;
+}
+
+RankRun::~RankRun() {
+  log.check(nullptr);
+  std::lock_guard<std::mutex> lock(job.saverMutex);
+  if (job.saver == saver.get())
+    job.saver = nullptr;
+}
 
 void RankRun::stop() noexcept {
   comm->finish();
@@ -110,21 +107,28 @@ void RankRun::stop() noexcept {
 int RankRun::run() {
   usesGraphs = job.options.trains() && repeatsSteps();
   if (first())
-    metrics = std::make_unique<Metrics>(job.options.metrics);
+    metrics = std::make_unique<Metrics>(job.options, state.step);
   if (talks())
     greet();
+  if (job.checkpoints.resumed)
+    resume();
   scanLabels();
-  if (job.options.trains())
-    train();
+  std::int64_t begin = state.step;
+  if (job.plan) {
+    startSaver();
+    TrainingLoop(*this, *job.plan).train();
+  }
+  // Before anything else can fail.
+  if (std::string faults = save(); !faults.empty())
+    throw AgreedError(faults);
+  if (!job.options.trace.empty())
+    writeTrace(std::min(state.step - begin, job.options.traceSteps));
   if (job.options.checkReplicas)
     checkReplicas();
-  if (job.options.eval && !signal)
+  if (job.options.evaluates() && !signal && evaluatedStep != state.step)
     evaluate();
   if (!job.options.predict.empty() && !signal)
     predict();
-  // What was trained so far is worth keeping after a signal, too.
-  if (!job.options.save.empty())
-    save();
   return signal;
 }
 
@@ -167,197 +171,41 @@ void RankRun::greet() const {
     std::printf("each collective is compared across ranks before it begins%s\n",
                 job.expected ? ", and with the certificate"
                              : "; there is no certificate beside the program");
+  const std::vector<std::string> &notes = job.training.notes;
+  for (const std::string &note : notes)
+    std::printf("note: %s\n", note.c_str());
+  for (const std::string &note : job.evaluation.notes)
+    if (std::find(notes.begin(), notes.end(), note) == notes.end())
+      std::printf("note: %s\n", note.c_str());
+  if (const auto &resumed = job.checkpoints.resumed)
+    tellResumption(*resumed, describeRun());
   std::fflush(stdout);
 }
-
-//===----------------------------------------------------------------------===//
-// Training
-//===----------------------------------------------------------------------===//
 
 void RankRun::scanLabels() {
   const Options &options = job.options;
   auto inFileOrder = [](std::int64_t place) { return place; };
-  std::int64_t samples = job.training.samples, batch = program.globalBatch;
-  if (options.trains() && samples >= batch) {
-    StepPlan plan = planSteps(options, samples, batch);
+  if (job.plan) {
+    const StepPlan &plan = *job.plan;
+    std::int64_t steps = plan.last - plan.first;
     // A short run does not wait for all labels of a large data set.
-    bool isShort = plan.all < plan.perEpoch;
-    SampleOrder order(options.seed, 0, samples, isShort && options.shuffle);
-    signal = trainingLabels.scan(
-        program, job.training, isShort ? plan.all * batch : samples,
-        [&](std::int64_t place) { return order.at(place); }, world, log);
+    if (steps < plan.perEpoch)
+      signal = trainingLabels.scan(
+          program, job.training, steps * plan.batch,
+          [&](std::int64_t place) {
+            return plan.sampleAfter(plan.first + place / plan.batch,
+                                    place % plan.batch) %
+                   plan.samples;
+          },
+          world, log);
+    else
+      signal = trainingLabels.scan(program, job.training, plan.samples,
+                                   inFileOrder, world, log);
   }
-  if (options.eval && !signal)
+  if (options.evaluates() && !signal)
     signal =
         evaluationLabels.scan(program, job.evaluation, job.evaluation.samples,
                               inFileOrder, world, log);
-}
-
-void RankRun::weighLabels(std::int64_t step, std::int64_t perEpoch,
-                          ProgressLine &progress) {
-  std::int64_t batch = program.globalBatch;
-  std::int64_t begin = (step - 1) % perEpoch * batch;
-  SampleOrder order(job.options.seed, (step - 1) / perEpoch,
-                    job.training.samples, job.options.shuffle);
-  double share = trainingLabels.countedShare(
-      batch, [&](std::int64_t place) { return order.at(begin + place); });
-  rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
-  if (share > 0 || !first() || std::exchange(warnedOfIgnoredBatch, true))
-    return;
-  progress.finish();
-  std::fprintf(stderr,
-               "warning: all labels of step %lld are ignored; such steps have "
-               "loss 0 and gradients 0\n",
-               static_cast<long long>(step));
-}
-
-void RankRun::train() {
-  const Options &options = job.options;
-  std::int64_t samples = job.training.samples, batch = program.globalBatch;
-  StepPlan plan = planSteps(options, samples, batch);
-  if (talks() && samples % batch != 0)
-    std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
-                "a batch\n",
-                static_cast<long long>(samples % batch),
-                static_cast<long long>(samples));
-  // The order is asked for batch after batch: one epoch's is kept at a time.
-  auto order = std::make_shared<std::pair<std::int64_t, SampleOrder>>(
-      0, SampleOrder(options.seed, 0, samples, options.shuffle));
-  MicroSteps microSteps(program, world.rank);
-  std::int64_t perStep = microSteps.count();
-  auto idOf = [=](std::int64_t index, std::int64_t place) {
-    std::int64_t step = index / perStep;
-    // Inputs that only predictions read may have rows outside the batch.
-    place = std::clamp<std::int64_t>(
-        place + microSteps.firstSample(index % perStep), 0, batch - 1);
-    std::int64_t epoch = step / plan.perEpoch;
-    if (order->first != epoch)
-      *order = {epoch,
-                SampleOrder(options.seed, epoch, samples, options.shuffle)};
-    return order->second.at(step % plan.perEpoch * batch + place);
-  };
-  std::optional<Loader> loader;
-  if (!serves())
-    loader.emplace(program, job.training, world.rank,
-                   std::min(plan.all, INT64_MAX / perStep) * perStep, idOf,
-                   prefetch.get(), readingOf(job.training), perStep);
-  ProgressLine progress(!talks(), /*rewrites=*/job.oneProcess, batch,
-                        plan.epochs, plan.perEpoch, plan.all);
-  {
-    RankLog::Doing doing(log, Activity::ranks);
-    world.barrier();
-  }
-  parts.traffic.restart();
-  double waitedBefore = compute->waitedSeconds() + waited;
-  Clock::time_point start = Clock::now();
-  std::int64_t step = 0;
-  while (step < plan.all && !signal) {
-    Clock::time_point stepStart = Clock::now();
-    ++step;
-    log.beginStep(step);
-    weighLabels(step, plan.perEpoch, progress);
-    rank.stepIndex = step;
-    ++rank.updateIndex;
-    issueStep(microSteps, loader ? &*loader : nullptr);
-    bool looksAtGradients =
-        options.gradientNorm || (step == 1 && !options.dumpStep.empty());
-    if (program.overlapsSteps && perStep == 1 && !looksAtGradients)
-      finishCompute();
-    else
-      finishStreams();
-    log.stepDone(step);
-    if (looksAtGradients)
-      gatherOwned();
-    float loss = serves() ? 0 : numberOf(program.loss);
-    float unscale = 1;
-    if (program.unscale) {
-      unscale = numberOf(*program.unscale);
-      // Servers know whether to update, not the scale.
-      if (!serves())
-        tellScale(step, unscale, progress);
-      if (unscale == 0)
-        --rank.updateIndex;
-    }
-    if (step == 1 && !options.dumpStep.empty()) {
-      std::vector<const Tensor *> gradients;
-      for (const Tensor &gradient : program.gradients)
-        gradients.push_back(&gradient);
-      saveTensors(program, gradients, "grad:", options.dumpStep, world, *device,
-                  arena.data(), unscale);
-    }
-    std::optional<double> norm;
-    if (options.gradientNorm)
-      norm = gradientNorm() * unscale;
-    signal = answeredSignal();
-    // Servers need the answer in any case.
-    if (!signal || program.servers > 0)
-      askForSignals(loss);
-    if (serves())
-      loss = askedLoss();
-    if (first())
-      metrics->step(step, (step - 1) / plan.perEpoch + 1, loss, options.lr,
-                    secondsSince(start),
-                    double(batch) / secondsSince(stepStart), norm, lossScale);
-    // All ranks have the same bits and come to the same conclusion.
-    if (!std::isfinite(loss)) {
-      finishStreams();
-      progress.finish();
-    }
-    checkLoss(loss, step, plan.perEpoch);
-    progress.step(step, loss, secondsSince(start));
-  }
-  log.beginStep(0);
-  finishStreams();
-  if (!signal)
-    signal = answeredSignal();
-  double seconds = secondsSince(start);
-  stepsDone = step;
-  progress.finish();
-  if (signal && talks())
-    std::printf("stopped by signal %d after step %lld\n", signal,
-                static_cast<long long>(step));
-  reportTraining(step, seconds,
-                 compute->waitedSeconds() + waited - waitedBefore +
-                     (loader ? loader->waitedSeconds() : 0));
-  if (!options.trace.empty())
-    writeTrace(std::min(step, options.traceSteps));
-}
-
-void RankRun::issueStep(const MicroSteps &microSteps, Loader *loader) {
-  for (std::int64_t i = 0; i < microSteps.count(); ++i) {
-    if (i > 0)
-      finishStreams();
-    if (loader)
-      takeInputs(*loader);
-    rank.microStep = i;
-    rank.firstSample = microSteps.firstSample(i);
-    bool isLast = i + 1 == microSteps.count();
-    auto work = [&] {
-      issue(isLast ? "step" : "accumulate", rank.stepIndex,
-            isLast ? &RankProgram::step : &RankProgram::accumulate);
-    };
-    // A device keeps one graph: that of the function which runs most often.
-    if (usesGraphs && (!isLast || i == 0))
-      device->repeat(work);
-    else
-      work();
-  }
-  rank.firstSample = 0;
-}
-
-void RankRun::checkLoss(float loss, std::int64_t step,
-                        std::int64_t perEpoch) const {
-  if (std::isfinite(loss))
-    return;
-  char text[160];
-  std::snprintf(text, sizeof(text),
-                "the loss is %s at step %lld (epoch %lld), expected a finite "
-                "number; try a smaller --lr (now %g)",
-                std::isnan(loss) ? "not a number" : "infinite",
-                static_cast<long long>(step),
-                static_cast<long long>((step - 1) / perEpoch + 1),
-                job.options.lr);
-  throw AgreedError(text);
 }
 
 void RankRun::issue(const char *phase, std::int64_t number,
@@ -381,21 +229,6 @@ float RankRun::numberOf(const Tensor &tensor) {
   device->copyOut(&number, arena.data() + tensor.offsets[rank.rankClass],
                   sizeof(number));
   return number;
-}
-
-void RankRun::tellScale(std::int64_t step, float unscale,
-                        ProgressLine &progress) {
-  double scale = numberOf(*program.lossScale);
-  bool isNew = !lossScale || *lossScale != scale;
-  lossScale = scale;
-  if (!talks() || !isNew)
-    return;
-  progress.finish();
-  if (unscale == 0)
-    std::printf("step %lld skipped: gradients are too large for fp16; ",
-                static_cast<long long>(step));
-  std::printf("loss scale %g from step %lld on\n", scale,
-              static_cast<long long>(step + 1));
 }
 
 Reading RankRun::readingOf(const DataSet &data) const {
@@ -441,39 +274,8 @@ int RankRun::agreeOnSignal() {
   return static_cast<int>(number);
 }
 
-// What ranks tell each other in place of a signal, above all of these.
-static constexpr std::int64_t kLossIsInfinite = 1000, kLossIsNoNumber = 1001;
-
-void RankRun::askForSignals(float loss) {
-  static constexpr CallSite site{"signals", "(runtime)", -1};
-  signalOfRanks = SignalWatch::pending();
-  if (!std::isfinite(loss))
-    signalOfRanks = std::isnan(loss) ? kLossIsNoNumber : kLossIsInfinite;
-  if (!everybody)
-    return;
-  everybody->allReduce(*comm, &signalOfRanks, 1, Reduction::max, site);
-  comm->record(signalsAnswered);
-  comm->postpone();
-}
-
-int RankRun::answeredSignal() {
-  compute->wait(signalsAnswered);
-  return static_cast<int>(signalOfRanks);
-}
-
-float RankRun::askedLoss() {
-  switch (answeredSignal()) {
-  case kLossIsNoNumber:
-    return std::numeric_limits<float>::quiet_NaN();
-  case kLossIsInfinite:
-    return std::numeric_limits<float>::infinity();
-  default:
-    return 0;
-  }
-}
-
-void RankRun::reportTraining(std::int64_t steps, double seconds,
-                             double waitedSeconds) {
+void RankRun::reportTraining(Metrics::Closing closing, double waitedSeconds) {
+  double seconds = closing.seconds;
   struct Figures {
     double utilisation, peakRate, bytes;
     std::int64_t plannedBytes, arenaBytes, residentBytes;
@@ -489,10 +291,7 @@ void RankRun::reportTraining(std::int64_t steps, double seconds,
   std::vector<std::vector<std::byte>> all = world.gather(&mine, sizeof(mine));
   if (!first())
     return;
-  Metrics::Closing closing;
-  closing.steps = steps;
-  closing.samples = steps * program.globalBatch;
-  closing.seconds = seconds;
+  closing.samples = closing.steps * program.globalBatch;
   closing.lowestUtilisation = 2;
   for (int index = 0; index < world.size; ++index) {
     Figures figures;
@@ -517,33 +316,6 @@ void RankRun::reportTraining(std::int64_t steps, double seconds,
     printClosing(closing, job.oneProcess);
 }
 
-//===----------------------------------------------------------------------===//
-// Evaluation and prediction
-//===----------------------------------------------------------------------===//
-
-void RankRun::forEvaluationBatches(
-    const std::function<void(std::int64_t)> &issueBatch,
-    const std::function<void(std::int64_t, std::int64_t)> &visit) {
-  std::int64_t samples = job.evaluation.samples, batch = program.inputBatch();
-  std::int64_t batches = (samples + batch - 1) / batch;
-  // The last batch is filled up with samples from the beginning.
-  auto idOf = [=](std::int64_t index, std::int64_t place) {
-    return (index * batch + place) % samples;
-  };
-  std::optional<Loader> loader;
-  if (!serves())
-    loader.emplace(program, job.evaluation, world.rank, batches, idOf,
-                   prefetch.get(), readingOf(job.evaluation));
-  for (std::int64_t index = 0; index < batches && !signal; ++index) {
-    if (loader)
-      takeInputs(*loader);
-    issueBatch(index + 1);
-    finishStreams();
-    visit(index, std::min(batch, samples - index * batch));
-    signal = agreeOnSignal();
-  }
-}
-
 std::vector<float> RankRun::tileValues(const Tensor &tensor) {
   std::vector<float> values(tileOf(program, tensor, world.rank).elements());
   device->copyOut(values.data(), arena.data() + tensor.offsets[rank.rankClass],
@@ -563,99 +335,6 @@ double RankRun::gradientNorm() {
   return std::sqrt(sum);
 }
 
-void RankRun::evaluate() {
-  // Sums over the samples that count: losses, hits, positions.
-  double sums[3] = {0, 0, 0};
-  auto add = [&](const Tensor &tensor, std::int64_t counting, double &sum,
-                 double *positions) {
-    if (!ownsTile(program, tensor, world.rank))
-      return;
-    Tile tile = tileOf(program, tensor, world.rank);
-    std::vector<float> values = tileValues(tensor);
-    if (values.empty())
-      return;
-    std::int64_t perSample = tile.elements() / tile.size[0];
-    std::int64_t rows =
-        std::clamp<std::int64_t>(counting - tile.start[0], 0, tile.size[0]);
-    for (std::int64_t i = 0; i < rows * perSample; ++i)
-      sum += values[i];
-    if (positions)
-      *positions += double(rows * perSample);
-  };
-  forEvaluationBatches(
-      [&](std::int64_t number) { issue("eval", number, &RankProgram::eval); },
-      [&](std::int64_t, std::int64_t counting) {
-        add(*program.evalLoss, counting, sums[0],
-            program.evalWeights ? nullptr : &sums[2]);
-        if (program.evalWeights)
-          add(*program.evalWeights, counting, sums[2], nullptr);
-        if (program.evalCorrect)
-          add(*program.evalCorrect, counting, sums[1], nullptr);
-      });
-  if (signal)
-    return;
-  RankLog::Doing doing(log, Activity::ranks);
-  world.sum(sums, 3);
-  if (!first())
-    return;
-  sums[2] -= double(evaluationLabels.ignored());
-  if (sums[2] == 0)
-    std::fprintf(stderr,
-                 "warning: all labels of %s are ignored; it has no mean loss\n",
-                 job.evaluation.name.c_str());
-  double loss = sums[0] / sums[2], accuracy = sums[1] / sums[2];
-  metrics->evaluation(stepsDone, loss, accuracy,
-                      program.evalCorrect.has_value(), job.evaluation.samples);
-  if (!talks())
-    return;
-  std::printf("evaluation          loss %.6g", loss);
-  if (program.evalCorrect)
-    std::printf(", accuracy %.2f %%", 100 * accuracy);
-  std::printf(" on %lld samples of %s\n",
-              static_cast<long long>(job.evaluation.samples),
-              job.evaluation.name.c_str());
-  std::fflush(stdout);
-}
-
-void RankRun::predict() {
-  const std::string &target = job.options.predict;
-  std::vector<std::unique_ptr<NpyWriter>> writers;
-  if (first()) {
-    bool oneFile =
-        target.size() > 4 && target.compare(target.size() - 4, 4, ".npy") == 0;
-    if (!oneFile)
-      makeFolder(target);
-    for (const Tensor &tensor : program.predictions) {
-      Dims dims = tensor.dims;
-      dims[0] = job.evaluation.samples;
-      writers.push_back(std::make_unique<NpyWriter>(
-          oneFile ? target : joinPath(target, fileNameOf(tensor.name) + ".npy"),
-          tensor.type, dims));
-    }
-  }
-  forEvaluationBatches(
-      [&](std::int64_t number) {
-        issue("predict", number, &RankProgram::predict);
-      },
-      [&](std::int64_t, std::int64_t counting) {
-        for (std::size_t i = 0; i < program.predictions.size(); ++i) {
-          RankLog::Doing doing(log, Activity::ranks);
-          std::vector<std::byte> whole = gatherTensor(
-              program, program.predictions[i], world, *device, arena.data());
-          if (first())
-            writers[i]->append(whole.data(),
-                               whole.size() / program.inputBatch() * counting);
-        }
-      });
-  if (signal || !first())
-    return;
-  for (auto &writer : writers)
-    writer->commit();
-  if (talks())
-    std::printf("predictions         %lld samples written to '%s'\n",
-                static_cast<long long>(job.evaluation.samples), target.c_str());
-}
-
 void RankRun::checkReplicas() {
   RankLog::Doing doing(log, Activity::ranks);
   gatherOwned();
@@ -672,16 +351,96 @@ void RankRun::checkReplicas() {
                 tensors.size());
 }
 
-void RankRun::save() {
+CheckpointIndex RankRun::describeRun() const {
+  return {state,
+          program.modelHash,
+          program.hyper.optimizer,
+          program.globalBatch,
+          job.training.samples,
+          job.options.recipe,
+          {}};
+}
+
+void RankRun::resume() {
   RankLog::Doing doing(log, Activity::files);
+  const CheckpointReader *reader = job.checkpoints.reader.get();
   std::vector<const Tensor *> tensors;
-  for (const Variable &variable : program.variables)
-    if (variable.role == Role::parameter || variable.role == Role::state)
+  for (const Variable &variable : program.variables) {
+    bool isStored = first() && variable.role != Role::constant &&
+                    reader->has(variable.tensor);
+    world.broadcast(&isStored, sizeof(isStored), /*root=*/0);
+    if (isStored)
       tensors.push_back(&variable.tensor);
-  std::string path = joinPath(job.options.save, "parameters.safetensors");
+  }
+  scatterVariables(
+      program, tensors,
+      [&](const Tensor &tensor, Range chunk, std::byte *out) {
+        reader->read(tensor, chunk, out);
+      },
+      rank, world);
+  // A mapped file would keep its disk space after --keep has removed it.
   if (first())
-    makeFolder(job.options.save);
-  saveTensors(program, tensors, "", path, world, *device, arena.data());
-  if (talks())
-    std::printf("parameters          written to '%s'\n", path.c_str());
+    job.checkpoints.reader.reset();
+}
+
+void RankRun::startSaver() {
+  const Options &options = job.options;
+  if (!options.takesSnapshots() || !program.isResumable)
+    return;
+  RankLog::Doing doing(log, Activity::files);
+  Snapshot snapshot(program, rank, emitted->ownedShards(), world);
+  Beacon *beacon = job.beacons[world.rank].get();
+  std::int64_t needed =
+      snapshot.bytes() * (snapshot.isSharded() ? job.ranksOnMachine : 1);
+  std::string obstacle;
+  if (!beacon)
+    obstacle =
+        "this MPI library lacks MPI_THREAD_MULTIPLE; use one that has it";
+  else if (needed >
+           kernelBytes("/proc/meminfo", "MemAvailable:").value_or(needed))
+    obstacle = "the host of " + program.nameOf(world.rank) + " lacks " +
+               formatBytes(double(needed)) +
+               " of memory for a snapshot; shard the model over more hosts";
+  obstacle = agreeOnText(world, obstacle);
+  if (!obstacle.empty()) {
+    if (!options.checkpoint.empty())
+      throw AgreedError("--checkpoint: " + obstacle);
+    if (first())
+      std::fprintf(
+          stderr, "warning: nothing will be saved after an error, because %s\n",
+          obstacle.c_str());
+    return;
+  }
+  saver = std::make_unique<Saver>(program, std::move(snapshot), world, *beacon,
+                                  Saver::Targets{job.checkpoints.store.get(),
+                                                 describeRun(), options.save,
+                                                 !job.oneProcess});
+  std::lock_guard<std::mutex> lock(job.saverMutex);
+  if (first() || !job.oneProcess)
+    job.saver = saver.get();
+}
+
+void RankRun::saveParameters(const std::string &folder) {
+  RankLog::Doing doing(log, Activity::files);
+  saveTensors(program, modelVariables(program), "",
+              joinPath(folder, kParametersFile), world, *device, arena.data());
+}
+
+std::string RankRun::save() {
+  const std::string &folder = job.options.save;
+  if (saver) {
+    RankLog::Doing doing(log, Activity::files);
+    if (std::string faults = agreeOnText(world, saver->finish(state));
+        !faults.empty())
+      return faults;
+  } else if (!folder.empty()) {
+    saveParameters(folder);
+  }
+  if (talks() && job.checkpoints.store)
+    std::printf("checkpoint          written to '%s'\n",
+                job.checkpoints.store->pathOf(state.step).c_str());
+  if (talks() && !folder.empty())
+    std::printf("parameters          written to '%s'\n",
+                joinPath(folder, kParametersFile).c_str());
+  return "";
 }

@@ -14,12 +14,13 @@
 #ifndef PARTITA_TRAIN_RANKRUN_H
 #define PARTITA_TRAIN_RANKRUN_H
 
+#include "checkpoint/Saver.h"
 #include "data/Labels.h"
 #include "data/Loader.h"
-#include "data/MicroSteps.h"
-#include "data/Samples.h"
 #include "trace/RankLog.h"
-#include "train/Options.h"
+#include "train/Agreement.h"
+#include "train/GradientGuard.h"
+#include "train/Outputs.h"
 #include "train/RankParts.h"
 #include "train/Report.h"
 #include "train/Variables.h"
@@ -45,23 +46,18 @@ struct Job {
   DataSet evaluation;
   /// The calls of --debug-collectives; null without certificate.
   std::unique_ptr<Expected> expected;
-};
+  RunCheckpoints checkpoints;
+  int ranksOnMachine = 1;
+  /// Absent when nothing is trained.
+  std::optional<StepPlan> plan = std::nullopt;
+  /// For the savers, by rank; null where ranks cannot talk beside their steps.
+  std::vector<std::unique_ptr<Beacon>> beacons = {};
 
-/// An error that all ranks meet at the same point, so that none has to be
-/// ended by another and the message is needed once.
-class AgreedError : public Error {
-public:
-  using Error::Error;
+  /// See Saver::rescue; does nothing while no rank of this process has a saver.
+  void rescue();
+  std::mutex saverMutex = {};
+  Saver *saver = nullptr;
 };
-
-/// The number of steps that the options ask for.
-struct StepPlan {
-  std::int64_t perEpoch = 0;
-  std::int64_t all = 0;
-  std::int64_t epochs = 0;
-};
-StepPlan planSteps(const Options &options, std::int64_t samples,
-                   std::int64_t batch);
 
 /// Made and used on the rank's own thread.
 class RankRun {
@@ -78,7 +74,11 @@ public:
   /// may wait for other ranks until then.
   void stop() noexcept;
 
+  std::int64_t stepsDone() const { return state.step; }
+
 private:
+  friend class TrainingLoop;
+
   bool first() const { return world.rank == 0; }
   /// Whether this rank owns parameters and does nothing else.
   bool serves() const { return world.rank >= program.workers(); }
@@ -88,20 +88,23 @@ private:
   bool repeatsSteps() const;
   /// Checks and counts the labels of all samples that this run will use.
   void scanLabels();
-  /// Sets the label weight of a step, which counts from 1.
-  void weighLabels(std::int64_t step, std::int64_t perEpoch,
-                   ProgressLine &progress);
-  void train();
-  /// Issues the micro-steps of one step. Servers have no loader.
-  void issueStep(const MicroSteps &microSteps, Loader *loader);
-  /// Ends the run where `loss`, which all workers have, is no finite number.
-  void checkLoss(float loss, std::int64_t step, std::int64_t perEpoch) const;
+  /// What checkpoints of this run say beside their files.
+  CheckpointIndex describeRun() const;
+  void resume();
+  /// Makes the saver, if there is somewhere to save to and memory for it.
+  void startSaver();
   /// Lets every rank have what only owners keep.
   void gatherOwned();
+  /// Also keeps the best parameters.
   void evaluate();
+  void reportEvaluation(const Metrics::Evaluation &result);
   void predict();
   void checkReplicas();
-  void save();
+  /// Writes --save and the last checkpoint: from the snapshot, if there is a
+  /// saver.
+  /// Returns what went wrong, the same on all ranks, or "".
+  std::string save();
+  void saveParameters(const std::string &folder);
   /// Issues one phase, as step `number`.
   void issue(const char *phase, std::int64_t number,
              void (RankProgram::*work)());
@@ -116,28 +119,17 @@ private:
   /// to wait for it. The compute stream is idle.
   Reading readingOf(const DataSet &data) const;
   void takeInputs(Loader &loader);
+  std::vector<DeviceRange> inputRanges();
   /// Returns when the compute stream is idle.
   void finishCompute();
   /// Returns when both streams are idle.
   void finishStreams();
   /// The highest signal that any rank has noted; the streams are idle.
   int agreeOnSignal();
-  /// Queues the same question behind the communication of a step, so that no
-  /// rank waits for it now. Servers, which have no loss, learn so whether it
-  /// is finite.
-  void askForSignals(float loss);
-  /// The answer to the latest question, 0 if there was none.
-  int answeredSignal();
-  /// On a server, the loss as far as it matters: 0 if it is finite. Waits for
-  /// the workers to have done the step.
-  float askedLoss();
-  void reportTraining(std::int64_t steps, double seconds, double waited);
+  void reportTraining(Metrics::Closing closing, double waited);
   std::vector<float> tileValues(const Tensor &tensor);
   /// A number that the program keeps.
   float numberOf(const Tensor &tensor);
-  /// Tells of a step of a scaled loss whether it was skipped, and how the scale
-  /// has changed. `unscale` is what its gradients were multiplied by.
-  void tellScale(std::int64_t step, float unscale, ProgressLine &progress);
   /// The norm of all gradients of the last step together (2-norm over all
   /// elements of the whole tensors), equal on all ranks.
   double gradientNorm();
@@ -153,21 +145,17 @@ private:
   std::unique_ptr<CallCheck> checks;
   Rank::Parts parts;
   Rank rank;
+  GradientGuard guard;
   std::unique_ptr<RankProgram> emitted;
   /// Null where inputs are copied when they are needed, and on servers.
   std::unique_ptr<Prefetch> prefetch;
-  /// All ranks, over host memory, for the question after signals; null when
-  /// there is one rank.
-  std::unique_ptr<Communicator> everybody;
-  Event signalsAnswered;
-  std::int64_t signalOfRanks = 0;
+  StepVote vote;
+  std::unique_ptr<Saver> saver;
   std::unique_ptr<Metrics> metrics;
   LabelCounts trainingLabels, evaluationLabels;
-  bool warnedOfIgnoredBatch = false;
-  std::int64_t stepsDone = 0;
+  RunState state;
+  std::int64_t evaluatedStep = -1;
   bool usesGraphs = false;
-  /// What the loss of the next step is multiplied by, where it is scaled.
-  std::optional<double> lossScale;
   int signal = 0;
   /// Seconds spent at borders and waiting for the comm stream.
   double waited = 0;

@@ -19,6 +19,8 @@
 #include <cinttypes>
 #include <cmath>
 #include <cstring>
+#include <filesystem>
+#include <fstream>
 #include <unistd.h>
 
 using namespace partita;
@@ -27,56 +29,91 @@ using namespace partita;
 // Metrics
 //===----------------------------------------------------------------------===//
 
-Metrics::Metrics(const std::string &path)
-    : path(path), file(nullptr, std::fclose) {
-  if (path.empty())
+Metrics::Metrics(const Options &options, std::int64_t done)
+    : options(options), file(nullptr, std::fclose) {
+  if (!options.metrics.empty()) {
+    file.reset(std::fopen(options.metrics.c_str(), done > 0 ? "a" : "w"));
+    if (!file)
+      throw Error("cannot create '" + options.metrics +
+                  "': " + std::strerror(errno));
+  }
+  if (options.trains())
+    rewind(done);
+  if (!options.tensorBoard.empty())
+    board = std::make_unique<TensorBoardWriter>(options.tensorBoard, done + 1);
+}
+
+void Metrics::rewind(std::int64_t done) {
+  std::error_code ignored;
+  if (!std::filesystem::is_regular_file(options.metrics, ignored))
     return;
-  file.reset(std::fopen(path.c_str(), "w"));
-  if (!file)
-    throw Error("cannot create '" + path + "': " + std::strerror(errno));
+  std::ifstream lines(options.metrics);
+  std::uintmax_t kept = 0;
+  // A last line without its end is that of a process that was killed.
+  for (std::string text; std::getline(lines, text) && !lines.eof();
+       kept += text.size() + 1) {
+    constexpr std::string_view kStep = "{\"step\":";
+    if (text.rfind(kStep, 0) == 0 &&
+        std::strtoll(&text[kStep.size()], nullptr, 10) > done)
+      break;
+  }
+  std::filesystem::resize_file(options.metrics, kept, ignored);
+}
+
+void Metrics::add(Json &figures, const char *key, const char *tag,
+                  std::int64_t step, std::optional<double> value) {
+  if (!value)
+    return;
+  figures[key] = *value;
+  if (board)
+    board->scalar(tag, step, *value);
 }
 
 void Metrics::line(Json figures) {
+  if (board)
+    board->flush();
+  if (!file)
+    return;
   for (Json &figure : figures)
     if (figure.is_number_float())
       figure = roundedJson(figure, 9);
   std::string text = dumpJson(figures) + '\n';
   // Flushed, so that a reader sees every step of a run that is still going.
   if (std::fputs(text.c_str(), file.get()) < 0 || std::fflush(file.get()) != 0)
-    throw Error("cannot write '" + path + "': " + std::strerror(errno));
+    throw Error("cannot write '" + options.metrics +
+                "': " + std::strerror(errno));
 }
 
-void Metrics::step(std::int64_t step, std::int64_t epoch, double loss,
-                   double lr, double seconds, double samplesPerSecond,
-                   std::optional<double> gradientNorm,
-                   std::optional<double> lossScale) {
-  if (!file)
+void Metrics::step(const Step &step) {
+  if (!file && !board)
     return;
-  Json figures = {
-      {"step", step},       {"epoch", epoch},
-      {"loss", loss},       {"lr", lr},
-      {"seconds", seconds}, {"samples_per_second", samplesPerSecond}};
-  if (gradientNorm)
-    figures["grad_norm"] = *gradientNorm;
-  if (lossScale)
-    figures["loss_scale"] = *lossScale;
+  Json figures = {{"step", step.step}, {"epoch", step.epoch}};
+  add(figures, "loss", "train/loss", step.step, step.loss);
+  add(figures, "lr", "train/lr", step.step, step.lr);
+  figures["seconds"] = step.seconds;
+  add(figures, "samples_per_second", "train/samples_per_second", step.step,
+      step.samplesPerSecond);
+  add(figures, "grad_norm", "train/grad_norm", step.step, step.gradientNorm);
+  add(figures, "loss_scale", "train/loss_scale", step.step, step.lossScale);
   line(std::move(figures));
 }
 
-void Metrics::evaluation(std::int64_t step, double loss, double accuracy,
-                         bool hasAccuracy, std::int64_t samples) {
-  if (!file)
-    return;
-  Json figures = {{"eval_after_step", step}, {"eval_loss", loss}};
-  if (hasAccuracy)
-    figures["eval_accuracy"] = accuracy;
-  figures["eval_samples"] = samples;
+void Metrics::evaluation(const Evaluation &evaluation) {
+  std::int64_t step = evaluation.step;
+  Json figures = {{"eval_after_step", step}};
+  add(figures, "eval_loss", "eval/loss", step, evaluation.loss);
+  add(figures, "eval_accuracy", "eval/accuracy", step, evaluation.accuracy);
+  figures["eval_samples"] = evaluation.samples;
+  add(figures, "eval_perplexity", "eval/perplexity", step,
+      evaluation.perplexity);
+  if (evaluation.topKAccuracy)
+    figures["eval_top_k"] = options.topK;
+  add(figures, "eval_top_k_accuracy", "eval/top_k_accuracy", step,
+      evaluation.topKAccuracy);
   line(std::move(figures));
 }
 
 void Metrics::closing(const Closing &figures) {
-  if (!file)
-    return;
   line({{"training_seconds", figures.seconds},
         {"steps", figures.steps},
         {"samples", figures.samples},
@@ -86,7 +123,9 @@ void Metrics::closing(const Closing &figures) {
         {"network_bytes_sent", figures.bytesSent},
         {"planned_arena_bytes", figures.plannedBytes},
         {"arena_bytes", figures.arenaBytes},
-        {"resident_bytes", figures.residentBytes}});
+        {"resident_bytes", figures.residentBytes},
+        {"snapshots", figures.snapshots},
+        {"snapshot_seconds", figures.snapshotSeconds}});
 }
 
 //===----------------------------------------------------------------------===//
@@ -106,34 +145,34 @@ static std::string durationOf(double seconds) {
   return text;
 }
 
-ProgressLine::ProgressLine(bool quiet, bool rewrites, std::int64_t batch,
-                           std::int64_t epochs, std::int64_t stepsPerEpoch,
-                           std::int64_t allSteps)
-    : quiet(quiet), terminal(rewrites && isatty(STDOUT_FILENO)), batch(batch),
-      epochs(epochs), stepsPerEpoch(stepsPerEpoch), allSteps(allSteps),
+ProgressLine::ProgressLine(bool quiet, bool rewrites, const StepPlan &plan)
+    : quiet(quiet), terminal(rewrites && isatty(STDOUT_FILENO)), plan(plan),
       last(std::chrono::steady_clock::now()) {}
 
 void ProgressLine::step(std::int64_t done, double loss, double seconds) {
   if (quiet)
     return;
-  std::int64_t epoch = (done - 1) / stepsPerEpoch + 1;
-  std::int64_t inEpoch = done - (epoch - 1) * stepsPerEpoch;
+  DataPosition position = plan.positionAfter(done - 1);
+  std::int64_t epoch = position.epoch + 1,
+               inEpoch = position.sample / plan.batch + 1;
   epochLoss += loss;
   ++epochCount;
-  bool epochEnds = inEpoch == stepsPerEpoch || done == allSteps;
+  bool epochEnds = plan.positionAfter(done).epoch == epoch || done == plan.last;
   auto now = std::chrono::steady_clock::now();
   double silent = std::chrono::duration<double>(now - last).count();
   if (!epochEnds && silent < (terminal ? 0.2 : 5.0))
     return;
   last = now;
-  double rate = seconds > 0 ? double(done * batch) / seconds : 0;
-  double left = double(allSteps - done) * seconds / double(done);
+  double rate =
+      seconds > 0 ? double((done - plan.first) * plan.batch) / seconds : 0;
+  double left = double(plan.last - done) * seconds / double(done - plan.first);
   char text[200];
-  int length = std::snprintf(text, sizeof(text),
-                             "epoch %" PRId64 "/%" PRId64 "  step %" PRId64
-                             "/%" PRId64 "  loss %.6g  %.4g samples/s  %s left",
-                             epoch, epochs, inEpoch, stepsPerEpoch, loss, rate,
-                             durationOf(left).c_str());
+  int length =
+      std::snprintf(text, sizeof(text),
+                    "epoch %" PRId64 "/%" PRId64 "  step %" PRId64 "/%" PRId64
+                    "  loss %.6g  %.4g samples/s  %s left",
+                    epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
+                    plan.perEpoch, loss, rate, durationOf(left).c_str());
   if (epochEnds)
     std::snprintf(text + length, sizeof(text) - length, "  (mean loss %.6g)",
                   epochLoss / double(epochCount));

@@ -15,7 +15,8 @@
 #define PARTITA_TRAIN_REPORT_H
 
 #include "io/Json.h"
-#include "partita/program.h"
+#include "train/StepPlan.h"
+#include "train/TensorBoard.h"
 
 #include <chrono>
 #include <cstdio>
@@ -24,25 +25,41 @@
 
 namespace partita {
 
-/// A file with one JSON object per line; see docs/running.md for the keys.
+/// The outputs of --metrics and --tensorboard; docs/running.md lists the keys.
 class Metrics {
 public:
-  /// Creates the file; does nothing for an empty path.
-  explicit Metrics(const std::string &path);
+  /// Continues the files of a run that has done `done` steps, or creates them.
+  Metrics(const Options &options, std::int64_t done);
 
-  void step(std::int64_t step, std::int64_t epoch, double loss, double lr,
-            double seconds, double samplesPerSecond,
-            std::optional<double> gradientNorm,
-            std::optional<double> lossScale);
-  void evaluation(std::int64_t step, double loss, double accuracy,
-                  bool hasAccuracy, std::int64_t samples);
+  /// Drops what was written about the steps after `done`.
+  void rewind(std::int64_t done);
+
+  struct Step {
+    std::int64_t step = 0, epoch = 0;
+    double loss = 0, lr = 0, seconds = 0, samplesPerSecond = 0;
+    std::optional<double> gradientNorm, lossScale;
+  };
+  void step(const Step &step);
+
+  struct Evaluation {
+    std::int64_t step = 0, samples = 0;
+    double loss = 0;
+    std::optional<double> accuracy, perplexity, topKAccuracy;
+  };
+  void evaluation(const Evaluation &evaluation);
+
   struct Closing;
   void closing(const Closing &figures);
 
 private:
   void line(Json figures);
 
-  std::string path;
+  /// Adds a figure that may be absent to a line, and to TensorBoard.
+  void add(Json &figures, const char *key, const char *tag, std::int64_t step,
+           std::optional<double> value);
+
+  const Options &options;
+  std::unique_ptr<TensorBoardWriter> board;
   std::unique_ptr<std::FILE, int (*)(std::FILE *)> file;
 };
 
@@ -51,6 +68,9 @@ struct Metrics::Closing {
   std::int64_t steps = 0;
   std::int64_t samples = 0;
   double seconds = 0;
+  /// The part of that time in which rank 0 took snapshots, and their number.
+  double snapshotSeconds = 0;
+  std::int64_t snapshots = 0;
   /// Compute time divided by training time: mean over ranks, and the lowest.
   double utilisation = 0;
   double lowestUtilisation = 0;
@@ -69,9 +89,7 @@ class ProgressLine {
 public:
   /// `rewrites` is set where standard output may be a terminal; mpirun gives
   /// its processes one even when nobody looks at it.
-  ProgressLine(bool quiet, bool rewrites, std::int64_t batch,
-               std::int64_t epochs, std::int64_t stepsPerEpoch,
-               std::int64_t allSteps);
+  ProgressLine(bool quiet, bool rewrites, const StepPlan &plan);
 
   /// Called after each step. On a terminal the line is rewritten in place a few
   /// times per second, elsewhere a new one is written every few seconds.
@@ -83,10 +101,7 @@ public:
 private:
   bool quiet;
   bool terminal;
-  std::int64_t batch;
-  std::int64_t epochs;
-  std::int64_t stepsPerEpoch;
-  std::int64_t allSteps;
+  const StepPlan &plan;
   std::chrono::steady_clock::time_point last;
   bool open = false;
   double epochLoss = 0;

@@ -13,6 +13,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "base/Signals.h"
+#include "data/OpenData.h"
 #include "trace/Watchdog.h"
 #include "train/RankRun.h"
 
@@ -67,19 +68,24 @@ bool hasIdleCores(int threads) {
 class Run {
 public:
   Run(const std::string &executable, std::vector<std::string> arguments,
-      const Program &program, const Backend &backend, const Options &options)
+      const Program &program, const Backend &backend, Options options)
       : executable(executable), arguments(std::move(arguments)),
-        program(program), backend(backend), options(options) {}
+        program(program), backend(backend), options(std::move(options)) {}
 
   int asThreads();
   int asProcess();
 
 private:
-  std::unique_ptr<Job> prepare(int ranksOnMachine, bool oneProcess);
+  std::unique_ptr<Job> prepare(int ranksOnMachine, bool oneProcess,
+                               RunCheckpoints checkpoints);
+  /// The same for a process. Throws `AgreedError` if any rank cannot start.
+  std::unique_ptr<Job> prepareTogether(World &world);
+  /// The exit code of a job whose ranks have ended in good order.
+  int conclude(bool isFirst, int signal) const;
   /// Runs one rank; failures go to `failure`.
   int runRank(Job &job, World &world, int localRank, RankLog &log);
   /// A watchdog over ranks of this process, or null when none is wanted.
-  std::unique_ptr<Watchdog> startWatchdog(std::vector<RankLog *> logs,
+  std::unique_ptr<Watchdog> startWatchdog(Job &job, std::vector<RankLog *> logs,
                                           std::unique_ptr<Beacon> beacon);
   /// Called by the watchdog's thread: ends the job on all ranks.
   void endHalted(const std::string &why, const std::vector<RankLog *> &logs);
@@ -90,8 +96,6 @@ private:
   /// Returns when no rank of this process works any more. Until then other
   /// ranks may be reading this one's buffers.
   void awaitOthers();
-  /// Exit code of a job that came to its end.
-  static int exitCodeOf(int signal) { return signal ? 128 + signal : 0; }
   void print(int rank, const std::string &message) const;
   /// On rank 0, what is wrong when processes have other arguments than it, as
   /// another seed; else nothing.
@@ -101,8 +105,10 @@ private:
   const std::vector<std::string> arguments;
   const Program &program;
   const Backend &backend;
-  const Options &options;
+  Options options;
   Failure failure;
+  /// Of rank 0, at its end.
+  std::int64_t stepsDone = 0;
   /// Whether the ranks are processes that have joined.
   bool joined = false;
   std::atomic<bool> halted{false};
@@ -148,7 +154,10 @@ std::string Run::differingArguments(World &world) const {
   return "";
 }
 
-std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess) {
+std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess,
+                                  RunCheckpoints checkpoints) {
+  if (checkpoints.resumed)
+    adoptRecipe(options, checkpoints.resumed->index.options, program);
   int threads =
       options.threads ? options.threads : threadsPerRank(ranksOnMachine);
   bool isOneMachine = ranksOnMachine == program.ranks();
@@ -164,28 +173,18 @@ std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess) {
               StartValues(program, options.weights),
               {},
               {},
-              {}});
-  auto open = [&](const std::string &folder, bool withLabels, bool predicts) {
-    return folder.empty() ? makeSynthetic(program, options.seed)
-                          : openFolder(program, folder, withLabels, predicts);
-  };
+              {},
+              std::move(checkpoints),
+              ranksOnMachine});
   if (options.trains()) {
-    job->training = open(options.data, /*withLabels=*/true, /*predicts=*/false);
-    StepPlan plan =
-        planSteps(options, job->training.samples, program.globalBatch);
-    bool asksForSteps =
-        options.steps.value_or(1) > 0 && options.epochs.value_or(1) > 0;
-    if (plan.perEpoch == 0 && asksForSteps)
-      throw Error(job->training.name + " has " +
-                  std::to_string(job->training.samples) +
-                  " samples, expected at least one batch of " +
-                  std::to_string(program.globalBatch) +
-                  "; add samples or compile with a smaller --batch");
+    job->training = openTrainingData(program, options.data, options.seed);
+    job->plan.emplace(options, job->training, program.globalBatch,
+                      job->checkpoints.start());
   }
-  if (options.eval || !options.predict.empty()) {
-    job->evaluation =
-        open(options.evalData.empty() ? options.data : options.evalData,
-             /*withLabels=*/options.eval, !options.predict.empty());
+  if (options.evaluates() || !options.predict.empty()) {
+    job->evaluation = openEvaluationData(program, options.data, options.seed,
+                                         /*withLabels=*/options.evaluates(),
+                                         !options.predict.empty());
     if (job->evaluation.samples == 0)
       throw Error(job->evaluation.name + " has no samples to evaluate");
   }
@@ -195,15 +194,67 @@ std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess) {
     if (!certificate.empty())
       job->expected = std::make_unique<Expected>(certificate, program);
   }
-  bool oneFile =
-      options.predict.size() > 4 &&
-      options.predict.compare(options.predict.size() - 4, 4, ".npy") == 0;
-  if (oneFile && program.predictions.size() > 1)
-    throw Error("--predict: found the file '" + options.predict +
-                "', expected a folder for the " +
-                std::to_string(program.predictions.size()) +
-                " outputs of this model");
   return job;
+}
+
+std::unique_ptr<Job> Run::prepareTogether(World &world) {
+  if (world.size != program.ranks())
+    throw AgreedError(
+        "mpirun started " + std::to_string(world.size) +
+        " processes, expected " + std::to_string(program.ranks()) +
+        ", which this program was compiled for" +
+        (program.servers > 0
+             ? ", " + std::to_string(program.workers()) + " that train and " +
+                   std::to_string(program.servers) + " servers"
+             : "") +
+        "; use mpirun -np " + std::to_string(program.ranks()) +
+        " or compile it again with 'partita compile ... --ranks " +
+        (program.servers > 0 ? "N --servers M'"
+                             : std::to_string(world.size) + "'"));
+  int ranksOnMachine = backend.processes->localSize();
+  // The first rank that cannot start says why, and all end in good order.
+  auto together = [&](const std::function<void()> &work) {
+    std::string complaint;
+    try {
+      work();
+    } catch (const std::exception &error) {
+      complaint = (world.size > 1 ? program.nameOf(world.rank) + ": " : "") +
+                  error.what();
+    }
+    complaint = agreeOnText(world, complaint);
+    if (!complaint.empty())
+      throw AgreedError(complaint);
+  };
+  RunCheckpoints checkpoints;
+  together([&] {
+    if (std::string differing = differingArguments(world); !differing.empty())
+      throw Error(differing);
+    if (world.rank != 0)
+      return;
+    checkOutputs(options, program);
+    checkpoints = openCheckpoints(options, program);
+  });
+  std::string index =
+      agreeOnText(world, checkpoints.resumed
+                             ? dumpCheckpointIndex(checkpoints.resumed->index)
+                             : "");
+  if (world.rank != 0 && !index.empty())
+    checkpoints.resumed = {"", parseCheckpointIndex(index, kIndexFile)};
+  std::unique_ptr<Job> job;
+  together([&] {
+    job = prepare(ranksOnMachine, /*oneProcess=*/false, std::move(checkpoints));
+  });
+  job->beacons.resize(world.size);
+  if (options.takesSnapshots())
+    job->beacons[world.rank] = backend.processes->makeBeacon();
+  return job;
+}
+
+int Run::conclude(bool isFirst, int signal) const {
+  int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
+  if (isFirst && !halted)
+    writeStatus(options, code, stepsDone, failure.message());
+  return code;
 }
 
 void Run::note(int rank, std::exception_ptr thrown) {
@@ -231,8 +282,13 @@ int Run::runRank(Job &job, World &world, int localRank, RankLog &log) {
   } catch (...) {
     note(world.rank, std::current_exception());
   }
+  // The ranks of an agreed error have saved together.
+  if (failure.raised() && failure.rank() >= 0)
+    job.rescue();
   if (run)
     run->stop();
+  if (run && world.rank == 0)
+    stepsDone = run->stepsDone();
   if (job.oneProcess)
     log.leave();
   awaitOthers();
@@ -246,14 +302,17 @@ void Run::awaitOthers() {
   allStopped.wait(lock, [this] { return running == 0; });
 }
 
-std::unique_ptr<Watchdog> Run::startWatchdog(std::vector<RankLog *> logs,
+std::unique_ptr<Watchdog> Run::startWatchdog(Job &job,
+                                             std::vector<RankLog *> logs,
                                              std::unique_ptr<Beacon> beacon) {
   if (options.watchdog == 0)
     return nullptr;
   return std::make_unique<Watchdog>(
       options.watchdog, logs, program.ranks(), std::move(beacon),
-      /*hasLauncher=*/joined,
-      [this, logs](const std::string &why) { endHalted(why, logs); });
+      /*hasLauncher=*/joined, [this, &job, logs](const std::string &why) {
+        job.rescue();
+        endHalted(why, logs);
+      });
 }
 
 void Run::endHalted(const std::string &why,
@@ -296,11 +355,15 @@ int Run::asThreads() {
   int ranks = program.ranks();
   std::unique_ptr<Job> job;
   try {
-    job = prepare(ranks, /*oneProcess=*/true);
+    checkOutputs(options, program);
+    job =
+        prepare(ranks, /*oneProcess=*/true, openCheckpoints(options, program));
   } catch (const std::exception &error) {
+    failure.raise(-1, error.what());
     print(-1, error.what());
-    return 1;
+    return conclude(/*isFirst=*/true, /*signal=*/0);
   }
+  job->beacons = makeThreadBeacons(ranks);
   running = ranks;
   SignalWatch watch;
   std::vector<std::unique_ptr<World>> worlds =
@@ -319,19 +382,20 @@ int Run::asThreads() {
           runRank(*job, *worlds[rank], /*localRank=*/rank, *logs[rank]);
     });
   std::unique_ptr<Watchdog> watchdog =
-      startWatchdog(allLogs, /*beacon=*/nullptr);
+      startWatchdog(*job, allLogs, /*beacon=*/nullptr);
   for (std::thread &thread : threads)
     thread.join();
   watchdog.reset();
-  if (!failure.raised())
-    return exitCodeOf(signals[0]);
-  print(failure.rank(), failure.message());
-  if (failure.rank() >= 0 || halted)
-    leaveCalls(allLogs);
-  return 1;
+  if (failure.raised()) {
+    print(failure.rank(), failure.message());
+    if (failure.rank() >= 0 || halted)
+      leaveCalls(allLogs);
+  }
+  return conclude(/*isFirst=*/true, signals[0]);
 }
 
 int Run::asProcess() {
+  std::optional<SignalWatch> watch;
   std::unique_ptr<World> world;
   std::unique_ptr<Job> job;
   std::unique_ptr<RankLog> log;
@@ -340,47 +404,14 @@ int Run::asProcess() {
   try {
     world = backend.processes->join(failure);
     joined = true;
-    std::string complaint;
-    if (world->size != program.ranks())
-      complaint =
-          "mpirun started " + std::to_string(world->size) +
-          " processes, expected " + std::to_string(program.ranks()) +
-          ", which this program was compiled for" +
-          (program.servers > 0
-               ? ", " + std::to_string(program.workers()) + " that train and " +
-                     std::to_string(program.servers) + " servers"
-               : "") +
-          "; use mpirun -np " + std::to_string(program.ranks()) +
-          " or compile it again with 'partita compile ... --ranks " +
-          (program.servers > 0 ? "N --servers M'"
-                               : std::to_string(world->size) + "'");
-    else
-      try {
-        job = prepare(backend.processes->localSize(), /*oneProcess=*/false);
-      } catch (const std::exception &error) {
-        complaint = error.what();
-      }
-    std::string differing = differingArguments(*world);
-    if (complaint.empty())
-      complaint = differing;
-    // The first rank that cannot start says why, and all end in good order.
-    std::int64_t order = complaint.empty() ? 0 : world->size - world->rank;
-    std::int64_t first = order;
-    world->maximum(&first, 1);
-    if (first > 0) {
-      if (order == first)
-        print(world->size == program.ranks() ? world->rank : -1, complaint);
-      world.reset();
-      backend.processes->leave();
-      return 1;
-    }
-    SignalWatch watch;
+    job = prepareTogether(*world);
+    watch.emplace();
     int localRank = backend.processes->localRank();
     log = std::make_unique<RankLog>(world->rank, program.workers());
     std::unique_ptr<Beacon> beacon;
     if (options.watchdog > 0 && world->size > 1)
       beacon = backend.processes->makeBeacon();
-    watchdog = startWatchdog({log.get()}, std::move(beacon));
+    watchdog = startWatchdog(*job, {log.get()}, std::move(beacon));
     signal = runRank(*job, *world, localRank, *log);
     // The others listen for signs of life as long as they work.
     if (!failure.raised()) {
@@ -388,8 +419,8 @@ int Run::asProcess() {
       world->barrier();
     }
     watchdog.reset();
-  } catch (const std::exception &error) {
-    failure.raise(world ? world->rank : -1, error.what());
+  } catch (...) {
+    note(world ? world->rank : -1, std::current_exception());
   }
   if (failure.raised()) {
     bool agreed = failure.rank() < 0 && world;
@@ -402,10 +433,11 @@ int Run::asProcess() {
     if (!agreed)
       backend.processes->abort(1);
   }
+  int code = conclude(world && world->rank == 0, signal);
   job.reset();
   world.reset();
   backend.processes->leave();
-  return failure.raised() ? 1 : exitCodeOf(signal);
+  return code;
 }
 
 /// The back end with the channel that the options ask for.

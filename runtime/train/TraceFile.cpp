@@ -93,9 +93,7 @@ void RankRun::writeTrace(std::int64_t steps) {
   std::string text = traceJson(ranks, {program.name, program.scheduleHash,
                                        isGpu ? "cuda" : "cpu", job.threads,
                                        job.oneProcess, program.globalBatch});
-  NewFile file(job.options.trace);
-  file.write(text.data(), text.size());
-  file.commit();
+  writeFile(job.options.trace, text);
   if (!talks())
     return;
   std::fputs(

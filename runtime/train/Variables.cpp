@@ -12,6 +12,8 @@
 
 #include "train/Variables.h"
 
+#include "checkpoint/TensorFiles.h"
+
 #include <algorithm>
 #include <cstring>
 #include <map>
@@ -64,20 +66,8 @@ void partita::saveTensors(const Program &program,
                           World &world, Device &device, const std::byte *arena,
                           float factor) {
   SafetensorsWriter writer;
-  if (world.rank == 0) {
-    for (const Tensor *tensor : tensors)
-      writer.announce(prefix + tensor->name, tensor->type,
-                      ::savedDims(program, *tensor));
-    writer.note("producer", "partita");
-    writer.note("program", program.name);
-    if (!program.modelHash.empty())
-      writer.note("model", program.modelHash);
-    // Tells partita export that these are not the ONNX file's initializers.
-    if (std::any_of(program.variables.begin(), program.variables.end(),
-                    [](const Variable &each) { return each.onnxName; }))
-      writer.note("names", "module");
-    writer.begin(path);
-  }
+  if (world.rank == 0)
+    writer = beginTensorFile(program, tensors, prefix, path);
   for (const Tensor *tensor : tensors) {
     std::vector<std::byte> whole =
         gatherTensor(program, *tensor, world, device, arena);

@@ -48,9 +48,9 @@ std::string complaint(const std::vector<const char *> &arguments) {
 
 TEST(Options, Defaults) {
   Options options = parse({"--data", "d"});
-  EXPECT_EQ(options.data, "d");
+  EXPECT_EQ(options.data.path, "d");
   EXPECT_TRUE(options.trains());
-  EXPECT_TRUE(options.shuffle);
+  EXPECT_TRUE(options.data.shuffle);
   EXPECT_EQ(options.lr, 0.001);
   EXPECT_EQ(options.seed, 0u);
   EXPECT_EQ(options.trace, "");
@@ -88,10 +88,10 @@ TEST(Options, AllOfThem) {
   EXPECT_EQ(options.epochs, 3);
   EXPECT_EQ(options.steps, 10);
   EXPECT_EQ(options.seed, 5u);
-  EXPECT_FALSE(options.shuffle);
+  EXPECT_FALSE(options.data.shuffle);
   EXPECT_EQ(options.lr, 0.5);
   EXPECT_EQ(options.threads, 1);
-  EXPECT_EQ(options.evalData, "e");
+  EXPECT_EQ(options.data.evalPath, "e");
   EXPECT_EQ(options.predict, "p.npy");
   EXPECT_EQ(options.save, "s");
   EXPECT_EQ(options.weights, "w");

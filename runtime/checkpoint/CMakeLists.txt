@@ -1,0 +1,21 @@
+#===- CMakeLists.txt - snapshots and checkpoints -------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+#===----------------------------------------------------------------------===#
+
+partita_add_runtime_library(PartitaRuntimeCheckpoint
+  Chunks.cpp
+  Index.cpp
+  Saver.cpp
+  Snapshot.cpp
+  SnapshotLink.cpp
+  Store.cpp
+  TensorFiles.cpp
+  LINK PartitaRuntimeIO)
+
+# Used as a header, so that programs need no further library.
+find_path(PARTITA_XXHASH_DIR xxhash.h REQUIRED)
+target_include_directories(PartitaRuntimeCheckpoint SYSTEM PRIVATE
+  "${PARTITA_XXHASH_DIR}")

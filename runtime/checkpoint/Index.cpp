@@ -1,0 +1,135 @@
+//===- Index.cpp - The index of a checkpoint ------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "checkpoint/Index.h"
+
+#include "io/File.h"
+#include "io/Json.h"
+
+#include <nlohmann/json.hpp>
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#include <cinttypes>
+
+using namespace partita;
+
+static constexpr const char *kFormat = "partita-checkpoint";
+static constexpr std::int64_t kVersion = 1;
+static constexpr JsonLimits kIndexLimits = {8, 1 << 16};
+/// Sums of counts stay far from overflow.
+static constexpr std::int64_t kLargestCount = std::int64_t(1) << 53;
+
+static std::string hexOf(std::uint64_t hash) {
+  char text[17];
+  std::snprintf(text, sizeof(text), "%016" PRIx64, hash);
+  return text;
+}
+
+FileChecksum partita::checksumOfFile(const std::string &path) {
+  constexpr std::size_t kWindow = 8 << 20;
+  MappedFile file(path);
+  XXH3_state_t state{};
+  XXH3_64bits_reset(&state);
+  for (std::size_t at = 0; at < file.size(); at += kWindow) {
+    XXH3_64bits_update(&state, file.data() + at,
+                       std::min(kWindow, file.size() - at));
+    file.evict();
+  }
+  return {static_cast<std::int64_t>(file.size()),
+          hexOf(XXH3_64bits_digest(&state))};
+}
+
+/// Of everything but the checksum itself, whatever the white space.
+static std::string checksumOfIndex(Json index) {
+  index.erase("checksum");
+  std::string text = dumpJson(index);
+  return hexOf(XXH3_64bits(text.data(), text.size()));
+}
+
+std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
+  const RunState &state = index.state;
+  Json root = {{"format", kFormat},
+               {"version", kVersion},
+               {"model", index.model},
+               {"optimizer", index.optimizer},
+               {"batch", index.batch},
+               {"samples", index.samples},
+               {"step", state.step},
+               {"updates", state.updates},
+               {"epoch", state.position.epoch},
+               {"sample", state.position.sample},
+               {"seconds", state.seconds},
+               {"options", index.options}};
+  if (state.bestEvalLoss)
+    root["best_eval_loss"] = *state.bestEvalLoss;
+  for (const auto &[name, file] : index.files)
+    root["files"][name] = {{"bytes", file.bytes}, {"xxh3", file.hash}};
+  root["checksum"] = checksumOfIndex(root);
+  return dumpJson(root, 2) + '\n';
+}
+
+CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
+                                              const std::string &path) {
+  Json root;
+  if (auto error = parseJson(text, root, kIndexLimits))
+    throw Error(path + ":" + error->str());
+  auto lacks = [&](const std::string &key, const char *what) {
+    return Error("'" + path + "': expected " + what + " as " + dumpJson(key));
+  };
+  auto count = [&](const Json &object, const char *key) {
+    std::int64_t value = integerOf(memberOf(object, key)).value_or(-1);
+    if (value < 0 || value > kLargestCount)
+      throw lacks(key, "a whole number from 0 to 2^53");
+    return value;
+  };
+  auto string = [&](const Json &object, const std::string &key) {
+    if (!memberOf(object, key).is_string())
+      throw lacks(key, "a string");
+    return memberOf(object, key).get<std::string>();
+  };
+  auto number = [&](const char *key) {
+    if (!memberOf(root, key).is_number())
+      throw lacks(key, "a number");
+    return memberOf(root, key).get<double>();
+  };
+  if (string(root, "format") != kFormat)
+    throw lacks("format", kFormat);
+  bool isIntact = string(root, "checksum") == checksumOfIndex(root);
+  if (std::int64_t version = count(root, "version"); version != kVersion) {
+    std::string message = "'" + path + "' has format version " +
+                          std::to_string(version) + ", expected " +
+                          std::to_string(kVersion);
+    if (isIntact)
+      throw NewerFormat(message + "; resume it with the Partita that wrote it");
+    throw Error(message);
+  }
+
+  CheckpointIndex index;
+  index.model = string(root, "model");
+  index.optimizer = string(root, "optimizer");
+  index.batch = count(root, "batch");
+  index.samples = count(root, "samples");
+  index.state.step = count(root, "step");
+  index.state.updates = count(root, "updates");
+  index.state.position = {count(root, "epoch"), count(root, "sample")};
+  if (index.state.position.epoch > kLargestCount / (index.samples + 1))
+    throw lacks("epoch", "at most 2^53 / samples");
+  index.state.seconds = number("seconds");
+  if (root.contains("best_eval_loss"))
+    index.state.bestEvalLoss = number("best_eval_loss");
+  const Json &options = memberOf(root, "options");
+  for (const auto &option : options.items())
+    index.options[option.key()] = string(options, option.key());
+  for (const char *name : kTensorFiles) {
+    const Json &file = memberOf(memberOf(root, "files"), name);
+    index.files[name] = {count(file, "bytes"), string(file, "xxh3")};
+  }
+  if (!isIntact)
+    throw Error("'" + path + "' does not match its checksum");
+  return index;
+}

@@ -1,0 +1,79 @@
+//===- Index.h - The index of a checkpoint ----------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// index.json says where the run stood and what the tensor files must hash to.
+// Its format is in docs/checkpoints.md.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_INDEX_H
+#define PARTITA_RUNTIME_CHECKPOINT_INDEX_H
+
+#include "partita/types.h"
+
+#include <array>
+#include <map>
+#include <optional>
+#include <string_view>
+
+namespace partita {
+
+constexpr const char *kIndexFile = "index.json";
+constexpr const char *kParametersFile = "parameters.safetensors";
+constexpr const char *kOptimizerFile = "optimizer.safetensors";
+constexpr std::array<const char *, 2> kTensorFiles = {kParametersFile,
+                                                      kOptimizerFile};
+
+/// The next sample to train on: a place in the order of an epoch, both from 0.
+struct DataPosition {
+  std::int64_t epoch = 0, sample = 0;
+};
+
+/// The state of a run beside its tensors. Random numbers need none: they are
+/// functions of seed, step and position.
+struct RunState {
+  std::int64_t step = 0;
+  /// Steps that loss scaling did not skip.
+  std::int64_t updates = 0;
+  DataPosition position;
+  /// Training time since the start of the whole run.
+  double seconds = 0;
+  std::optional<double> bestEvalLoss;
+};
+
+struct FileChecksum {
+  std::int64_t bytes = 0;
+  /// XXH3 with 64 bits, in hexadecimal.
+  std::string hash;
+};
+
+FileChecksum checksumOfFile(const std::string &path);
+
+struct CheckpointIndex {
+  RunState state;
+  std::string model, optimizer;
+  std::int64_t batch = 0, samples = 0;
+  /// The options that define the run, as given: "--warmup" to "100".
+  std::map<std::string, std::string> options;
+  /// Of each of kTensorFiles.
+  std::map<std::string, FileChecksum> files;
+};
+
+/// A checkpoint of a later Partita, which must not be taken for a damaged one.
+class NewerFormat : public Error {
+public:
+  using Error::Error;
+};
+
+/// Throws `Error` naming `path`.
+CheckpointIndex parseCheckpointIndex(std::string_view text,
+                                     const std::string &path);
+std::string dumpCheckpointIndex(const CheckpointIndex &index);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_INDEX_H

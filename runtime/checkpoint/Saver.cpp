@@ -1,0 +1,218 @@
+//===- Saver.cpp - Saving beside training ---------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "checkpoint/Saver.h"
+
+#include "base/Clock.h"
+#include "base/Signals.h"
+#include "checkpoint/TensorFiles.h"
+
+#include <csignal>
+
+using namespace partita;
+using namespace std::chrono_literals;
+
+Saver::Saver(const Program &program, Snapshot snapshot, World &world,
+             Beacon &beacon, Targets targets)
+    : program(program), snapshot(std::move(snapshot)), world(world),
+      link(this->snapshot, beacon), targets(std::move(targets)) {
+  this->snapshot.allocate();
+  thread = std::thread(world.rank == 0 ? &Saver::runWriter : &Saver::runServer,
+                       this);
+}
+
+Saver::~Saver() {
+  {
+    std::lock_guard<std::mutex> lock(mutex);
+    isEnding = true;
+  }
+  changed.notify_all();
+  thread.join();
+}
+
+double Saver::capture(const RunState &now) {
+  std::unique_lock<std::mutex> lock(mutex);
+  changed.wait(lock, [this] { return !isCheckpointDue; });
+  auto start = std::chrono::steady_clock::now();
+  state.reset();
+  auto awaitOthers = [&] {
+    if (!snapshot.isSharded())
+      return;
+    lock.unlock();
+    world.barrier();
+    lock.lock();
+  };
+  awaitOthers();
+  snapshot.take();
+  awaitOthers();
+  state = now;
+  return secondsSince(start);
+}
+
+void Saver::restore(const Rank &rank) {
+  scatterVariables(
+      program,
+      variablesOf(program, {Role::parameter, Role::state, Role::optimizer}),
+      [this](const Tensor &tensor, Range chunk, std::byte *out) {
+        std::lock_guard<std::mutex> lock(mutex);
+        read(tensor, chunk, out);
+      },
+      rank, world);
+}
+
+void Saver::startCheckpoint(const RunState &now) {
+  std::lock_guard<std::mutex> lock(mutex);
+  state = now;
+  isCheckpointDue = world.rank == 0;
+  changed.notify_all();
+}
+
+std::string Saver::finish(const RunState &now) {
+  std::lock_guard<std::mutex> lock(mutex);
+  state = now;
+  return world.rank == 0 ? writeAll() : "";
+}
+
+void Saver::rescue() noexcept {
+  link.advance(world.rank == 0 ? Rescue::running : Rescue::wanted);
+  auto heard = std::chrono::steady_clock::now();
+  // Rank 0 may be gone. Once it has answered, a disk may keep it silent for
+  // long.
+  for (std::int64_t seen = progress;
+       link.rescue() != Rescue::done &&
+       secondsSince(heard) < (link.rescue() == Rescue::wanted ? 3 : 120);) {
+    std::this_thread::sleep_for(5ms);
+    if (std::int64_t latest = progress; std::exchange(seen, latest) != latest)
+      heard = std::chrono::steady_clock::now();
+  }
+}
+
+void Saver::runServer() {
+  std::chrono::steady_clock::time_point heard, asked;
+  std::unique_lock<std::mutex> lock(mutex);
+  while (!isEnding) {
+    if (link.poll()) {
+      heard = std::chrono::steady_clock::now();
+      ++progress;
+    }
+    // A question under way would make the beacon drop the answer to a request.
+    if (link.rescue() != Rescue::none && link.rescue() != Rescue::done &&
+        secondsSince(std::max(heard, asked)) > 0.1) {
+      link.askRankZero();
+      asked = std::chrono::steady_clock::now();
+    }
+    changed.wait_for(lock, secondsSince(heard) < 0.5 ? 200us : 20ms);
+  }
+}
+
+void Saver::runWriter() {
+  // Short steps end within this time, and the ranks then save a later state.
+  constexpr double kSecondsForStep = 0.25;
+  auto calm = std::chrono::steady_clock::now();
+  int continuations = SignalWatch::continuations();
+  bool hasAnsweredSignal = false;
+  std::unique_lock<std::mutex> lock(mutex);
+  while (!isEnding) {
+    link.poll();
+    if (isCheckpointDue) {
+      if (std::string fault = writeCheckpoint(); !fault.empty())
+        std::fprintf(stderr,
+                     "warning: %s; earlier checkpoints are intact and training "
+                     "goes on\n",
+                     fault.c_str());
+      isCheckpointDue = false;
+      changed.notify_all();
+    }
+    int signal = SignalWatch::pending();
+    if (signal != SIGTERM && signal != SIGHUP)
+      calm = std::chrono::steady_clock::now();
+    if (link.rescue() == Rescue::running) {
+      writeUnasked();
+      link.advance(Rescue::done);
+    } else if (state && targets.hasLauncher &&
+               continuations != SignalWatch::continuations()) {
+      // Of mpirun's two seconds, one lies between SIGCONT and SIGTERM.
+      continuations = SignalWatch::continuations();
+      writeUnasked();
+    } else if (state && !hasAnsweredSignal &&
+               secondsSince(calm) > kSecondsForStep) {
+      hasAnsweredSignal = true;
+      writeUnasked();
+    }
+    changed.wait_for(lock, Failure::pollInterval);
+  }
+}
+
+void Saver::read(const Tensor &tensor, Range chunk, std::byte *out) {
+  link.poll();
+  snapshot.read(tensor, chunk, out,
+                [this](int rank, const Snapshot::Extent &extent) {
+                  return link.fetch(rank, extent);
+                });
+  ++progress;
+}
+
+void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
+                         const std::string &path) {
+  SafetensorsWriter writer = beginTensorFile(program, tensors, "", path);
+  std::vector<std::byte> buffer(kChunkBytes);
+  for (const Tensor *tensor : tensors)
+    for (Range chunk : chunksOf(*tensor)) {
+      read(*tensor, chunk, buffer.data());
+      writer.append(buffer.data(), chunk.size() * sizeOf(tensor->type));
+    }
+  writer.commit();
+}
+
+std::string Saver::writeCheckpoint() {
+  if (!targets.store || !state)
+    return "";
+  CheckpointIndex index = targets.index;
+  index.state = *state;
+  try {
+    targets.store->add(index, [this](const std::string &folder) {
+      writeTensors(modelVariables(program), joinPath(folder, kParametersFile));
+      writeTensors(variablesOf(program, {Role::optimizer}),
+                   joinPath(folder, kOptimizerFile));
+    });
+  } catch (const std::exception &error) {
+    return "no checkpoint of step " + std::to_string(index.state.step) + ": " +
+           error.what();
+  }
+  return "";
+}
+
+std::string Saver::writeAll() {
+  if (!state || state->step == savedStep)
+    return "";
+  std::int64_t step = state->step;
+  // One target may be on a disk that has room.
+  std::string faults = writeCheckpoint();
+  try {
+    if (!targets.folder.empty()) {
+      makeFolder(targets.folder);
+      writeTensors(modelVariables(program),
+                   joinPath(targets.folder, kParametersFile));
+    }
+  } catch (const std::exception &error) {
+    faults += (faults.empty() ? "" : "; ") + std::string(error.what());
+  }
+  if (faults.empty())
+    savedStep = step;
+  return faults;
+}
+
+void Saver::writeUnasked() {
+  // Start values are no work, and must not replace an earlier result.
+  if (!state || state->step <= std::max(savedStep, targets.index.state.step))
+    return;
+  if (std::string faults = writeAll(); !faults.empty())
+    std::fprintf(stderr, "warning: %s\n", faults.c_str());
+  else
+    std::fprintf(stderr, "note: saved the state after step %lld\n",
+                 static_cast<long long>(savedStep));
+}

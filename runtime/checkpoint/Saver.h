@@ -1,0 +1,95 @@
+//===- Saver.h - Saving beside training -------------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A thread of rank 0 writes the latest snapshot while training goes on, and the
+// threads of the other ranks send it their shards. It also writes unasked when
+// the job is about to be killed, as a step may take longer than is left.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_SAVER_H
+#define PARTITA_RUNTIME_CHECKPOINT_SAVER_H
+
+#include "checkpoint/SnapshotLink.h"
+#include "checkpoint/Store.h"
+
+#include <condition_variable>
+#include <thread>
+
+namespace partita {
+
+class Saver {
+public:
+  /// Only rank 0 looks at these.
+  struct Targets {
+    /// May be null.
+    CheckpointStore *store;
+    /// What all checkpoints of the run say, and the state that it began with.
+    CheckpointIndex index;
+    /// The directory of --save, or empty.
+    std::string folder;
+    bool hasLauncher;
+  };
+
+  Saver(const Program &program, Snapshot snapshot, World &world, Beacon &beacon,
+        Targets targets);
+  ~Saver();
+
+  /// Whether `capture` would have to wait for a write.
+  bool isBusy() const { return isCheckpointDue; }
+  /// Takes a snapshot. All ranks call it, while their streams are idle. Returns
+  /// the seconds that it took, without the wait for a write.
+  double capture(const RunState &now);
+  /// Puts the snapshot back into the arenas; called as `capture` is.
+  void restore(const Rank &rank);
+
+  /// Begins to write the snapshot as a checkpoint. A failure is a warning.
+  void startCheckpoint(const RunState &now);
+  /// Writes the snapshot to all targets. Returns what went wrong on rank 0, or
+  /// "".
+  std::string finish(const RunState &now);
+
+  /// For any thread, when the job has failed: returns when rank 0 has written
+  /// the snapshot or cannot.
+  void rescue() noexcept;
+
+private:
+  using Rescue = SnapshotLink::Rescue;
+
+  void runWriter();
+  void runServer();
+  void read(const Tensor &tensor, Range chunk, std::byte *out);
+  void writeTensors(const std::vector<const Tensor *> &tensors,
+                    const std::string &path);
+  /// These two return what went wrong, or "".
+  std::string writeCheckpoint();
+  std::string writeAll();
+  void writeUnasked();
+
+  const Program &program;
+  Snapshot snapshot;
+  World &world;
+  SnapshotLink link;
+  const Targets targets;
+
+  /// Held by whoever uses the snapshot, the link or the files.
+  std::mutex mutex;
+  std::condition_variable changed;
+  /// That of the snapshot; absent while the ranks' parts may differ in age.
+  std::optional<RunState> state;
+  /// The last step that went to all targets.
+  std::int64_t savedStep = -1;
+  bool isEnding = false;
+  std::atomic<bool> isCheckpointDue{false};
+  /// Grows as long as a write advances.
+  std::atomic<std::int64_t> progress{0};
+  std::thread thread;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_SAVER_H

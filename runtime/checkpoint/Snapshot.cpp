@@ -1,0 +1,147 @@
+//===- Snapshot.cpp - A copy of the state in host memory ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "checkpoint/Snapshot.h"
+
+#include <algorithm>
+#include <cstring>
+
+using namespace partita;
+
+/// The elements of a shard at `start` that its rank answers for.
+static Range ownedRange(const Program &program, const Tensor &tensor, int rank,
+                        const std::byte *start, std::int64_t elements,
+                        const std::vector<OwnedShard> &owned) {
+  auto indexOf = [&](const void *address) {
+    return std::clamp<std::int64_t>(
+        (static_cast<const std::byte *>(address) - start) /
+            std::int64_t(sizeOf(tensor.type)),
+        0, elements);
+  };
+  for (const OwnedShard &shard : owned)
+    if (shard.buffer <= start && start < shard.bufferEnd)
+      return {indexOf(shard.begin), indexOf(shard.end)};
+  return {0, ownsTile(program, tensor, rank) ? elements : 0};
+}
+
+Snapshot::Snapshot(const Program &program, const Rank &rank,
+                   const std::vector<OwnedShard> &owned, World &world)
+    : program(program), device(rank.device) {
+  std::vector<Piece> mine;
+  for (const Variable &variable : program.variables) {
+    if (variable.role == Role::constant)
+      continue;
+    const Tensor &tensor = variable.tensor;
+    auto width = std::int64_t(sizeOf(tensor.type));
+    for (LocalShard shard : shardsOf(program, tensor, rank.index)) {
+      const std::byte *start = rank.arena + shard.offset;
+      Range range =
+          ownedRange(program, tensor, rank.index, start,
+                     tileOf(program, tensor, shard.worker).elements(), owned);
+      if (range.size() == 0)
+        continue;
+      mine.push_back({&variable - program.variables.data(),
+                      std::int64_t(mine.size()), rank.index, shard.worker,
+                      range});
+      Copy copy{start + range.begin * width, range.size() * width,
+                variable.role == Role::frozen, std::nullopt};
+      if (!copy.isFrozen || device.kind() != Device::Kind::cpu) {
+        copy.offset = copiedBytes;
+        copiedBytes += copy.bytes;
+      }
+      copies.push_back(copy);
+    }
+  }
+  for (const std::vector<std::byte> &list :
+       world.gather(mine.data(), mine.size() * sizeof(Piece)))
+    for (std::size_t at = 0; at < list.size(); at += sizeof(Piece)) {
+      Piece piece{};
+      std::memcpy(&piece, &list[at], sizeof(piece));
+      pieces.emplace(&program.variables[piece.variable].tensor, piece);
+    }
+  std::int64_t hasPieces = rank.index > 0 && !mine.empty();
+  world.maximum(&hasPieces, 1);
+  sharded = hasPieces != 0;
+}
+
+void Snapshot::allocate() {
+  memory.resize(copiedBytes);
+  for (const Copy &copy : copies)
+    if (copy.isFrozen && copy.offset)
+      device.copyOut(&memory[*copy.offset], copy.source, copy.bytes);
+}
+
+void Snapshot::take() {
+  for (const Copy &copy : copies)
+    if (!copy.isFrozen && copy.offset)
+      device.copyOut(&memory[*copy.offset], copy.source, copy.bytes);
+}
+
+const std::byte *Snapshot::find(const Extent &extent) const {
+  const Copy &copy = copies[extent.piece];
+  return (copy.offset ? &memory[*copy.offset] : copy.source) + extent.offset;
+}
+
+void Snapshot::read(const Tensor &tensor, Range chunk, std::byte *out,
+                    const Fetch &fetch) const {
+  auto width = std::int64_t(sizeOf(tensor.type));
+  std::int64_t covered = 0;
+  for (auto [it, end] = pieces.equal_range(&tensor); it != end; ++it) {
+    const Piece &piece = it->second;
+    Tile shard = tileOf(program, tensor, piece.worker);
+    Range range = rangeInShard(tensor.dims, shard, chunk);
+    range = {std::max(range.begin, piece.range.begin),
+             std::min(range.end, piece.range.end)};
+    if (range.size() == 0)
+      continue;
+    covered += range.size();
+    Extent extent{piece.number, (range.begin - piece.range.begin) * width,
+                  range.size() * width};
+    const std::byte *in =
+        piece.rank == 0 ? find(extent) : fetch(piece.rank, extent);
+    forRuns(
+        tensor.dims, shard,
+        [&](std::int64_t global, std::int64_t local, std::int64_t count) {
+          std::memcpy(out + (global - chunk.begin) * width,
+                      in + (local - range.begin) * width, count * width);
+        },
+        range.begin, range.end);
+  }
+  if (covered < chunk.size())
+    throw Error(
+        "a shard of '" + tensor.name +
+        "' has no owner; this is a fault of the program, not of the data");
+}
+
+void partita::scatterVariables(const Program &program,
+                               const std::vector<const Tensor *> &tensors,
+                               const ChunkReader &read, const Rank &rank,
+                               World &world) {
+  std::vector<std::byte> in(kChunkBytes), out(kChunkBytes);
+  for (const Tensor *tensor : tensors) {
+    auto width = std::int64_t(sizeOf(tensor->type));
+    std::vector<LocalShard> shards = shardsOf(program, *tensor, rank.index);
+    for (Range chunk : chunksOf(*tensor)) {
+      if (world.rank == 0)
+        read(*tensor, chunk, in.data());
+      world.broadcast(in.data(), chunk.size() * width, /*root=*/0);
+      for (LocalShard each : shards) {
+        Tile shard = tileOf(program, *tensor, each.worker);
+        Range range = rangeInShard(tensor->dims, shard, chunk);
+        forRuns(
+            tensor->dims, shard,
+            [&](std::int64_t global, std::int64_t local, std::int64_t count) {
+              std::memcpy(&out[(local - range.begin) * width],
+                          &in[(global - chunk.begin) * width], count * width);
+            },
+            range.begin, range.end);
+        rank.device.copyIn(rank.arena + each.offset + range.begin * width,
+                           out.data(), range.size() * width);
+      }
+    }
+  }
+}

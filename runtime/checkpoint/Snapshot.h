@@ -1,0 +1,84 @@
+//===- Snapshot.h - A copy of the state in host memory ----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Each rank copies the shards that it owns, so that the job holds the state
+// once. What is replicated belongs to the lowest rank: in a data parallel job,
+// rank 0 can save without the others.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_SNAPSHOT_H
+#define PARTITA_RUNTIME_CHECKPOINT_SNAPSHOT_H
+
+#include "checkpoint/Chunks.h"
+#include "partita/backend.h"
+
+#include <map>
+
+namespace partita {
+
+class Snapshot {
+public:
+  /// All ranks make theirs together.
+  Snapshot(const Program &program, const Rank &rank,
+           const std::vector<OwnedShard> &owned, World &world);
+
+  /// Host memory that `allocate` takes on this rank.
+  std::int64_t bytes() const { return copiedBytes; }
+  void allocate();
+  /// Whether ranks other than 0 have a part of it.
+  bool isSharded() const { return sharded; }
+
+  /// Copies this rank's part; its streams are idle.
+  void take();
+
+  /// Bytes of one piece of a rank's part.
+  struct Extent {
+    std::int64_t piece = 0, offset = 0, bytes = 0;
+  };
+  const std::byte *find(const Extent &extent) const;
+
+  /// Gives the bytes of another rank, valid until the next call.
+  using Fetch = std::function<const std::byte *(int rank, const Extent &)>;
+  /// Assembles a chunk of a variable, on rank 0.
+  void read(const Tensor &tensor, Range chunk, std::byte *out,
+            const Fetch &fetch) const;
+
+private:
+  /// A range of the shard of `worker`, which is piece `number` of `rank`.
+  struct Piece {
+    std::int64_t variable, number;
+    int rank, worker;
+    Range range;
+  };
+  struct Copy {
+    const std::byte *source;
+    std::int64_t bytes;
+    bool isFrozen;
+    /// In `memory`; absent where the source itself can be read.
+    std::optional<std::int64_t> offset;
+  };
+
+  const Program &program;
+  Device &device;
+  std::vector<Copy> copies;
+  std::int64_t copiedBytes = 0;
+  std::vector<std::byte> memory;
+  bool sharded = false;
+  /// On rank 0, the pieces of all ranks.
+  std::multimap<const Tensor *, Piece> pieces;
+};
+
+/// Gives every rank its shards of `tensors`, which rank 0 reads. All ranks call
+/// it, while their streams are idle.
+void scatterVariables(const Program &program,
+                      const std::vector<const Tensor *> &tensors,
+                      const ChunkReader &read, const Rank &rank, World &world);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_SNAPSHOT_H

@@ -1,0 +1,53 @@
+//===- TensorFiles.h - Variables in safetensors files -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Tensors are stored under their names and in their logical shapes, so that a
+// file says nothing about the plan that wrote it.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H
+#define PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H
+
+#include "checkpoint/Chunks.h"
+#include "checkpoint/Store.h"
+#include "io/Safetensors.h"
+
+namespace partita {
+
+std::vector<const Tensor *> variablesOf(const Program &program,
+                                        std::initializer_list<Role> roles);
+
+/// What kParametersFile holds.
+std::vector<const Tensor *> modelVariables(const Program &program);
+
+/// Begins a file of `tensors`, whose names get `prefix`.
+SafetensorsWriter beginTensorFile(const Program &program,
+                                  const std::vector<const Tensor *> &tensors,
+                                  const std::string &prefix,
+                                  const std::string &path);
+
+/// The tensors of a checkpoint, as the variables of a program.
+class CheckpointReader {
+public:
+  /// Throws an `Error` that lists what does not fit the program.
+  CheckpointReader(const Program &program, const Checkpoint &checkpoint);
+
+  /// A ChunkReader.
+  void read(const Tensor &tensor, Range chunk, std::byte *out) const;
+  bool has(const Tensor &tensor) const {
+    return contents.tensors.count(tensor.name) > 0;
+  }
+
+private:
+  MappedFile parameters, optimizer;
+  safetensors::Contents contents;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H

@@ -1,0 +1,121 @@
+//===- Outputs.cpp - The files of a run, before it starts -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/Outputs.h"
+
+#include "io/Json.h"
+
+#include <nlohmann/json.hpp>
+
+using namespace partita;
+
+void partita::checkOutput(const char *option, const std::string &path,
+                          bool isDirectory) {
+  if (path.empty())
+    return;
+  try {
+    if (isDirectory)
+      makeFolder(path);
+    else if (isFolder(path))
+      throw Error("'" + path + "' is a directory, expected a file");
+    NewFile trial(isDirectory ? joinPath(path, kParametersFile) : path);
+    trial.write("", 1);
+  } catch (const Error &error) {
+    throw Error(std::string(option) + ": " + error.what() +
+                "; give a path that can be written");
+  }
+}
+
+void partita::checkOutputs(const Options &options, const Program &program) {
+  if (options.predictsToFile() && program.predictions.size() > 1)
+    throw Error("--predict: found the file '" + options.predict +
+                "', expected a folder for the " +
+                std::to_string(program.predictions.size()) +
+                " outputs of this model");
+  // Directories first: files may lie in them. Metrics are opened before step 1.
+  checkOutput("--save", options.save, /*isDirectory=*/true);
+  checkOutput("--checkpoint", options.checkpoint, /*isDirectory=*/true);
+  checkOutput("--keep-best", options.keepBest, /*isDirectory=*/true);
+  checkOutput("--tensorboard", options.tensorBoard, /*isDirectory=*/true);
+  checkOutput("--predict", options.predict, !options.predictsToFile());
+  checkOutput("--trace", options.trace, /*isDirectory=*/false);
+  checkOutput("--dump-step", options.dumpStep, /*isDirectory=*/false);
+  checkOutput("--status", options.status, /*isDirectory=*/false);
+}
+
+RunCheckpoints partita::openCheckpoints(const Options &options,
+                                        const Program &program) {
+  RunCheckpoints result;
+  if (!options.checkpoint.empty() && options.trains())
+    result.store =
+        std::make_unique<CheckpointStore>(options.checkpoint, options.keep);
+  bool isAuto = options.resume == "auto";
+  const std::string &path = isAuto ? options.checkpoint : options.resume;
+  CheckpointSearch search;
+  if (!path.empty())
+    search = findCheckpoint(path);
+  for (const auto &[damaged, why] : search.damaged)
+    std::fprintf(stderr, "warning: the checkpoint '%s' is damaged: %s\n",
+                 damaged.c_str(), why.c_str());
+  if (search.found)
+    result.reader = std::make_unique<CheckpointReader>(program, *search.found);
+  else if (!search.damaged.empty())
+    throw Error("--resume: '" + path +
+                "' has no intact checkpoint; restore one from a copy, or move "
+                "the directory away to start afresh");
+  else if (!path.empty() && !(isAuto && options.trains()))
+    throw Error("--resume: '" + path +
+                "' has no checkpoint, expected a directory of --checkpoint; to "
+                "start from saved parameters use --weights");
+  if (result.store)
+    result.store->continueFrom(search);
+  result.resumed = std::move(search.found);
+  return result;
+}
+
+void partita::tellResumption(const Checkpoint &resumed,
+                             const CheckpointIndex &now) {
+  const CheckpointIndex &before = resumed.index;
+  std::printf("resumed '%s' after step %lld\n", resumed.path.c_str(),
+              static_cast<long long>(before.state.step));
+  auto compare = [](const std::string &what, const std::string &was,
+                    const std::string &is) {
+    if (was != is)
+      std::printf("note: %s was %s in the checkpoint and is %s now\n",
+                  what.c_str(), was.c_str(), is.c_str());
+  };
+  compare("the hash of the model", before.model, now.model);
+  compare("the batch size", std::to_string(before.batch),
+          std::to_string(now.batch));
+  if (now.samples > 0)
+    compare("the number of samples", std::to_string(before.samples),
+            std::to_string(now.samples));
+  for (const auto &[name, value] : now.options) {
+    auto was = before.options.find(name);
+    if (was == before.options.end())
+      compare(name, "not given", value.empty() ? "given" : value);
+    else
+      compare(name, was->second, value);
+  }
+}
+
+void partita::writeStatus(const Options &options, int exitCode,
+                          std::int64_t step, const std::string &message) {
+  if (options.status.empty())
+    return;
+  const char *outcome = exitCode == 0    ? "finished"
+                        : exitCode > 128 ? "stopped"
+                                         : "failed";
+  try {
+    writeFile(
+        options.status,
+        dumpJson({{"outcome", outcome}, {"step", step}, {"message", message}}) +
+            '\n');
+  } catch (const Error &error) {
+    std::fprintf(stderr, "warning: %s\n", error.what());
+  }
+}

@@ -1,0 +1,48 @@
+//===- Outputs.h - The files of a run, before it starts ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Rank 0 reads checkpoints and writes all outputs, so only it calls these. They
+// throw `Error`.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_OUTPUTS_H
+#define PARTITA_RUNTIME_TRAIN_OUTPUTS_H
+
+#include "checkpoint/TensorFiles.h"
+#include "train/Options.h"
+
+namespace partita {
+
+/// Creates the output directories and tries whether each output can be written.
+void checkOutputs(const Options &options, const Program &program);
+/// The same for the path of one option.
+void checkOutput(const char *option, const std::string &path, bool isDirectory);
+
+struct RunCheckpoints {
+  /// Of --checkpoint, or null.
+  std::unique_ptr<CheckpointStore> store;
+  /// What the run resumes. All ranks get its index.
+  std::optional<Checkpoint> resumed;
+  std::unique_ptr<CheckpointReader> reader;
+
+  RunState start() const { return resumed ? resumed->index.state : RunState(); }
+};
+
+/// Warns of damaged checkpoints.
+RunCheckpoints openCheckpoints(const Options &options, const Program &program);
+
+/// Says what is resumed, and how the run now differs from it.
+void tellResumption(const Checkpoint &resumed, const CheckpointIndex &now);
+
+/// Writes the file of --status, if any; does not throw.
+void writeStatus(const Options &options, int exitCode, std::int64_t step,
+                 const std::string &message);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_OUTPUTS_H

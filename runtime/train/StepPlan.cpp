@@ -1,0 +1,52 @@
+//===- StepPlan.cpp - Which samples each step trains on -------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/StepPlan.h"
+
+#include "data/SampleOrder.h"
+
+#include <algorithm>
+
+using namespace partita;
+
+StepPlan::StepPlan(const Options &options, const DataSet &data,
+                   std::int64_t batch, const RunState &start)
+    : samples(data.samples), batch(batch), perEpoch(samples / batch),
+      first(start.step),
+      last(std::max(first, options.steps.value_or(INT64_MAX))),
+      options(options), origin(start.position),
+      rest(std::max<std::int64_t>(0, samples - origin.sample) / batch) {
+  std::int64_t epochs =
+      options.epochs.value_or(options.steps ? INT64_MAX : 1) - origin.epoch;
+  if (epochs <= 0)
+    last = first;
+  if (last == first)
+    return;
+  if (perEpoch == 0)
+    throw Error(data.name + " has " + std::to_string(samples) +
+                " samples, expected at least one batch of " +
+                std::to_string(batch) +
+                "; add samples or compile with a smaller --batch");
+  if (epochs <= (INT64_MAX - first) / perEpoch)
+    last = std::min(last, first + rest + (epochs - 1) * perEpoch);
+}
+
+DataPosition StepPlan::positionAfter(std::int64_t done) const {
+  done -= first;
+  if (done < rest || perEpoch == 0)
+    return {origin.epoch, origin.sample + done * batch};
+  done -= rest;
+  return {origin.epoch + 1 + done / perEpoch, done % perEpoch * batch};
+}
+
+std::int64_t StepPlan::sampleAfter(std::int64_t done,
+                                   std::int64_t place) const {
+  DataPosition position = positionAfter(done);
+  SampleOrder order(options.seed, position.epoch, samples,
+                    options.data.shuffle);
+  return position.epoch * samples + order.at(position.sample + place);
+}

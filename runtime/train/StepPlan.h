@@ -1,0 +1,49 @@
+//===- StepPlan.h - Which samples each step trains on -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A run goes on from a position in samples, so that it may resume with another
+// batch size.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_STEPPLAN_H
+#define PARTITA_RUNTIME_TRAIN_STEPPLAN_H
+
+#include "checkpoint/Index.h"
+#include "data/Samples.h"
+#include "train/Options.h"
+
+namespace partita {
+
+class StepPlan {
+public:
+  /// Throws `Error` if steps are asked for and the samples fill no batch.
+  StepPlan(const Options &options, const DataSet &data, std::int64_t batch,
+           const RunState &start);
+
+  /// Where the step begins that follows `done` steps of the whole run.
+  DataPosition positionAfter(std::int64_t done) const;
+
+  /// The sample at a place of that step's batch, plus `samples` for each
+  /// earlier epoch: the number by which augmentation is drawn.
+  std::int64_t sampleAfter(std::int64_t done, std::int64_t place) const;
+
+  const std::int64_t samples, batch, perEpoch;
+  /// Steps of the whole run that are done at the start and at the end.
+  const std::int64_t first;
+  std::int64_t last = 0;
+
+private:
+  const Options &options;
+  const DataPosition origin;
+  /// Steps that are left of the origin's epoch.
+  const std::int64_t rest;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_STEPPLAN_H

@@ -1,0 +1,351 @@
+//===- TrainingLoop.cpp - The steps of a run ------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/TrainingLoop.h"
+
+#include "base/Clock.h"
+#include "base/Signals.h"
+
+#include <algorithm>
+#include <cmath>
+#include <sstream>
+
+using namespace partita;
+
+/// Snapshots between checkpoints take at most this share of the time, and are
+/// at least so many seconds apart.
+static constexpr double kSnapshotShare = 0.01, kSnapshotSeconds = 0.5;
+
+TrainingLoop::TrainingLoop(RankRun &run, const StepPlan &plan)
+    : run(run), program(run.program), options(run.job.options), plan(plan),
+      rank(run.rank), state(run.state), microSteps(program, rank.index),
+      progress(!run.talks(), /*rewrites=*/run.job.oneProcess, plan),
+      earlierSeconds(state.seconds) {}
+
+void TrainingLoop::train() {
+  if (run.talks() && plan.samples % plan.batch != 0)
+    std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
+                "a batch\n",
+                static_cast<long long>(plan.samples % plan.batch),
+                static_cast<long long>(plan.samples));
+  if (run.talks() && plan.first > 0 && plan.first == plan.last)
+    std::printf("note: no step is left; --steps and --epochs count from the "
+                "start of the whole run\n");
+  takeSnapshot();
+  settle();
+  run.parts.traffic.restart();
+  double waitedBefore = rank.compute.waitedSeconds() + run.waited;
+  start = lastCheckpoint = Clock::now();
+  closing = {};
+  while (state.step < plan.last && !run.signal) {
+    Clock::time_point stepStart = Clock::now();
+    run.log.beginStep(state.step + 1);
+    report(step(), stepStart);
+    Wish agreed = run.vote.takeResult();
+    double stepSeconds = secondsSince(stepStart);
+    pause(agreed);
+    run.vote.cast(wish(stepSeconds));
+  }
+  run.log.beginStep(0);
+  dropLoader();
+  settle();
+  if (fault)
+    fail();
+  if (snapshotState.step != state.step)
+    takeSnapshot();
+  closing.seconds = secondsSince(start);
+  closing.steps = state.step - plan.first;
+  progress.finish();
+  if (run.signal && run.talks())
+    std::printf("stopped by signal %d after step %lld\n", run.signal,
+                static_cast<long long>(state.step));
+  run.reportTraining(closing,
+                     rank.compute.waitedSeconds() + run.waited - waitedBefore);
+}
+
+//===----------------------------------------------------------------------===//
+// One step
+//===----------------------------------------------------------------------===//
+
+float TrainingLoop::step() {
+  rank.lr = static_cast<float>(
+      options.schedule.rate(options.lr, state.step, plan.last));
+  rank.stepIndex = state.step + 1;
+  rank.updateIndex = state.updates + 1;
+  weighLabels();
+  issueMicroSteps();
+  if (program.overlapsSteps && microSteps.count() == 1)
+    run.finishCompute();
+  else
+    run.finishStreams();
+  run.log.stepDone(++state.step);
+  if (program.unscale)
+    unscale = run.numberOf(*program.unscale);
+  state.updates += unscale != 0;
+  state.position = plan.positionAfter(state.step);
+  state.seconds = earlierSeconds + secondsSince(start);
+  float loss = run.serves() ? 0 : run.numberOf(program.loss);
+  if (!std::isfinite(loss))
+    fault.note(state.step, Fault::loss,
+               std::isnan(loss) ? "not a number" : "infinite");
+  checkGradients();
+  return loss;
+}
+
+void TrainingLoop::weighLabels() {
+  double share =
+      run.trainingLabels.countedShare(plan.batch, [&](std::int64_t place) {
+        return plan.sampleAfter(state.step, place) % plan.samples;
+      });
+  rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
+  if (share > 0 || !run.first() || std::exchange(warnedOfIgnoredBatch, true))
+    return;
+  progress.finish();
+  std::fprintf(stderr,
+               "warning: all labels of step %lld are ignored; such steps have "
+               "loss 0 and gradients 0\n",
+               static_cast<long long>(rank.stepIndex));
+}
+
+void TrainingLoop::takeInputs() {
+  if (!loader) {
+    std::int64_t perStep = microSteps.count();
+    auto idOf = [this, perStep, done = state.step](std::int64_t index,
+                                                   std::int64_t place) {
+      // Inputs that only predictions read may have rows outside the batch.
+      place = std::clamp<std::int64_t>(
+          place + microSteps.firstSample(index % perStep), 0, plan.batch - 1);
+      return plan.sampleAfter(done + index / perStep, place);
+    };
+    loader = std::make_unique<Loader>(
+        program, run.job.training, rank.index,
+        std::min(plan.last - state.step, INT64_MAX / perStep) * perStep, idOf,
+        run.prefetch.get(), run.readingOf(run.job.training), perStep);
+  }
+  try {
+    run.takeInputs(*loader);
+  } catch (const JobEnded &) {
+    throw;
+  } catch (const Error &error) {
+    // The others wait for this rank in the step, so it takes part, on zeros.
+    fault.note(rank.stepIndex, Fault::file, error.what());
+    for (DeviceRange input : run.inputRanges())
+      rank.device.copyIn(input.data, std::vector<std::byte>(input.bytes).data(),
+                         input.bytes);
+  }
+}
+
+void TrainingLoop::issueMicroSteps() {
+  for (std::int64_t i = 0; i < microSteps.count(); ++i) {
+    if (i > 0)
+      run.finishStreams();
+    if (!run.serves() && !fault)
+      takeInputs();
+    rank.microStep = i;
+    rank.firstSample = microSteps.firstSample(i);
+    bool isLast = i + 1 == microSteps.count();
+    auto work = [&] {
+      run.issue(isLast ? "step" : "accumulate", rank.stepIndex,
+                isLast ? &RankProgram::step : &RankProgram::accumulate);
+    };
+    // A device keeps one graph: that of the function which runs most often.
+    if (run.usesGraphs && (!isLast || i == 0))
+      rank.device.repeat(work);
+    else
+      work();
+  }
+  rank.firstSample = 0;
+}
+
+void TrainingLoop::dropLoader() {
+  if (loader)
+    run.waited += loader->waitedSeconds();
+  loader.reset();
+}
+
+void TrainingLoop::checkGradients() {
+  if (std::optional<BadGradient> bad = run.guard.first())
+    fault.note(bad->step, Fault::gradient, bad->tensor);
+}
+
+void TrainingLoop::report(float loss, Clock::time_point stepStart) {
+  bool dumps = state.step == plan.first + 1 && !options.dumpStep.empty();
+  bool addsNorm = options.gradientNorm && !program.gradientNorm;
+  if (dumps || addsNorm) {
+    run.finishStreams();
+    run.gatherOwned();
+  }
+  if (dumps) {
+    std::vector<const Tensor *> gradients;
+    gradients.reserve(program.gradients.size());
+    for (const Tensor &gradient : program.gradients)
+      gradients.push_back(&gradient);
+    saveTensors(program, gradients, "grad:", options.dumpStep, run.world,
+                rank.device, rank.arena, unscale);
+  }
+  std::optional<double> norm;
+  if (addsNorm)
+    norm = run.gradientNorm() * unscale;
+  if (!run.first() || fault.step < state.step)
+    return;
+  if (program.gradientNorm)
+    norm = run.numberOf(*program.gradientNorm);
+  if (program.lossScale)
+    tellScale(run.numberOf(*program.lossScale));
+  try {
+    run.metrics->step(
+        {state.step, plan.positionAfter(state.step - 1).epoch + 1, loss,
+         options.schedule.rate(options.lr, state.step - 1, plan.last),
+         state.seconds, double(plan.batch) / secondsSince(stepStart), norm,
+         lossScale});
+  } catch (const Error &error) {
+    fault.note(state.step + 1, Fault::file, error.what());
+  }
+  if (!fault)
+    progress.step(state.step, loss, secondsSince(start));
+}
+
+void TrainingLoop::tellScale(double scale) {
+  if (std::exchange(lossScale, scale) == scale || !run.talks())
+    return;
+  progress.finish();
+  if (unscale == 0)
+    std::printf("step %lld skipped: gradients are too large for fp16; ",
+                static_cast<long long>(state.step));
+  std::printf("loss scale %g from step %lld on\n", scale,
+              static_cast<long long>(state.step) + 1);
+}
+
+//===----------------------------------------------------------------------===//
+// Between steps
+//===----------------------------------------------------------------------===//
+
+StepVote::Wish TrainingLoop::wish(double stepSeconds) const {
+  if (fault || SignalWatch::pending())
+    return Wish::stop;
+  if (!run.first() || !run.saver || run.saver->isBusy())
+    return Wish::goOn;
+  // A wish takes effect one step later.
+  if (!options.checkpoint.empty() && options.checkpointSteps == 0 &&
+      secondsSince(lastCheckpoint) + stepSeconds >= options.checkpointSeconds)
+    return Wish::checkpoint;
+  bool isStale = secondsSince(lastSnapshot) + stepSeconds >=
+                 std::max(kSnapshotSeconds, snapshotCost / kSnapshotShare);
+  return isStale ? Wish::snapshot : Wish::goOn;
+}
+
+void TrainingLoop::pause(Wish agreed) {
+  auto isDue = [&](std::int64_t every) {
+    return every > 0 && state.step % every == 0;
+  };
+  bool isLast = state.step == plan.last;
+  // The last checkpoint has to know whether its parameters are the best.
+  bool evaluates =
+      isDue(options.evalEvery) || (isLast && !options.keepBest.empty());
+  bool checkpoints =
+      !isLast && (agreed == Wish::checkpoint || isDue(options.checkpointSteps));
+  // No vote precedes the first step.
+  bool isFirst = run.saver && state.step == plan.first + 1;
+  if (agreed == Wish::goOn && !evaluates && !checkpoints && !isFirst)
+    return;
+  Clock::time_point before = Clock::now();
+  settle();
+  if (fault)
+    fail();
+  double lostOverlap = secondsSince(before);
+  takeSnapshot();
+  snapshotCost += lostOverlap;
+  if (evaluates && !run.signal) {
+    dropLoader();
+    progress.finish();
+    run.evaluate();
+    snapshotState = state;
+  }
+  if (checkpoints && !run.signal) {
+    run.saver->startCheckpoint(state);
+    lastCheckpoint = Clock::now();
+  }
+}
+
+void TrainingLoop::settle() {
+  run.finishStreams();
+  checkGradients();
+  run.signal = run.agreeOnSignal();
+  RankLog::Doing doing(run.log, Activity::ranks);
+  fault.agree(run.world);
+}
+
+void TrainingLoop::takeSnapshot() {
+  if (!run.saver)
+    return;
+  RankLog::Doing doing(run.log, Activity::files);
+  Clock::time_point before = Clock::now();
+  snapshotCost = run.saver->capture(state);
+  snapshotState = state;
+  lastSnapshot = Clock::now();
+  ++closing.snapshots;
+  closing.snapshotSeconds += secondsSince(before);
+  run.waited += secondsSince(before);
+}
+
+void TrainingLoop::rollBack() {
+  std::int64_t good = std::exchange(fault, {}).step - 1;
+  state = snapshotState;
+  if (state.step == good)
+    return;
+  dropLoader();
+  run.guard.reset();
+  {
+    RankLog::Doing doing(run.log, Activity::files);
+    run.saver->restore(rank);
+  }
+  while (state.step < good)
+    step();
+  settle();
+  // As where the data has gone meanwhile.
+  if (fault)
+    state = snapshotState;
+  else
+    takeSnapshot();
+}
+
+void TrainingLoop::fail() {
+  progress.finish();
+  run.log.beginStep(0);
+  const auto [file, loss, gradient] = fault.texts;
+  std::ostringstream text;
+  text << file;
+  if (file.empty()) {
+    std::string where =
+        " at step " + std::to_string(fault.step) + " (epoch " +
+        std::to_string(plan.positionAfter(fault.step - 1).epoch + 1) + ")";
+    if (!loss.empty())
+      text << "the loss is " << loss << where << ", expected a finite number; ";
+    if (!gradient.empty() || loss.empty())
+      text << (gradient.empty() ? "a gradient"
+                                : "the gradient of '" + gradient + "'")
+           << " is not finite" << (loss.empty() ? where : "") << "; ";
+    text << "try a smaller --lr (now " << options.lr
+         << "), --warmup or --clip-norm";
+    if (loss.empty())
+      text << ", and look for a logarithm or division at 0 in the model";
+  }
+  // The line of a step that overflowed shows it; one without data says nothing.
+  if (run.first())
+    run.metrics->rewind(file.empty() ? fault.step : fault.step - 1);
+  if (run.saver) {
+    rollBack();
+    if (state.step > plan.first) {
+      std::string faults = run.save();
+      text << "; "
+           << (faults.empty() ? "the state after step " +
+                                    std::to_string(state.step) + " is saved"
+                              : faults);
+    }
+  }
+  throw AgreedError(text.str());
+}

@@ -1,0 +1,82 @@
+//===- TrainingLoop.h - The steps of a run ----------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Updates overlap the backward pass and the next step, so a bad step is noticed
+// when some of it has been applied. The loop therefore takes snapshots of
+// states that all ranks found good. After a fault it restores the last one and
+// repeats the steps up to the fault, which gives the exact state before it.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_TRAININGLOOP_H
+#define PARTITA_RUNTIME_TRAIN_TRAININGLOOP_H
+
+#include "data/MicroSteps.h"
+#include "train/RankRun.h"
+
+namespace partita {
+
+class TrainingLoop {
+public:
+  TrainingLoop(RankRun &run, const StepPlan &plan);
+
+  /// Trains up to the last step or a signal, and leaves the result in the
+  /// saver's snapshot. After a fault, saves the state before it and throws
+  /// `AgreedError`.
+  void train();
+
+private:
+  using Clock = std::chrono::steady_clock;
+  using Wish = StepVote::Wish;
+
+  /// Runs the next step and returns its loss, 0 on servers.
+  float step();
+  void weighLabels();
+  void takeInputs();
+  void issueMicroSteps();
+  /// Evaluation shares the loader's buffers, and a rollback its position.
+  void dropLoader();
+  void checkGradients();
+  void report(float loss, Clock::time_point stepStart);
+  void tellScale(double scale);
+
+  Wish wish(double stepSeconds) const;
+  /// Evaluates and saves as far as that is due.
+  void pause(Wish agreed);
+  /// Waits for the streams, and makes `fault` and the signal those of all
+  /// ranks.
+  void settle();
+  void takeSnapshot();
+  void rollBack();
+  [[noreturn]] void fail();
+
+  RankRun &run;
+  const Program &program;
+  const Options &options;
+  const StepPlan &plan;
+  Rank &rank;
+  RunState &state;
+  const MicroSteps microSteps;
+  ProgressLine progress;
+  std::unique_ptr<Loader> loader;
+  Fault fault;
+
+  /// What the last step's gradients were multiplied by; 0 if it was skipped.
+  float unscale = 1;
+  std::optional<double> lossScale;
+  bool warnedOfIgnoredBatch = false;
+
+  RunState snapshotState;
+  Clock::time_point start, lastSnapshot, lastCheckpoint;
+  /// What the last snapshot took, and what earlier processes of the run did.
+  double snapshotCost = 0, earlierSeconds;
+  Metrics::Closing closing;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_TRAININGLOOP_H
