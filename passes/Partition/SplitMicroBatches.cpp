@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Partition/ClassProgram.h"
 #include "passes/Partition/MicroBatches.h"
@@ -47,7 +48,7 @@ struct SplitMicroBatchesPass
 
 private:
   LogicalResult split(func::FuncOp function, ArrayRef<int64_t> wanted) {
-    batch = batchOf(function);
+    batch = nn::batchOf(function).value_or(0);
     if (*llvm::min_element(wanted) >= batch)
       return success();
     FailureOr<AnalysedFunction> step = analyse(function);
@@ -60,7 +61,7 @@ private:
     if (wanted.size() == 1)
       most.assign(shares.size(), wanted.front());
     if (most.size() != shares.size())
-      return emitError(getOperation().getLoc())
+      return emitRefusal(getOperation().getLoc())
              << "--micro-batch has " << wanted.size()
              << " sizes, but the plan has " << shares.size()
              << " batch shard(s); give one size, or one for each shard";
@@ -98,7 +99,7 @@ private:
   }
 
   FailureOr<AnalysedFunction> analyse(func::FuncOp function) {
-    eraseDeadOperations(function);
+    nn::eraseDeadOperations(function);
     FailureOr<ValueLayouts> layouts = ValueLayouts::compute(function, grid);
     if (failed(layouts))
       return failure();
@@ -174,7 +175,7 @@ private:
       int64_t values = nn::tensorType(norm.getX()).getNumElements() / batch *
                        steps.getSamples(/*ofStep=*/true);
       if (values == nn::tensorType(norm.getMean()).getNumElements())
-        return emitError(norm.getLoc())
+        return emitRefusal(norm.getLoc())
                << "batch norm needs more than one value per channel, but the "
                   "last micro-batch has one sample; choose another "
                   "--micro-batch or --batch";

@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
@@ -220,7 +221,7 @@ private:
     for (auto variable : module.getOps<VariableOp>()) {
       if (variable.getRole() == Role::parameter)
         parameters.push_back(variable.getSymName().str());
-      if (llvm::is_contained({Role::parameter, Role::constant},
+      if (llvm::is_contained({Role::parameter, Role::frozen, Role::constant},
                              variable.getRole()))
         exists |= llvm::is_contained(namesOf(variable), parameter.name);
     }
@@ -549,6 +550,8 @@ struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
       planned = planText.empty() ? readPlanFile(plan, report)
                                  : parsePlan(planText, report);
       sound = planned.has_value();
+      if (sound)
+        warnOfGrid(&getContext(), plan, *planned);
     }
     std::vector<SplitRule> rules;
     SmallVector<StringRef> texts = splitRules(splits);

@@ -10,10 +10,15 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanReader.h"
+#include "mlir/IR/Diagnostics.h"
 #include "runtime/io/Json.h"
+#include "runtime/text/Quantity.h"
+#include "runtime/text/Spelling.h"
+#include "runtime/text/TextFile.h"
 #include "llvm/ADT/DenseMap.h"
+#include "llvm/ADT/SmallPtrSet.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/MemoryBuffer.h"
+#include "llvm/ADT/StringMap.h"
 #include <nlohmann/json.hpp>
 
 using namespace llvm;
@@ -51,6 +56,13 @@ std::string kindName(const Json &value) {
   return (value.is_null() ? "" : "a ") + std::string(value.type_name());
 }
 
+bool hasKey(const Json &object, StringRef key) {
+  for (const auto &member : object.items())
+    if (isKeyword(member.key(), key))
+      return !member.value().is_null();
+  return false;
+}
+
 /// A member of an object, or an element of a member's list.
 struct Entry {
   const Json &value;
@@ -70,21 +82,31 @@ public:
     Entry top{root, "", "", {}};
     if (!expect(top, root.is_object(), "a plan: an object with a \"version\""))
       return std::nullopt;
-    if (!root.contains("version"))
+    if (!hasKey(root, "version"))
       fail(top, "key 'version' is missing; expected \"version\": 1");
+    std::optional<Entry> axisOrder;
     readKeys(
         top,
         {{"version", [&](auto &e) { readVersion(e); }},
          {"grid", [&](auto &e) { readGrid(e); }},
+         {"axis_order", [&](auto &e) { axisOrder.emplace(e); }},
          {"servers", [&](auto &e) { readServers(e); }},
-         {"bucket_bytes",
-          [&](auto &e) { plan.bucketBytes = positive(e, "bytes"); }},
+         {"bucket_bytes", [&](auto &e) { readBucketBytes(e); }},
          {"micro_batch", [&](auto &e) { readMicroBatch(e); }},
          {"semantics", [&](auto &e) { string(e); }},
          {"layers", [&](auto &e) { readEach(e, &Reader::readLayer); }},
          {"parameters", [&](auto &e) { readEach(e, &Reader::readParameter); }},
          {"rewrites",
           [&](auto &e) { plan.rewrites = string(e).value_or(""); }}});
+    respellAxes();
+    if (axisOrder)
+      orderAxes(*axisOrder);
+    else if (plan.grid.axes.size() > 1 &&
+             !isKeyword(root.begin().key(), "version"))
+      plan.gridWarning = "the keys seem reordered, and their order in 'grid' "
+                         "places the ranks; taking " +
+                         describeAxes(plan.grid) +
+                         "; list the axes in \"axis_order\" to be sure";
     return findings ? std::nullopt : std::optional(std::move(plan));
   }
 
@@ -137,13 +159,16 @@ private:
     return entry.value.get<std::string>();
   }
 
-  /// Also one that is written as 2.0 or 1e6.
+  /// Also one that is written as 2.0, 1e6 or "2".
   std::optional<int64_t> integer(const Entry &entry, const Twine &expected) {
     std::optional<int64_t> number = integerOf(entry.value);
     if (const auto *real = entry.value.get_ptr<const double *>();
         real && *real == std::trunc(*real) && std::abs(*real) < 0x1p63)
       number = int64_t(*real);
-    expect(entry, number.has_value(), expected);
+    std::string hint;
+    if (const auto *text = entry.value.get_ptr<const std::string *>())
+      number = parseWholeNumber(*text, hint);
+    expect(entry, number.has_value(), expected + hint);
     return number;
   }
 
@@ -167,15 +192,28 @@ private:
     return result;
   }
 
+  std::vector<std::string> axisNames(const Entry &list) {
+    std::vector<std::string> names;
+    if (expect(list, list.value.is_array(), "a list of axes"))
+      for (const Entry &axis : children(list))
+        names.push_back(string(axis).value_or(""));
+    return names;
+  }
+
+  /// A key whose value is null counts as missing.
   void readKeys(const Entry &object, ArrayRef<Key> keys) {
+    SmallPtrSet<const Key *, 16> seen;
     for (const Entry &entry : children(object)) {
-      const Key *key = find_if(
-          keys, [&](const Key &each) { return each.first == entry.key; });
-      if (key != keys.end())
-        key->second(entry);
-      else
+      const Key *key = find_if(keys, [&](const Key &each) {
+        return isKeyword(entry.key, each.first);
+      });
+      if (key == keys.end())
         fail(entry, "there is no such key; the keys here are '" +
                         join(make_first_range(keys), "', '") + "'");
+      else if (!seen.insert(key).second)
+        fail(entry, quoted(key->first) + " appears twice");
+      else if (!entry.value.is_null())
+        key->second(entry);
     }
   }
 
@@ -199,6 +237,16 @@ private:
       fail(entry, "found " + Twine(plan.servers) +
                       ", expected a number of ranks from 0 to " +
                       Twine(kMaxRanks));
+  }
+
+  void readBucketBytes(const Entry &entry) {
+    const auto *text = entry.value.get_ptr<const std::string *>();
+    std::string hint;
+    plan.bucketBytes = text ? parseBufferSize(*text, hint).value_or(0)
+                            : positive(entry, "bytes");
+    if (text && !plan.bucketBytes)
+      fail(entry, "found " + plan::quoted(*text) +
+                      ", expected a number of bytes, for example 4 MiB" + hint);
   }
 
   void readMicroBatch(const Entry &entry) {
@@ -226,8 +274,47 @@ private:
       fail(entry, error);
   }
 
+  /// Takes the grid's spelling of an axis, unless several axes are like it.
+  void respell(std::string &name) const {
+    if (auto like = axisSpellings.find(foldKeyword(name));
+        like != axisSpellings.end() && like->second.size() == 1)
+      name = like->second.front();
+  }
+
+  void respellAxes() {
+    for (const auto &[axis, size] : plan.grid.axes)
+      axisSpellings[foldKeyword(axis)].push_back(axis);
+    for (PlanLayer &layer : plan.layers)
+      for (SplitItem &item : layer.items)
+        for (std::string &axis : item.axes)
+          respell(axis);
+    for (PlanParameter &parameter : plan.parameters)
+      for (std::string &axis : parameter.axes)
+        respell(axis);
+  }
+
+  /// JSON tools may reorder the keys of the grid, but not a list.
+  void orderAxes(const Entry &list) {
+    StringMap<size_t> places;
+    std::vector<std::string> names = axisNames(list);
+    for (auto [place, name] : enumerate(names)) {
+      respell(name);
+      places[name] = place;
+    }
+    auto &axes = plan.grid.axes;
+    if (findings || axes.empty())
+      return;
+    if (names.size() != axes.size() ||
+        !all_of(axes, [&](auto &axis) { return places.contains(axis.first); }))
+      return fail(list, "expected each axis of the grid " +
+                            describeAxes(plan.grid) + " once");
+    llvm::sort(axes, [&](auto &a, auto &b) {
+      return places[a.first] < places[b.first];
+    });
+  }
+
   void readLayer(const Entry &entry) {
-    if (!entry.value.contains("split"))
+    if (!hasKey(entry.value, "split"))
       fail(entry, "key 'split' is missing; expected a split such as "
                   "\"batch:pc\", or \"whole\"");
     std::optional<SplitItems> items;
@@ -243,11 +330,7 @@ private:
     auto readSync = [&](const Entry &e) {
       parameter.sync = parsed(e, parseSync);
     };
-    auto readAxes = [&](const Entry &axes) {
-      if (expect(axes, axes.value.is_array(), "a list of axes"))
-        for (const Entry &axis : children(axes))
-          parameter.axes.push_back(string(axis).value_or(""));
-    };
+    auto readAxes = [&](const Entry &e) { parameter.axes = axisNames(e); };
     readKeys(entry, {{"sync", readSync}, {"axes", readAxes}});
     plan.parameters.push_back(parameter);
   }
@@ -255,15 +338,23 @@ private:
   PlanReport report;
   PlanText plan;
   DenseMap<const Json *, PlanPosition> positions;
+  StringMap<std::vector<std::string>> axisSpellings;
   unsigned findings = 0;
 };
 
 } // namespace
 
-std::optional<PlanText> partita::plan::parsePlan(StringRef text,
+std::optional<PlanText> partita::plan::parsePlan(StringRef bytes,
                                                  PlanReport report) {
+  std::string fault;
+  std::optional<std::string> decoded = decodeText(bytes, kMostBytes, fault);
+  if (!decoded) {
+    report({}, fault);
+    return std::nullopt;
+  }
+  std::string text = standardJson(*decoded);
   Json root;
-  if (auto error = parseJson(text, root, {kDeepest, kMostBytes})) {
+  if (auto error = parseJson(text, root, {kDeepest})) {
     report({unsigned(error->line), unsigned(error->column)},
            "no JSON: " + error->message);
     return std::nullopt;
@@ -273,15 +364,18 @@ std::optional<PlanText> partita::plan::parsePlan(StringRef text,
 
 std::optional<PlanText> partita::plan::readPlanFile(StringRef path,
                                                     PlanReport report) {
-  ErrorOr<std::unique_ptr<MemoryBuffer>> buffer = MemoryBuffer::getFile(path);
-  if (!buffer) {
-    report({}, "cannot read the plan: " + buffer.getError().message());
+  std::string bytes;
+  if (std::error_code failure = readUpTo(path.str(), kMostBytes, bytes)) {
+    report({}, "cannot read the plan: " + failure.message());
     return std::nullopt;
   }
-  if ((*buffer)->getBufferSize() > kMostBytes) {
-    report({}, "a plan of " + std::to_string((*buffer)->getBufferSize()) +
-                   " bytes; expected at most " + std::to_string(kMostBytes));
-    return std::nullopt;
-  }
-  return parsePlan((*buffer)->getBuffer(), report);
+  return parsePlan(bytes, report);
+}
+
+void partita::plan::warnOfGrid(mlir::MLIRContext *context, StringRef path,
+                               const PlanText &plan) {
+  auto [line, column] = plan.gridPosition;
+  if (!plan.gridWarning.empty())
+    mlir::emitWarning(mlir::FileLineColLoc::get(context, path, line, column),
+                      plan.gridWarning);
 }

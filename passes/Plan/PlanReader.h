@@ -5,24 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The plan file: JSON, keyed by ONNX node name.
-//
-//   {
-//     "version": 1,
-//     "grid": {"pr": 2, "pc": 2},
-//     "servers": 2,
-//     "bucket_bytes": 1048576,
-//     "micro_batch": [8],
-//     "rewrites": "partita-unmerge-batch",
-//     "layers": {"/conv1/Conv": {"split": "batch:pc,domain.h:pr"}},
-//     "parameters": {"conv1.weight": {"sync": "all_reduce", "axes": ["pc"]}}
-//   }
-//
-// Everything but the version may be missing; layers that are not named are
-// split as their neighbours need. Also allowed are what the compiler adds for
-// people: "semantics" beside "layers", "op" beside "split". Axes of parameters
-// follow from the splits; they are checked and not taken over. Files of more
-// than 64 MiB or nested deeper than 16 levels are refused.
+// The plan file: JSON, keyed by ONNX node name. docs/file-formats.md has the
+// keys, the spellings and the limits.
 //
 //===----------------------------------------------------------------------===//
 
@@ -60,6 +44,8 @@ struct PlanText {
   /// Without axes where the file names none.
   GridText grid;
   PlanPosition gridPosition;
+  /// Why the grid may not be the one that was meant, or "".
+  std::string gridWarning;
   /// Ranks beside the grid that own parameters.
   int64_t servers = 0;
   PlanPosition serversPosition;
@@ -80,8 +66,12 @@ using PlanReport = llvm::function_ref<void(PlanPosition, const std::string &)>;
 /// Reads the plan file at `path`; nothing after all findings were reported.
 std::optional<PlanText> readPlanFile(llvm::StringRef path, PlanReport report);
 
-/// Reads the text of a plan file.
-std::optional<PlanText> parsePlan(llvm::StringRef text, PlanReport report);
+/// Reads the bytes of a plan file.
+std::optional<PlanText> parsePlan(llvm::StringRef bytes, PlanReport report);
+
+/// Emits the grid warning of the plan from `path`, if it has one.
+void warnOfGrid(mlir::MLIRContext *context, llvm::StringRef path,
+                const PlanText &plan);
 
 } // namespace partita::plan
 

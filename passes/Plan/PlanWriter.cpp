@@ -35,6 +35,9 @@ static std::string writePlan(const PlanText &plan, const Annotations *notes) {
       for (const auto &[axis, size] : plan.grid.axes)
         json.attribute(axis, size);
     });
+  if (plan.grid.axes.size() > 1)
+    json.attribute("axis_order",
+                   llvm::json::Array(llvm::make_first_range(plan.grid.axes)));
   if (plan.servers > 0)
     json.attribute("servers", plan.servers);
   if (plan.bucketBytes > 0)

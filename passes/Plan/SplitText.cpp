@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/SplitText.h"
+#include "runtime/text/Spelling.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/SmallVector.h"
 #include "llvm/ADT/StringExtras.h"
@@ -48,8 +49,8 @@ std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
     return std::nullopt;
   }
   auto [what, rest] = text.split(':');
-  item.what = what.str();
-  if (!isWhat(what)) {
+  item.what = what.trim().lower();
+  if (!isWhat(item.what)) {
     error = "found " + quoted(what) + " before ':' in " + quoted(text) +
             ", expected the name of a dimension, batch, model, model.in, "
             "domain or domain.NAME";
@@ -60,6 +61,7 @@ std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
   SmallVector<StringRef> names;
   axes.split(names, '+');
   for (StringRef name : names) {
+    name = name.trim();
     if (!isIdentifier(name)) {
       error = "found " + quoted(name) + " as an axis in " + quoted(text) +
               ", expected names of grid axes joined by '+'";
@@ -73,7 +75,7 @@ std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
     item.axes.push_back(name.str());
   }
   if (parts.consume_front("@")) {
-    if (parts.getAsInteger(10, item.block) || item.block < 1) {
+    if (parts.trim().getAsInteger(10, item.block) || item.block < 1) {
       error = "found " + quoted(parts) + " behind '@' in " + quoted(text) +
               ", expected one positive number of elements";
       return std::nullopt;
@@ -84,7 +86,7 @@ std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
     for (StringRef size : sizes) {
       int64_t parsed = 0;
       // Sums of sizes stay far from the limits of 64 bits.
-      if (size.getAsInteger(10, parsed) || parsed < 0 ||
+      if (size.trim().getAsInteger(10, parsed) || parsed < 0 ||
           parsed > (int64_t(1) << 40)) {
         error = "found " + quoted(size) + " as the size of a part in " +
                 quoted(text) + ", expected sizes joined by '/'";
@@ -182,49 +184,6 @@ bool parseShorthand(StringRef text, int64_t ranks, GridText &grid,
   return true;
 }
 
-/// Whether all of `name` is matched.
-bool matchesAll(StringRef pattern, StringRef name) {
-  // On a mismatch the last '*' takes one character more.
-  size_t p = 0, n = 0, star = StringRef::npos, resume = 0;
-  while (n < name.size()) {
-    if (p < pattern.size() && pattern[p] == '*') {
-      star = p++;
-      resume = n;
-    } else if (p < pattern.size() &&
-               (pattern[p] == '?' || pattern[p] == name[n])) {
-      ++p;
-      ++n;
-    } else if (star != StringRef::npos) {
-      p = star + 1;
-      n = ++resume;
-    } else {
-      return false;
-    }
-  }
-  return pattern.drop_front(p).find_first_not_of('*') == StringRef::npos;
-}
-
-/// How far `wanted`, in lower case, is from `name`: 0 when it is a part of it.
-unsigned distanceOf(StringRef wanted, StringRef name) {
-  std::string lower = name.lower();
-  StringRef text = lower;
-  if (text.contains(wanted))
-    return 0;
-  unsigned best = wanted.edit_distance(text);
-  // Also the parts of a path, and as much of them as was written.
-  SmallVector<StringRef> parts;
-  text.split(parts, '/', /*MaxSplit=*/-1, /*KeepEmpty=*/false);
-  for (StringRef part : parts)
-    best = std::min({best, wanted.edit_distance(part),
-                     wanted.edit_distance(part.take_front(wanted.size()))});
-  return best;
-}
-
-std::string joinQuoted(ArrayRef<std::string> names) {
-  return join(map_range(names, [](StringRef name) { return quoted(name); }),
-              ", ");
-}
-
 } // namespace
 
 int64_t GridText::numRanks() const {
@@ -237,14 +196,15 @@ int64_t GridText::numRanks() const {
 std::optional<SplitItems> partita::plan::parseSplit(StringRef text,
                                                     std::string &error) {
   SplitItems items;
-  if (text == "whole")
+  if (isKeyword(text, "whole"))
     return items;
   if (text.empty()) {
     error = "found nothing, expected " + kSplitForm.str();
     return std::nullopt;
   }
+  std::string plain = withoutTypography(text);
   SmallVector<StringRef> parts;
-  text.split(parts, ',');
+  StringRef(plain).split(parts, ',');
   for (StringRef part : parts) {
     std::optional<SplitItem> item = parseItem(part, error);
     if (!item)
@@ -348,41 +308,4 @@ std::string partita::plan::describeAxes(const GridText &grid) {
 bool partita::plan::isRole(StringRef what) {
   return what == "batch" || what == "model" || what == "model.in" ||
          what == "domain" || what.starts_with("domain.");
-}
-
-bool partita::plan::matchesPattern(StringRef pattern, StringRef name) {
-  return matchesAll(pattern, name) ||
-         (name.consume_front("/") && matchesAll(pattern, name));
-}
-
-bool partita::plan::isWildcard(StringRef pattern) {
-  return pattern.find_first_of("*?") != StringRef::npos;
-}
-
-std::string partita::plan::nearNames(StringRef things, StringRef wanted,
-                                     ArrayRef<std::string> names) {
-  constexpr size_t kMost = 4;
-  if (names.empty())
-    return "the model has no " + things.str();
-  std::string literal;
-  for (char c : wanted.lower())
-    if (c != '*' && c != '?')
-      literal += c;
-  // Two letters that changed places are two steps.
-  size_t tolerated =
-      std::max<size_t>(literal.size() < 4 ? 1 : 2, literal.size() / 3);
-  std::vector<std::pair<unsigned, size_t>> ranked;
-  if (!literal.empty())
-    for (auto [i, name] : enumerate(names))
-      if (unsigned distance = distanceOf(literal, name); distance <= tolerated)
-        ranked.emplace_back(distance, i);
-  llvm::sort(ranked);
-  std::vector<std::string> chosen;
-  for (auto [distance, i] : ranked)
-    if (chosen.size() < kMost)
-      chosen.push_back(names[i]);
-  if (!chosen.empty())
-    return "near names are " + joinQuoted(chosen);
-  return "the " + things.str() + " are " + joinQuoted(names.take_front(kMost)) +
-         (names.size() > kMost ? ", ..." : "");
 }

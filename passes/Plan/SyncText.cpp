@@ -12,6 +12,7 @@
 #include "passes/Plan/SyncText.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "passes/Plan/SplitText.h"
+#include "runtime/text/Spelling.h"
 
 using namespace llvm;
 using namespace partita;
@@ -33,14 +34,23 @@ static std::string methodNames() {
   return text + "poseidon";
 }
 
+/// The enumerator up to `last` that `text` spells.
+template <typename Enum>
+static std::optional<Enum> spelledEnum(StringRef text, uint32_t last) {
+  for (uint32_t i = 0; i <= last; ++i)
+    if (isKeyword(text, stringifyEnum(Enum(i))))
+      return Enum(i);
+  return std::nullopt;
+}
+
 std::optional<SyncChoice> partita::plan::parseSync(StringRef text,
                                                    std::string &error) {
   SyncChoice choice;
   auto [name, algorithm] = text.split(':');
   bool hasAlgorithm = text.contains(':');
-  choice.poseidon = name == "poseidon";
+  choice.poseidon = isKeyword(name, "poseidon");
   if (!choice.poseidon) {
-    std::optional<SyncMethod> method = symbolizeSyncMethod(name);
+    auto method = spelledEnum<SyncMethod>(name, getMaxEnumValForSyncMethod());
     if (!method) {
       error = "found " + quoted(name) + ", expected a method: " + methodNames();
       return std::nullopt;
@@ -49,7 +59,7 @@ std::optional<SyncChoice> partita::plan::parseSync(StringRef text,
   }
   if (!hasAlgorithm)
     return choice;
-  std::optional<Algorithm> named = symbolizeAlgorithm(algorithm);
+  auto named = spelledEnum<Algorithm>(algorithm, getMaxEnumValForAlgorithm());
   if (choice.poseidon || !definitionOf(choice.method).takesAlgorithm()) {
     error = quoted(name) + " has no algorithm, found " + quoted(algorithm) +
             "; only all_reduce has";

@@ -9,6 +9,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include <cctype>
 #include <istream>
 #include <set>
 
@@ -103,6 +104,28 @@ JsonError errorAfter(std::string_view before, std::string message) {
   return {lines + 1, before.size() - before.rfind('\n'), std::move(message)};
 }
 
+/// Says more about a syntax error at the byte `at`, where people make it often.
+std::string explain(std::string_view text, std::size_t at,
+                    const std::string &message) {
+  constexpr std::size_t kLongest = 24;
+  auto has = [&](std::size_t i, int (*isKind)(int)) {
+    return i < text.size() && isKind(static_cast<unsigned char>(text[i]));
+  };
+  std::size_t begin = at, end = at;
+  while (has(begin - 1, std::isalnum))
+    --begin;
+  while (has(end, std::isalnum))
+    ++end;
+  if (has(begin, std::isdigit) && has(begin - 2, std::isdigit) &&
+      text[begin - 1] == ',')
+    return message + "; numbers have a decimal point and no comma";
+  if (message != "invalid literal")
+    return message;
+  std::string word(text.substr(begin, std::min(end - begin, kLongest)));
+  return (word.empty() ? message : "found '" + word + "'") +
+         ", expected a finite number or a text in double quotes";
+}
+
 } // namespace
 
 std::string JsonError::str() const {
@@ -124,7 +147,8 @@ std::optional<JsonError> partita::parseJson(std::string_view text, Json &value,
   using Input = nlohmann::detail::input_stream_adapter;
   if (nlohmann::detail::parser<Json, Input>(Input(input)).sax_parse(&builder))
     return std::nullopt;
-  return errorAfter(text.substr(0, builder.consumed - 1), builder.message);
+  std::string_view before = text.substr(0, builder.consumed - 1);
+  return errorAfter(before, explain(text, before.size(), builder.message));
 }
 
 std::string partita::dumpJson(const Json &value, int indent) {

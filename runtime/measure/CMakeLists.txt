@@ -17,7 +17,7 @@ partita_add_runtime_library(PartitaMeasureCore
   Request.cpp
   Target.cpp
   Timing.cpp
-  LINK PartitaCommThreads PartitaRuntimeIO)
+  LINK PartitaCommThreads PartitaRuntimeIO PartitaRuntimeText)
 if(TARGET PartitaCommMpi)
   target_link_libraries(PartitaMeasureCore PUBLIC PartitaCommMpi)
   target_compile_definitions(PartitaMeasureCore PRIVATE PARTITA_HAVE_MPI)

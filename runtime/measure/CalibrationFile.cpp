@@ -13,6 +13,8 @@
 #include "io/File.h"
 #include "io/Json.h"
 #include "partita/host.h"
+#include "text/Spelling.h"
+#include "text/TextFile.h"
 
 #include <nlohmann/json.hpp>
 
@@ -120,10 +122,12 @@ CalibrationFile::CalibrationFile(std::string path, Fingerprint measured,
 void CalibrationFile::read(bool overwrites) {
   MappedFile file(name);
   constexpr std::size_t kLargest = 32 << 20;
-  if (file.size() > kLargest)
-    throw Error("'" + name + "' has more than 32 MiB and is no calibration");
   try {
-    const Json root = parse(file.text());
+    std::string fault;
+    std::optional<std::string> text = decodeText(file.text(), kLargest, fault);
+    if (!text)
+      throw Error(fault);
+    const Json root = parse(standardJson(*text));
     if (memberOf(root, "calibration") != 1)
       throw Error("it has no \"calibration\": 1");
     const Json &print = root.at("fingerprint");

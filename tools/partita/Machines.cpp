@@ -10,7 +10,6 @@
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "tools/lib/Frontend/ThisHost.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/MemoryBuffer.h"
 
 namespace partita::driver {
 
@@ -48,6 +47,7 @@ A machine file is YAML:
                             # may pass at once after a pause
   calibration: host.json    # for groups and links that say nothing else
 
+Units may be spelled as data sheets do: 80 GiB, 19.5 TFLOPS, 25 Gbps.
 A line --- separates several machines in one file, which partita simulate
 compares.
 )";
@@ -149,12 +149,8 @@ int runMachines(const Words &words) {
     return kSuccess;
   }
   const std::string &path = line.operands.front();
-  auto buffer = llvm::MemoryBuffer::getFile(path);
-  if (!buffer)
-    return fail("cannot read '" + path + "': " + buffer.getError().message());
   std::string error;
-  std::vector<cost::Machine> machines =
-      cost::readMachines((*buffer)->getBuffer(), path, error);
+  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
   for (const cost::Machine &machine : machines)
     describe(machine);
   return machines.empty() ? fail(error) : kSuccess;

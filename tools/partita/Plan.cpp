@@ -7,6 +7,7 @@
 
 #include "ModelCommand.h"
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/LayerSplits.h"
 #include "tools/lib/Sweep/OtherMachines.h"
@@ -72,13 +73,17 @@ int PlanCommand::search() {
 }
 
 std::optional<plan::PlanText> readPlan(const std::string &path) {
-  return plan::readPlanFile(
-      path, [&](plan::PlanPosition at, const std::string &text) {
-        llvm::errs() << path;
-        if (at.line)
-          llvm::errs() << ':' << at.line << ':' << at.column;
-        llvm::errs() << ": error: " << text << '\n';
-      });
+  auto say = [&](plan::PlanPosition at, const std::string &text,
+                 const char *severity = "error") {
+    llvm::errs() << path;
+    if (at.line)
+      llvm::errs() << ':' << at.line << ':' << at.column;
+    llvm::errs() << ": " << severity << ": " << text << '\n';
+  };
+  std::optional<plan::PlanText> read = plan::readPlanFile(path, say);
+  if (read && !read->gridWarning.empty())
+    say(read->gridPosition, read->gridWarning, "warning");
+  return read;
 }
 
 /// The layers that a name of --layer means: those that match the pattern, else
@@ -88,10 +93,10 @@ std::vector<std::string> layersNamed(StringRef wanted,
                                      llvm::ArrayRef<std::string> names) {
   std::vector<std::string> exact, parts;
   for (const std::string &name : names) {
-    if (plan::matchesPattern(wanted, name))
+    if (nn::matchesPattern(wanted, name))
       exact.push_back(name);
     else if (llvm::any_of(llvm::split(name, '/'), [&](StringRef part) {
-               return plan::matchesPattern(wanted, part);
+               return nn::matchesPattern(wanted, part);
              }))
       parts.push_back(name);
   }
@@ -195,7 +200,7 @@ int runExplain(const Words &words) {
   if (wanted.empty())
     return fail("--layer " + plan::quoted(layer) +
                 ": no layer that decides about its split has this name; " +
-                plan::nearNames("layers", layer, names));
+                nn::nearNames("layers", layer, names));
   report::Printer out(llvm::outs(), line.csv);
   llvm::interleave(
       wanted,

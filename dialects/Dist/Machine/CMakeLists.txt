@@ -1,4 +1,4 @@
 partita_add_library(PartitaMachine
   Machine.cpp
   MachineAttribute.cpp
-  LINK PartitaDist)
+  LINK PartitaDist PartitaRuntimeText)

@@ -13,6 +13,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/Machine.h"
+#include "runtime/text/Spelling.h"
 #include "llvm/ADT/STLExtras.h"
 
 namespace partita::cost {
@@ -149,13 +150,14 @@ double LinkKind::betaOf(int64_t senders) const {
 
 template <typename Kind>
 static const Kind *find(llvm::ArrayRef<Kind> kinds, llvm::StringRef name) {
-  auto it = llvm::find_if(kinds, [&](const Kind &kind) {
-    return llvm::StringRef(kind.name) == name;
-  });
+  auto it = llvm::find_if(
+      kinds, [&](const Kind &kind) { return isKeyword(name, kind.name); });
   return it == kinds.end() ? nullptr : it;
 }
 
 const DeviceKind *findDeviceKind(llvm::StringRef name) {
+  // Data sheets call a100-80 "A100 80GB".
+  name.consume_back_insensitive("gb");
   return find(deviceKinds(), name);
 }
 const LinkKind *findLinkKind(llvm::StringRef name) {

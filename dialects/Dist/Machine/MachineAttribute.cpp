@@ -7,7 +7,6 @@
 
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/IR/Servers.h"
-#include "llvm/Support/FormatVariadic.h"
 #include <cmath>
 
 using namespace mlir;
@@ -108,13 +107,6 @@ LogicalResult verifyRanks(MLIRContext *context, const Machine &machine,
          << " ranks, expected at most the " << machine.devices()
          << " devices of the machine; take a smaller grid, or add nodes to the "
             "machine file";
-}
-
-std::string formatBytes(int64_t bytes) {
-  if (bytes < 10 << 10)
-    return std::to_string(bytes) + " bytes";
-  return bytes < 10 << 20 ? llvm::formatv("{0:F1} KB", double(bytes) / 1e3)
-                          : llvm::formatv("{0:F1} MB", double(bytes) / 1e6);
 }
 
 } // namespace partita::cost

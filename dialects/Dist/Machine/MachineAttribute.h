@@ -34,9 +34,6 @@ int64_t ranksOf(mlir::ModuleOp module);
 mlir::LogicalResult verifyRanks(mlir::MLIRContext *context,
                                 const Machine &machine, int64_t ranks);
 
-/// "512 bytes", "12.3 KB", "45.6 MB".
-std::string formatBytes(int64_t bytes);
-
 } // namespace partita::cost
 
 #endif // PARTITA_DIALECTS_DIST_MACHINE_MACHINEATTRIBUTE_H

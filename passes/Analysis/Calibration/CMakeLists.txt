@@ -5,4 +5,4 @@ partita_add_library(PartitaCalibration
   LinkCurves.cpp
   MachineFile.cpp
   MachineReader.cpp
-  LINK PartitaCost PartitaRuntimeIO)
+  LINK PartitaCost PartitaRuntimeIO PartitaRuntimeText)

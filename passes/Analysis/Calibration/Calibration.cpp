@@ -7,8 +7,9 @@
 
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "runtime/io/Json.h"
+#include "runtime/text/Spelling.h"
+#include "runtime/text/TextFile.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/Regex.h"
 #include <cmath>
 #include <ctime>
@@ -109,7 +110,7 @@ struct Field {
 
 Fingerprint readFingerprint(const Field &in) {
   Field device = in["device"];
-  std::string type = device.exists() ? device.text() : "cpu";
+  std::string type = device.exists() ? foldKeyword(device.text()) : "cpu";
   device.expect(type == "cpu" || type == "cuda", "cpu or cuda",
                 /*isWord=*/true);
   return {in["processor"].text(),
@@ -170,21 +171,36 @@ CallPoint readCall(const Field &in) {
   return {level, call, readTime(in), in["cpu_seconds"].number(0, kLongest)};
 }
 
+/// In UTC, from any time of RFC 3339: JSON tools rewrite dates in local time.
+std::optional<std::string> parseDate(StringRef text) {
+  static const llvm::Regex kForm(
+      "^([-0-9]{10})[T ]([:0-9]{8})(\\.[0-9]+)?(Z|[-+][:0-9]+)$");
+  llvm::SmallVector<StringRef> parts;
+  if (!kForm.match(text, &parts))
+    return std::nullopt;
+  std::string plain = (parts[1] + " " + parts[2] + parts[4]).str();
+  std::tm date = {};
+  if (const char *rest = strptime(plain.c_str(), "%F %T%z", &date);
+      !rest || *rest)
+    return std::nullopt;
+  date.tm_sec -= int(date.tm_gmtoff);
+  timegm(&date);
+  char utc[32];
+  return std::string(utc, std::strftime(utc, sizeof(utc), "%FT%TZ", &date));
+}
+
 Calibration readFile(const Field &in) {
   Field version = in["calibration"];
+  version.expect(!version.value.is_string(), "a number without quotes");
   version.expect(version.value == 1,
                  "1; measure again with partita profile of this version");
   Calibration made;
   made.fingerprint = readFingerprint(in["fingerprint"]);
-  made.date = in["date"].text();
-  llvm::Regex form("^[0-9]{4}(-[0-9]{2}){2}T[0-9]{2}(:[0-9]{2}){2}Z$");
-  in["date"].expect(form.match(made.date), "a time as 2026-01-31T12:00:00Z",
-                    /*isWord=*/true);
+  made.date = in["date"].keyword(parseDate, "a time as 2026-01-31T12:00:00Z");
   for (const auto &[name, cost] : in["costs"].members(100))
     made.costs[name] = readTime(cost);
-  for (const Field &point :
-       in["launches"].elements(kMostPoints)) // Kernels that this version does
-                                             // not have are of no use to it.
+  // Kernels that this version does not have are of no use to it.
+  for (const Field &point : in["launches"].elements(kMostPoints))
     if (hasCost(point["kernel"].text()))
       made.launches.push_back(readLaunch(point));
   for (const Field &point : in["calls"].elements(kMostPoints))
@@ -205,7 +221,7 @@ StringRef nameOf(LinkLevel level) { return kLevelNames[size_t(level)]; }
 
 std::optional<LinkLevel> parseLinkLevel(StringRef name) {
   for (auto [i, known] : llvm::enumerate(kLevelNames))
-    if (name == known)
+    if (isKeyword(name, known))
       return LinkLevel(i);
   return std::nullopt;
 }
@@ -220,10 +236,9 @@ std::optional<Calibration> readCalibration(llvm::StringRef text,
                                            std::string &error) {
   error.clear();
   Json root;
-  if (text.size() > kLargestFile)
-    error = "has " + std::to_string(text.size()) +
-            " bytes, expected a calibration file of at most 32 MiB";
-  else if (auto wrong = parseJson(text, root, {kDeepest}))
+  std::string json =
+      standardJson(decodeText(text, kLargestFile, error).value_or("{}"));
+  if (auto wrong = parseJson(json, root, {kDeepest}))
     error = llvm::formatv("this is no JSON: [{0}:{1}]: {2}", wrong->line,
                           wrong->column, wrong->message);
   else if (!root.is_object())
@@ -241,14 +256,13 @@ std::optional<Calibration> readCalibration(llvm::StringRef text,
 
 std::optional<Calibration> loadCalibration(const std::string &path,
                                            std::string &error) {
-  auto buffer = llvm::MemoryBuffer::getFile(path, /*IsText=*/true);
-  if (!buffer) {
-    error = "cannot read the calibration '" + path +
-            "': " + buffer.getError().message() +
+  std::string bytes;
+  if (std::error_code failure = readUpTo(path, kLargestFile, bytes)) {
+    error = "cannot read the calibration '" + path + "': " + failure.message() +
             "; partita profile -o FILE measures one";
     return std::nullopt;
   }
-  return readCalibration((*buffer)->getBuffer(), path, error);
+  return readCalibration(bytes, path, error);
 }
 
 std::string describeLaunch(const LaunchShape &shape) {

@@ -9,6 +9,9 @@
 #include "mlir/IR/AsmState.h"
 #include "mlir/IR/DialectResourceBlobManager.h"
 #include "passes/Analysis/Calibration/Curves.h"
+#include "runtime/text/Spelling.h"
+#include "runtime/text/TextFile.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Path.h"
 
 using namespace mlir;
@@ -17,47 +20,56 @@ namespace partita::cost {
 
 namespace {
 
-/// The documents of a file, each behind as many empty lines as stand before it:
-/// so messages name the lines of the file.
-std::vector<std::string> documentsOf(llvm::StringRef text) {
-  std::vector<std::string> documents;
-  std::string current;
+constexpr size_t kLargestMachineFile = 16 << 20;
+
+struct Document {
+  StringRef text;
+  size_t firstLine;
+};
+
+/// The YAML documents of a file that have more than comments.
+std::vector<Document> documentsOf(StringRef text) {
+  std::vector<Document> documents;
+  Document rest{text, 1};
   size_t lines = 0;
   bool hasContent = false;
-  auto finish = [&] {
-    if (hasContent)
-      documents.push_back(std::move(current));
-    current = std::string(lines, '\n');
-    hasContent = false;
-  };
-  while (!text.empty()) {
-    auto [line, rest] = text.split('\n');
-    text = rest;
+  for (StringRef line : llvm::split(text, "\n")) {
     ++lines;
-    if (line.rtrim() == "---") {
-      finish();
+    std::string plain = withoutTypography(line.split('#').first);
+    StringRef content = StringRef(plain).rtrim();
+    bool isInline = content.starts_with("--- ");
+    if (content != "---" && !isInline) {
+      hasContent |= !content.empty() && !content.starts_with("%");
       continue;
     }
-    llvm::StringRef content = line.ltrim();
-    hasContent |= !content.rtrim().empty() && !content.starts_with("#");
-    current += line.str() + "\n";
+    if (std::exchange(hasContent, isInline))
+      documents.push_back(
+          {rest.text.take_front(line.begin() - rest.text.begin()),
+           rest.firstLine});
+    rest = {text.substr((isInline ? line.begin() : line.end()) - text.begin()),
+            lines};
   }
-  finish();
+  // The reader says what is wrong with a file that has nothing in it.
+  if (hasContent || documents.empty())
+    documents.push_back(rest);
   return documents;
 }
 
 } // namespace
 
-std::vector<Machine> readMachines(llvm::StringRef text, llvm::StringRef name,
-                                  std::string &error) {
-  error.clear();
-  std::vector<std::string> documents = documentsOf(text);
-  // The reader says what is wrong with a file that has nothing in it.
-  if (documents.empty())
-    documents.push_back(text.str());
+std::vector<Machine> readMachines(StringRef bytes, StringRef name,
+                                  std::string &error, CalibrationLoader load) {
+  std::optional<std::string> text =
+      decodeText(bytes, kLargestMachineFile, error);
+  if (!text) {
+    error = name.str() + ": " + error;
+    return {};
+  }
+  std::vector<Document> documents = documentsOf(*text);
   std::vector<Machine> machines;
-  for (const std::string &document : documents) {
-    std::optional<Machine> machine = readMachine(document, name, error);
+  for (const Document &document : documents) {
+    std::optional<Machine> machine =
+        readMachine(document.text, name, error, document.firstLine, load);
     if (!machine)
       return {};
     if (machine->name.empty()) {
@@ -68,6 +80,17 @@ std::vector<Machine> readMachines(llvm::StringRef text, llvm::StringRef name,
     machines.push_back(std::move(*machine));
   }
   return machines;
+}
+
+std::vector<Machine> loadMachines(StringRef path, std::string &error) {
+  std::string bytes;
+  if (std::error_code failure =
+          readUpTo(path.str(), kLargestMachineFile, bytes)) {
+    error = "cannot read the machine file '" + path.str() +
+            "': " + failure.message();
+    return {};
+  }
+  return readMachines(bytes, path, error);
 }
 
 void setMachine(ModuleOp module, const Machine &machine) {

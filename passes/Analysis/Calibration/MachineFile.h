@@ -14,18 +14,16 @@
 #define PARTITA_PASSES_ANALYSIS_CALIBRATION_MACHINEFILE_H
 
 #include "dialects/Dist/Machine/MachineAttribute.h"
+#include "passes/Analysis/Calibration/MachineReader.h"
 
 namespace partita::cost {
 
-/// Reads a machine file. `name` is for messages; on failure `error` is
-/// "NAME:LINE:COLUMN: what is wrong, what was expected".
-std::optional<Machine> readMachine(llvm::StringRef text, llvm::StringRef name,
-                                   std::string &error);
-
-/// Reads machines that lines of `---` separate; none on failure. One without a
-/// name gets the file's and a number.
-std::vector<Machine> readMachines(llvm::StringRef text, llvm::StringRef name,
-                                  std::string &error);
+/// Reads the bytes of a file with machines that lines of `---` separate; none
+/// on failure. One without a name gets the file's and a number.
+std::vector<Machine> readMachines(llvm::StringRef bytes, llvm::StringRef name,
+                                  std::string &error,
+                                  CalibrationLoader load = loadCalibration);
+std::vector<Machine> loadMachines(llvm::StringRef path, std::string &error);
 
 /// Replaces the machine of a module, and embeds the texts of its calibrations.
 void setMachine(mlir::ModuleOp module, const Machine &machine);

@@ -10,16 +10,20 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "passes/Analysis/Calibration/MachineReader.h"
 #include "dialects/Dist/Machine/Machine.h"
 #include "passes/Analysis/Calibration/Curves.h"
-#include "passes/Analysis/Calibration/MachineFile.h"
+#include "runtime/text/Quantity.h"
+#include "runtime/text/Spelling.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/Path.h"
+#include "llvm/Support/Regex.h"
 #include "llvm/Support/SourceMgr.h"
 #include "llvm/Support/YAMLParser.h"
+#include <cstring>
 
 namespace partita::cost {
 
@@ -29,35 +33,21 @@ using llvm::StringRef;
 using llvm::Twine;
 using llvm::yaml::Node;
 
-constexpr size_t kLargestFile = 1 << 20;
+constexpr size_t kLargestDocument = 1 << 20;
 constexpr int64_t kMostNodes = 1 << 20;
-
-struct Unit {
-  const char *name;
-  double factor;
-};
-constexpr Unit kBytes[] = {
-    {"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"KB", 1e3}, {"B", 1}};
-constexpr Unit kRates[] = {{"TB/s", 1e12},      {"GB/s", 1e9},
-                           {"MB/s", 1e6},       {"KB/s", 1e3},
-                           {"B/s", 1},          {"Gbit/s", 1e9 / 8},
-                           {"Mbit/s", 1e6 / 8}, {"kbit/s", 1e3 / 8}};
-constexpr Unit kTimes[] = {{"us", 1e-6}, {"ms", 1e-3}, {"s", 1}};
-constexpr Unit kFlops[] = {{"P", 1e15}, {"T", 1e12}, {"G", 1e9}};
 
 class Reader {
 public:
-  Reader(StringRef text, StringRef name, std::string &error)
-      : text(text), name(name), error(error), stream(text, sources) {
+  Reader(StringRef document, StringRef name, std::string &error,
+         size_t firstLine, CalibrationLoader load)
+      : text(document.str() + "\n"), name(name), error(error),
+        firstLine(firstLine), load(load), stream(text, sources) {
     // The parser's own messages, for text that is no YAML.
     sources.setDiagHandler(
         [](const llvm::SMDiagnostic &diagnostic, void *reader) {
-          auto &self = *static_cast<Reader *>(reader);
-          if (self.error.empty())
-            self.error = self.name.str() + ":" +
-                         std::to_string(diagnostic.getLineNo()) + ":" +
-                         std::to_string(diagnostic.getColumnNo() + 1) +
-                         ": this is no YAML: " + diagnostic.getMessage().str();
+          static_cast<Reader *>(reader)->failAt(diagnostic.getLoc(),
+                                                "this is no YAML: " +
+                                                    diagnostic.getMessage());
         },
         this);
   }
@@ -85,8 +75,8 @@ public:
       checkLinks(machine);
     for (const auto &[path, file] : calibrations)
       machine.calibrations.push_back(file);
-    if (!error.empty() || stream.failed())
-      return std::nullopt;
+    if (stream.failed())
+      fail(root, "cannot be read as YAML");
     if (machine.nodes() > 1 && machine.between.name.empty())
       fail(root, "has several nodes and no link 'between' them");
     if (machine.devices() > machine.nodes() && machine.inside.name.empty())
@@ -96,25 +86,40 @@ public:
 
 private:
   /// The first thing that is wrong.
-  void fail(Node *node, const Twine &what) {
+  void failAt(llvm::SMLoc place, const Twine &what) {
     if (!error.empty())
       return;
-    size_t place = 0;
-    if (node && node->getSourceRange().Start.isValid())
-      place = size_t(node->getSourceRange().Start.getPointer() - text.data());
-    StringRef before = text.take_front(std::min(place, text.size()));
-    size_t line = before.count('\n') + 1;
-    size_t column = before.size() - (before.rfind('\n') + 1) + 1;
+    StringRef before = StringRef(text).take_front(
+        place.isValid() ? place.getPointer() - text.data() : 0);
+    size_t line = firstLine + before.count('\n');
+    size_t column = before.size() - before.rfind('\n');
     error =
         (name + ":" + Twine(line) + ":" + Twine(column) + ": " + what).str();
+  }
+  void fail(Node *node, const Twine &what) {
+    failAt(node ? node->getSourceRange().Start : llvm::SMLoc(), what);
   }
 
   std::string textOf(Node *node) {
     llvm::SmallString<32> storage;
     if (auto *scalar = llvm::dyn_cast_or_null<llvm::yaml::ScalarNode>(node))
       return scalar->getValue(storage).str();
-    fail(node, "found something with parts, expected one value");
+    if (auto *block = llvm::dyn_cast_or_null<llvm::yaml::BlockScalarNode>(node))
+      return block->getValue().trim().str();
+    if (!llvm::isa_and_nonnull<llvm::yaml::NullNode>(node))
+      fail(node, "found something with parts, expected one value");
     return "";
+  }
+
+  /// Between braces YAML ends "19,5" at the comma; this is all of it.
+  std::string numberTextOf(Node *node) {
+    std::string given = textOf(node);
+    if (given.empty() || !llvm::isDigit(given.back()))
+      return given;
+    const char *next = node->getSourceRange().End.getPointer();
+    if (next[0] == ',' && llvm::isDigit(next[1]))
+      given.append(next, std::strspn(next, ",.0123456789"));
+    return given;
   }
 
   /// A key, and what reads its value.
@@ -124,58 +129,63 @@ private:
                    std::initializer_list<Key> keys) {
     auto *mapping = llvm::dyn_cast_or_null<llvm::yaml::MappingNode>(node);
     if (!mapping)
-      return fail(node, "found no mapping, expected " + expected);
+      return fail(node,
+                  "found no mapping, expected " + expected + colonHint(node));
     llvm::StringSet<> seen;
     for (llvm::yaml::KeyValueNode &member : *mapping) {
-      std::string key = textOf(member.getKey());
-      const Key *known =
-          llvm::find_if(keys, [&](const Key &k) { return k.first == key; });
+      Node *at = member.getKey();
+      std::string key = textOf(at);
+      const Key *known = llvm::find_if(
+          keys, [&](const Key &k) { return isKeyword(key, k.first); });
       if (known == keys.end())
-        fail(member.getKey(),
-             "found '" + key + "', expected one of " +
-                 llvm::join(llvm::make_first_range(keys), ", "));
-      else if (!seen.insert(key).second)
-        fail(member.getKey(), "'" + key + "' stands here twice");
+        fail(at, "found '" + key + "', expected one of " +
+                     llvm::join(llvm::make_first_range(keys), ", ") +
+                     colonHint(at));
+      else if (!seen.insert(known->first).second)
+        fail(at, "'" + key + "' stands here twice");
+      else if (llvm::isa_and_nonnull<llvm::yaml::NullNode>(member.getValue()) &&
+               known->first != "name")
+        fail(at, "'" + key + "' is empty; give it a value or leave it out");
+      else if (llvm::isa_and_nonnull<llvm::yaml::AliasNode>(member.getValue()))
+        fail(at, "'" + key + "' is a YAML alias; write out its value");
+      else
+        known->second(member.getValue());
+      // Going on would skip what is unread, by a recursion without limit.
       if (!error.empty())
         return;
-      known->second(member.getValue());
     }
   }
 
-  /// A reader that stores a quantity in `field`.
-  std::function<void(Node *)> into(double &field, llvm::ArrayRef<Unit> units,
+  static StringRef colonHint(Node *node) {
+    auto *scalar = llvm::dyn_cast_or_null<llvm::yaml::ScalarNode>(node);
+    return scalar &&
+                   scalar->getRawValue().find_first_of(":=") != StringRef::npos
+               ? "; a key ends with a colon and a space"
+               : "";
+  }
+
+  /// A reader that stores a positive number with a unit in `field`.
+  std::function<void(Node *)> into(double &field, Unit unit,
                                    StringRef example) {
-    return [=, &field](Node *n) { field = quantity(n, units, example); };
-  }
-
-  /// A positive number with a unit.
-  double quantity(Node *node, llvm::ArrayRef<Unit> units, StringRef example) {
-    std::string given = textOf(node);
-    StringRef rest = given;
-    double value = 0;
-    for (const Unit &unit : units) {
-      StringRef number = rest;
-      if (!number.consume_back(unit.name))
-        continue;
-      number = number.rtrim();
-      if (!number.getAsDouble(value) && value > 0 && value < 1e18)
-        return value * unit.factor;
-    }
-    fail(node, "found '" + given +
-                   "', expected a positive number with a unit, "
-                   "for example " +
-                   example);
-    return 0;
+    return [=, &field](Node *node) {
+      std::string given = numberTextOf(node), hint;
+      field = parseQuantity(given, unit, hint).value_or(0);
+      if (field == 0)
+        fail(node,
+             "found '" + given +
+                 "', expected a positive number with a unit, for example " +
+                 example + hint);
+    };
   }
 
   int64_t count(Node *node) {
-    std::string given = textOf(node);
-    int64_t value = 0;
-    if (StringRef(given).getAsInteger(10, value) || value < 1 ||
-        value > kMostNodes)
-      fail(node, "found '" + given + "', expected a number from 1 to " +
-                     Twine(kMostNodes));
-    return value;
+    std::string given = numberTextOf(node), hint;
+    int64_t value = parseWholeNumber(given, hint).value_or(0);
+    if (value >= 1 && value <= kMostNodes)
+      return value;
+    fail(node, "found '" + given + "', expected a number from 1 to " +
+                   Twine(kMostNodes) + hint);
+    return 1;
   }
 
   void readGroups(Node *node, Machine &machine) {
@@ -198,19 +208,20 @@ private:
     DeviceGroup group;
     DeviceKind &own = group.kind;
     std::shared_ptr<const Calibration> measured;
-    readMapping(mapping, "'nodes', 'devices', 'kind'",
-                {{"nodes", [&](Node *n) { group.nodes = count(n); }},
-                 {"devices", [&](Node *n) { group.devices = count(n); }},
-                 {"kind", [&](Node *n) { own.name = textOf(n); }},
-                 {"memory", into(own.memory, kBytes, "80 GB")},
-                 {"flops", into(own.flops, kFlops, "19.5 T")},
-                 {"bandwidth", into(own.bandwidth, kRates, "2039 GB/s")},
-                 {"price", [&](Node *n) { group.price = price(n); }},
-                 {"node_price", [&](Node *n) { group.nodePrice = price(n); }},
-                 {"cores", [&](Node *n) { group.cores = count(n); }},
-                 {"threads", [&](Node *n) { group.threads = count(n); }},
-                 {"containers", [&](Node *n) { group.containers = count(n); }},
-                 {"calibration", [&](Node *n) { measured = calibration(n); }}});
+    readMapping(
+        mapping, "'nodes', 'devices', 'kind'",
+        {{"nodes", [&](Node *n) { group.nodes = count(n); }},
+         {"devices", [&](Node *n) { group.devices = count(n); }},
+         {"kind", [&](Node *n) { own.name = textOf(n); }},
+         {"memory", into(own.memory, Unit::bytes, "80 GB")},
+         {"flops", into(own.flops, Unit::flopsPerSecond, "19.5 T")},
+         {"bandwidth", into(own.bandwidth, Unit::bytesPerSecond, "2039 GB/s")},
+         {"price", [&](Node *n) { group.price = price(n); }},
+         {"node_price", [&](Node *n) { group.nodePrice = price(n); }},
+         {"cores", [&](Node *n) { group.cores = count(n); }},
+         {"threads", [&](Node *n) { group.threads = count(n); }},
+         {"containers", [&](Node *n) { group.containers = count(n); }},
+         {"calibration", [&](Node *n) { measured = calibration(n); }}});
     groupNodes.push_back({mapping, measured});
     return group;
   }
@@ -244,12 +255,15 @@ private:
   void completeGroup(DeviceKind &kind, Node *node,
                      const Calibration *measured) {
     DeviceKind own = kind;
-    if (const DeviceKind *preset = findDeviceKind(own.name))
+    // A device that needs no preset may have a name that resembles one.
+    bool isComplete = (measured && !measured->launches.empty()) ||
+                      (own.memory > 0 && own.flops > 0 && own.bandwidth > 0);
+    const DeviceKind *preset = findDeviceKind(own.name);
+    if (preset && (preset->name == own.name || !isComplete))
       kind = *preset;
     else if (own.name.empty() && !measured)
       fail(node, "a group has no 'kind'; expected a preset, as partita "
                  "machines lists them, or a name of its own");
-    kind.name = own.name;
     if (own.type)
       kind.type = own.type;
     if (measured && !measured->launches.empty()) {
@@ -360,19 +374,35 @@ private:
     if (known)
       return known;
     std::string reason;
-    if (auto read = loadCalibration(path.str().str(), reason))
+    if (auto read = load(path.str().str(), reason))
       known = std::make_shared<const Calibration>(std::move(*read));
     else
       fail(node, reason);
     return known;
   }
 
+  /// "3.20", "$3.20/h", "3.20 EUR per hour".
   double price(Node *node) {
-    std::string given = textOf(node);
-    double value = 0;
-    if (StringRef(given).getAsDouble(value) || !(value >= 0 && value < 1e9))
-      fail(node, "found '" + given + "', expected a price for an hour");
-    return value;
+    std::string given = numberTextOf(node), hint;
+    StringRef symbol =
+        StringRef(given).take_front(given.find_first_of("0123456789.+-"));
+    std::optional<NumberText> number =
+        splitNumber(given.substr(symbol.size()), hint);
+    static const llvm::Regex kUnit(
+        "^(\\$|\u20ac|\u00a3|\u00a5|[a-z]{3})?((/|per)(h|hr|hour))?$");
+    std::string unit = number ? foldKeyword(symbol.str() + number->suffix) : "";
+    llvm::SmallVector<StringRef> parts;
+    if (!number || number->value < 0 || number->value >= 1e9 ||
+        !kUnit.match(unit, &parts)) {
+      fail(node, "found '" + given + "', expected a price for an hour" + hint);
+      return 0;
+    }
+    if (currency.empty())
+      currency = parts[1];
+    else if (!parts[1].empty() && parts[1] != currency)
+      fail(node, "found '" + given +
+                     "', expected the currency of the prices before it");
+    return number->value;
   }
 
   bool readLinks(Node *node, Machine &machine) {
@@ -399,11 +429,11 @@ private:
     readMapping(
         mapping, "a link",
         {{"kind", [&](Node *n) { link = linkPreset(n); }},
-         {"bandwidth", into(rate, kRates, "25 Gbit/s")},
-         {"latency", into(alpha, kTimes, "20 us")},
+         {"bandwidth", into(rate, Unit::bytesPerSecond, "25 Gbit/s")},
+         {"latency", into(alpha, Unit::seconds, "20 us")},
          {"sharing", [&](Node *n) { given = sharingOf(n); }},
          {"oversubscription", [&](Node *n) { oversubscription = ratio(n); }},
-         {"burst", into(burst, kBytes, "60 KB")},
+         {"burst", into(burst, Unit::bytes, "60 KB")},
          {"calibration", [&](Node *n) { measured = calibration(n); }},
          {"level", [&](Node *n) { level = linkLevel(n); }}});
     if (measured && error.empty() && measured->hasLevel(level)) {
@@ -440,19 +470,23 @@ private:
 
   Sharing sharingOf(Node *node) {
     std::string given = textOf(node);
-    if (given != "node" && given != "device")
+    bool isNode = isKeyword(given, "node");
+    if (!isNode && !isKeyword(given, "device"))
       fail(node, "found '" + given +
                      "', expected node, where all devices of a node share a "
                      "port, or device, where each has its own");
-    return given == "node" ? Sharing::node : Sharing::device;
+    return isNode ? Sharing::node : Sharing::device;
   }
 
+  /// "3", "3:1" or "3x".
   double ratio(Node *node) {
-    std::string given = textOf(node);
-    double value = 0;
-    if (StringRef(given).getAsDouble(value) || !(value >= 1 && value <= 1e6))
-      fail(node, "found '" + given + "', expected a ratio of at least 1");
-    return value;
+    std::string given = numberTextOf(node), hint;
+    NumberText number = splitNumber(given, hint).value_or(NumberText());
+    if (!llvm::is_contained({"", ":1", "x"}, number.suffix) ||
+        number.value < 1 || number.value > 1e6)
+      fail(node,
+           "found '" + given + "', expected a ratio of at least 1" + hint);
+    return number.value;
   }
 
   LinkKind linkPreset(Node *node) {
@@ -478,8 +512,14 @@ private:
     return LinkLevel::processes;
   }
 
-  StringRef text, name;
+  /// A copy, as the parser relies on a final zero byte.
+  std::string text;
+  StringRef name;
   std::string &error;
+  size_t firstLine;
+  CalibrationLoader load;
+  /// That of the prices so far, if they name one.
+  std::string currency;
   /// By path.
   std::map<std::string, std::shared_ptr<const Calibration>> calibrations;
   std::shared_ptr<const Calibration> calibrationOfAll;
@@ -491,21 +531,40 @@ private:
   llvm::yaml::Stream stream;
 };
 
+/// "LINE:COLUMN" of the first tab that indents something, or "".
+std::string findIndentingTab(StringRef text, size_t line) {
+  for (StringRef each : llvm::split(text, "\n")) {
+    size_t tab = each.find('\t'), content = each.find_first_not_of(" \t");
+    if (tab < content && content != StringRef::npos && each[content] != '#')
+      return (Twine(line) + ":" + Twine(tab + 1)).str();
+    ++line;
+  }
+  return "";
+}
+
 } // namespace
 
 std::optional<Machine> readMachine(StringRef text, StringRef name,
-                                   std::string &error) {
-  error.clear();
-  if (text.size() > kLargestFile) {
+                                   std::string &error, size_t firstLine,
+                                   CalibrationLoader load) {
+  if (text.size() > kLargestDocument) {
     error = (name + ": has " + Twine(text.size()) +
-             " bytes, expected a machine file of at most 1 MiB")
+             " bytes, expected a machine of at most 1 MiB")
                 .str();
     return std::nullopt;
   }
-  std::optional<Machine> machine = Reader(text, name, error).read();
-  if (!machine && error.empty())
-    error = (name + ": cannot be read as YAML").str();
-  return machine;
+  // First as it is typed, since names and paths may have any character.
+  for (const std::string &form : {text.str(), withoutTypography(text)}) {
+    error.clear();
+    if (auto machine = Reader(form, name, error, firstLine, load).read())
+      return machine;
+  }
+  // The parser takes a tab for one space, and then reports something else.
+  if (std::string tab = findIndentingTab(text, firstLine);
+      !tab.empty() && !text.ltrim().starts_with("{"))
+    error = name.str() + ":" + tab +
+            ": found a tab, whose width is ambiguous; indent YAML with spaces";
+  return std::nullopt;
 }
 
 } // namespace partita::cost

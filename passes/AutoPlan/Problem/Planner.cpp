@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Problem/Planner.h"
+#include "runtime/text/Quantity.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Parallel.h"
@@ -123,11 +124,6 @@ bool chooseBuckets(Candidate &candidate) {
   return hasChanged;
 }
 
-std::string bytesText(double bytes) {
-  return bytes >= 1e9 ? llvm::formatv("{0:F2} GB", bytes / 1e9).str()
-                      : llvm::formatv("{0:F1} MB", bytes / 1e6).str();
-}
-
 /// Seconds that no plan of the grid stays below: every variable and every pair
 /// takes its own best.
 double quickBound(const search::Problem &problem) {
@@ -218,8 +214,8 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
   double limit = best.grid->problem().memoryLimit;
   const Estimate &estimate = best.estimate;
   std::string text = "no plan fits: the one with the least memory needs " +
-                     bytesText(estimate.memory) +
-                     " on a rank, and a device has " + bytesText(limit) +
+                     formatBytes(estimate.memory) +
+                     " on a rank, and a device has " + formatBytes(limit) +
                      "; try ";
   std::string sep;
   double activations = estimate.memory - estimate.persistent;
@@ -248,7 +244,7 @@ std::string whatIsMissing(const StepGraph &graph, const cost::Machine &machine,
       if (least > limit)
         continue;
       return text + sep + std::to_string(ranks) + " ranks of such devices (" +
-             bytesText(least) + " on each)";
+             formatBytes(least) + " on each)";
     }
   return text + sep + "devices with more memory";
 }

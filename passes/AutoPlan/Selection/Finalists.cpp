@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Selection/Finalists.h"
+#include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -50,6 +51,7 @@ struct Lowered {
               diagnostic.getSeverity() == DiagnosticSeverity::Error) {
             error = diagnostic.str();
             location = diagnostic.getLocation();
+            isRefused = dist::isRefusal(diagnostic);
           }
           return success();
         });
@@ -161,15 +163,13 @@ private:
     given.usePlan(candidate.grid->planOf(candidate.choice));
     Lowered made{from.clone()};
     made.run([&](OpPassManager &manager) { addPlanPasses(manager, given); });
-    made.isRefused = !made.error.empty() && given.hasRules();
+    made.isRefused |= !made.error.empty() && given.hasRules();
     return made;
   }
 
   Lowered partition(const Candidate &candidate, ModuleOp from) const {
     Lowered made = apply(candidate, from);
     made.run(lowering.partition);
-    // Accumulation names its option when a plan or a model does not allow it.
-    made.isRefused |= StringRef(made.error).contains("--micro-batch");
     return made;
   }
 

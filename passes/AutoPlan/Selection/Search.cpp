@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Selection/Search.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/AutoPlan/Selection/Finalists.h"
 #include "passes/Plan/LayerSplits.h"
@@ -38,10 +39,10 @@ static Constraints constraintsOf(const SearchOptions &options,
   for (const std::string &text : options.syncs)
     if (auto rule = plan::parseSyncRule(text, error))
       for (const Parameter &each : graph.parameters)
-        if (plan::matchesPattern(rule->pattern, each.name) ||
+        if (nn::matchesPattern(rule->pattern, each.name) ||
             (each.anchor >= 0 &&
-             plan::matchesPattern(rule->pattern,
-                                  graph.anchors[each.anchor].layer)))
+             nn::matchesPattern(rule->pattern,
+                                graph.anchors[each.anchor].layer)))
           given.syncs[each.name] = rule->choice.method;
   return given;
 }
@@ -99,6 +100,7 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
         });
   if (!file)
     return std::nullopt;
+  plan::warnOfGrid(context, options.planFile, *file);
 
   PlannerOptions problem;
   problem.ranks = ranksAskedFor(options);

@@ -8,7 +8,7 @@ module attributes {dist.grid = #dist.grid<data = 4>} {}
 // -----
 
 // CHECK-NOT: class c0
-// CHECK: error: --machine: class c1 needs 1024 bytes, expected at most the 1000 bytes of 't4'
+// CHECK: error: --machine: class c1 needs 1.02 KB, expected at most the 1 KB of 't4'
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0] {arena_bytes = 960 : i64, persistent_bytes = 0 : i64}
   spmd.class @c1 ranks [1] {arena_bytes = 1024 : i64, persistent_bytes = 0 : i64}

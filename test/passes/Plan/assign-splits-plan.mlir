@@ -72,7 +72,7 @@
 }
 //--- keys.json
 {
-  "version": "1",
+  "version": "one",
   "layers": {"fc1": {"spilt": "batch:data", "split": "batch:data"}}
 }
 //--- cut.json

@@ -48,6 +48,18 @@ bool has(const std::string &text, const std::string &part) {
   return text.find(part) != std::string::npos;
 }
 
+TEST(Calibration, DatesInAnyTimeZone) {
+  for (const char *date :
+       {"2026-12-01 00:00:00.250Z", "2026-12-01T05:30:00+0530",
+        "2026-11-30T19:00:00-05:00"}) {
+    std::string error;
+    auto read =
+        readCalibration(with("2024-02-28T23:00:00Z", date), "c.json", error);
+    ASSERT_TRUE(read) << error;
+    EXPECT_EQ(read->date, "2026-12-01T00:00:00Z");
+  }
+}
+
 TEST(Calibration, ReadsWhatTheHeadOfTheHeaderSays) {
   std::string error;
   std::optional<Calibration> read = readCalibration(kSmall, "c.json", error);

@@ -268,6 +268,55 @@ TEST(Machine, SaysWhatIsWrongAndWhere) {
             std::string::npos);
 }
 
+TEST(Machine, NamesWhatIsAmbiguous) {
+  for (auto [text, cause] :
+       {std::pair("groups:\n\t- nodes: 2\n    kind: t4\n", "2:1: found a tab"),
+        {"groups:\n  - flops: 19,5 T\n", "decimal comma"},
+        {"groups: [{price: 3,20}]",
+         "'3,20', expected a price for an hour; the comma"},
+        {"groups: [{nodes: 1.000}]", "thousands"},
+        {"groups: [{price: $3, node_price: 1 EUR}]", "currency"},
+        {"groups: [{price: 3/day}]", "for an hour"},
+        {"groups:\n  - nodes:2\n", "a colon and a space"},
+        {"groups:\n  - nodes:\n", "'nodes' is empty"},
+        {"links: {between: {bandwidth: 10 G}}", "bits or bytes"},
+        {"name: a\nName: b", "twice"}})
+    EXPECT_NE(errorOf(text).find(cause), std::string::npos) << errorOf(text);
+}
+
+TEST(Machine, NamesStayAsTheyAreTyped) {
+  std::string error;
+  std::optional<Machine> machine = readMachine(
+      "name: \u201cA\u201d \u2013 B\nlinks: {}\n"
+      "groups: [{kind: T4, memory: 1 GB, flops: 1 T, bandwidth: 1 GB/s}]",
+      "m.yaml", error);
+  ASSERT_TRUE(machine) << error;
+  EXPECT_EQ(machine->name, "\u201cA\u201d \u2013 B");
+  EXPECT_EQ(machine->groups[0].kind.name, "T4");
+  EXPECT_FALSE(machine->groups[0].kind.type);
+}
+
+TEST(Machine, DeepNestingIsNotFollowed) {
+  std::string text = "name:\n";
+  for (int i = 0; i < 400000; ++i)
+    text += "- ";
+  EXPECT_NE(errorOf(text).find("expected one value"), std::string::npos);
+}
+
+TEST(Machine, ManyDocuments) {
+  std::string error, text = "%YAML 1.2\n--- # first\n" + std::string(kTwoKinds);
+  EXPECT_EQ(
+      readMachines(text + "--- # second\n" + kTwoKinds, "m", error).size(), 2u);
+  EXPECT_EQ(
+      readMachines(text + "--- {groups: [{kind: t4}], links: {}}", "m", error)
+          .size(),
+      2u);
+  for (int i = 0; i < 200000; ++i)
+    text += "---\na\n";
+  EXPECT_TRUE(readMachines(text, "m", error).empty());
+  EXPECT_EQ(error.find("m:18:1: found no mapping"), 0u) << error;
+}
+
 /// A folder with a calibration of four cores: one launch of 1 Gflop/s, and
 /// calls of the level processes.
 class CalibratedMachine : public testing::Test {

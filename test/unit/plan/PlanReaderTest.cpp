@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanReader.h"
+#include "passes/Plan/PlanWriter.h"
 
 #include "gtest/gtest.h"
 
@@ -86,8 +87,8 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "6:5 key 'c' of 'layers': key 'split' is missing; expected a split "
           "such as \"batch:pc\", or \"whole\"",
           "10:3 key 'layer': there is no such key; the keys here are "
-          "'version', 'grid', 'servers', 'bucket_bytes', 'micro_batch', "
-          "'semantics', "
+          "'version', 'grid', 'axis_order', 'servers', 'bucket_bytes', "
+          "'micro_batch', 'semantics', "
           "'layers', 'parameters', 'rewrites'",
           "11:24 key 'sync' of 'parameters' / 'w': found 'all_gather', "
           "expected a method: all_reduce, parameter_server, "
@@ -127,7 +128,7 @@ TEST(PlanReader, WhatIsNoPlan) {
   EXPECT_EQ(faultsOf("").size(), 1U);
   EXPECT_EQ(faultsOf("{\"version\": 1,\n \"grid\": }").size(), 1U);
   EXPECT_EQ(faultsOf("{\"version\": 1,\n \"grid\": }")[0].find("2:"), 0U);
-  EXPECT_EQ(faultsOf(R"({"version": "1"})"),
+  EXPECT_EQ(faultsOf(R"({"version": "one"})"),
             Faults{"1:2 key 'version': found a string, expected 1"});
 }
 
@@ -159,7 +160,44 @@ TEST(PlanReader, MicroBatches) {
             Faults{"1:16 key 'micro_batch': found 0, expected a positive "
                    "number of samples"});
   EXPECT_EQ(faultsOf(with("[]")).size(), 1U);
-  EXPECT_EQ(faultsOf(with("\"3\"")).size(), 1U);
+  EXPECT_EQ(faultsOf(with("\"three\"")).size(), 1U);
+}
+
+PlanText planIn(llvm::StringRef text) {
+  auto never = [](PlanPosition, const std::string &fault) { FAIL() << fault; };
+  return parsePlan(text, never).value_or(PlanText());
+}
+
+TEST(PlanReader, AsPeopleTypeIt) {
+  EXPECT_EQ(planAsJson(planIn(R"(// mine: "best"
+{"Version": "1", "GRID": {"pr": "2", "pc": 2.0,}, "Bucket-Bytes": "4 MiB",
+ "servers": null, /* later: 2 */
+ "Layers": {"//A": {"Split": "Batch: PC, H: pr @ 2"}, "b": {"split": "Whole"}},
+ "parameters": {"W": {"sync": "All-Reduce: Ring"}},})")),
+            planAsJson(planIn(R"(
+{"version": 1, "grid": {"pr": 2, "pc": 2}, "bucket_bytes": 4194304,
+ "layers": {"//A": {"split": "batch:pc,h:pr@2"}, "b": {"split": "whole"}},
+ "parameters": {"W": {"sync": "all_reduce:ring"}}})")));
+  EXPECT_EQ(faultsOf(R"({"version": 1, "Version": 1})"),
+            Faults{"1:16 key 'Version': 'version' appears twice"});
+  EXPECT_EQ(faultsOf(R"({"version": null})").size(), 1U);
+}
+
+TEST(PlanReader, AxesThatDifferInCaseStayApart) {
+  PlanText plan = planIn(R"({"version": 1, "grid": {"p": 2, "P": 3},
+                             "layers": {"a": {"split": "n:P,h:p"}}})");
+  EXPECT_EQ(printSplit(plan.layers.at(0).items), "n:P,h:p");
+}
+
+TEST(PlanReader, AxesKeepTheirOrderWhenKeysAreSorted) {
+  std::string sorted = R"("grid": {"pc": 3, "pr": 2}, "version": 1})";
+  PlanText plan = planIn(R"({"axis_order": ["pr", "pc"], )" + sorted);
+  EXPECT_EQ(describeAxes(plan.grid), "pr = 2, pc = 3");
+  EXPECT_EQ(plan.gridWarning, "");
+  EXPECT_NE(planIn("{" + sorted).gridWarning, "");
+  EXPECT_EQ(faultsOf(R"({"axis_order": ["pr", "pr"], )" + sorted),
+            Faults{"1:2 key 'axis_order': expected each axis of the grid pc = "
+                   "3, pr = 2 once"});
 }
 
 TEST(PlanReader, DepthIsLimited) {

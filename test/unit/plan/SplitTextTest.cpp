@@ -10,9 +10,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/SplitText.h"
+#include "dialects/NN/IR/NamePatterns.h"
 
 #include "gtest/gtest.h"
 
+using namespace partita::nn;
 using namespace partita::plan;
 
 namespace {
@@ -61,7 +63,7 @@ TEST(SplitText, FaultsNameWhatWasFound) {
   EXPECT_EQ(splitError("").find("found nothing, expected WHAT:AXES"), 0U);
   EXPECT_EQ(splitError("batch").find("found 'batch', expected WHAT:AXES"), 0U);
   EXPECT_EQ(splitError("n:pc,").find("found '', expected WHAT:AXES"), 0U);
-  EXPECT_EQ(splitError("n:pc, h:pr").find("found ' h' before ':'"), 0U);
+  EXPECT_EQ(splitError("n:pc,h w:pr").find("found 'h w' before ':'"), 0U);
   EXPECT_EQ(splitError("domain.:pc").find("found 'domain.' before ':'"), 0U);
   EXPECT_EQ(splitError("n:").find("found '' as an axis in 'n:'"), 0U);
   EXPECT_EQ(splitError("n:pc+").find("found '' as an axis in 'n:pc+'"), 0U);

@@ -34,3 +34,17 @@ TEST(Printer, QuotesCsvAndFillsShortRows) {
   EXPECT_EQ(printed(/*isCsv=*/true),
             "# title\nlayer,ms,why\n\"a,\"\"b\"\"\",12.500,x\nall,7,\n");
 }
+
+TEST(Printer, CsvHasNoFormulas) {
+  Table table{"", "", {{"=title"}}};
+  for (const char *cell : {"=1+1", "+A1", "-2+3", "@SUM(1,2)", "\t=1", "#1",
+                           "-1.5e-07", "+5 %", "-"})
+    table.add({cell});
+  std::string text;
+  llvm::raw_string_ostream os(text);
+  Printer out(os, /*isCsv=*/true);
+  out.line("a,=1,\"=2\"\n=3, -b");
+  out.table(table);
+  EXPECT_EQ(text, "# a,'=1,'\"=2\" =3, -b\n'=title\n'=1+1\n'+A1\n'-2+3\n"
+                  "\"'@SUM(1,2)\"\n'\t=1\n\"#1\"\n-1.5e-07\n+5 %\n-\n");
+}

@@ -10,6 +10,7 @@
 #include <algorithm>
 #include <limits>
 
+using namespace partita;
 using namespace partita::report;
 
 namespace {

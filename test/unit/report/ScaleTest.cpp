@@ -9,6 +9,7 @@
 #include "gtest/gtest.h"
 #include <limits>
 
+using namespace partita;
 using namespace partita::report;
 
 namespace {

@@ -31,6 +31,8 @@ std::string describe(Location loc) {
     std::string inner = describe(name.getChildLoc());
     return inner + "'" + name.getName().str() + "': ";
   }
+  if (auto tagged = dyn_cast<OpaqueLoc>(loc))
+    return describe(tagged.getFallbackLocation());
   if (auto fused = dyn_cast<FusedLoc>(loc))
     for (Location part : fused.getLocations())
       if (std::string text = describe(part); !text.empty())

@@ -8,13 +8,35 @@
 #include "tools/lib/Report/Printer.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
+#include "llvm/Support/Regex.h"
 
 namespace partita::report {
 
+/// Whether a spreadsheet would evaluate a cell, which is not just a signed
+/// number. A leading apostrophe keeps it text.
+static bool isFormula(llvm::StringRef cell) {
+  static const llvm::Regex kNumber(
+      "^[-+]([0-9.]+(e[-+]?[0-9]+)? ?[%A-Za-z/]*)?$");
+  return cell.find_first_of("=+-@") == 0 && !kNumber.match(cell);
+}
+
 static std::string csvField(const Cell &cell) {
-  if (cell.text.find_first_of(",\"\n\r") == std::string::npos)
-    return cell.text;
-  return '"' + llvm::join(llvm::split(cell.text, "\""), "\"\"") + '"';
+  std::string text =
+      (isFormula(llvm::StringRef(cell.text).ltrim()) ? "'" : "") + cell.text;
+  // Unquoted, a row that begins with '#' would pass for a comment.
+  if (text.find_first_of(",\"\n\r") == std::string::npos && text[0] != '#')
+    return text;
+  return '"' + llvm::join(llvm::split(text, "\""), "\"\"") + '"';
+}
+
+/// Spreadsheets know no comments, and split them into cells too.
+static std::string csvComment(std::string text) {
+  std::replace_if(text.begin(), text.end(), llvm::isSpace, ' ');
+  auto asText = [](llvm::StringRef cell) {
+    return (isFormula(cell) || cell.starts_with("\"") ? "'" : "") + cell.str();
+  };
+  text = "# " + text;
+  return llvm::join(llvm::map_range(llvm::split(text, ","), asText), ",");
 }
 
 std::string truncated(const std::string &text, size_t most) {
@@ -25,6 +47,10 @@ std::string truncated(const std::string &text, size_t most) {
   while (!head.empty() && !llvm::isASCII(head.back()))
     head.pop_back();
   return head + "...";
+}
+
+void Printer::line(const llvm::Twine &text) const {
+  os << (csv ? csvComment(text.str()) : text.str()) << '\n';
 }
 
 void Printer::fact(const Fact &fact) const {

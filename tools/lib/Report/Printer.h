@@ -15,16 +15,14 @@
 namespace partita::report {
 
 /// Prints the facts and tables of a report for a terminal, or as CSV (RFC 4180)
-/// in which all that is not a table is a `#` comment.
+/// in which all that is not a table is a `#` comment and no text is a formula.
 class Printer {
 public:
   explicit Printer(llvm::raw_ostream &os, bool isCsv = false)
       : os(os), csv(isCsv) {}
 
   bool isCsv() const { return csv; }
-  void line(const llvm::Twine &text) const {
-    os << (csv ? "# " : "") << text << '\n';
-  }
+  void line(const llvm::Twine &text) const;
   void blankLine() const { os << (csv ? "" : "\n"); }
   void fact(const Fact &fact) const;
   /// The columns and rows, without title and note.

@@ -18,6 +18,7 @@
 #ifndef PARTITA_TOOLS_LIB_REPORT_REPORT_H
 #define PARTITA_TOOLS_LIB_REPORT_REPORT_H
 
+#include "runtime/text/Quantity.h"
 #include <optional>
 #include <string>
 #include <variant>
@@ -39,28 +40,6 @@ enum class Origin {
 
 /// "simulated", "" for none.
 const char *originName(Origin origin);
-
-/// What a number counts. Decides how it is written: 0.0031 seconds are
-/// "3.1 ms".
-enum class Unit {
-  none,
-  seconds,
-  /// Powers of 1000, as in machine files.
-  bytes,
-  bytesPerSecond,
-  bitsPerSecond,
-  percent
-};
-
-/// Three significant digits and a unit with a fitting prefix. Infinite and
-/// undefined values are "-".
-std::string formatValue(double value, Unit unit = Unit::none);
-inline std::string formatBytes(double bytes) {
-  return formatValue(bytes, Unit::bytes);
-}
-inline std::string formatSeconds(double seconds) {
-  return formatValue(seconds, Unit::seconds);
-}
 
 struct Fact {
   std::string name = {}, value = {};
@@ -207,6 +186,8 @@ struct Steps {
 struct Point {
   double x = 0, y = 0;
   std::string detail = {};
+  /// If y is a mean: the lowest and highest value, drawn as a band.
+  std::optional<std::pair<double, double>> range = {};
 };
 
 /// An x at which there is no y.
@@ -232,6 +213,7 @@ struct Lines {
   Origin origin = Origin::none;
   Axis x = {}, y = {};
   std::vector<Series> series = {};
+  std::string gapNote = "A cross marks a point that does not fit.";
 };
 
 using Part = std::variant<Facts, Table, Bars, Timeline, Steps, Lines>;

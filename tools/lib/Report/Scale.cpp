@@ -13,81 +13,10 @@
 
 namespace partita::report {
 
-namespace {
-
-struct Prefix {
-  double factor;
-  const char *name;
-};
-
-/// The prefixes of a unit, the largest first.
-std::vector<Prefix> prefixesOf(Unit unit) {
-  switch (unit) {
-  case Unit::seconds:
-    return {{86400, "days"}, {3600, "h"},  {60, "min"},
-            {1, "s"},        {1e-3, "ms"}, {1e-6, "us"}};
-  case Unit::bytes:
-    return {{1e12, "TB"}, {1e9, "GB"}, {1e6, "MB"}, {1e3, "KB"}, {1, "B"}};
-  case Unit::bytesPerSecond:
-    return {{1e12, "TB/s"},
-            {1e9, "GB/s"},
-            {1e6, "MB/s"},
-            {1e3, "KB/s"},
-            {1, "B/s"}};
-  case Unit::bitsPerSecond:
-    return {{1e12, "Tbit/s"},
-            {1e9, "Gbit/s"},
-            {1e6, "Mbit/s"},
-            {1e3, "kbit/s"},
-            {1, "bit/s"}};
-  case Unit::percent:
-    return {{1, "%"}};
-  case Unit::none:
-    return {{1, ""}};
-  }
-  return {{1, ""}};
-}
-
-Prefix prefixFor(double value, Unit unit) {
-  std::vector<Prefix> prefixes = prefixesOf(unit);
-  for (const Prefix &prefix : prefixes)
-    // 0.9996 of a unit would be written as 1000 of the one below.
-    if (std::abs(value) >= prefix.factor * 0.9995)
-      return prefix;
-  return value == 0 && unit == Unit::seconds ? Prefix{1, "s"} : prefixes.back();
-}
-
-std::string printed(const char *format, int precision, double value) {
+static std::string printed(const char *format, int precision, double value) {
   std::string text;
   llvm::raw_string_ostream(text) << llvm::format(format, precision, value);
   return text;
-}
-
-std::string withoutZeros(double value, int decimals) {
-  std::string text = printed("%.*f", decimals, value);
-  if (decimals > 0)
-    text = llvm::StringRef(text).rtrim('0').rtrim('.').str();
-  return text == "-0" ? "0" : text;
-}
-
-/// Three significant digits, and all digits before the point.
-std::string digits(double value) {
-  double size = std::abs(value);
-  if (size >= 1e15 || (size > 0 && size < 1e-7))
-    return printed("%.*g", 3, value);
-  bool hasDecimals = size > 0 && size < 100;
-  return withoutZeros(value,
-                      hasDecimals ? 2 - int(std::floor(std::log10(size))) : 0);
-}
-
-} // namespace
-
-std::string formatValue(double value, Unit unit) {
-  if (!std::isfinite(value))
-    return "-";
-  Prefix prefix = prefixFor(value, unit);
-  std::string text = digits(value / prefix.factor);
-  return *prefix.name ? text + " " + prefix.name : text;
 }
 
 std::string formatExact(double value) {
@@ -107,7 +36,7 @@ Column numberColumn(std::string title, Origin origin, std::string help) {
 }
 
 std::string coordinate(double value, int decimals) {
-  return std::isfinite(value) ? withoutZeros(value, decimals) : "0";
+  return std::isfinite(value) ? formatDecimals(value, decimals) : "0";
 }
 
 double roundStep(double width, int count) {
@@ -145,7 +74,7 @@ double Scale::place(double value) const {
 std::string Scale::textOf(double value) const {
   if (isLogarithmic)
     return formatValue(value, axis.unit);
-  return digits(value / prefixFor(high, axis.unit).factor);
+  return formatValue(value / scaledUnitFor(high, axis.unit).factor);
 }
 
 std::vector<Tick> Scale::ticks(int count) const {
@@ -157,7 +86,7 @@ std::vector<Tick> Scale::ticks(int count) const {
   };
   if (!isLogarithmic) {
     // Steps are round in the unit that is written.
-    double factor = prefixFor(high, axis.unit).factor;
+    double factor = scaledUnitFor(high, axis.unit).factor;
     double step = roundStep((high - low) / factor, count) * factor;
     for (double i = std::ceil(low / step - 1e-9); i * step <= high * (1 + 1e-9);
          ++i)
@@ -203,7 +132,7 @@ std::vector<Tick> Scale::ticksAt(const std::vector<double> &values,
 }
 
 std::string Scale::title() const {
-  std::string unit = isLogarithmic ? "" : prefixFor(high, axis.unit).name;
+  std::string unit = isLogarithmic ? "" : scaledUnitFor(high, axis.unit).name;
   return unit.empty() ? axis.title : axis.title + " (" + unit + ")";
 }
 

@@ -84,7 +84,9 @@ std::vector<PlannedLayer> layersOf(ModuleOp planned) {
   if (auto step = planned.lookupSymbol<func::FuncOp>("step"))
     step.walk([&](nn::ReadOp read) {
       auto variable = symbols.lookup<nn::VariableOp>(read.getVariable());
-      if (!variable || variable.getRole() != nn::Role::parameter)
+      if (!variable ||
+          !llvm::is_contained({nn::Role::parameter, nn::Role::frozen},
+                              variable.getRole()))
         return;
       std::string sync;
       if (auto attr = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
@@ -250,12 +252,14 @@ Step StepSimulator::run(const ModelOptions &options, bool withMemoryCurve) {
       step.errors = stages[kind].errors;
       return step;
     }
+    // Without --batch it is the file's, also if a later stage fails.
+    if (auto batch = stages[kind].module.get()->getAttrOfType<IntegerAttr>(
+            "partita.batch"))
+      step.batch = batch.getInt();
   }
 
   auto watch = stopwatch(timings["simulate"]);
   ModuleOp module = *stages.back().module;
-  if (auto batch = module->getAttrOfType<IntegerAttr>("partita.batch"))
-    step.batch = batch.getInt();
   step.ranks = cost::ranksOf(module);
   step.grid = gridText(module);
   step.search = search;

@@ -38,9 +38,8 @@ public:
     hasSaid = true;
     double left = (time - begin) / double(count) * double(all - count);
     llvm::errs() << (isTerminal ? "\r" : "") << "simulated " << count << " of "
-                 << all << " points, about "
-                 << report::formatValue(left, report::Unit::seconds) << " left"
-                 << (isTerminal ? "   " : "\n");
+                 << all << " points, about " << formatValue(left, Unit::seconds)
+                 << " left" << (isTerminal ? "   " : "\n");
   }
 
 private:

@@ -7,6 +7,7 @@
 
 #include "tools/lib/Sweep/SweepKeys.h"
 #include "passes/Plan/SplitText.h"
+#include "runtime/text/Spelling.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -18,42 +19,27 @@ namespace {
 
 using frontend::ModelOptions;
 
-struct UnitText {
-  const char *name;
-  double factor;
-};
-/// In bits and in seconds.
-constexpr UnitText kRates[] = {
-    {"kbit/s", 1e3}, {"Mbit/s", 1e6}, {"Gbit/s", 1e9}, {"Tbit/s", 1e12},
-    {"KB/s", 8e3},   {"MB/s", 8e6},   {"GB/s", 8e9},   {"TB/s", 8e12}};
-constexpr UnitText kTimes[] = {{"us", 1e-6}, {"ms", 1e-3}, {"s", 1}};
-
 /// A value without a unit has that of the next one.
-std::string parseQuantity(SweepValue &value, StringRef next,
-                          llvm::ArrayRef<UnitText> units,
+std::string parseWithUnit(SweepValue &value, StringRef next, Unit unit,
                           const std::string &example) {
-  // Longer names come before those that they end with.
-  for (StringRef withUnit : {StringRef(value.text), next})
-    for (const UnitText &unit : units) {
-      StringRef number = value.text;
-      number.consume_back(unit.name);
-      if (!withUnit.ends_with(unit.name) ||
-          number.rtrim().getAsDouble(value.number) ||
-          !(value.number > 0 && value.number <= 1e12))
-        continue;
-      value = {(number.rtrim() + " " + unit.name).str(),
-               value.number * unit.factor};
-      return "";
-    }
-  return "positive numbers and a unit, for example " + example;
+  std::string hint;
+  if (std::optional<NumberText> number = splitNumber(value.text, hint)) {
+    if (number->suffix.empty())
+      number->suffix = next.split(' ').second;
+    value.text = number->digits + " " + number->suffix;
+    value.number = parseQuantity(value.text, unit, hint).value_or(0);
+  }
+  return value.number > 0
+             ? ""
+             : "positive numbers and a unit, for example " + example + hint;
 }
 
 std::string parseRate(SweepValue &value, StringRef next) {
-  return parseQuantity(value, next, kRates, "1,10,40Gbit/s");
+  return parseWithUnit(value, next, Unit::bitsPerSecond, "1,10,40Gbit/s");
 }
 
 std::string parseTime(SweepValue &value, StringRef next) {
-  return parseQuantity(value, next, kTimes, "5,50us");
+  return parseWithUnit(value, next, Unit::seconds, "5,50us");
 }
 
 std::string parseCount(SweepValue &value, StringRef) {
@@ -116,7 +102,8 @@ std::string applyMix(const SweepValue &value, ModelOptions &options) {
   for (const MixPart &part : parts) {
     const cost::DeviceGroup *known = nullptr;
     for (const cost::DeviceGroup &group : machine.groups)
-      if (group.kind.name == part.kind)
+      if (group.kind.name == part.kind ||
+          (!known && isKeyword(part.kind, group.kind.name)))
         known = &group;
     cost::DeviceGroup group;
     if (known) {
@@ -183,7 +170,6 @@ std::string applyGrid(const SweepValue &value, ModelOptions &options) {
 } // namespace
 
 llvm::ArrayRef<SweepKey> sweepKeys() {
-  using report::Unit;
   static const SweepKey kKeys[] = {
       {"nodes", "nodes of a machine with one group: 1,2,4", Unit::none,
        parseCount, applyCount<&cost::DeviceGroup::nodes>},

@@ -23,7 +23,7 @@ struct SweepValue {
 struct SweepKey {
   llvm::StringRef name, help;
   /// Nothing if the values are not numbers.
-  std::optional<report::Unit> unit;
+  std::optional<Unit> unit;
   /// Completes a value that has its text. `next` is the text of the completed
   /// value after it, or "". Returns what was expected instead, or "".
   std::string (*parse)(SweepValue &value, llvm::StringRef next);

@@ -49,7 +49,7 @@ std::vector<Metric> metricsOf(const StepResult &step, double samples) {
   add("ranks", Format::text, numberColumn("ranks", Origin::given),
       numberCell(double(step.ranks)));
   add("batch_samples", Format::text, numberColumn("batch", Origin::given),
-      numberCell(double(step.batch)));
+      numberCell(double(step.batch)), step.batch > 0);
   add("grid_used", Format::text, {"axes"}, step.grid);
   add("step_seconds_simulated", Format::text, numberColumn("step ms"),
       time(step.seconds));

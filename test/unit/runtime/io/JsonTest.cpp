@@ -62,6 +62,12 @@ TEST(Json, ErrorsHaveLineAndColumn) {
   EXPECT_EQ(faultIn({"1\0x", 3}), "1:2: not valid JSON: a zero byte");
 }
 
+TEST(Json, NamesCommonSlips) {
+  EXPECT_TRUE(says(faultIn("[NaN]"), "found 'NaN'"));
+  EXPECT_TRUE(says(faultIn("{'a': 1}"), "double quotes"));
+  EXPECT_TRUE(says(faultIn("{\"a\": 1,25}"), "no comma"));
+}
+
 TEST(Json, WritesAnyTextAndNumber) {
   std::string text = "a\"b\\c\n\x01 \xc3\xa4";
   EXPECT_EQ(jsonIn(dumpJson(text)), text);
