@@ -84,6 +84,9 @@ private:
        << ",\n\"batch\": " << (batch ? batch.getInt() : 0);
     if (auto steps = dist::MicroStepsAttr::of(module))
       os << ",\n\"micro_batch\": " << steps.getSamples(/*ofStep=*/false);
+    if (auto limit = module->getAttrOfType<FloatAttr>(nn::kClipNormAttr))
+      os << ",\n\"clip_norm\": "
+         << llvm::format("%.17g", limit.getValueAsDouble());
     os << ",\n\"grid\": [";
     for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
       os << (i ? ", [" : "[") << quoted(axis.getValue()) << ", "

@@ -12,7 +12,9 @@
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/SPMD/IR/LayerNames.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "llvm/Support/Format.h"
 #include "llvm/Support/JSON.h"
 
@@ -65,8 +67,9 @@ static StringRef neutralOf(nn::VariableOp variable) {
 PhaseText::PhaseText(ModuleOp module, dist::GridAttr grid,
                      func::FuncOp function, MoveTables &tables)
     : module(module), grid(grid), function(function), tables(tables) {
-  std::optional<spmd::Phase> phase = spmd::phaseOf(function);
-  name = phase ? stringifyEnum(*phase) : function.getName();
+  name = spmd::phaseNameOf(function);
+  if (name.empty())
+    name = function.getName();
   for (Operation &op : function.front().without_terminator()) {
     if (auto buffer = dyn_cast<spmd::BufferOp>(op)) {
       indices[buffer.getBuffer()] = static_cast<int64_t>(buffers.size());
@@ -225,6 +228,9 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
     os << ",\"linear\":true";
   if (launch.getFinite())
     os << ",\"finite\":true";
+  if (launch.getKernel() == nn::kSumOfSquares && launch.getParams())
+    if (auto copies = launch.getParamsAttr().getAs<IntegerAttr>("copies"))
+      os << ",\"copies\":" << copies.getInt();
   if (!facts.neutral.empty())
     os << ",\"neutral\":\"" << facts.neutral << "\"";
   if (facts.mean)

@@ -35,8 +35,10 @@ std::string arrayOf(const KernelOperand &operand) {
 } // namespace
 
 void CpuPrinter::printIncludes(raw_ostream &os,
-                               const GeneratedKernels & /*kernels*/) const {
-  os << "#include \"partita/cpu_check.h\"\n#include <cmath>\n";
+                               const GeneratedKernels &kernels) const {
+  os << "#include \"partita/cpu_check.h\"\n"
+     << (kernels.hasGuards() ? "#include \"partita/guard.h\"\n" : "")
+     << "#include <cmath>\n";
 }
 
 void CpuPrinter::printGlobals(raw_ostream &os,
@@ -123,10 +125,15 @@ void CpuPrinter::printKernel(raw_ostream &os,
     copied += (copied.empty() ? "" : ", ") + scalar.name;
   for (const KernelOperand &operand : kernel.operands)
     copied += (copied.empty() ? "" : ", ") + arrayOf(operand);
+  std::vector<std::string> clauses = {condition,
+                                      "firstprivate(" + copied + ")"};
+  if (kernel.isGuarded) {
+    os << "    std::uint32_t bad = UpdateGuard::kNoLine;\n";
+    clauses.push_back("reduction(min: bad)");
+  }
   auto pragma = [&](const std::string &directive) {
     std::string line = "#pragma omp " + directive;
-    for (const std::string &clause :
-         {condition, "firstprivate(" + copied + ")"}) {
+    for (const std::string &clause : clauses) {
       // A line that goes on ends in a space and a backslash.
       if (line.size() + 1 + clause.size() > 78) {
         os << line << " \\\n";
@@ -184,10 +191,14 @@ void CpuPrinter::printKernel(raw_ostream &os,
         line(target + " " + value);
       }
     }
+  if (kernel.isGuarded)
+    line("bad = firstBadLine(bad, i, isBad);");
   while (depth > 4) {
     depth -= 2;
     line("}");
   }
+  if (kernel.isGuarded)
+    line("noteBadLine(guard, " + kernel.operands[0].name + ", bad);");
   os << "  });\n}\n";
 }
 

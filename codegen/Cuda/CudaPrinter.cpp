@@ -27,15 +27,20 @@ std::string indexType(const GeneratedKernel &kernel) {
   return kernel.isNarrow ? "std::uint32_t" : "std::int64_t";
 }
 
+/// The element function of an update returns `isBad` instead.
 bool returnsValue(const GeneratedKernel &kernel) {
-  return kernel.numWrites() == 1;
+  return kernel.numWrites() == 1 && !kernel.isGuarded;
 }
 
 /// Prints the call of the element function. An operand that moves in the
 /// innermost loop is its name plus `read`, a result its name plus `written`.
+/// `index` is that of the element, or of one in the same cache line.
 void printElementCall(raw_ostream &os, const GeneratedKernel &kernel,
-                      const char *read, const char *written, unsigned indent) {
+                      const char *read, const char *written, unsigned indent,
+                      StringRef index = "i") {
   std::string head(indent, ' ');
+  if (kernel.isGuarded)
+    head += "bad = firstBadLine(bad, " + index.str() + ", ";
   std::vector<std::string> args;
   for (const KernelScalar &scalar : kernel.scalars)
     args.push_back(scalar.name);
@@ -47,7 +52,8 @@ void printElementCall(raw_ostream &os, const GeneratedKernel &kernel,
       head += operand.name + written + " = ";
     else if (operand.isWritten)
       args.push_back(operand.name + written);
-  printList(os, head + kernel.name + "Element(", args, ");", indent + 4);
+  printList(os, head + kernel.name + "Element(", args,
+            kernel.isGuarded ? "));" : ");", indent + 4);
 }
 
 /// Prints the loads, the computation and the stores of iteration i, which has
@@ -71,7 +77,7 @@ void printIteration(raw_ostream &os, const GeneratedKernel &kernel) {
   if (!four)
     return printElementCall(os, kernel, "0", "[i]", 4);
   os << "#pragma unroll\n    for (int k = 0; k < 4; ++k)\n";
-  printElementCall(os, kernel, "4.at[k]", "Next4.at[k]", 6);
+  printElementCall(os, kernel, "4.at[k]", "Next4.at[k]", 6, "4 * i");
   for (const KernelOperand &operand : kernel.operands)
     if (operand.isWritten)
       os << "    store(" << operand.name << " + 4 * i, " << operand.name
@@ -89,6 +95,7 @@ void CudaPrinter::printIncludes(raw_ostream &os,
     });
   });
   os << "#include \"partita/cuda.h\"\n#include \"partita/four.h\"\n"
+     << (kernels.hasGuards() ? "#include \"partita/guard.h\"\n" : "")
      << (hasHalves ? "#include \"partita/half.h\"\n" : "")
      << "\n#include <cmath>\n";
 }
@@ -97,7 +104,7 @@ static void printElement(raw_ostream &os, const GeneratedKernel &kernel) {
   std::vector<std::string> list, names;
   for (const KernelScalar &scalar : kernel.scalars)
     list.push_back(scalar.type + " " + scalar.name);
-  std::string result = "void";
+  std::string result = kernel.isGuarded ? "bool" : "void";
   std::vector<std::string> targets;
   for (const KernelOperand &operand : kernel.operands)
     if (operand.isRead) {
@@ -125,6 +132,8 @@ static void printElement(raw_ostream &os, const GeneratedKernel &kernel) {
   else
     for (auto [target, value] : zip_equal(targets, code.results))
       os << "  " << target << " = " << value << ";\n";
+  if (kernel.isGuarded)
+    os << "  return isBad;\n";
   os << "}\n\n";
 }
 
@@ -134,6 +143,8 @@ static void printFlat(raw_ostream &os, const GeneratedKernel &kernel) {
     if (operand.isRead && !operand.movesInAll())
       os << "  const " << operand.type << ' ' << operand.name
          << "0 = " << operand.name << "[0];\n";
+  if (kernel.isGuarded)
+    os << "  std::uint32_t bad = UpdateGuard::kNoLine;\n";
   os << "  const " << index << " fours = n / 4;\n"
      << "  for (" << index << " i = cuda::firstIndex(); i < fours;\n"
      << "       i += cuda::indexStride()) {\n";
@@ -142,6 +153,8 @@ static void printFlat(raw_ostream &os, const GeneratedKernel &kernel) {
      << "  for (" << index << " i = 4 * fours + cuda::firstIndex(); i < n;\n"
      << "       i += cuda::indexStride())\n";
   printElementCall(os, kernel, "[i]", "[i]", 4);
+  if (kernel.isGuarded)
+    os << "  noteBadLine(guard, " << kernel.operands[0].name << ", bad);\n";
   os << "}\n\n";
 }
 
@@ -195,6 +208,8 @@ static void printHost(raw_ostream &os, const GeneratedKernel &kernel) {
     args.push_back(scalar.name);
   for (const KernelOperand &operand : kernel.operands)
     args.push_back(operand.name);
+  if (kernel.isGuarded)
+    args.push_back("guard");
   os << "  stream.run(\"" << kernel.name << "\", [=, &stream] {\n";
   printList(os, "    cuda::launch(", args, ");", 17);
   os << "  });\n}\n";

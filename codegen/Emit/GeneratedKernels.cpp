@@ -146,23 +146,73 @@ struct TermPrinter {
   }
 };
 
+/// Makes an update keep the `old` parameter and states unless the gradient `g`
+/// and all results are finite. `k` is the gradient factor, or empty.
+void addGuard(ScalarCode &code, const nn::UpdateFormula &formula,
+              ArrayRef<std::string> old, const std::string &g,
+              const std::string &k) {
+  std::vector<std::string> next;
+  for (auto [tensor, value] : llvm::zip_equal(formula.results, code.results)) {
+    bool isNamed = tensor.value.kind == nn::Term::variable;
+    next.push_back(isNamed ? value : tensor.symbol.str() + "New");
+    if (!isNamed)
+      code.statements.push_back("const float " + next.back() + " = " + value +
+                                ";");
+  }
+  auto define = [&](const std::string &name, const std::string &value) {
+    code.statements.push_back("const bool " + name + " = " + value + ";");
+  };
+  // A parameter may stay infinite, as an additive mask does.
+  define("fits",
+         "areFinite(" + next[0] + ") | (" + next[0] + " == " + old[0] + ")");
+  std::string isGood = "fits & areFinite(" + g;
+  for (const std::string &state : llvm::drop_begin(next))
+    isGood += ", " + state;
+  if (k.empty()) {
+    define("isGood", isGood + ")");
+    define("isBad", "!isGood");
+  } else {
+    // A factor of 0 skips the step; NaN also asks which gradients are to blame.
+    define("isGood", isGood + ") & (" + k + " > 0.0f)");
+    define("isCause", "(" + k + " > 0.0f) | !areFinite(" + g + ")");
+    define("isBad", "isCause & !isGood & (" + k + " != 0.0f)");
+  }
+  for (auto [result, yes, no] : llvm::zip_equal(code.results, next, old))
+    result = "blend(isGood, " + yes + ", " + no + ")";
+}
+
 /// The kernel of an update, without its scalars. Operands are the parameter,
-/// the gradient and the states.
-GeneratedKernel kernelOf(const nn::UpdateFormula &formula) {
+/// the gradient, the states and perhaps the factor `k` that the gradient is
+/// multiplied by first (passes/Schedule/GradientNorm.h).
+GeneratedKernel kernelOf(const nn::UpdateFormula &formula, bool hasFactor) {
   GeneratedKernel kernel;
+  kernel.isGuarded = true;
   for (const auto &result : formula.results)
     kernel.operands.push_back(
         {result.symbol.str(), "float", true, true, {true}});
   kernel.operands.insert(kernel.operands.begin() + 1,
                          {formula.g.name.str(), "float", true, false, {true}});
-  kernel.code = [formula,
+  if (hasFactor)
+    kernel.operands.push_back({"k", "float", true, false, {false}});
+  kernel.code = [formula, hasFactor,
                  operands = kernel.operands](ArrayRef<std::string> names) {
     TermPrinter printer;
-    for (auto [operand, name] : llvm::zip_equal(operands, names))
+    std::vector<std::string> old;
+    for (auto [operand, name] : llvm::zip_equal(operands, names)) {
       printer.renamed[operand.name] = name;
+      if (operand.isWritten)
+        old.push_back(name);
+    }
+    std::string g = names[1], k = hasFactor ? names.back() : "";
+    if (hasFactor)
+      printer.renamed[formula.g.name] = "rescaled";
     ScalarCode code = printer.print(formula);
-    for (const KernelOperand &operand : operands)
-      code.reads.push_back(printer.uses[operand.name]);
+    if (hasFactor)
+      code.statements.insert(code.statements.begin(),
+                             "const float rescaled = " + g + " * " + k + ";");
+    addGuard(code, formula, old, g, k);
+    // By the formula and by the guard.
+    code.reads.assign(names.size(), 2);
     return code;
   };
   return kernel;
@@ -170,33 +220,6 @@ GeneratedKernel kernelOf(const nn::UpdateFormula &formula) {
 
 std::string keyOf(const ScalarCode &code) {
   return llvm::join(code.statements, "") + "|" + llvm::join(code.results, ";");
-}
-
-/// Where the loss was scaled, updates have one input more: the number `k` that
-/// gradients are multiplied by first. Where it is 0, nothing changes.
-void addUnscale(GeneratedKernel &kernel) {
-  kernel.operands.push_back({"k",
-                             "float",
-                             /*isRead=*/true,
-                             /*isWritten=*/false,
-                             {false}});
-  kernel.purpose += ", of gradients of a scaled loss";
-  kernel.code = [update = kernel.code](ArrayRef<std::string> names) {
-    std::vector<std::string> used(names.begin(), names.end() - 1);
-    const std::string &k = names.back(), gradient = used[1];
-    used[1] = "unscaled";
-    ScalarCode code = update(used);
-    code.statements.insert(code.statements.begin(),
-                           "const float unscaled = " + gradient + " * " + k +
-                               ";");
-    code.reads[1] = 1;
-    code.reads.resize(used.size());
-    code.reads.push_back(2);
-    // The gradient is the one operand that is not written.
-    for (auto [i, result] : llvm::enumerate(code.results))
-      result = k + " == 0.0f ? " + used[i == 0 ? 0 : i + 1] + " : " + result;
-    return code;
-  };
 }
 
 } // namespace
@@ -239,6 +262,8 @@ std::vector<std::string> GeneratedKernel::parameters(StringRef sizeType) const {
   for (const KernelOperand &operand : operands)
     list.push_back((operand.isWritten ? "" : "const ") + operand.type + " *" +
                    operand.name);
+  if (isGuarded)
+    list.push_back("UpdateGuard guard");
   return list;
 }
 
@@ -359,20 +384,18 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
       return launch.op().emitError(
           "hyperparameters differ between rank classes");
   nn::UpdateFormula formula(optimizer, values);
-  GeneratedKernel kernel = kernelOf(formula);
-  size_t tensors = kernel.operands.size();
-  bool isScaled = launch.numInputs() == tensors + 1;
-  if (launch.numInputs() != tensors + isScaled ||
+  size_t tensors = formula.results.size() + 1;
+  bool hasFactor = launch.numInputs() == tensors + 1;
+  if (launch.numInputs() != tensors + hasFactor ||
       launch.numOutputs() != tensors - 1)
     return launch.op().emitError()
            << "kernel '" << launch.kernel()
            << "' with these hyperparameters takes " << tensors << " inputs and "
            << tensors - 1 << " outputs, found " << launch.numInputs() << " and "
            << launch.numOutputs();
-  kernel.purpose = "the update of " + optimizer.name.str();
-  if (isScaled)
-    addUnscale(kernel);
-
+  GeneratedKernel kernel = kernelOf(formula, hasFactor);
+  kernel.purpose = "the update of " + optimizer.name.str() +
+                   (hasFactor ? ", with gradients times k" : "");
   GeneratedCall call;
   call.sizes = {launch.input(0).elements()};
   for (unsigned i = 0; i < launch.numInputs(); ++i)

@@ -62,6 +62,9 @@ struct GeneratedKernel {
   bool isNarrow = true;
   /// Every use has innermost loops of a multiple of four elements.
   bool isInFours = true;
+  /// An update (partita/guard.h): the body defines `isBad`, the first operand
+  /// is the parameter, and the last argument is `guard`.
+  bool isGuarded = false;
 
   unsigned numReads() const;
   unsigned numWrites() const;
@@ -112,6 +115,9 @@ public:
 
   llvm::ArrayRef<std::unique_ptr<GeneratedKernel>> all() const {
     return kernels;
+  }
+  bool hasGuards() const {
+    return llvm::any_of(kernels, [](const auto &k) { return k->isGuarded; });
   }
   /// The helpers and functions that any of the kernels uses; no other part of
   /// the code is filled.

@@ -125,12 +125,15 @@ libraryKernel(const Launch &launch, NumberTable &numbers, SplitTables &splits) {
 std::vector<std::string>
 callArguments(const Launch &launch, NumberTable &numbers,
               function_ref<std::string(const Buffer &)> read,
-              function_ref<std::string(const Buffer &)> written) {
+              function_ref<std::string(const Buffer &)> written,
+              StringRef shardSize) {
   std::vector<nn::KernelCall> calls = callsOf(launch);
   SmallVector<ArrayRef<Arg>> lists;
   for (const nn::KernelCall &call : calls)
     lists.push_back(call.arguments);
   return printArguments(lists, [&](ArrayRef<const Arg *> forms) {
+    if (forms[0]->kind == Arg::Kind::size && !shardSize.empty())
+      return shardSize.str();
     if (forms[0]->kind != Arg::Kind::operand)
       return printValue(forms, launch, numbers);
     unsigned i = forms[0]->number, inputs = launch.numInputs();

@@ -39,10 +39,12 @@ libraryKernel(const Launch &launch, NumberTable &numbers, SplitTables &splits);
 
 /// The call's arguments after the stream. `read` and `written` give the
 /// variables of buffers that the call reads and writes; reads are asked first.
+/// In a launch with `parts`, `shardSize` replaces the size.
 std::vector<std::string>
 callArguments(const Launch &launch, NumberTable &numbers,
               llvm::function_ref<std::string(const Buffer &)> read,
-              llvm::function_ref<std::string(const Buffer &)> written);
+              llvm::function_ref<std::string(const Buffer &)> written,
+              llvm::StringRef shardSize);
 
 nn::KernelSite siteOf(spmd::LaunchOp launch);
 

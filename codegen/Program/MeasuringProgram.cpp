@@ -78,8 +78,9 @@ public:
     std::string body;
     llvm::raw_string_ostream os(body);
     os << "  auto kernel = std::make_shared<" << call->className << ">(\n";
-    printList(os, "      " + call->className + "(device, ",
-              printArguments({call->constructor}, leaf), "));", 10);
+    std::vector<std::string> sizes = printArguments({call->constructor}, leaf);
+    sizes.insert(sizes.begin(), "device");
+    printList(os, "      " + call->className + "(", sizes, "));", 10);
     os << "  return [=](Stream &stream, void *const *buffers) {\n";
     printList(os, "    (*kernel)(stream, ",
               printArguments({call->arguments}, leaf), ");\n  };", 8);
@@ -123,6 +124,8 @@ private:
     // The operands are the inputs, followed by what is only written.
     for (auto [i, operand] : llvm::enumerate(call->kernel->operands))
       args.push_back(bufferArgument(operand.type, i));
+    if (call->kernel->isGuarded)
+      args.push_back("UpdateGuard()");
     std::string code = "[](Stream &stream, void *const *buffers) {\n";
     llvm::raw_string_ostream os(code);
     printList(os, "       " + call->kernel->name + "(", args, ");", 11);

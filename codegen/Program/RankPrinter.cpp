@@ -574,7 +574,9 @@ void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
   std::string kind = stringifyEnum(op.getKind()).str();
   std::replace(kind.begin(), kind.end(), '_', ' ');
   bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
-  if (op.getServers()) {
+  if (op.getServers() && op.getKind() == spmd::Collective::all_reduce) {
+    over += " and servers";
+  } else if (op.getServers()) {
     kind = op.getKind() == spmd::Collective::all_gather
                ? "from the servers to the ranks"
                : "from the ranks to the servers";

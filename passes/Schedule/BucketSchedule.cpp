@@ -18,9 +18,8 @@ using spmd::Stream;
 BucketSchedule::BucketSchedule(ScheduleBuilder &out, const ClassMemory &memory,
                                const CommunicationOrder &order)
     : out(out), memory(memory), buckets(memory.getBuckets()),
-      module(out.getFunction()->getParentOfType<ModuleOp>()),
-      isScaled(module->hasAttr(nn::kLossScaleAttr)), overlap(order.overlap),
-      overlapSteps(overlap && order.overlapSteps && !isScaled),
+      overlap(order.overlap),
+      overlapSteps(overlap && order.overlapSteps && !memory.getNormBegin()),
       tasks(order.tasks) {
   for (const Bucket &bucket : buckets)
     if (overlapSteps && bucket.communicates)
@@ -56,8 +55,8 @@ void BucketSchedule::advance(int64_t index, int64_t collectives) {
 SmallVector<int64_t> BucketSchedule::finish() {
   out.section = spmd::Section::update;
   advance(INT64_MAX, INT64_MAX);
-  if (isScaled && !buckets.empty()) {
-    finishScaled();
+  if (memory.getNormBegin()) {
+    finishWithNorm();
     return gathered;
   }
   for (auto [number, bucket] : llvm::enumerate(buckets))
@@ -77,11 +76,6 @@ Value BucketSchedule::view(size_t number, StringRef what, int64_t begin) {
   return out.declareFlat(spmd::Purpose::bucket,
                          what + " of bucket " + Twine(number), begin,
                          buckets[number].bytes, buckets[number].elementType());
-}
-
-Value BucketSchedule::scalar(StringRef variable) {
-  return out.declare(memory.variable(variable),
-                     MemRefType::get({}, Float32Type::get(out.getContext())));
 }
 
 void BucketSchedule::send(size_t number) {
@@ -106,10 +100,7 @@ void BucketSchedule::update(size_t number, Stream stream) {
     UpdateOperands operands(bucket, "", [&](StringRef what, int64_t begin) {
       return view(number, what, begin);
     });
-    lower(number).update(
-        operands,
-        isScaled ? scalar(nn::unscaleOf(bucket.updates.front())) : Value(),
-        stream);
+    lower(number).update(operands, factor, stream);
   }
   // The members have names of their own, for readers and for the runtime.
   for (Operation *member : bucket.updates) {
@@ -152,17 +143,20 @@ void BucketSchedule::updateInStep(size_t number) {
     out.wait(out.recordDone());
 }
 
-/// One gradient that overflows skips all updates, so that these wait for all
-/// gradients.
-void BucketSchedule::finishScaled() {
-  for (auto [number, bucket] : llvm::enumerate(buckets)) {
-    if (!bucket.communicates)
-      continue;
-    if (!overlap)
-      send(number);
-    out.wait(reduced.lookup(&bucket));
-  }
-  chooseScale();
+SmallVector<size_t> BucketSchedule::firstServed() const {
+  SmallVector<size_t> numbers;
+  llvm::DenseSet<Attribute> seen;
+  for (auto [number, bucket] : llvm::enumerate(buckets))
+    if (bucket.hasServers() && seen.insert(bucket.axes).second)
+      numbers.push_back(number);
+  return numbers;
+}
+
+/// All updates wait for all gradients; see GradientNorm.h.
+void BucketSchedule::finishWithNorm() {
+  GradientNorm norm(out, *memory.getNormBegin(), Stream::compute);
+  norm.finish(sumSquares(norm), memory);
+  factor = norm.factor();
   for (auto [number, bucket] : llvm::enumerate(buckets))
     if (!bucket.placements.gathersValue())
       update(number, Stream::compute);
@@ -170,48 +164,48 @@ void BucketSchedule::finishScaled() {
       updateInStep(number);
   // Servers come last: the broadcast works on the buffer that the updates of
   // this rank read.
-  llvm::DenseSet<Attribute> told;
-  for (auto [number, bucket] : llvm::enumerate(buckets))
-    if (bucket.hasServers() && told.insert(bucket.axes).second) {
-      out.release();
-      lower(number).broadcastUnscale(
-          scalar(nn::unscaleOf(bucket.updates.front())));
-    }
+  for (size_t number : firstServed()) {
+    out.release();
+    lower(number).broadcastFactor(factor);
+  }
   for (auto [number, bucket] : llvm::enumerate(buckets))
     if (bucket.hasServers())
       updateInStep(number);
 }
 
-/// See LossScaling.h. Gradients are adjacent, with zeros between them. Of a
-/// sharded bucket a rank adds up its reduced shard and what it has sent of the
-/// rest, so that no overflow is missed.
-void BucketSchedule::chooseScale() {
-  auto named = [&](StringRef attribute) {
-    return scalar(
-        module->getAttrOfType<FlatSymbolRefAttr>(attribute).getValue());
-  };
-  Value sum = named(nn::kUnscaleAttr);
-  Value scale = named(nn::kLossScaleAttr);
-  Value good = named(nn::kGoodStepsAttr);
-  int64_t begin = buckets.front().gradientBegin;
-  int64_t end = buckets.back().gradientBegin + buckets.back().bytes;
-  Value gradients =
-      out.declareFlat(spmd::Purpose::bucket, "all gradients", begin,
-                      end - begin, buckets.front().elementType());
-  Location loc = scaleLoc(out.getContext());
-  auto reduce =
-      out.launch(loc, "nn.reduce", gradients, sum, sumOfAll(out.getContext()));
-  reduce.setFinite(llvm::any_of(buckets, [](const Bucket &bucket) {
-    return bucket.placements.gradient != dist::Holders::replicated;
-  }));
-  if (dist::GridAttr grid = dist::gridOf(module); grid.getNumRanks() > 1) {
-    dist::SplitAttr split = overAll(grid);
-    reduce->setAttr(dist::kSplitAttr, split);
+/// The global sum of squares. A bucket is added while later ones travel.
+Value BucketSchedule::sumSquares(GradientNorm &norm) {
+  // Ranks that have all gradients need not talk. Otherwise all ranks join one
+  // call, since separate groups might round differently.
+  bool hasAll = llvm::all_of(buckets, [](const Bucket &bucket) {
+    return bucket.layoutShards == 1 && !bucket.placements.shardsUpdate();
+  });
+  dist::GridAttr grid = dist::gridOf(out.getFunction());
+  int64_t workers = hasAll ? 1 : grid.getNumRanks();
+  Value sum = norm.startSum();
+  for (auto [number, bucket] : llvm::enumerate(buckets)) {
+    if (bucket.communicates && !overlap)
+      send(number);
+    if (bucket.communicates)
+      out.wait(reduced.lookup(&bucket));
+    if (!bucket.hasServers())
+      lower(number).addSquares(view(number, "gradients", bucket.gradientBegin),
+                               sum, workers, Stream::compute);
+  }
+  for (size_t number : firstServed()) {
+    Value served = norm.startServedSum();
     out.release();
-    out.communicate(loc, spmd::Collective::all_reduce, sum,
-                    split.getAxes().front(), "whether gradients are finite");
+    lower(number).reduceServedSquares(served);
+    out.wait(out.recordDone());
+    norm.add(served, sum);
+  }
+  if (workers > 1) {
+    SmallVector<Attribute> axes(grid.getAxes());
+    out.release();
+    out.communicate(GradientNorm::loc(out.getContext()),
+                    spmd::Collective::all_reduce, sum,
+                    ArrayAttr::get(out.getContext(), axes), "gradient squares");
     out.wait(out.recordDone());
   }
-  buildNextScale(
-      out.launch(loc, "nn.fused", {sum, scale, good}, {scale, good, sum}));
+  return sum;
 }

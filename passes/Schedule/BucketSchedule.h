@@ -44,20 +44,22 @@ public:
 private:
   SyncLowering lower(size_t number) { return {out, buckets[number], number}; }
   mlir::Value view(size_t number, llvm::StringRef what, int64_t begin);
-  mlir::Value scalar(llvm::StringRef variable);
   void send(size_t number);
   void update(size_t number, spmd::Stream stream);
   void gather(size_t number);
   void updateInBackground(size_t number);
   void updateInStep(size_t number);
-  void finishScaled();
-  void chooseScale();
+  void finishWithNorm();
+  mlir::Value sumSquares(GradientNorm &norm);
+  /// One bucket for each communicator with servers.
+  llvm::SmallVector<size_t> firstServed() const;
 
   ScheduleBuilder &out;
   const ClassMemory &memory;
   llvm::ArrayRef<Bucket> buckets;
-  mlir::ModuleOp module;
-  bool isScaled, overlap, overlapSteps;
+  bool overlap, overlapSteps;
+  /// What updates multiply gradients by, or null.
+  mlir::Value factor;
   /// Tasks not yet issued, and buckets to be updated at the end of the step.
   llvm::ArrayRef<BucketTask> tasks;
   std::vector<size_t> deferred;

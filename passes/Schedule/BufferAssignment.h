@@ -11,7 +11,7 @@
 //
 //     parameters | gradients | optimizer state   each in bucket order, so that
 //                                                a bucket is one range in all
-//     other variables | accumulators | inputs | results
+//     other variables | accumulators | inputs | results | gradient norm
 //     temporaries                                shared by lifetime; the three
 //                                                functions overlay each other
 //
@@ -52,6 +52,9 @@ struct Bucket {
   /// parameters for them; none: the ranks themselves do.
   int64_t ranks = 1;
   int64_t servers = 0;
+  /// Where the gradient norm is needed: into how many shards their layouts cut
+  /// the parameters.
+  int64_t layoutShards = 1;
   /// Byte offsets, relative to the bucket's begin, of each parameter.
   std::vector<int64_t> offsets;
   /// Bytes from the first parameter's begin to the last one's end.
@@ -175,6 +178,8 @@ public:
   Storage accumulator(int64_t id) const;
   Storage input(mlir::func::FuncOp function, unsigned i) const;
   Storage result(llvm::StringRef function, llvm::StringRef name) const;
+  /// Where the scalars of GradientNorm.h lie, if the step needs them.
+  std::optional<int64_t> getNormBegin() const { return normBegin; }
   /// Bytes of everything above: where temporaries begin.
   int64_t getPersistentBytes() const { return persistentBytes; }
   /// Elements of the staging buffer of a move, which is no slice.
@@ -198,6 +203,7 @@ private:
   std::map<std::string, Storage> variables, gradients, inputs, results;
   llvm::DenseMap<int64_t, Storage> accumulators;
   std::map<std::string, size_t> bucketOfVariable;
+  std::optional<int64_t> normBegin;
   int64_t persistentBytes = 0;
 };
 

@@ -3,8 +3,8 @@ partita_add_passes(Schedule
   BucketSchedule.cpp
   ClassMemory.cpp
   FunctionSchedule.cpp
+  GradientNorm.cpp
   GroupStatistics.cpp
-  LossScaling.cpp
   LossSection.cpp
   Moves.cpp
   Overlap.cpp

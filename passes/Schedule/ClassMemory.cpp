@@ -12,7 +12,9 @@
 
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "passes/Schedule/BufferAssignment.h"
+#include "passes/Schedule/GradientNorm.h"
 #include "llvm/ADT/StringMap.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -38,11 +40,14 @@ struct BucketKind {
   ArrayAttr axes;
   Attribute reduction;
   dist::SyncAttr sync;
+  /// The norm weighs a bucket as a whole.
+  int64_t layoutShards = 1;
 
   bool operator==(const BucketKind &other) const {
     return update == other.update && parameters == other.parameters &&
            element == other.element && axes == other.axes &&
-           reduction == other.reduction && sync == other.sync;
+           reduction == other.reduction && sync == other.sync &&
+           layoutShards == other.layoutShards;
   }
 };
 
@@ -55,6 +60,14 @@ BucketKind kindOf(Operation *update) {
     kind.axes = reduce.getAxesAttr();
     kind.reduction = reduce.getReductionAttr();
     kind.sync = reduce->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
+  }
+  dist::GridAttr grid = dist::gridOf(update);
+  if (grid && dist::needsGradientNorm(update->getParentOfType<ModuleOp>())) {
+    dist::LayoutAttr layout =
+        dist::layoutOfVariable(update, nn::updatedVariable(update),
+                               nn::tensorType(gradientOf(update)).getRank());
+    for (const dist::DimCut &cut : dist::toLayout(grid, layout).dims)
+      kind.layoutShards *= dist::toGrid(grid).partsOf(cut.axes);
   }
   return kind;
 }
@@ -132,6 +145,8 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
     placeAccumulators(step);
   placeInputs(functions);
   placeResults(functions);
+  if (!buckets.empty() && dist::needsGradientNorm(module))
+    normBegin = take(GradientNorm::kBytes);
 }
 
 int64_t ClassMemory::take(int64_t bytes) {
@@ -207,6 +222,7 @@ void ClassMemory::formBuckets(func::FuncOp step,
       buckets.back().communicates = static_cast<bool>(bucketedReduce(update));
       buckets.back().sync = kind.sync;
       buckets.back().axes = kind.axes;
+      buckets.back().layoutShards = kind.layoutShards;
       if (kind.axes && facts.grid)
         countOwners(buckets.back());
       open.push_back({kind, buckets.size() - 1, 0});

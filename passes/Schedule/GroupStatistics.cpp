@@ -18,6 +18,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/Overlap.h"
 #include "passes/Schedule/Passes.h"
@@ -314,11 +315,11 @@ struct GroupStatisticsPass
     if (!grid)
       return;
     // Classes must agree on the order of their calls.
-    llvm::MapVector<spmd::Phase, SmallVector<func::FuncOp>> phases;
+    llvm::MapVector<StringRef, SmallVector<func::FuncOp>> phases;
     for (auto function : module.getOps<func::FuncOp>())
-      if (std::optional<spmd::Phase> phase = spmd::phaseOf(function);
-          phase && function.getBody().hasOneBlock())
-        phases[*phase].push_back(function);
+      if (StringRef phase = spmd::phaseNameOf(function);
+          !phase.empty() && function.getBody().hasOneBlock())
+        phases[phase].push_back(function);
     for (auto &[phase, functions] : phases)
       visit(functions, grid);
   }

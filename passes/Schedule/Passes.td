@@ -125,7 +125,8 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
     one launch. Where a rank class has no elements to compute, the launch is
     left out, but never a communication. Where the module has `dist.servers`,
     ranks push and fetch the buckets that they own, and classes of servers are
-    added: what these do between the two.
+    added: what these do between the two. With `partita.clip_norm` or a scaled
+    loss, all updates wait for the global norm of the reduced gradients.
 
     Needs: local tensors, after partita-fuse-pointwise.
 
@@ -183,7 +184,9 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
     Statistic<"numBuckets", "buckets", "gradient buckets of the first class">,
     Statistic<"arenaBytes", "arena-bytes", "arena of the first class">
   ];
-  let dependentDialects = ["::partita::spmd::SPMDDialect"];
+  let dependentDialects = ["::mlir::arith::ArithDialect",
+                           "::mlir::math::MathDialect",
+                           "::partita::spmd::SPMDDialect"];
 }
 
 def PruneWaits : Pass<"partita-prune-waits", "::mlir::ModuleOp"> {

@@ -30,6 +30,11 @@ public:
   /// `group`: which of its groups a server holds it for.
   spmd::BufferOp declare(const Storage &storage, mlir::ShapedType type,
                          int64_t group = 0);
+  template <typename ElementT = mlir::Float32Type>
+  mlir::Value declareScalar(const Storage &storage) {
+    return declare(storage,
+                   mlir::MemRefType::get({}, ElementT::get(getContext())));
+  }
   /// A one-dimensional buffer over a range of the arena.
   mlir::Value declareFlat(spmd::Purpose purpose, const llvm::Twine &name,
                           int64_t offset, int64_t bytes, mlir::Type element,

@@ -13,6 +13,8 @@
 
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/SPMD/IR/PhaseName.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
+#include "mlir/Dialect/Math/IR/Math.h"
 #include "passes/Schedule/FunctionSchedule.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Schedule/ServerSchedule.h"
@@ -230,7 +232,9 @@ private:
         fact.parameterBytes = share;
       facts.push_back(fact);
     }
-    return orderTasks(first.step, facts, speedsOf(getOperation()), priorities);
+    // No bucket is urgent where all updates wait for the last one.
+    return orderTasks(first.step, facts, speedsOf(getOperation()),
+                      priorities && !first.memory->getNormBegin());
   }
 
   /// Sets `name` on every all_reduce that `marksOf` marks in some class, in all

@@ -11,7 +11,7 @@
 
 #include "passes/Schedule/ServerSchedule.h"
 #include "dialects/Dist/IR/Servers.h"
-#include "passes/Schedule/LossScaling.h"
+#include "passes/Schedule/GradientNorm.h"
 #include "llvm/ADT/MapVector.h"
 
 using namespace mlir;
@@ -33,11 +33,11 @@ struct ServedBucket {
   const ClassMemory *workers = nullptr;
 };
 
-/// The order of the calls that workers issue for their buckets. With a scaled
-/// loss all gradients are sent before the first update.
+/// The order of the calls that workers issue for their buckets. Where the
+/// norm is needed, all gradients are sent before the first update.
 std::vector<BucketTask> issueOrder(const ClassMemory &memory,
-                                   const CommunicationOrder &order,
-                                   bool isScaled) {
+                                   const CommunicationOrder &order) {
+  bool needsNorm = memory.getNormBegin().has_value();
   std::vector<BucketTask> tasks;
   if (order.overlap)
     tasks = order.tasks;
@@ -47,12 +47,12 @@ std::vector<BucketTask> issueOrder(const ClassMemory &memory,
         tasks.push_back({number, /*sends=*/true});
         tasks.push_back({number, /*sends=*/false});
       }
-  if (!isScaled && (!order.overlap || order.overlapSteps))
+  if (!needsNorm && (!order.overlap || order.overlapSteps))
     return tasks;
   auto updates =
       std::stable_partition(tasks.begin(), tasks.end(),
                             [](const BucketTask &task) { return task.sends; });
-  if (isScaled)
+  if (needsNorm)
     std::sort(updates, tasks.end(),
               [](const BucketTask &a, const BucketTask &b) {
                 return a.bucket < b.bucket;
@@ -70,18 +70,19 @@ public:
 
   void build(ArrayRef<BucketTask> tasks) {
     place();
-    classOp.setArenaBytes(bytes);
-    classOp.setPersistentBytes(bytes);
     out.getFunction()->setAttr(spmd::kClassAttr,
                                FlatSymbolRefAttr::get(classOp));
     spmd::setPhase(out.getFunction(), spmd::Phase::step);
+    out.section = spmd::Section::update;
     for (const BucketTask &task : tasks) {
-      if (!task.sends && isScaled() && !unscale)
-        hearScale();
+      if (!task.sends && normBegin && !factor)
+        joinNorm();
       for (const ServedBucket &each : served)
         if (each.number == task.bucket)
           run(each, task.sends);
     }
+    classOp.setArenaBytes(bytes);
+    classOp.setPersistentBytes(bytes);
   }
 
 private:
@@ -100,35 +101,51 @@ private:
            s < nn::updatedStates(each.bucket.updates.front()).size(); ++s)
         each.bucket.stateBegins.push_back(take(each.bucket.bytes));
     }
-    if (isScaled())
-      unscaleBegin = take(sizeof(float));
+    if (!served.empty() && served.front().workers->getNormBegin())
+      normBegin = take(GradientNorm::kBytes);
   }
 
-  StringRef unscaleName() const {
-    return nn::unscaleOf(served.front().bucket.updates.front());
+  SyncLowering lower(const ServedBucket &each) {
+    return {out, each.bucket, each.number, each.group};
   }
-  bool isScaled() const { return !served.empty() && !unscaleName().empty(); }
 
-  /// Before the first update of a step with a scaled loss the workers of each
-  /// group say what has come out of all gradients, see LossScaling.h.
-  void hearScale() {
-    Storage storage = served.front().workers->variable(unscaleName());
-    storage.offset = unscaleBegin;
-    unscale = out.declare(
-        storage, MemRefType::get({}, Float32Type::get(out.getContext())));
-    llvm::DenseSet<std::pair<Attribute, int64_t>> heard;
+  /// Between the last push and the first update, gives each group the squares
+  /// of its gradients and gets the factor; see GradientNorm.h.
+  void joinNorm() {
+    llvm::MapVector<std::pair<Attribute, int64_t>,
+                    SmallVector<const ServedBucket *>>
+        groups;
     for (const ServedBucket &each : served)
-      if (heard.insert({each.bucket.axes, each.group}).second)
-        SyncLowering(out, each.bucket, each.number, each.group)
-            .broadcastUnscale(unscale);
+      groups[{each.bucket.axes, each.group}].push_back(&each);
+    GradientNorm norm(out, *normBegin, Stream::comm);
+    for (const auto &members : llvm::make_second_range(groups)) {
+      Value sum = norm.startServedSum();
+      for (const ServedBucket *each : members)
+        lower(*each).addSquares(operandsOf(*each).gradients, sum,
+                                dist::gridOf(classOp).getNumRanks(),
+                                Stream::comm);
+      lower(*members.front()).reduceServedSquares(sum);
+    }
+    // The runtime reads `unscale` to learn whether a step was skipped, which
+    // the factor tells as well.
+    StringRef unscale = nn::unscaleOf(served.front().bucket.updates.front());
+    if (unscale.empty()) {
+      factor = norm.factor();
+    } else {
+      Storage storage = served.front().workers->variable(unscale);
+      storage.offset = take(sizeof(float));
+      factor = out.declareScalar(storage);
+    }
+    for (const auto &members : llvm::make_second_range(groups))
+      lower(*members.front()).broadcastFactor(factor);
   }
 
-  void run(const ServedBucket &each, bool sends) {
+  UpdateOperands operandsOf(const ServedBucket &each) {
     const Bucket &bucket = each.bucket;
     std::string suffix = " of bucket " + std::to_string(each.number);
     if (each.isOneOfSeveral)
       suffix += " for group " + std::to_string(each.group);
-    UpdateOperands operands(bucket, suffix, [&](StringRef name, int64_t begin) {
+    return UpdateOperands(bucket, suffix, [&](StringRef name, int64_t begin) {
       // What is empty lies where the next one does.
       Value &buffer = flat[{begin, bucket.bytes}];
       if (!buffer)
@@ -136,13 +153,18 @@ private:
                                  bucket.elementType(), each.group);
       return buffer;
     });
-    SyncLowering lowering(out, bucket, each.number, each.group);
+  }
+
+  void run(const ServedBucket &each, bool sends) {
+    const Bucket &bucket = each.bucket;
+    UpdateOperands operands = operandsOf(each);
+    SyncLowering lowering = lower(each);
     if (sends) {
       lowering.reduceGradients(operands.gradients);
       for (auto [update, offset] : llvm::zip(bucket.updates, bucket.offsets))
         declareMember(each, update, offset);
     } else {
-      lowering.update(operands, unscale, Stream::comm);
+      lowering.update(operands, factor, Stream::comm);
       lowering.gatherValues(operands.parameters);
     }
   }
@@ -173,10 +195,9 @@ private:
   ScheduleBuilder out;
   /// Flat buffers by offset and size.
   std::map<std::pair<int64_t, int64_t>, Value> flat;
-  /// What updates multiply gradients by; null before it is known, and without a
-  /// scaled loss.
-  Value unscale;
-  int64_t unscaleBegin = 0;
+  /// What updates multiply gradients by, once it is known.
+  Value factor;
+  std::optional<int64_t> normBegin;
   int64_t bytes = 0;
 };
 
@@ -247,8 +268,7 @@ void partita::scheduleServers(ModuleOp module, ArrayRef<Workers> workers,
     entry.ranks.push_back(grid.getNumRanks() + server);
     entry.served = std::move(served);
   }
-  std::vector<BucketTask> tasks = issueOrder(
-      *workers.front().memory, order, module->hasAttr(nn::kLossScaleAttr));
+  std::vector<BucketTask> tasks = issueOrder(*workers.front().memory, order);
   OpBuilder builder(module.getContext());
   builder.setInsertionPointAfter(workers.back().classOp);
   for (auto [i, entry] : llvm::enumerate(classes)) {

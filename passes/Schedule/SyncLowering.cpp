@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/SyncLowering.h"
+#include "dialects/NN/Kernels/Kernel.h"
 
 using namespace mlir;
 using namespace partita;
@@ -44,10 +45,10 @@ void SyncLowering::reduceGradients(Value gradients) {
         spmd::AlgorithmAttr::get(out.getContext(), bucket.sync.getAlgorithm()));
 }
 
-void SyncLowering::update(UpdateOperands operands, Value unscale,
+void SyncLowering::update(UpdateOperands operands, Value factor,
                           spmd::Stream stream) {
-  if (unscale)
-    operands.inputs.push_back(unscale);
+  if (factor)
+    operands.inputs.push_back(factor);
   Operation *update = bucket.updates.front();
   auto launch =
       out.launch(loc, nn::updateKernel(update).getValue(), operands.inputs,
@@ -66,7 +67,29 @@ void SyncLowering::gatherValues(Value parameters) {
             parameters);
 }
 
-void SyncLowering::broadcastUnscale(Value unscale) {
-  addServers(out.communicate(scaleLoc(out.getContext()), Collective::broadcast,
-                             unscale, bucket.axes, kUnscaleLabel));
+void SyncLowering::addSquares(Value gradients, Value sum, int64_t workers,
+                              spmd::Stream stream) {
+  int64_t copies = workers / bucket.layoutShards;
+  if (bucket.placements.shardsUpdate() && !bucket.hasServers())
+    copies /= bucket.ranks;
+  Builder b(out.getContext());
+  auto launch = out.launch(GradientNorm::loc(out.getContext()),
+                           nn::kSumOfSquares, {gradients, sum}, sum,
+                           b.getDictionaryAttr(b.getNamedAttr(
+                               "copies", b.getI64IntegerAttr(copies))));
+  launch.setStream(stream);
+  if (bucket.placements.shardsUpdate())
+    addShards(launch, gradients);
+}
+
+void SyncLowering::reduceServedSquares(Value sum) {
+  addServers(out.communicate(GradientNorm::loc(out.getContext()),
+                             Collective::all_reduce, sum, bucket.axes,
+                             "served gradient squares"));
+}
+
+void SyncLowering::broadcastFactor(Value factor) {
+  addServers(out.communicate(GradientNorm::loc(out.getContext()),
+                             Collective::broadcast, factor, bucket.axes,
+                             "whether to update, and the scale of gradients"));
 }

@@ -16,7 +16,7 @@
 #ifndef PARTITA_PASSES_SCHEDULE_SYNCLOWERING_H
 #define PARTITA_PASSES_SCHEDULE_SYNCLOWERING_H
 
-#include "passes/Schedule/LossScaling.h"
+#include "passes/Schedule/GradientNorm.h"
 #include "passes/Schedule/ScheduleBuilder.h"
 
 namespace partita {
@@ -32,12 +32,18 @@ public:
             mlir::StringAttr::get(out.getContext(), label))) {}
 
   void reduceGradients(mlir::Value gradients);
-  /// `unscale` is null unless the loss is scaled.
-  void update(UpdateOperands operands, mlir::Value unscale,
-              spmd::Stream stream);
+  /// `factor` is null unless updates depend on the gradient norm.
+  void update(UpdateOperands operands, mlir::Value factor, spmd::Stream stream);
   void gatherValues(mlir::Value parameters);
-  /// Tells the bucket's servers what to multiply gradients by (LossScaling.h).
-  void broadcastUnscale(mlir::Value unscale);
+
+  /// Adds the squares of the reduced gradients that this rank owns to `sum`, so
+  /// that each counts once when the sums of `workers` ranks are added.
+  void addSquares(mlir::Value gradients, mlir::Value sum, int64_t workers,
+                  spmd::Stream stream);
+  /// Between the bucket's servers and their workers: all get the total of the
+  /// servers' sums, and later the servers get the factor.
+  void reduceServedSquares(mlir::Value sum);
+  void broadcastFactor(mlir::Value factor);
 
 private:
   template <typename OpT> void addServers(OpT op);

@@ -152,7 +152,8 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     them a write, an event orders them; only element-wise kernels work in
     place; a move's staging buffer is packed, sent and unpacked for that move,
     and nobody else writes into it meanwhile; all classes communicate in the
-    same order, and ranks that combine values hold as many of them.
+    same order, and ranks that combine values hold as many of them. With
+    `partita.clip_norm`, each bucket is added to the norm once before any update.
 
     Needs: a module after partita-schedule-program.
 

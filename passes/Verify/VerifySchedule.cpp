@@ -10,7 +10,9 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/NN/Optimizers/Optimizer.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -64,6 +66,8 @@ public:
       return failure();
     }
     walk();
+    if (function->getParentOp()->hasAttr(nn::kClipNormAttr))
+      checkClipping();
     // What one run leaves under way meets the next run.
     auto waits = function.getOps<spmd::WaitOp>();
     bool isLinked = llvm::any_of(
@@ -99,6 +103,41 @@ private:
       else
         refuse(&op, "'" + op.getName().getStringRef() +
                         "' is no scheduled operation");
+    }
+  }
+
+  /// Gradients are added to the norm once, and updated with a factor that is
+  /// younger than that. tools/check proves the weights across ranks.
+  void checkClipping() {
+    llvm::DenseMap<Value, int> summed;
+    llvm::DenseSet<Value> writtenSince;
+    bool hasUpdated = false;
+    for (Operation &op : function.front()) {
+      if (auto call = dyn_cast<spmd::CommunicateOp>(op))
+        writtenSince.insert(call.getBuffer());
+      auto launch = dyn_cast<spmd::LaunchOp>(op);
+      if (!launch)
+        continue;
+      ValueRange inputs = launch.getInputs();
+      if (launch.getKernel() == nn::kSumOfSquares && !inputs.empty()) {
+        if (hasUpdated)
+          return refuse(launch, "the gradient norm grows after an update");
+        ++summed[inputs[0]];
+        writtenSince.clear();
+      } else if (nn::optimizerOfKernel(launch.getKernel())) {
+        hasUpdated = true;
+        if (inputs.size() != launch.getOutputs().size() + 2 ||
+            !writtenSince.contains(inputs.back()))
+          return refuse(launch,
+                        "the update does not wait for the gradient norm");
+        if (int times = summed.lookup(inputs[1]); times != 1)
+          return refuse(launch, "the gradient norm counts '" +
+                                    bufferName(inputs[1]) + "' " +
+                                    Twine(times) + " times");
+      } else {
+        writtenSince.insert(launch.getOutputs().begin(),
+                            launch.getOutputs().end());
+      }
     }
   }
 
@@ -361,7 +400,10 @@ private:
     checkSent(communicate);
     add(accessOf(communicate, communicate.getBuffer(), /*writes=*/true,
                  stream));
-    checkRead(communicate, communicate.getBuffer());
+    // Servers only receive a broadcast.
+    if (communicate.getKind() != spmd::Collective::broadcast ||
+        !spmd::classOf(function).getServers())
+      checkRead(communicate, communicate.getBuffer());
     addWrite(communicate.getBuffer());
     Call call;
     call.op = communicate;

@@ -59,6 +59,8 @@ def programs(light):
                            "--search", "off"])
         add(model, axis + ["--grid", "pr=2,pc=2", "--split",
                            "*=batch:pc,model:pr", "--momentum", "0.9"])
+    add("mlp", ["--grid", "2x2", "--clip-norm", "1", "--precision", "fp16",
+                "--sync", "parameter_server", "--servers", "1"])
     emulated = [each for each in race_programs.PROGRAMS if "cuda" in each[2]]
     for model, _, options in (emulated + race_programs.SHARED
                               + missing_waits.PROGRAMS):

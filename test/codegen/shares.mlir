@@ -21,7 +21,7 @@
 // CHECK: sgdUpdate(comm, bucket0Shares.count, rank.lr,
 // CHECK-NEXT: parametersOfBucket0 + bucket0Shares.begin,
 // CHECK-NEXT: gradientsOfBucket0 + bucket0Shares.begin,
-// CHECK-NEXT: momentumOfBucket0 + bucket0Shares.begin);
+// CHECK-NEXT: momentumOfBucket0 + bucket0Shares.begin, UpdateGuard(rank));
 // CHECK: // fetch bucket 0: a, b: all gather over data (160 bytes)
 // CHECK-NEXT: dataRanks.allGather(comm, parametersOfBucket0, bucket0Shares.counts,
 // CHECK-NEXT: kStepCalls[1]);

@@ -179,9 +179,9 @@ def overflow(setting):
           str(often["scales"]))
 
     # Infinite on the last rank only, which the others learn from the sum.
-    alone = (r"(lossScaleSum\(compute, \w+, (\w+)\);)",
-             r"\1 if (rank.index == 1 && rank.stepIndex == 1) "
-             r"Fill(device, 1)(compute, INFINITY, \2);")
+    alone = (r"(gradientNormSquares\(compute, (gradientsOfBucket0),)",
+             r"if (rank.index == 1 && rank.stepIndex == 1) "
+             r"Fill(device, 1)(compute, INFINITY, \2); \1")
     found = setting.train("alone", "mlp", 2, 4, "--precision", "fp16",
                           "--loss-scale", "1024", "--grid", "2:model",
                           edits=[alone])

@@ -5,6 +5,7 @@ add_library(PartitaCheck STATIC
   CallValues.cpp
   CheckAccumulation.cpp
   CheckCalls.cpp
+  CheckNorm.cpp
   CheckOrder.cpp
   CheckRanks.cpp
   CheckStreams.cpp

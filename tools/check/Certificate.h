@@ -149,6 +149,8 @@ struct Action {
   bool isLinear = false;
   /// Only whether the result is finite is of interest.
   bool isAskedFinite = false;
+  /// What a sum of squares is divided by.
+  std::int64_t copies = 1;
   /// Of a launch that fills its outputs with one number: the combination that
   /// this does not change.
   Reduction neutral = Reduction::none;
@@ -188,6 +190,8 @@ struct InputShare {
 /// The phase that runs before "step", and the kernel that carries sums over.
 constexpr const char *kAccumulatePhase = "accumulate";
 constexpr const char *kAccumulateKernel = "nn.accumulate";
+/// Reads gradients and a sum, and writes the sum with their squares added.
+constexpr const char *kSquaresKernel = "sum_of_squares";
 
 struct Phase {
   std::string name;
@@ -230,6 +234,9 @@ struct Certificate {
   std::string program;
   /// Samples of a step, and of one run of evaluation or prediction.
   std::int64_t batch = 0, microBatch = 0;
+  /// Whether gradients are clipped, or their squares are summed for loss
+  /// scaling.
+  bool needsNorm = false;
   std::vector<Axis> grid;
   std::int64_t servers = 0;
   std::vector<Parameter> parameters;

@@ -87,6 +87,8 @@ public:
       if (report.getFindings().size() == before)
         checkValues(certificate, classes, terms, report);
     }
+    if (report.isEmpty() && certificate.needsNorm)
+      checkNorm(certificate, report);
     // Orders are compared call by call, once it is known which calls meet.
     if (report.isEmpty())
       checkOrder(certificate, classOf, report, counts);
@@ -113,6 +115,8 @@ public:
             " received as sent; " + number(counts.parameters, "gradient") +
             " reduced and used once; no races; weights add up to batch " +
             std::to_string(certificate.batch);
+    if (certificate.needsNorm)
+      text += "; the norm counts each gradient once";
     return text;
   }
 

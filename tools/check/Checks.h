@@ -146,6 +146,10 @@ void checkValues(const Certificate &certificate,
                  const std::vector<ClassPhase> &classes,
                  AccumulatedTerms &terms, Report &report);
 
+/// Every update reads a number that comes from this step's global norm, in
+/// which each element of each reduced gradient counts once.
+void checkNorm(const Certificate &certificate, Report &report);
+
 } // namespace partita::check
 
 #endif // PARTITA_TOOLS_CHECK_CHECKS_H

@@ -102,7 +102,21 @@ void ValueCheck::checkWhole(const Value &value, const Action &action,
          "for a missing \"fetch bucket\" call or wait");
 }
 
+void ValueCheck::visitSquares(const Action &launch) {
+  for (int index : launch.reads)
+    for (const Values::Piece &piece : read(index))
+      if (isGood)
+        checkWhole(*piece.value, launch, index);
+  Value sum;
+  sum.buffer = launch.writes[0];
+  sum.isUnknown = true;
+  checkParameterWrite(phase.buffers[sum.buffer], nullptr);
+  values.write(phase.buffers[sum.buffer].bytes, sum);
+}
+
 void ValueCheck::visitLaunch(const Action &launch) {
+  if (launch.name == kSquaresKernel)
+    return visitSquares(launch);
   auto updated = isStep ? updatedBy.find(at) : updatedBy.end();
   bool isUpdate = updated != updatedBy.end();
   bool isEndOfMove = launch.name == "spmd.unpack";

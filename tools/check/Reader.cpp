@@ -151,6 +151,10 @@ public:
       members.stringOr(name, "");
     certificate.batch = members.number("batch");
     certificate.microBatch = members.numberOr("micro_batch", certificate.batch);
+    if (const Json *limit = members.optional("clip_norm")) {
+      require(*limit, Json::Kind::number, "\"clip_norm\"");
+      certificate.needsNorm = true;
+    }
     readGrid(members);
     for (const Json &entry : members.list("parameters"))
       readParameter(entry);
@@ -531,6 +535,13 @@ private:
     action.partialBy = readReduction(members.optional("by"));
     if (action.partial.empty() != (action.partialBy == Reduction::none))
       refuse(members.take("launch"), "\"partial\" and \"by\" go together");
+    if (action.name == kSquaresKernel) {
+      if (action.reads.size() != 2 || action.writes.size() != 1)
+        refuse(members.take("launch"),
+               "a sum of squares reads two buffers and writes one");
+      action.copies = members.numberOr("copies", 1, 1);
+      certificate.needsNorm = true;
+    }
     action.isLinear = members.flag("linear");
     action.isAskedFinite = members.flag("finite");
     action.neutral = readReduction(members.optional("neutral"));

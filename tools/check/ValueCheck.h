@@ -75,6 +75,8 @@ private:
   /// Nobody but the owner of a part may read what has not been fetched.
   void checkWhole(const Value &value, const Action &action, int index);
   void visitLaunch(const Action &launch);
+  /// What a sum of squares is made of is left to checkNorm.
+  void visitSquares(const Action &launch);
   /// Adds what an operand says of the result.
   void combineOperand(const Action &launch, int index, const Value &value,
                       Value &result, bool &isFirst, bool &allNeutral);

@@ -52,10 +52,9 @@ struct ParameterServer : SyncDefinition {
                        "the owner of a shard updates it, the others fetch it") {
   }
 
-  /// With a scaled loss no update starts before the last gradient has arrived,
-  /// so that no fetch overlaps the backward pass.
+  /// Where updates wait for the last gradient, no fetch overlaps computation.
   bool isSearched(Operation *module) const override {
-    return !module->hasAttr(nn::kLossScaleAttr);
+    return !needsGradientNorm(module);
   }
 
   Placements placements(bool hasServers) const override {
@@ -262,6 +261,11 @@ SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers) {
   return prefersFactors(m, n, samples, groups.numWorkers(), load)
              ? SyncMethod::factor_broadcast
              : SyncMethod::parameter_server;
+}
+
+bool needsGradientNorm(Operation *module) {
+  return module->hasAttr(nn::kLossScaleAttr) ||
+         module->hasAttr(nn::kClipNormAttr);
 }
 
 } // namespace partita::dist

@@ -143,6 +143,10 @@ bool prefersFactors(int64_t m, int64_t n, int64_t samples, int64_t ranks,
 /// The method that `--sync poseidon` chooses in a program with so many servers.
 SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers);
 
+/// Whether updates depend on the global gradient norm, for clipping or for loss
+/// scaling, and so wait for the last gradient.
+bool needsGradientNorm(mlir::Operation *module);
+
 } // namespace partita::dist
 
 #endif // PARTITA_DIALECTS_DIST_INTERFACES_SYNCMETHODS_H

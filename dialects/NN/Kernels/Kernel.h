@@ -98,6 +98,7 @@ KernelCost memoryBound();
 /// The element types that an operand may have.
 enum class Elements {
   f32,
+  f64,
   /// f32, bf16 or f16, the same as the first input.
   factor,
   labels,
@@ -134,6 +135,10 @@ struct KernelDefinition {
   /// part of calibration keys.
   std::vector<llvm::StringRef> untimed = {};
 };
+
+/// The kernel of the global gradient norm. No operation stands for it: the
+/// scheduler launches it on buckets.
+inline constexpr llvm::StringLiteral kSumOfSquares = "sum_of_squares";
 
 std::vector<KernelDefinition> layerKernels();
 std::vector<KernelDefinition> tensorKernels();

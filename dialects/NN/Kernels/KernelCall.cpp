@@ -120,6 +120,8 @@ static StringRef expectedElements(Elements allowed, Type type, Type first) {
   switch (allowed) {
   case Elements::f32:
     return type.isF32() ? "" : "f32";
+  case Elements::f64:
+    return type.isF64() ? "" : "f64";
   case Elements::factor:
     return (type.isF32() || isHalf) && type == first
                ? ""

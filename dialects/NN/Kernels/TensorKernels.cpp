@@ -28,6 +28,12 @@ static void variance(CallBuilder &c) {
               {c.dims(0), c.list("axes"), c.real("scale")});
 }
 
+static void sumOfSquares(CallBuilder &c) {
+  c.construct("SumOfSquares", "Squares", {});
+  c.arguments.emplace_back(countOf(c.shape(0)));
+  c.arguments.emplace_back(Arg::Kind::count, "Copies", c.integer("copies", 1));
+}
+
 static void cumSum(CallBuilder &c) {
   c.alongAxis("CumSum", "CumSum", c.flag("reverse"));
 }
@@ -177,6 +183,11 @@ std::vector<KernelDefinition> tensorKernels() {
   return {
       {"nn.reduce", floats(1), memory, reduce},
       {"nn.variance", floats(2), memory, variance},
+      {kSumOfSquares,
+       {{E::f32, E::f64}, {E::f64}, 2, 2, /*inPlace=*/true},
+       memory,
+       sumOfSquares,
+       {"copies"}},
       {"nn.cumsum", unary(E::f32OrI64), memory, cumSum},
       {"nn.top_k", unary(E::f32OrI64), {topKFlops}, topK},
       {"nn.accumulate",

@@ -342,9 +342,13 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     stream runs such updates between the calls that bring gradients and take
     parameters.
 
+    The kernel "sum_of_squares" adds the squares of a bucket's gradients, divided
+    by the parameter `copies`, to an f64 scalar.
+
     The kernels "spmd.pack", "spmd.unpack" and "spmd.slice" have a `reshard`.
     A `finite` launch is only asked whether its result is a finite number, so it
-    may read what a reduce_scatter has left of the shards of other ranks.
+    may read what a reduce_scatter has left of the shards of other ranks. Only
+    stored schedules have such launches.
 
     Constraints: (C1) the kernel's name is not empty; (C2) there is at least
     one output; (C3) `parts` has an entry for each rank of the communicator over
@@ -422,8 +426,8 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     broadcast have a `reshard` or `parts`; (C4)
     only an all_reduce has an `algorithm`: direct, ring, tree or hierarchical;
     (C5) `parts` has an entry for each rank of the communicator, which add up to
-    the buffer's elements; (C6) `servers` is positive and stands at a broadcast
-    or beside `parts`, which are 0 for all ranks but the servers.
+    the buffer's elements; (C6) `servers` is positive and stands at a broadcast,
+    at an all_reduce or beside `parts`, which are 0 for all ranks but the servers.
   }];
   let arguments = (ins SPMD_CollectiveAttr:$kind, SPMD_ReductionAttr:$reduction,
     AnyMemRef:$buffer, SPMD_StreamAttr:$stream, StrArrayAttr:$axes,

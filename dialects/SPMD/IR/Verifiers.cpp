@@ -48,8 +48,8 @@ bool isRecordedBefore(Operation *op, int64_t event) {
   return false;
 }
 
-/// The number of servers beside `parts`; none is no attribute. A broadcast has
-/// no parts.
+/// The number of servers beside `parts`; none is no attribute. A broadcast and
+/// an all-reduce have no parts.
 template <typename OpT> LogicalResult verifyServers(OpT op, bool needsParts) {
   if (!op.getServersAttr() && !op.getGroupAttr())
     return success();
@@ -351,8 +351,10 @@ LogicalResult LaunchOp::verify() {
 
 LogicalResult CommunicateOp::verify() {
   Collective kind = getKind();
-  if (failed(verifyAxes(*this, getAxes())) ||                      // C2
-      failed(verifyServers(*this, kind != Collective::broadcast))) // C6
+  bool isWhole =
+      kind == Collective::all_reduce || kind == Collective::broadcast;
+  if (failed(verifyAxes(*this, getAxes())) ||                // C2
+      failed(verifyServers(*this, /*needsParts=*/!isWhole))) // C6
     return failure();
   // C4
   if (getAlgorithm() && kind != Collective::all_reduce)
@@ -373,8 +375,7 @@ LogicalResult CommunicateOp::verify() {
     return verifyParts(*this, getBuffer());
   }
   // C3
-  if (kind != Collective::all_reduce && kind != Collective::broadcast &&
-      !getReshard())
+  if (!isWhole && !getReshard())
     return emitOpError() << "kind '" << stringifyEnum(kind)
                          << "' needs a reshard";
   return success();

@@ -124,8 +124,9 @@ GridProblem::ChosenStep GridProblem::stepOf(const search::Choice &choice,
                                 : Factors())};
     one.seconds = known.cost.overlapped;
     one.update = known.cost.update;
+    step.tail += known.cost.tail;
     if (one.ready >= 0)
-      step.seconds[one.ready] += known.cost.serial;
+      step.seconds[one.ready] += known.cost.serial - known.cost.tail;
     if (layers)
       describeGradient(one, known, *layers);
     step.pending.push_back(one);
@@ -234,8 +235,9 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
     auto bucket = llvm::ArrayRef(pending).slice(first, next - first);
     const Pending *urgent = llvm::min_element(
         bucket, [](auto &a, auto &b) { return a.need < b.need; });
-    sketch.communicate(bucketSeconds(bucket, filled), after,
-                       microSteps > 1 ? 0 : urgent->need);
+    sketch.communicate(
+        bucketSeconds(bucket, filled), after,
+        microSteps > 1 || graph.needsGradientNorm ? 0 : urgent->need);
     waiters.emplace_back(&layerOf(graph.parameters[urgent->parameter]), true);
     first = next;
     filled = 0;
@@ -260,8 +262,8 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
   }
   closeBucket(count - 1);
   if (!layers)
-    return sketch.simulate();
-  return sketch.simulate([&](size_t transfer, double seconds) {
+    return step.tail + sketch.simulate();
+  return step.tail + sketch.simulate([&](size_t transfer, double seconds) {
     auto [name, isBucket] = waiters[transfer];
     LayerEstimate &layer = (*layers)[*name];
     (isBucket ? layer.exposed : layer.activations) += seconds;

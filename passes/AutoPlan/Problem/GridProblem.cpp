@@ -244,6 +244,12 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   double update =
       work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor));
   SyncCost made{factors.seconds * work->extraMatmuls, update, update};
+  // The norm reads the gradient once more, and no update overlaps anything.
+  if (graph.needsGradientNorm) {
+    made.tail = update + work->updateShare * cost.stream(bytes);
+    made.serial += made.tail;
+    made.overlapped = made.update = 0;
+  }
   // Each further micro-step reads the parameter twice, writes a gradient, and
   // adds that to the total in three passes.
   if (double more = std::ceil(cost.microBatches(axes)) - 1; more > 0)

@@ -122,6 +122,8 @@ private:
     double serial = 0, overlapped = 0;
     /// What of `overlapped` is not the call of a bucket.
     double update = 0;
+    /// What of `serial` waits for the last gradient.
+    double tail = 0;
   };
   /// The product that a gradient is: a rank's seconds, and the bytes of its
   /// operands there.
@@ -148,6 +150,8 @@ private:
     /// By operation: its time on the compute stream, and whether it reshards.
     std::vector<double> seconds;
     std::vector<bool> isBlocking;
+    /// Seconds after the last gradient has arrived.
+    double tail = 0;
     std::vector<Pending> pending;
   };
   /// What a parameter cost last, and what that was for.

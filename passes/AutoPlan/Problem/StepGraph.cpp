@@ -403,6 +403,7 @@ StepGraph readStep(ModuleOp module, bool ties) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
   StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
   graph.rewrites = simplify::rewritesOf(module);
+  graph.needsGradientNorm = dist::needsGradientNorm(module);
   if (auto sizes =
           module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))
     llvm::append_range(graph.microBatch, sizes.asArrayRef());

@@ -133,6 +133,8 @@ struct StepGraph {
   /// Samples per micro-step, for all batch shards or for each; empty without
   /// accumulation.
   llvm::SmallVector<int64_t> microBatch;
+  /// Whether updates wait for all gradients; see dist::needsGradientNorm.
+  bool needsGradientNorm = false;
   /// The methods that the search may choose, the default first.
   std::vector<dist::SyncMethod> syncMethods;
   /// For the plan file; see Simplify/Rewrites.h.

@@ -271,6 +271,16 @@ public:
                   float *y) const;
 };
 
+/// *after = *before + (sum of x[i]^2 for i < count) / copies, in double
+/// precision, so that it is finite exactly if its terms are. `after` may be
+/// `before`.
+class SumOfSquares : public Kernel {
+public:
+  explicit SumOfSquares(Device &device);
+  void operator()(Stream &stream, const float *x, const double *before,
+                  double *after, std::int64_t count, std::int64_t copies) const;
+};
+
 /// y = gamma * (x - mean) / sqrt(var + eps) + beta with x seen as
 /// [outer, channels, inner] and the four statistics as [channels].
 class Normalize : public Kernel {
@@ -360,6 +370,17 @@ public:
           std::int64_t inner);
   void operator()(Stream &stream, const float *logits,
                   const std::int64_t *labels, float *hits) const;
+};
+
+/// places[outer, inner] = the place of the label among the classes by logit,
+/// from 1; 0 for a label that is no class. Of equal logits the first comes
+/// first.
+class LabelRank : public Kernel {
+public:
+  LabelRank(Device &device, std::int64_t outer, std::int64_t classes,
+            std::int64_t inner);
+  void operator()(Stream &stream, const float *logits,
+                  const std::int64_t *labels, float *places) const;
 };
 
 //===----------------------------------------------------------------------===//

@@ -19,6 +19,7 @@
 #include "Simd.h"
 
 #include <limits>
+#include <numeric>
 
 using namespace partita;
 using namespace partita::kernels;
@@ -219,5 +220,41 @@ void Variance::operator()(Stream &stream, const float *x, const float *mean,
                auto difference = value - mean[i];
                return difference * difference;
              });
+  });
+}
+
+static double squaresOf(const float *x, std::int64_t count) {
+  // Enough independent sums for several vector registers.
+  constexpr int kSums = 32;
+  double sums[kSums] = {};
+  for (; count >= kSums; x += kSums, count -= kSums)
+#pragma omp simd
+    for (int i = 0; i < kSums; ++i)
+      sums[i] += double(x[i]) * x[i];
+  for (int i = 0; i < count; ++i)
+    sums[i] += double(x[i]) * x[i];
+  return std::accumulate(sums, sums + kSums, 0.0);
+}
+
+SumOfSquares::SumOfSquares(Device &) : Kernel(std::make_unique<State>()) {}
+
+void SumOfSquares::operator()(Stream &stream, const float *x,
+                              const double *before, double *after,
+                              std::int64_t count, std::int64_t copies) const {
+  stream.run("sum of squares", [=] {
+    // The pieces do not depend on the number of threads, which replicas need
+    // not share.
+    constexpr std::int64_t kMostPieces = 256;
+    std::int64_t pieces = std::min(kMostPieces, 1 + count / kParallelElements);
+    double sums[kMostPieces];
+    parallelFor(
+        pieces, count / pieces, [&](std::int64_t begin, std::int64_t end, int) {
+          for (std::int64_t i = begin; i < end; ++i) {
+            std::int64_t first = count * i / pieces;
+            sums[i] = squaresOf(x + first, count * (i + 1) / pieces - first);
+          }
+        });
+    *after =
+        *before + std::accumulate(sums, sums + pieces, 0.0) / double(copies);
   });
 }

@@ -100,6 +100,32 @@ struct SquaredDistance {
   float scale;
 };
 
+struct AddedSquares {
+  using Value = double;
+  __device__ Value start() const { return 0.0; }
+  __device__ Value term(std::int64_t offset, std::int64_t) const {
+    return double(x[offset]) * x[offset];
+  }
+  __device__ Value combine(Value a, Value b) const { return a + b; }
+  __device__ void store(std::int64_t, Value value) const {
+    *after = *before + value / copies;
+  }
+
+  const float *x;
+  const double *before;
+  double *after;
+  double copies;
+};
+
+/// Servers sum on the comm stream, which has no workspace reserved.
+struct SquaresState final : Kernel::State {
+  explicit SquaresState(Device &device)
+      : memory(device, kBusyBlocks * sizeof(double)) {}
+
+  Memory memory;
+  double *partials = reinterpret_cast<double *>(memory.data());
+};
+
 } // namespace
 
 Reduce::Reduce(Device &device, ReduceKind kind, Dims shape, Dims axes,
@@ -133,5 +159,18 @@ void Variance::operator()(Stream &stream, const float *x, const float *mean,
   const auto &sizes = as<ReduceState>(state);
   stream.run("variance", [&] {
     reduce(stream, sizes.plan, SquaredDistance{x, mean, y, sizes.scale});
+  });
+}
+
+SumOfSquares::SumOfSquares(Device &device)
+    : Kernel(std::make_unique<SquaresState>(device)) {}
+
+void SumOfSquares::operator()(Stream &stream, const float *x,
+                              const double *before, double *after,
+                              std::int64_t count, std::int64_t copies) const {
+  double *partials = as<SquaresState>(state).partials;
+  stream.run("sum of squares", [=, &stream] {
+    reduce(stream, ReducePlan("sum of squares", {count}, {0}),
+           AddedSquares{x, before, after, double(copies)}, partials);
   });
 }

@@ -23,10 +23,6 @@ static constexpr std::int64_t kFewTerms = 16;
 /// A block should have at least this many terms to be worth a part.
 static constexpr std::int64_t kTermsOfPart = 4096;
 
-/// Blocks that keep a large GPU busy; more parts than needed for these would
-/// only make the second kernel slower.
-static constexpr std::int64_t kBusyBlocks = 1024;
-
 ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
                        const Dims &axes) {
   checkShape(kernel, shape);

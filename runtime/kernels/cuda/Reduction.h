@@ -36,6 +36,9 @@ namespace partita::kernels {
 constexpr int kReduceThreads = 256;
 constexpr int kColumns = 32;
 constexpr int kColumnRows = kReduceThreads / kColumns;
+/// Blocks that keep a large GPU busy; more parts than needed for these would
+/// only make the second kernel slower.
+constexpr std::int64_t kBusyBlocks = 1024;
 
 /// How a reduction walks over x. The offset of term t of output i is
 /// offsetOf(kept, i) + offsetOf(reduced, t).
@@ -166,16 +169,18 @@ __global__ void reduceParts(Operation operation, std::int64_t outputs,
 }
 
 /// Queues the reduction; an output without terms becomes the neutral value.
+/// `partials` replaces the workspace of the stream.
 template <typename Operation>
-void reduce(Stream &stream, const ReducePlan &plan,
-            const Operation &operation) {
+void reduce(Stream &stream, const ReducePlan &plan, const Operation &operation,
+            typename Operation::Value *partials = nullptr) {
   using Value = typename Operation::Value;
   if (plan.walk == ReducePlan::Walk::byThread)
     return cuda::launch(reduceByThread<Operation>,
                         cuda::blocksFor(plan.outputs), cuda::kThreads, 0,
                         stream, operation, plan);
-  auto *partials = static_cast<Value *>(
-      workspace(stream, plan.workspaceBytes(sizeof(Value))));
+  if (!partials)
+    partials = static_cast<Value *>(
+        workspace(stream, plan.workspaceBytes(sizeof(Value))));
   auto parts = static_cast<unsigned>(plan.parts);
   if (plan.walk == ReducePlan::Walk::byBlock) {
     // A block of one warp leaves no thread idle where terms are few.

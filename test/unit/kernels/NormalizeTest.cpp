@@ -93,6 +93,21 @@ protected:
   }
 };
 
+TEST_F(Reduction, squares_have_the_range_and_digits_of_doubles) {
+  SumOfSquares squares(device);
+  for (std::int64_t count : {0, 1, 33, 100003})
+    for (float size : {1e-30f, 1.0f, 1e30f}) {
+      Floats x = randomFloats(count, 1, -size, size);
+      double sum = double(size) * size;
+      long double expected = sum;
+      for (long double term : x)
+        expected += term * term / 3;
+      squares(stream, x.data(), &sum, &sum, count, /*copies=*/3);
+      stream.sync();
+      EXPECT_NEAR(double(sum / expected), 1, 1e-13) << count << " of " << size;
+    }
+}
+
 TEST_F(Reduction, all_subsets_of_four_axes) {
   for (const Dims &shape : {Dims{3, 4, 5, 6}, Dims{2, 1, 70, 3},
                             Dims{1, 2, 3, 100}, Dims{4, 2, 1, 1}})
