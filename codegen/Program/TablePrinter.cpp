@@ -13,6 +13,8 @@
 #include "codegen/Program/TablePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringSwitch.h"
 #include "llvm/Support/raw_ostream.h"
 
 using namespace mlir;
@@ -323,6 +325,17 @@ static void printStoredForms(raw_ostream &os, nn::VariableOp op) {
             ");", 6);
 }
 
+/// The member of Program for a result of eval(), or "".
+static StringRef evalMemberOf(StringRef result) {
+  return llvm::StringSwitch<StringRef>(result)
+      .Case("losses", "evalLoss")
+      .Case("hits", "evalCorrect")
+      .Case("weights", "evalWeights")
+      .Case("label_ranks", "evalLabelRank")
+      .Case("cross_entropy", "evalCrossEntropy")
+      .Default("");
+}
+
 LogicalResult TablePrinter::print(raw_ostream &os) {
   if (failed(collect()))
     return failure();
@@ -425,6 +438,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
+  os << "  p.isResumable = true;\n";
   printServed(os);
   if (!gradients.empty())
     os << "\n  // Gradients, under the names of their parameters.\n";
@@ -445,20 +459,30 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   os << "\n  // Results of step(), eval() and predict().\n";
   for (const auto &[phase, place] : results) {
     spmd::BufferOp op = place.op;
-    if (phase == "step")
+    if (phase == "step" && op.getName() == "gradient_norm")
+      printRow(os, "  p.gradientNorm = ", place);
+    else if (phase == "step")
       printRow(os, "  p.loss = ", place);
     else if (phase == "predict")
       printRow(os, "  p.predictions.push_back(", place);
-    else if (op.getName() == "losses")
-      printRow(os, "  p.evalLoss = ", place);
-    else if (op.getName() == "hits")
-      printRow(os, "  p.evalCorrect = ", place);
-    else if (op.getName() == "weights")
-      printRow(os, "  p.evalWeights = ", place);
+    else if (StringRef member = evalMemberOf(op.getName()); !member.empty())
+      printRow(os, ("  p." + member + " = ").str(), place);
     else
       return op.emitError() << "result '" << op.getName()
-                            << "' of eval: expected losses, hits or weights";
+                            << "' of eval: expected losses, hits, weights, "
+                               "label_ranks or cross_entropy";
   }
+  auto evaluates = [&](StringRef result) {
+    return llvm::any_of(results, [&](auto &entry) {
+      return entry.first == "eval" && entry.second.op.getName() == result;
+    });
+  };
+  if (evaluates("label_ranks") && !evaluates("cross_entropy"))
+    os << "  p.evalCrossEntropy = p.evalLoss;\n";
+  if (auto weights =
+          module->getAttrOfType<DenseF32ArrayAttr>(nn::kClassWeightsAttr))
+    printList(os, "  p.classWeights = {",
+              llvm::map_to_vector(weights.asArrayRef(), floatLiteral), "};", 6);
   os << "}\n";
   return success();
 }

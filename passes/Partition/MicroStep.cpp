@@ -47,7 +47,8 @@ public:
                    const ValueLayouts &layouts,
                    const std::vector<int> &batchAxes, ArrayRef<int64_t> sizes)
       : function(function), flow(flow), layouts(layouts),
-        grid(gridOf(function)), builder(function), batch(batchOf(function)),
+        grid(gridOf(function)), builder(function),
+        batch(nn::batchOf(function).value_or(0)),
         trains(function.getName() == "step"), shards{batchAxes} {
     std::vector<dist::Range> ranges;
     for (int64_t size : sizes) {
@@ -86,7 +87,7 @@ public:
     builder.create<func::ReturnOp>(exit->getLoc(), results);
     copy.setFunctionType(builder.getFunctionType(
         body->getArgumentTypes(), ValueRange(results).getTypes()));
-    eraseDeadOperations(copy);
+    nn::eraseDeadOperations(copy);
     return copy;
   }
 
@@ -340,11 +341,4 @@ func::FuncOp partita::buildMicroStep(func::FuncOp function, StringRef name,
                                      ArrayRef<int64_t> sizes) {
   return MicroStepBuilder(function, flow, layouts, batchAxes, sizes)
       .build(name);
-}
-
-void partita::eraseDeadOperations(func::FuncOp function) {
-  for (Operation &op :
-       llvm::make_early_inc_range(llvm::reverse(function.front())))
-    if (isOpTriviallyDead(&op))
-      op.erase();
 }

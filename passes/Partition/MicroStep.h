@@ -22,9 +22,6 @@ mlir::func::FuncOp buildMicroStep(mlir::func::FuncOp function,
                                   const std::vector<int> &batchAxes,
                                   llvm::ArrayRef<int64_t> sizes);
 
-/// Erases what nothing in the function needs.
-void eraseDeadOperations(mlir::func::FuncOp function);
-
 } // namespace partita
 
 #endif // PARTITA_PASSES_PARTITION_MICROSTEP_H

@@ -11,8 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
-#include "passes/Partition/MicroStep.h"
 #include "passes/Partition/Passes.h"
+#include "passes/Partition/SampleFlow.h"
 
 using namespace mlir;
 using namespace partita;
@@ -91,7 +91,7 @@ struct PrepareAccumulationPass
       return markAllAnalysesPreserved();
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
-    int64_t batch = batchOf(step);
+    int64_t batch = nn::batchOf(step).value_or(0);
     if (batch < 1 || batch > dist::MicroStepsAttr::kMostSamples) {
       emitError(module.getLoc())
           << "--micro-batch needs inputs with a batch dimension of at most "
@@ -108,7 +108,7 @@ struct PrepareAccumulationPass
         for (OpOperand &sum : grad->getOpOperands().take_back(2))
           sum.set(grad.getGamma());
     for (auto function : module.getOps<func::FuncOp>()) {
-      eraseDeadOperations(function);
+      nn::eraseDeadOperations(function);
       if (failed(SampleFlow::compute(function, batch, /*layouts=*/nullptr)))
         return signalPassFailure();
     }

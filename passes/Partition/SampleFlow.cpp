@@ -21,13 +21,6 @@ static SampleAxis axisOfArgument(func::FuncOp function,
   return {static_cast<int>(dim.getInt()), 1};
 }
 
-int64_t partita::batchOf(func::FuncOp function) {
-  for (BlockArgument argument : function.getArguments())
-    if (SampleAxis axis = axisOfArgument(function, argument))
-      return nn::shapeOf(argument)[axis.dim];
-  return 0;
-}
-
 /// A reshape keeps the distance between samples. Unlike a shard, a micro-batch
 /// need not be contiguous, so [sequence * batch] is fine.
 static SampleAxis reshapeAxis(ArrayRef<int64_t> from, SampleAxis axis,

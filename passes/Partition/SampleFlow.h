@@ -85,9 +85,6 @@ private:
   llvm::DenseMap<mlir::Value, SampleAxis> values;
 };
 
-/// The size of the batch dimension of the arguments; 0 if none has one.
-int64_t batchOf(mlir::func::FuncOp function);
-
 } // namespace partita
 
 #endif // PARTITA_PASSES_PARTITION_SAMPLEFLOW_H

@@ -3,4 +3,4 @@ partita_add_passes(Pipelines
   Pipelines.cpp
   Registration.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPlan PartitaPartition
-       PartitaAutoPlan PartitaSchedule PartitaVerify)
+       PartitaAutoPlan PartitaSchedule PartitaVerify PartitaRuntimeIO)

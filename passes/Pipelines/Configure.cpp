@@ -5,12 +5,13 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Pipelines/Passes.h"
 #include "passes/Pipelines/Pipelines.h"
-#include "llvm/Support/MemoryBuffer.h"
+#include "runtime/text/Quantity.h"
 
 using namespace mlir;
 
@@ -21,13 +22,8 @@ namespace partita {
 
 static LogicalResult loadMachine(ModuleOp module, StringRef path) {
   Location loc = UnknownLoc::get(module.getContext());
-  auto file = llvm::MemoryBuffer::getFile(path);
-  if (!file)
-    return emitError(loc) << "cannot read the machine file '" << path
-                          << "': " << file.getError().message();
   std::string error;
-  std::vector<cost::Machine> machines =
-      cost::readMachines((*file)->getBuffer(), path, error);
+  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
   if (machines.empty())
     return emitError(loc, error);
   if (machines.size() > 1)
@@ -35,18 +31,6 @@ static LogicalResult loadMachine(ModuleOp module, StringRef path) {
                           << " machines, expected one";
   cost::setMachine(module, machines.front());
   return success();
-}
-
-static void recordBatch(ModuleOp module) {
-  auto forward = module.lookupSymbol<func::FuncOp>("forward");
-  for (unsigned i = 0; forward && i < forward.getNumArguments(); ++i) {
-    auto dim = forward.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto type = dyn_cast<RankedTensorType>(forward.getArgumentTypes()[i]);
-    if (dim && type && dim.getValue().ult(type.getRank()))
-      return module->setAttr(
-          "partita.batch",
-          Builder(module).getI64IntegerAttr(type.getDimSize(dim.getInt())));
-  }
 }
 
 LogicalResult verifyFits(ModuleOp module) {
@@ -62,9 +46,8 @@ LogicalResult verifyFits(ModuleOp module) {
         double(bytes) > device.memory)
       fits = emitError(UnknownLoc::get(context))
              << "--machine: class " << classOp.getSymName() << " needs "
-             << cost::formatBytes(bytes) << ", expected at most the "
-             << cost::formatBytes(int64_t(device.memory)) << " of '"
-             << device.name
+             << formatBytes(double(bytes)) << ", expected at most the "
+             << formatBytes(device.memory) << " of '" << device.name
              << "'; try more ranks, a smaller batch, or splits of the layers "
                 "with the largest parameters (model) or activations (batch, "
                 "domain), or --micro-batch";
@@ -87,7 +70,10 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
     if (!microBatch.empty())
       module->setAttr(dist::kMicroBatchAttr,
                       DenseI64ArrayAttr::get(&getContext(), *microBatch));
-    recordBatch(module);
+    if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
+      if (std::optional<int64_t> batch = nn::batchOf(forward))
+        module->setAttr("partita.batch",
+                        Builder(module).getI64IntegerAttr(*batch));
     // No operation has changed, so none needs to be verified again.
     markAllAnalysesPreserved();
   }

@@ -92,8 +92,28 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   add(createUnmergeBatch(), mayRewrite);
 }
 
+void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
+  if (!options.dropout.empty())
+    manager.addPass(createSetDropout({options.dropout}));
+  std::vector<std::string> frozen = options.freeze;
+  // As in PEFT, adapters are trained in place of the whole model.
+  if (!options.lora.empty())
+    frozen.emplace_back("*");
+  if (!frozen.empty())
+    manager.addPass(createFreezeParameters({frozen, options.unfreeze}));
+  if (options.lora.empty())
+    return;
+  AddAdaptersOptions adapters;
+  adapters.rules = options.lora;
+  adapters.alpha = options.loraAlpha.value_or(adapters.alpha);
+  adapters.seed = options.seed;
+  manager.addPass(createAddAdapters(adapters));
+}
+
 void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createDowncastDoubles());
+  // Before the rewrites, so that variables and masks do not depend on the plan.
+  addFineTuning(manager, options);
   addRewrites(manager, options);
   // Before gradients are taken of what overflows.
   manager.addPass(createStabilizeNumerics());
@@ -103,12 +123,17 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   loss.output = options.output;
   loss.classAxis = options.classAxis.value_or(loss.classAxis);
   loss.ignoreIndex = options.ignoreIndex.value_or(loss.ignoreIndex);
+  loss.labelSmoothing = options.labelSmoothing;
+  loss.classWeights = options.classWeights;
+  loss.huberDelta = options.huberDelta.value_or(loss.huberDelta);
   manager.addPass(createAppendLoss(loss));
   // Training statistics and masks before gradients are taken of them.
   manager.addPass(createExpandTraining());
   BuildGradientsOptions gradients;
   gradients.optimizer = options.optimizer;
   gradients.lr = options.lr;
+  gradients.groups = options.groups;
+  gradients.clipNorm = options.clipNorm.value_or(0);
   // Small gradients are 0 in fp16, which has few exponents.
   if (options.precision == "fp16")
     gradients.lossScale = options.lossScale;

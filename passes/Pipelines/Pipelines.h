@@ -32,7 +32,7 @@ std::optional<Phase> parsePhase(llvm::StringRef name);
 
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
-  /// cross_entropy, causal_lm, bce, mse or output:NAME.
+  /// cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME.
   std::string loss = "cross_entropy";
   /// The model result the loss is taken of; empty: the first.
   std::string output;
@@ -40,6 +40,19 @@ struct PipelineOptions : planner::SearchOptions {
   std::optional<int64_t> classAxis;
   /// The label that these two ignore; none: -100.
   std::optional<int64_t> ignoreIndex;
+  /// As the arguments of PyTorch's cross_entropy; no weights: all are 1.
+  double labelSmoothing = 0;
+  std::vector<double> classWeights;
+  /// Where the Huber loss turns linear; none: 1.
+  std::optional<double> huberDelta;
+  /// The rules of --freeze, --unfreeze, --lora, --group and --dropout.
+  std::vector<std::string> freeze, unfreeze, lora, groups, dropout;
+  /// Adapters are scaled by alpha / rank; none: 8, as in PEFT.
+  std::optional<double> loraAlpha;
+  /// Of the adapters' initial values.
+  int64_t seed = 0;
+  /// The largest global norm of the gradients; none: they are not clipped.
+  std::optional<double> clipNorm;
   /// The name of one of `nn::optimizers()`.
   std::string optimizer = "sgd";
   double lr = 0.01;

@@ -27,7 +27,9 @@
 #include "passes/Simplify/Passes.h"
 #include "passes/Train/Passes.h"
 #include "passes/Verify/Passes.h"
+#include "runtime/io/NumberList.h"
 #include "llvm/ADT/StringExtras.h"
+#include <cmath>
 
 using namespace mlir;
 using namespace partita;
@@ -80,6 +82,21 @@ private:
     bind("output", values.output, "the output that the loss is taken of");
     bind("class-axis", values.classAxis, "class dimension of the output");
     bind("ignore-index", values.ignoreIndex, "the label that is ignored");
+    bind("label-smoothing", values.labelSmoothing, "label smoothing");
+    add<Option<std::string>>(
+        "class-weights", "X,X,... or a file", [this](const std::string &given) {
+          // partita-append-loss refuses NaN.
+          if (!readNumberList(given, values.classWeights).empty())
+            values.classWeights = {NAN};
+        });
+    bind("huber-delta", values.huberDelta, "where the Huber loss turns linear");
+    bind("dropout", values.dropout, "[PATTERN=]RATE; may be repeated");
+    bind("freeze", values.freeze, "PATTERN; may be repeated");
+    bind("unfreeze", values.unfreeze, "PATTERN; may be repeated");
+    bind("lora", values.lora, "PATTERN=RANK; may be repeated");
+    bind("lora-alpha", values.loraAlpha, "adapters are scaled by alpha / rank");
+    bind("seed", values.seed, "seed of the adapters");
+    bind("group", values.groups, "PATTERN:NAME=X,...; may be repeated");
     bind("optimizer", values.optimizer, "the optimizer");
     bind("lr", values.lr, "default learning rate");
     for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags()) {
@@ -91,6 +108,7 @@ private:
       else
         add<Option<double>>(each.flag, each.help, set);
     }
+    bind("clip-norm", values.clipNorm, "largest global norm of the gradients");
     bind("precision", values.precision, "fp32, bf16 or fp16");
     bind("loss-scale", values.lossScale, "initial loss scale of fp16");
   }

@@ -12,6 +12,7 @@
 
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
@@ -128,7 +129,7 @@ private:
 
   static bool matches(const SyncRule &rule, const Parameter &parameter) {
     auto fits = [&](StringRef name) {
-      return matchesPattern(rule.pattern, name);
+      return nn::matchesPattern(rule.pattern, name);
     };
     return llvm::any_of(parameter.names, fits) ||
            llvm::any_of(parameter.nodes, fits);
@@ -180,7 +181,7 @@ private:
     // Biases of a layer go by all_reduce; that is what people mean when they
     // name the layer.
     chosen->refusals.push_back("parameter " + quoted(name) + ": " + why);
-    if (!isWildcard(chosen->rule.pattern) && chosen->rule.pattern == name)
+    if (!nn::isWildcard(chosen->rule.pattern) && chosen->rule.pattern == name)
       error(parameter.variable.getLoc(),
             chosen->source + ": parameter " + quoted(name) + ": " + why);
     else if (nn::tensorType(parameter.update->getOperand(0)).getRank() > 1)
@@ -195,11 +196,12 @@ private:
       names.push_back(name.str());
     Location loc = UnknownLoc::get(module.getContext());
     if (!rule.matches)
-      return error(loc, rule.source +
-                            ": no parameter and no node with "
-                            "parameters matches " +
-                            quoted(rule.rule.pattern) + "; " +
-                            nearNames("parameters", rule.rule.pattern, names));
+      return error(loc,
+                   rule.source +
+                       ": no parameter and no node with "
+                       "parameters matches " +
+                       quoted(rule.rule.pattern) + "; " +
+                       nn::nearNames("parameters", rule.rule.pattern, names));
     if (rule.isUsed || rule.refusals.empty() || anyError)
       return;
     std::string text = rule.source + ": no parameter that it matches can be "

@@ -100,8 +100,8 @@ public:
         labels);
   }
 
-  Value equals(Value a, Value b, bool isFull) {
-    auto op = builder.create<nn::CompareOp>(loc, nn::Predicate::eq, a, b);
+  Value compare(nn::Predicate predicate, Value a, Value b, bool isFull = true) {
+    auto op = builder.create<nn::CompareOp>(loc, predicate, a, b);
     if (isFull)
       op->setAttr(kSplitAttr, split);
     return op;
@@ -112,7 +112,7 @@ public:
     Value index = classes(logits);
     Value numbers = asNumbers(labels, logits);
     Value kept = keepAxis(numbers);
-    return equals(index, kept, /*isFull=*/true);
+    return compare(nn::Predicate::eq, index, kept);
   }
 
   /// Whether the label of a position is not ignored.
@@ -213,15 +213,31 @@ Value expandCrossEntropyGrad(Expansion &e, nn::CrossEntropyGradOp op) {
 Value expandCorrect(Expansion &e, Value logits, Value labels, int64_t count) {
   Value largest = e.reduce(nn::ReduceKind::max, logits);
   Value kept = e.keepAxis(largest);
-  Value isLargest = e.equals(logits, kept, /*isFull=*/true);
+  Value isLargest = e.compare(nn::Predicate::eq, logits, kept);
   Value index = e.classes(logits);
   Value beyond = e.scalar(logits, static_cast<double>(count));
   Value candidates = e.full<nn::SelectOp>({isLargest, index, beyond});
   Value first = e.reduce(nn::ReduceKind::min, candidates);
   Value numbers = e.asNumbers(labels, logits);
-  Value isRight = e.equals(first, numbers, /*isFull=*/false);
+  Value isRight =
+      e.compare(nn::Predicate::eq, first, numbers, /*isFull=*/false);
   Value one = e.scalar(logits, 1), zero = e.scalar(logits, 0);
   return e.positions<nn::SelectOp>({isRight, one, zero});
+}
+
+Value expandLabelRank(Expansion &e, Value logits, Value labels) {
+  Value one = e.scalar(logits, 1), zero = e.scalar(logits, 0);
+  Value chosen =
+      e.full<nn::SelectOp>({e.isLabel(logits, labels), logits, zero});
+  Value own = e.keepAxis(e.reduce(nn::ReduceKind::sum, chosen));
+  Value label = e.keepAxis(e.asNumbers(labels, logits));
+  Value isBehind = e.full<nn::SelectOp>(
+      {e.compare(nn::Predicate::gt, e.classes(logits), label),
+       e.compare(nn::Predicate::le, logits, own),
+       e.compare(nn::Predicate::lt, logits, own)});
+  Value places = e.reduce(nn::ReduceKind::sum,
+                          e.full<nn::SelectOp>({isBehind, zero, one}));
+  return e.positions<nn::SelectOp>({e.isCounted(logits, labels), places, zero});
 }
 
 /// The coupled dimension of an operation, or -1.
@@ -284,6 +300,8 @@ private:
       result = expandCrossEntropyGrad(e, grad);
     else if (isa<nn::CorrectOp>(op))
       result = expandCorrect(e, x, op->getOperand(1), classes);
+    else if (isa<nn::LabelRankOp>(op))
+      result = expandLabelRank(e, x, op->getOperand(1));
     else
       return op->emitError()
              << "'" << op->getName() << "' cannot be split along its dimension "

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/LayerSplits.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include <numeric>
 #include <set>

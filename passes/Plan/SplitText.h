@@ -116,19 +116,6 @@ std::string describeAxes(const GridText &grid);
 /// not the name of a dimension.
 bool isRole(llvm::StringRef what);
 
-/// Whether the whole of `name`, or all of it but a first '/', is matched; '*'
-/// stands for any text, '?' for one character.
-bool matchesPattern(llvm::StringRef pattern, llvm::StringRef name);
-
-/// Whether `pattern` has a '*' or '?'.
-bool isWildcard(llvm::StringRef pattern);
-
-/// Names a user may have meant by `wanted`, wildcards and case left out of
-/// account: "near names are 'a', 'b'" with up to four, nearest first; where
-/// none is near "the nodes are 'a', 'b', ..." (`things` is "nodes").
-std::string nearNames(llvm::StringRef things, llvm::StringRef wanted,
-                      llvm::ArrayRef<std::string> names);
-
 } // namespace partita::plan
 
 #endif // PARTITA_PASSES_PLAN_SPLITTEXT_H

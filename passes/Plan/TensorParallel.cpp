@@ -13,6 +13,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/TensorParallel.h"
+#include "dialects/NN/IR/Adapters.h"
 #include "passes/Plan/LayerSplits.h"
 #include "llvm/ADT/IntEqClasses.h"
 #include <numeric>
@@ -30,9 +31,12 @@ struct DimensionClass {
   bool needsCommunication = false;
   /// The features that row-parallel layers write; they stay replicated.
   bool isResidual = false;
+  /// The rank of an adapter: replicating it is cheaper than any collective.
+  bool isAdapterRank = false;
 
   bool isSharded() const {
-    return hasColumns && hasRows && !needsCommunication && blocks > 1;
+    return hasColumns && hasRows && !needsCommunication && !isAdapterRank &&
+           blocks > 1;
   }
 };
 
@@ -61,7 +65,7 @@ public:
     ModelLoops found;
     for (const Loops &loops : all)
       if (isa<MatmulOp, GatherOp, ConvOp, ConvInputGradOp, CrossEntropyOp,
-              CorrectOp>(loops.op))
+              CorrectOp, LabelRankOp, LogSoftmaxOp>(loops.op))
         if (std::optional<ModelLoop> loop = choose(loops))
           found[loops.op] = *loop;
     return found;
@@ -114,6 +118,7 @@ private:
     for (auto [i, dim] : llvm::enumerate(loops.space.dims)) {
       DimensionClass &its = classOf(loops, i);
       its.blocks = std::gcd(its.blocks, dim.size);
+      its.isAdapterRank |= isUpProjection(loops.op) && dim.name == "k";
       if (isLinear(loops.op) && dim.name == "n")
         its.hasColumns = true;
       else if (isLinear(loops.op) && dim.name == "k")
@@ -127,7 +132,7 @@ private:
 
   std::optional<ModelLoop> choose(const Loops &loops) {
     // Gathering the logits of every position would dwarf all other traffic.
-    if (isa<CrossEntropyOp, CorrectOp>(loops.op)) {
+    if (isa<CrossEntropyOp, CorrectOp, LabelRankOp, LogSoftmaxOp>(loops.op)) {
       int dim = findDim(loops.space, "model");
       bool isSharded = dim >= 0 && loops.space.dims.size() > 2 &&
                        classOf(loops, dim).hasColumns;
@@ -142,7 +147,9 @@ private:
     // An embedding is then sharded by vocabulary, as a tied output layer is.
     if (dim >= 0 && classOf(loops, dim).isResidual)
       dim = findDim(loops.space, "model.in");
-    return dim < 0 ? std::nullopt : std::optional(ModelLoop{dim});
+    if (dim < 0 || classOf(loops, dim).isAdapterRank)
+      return std::nullopt;
+    return ModelLoop{dim};
   }
 
   llvm::DenseSet<Value> activations;

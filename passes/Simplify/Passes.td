@@ -50,7 +50,8 @@ def SplitProjections : Pass<"partita-split-projections", "::mlir::ModuleOp"> {
     What: a linear layer whose result is only sliced into P equal parts becomes
     P layers. Its weight and bias stay one variable each, with P as a dimension
     of its own, so that a shard holds the same heads of every part. Weights
-    files keep the shape of the model (`nn.saved_shape`).
+    files keep the shape of the model (`nn.saved_shape`). The up-projection of
+    a LoRA adapter is split alike.
 
     Needs: `@forward`.
 

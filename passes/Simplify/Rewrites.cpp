@@ -11,7 +11,6 @@
 
 #include "passes/Simplify/Rewrites.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "mlir/IR/Iterators.h"
 
 using namespace mlir;
 
@@ -30,10 +29,7 @@ void finishRewrite(ModuleOp module, StringRef name) {
       kRewritesAttr,
       StringAttr::get(module.getContext(),
                       earlier + (earlier.empty() ? "" : ",") + name));
-  module.walk<WalkOrder::PostOrder, ReverseIterator>([](Operation *op) {
-    if (isOpTriviallyDead(op))
-      op->erase();
-  });
+  nn::eraseDeadOperations(module);
 }
 
 Value reshaped(OpBuilder &builder, Location loc, Value value,

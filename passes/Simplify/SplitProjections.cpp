@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -35,10 +36,17 @@ struct Weight {
   int dim = 0;
 };
 
-/// matmul, an optional bias, reshapes and transposes, and one slice per part.
-struct Projection {
+struct Linear {
   MatmulOp matmul;
-  Weight weight, bias;
+  Weight weight;
+};
+
+/// A matmul, an optional adapter and bias, reshapes and transposes, and one
+/// slice per part.
+struct Projection {
+  Linear base;
+  std::optional<Linear> adapter;
+  Weight bias;
   SmallVector<Operation *> chain;
   /// The dimension that holds the parts in each result of `chain`.
   SmallVector<int> partDims;
@@ -61,16 +69,35 @@ std::optional<Weight> weightOf(Value value, int dim) {
   return Weight{read, dim};
 }
 
-std::optional<Projection> match(MatmulOp matmul) {
+std::optional<Linear> linearOf(MatmulOp matmul) {
   if (shapeOf(matmul.getB()).size() != 2 || matmul.getBias())
     return std::nullopt;
   std::optional<Weight> weight =
       weightOf(matmul.getB(), !matmul.getTransposeB());
   if (!weight)
     return std::nullopt;
-  Projection found{matmul, *weight, {}, {}, {}, {}};
+  return Linear{matmul, *weight};
+}
+
+/// The up-projection that is added to `value`.
+std::optional<Linear> adapterOf(Value value) {
+  auto sum = value.hasOneUse() ? dyn_cast<AddOp>(*value.user_begin()) : AddOp();
+  auto up = sum ? sum.getB().getDefiningOp<MatmulOp>() : MatmulOp();
+  if (!up || up.getY() == value || !isUpProjection(up) || !up->hasOneUse() ||
+      up.getType() != value.getType())
+    return std::nullopt;
+  return linearOf(up);
+}
+
+std::optional<Projection> match(MatmulOp matmul) {
+  std::optional<Linear> base = linearOf(matmul);
+  if (!base)
+    return std::nullopt;
+  Projection found{*base, adapterOf(matmul), {}, {}, {}, {}};
   int64_t columns = shapeOf(matmul.getY()).back();
   Value value = matmul.getY();
+  if (found.adapter)
+    value = value.user_begin()->getResult(0);
   SmallVector<OpOperand *> path;
   while (value.hasOneUse()) {
     OpOperand &use = *value.use_begin();
@@ -142,18 +169,28 @@ Value partOf(OpBuilder &builder, Location loc, Weight weight, int64_t part) {
       withoutAxes(sizes, weight.dim));
 }
 
+Value partOf(OpBuilder &builder, Linear linear, int64_t part) {
+  MatmulOp matmul = linear.matmul;
+  return builder.create<MatmulOp>(
+      matmul.getLoc(), matmul.getA(),
+      partOf(builder, matmul.getLoc(), linear.weight, part),
+      matmul.getTransposeA(), linear.weight.dim == 0, matmul.getAlpha());
+}
+
 void split(Projection &projection) {
-  MatmulOp matmul = projection.matmul;
   auto parts = static_cast<int64_t>(projection.slices.size());
-  addPartDimension(projection.weight, parts);
+  addPartDimension(projection.base.weight, parts);
+  if (projection.adapter)
+    addPartDimension(projection.adapter->weight, parts);
   if (projection.bias.read)
     addPartDimension(projection.bias, parts);
   for (auto [part, slice] : llvm::enumerate(projection.slices)) {
     OpBuilder builder(slice);
-    Value value = builder.create<MatmulOp>(
-        matmul.getLoc(), matmul.getA(),
-        partOf(builder, matmul.getLoc(), projection.weight, part),
-        matmul.getTransposeA(), projection.weight.dim == 0, matmul.getAlpha());
+    Value value = partOf(builder, projection.base, part);
+    if (projection.adapter) {
+      Value update = partOf(builder, *projection.adapter, part);
+      value = builder.create<AddOp>(update.getLoc(), value, update);
+    }
     for (auto [op, dim] : llvm::zip(projection.chain, projection.partDims)) {
       Location loc = op->getLoc();
       SmallVector<int64_t> shape(shapeOf(op->getResult(0)));

@@ -9,9 +9,12 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/LabelSmoothing.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Passes.h"
+#include "passes/Train/RuleText.h"
 #include "llvm/ADT/BitVector.h"
 
 #include <optional>
@@ -122,11 +125,11 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
     }
     if (failed(verifyFunctions(module)) || failed(chooseResult(forward)))
       return signalPassFailure();
-    batch = findBatch(forward);
+    batch = batchOf(forward);
     bool perSample = hasSamples(forward.getResultTypes()[resultIndex]);
     if (!perSample && failed(checkBatchLoss(forward)))
       return signalPassFailure();
-    if (failed(checkLabels(forward)))
+    if (failed(checkOptions(forward)) || failed(checkLabels(forward)))
       return signalPassFailure();
     OpBuilder builder(forward);
     finishStep(clone(builder, forward, "step"));
@@ -135,6 +138,8 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
       finishEval(eval);
     else
       finishBatchEval(eval);
+    if (StringRef(loss).starts_with("output:") && batch.value_or(0) > 0)
+      measureOwnLoss(eval);
     finishPredict(clone(builder, forward, "predict"));
     forward.erase();
     module->setAttr("partita.loss", builder.getStringAttr(loss));
@@ -149,9 +154,10 @@ private:
   /// Samples in the batch; none where no argument has a batch dimension.
   std::optional<int64_t> batch;
 
-  bool hasClassLabels() const {
-    return loss == "cross_entropy" || loss == "causal_lm";
-  }
+  /// The class weights, or null.
+  VariableOp weightTable;
+
+  bool hasClassLabels() const { return takesClassLabels(loss); }
 
   Value chosenResult(func::FuncOp function) const {
     return function.front().getTerminator()->getOperand(resultIndex);
@@ -167,16 +173,6 @@ private:
   static StringRef resultName(func::FuncOp function, unsigned i) {
     auto name = function.getResultAttrOfType<StringAttr>(i, kName);
     return name ? name.getValue() : StringRef();
-  }
-
-  static std::optional<int64_t> findBatch(func::FuncOp forward) {
-    for (auto [i, type] : llvm::enumerate(forward.getArgumentTypes())) {
-      auto dim = forward.getArgAttrOfType<IntegerAttr>(i, kBatchDim);
-      auto tensor = cast<RankedTensorType>(type);
-      if (dim && dim.getInt() >= 0 && dim.getInt() < tensor.getRank())
-        return tensor.getDimSize(dim.getInt());
-    }
-    return std::nullopt;
   }
 
   /// Whether a result's first dimension counts the samples, as far as its
@@ -203,13 +199,11 @@ private:
   LogicalResult chooseResult(func::FuncOp forward) {
     StringRef wanted = output;
     StringRef named = loss;
-    bool isOutputLoss = named.consume_front("output:");
-    if (isOutputLoss)
+    if (named.consume_front("output:"))
       wanted = named;
-    if (!isOutputLoss && !hasClassLabels() && loss != "bce" && loss != "mse")
+    if (!isLossName(loss))
       return forward.emitError()
-             << "unknown loss '" << loss
-             << "'; use cross_entropy, causal_lm, bce, mse or output:NAME";
+             << "unknown loss '" << loss << "'; use " << kLossNames;
     std::string names;
     for (unsigned i = 0, e = forward.getNumResults(); i < e; ++i) {
       StringRef name = resultName(forward, i);
@@ -245,10 +239,53 @@ private:
     return value;
   }
 
+  LogicalResult checkOptions(func::FuncOp forward) {
+    if (!(labelSmoothing >= 0 && labelSmoothing <= 1))
+      return forward.emitError(
+          "label-smoothing: expected a number from 0 to 1");
+    if (!(huberDelta > 0))
+      return forward.emitError("huber-delta: expected a positive number");
+    if (!hasClassLabels() && (labelSmoothing > 0 || !classWeights.empty()))
+      return forward.emitError()
+             << loss << " takes neither label smoothing nor class weights";
+    return success();
+  }
+
+  LogicalResult addClassWeights(func::FuncOp forward) {
+    if (classWeights.empty())
+      return success();
+    RankedTensorType logits = tensorType(chosenResult(forward));
+    int64_t classes = logits.getDimSize(axis);
+    auto weights = llvm::to_vector_of<float>(*classWeights);
+    if (llvm::any_of(weights,
+                     [](float w) { return !std::isfinite(w) || w < 0; }) ||
+        *llvm::max_element(weights) == 0)
+      return forward.emitError("--class-weights: expected finite numbers, none "
+                               "below 0 and not all 0");
+    if (static_cast<int64_t>(weights.size()) != classes)
+      return forward.emitError()
+             << "--class-weights: found " << weights.size()
+             << " weights, expected one for each of the " << classes
+             << " classes in dimension " << axis << " of output '"
+             << resultName(forward, resultIndex) << "'";
+    OpBuilder builder(&getContext());
+    auto values = llvm::map_to_vector(weights, [&](float w) -> Attribute {
+      return builder.getFloatAttr(logits.getElementType(), w);
+    });
+    RankedTensorType type = logits.clone(ArrayRef(classes));
+    weightTable = builder.create<VariableOp>(
+        forward.getLoc(), "loss.class_weights", Role::constant, type,
+        DenseElementsAttr::get(type, values));
+    SymbolTable(getOperation()).insert(weightTable, forward->getIterator());
+    getOperation()->setAttr(kClassWeightsAttr,
+                            builder.getDenseF32ArrayAttr(weights));
+    return success();
+  }
+
   LogicalResult checkLabels(func::FuncOp forward) {
     if (!hasClassLabels())
       return success();
-    if (failed(findClassAxis(forward)))
+    if (failed(findClassAxis(forward)) || failed(addClassWeights(forward)))
       return failure();
     if (loss == "causal_lm")
       return chooseTokens(forward);
@@ -359,18 +396,22 @@ private:
     return function.getArgument(function.getNumArguments() - 1);
   }
 
+  static void addResult(func::FuncOp function, Value value, StringRef name) {
+    Builder builder(function.getContext());
+    unsigned index = function.getNumResults();
+    function.front().getTerminator()->insertOperands(index, value);
+    function.insertResult(index, value.getType(),
+                          builder.getDictionaryAttr(builder.getNamedAttr(
+                              kName, builder.getStringAttr(name))));
+  }
+
   /// Replaces what the function returns.
   static void setResults(func::FuncOp function, ValueRange values,
                          ArrayRef<StringRef> names) {
-    function.front().getTerminator()->setOperands(values);
-    function.setType(FunctionType::get(
-        function.getContext(), function.getArgumentTypes(), values.getTypes()));
-    OpBuilder builder(function.getContext());
-    SmallVector<Attribute> attributes;
-    for (StringRef name : names)
-      attributes.push_back(builder.getDictionaryAttr(
-          builder.getNamedAttr(kName, builder.getStringAttr(name))));
-    function.setResAttrsAttr(builder.getArrayAttr(attributes));
+    function.front().getTerminator()->setOperands({});
+    function.eraseResults(llvm::BitVector(function.getNumResults(), true));
+    for (auto [value, name] : llvm::zip_equal(values, names))
+      addResult(function, value, name);
   }
 
   /// Per-position losses at the end of `function` and, for classes, the
@@ -379,7 +420,61 @@ private:
     Value losses;
     Value logits = {};
     Value labels = {};
+    /// Set where the losses are smoothed or weighted.
+    Value crossEntropy = {};
+    /// What each position adds to the denominator, with class weights.
+    Value weights = {};
   };
+
+  Positions buildClassLosses(OpBuilder &builder, Location loc, Value logits,
+                             Value labels, bool trains) {
+    bool isPlain = labelSmoothing == 0 && !weightTable;
+    Value losses = builder.create<CrossEntropyOp>(
+        loc, logits, labels, axis, /*reweighted=*/trains && isPlain);
+    if (isPlain)
+      return {losses, logits, labels};
+    Value crossEntropy = losses, table, weights;
+    Type element = tensorType(logits).getElementType();
+    Value counted = builder.create<CompareOp>(
+        loc, Predicate::ge, labels,
+        scalarConstant(builder, loc, builder.getI64Type(), 0));
+    if (weightTable) {
+      table = builder.create<ReadOp>(loc, weightTable.getType(),
+                                     weightTable.getSymName());
+      // An ignored label is -1, which is a valid index.
+      weights = builder.create<GatherOp>(loc, table, labels, int64_t(0));
+      weights = builder.create<SelectOp>(
+          loc, counted, weights, scalarConstant(builder, loc, element, 0));
+      losses = builder.create<MulOp>(loc, losses, weights);
+    }
+    if (labelSmoothing > 0)
+      losses = smoothLosses(builder, loc, losses, labelSmoothing,
+                            {logits, axis, table, counted});
+    if (trains)
+      losses =
+          builder.create<MulOp>(loc, losses,
+                                builder.create<LabelWeightOp>(
+                                    loc, RankedTensorType::get({}, element)));
+    return {losses, logits, labels, crossEntropy, weights};
+  }
+
+  /// The loss of a regression.
+  Value penalty(OpBuilder &builder, Location loc, Value error) {
+    if (loss == "mse")
+      return builder.create<MulOp>(loc, error, error);
+    if (loss == "l1")
+      return builder.create<AbsOp>(loc, error);
+    // Both branches of Huber's loss are c (e - c / 2) for the clipped error c.
+    Value clipped =
+        builder.create<ClipOp>(loc, error, builder.getF64FloatAttr(-huberDelta),
+                               builder.getF64FloatAttr(huberDelta));
+    Value half = builder.create<MulOp>(
+        loc, clipped,
+        scalarConstant(builder, loc, tensorType(error).getElementType(), 0.5));
+    return builder.create<MulOp>(loc, clipped,
+                                 builder.create<SubOp>(loc, error, half));
+  }
+
   Positions buildLosses(func::FuncOp function) {
     OpBuilder builder(function.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
@@ -389,10 +484,8 @@ private:
       auto labelType = RankedTensorType::get(withoutAxes(type.getShape(), axis),
                                              builder.getI64Type());
       Value labels = addLabels(function, labelType, type.getDimSize(axis));
-      Value losses = builder.create<CrossEntropyOp>(
-          loc, logits, labels, axis,
-          /*reweighted=*/function.getName() == "step");
-      return {losses, logits, labels};
+      return buildClassLosses(builder, loc, logits, labels,
+                              /*trains=*/function.getName() == "step");
     }
     Value value = chosenResult(function);
     if (loss == "bce") {
@@ -408,12 +501,10 @@ private:
           loc, builder.create<NegOp>(loc, value).getY());
       return {builder.create<AddOp>(loc, linear, soft), value, target};
     }
-    if (loss == "mse") {
-      Value target = addLabels(function, tensorType(value), /*limit=*/0);
-      Value difference = builder.create<SubOp>(loc, value, target);
-      return {builder.create<MulOp>(loc, difference, difference)};
-    }
-    return {value};
+    if (StringRef(loss).starts_with("output:"))
+      return {value};
+    Value target = addLabels(function, tensorType(value), /*limit=*/0);
+    return {penalty(builder, loc, builder.create<SubOp>(loc, value, target))};
   }
 
   void finishStep(func::FuncOp step) {
@@ -445,12 +536,53 @@ private:
     Positions positions = buildLosses(eval);
     OpBuilder builder(eval.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    if (positions.logits)
-      return setResults(eval,
-                        {positions.losses, buildHits(builder, loc, positions)},
-                        {"losses", "hits"});
     // One number per sample: the mean over what belongs to it.
-    setResults(eval, meanFrom(builder, loc, positions.losses, 1), {"losses"});
+    if (!positions.logits)
+      return setResults(eval, meanFrom(builder, loc, positions.losses, 1),
+                        {"losses"});
+    setResults(eval, {positions.losses, buildHits(builder, loc, positions)},
+               {"losses", "hits"});
+    if (hasClassLabels())
+      addResult(eval,
+                builder.create<LabelRankOp>(loc, positions.logits,
+                                            positions.labels, axis),
+                "label_ranks");
+    if (positions.crossEntropy)
+      addResult(eval, positions.crossEntropy, "cross_entropy");
+    if (positions.weights)
+      addResult(eval, positions.weights, "weights");
+  }
+
+  /// Adds what top-k accuracy and perplexity need, where the model's own loss
+  /// has one cross-entropy whose positions are ordered by sample.
+  void measureOwnLoss(func::FuncOp eval) {
+    eraseDeadOperations(eval);
+    auto all = eval.getOps<CrossEntropyOp>();
+    if (!llvm::hasSingleElement(all))
+      return;
+    CrossEntropyOp own = *all.begin();
+    std::optional<Factor> samples = BatchFactors(eval).of(own);
+    int64_t positions = tensorType(own).getNumElements() / *batch;
+    if (!samples || samples->dim != 0 || samples->outer != 1 ||
+        samples->size != *batch || positions == 0)
+      return;
+    Operation *exit = eval.front().getTerminator();
+    OpBuilder builder(exit);
+    // No layer: a split that is meant for the loss does not fit these shapes.
+    Location loc = builder.getUnknownLoc();
+    // All results have one shape. Repeating a sample's terms keeps their mean.
+    SmallVector<int64_t> shape = {*batch, positions};
+    for (OpOperand &result : exit->getOpOperands()) {
+      Value column = reshaped(builder, loc, result.get(), {*batch, 1});
+      result.set(builder.create<BroadcastOp>(
+          loc, tensorType(column).clone(shape), column));
+    }
+    eval.setType(builder.getFunctionType(eval.getArgumentTypes(),
+                                         exit->getOperandTypes()));
+    Value ranks = builder.create<LabelRankOp>(own.getLoc(), own.getLogits(),
+                                              own.getLabels(), own.getAxis());
+    addResult(eval, reshaped(builder, loc, ranks, shape), "label_ranks");
+    addResult(eval, reshaped(builder, loc, own, shape), "cross_entropy");
   }
 
   /// The sum that makes the one number `value` of rows for each sample, or

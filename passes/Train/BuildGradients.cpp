@@ -15,7 +15,9 @@
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/HyperparameterOptions.h"
+#include "passes/Train/Parameters.h"
 #include "passes/Train/Passes.h"
+#include "passes/Train/RuleText.h"
 
 using namespace mlir;
 using namespace partita;
@@ -53,9 +55,7 @@ public:
     Operation *terminator = step.front().getTerminator();
     Value loss = terminator->getOperand(0);
     if (!dependents.contains(loss))
-      return step.emitError(
-          "the loss does not depend on any parameter; --train-constants trains "
-          "weights that are Constant or ConstantOfShape nodes");
+      return refuseConstantLoss();
     OpBuilder builder(terminator);
     gradients[loss] =
         scale ? builder.create<ReadOp>(loss.getLoc(), loss.getType(), scale)
@@ -155,6 +155,19 @@ private:
     parameterGradients.emplace_back(name, gradient);
   }
 
+  LogicalResult refuseConstantLoss() {
+    auto variables = step->getParentOfType<ModuleOp>().getOps<VariableOp>();
+    if (llvm::any_of(variables, [](VariableOp each) {
+          return each.getRole() == Role::frozen;
+        }))
+      return step.emitError(
+          "all parameters that the loss depends on are frozen; --unfreeze "
+          "PATTERN or --lora PATTERN=RANK leaves something to train");
+    return step.emitError(
+        "the loss does not depend on any parameter; --train-constants trains "
+        "weights that are Constant or ConstantOfShape nodes");
+  }
+
   /// Names the operation and the parameters whose gradients it blocks.
   LogicalResult refuse(Operation *op) {
     llvm::SetVector<Operation *> slice;
@@ -211,32 +224,70 @@ struct BuildGradientsPass
       module.emitError(problem);
       return signalPassFailure();
     }
+    if (!std::isfinite(clipNorm) || clipNorm < 0) {
+      module.emitError("clip-norm: expected a positive number");
+      return signalPassFailure();
+    }
+    DenseMap<VariableOp, Hyperparameters> grouped;
+    if (failed(applyGroups(*chosen, values, grouped)))
+      return signalPassFailure();
     FlatSymbolRefAttr scale;
     if (lossScale != 0.0)
       scale = addScaling(module);
     ReverseSweep sweep(step, scale);
     if (failed(sweep.run()))
       return signalPassFailure();
-    UpdateFormula formula(*chosen, values);
-    DictionaryAttr attributes = chosen->toAttributes(&getContext(), values);
     OpBuilder builder(step.front().getTerminator());
     for (auto [name, gradient] : sweep.getParameterGradients()) {
       auto parameter = module.lookupSymbol<VariableOp>(name);
-      buildUpdate(builder, parameter.getLoc(), optimizer, attributes,
+      const Hyperparameters &own =
+          grouped.try_emplace(parameter, values).first->second;
+      UpdateFormula formula(*chosen, own);
+      buildUpdate(builder, parameter.getLoc(), optimizer,
+                  chosen->toAttributes(&getContext(), own),
                   FlatSymbolRefAttr::get(name),
                   addStates(parameter, formula.stateNames), gradient, unscale);
     }
     numParameters = sweep.getParameterGradients().size();
     freezeUnreached(module, sweep);
     eraseGradientStops(module);
-    eraseDead(step);
+    // Gradient rules may build values that nobody needs.
+    eraseDeadOperations(step);
     module->setAttr("partita.optimizer", builder.getStringAttr(optimizer));
     module->setAttr("partita.lr", builder.getF64FloatAttr(lr));
+    if (clipNorm != 0.0)
+      module->setAttr(kClipNormAttr, builder.getF64FloatAttr(clipNorm));
   }
 
 private:
+  /// Finds the hyperparameters of the parameters that are in a group.
+  LogicalResult applyGroups(const Optimizer &chosen,
+                            const Hyperparameters &defaults,
+                            DenseMap<VariableOp, Hyperparameters> &grouped) {
+    Parameters parameters(getOperation());
+    for (const std::string &text : groups) {
+      GroupRule rule;
+      if (std::string expected = rule.parse(text, chosen); !expected.empty())
+        return emitRuleError(&getContext(), "--group", text)
+               << "expected " << expected;
+      SmallVector<VariableOp> members =
+          parameters.select("--group", rule.pattern);
+      if (members.empty())
+        return failure();
+      for (VariableOp member : members) {
+        Hyperparameters &own =
+            grouped.try_emplace(member, defaults).first->second;
+        for (const auto &[name, value] : rule.values)
+          own[name] = value;
+        if (std::string problem = chosen.check(own); !problem.empty())
+          return emitRuleError(&getContext(), "--group", text) << problem;
+      }
+    }
+    return success();
+  }
+
   /// What a scaled loss needs from step to step; it is computed where gradients
-  /// have been combined, see passes/Schedule/LossScaling.h.
+  /// have been combined, see passes/Schedule/GradientNorm.h.
   FlatSymbolRefAttr addScaling(ModuleOp module) {
     auto builder = OpBuilder::atBlockBegin(module.getBody());
     auto type = RankedTensorType::get({}, builder.getF32Type());
@@ -253,14 +304,16 @@ private:
 
   FlatSymbolRefAttr addVariable(OpBuilder &builder, Location loc,
                                 std::string name, RankedTensorType type,
-                                double value) {
+                                double value, Attribute savedShape = {}) {
     // A model may use the name already.
     while (getOperation().lookupSymbol(name))
       name += "_";
-    builder.create<VariableOp>(
+    auto variable = builder.create<VariableOp>(
         loc, name, Role::optimizer, type,
         DenseElementsAttr::get(
             type, builder.getFloatAttr(type.getElementType(), value)));
+    if (savedShape)
+      variable->setAttr(kSavedShapeAttr, savedShape);
     return FlatSymbolRefAttr::get(&getContext(), name);
   }
 
@@ -272,7 +325,8 @@ private:
     for (StringRef name : names)
       states.push_back(addVariable(builder, parameter.getLoc(),
                                    (parameter.getSymName() + "." + name).str(),
-                                   parameter.getTensorType(), 0));
+                                   parameter.getTensorType(), 0,
+                                   parameter->getAttr(kSavedShapeAttr)));
     return states;
   }
 
@@ -305,14 +359,6 @@ private:
       op->getResult(0).replaceAllUsesWith(op->getOperands().back());
       op->erase();
     });
-  }
-
-  /// Gradient rules may build values that nobody needs.
-  static void eraseDead(func::FuncOp step) {
-    for (Operation &op :
-         llvm::make_early_inc_range(llvm::reverse(step.front())))
-      if (isOpTriviallyDead(&op))
-        op.erase();
   }
 
   /// What updates multiply gradients by, where the loss is scaled.

@@ -13,6 +13,115 @@
 
 include "mlir/Pass/PassBase.td"
 
+def SetDropout : Pass<"partita-set-dropout", "::mlir::ModuleOp"> {
+  let summary = "switch dropout on at a given rate";
+  let description = [{
+    What: a rule RATE becomes the ratio of every nn.dropout. PATTERN=RATE drops
+    the input of each matmul and convolution whose weight matches; where that
+    input is dropped already, only the ratio changes. Later rules win.
+
+    Needs: a module after import. The importer keeps Dropout nodes that are off
+    only with `--dropout`.
+
+    Holds afterwards: every new nn.dropout has a stream of its own.
+
+    Example (rules=w=0.25):
+
+    ```mlir
+    nn.variable @w parameter : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    func.func @forward(%x: tensor<4x3xf32>) -> tensor<4x5xf32> {
+      %w = nn.read @w : tensor<5x3xf32>
+      %y = nn.matmul %x, %w {transpose_b} : tensor<4x3xf32>, tensor<5x3xf32>
+      return %y : tensor<4x5xf32>
+    }
+    ```
+    multiplies
+    ```mlir
+    %d = nn.dropout %x {ratio = 2.500000e-01 : f64, stream = 0 : i64} : tensor<4x3xf32>
+    ```
+
+    Refuses: a rule that finds no place.
+  }];
+  let options = [
+    ListOption<"rules", "rules", "std::string", "[PATTERN=]RATE">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def FreezeParameters : Pass<"partita-freeze-parameters", "::mlir::ModuleOp"> {
+  let summary = "keep parameters from being trained";
+  let description = [{
+    What: parameters that match `freeze` and not `unfreeze` get the role
+    `frozen`. They have no gradient, optimizer state or synchronisation, but are
+    saved.
+
+    Needs: a module before partita-build-gradients.
+
+    Holds afterwards: no operation has changed.
+
+    Example (freeze=* unfreeze=head):
+
+    ```mlir
+    nn.variable @body.weight parameter : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    nn.variable @head.weight parameter : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    ```
+    becomes
+    ```mlir
+    nn.variable @body.weight frozen : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    nn.variable @head.weight parameter : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    ```
+
+    Refuses: a pattern that matches nothing, and to unfreeze a constant.
+  }];
+  let options = [
+    ListOption<"freeze", "freeze", "std::string", "patterns of parameters">,
+    ListOption<"unfreeze", "unfreeze", "std::string", "exceptions to them">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def AddAdapters : Pass<"partita-add-adapters", "::mlir::ModuleOp"> {
+  let summary = "train low-rank updates of frozen weights (LoRA)";
+  let description = [{
+    What: a frozen weight W that matches gets the parameters `W.lora_A` and
+    `W.lora_B` and the frozen scalar alpha / rank. Every matmul, look-up and
+    convolution that reads W, its transpose or a slice gets the layers
+    `NODE/lora_down` and `NODE/lora_up` beside it. Later rules win.
+
+    Needs: `@forward` after partita-freeze-parameters, and before the rewrites
+    that depend on the plan.
+
+    Holds afterwards: the function computes the same, as one factor starts at 0.
+
+    Example (rules=w=2):
+
+    ```mlir
+    nn.variable @w frozen : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
+    func.func @forward(%x: tensor<4x3xf32>) -> tensor<4x5xf32> {
+      %w = nn.read @w : tensor<5x3xf32>
+      %y = nn.matmul %x, %w {transpose_b} : tensor<4x3xf32>, tensor<5x3xf32>
+      return %y : tensor<4x5xf32>
+    }
+    ```
+    returns
+    ```mlir
+    %h = nn.matmul %x, %a {transpose_b} : tensor<4x3xf32>, tensor<2x3xf32>
+    %s = nn.mul %h, %scale : tensor<4x2xf32>, tensor<f32>
+    %u = nn.matmul %s, %b {transpose_b} : tensor<4x2xf32>, tensor<5x2xf32>
+    %z = nn.add %y, %u : tensor<4x5xf32>, tensor<4x5xf32>
+    ```
+
+    Refuses: a rule that adapts no weight.
+  }];
+  let options = [
+    ListOption<"rules", "rules", "std::string", "PATTERN=RANK">,
+    Option<"alpha", "alpha", "double", "8.0",
+           "updates are scaled by alpha / rank">,
+    Option<"seed", "seed", "int64_t", "0", "seed of the initial values">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def StabilizeNumerics : Pass<"partita-stabilize-numerics", "::mlir::ModuleOp"> {
   let summary = "replace exported formulas by forms that stay finite";
   let description = [{
@@ -64,6 +173,11 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     softmax or, for bce, a sigmoid that ends the model is left out of the loss,
     which contains it.
 
+    For top-k accuracy and perplexity `@eval` also returns `label_ranks` and,
+    where the losses are something else, `cross_entropy`. So it does for a
+    model's own loss that contains one nn.cross_entropy. With class weights it
+    returns each position's share of the denominator as `weights`.
+
     The batch is the first argument's dimension `nn.batch_dim`. A result whose
     first dimension is not as long has no row per sample: `@predict` leaves it
     out, with a warning. Where it is the loss (output:NAME), `@eval` returns
@@ -97,17 +211,23 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     Refuses: a model without a floating-point result, a class axis that is no
     dimension of it, an unknown loss, an output name that does not exist,
     labels for a result that does not begin with the batch, causal_lm without a
-    token input that fits the result.
+    token input that fits the result, class weights that do not fit the classes.
   }];
   let options = [
     Option<"loss", "loss", "std::string", "\"cross_entropy\"",
-           "cross_entropy, causal_lm, bce, mse or output:NAME">,
+           "cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME">,
     Option<"output", "output", "std::string", "\"\"",
            "the result the loss is taken of; default: the first">,
     Option<"classAxis", "class-axis", "int64_t", "::partita::kDefaultClassAxis",
            "the class dimension; default: 1, for causal_lm the last">,
     Option<"ignoreIndex", "ignore-index", "int64_t", "-100",
-           "the label that cross_entropy and causal_lm ignore">
+           "the label that cross_entropy and causal_lm ignore">,
+    Option<"labelSmoothing", "label-smoothing", "double", "0.0",
+           "the share of the uniform distribution in their targets">,
+    ListOption<"classWeights", "class-weights", "double",
+               "their weight of each class">,
+    Option<"huberDelta", "huber-delta", "double", "1.0",
+           "the error from which huber is linear">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
@@ -156,6 +276,7 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     first. Optimizer state becomes variables. A parameter that does not
     influence the loss becomes a constant, with a warning. Every hyperparameter
     of an optimizer is an option too, such as `momentum` or `weight-decay`.
+    `groups` give parameters other values, and an `lr_scale`; later ones win.
 
     Needs: `@step` with one scalar result, after partita-expand-training.
 
@@ -190,7 +311,10 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     Option<"lr", "lr", "double", "0.01", "default learning rate">,
     Option<"lossScale", "loss-scale", "double", "0.0",
            "what the loss is multiplied by at first, for gradients in fp16; 0: "
-           "not scaled">
+           "not scaled">,
+    Option<"clipNorm", "clip-norm", "double", "0.0",
+           "the largest global norm of the gradients; 0: not clipped">,
+    ListOption<"groups", "groups", "std::string", "PATTERN:NAME=X">
   ];
   let statistics = [
     Statistic<"numParameters", "parameters", "parameters with an update">

@@ -10,9 +10,10 @@ partita_add_runtime_library(PartitaRuntimeIO
   File.cpp
   Json.cpp
   NpyFile.cpp
+  NumberList.cpp
   Safetensors.cpp
   SafetensorsFormat.cpp
-  LINK PartitaRuntimeBase)
+  LINK PartitaRuntimeBase PartitaRuntimeText)
 
 find_path(PARTITA_NLOHMANN_JSON_DIR nlohmann/json.hpp REQUIRED)
 target_include_directories(PartitaRuntimeIO SYSTEM PUBLIC

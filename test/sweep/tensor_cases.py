@@ -244,7 +244,7 @@ def look_up(rng, ranks, name=None):
 
 CLASS_OPERATIONS = ["softmax", "log_softmax", "softmax_grad",
                     "log_softmax_grad", "cross_entropy", "cross_entropy_grad",
-                    "correct"]
+                    "correct", "label_rank"]
 
 
 def class_family(rng, ranks, name=None):
@@ -256,10 +256,11 @@ def class_family(rng, ranks, name=None):
     dims = dims_of(shape)
     if rng.random() < 0.5:
         dims.pop(axis)
-    case = new_case(rng, ranks, name, exact=name == "correct", propagate=True)
+    compares = name in ("correct", "label_rank")
+    case = new_case(rng, ranks, name, exact=compares, propagate=True)
     positions = [s for d, s in enumerate(shape) if d != axis]
     a = {"axis": axis}
-    if name == "correct":
+    if compares:
         operands = [case.argument(shape)]
     else:
         operands = [case.real(shape)]
@@ -268,7 +269,7 @@ def class_family(rng, ranks, name=None):
     elif "softmax" not in name:
         labels = rng.integers(0, shape[axis], positions)
         operands.append(case.argument(positions, "i64", labels))
-    result = positions if name in ("cross_entropy", "correct") else shape
+    result = positions if compares or name == "cross_entropy" else shape
     if name == "cross_entropy_grad":
         a["scale"] = 0.125
     return case.returns(case.op(name, operands, result, a, dims))

@@ -9,6 +9,7 @@
 import os
 import shutil
 
+import numpy as np
 import torch
 import torch.nn.functional as F
 from harness import (
@@ -183,6 +184,76 @@ def padded_llama(h):
         )
 
 
+def expect_ranking(h, logits, labels, k=2):
+    """Top-k accuracy and perplexity of logits with the classes last."""
+    logits, labels = logits[labels != -100], labels[labels != -100]
+    h.start(f"--epochs 0 --eval --top-k {k}")
+    hits = (logits.topk(k).indices == labels[:, None]).any(1)
+    expect_close(metric("eval_top_k_accuracy"), [hits.float().mean()], "top-k")
+    perplexity = F.cross_entropy(logits, labels).exp().item()
+    expect_close(metric("eval_perplexity"), [perplexity], "perplexity")
+
+
+def weights_and_smoothing(h):
+    model, x, labels = nn.Linear(4, 5), randn(17, 3, 4), randint(5, (17, 3))
+    labels[0, 1:] = labels[5:10] = labels[16, 0] = -100
+    weights = torch.tensor([0.5, 2.0, 0.0, 1.0, 3.0])
+    export(model, {"x": x}, 5)
+    write_data(x=x, labels=labels)
+    np.save("weights.npy", weights.double().numpy())
+    np.savetxt("weights.txt", weights.numpy())
+
+    def check(plan, source, smoothing, tolerance=1e-4):
+        def loss(m, rows):
+            return F.cross_entropy(
+                m(x[rows]).mT,
+                labels[rows],
+                weights if source else None,
+                label_smoothing=smoothing,
+            )
+
+        flags = f"{plan} --class-axis -1 --label-smoothing {smoothing}"
+        h.compile(flags + (f" --class-weights {source}" if source else ""))
+        h.expect_training(model, loss, 5, 3, tolerance)
+        hits = model(x).argmax(2) == labels
+        h.expect_evaluation(loss(model, EVERY), hits[labels != -100])
+        expect_ranking(h, model(x), labels)
+
+    for case in h.plans(
+        ("--grid a=2,b=2 --split loss=d0:a,d2:b", "weights.npy", 0.1),
+        ("--ranks 1", "0.5,2,0,1,3", 0),
+        ("--ranks 2", None, 0),
+        ("--ranks 7", None, 0.2),
+        ("--grid 2x2 --micro-batch 2", "weights.txt", 0.1),
+        ("--ranks 3 --search on", "weights.txt", 1),
+    ):
+        check(*case)
+    if h.target == "cuda":
+        check("--precision fp16 --loss-scale 64", "weights.npy", 0.1, 3e-2)
+    expect_text(h.lower("--class-weights 1,2", 1), "found 2", "3 classes")
+    expect_text(h.lower("--class-weights 1,2,-1", 1), "none below 0")
+    expect_text(h.lower("--class-weights gone.txt", 2), "No such file")
+    expect_text(h.lower("--loss l1 --label-smoothing 0.1", 2), "belongs to")
+
+
+def regression(h):
+    model, x, targets = nn.Linear(4, 3), randn(11, 4), randn(11, 3)
+    export(model, {"x": x}, 5)
+    write_data(x=x, labels=targets)
+
+    def check(flags, formula):
+        h.compile("--loss " + flags)
+        h.expect_training(
+            model, lambda m, r: formula(m(x[r]), targets[r]), 5, 2
+        )
+        h.expect_evaluation(formula(model(x), targets))
+
+    check("l1 --ranks 2 --micro-batch 2", nn.L1Loss())
+    check("huber --huber-delta 0.7 --grid 2x2", nn.HuberLoss(delta=0.7))
+    if h.full:
+        check("huber", nn.HuberLoss())
+
+
 def one_logit(h):
     model, x, labels = nn.Linear(4, 1), randn(11, 4), randint(2, (11,))
     x[0], x[1] = 300, -300
@@ -238,7 +309,7 @@ def classes_last(h):
     expect_text(h.lower(), "warning", "--class-axis")
 
 
-def own_loss(h, formula, **options):
+def own_loss(h, formula, shift=0, **options):
     """Trains and evaluates `formula(logits, labels)` inside the model."""
     model = Model(lambda m, x, y: formula(m.fc(x), y), fc=nn.Linear(5, 3))
     x, labels = randn(14, 4, 5), randint(3, (14, 4))
@@ -249,6 +320,7 @@ def own_loss(h, formula, **options):
         h.compile("--loss output:y " + plan)
         h.expect_training(model, lambda m, rows: m(x[rows], labels[rows]), 4, 3)
         h.expect_evaluation(model(x, labels))
+        expect_ranking(h, model.fc(x)[:, : 4 - shift], labels[:, shift:])
     return labels
 
 
@@ -263,7 +335,9 @@ def eval_of_own_loss(h):
 
 def label_beyond_classes(h):
     labels = own_loss(
-        h, lambda z, y: F.cross_entropy(z[:, :-1].transpose(1, 2), y[:, 1:])
+        h,
+        lambda z, y: F.cross_entropy(z[:, :-1].transpose(1, 2), y[:, 1:]),
+        shift=1,
     )
     for wrong in (7, -1):
         labels[2, 1] = wrong
@@ -312,6 +386,8 @@ if __name__ == "__main__":
             ignored_labels,
             ignored_class,
             causal_lm,
+            weights_and_smoothing,
+            regression,
             one_logit,
             soft_targets,
             classes_last,

@@ -22,7 +22,7 @@ int runExport(const Words &words) {
       "export", "MODEL.onnx --weights DIR -o TRAINED.onnx",
       "Writes the model with trained weights, in the form for inference: "
       "BatchNormalization uses its running statistics, Dropout passes "
-      "through.");
+      "through. LoRA adapters are merged into their weights.");
   line.text("--weights", "DIR",
             "what a training program wrote with --save: the directory, or "
             "the .safetensors file",

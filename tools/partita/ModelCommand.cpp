@@ -8,9 +8,11 @@
 #include "ModelCommand.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Plan/SyncText.h"
+#include "passes/Train/RuleText.h"
+#include "runtime/io/NumberList.h"
+#include "runtime/text/Quantity.h"
 #include "tools/lib/Frontend/ThisHost.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/MemoryBuffer.h"
 
 using namespace mlir;
 
@@ -44,42 +46,46 @@ std::string addInit(StringRef given, nn::ImportOptions &options) {
   return "";
 }
 
-bool takesClassLabels(StringRef loss) {
-  return loss == "cross_entropy" || loss == "causal_lm";
+/// A mode or a rule of --dropout.
+std::string addDropout(StringRef given, frontend::ModelOptions &options) {
+  nn::DropoutMode &mode = options.import.dropout;
+  if (given == "file" || given == "training" || given == "off") {
+    mode = given == "training" ? nn::DropoutMode::training
+           : given == "off"    ? nn::DropoutMode::off
+                               : nn::DropoutMode::asFile;
+    options.pipeline.dropout.clear();
+    return "";
+  }
+  DropoutRule rule;
+  if (std::string expected = rule.parse(given); !expected.empty())
+    return "file|training|off, or " + expected;
+  if (rule.pattern.empty())
+    mode = nn::DropoutMode::training;
+  options.pipeline.dropout.push_back(given.str());
+  return "";
 }
 
-/// Bytes with an optional K, M or G.
 std::string parseBytes(StringRef given, int64_t &bytes) {
-  int64_t unit = 1;
-  if (given.consume_back("K"))
-    unit = int64_t(1) << 10;
-  else if (given.consume_back("M"))
-    unit = int64_t(1) << 20;
-  else if (given.consume_back("G"))
-    unit = int64_t(1) << 30;
-  int64_t count = 0;
-  if (given.getAsInteger(10, count) || count < 1 || count > (1 << 20) * 1024)
-    return "a positive number of bytes, for example 4M";
-  bytes = count * unit;
-  return "";
+  std::string hint;
+  bytes = parseBufferSize(given, hint).value_or(0);
+  return bytes ? "" : "a positive number of bytes, for example 4MiB" + hint;
 }
 
 /// "RATE" or "RATE,LATENCY": 100mbit, 10gbit,20us.
 std::string parseNetwork(StringRef given, PipelineOptions &pipeline) {
-  auto read = [](StringRef text, StringRef unit, double factor, double &value) {
-    return text.consume_back(unit) && !text.getAsDouble(value) &&
-           (value *= factor) > 0 && value < 1e15;
+  std::string hint;
+  auto read = [&](StringRef text, Unit unit, double &value) {
+    value = parseQuantity(text, unit, hint).value_or(0);
+    return value > 0;
   };
   auto [rate, latency] = given.split(',');
-  double &speed = pipeline.linkBytesPerSecond, &seconds = pipeline.linkLatency;
-  bool isRate = read(rate, "kbit", 125, speed) ||
-                read(rate, "mbit", 125e3, speed) ||
-                read(rate, "gbit", 125e6, speed);
-  bool isLatency = !given.contains(',') || read(latency, "us", 1e-6, seconds) ||
-                   read(latency, "ms", 1e-3, seconds);
-  return isRate && isLatency
-             ? ""
-             : "a rate, and maybe a latency: 100mbit, 10gbit,20us";
+  // The comma of "2,5gbit" belongs to the number.
+  if (splitNumber(given, hint) &&
+      read(rate, Unit::bytesPerSecond, pipeline.linkBytesPerSecond) &&
+      (!given.contains(',') ||
+       read(latency, Unit::seconds, pipeline.linkLatency)))
+    return "";
+  return "a rate, and maybe a latency: 100mbit, 10gbit,20us" + hint;
 }
 
 std::string parseSizes(StringRef given, std::vector<int64_t> &sizes) {
@@ -93,12 +99,8 @@ std::string parseSizes(StringRef given, std::vector<int64_t> &sizes) {
 }
 
 std::string addMachines(StringRef path, ModelCommand &line) {
-  auto buffer = llvm::MemoryBuffer::getFile(path);
-  if (!buffer)
-    return "a machine file (" + buffer.getError().message() + ")";
   std::string error;
-  std::vector<cost::Machine> machines =
-      cost::readMachines((*buffer)->getBuffer(), path, error);
+  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
   if (machines.empty())
     return "a machine file; " + error;
   frontend::warnOfCalibrations(machines);
@@ -123,7 +125,17 @@ auto appendTo(std::vector<std::string> &list) {
   };
 }
 
-void addImportOptions(Command &line, nn::ImportOptions &import) {
+/// Kernels compute in f32, where the number must be neither 0 nor infinite.
+auto setPositive(std::optional<double> &value) {
+  return [&value](StringRef given) {
+    bool isNumber = !given.getAsDouble(value.emplace());
+    return isNumber && *value > 1e-37 && *value < 1e38 ? ""
+                                                       : "a positive number";
+  };
+}
+
+void addImportOptions(Command &line, frontend::ModelOptions &options) {
+  nn::ImportOptions &import = options.import;
   line.heading("Model");
   line.integer("--batch", "N",
                "global batch size, summed over ranks (default: that of the "
@@ -143,7 +155,8 @@ void addImportOptions(Command &line, nn::ImportOptions &import) {
               "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros; may "
               "be repeated",
               [&](StringRef given) { return addInit(given, import); });
-  line.integer("--seed", "N", "seed of --init (default 0)", import.seed, 0);
+  line.integer("--seed", "N", "seed of --init and --lora (default 0)",
+               import.seed, 0);
   addChoice(line, "--batch-norm", "global|local|frozen|file",
             "batch norm statistics: across ranks (as SyncBatchNorm), per rank, "
             "or the running ones; default: global for nodes in training mode, "
@@ -151,14 +164,11 @@ void addImportOptions(Command &line, nn::ImportOptions &import) {
             [&](StringRef given) {
               import.batchNorm = nn::symbolizeBatchNormMode(given);
             });
-  addChoice(
-      line, "--dropout", "file|training|off",
-      "which Dropout nodes are active: as exported (default), all, or none",
-      [&](StringRef given) {
-        import.dropout = given == "training" ? nn::DropoutMode::training
-                         : given == "off"    ? nn::DropoutMode::off
-                                             : nn::DropoutMode::asFile;
-      });
+  line.option("--dropout", "MODE",
+              "which Dropout nodes are active: file (as exported, default), "
+              "training (all), off, or a RATE for all; PATTERN=RATE drops the "
+              "inputs of the layers whose weights match; may be repeated",
+              [&](StringRef given) { return addDropout(given, options); });
 }
 
 void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
@@ -166,15 +176,11 @@ void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
   line.option(
       "--loss", "LOSS",
       "cross_entropy (default; integer labels), causal_lm (labels are the next "
-      "tokens of the input), bce (binary cross-entropy), mse, or output:NAME "
-      "for an output that is the loss",
+      "tokens of the input), bce (binary cross-entropy), mse, l1, huber, or "
+      "output:NAME for an output that is the loss",
       [&](StringRef given) {
         pipeline.loss = given;
-        bool isKnown = takesClassLabels(given) || given == "bce" ||
-                       given == "mse" ||
-                       (given.consume_front("output:") && !given.empty());
-        return isKnown ? ""
-                       : "cross_entropy, causal_lm, bce, mse or output:NAME";
+        return isLossName(given) && given != "output:" ? "" : kLossNames.data();
       });
   line.text("--output", "NAME",
             "the model output that feeds the loss (default: the first)",
@@ -187,6 +193,22 @@ void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
                "the label that cross_entropy and causal_lm leave out of loss "
                "and accuracy (default -100)",
                pipeline.ignoreIndex, INT32_MIN, INT32_MAX);
+  line.number("--label-smoothing", "X",
+              "label smoothing of cross_entropy and causal_lm (default 0)",
+              pipeline.labelSmoothing, 0.0, 1.0);
+  line.option("--class-weights", "FILE",
+              "the weight of each class in cross_entropy and causal_lm: a .npy "
+              "or text file, or a list such as 1,2.5,1",
+              [&](StringRef given) {
+                std::string problem =
+                    readNumberList(given.str(), pipeline.classWeights);
+                return problem.empty()
+                           ? ""
+                           : "numbers, or a file with them (" + problem + ")";
+              });
+  line.option("--huber-delta", "X",
+              "the error from which --loss huber is linear (default 1)",
+              setPositive(pipeline.huberDelta));
   Words optimizers;
   for (const nn::Optimizer &optimizer : nn::optimizers())
     optimizers.push_back(optimizer.name.str());
@@ -204,6 +226,15 @@ void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
                              ? ""
                              : "a number";
                 });
+  line.option("--group", "PATTERN:NAME=X,...",
+              "lr_scale, weight_decay or other hyperparameters of the "
+              "parameters that match, for example '*norm*:weight_decay=0'; may "
+              "be repeated, later ones win",
+              appendTo(pipeline.groups));
+  line.option("--clip-norm", "X",
+              "scale the gradients down to a global norm of at most X, as "
+              "clip_grad_norm_ does",
+              setPositive(pipeline.clipNorm));
   line.option(
       "--micro-batch", "N[,N...]",
       "accumulate gradients over micro-batches of N samples per rank, to save "
@@ -218,6 +249,56 @@ void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
               "initial loss scale with --precision fp16; halved when gradients "
               "overflow, doubled after 2000 steps without (default 65536)",
               pipeline.lossScale, 1.0, 1e30);
+}
+
+void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
+  line.heading("Fine-tuning");
+  line.option("--freeze", "PATTERN",
+              "do not train the parameters or modules that match (with * and "
+              "?); may be repeated",
+              appendTo(pipeline.freeze));
+  line.option(
+      "--lora", "PATTERN=RANK",
+      "freeze the model and train low-rank adapters of the weights that match, "
+      "for example q_proj=8; partita export merges them; may be repeated",
+      [&](StringRef given) {
+        pipeline.lora.push_back(given.str());
+        return AdapterRule().parse(given);
+      });
+  line.option("--lora-alpha", "X",
+              "adapters are scaled by X / RANK (default 8)",
+              setPositive(pipeline.loraAlpha));
+  line.option("--unfreeze", "PATTERN",
+              "train these in full despite --freeze and --lora, as a new head; "
+              "may be repeated",
+              appendTo(pipeline.unfreeze));
+}
+
+/// What is wrong with the options of training taken together, or "".
+std::string checkTraining(const PipelineOptions &pipeline) {
+  for (auto [flag, isGiven] :
+       {std::pair("--ignore-index", pipeline.ignoreIndex.has_value()),
+        std::pair("--label-smoothing", pipeline.labelSmoothing > 0),
+        std::pair("--class-weights", !pipeline.classWeights.empty())})
+    if (isGiven && !takesClassLabels(pipeline.loss))
+      return std::string(flag) +
+             " belongs to --loss cross_entropy and causal_lm, not to " +
+             pipeline.loss;
+  if (pipeline.huberDelta && pipeline.loss != "huber")
+    return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
+  if (pipeline.loraAlpha && pipeline.lora.empty())
+    return "--lora-alpha needs --lora PATTERN=RANK";
+  if (!pipeline.unfreeze.empty() && pipeline.freeze.empty() &&
+      pipeline.lora.empty())
+    return "--unfreeze needs --freeze or --lora; to train nothing else, add "
+           "--freeze '*'";
+  const nn::Optimizer &optimizer = *nn::findOptimizer(pipeline.optimizer);
+  for (StringRef text : pipeline.groups)
+    if (std::string expected = GroupRule().parse(text, optimizer);
+        !expected.empty())
+      return ("option --group: found '" + text + "', expected " + expected)
+          .str();
+  return optimizer.check(pipeline.hyperparameters, /*asFlags=*/true);
 }
 
 void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
@@ -292,8 +373,9 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
 } // namespace
 
 void ModelCommand::addModelOptions() {
-  addImportOptions(*this, options.import);
+  addImportOptions(*this, options);
   addTrainingOptions(*this, options.pipeline);
+  addFineTuningOptions(*this, options.pipeline);
   addPlanOptions(*this, options.pipeline);
 }
 
@@ -324,15 +406,9 @@ std::string ModelCommand::check() const {
   if (machines.size() > 1 && !comparesMachines)
     return "--machine names " + std::to_string(machines.size()) +
            " machines, expected one; partita simulate compares several";
-  if (pipeline.ignoreIndex && !takesClassLabels(pipeline.loss))
-    return "--ignore-index belongs to --loss cross_entropy and causal_lm, not "
-           "to " +
-           pipeline.loss;
   if (llvm::Error error = codegen::checkCpuArch(build.cpuArch))
     return llvm::toString(std::move(error));
-  std::string error = nn::findOptimizer(pipeline.optimizer)
-                          ->check(pipeline.hyperparameters, /*asFlags=*/true);
-  if (!error.empty())
+  if (std::string error = checkTraining(pipeline); !error.empty())
     return error;
   PipelineOptions checked = pipeline;
   if (comparesMachines) {

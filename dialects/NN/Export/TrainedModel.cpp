@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/TrainedModel.h"
+#include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "llvm/Support/FileSystem.h"
@@ -65,6 +66,9 @@ std::optional<TrainedModel> TrainedModel::open(StringRef modelPath,
     return std::nullopt;
   reporter.getContext()->loadDialect<NNDialect>();
   restoreModule(*model.file);
+  mergeAdapters(*model.weights, *model.file, reporter);
+  if (reporter.failed())
+    return std::nullopt;
   return model;
 }
 

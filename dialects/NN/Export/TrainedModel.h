@@ -15,6 +15,7 @@
 #include "dialects/NN/Import/Reporter.h"
 #include "dialects/NN/Import/TensorData.h"
 #include "runtime/io/SafetensorsFormat.h"
+#include <deque>
 
 namespace partita::nn::importer {
 
@@ -28,6 +29,8 @@ struct SafetensorsFile : safetensors::Contents {
   }
 
   std::unique_ptr<llvm::MemoryBuffer> buffer;
+  /// The elements of weights that adapters were merged into.
+  std::deque<std::vector<float>> merged;
 };
 
 mlir::RankedTensorType typeOf(mlir::MLIRContext *context,
@@ -39,7 +42,8 @@ std::unique_ptr<SafetensorsFile> openWeights(mlir::MLIRContext *context,
                                              llvm::StringRef fileName);
 
 struct TrainedModel {
-  /// Opens both and restores the model. Nothing after an error.
+  /// Opens both, restores the model and merges adapters. Nothing after an
+  /// error.
   static std::optional<TrainedModel> open(llvm::StringRef modelPath,
                                           llvm::StringRef weightsPath,
                                           Reporter &reporter);

@@ -21,8 +21,10 @@ partita_add_library(PartitaNN
   GatherOps.cpp
   InferTypes.cpp
   IterationSpaces.cpp
+  LabelSmoothing.cpp
   LayerGradients.cpp
   LocalAttributes.cpp
+  NamePatterns.cpp
   PointwiseOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp

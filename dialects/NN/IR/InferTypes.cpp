@@ -384,3 +384,12 @@ LogicalResult CorrectOp::inferReturnTypes(MLIRContext *,
   return inferPositions(loc, getOperationName(), adaptor.getLogits(),
                         adaptor.getLabels(), adaptor.getAxis(), types);
 }
+
+LogicalResult LabelRankOp::inferReturnTypes(MLIRContext *,
+                                            std::optional<Location> loc,
+                                            Adaptor adaptor, Types &types) {
+  if (!adaptor.getAxisAttr())
+    return needs(loc, getOperationName(), "an axis");
+  return inferPositions(loc, getOperationName(), adaptor.getLogits(),
+                        adaptor.getLabels(), adaptor.getAxis(), types);
+}

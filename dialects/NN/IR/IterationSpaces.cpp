@@ -625,6 +625,9 @@ IterationSpace AccumulateOp::getIterationSpace() {
 IterationSpace CorrectOp::getIterationSpace() {
   return labelSpace(getLogits(), getAxis(), /*givesPositions=*/true);
 }
+IterationSpace LabelRankOp::getIterationSpace() {
+  return labelSpace(getLogits(), getAxis(), /*givesPositions=*/true);
+}
 IterationSpace CrossEntropyGradOp::getIterationSpace() {
   return labelSpace(getLogits(), getAxis(), /*givesPositions=*/false);
 }

@@ -165,9 +165,12 @@ LogicalResult NormalizeOp::buildVjp(OpBuilder &b, ValueRange dy,
   double scale = ofBatch ? mean.getScale().convertToDouble() : 0.0;
   bool local = ofBatch && mean.getLocal();
   NormalizeSumsOp own = local ? sums(/*local=*/true) : total;
+  // With scale 0 the sums are ignored: a frozen layer need not compute them.
+  bool hasSums = ofBatch || wanted[3] || wanted[4];
   grads[0] = b.create<NormalizeGradOp>(
       getLoc(), getX().getType(), dy[0], getX(), getMean(), getVariance(),
-      getGamma(), own.getDbeta(), own.getDgamma(), getAxisAttr(), getEpsAttr(),
+      getGamma(), hasSums ? own.getDbeta() : getGamma(),
+      hasSums ? own.getDgamma() : getGamma(), getAxisAttr(), getEpsAttr(),
       b.getF64FloatAttr(scale), local ? b.getUnitAttr() : UnitAttr());
   return success();
 }

@@ -11,7 +11,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
-#include "mlir/Interfaces/FunctionInterfaces.h"
+#include "mlir/IR/Iterators.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -114,6 +114,35 @@ LogicalResult partita::nn::verifyFunctions(ModuleOp module) {
                                 << "; expected tensors of known shape";
   }
   return success();
+}
+
+std::optional<int64_t> partita::nn::batchOf(FunctionOpInterface function) {
+  for (auto [i, type] : llvm::enumerate(function.getArgumentTypes())) {
+    auto dim = function.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
+    auto tensor = dyn_cast<RankedTensorType>(type);
+    if (dim && tensor && dim.getValue().ult(tensor.getRank()))
+      return tensor.getDimSize(dim.getInt());
+  }
+  return std::nullopt;
+}
+
+void partita::nn::eraseDeadOperations(Operation *root) {
+  root->walk<WalkOrder::PostOrder, ReverseIterator>([&](Operation *op) {
+    if (op != root && isOpTriviallyDead(op))
+      op->erase();
+  });
+}
+
+RandomAttr partita::nn::randomValues(MLIRContext *context, StringRef rule,
+                                     double scale, int64_t seed,
+                                     StringRef name) {
+  // FNV-1a, which no compiler or library version changes.
+  uint64_t hash = 0xcbf29ce484222325;
+  for (unsigned char c : name)
+    hash = (hash ^ c) * 0x100000001b3;
+  return RandomAttr::get(context, rule,
+                         FloatAttr::get(Float64Type::get(context), scale), seed,
+                         static_cast<int64_t>(hash & INT64_MAX));
 }
 
 Value partita::nn::scalarLiteral(OpBuilder &builder, Location loc, Type type,

@@ -18,6 +18,7 @@
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/OpImplementation.h"
 #include "mlir/IR/SymbolTable.h"
+#include "mlir/Interfaces/FunctionInterfaces.h"
 #include "mlir/Interfaces/InferTypeOpInterface.h"
 #include "mlir/Interfaces/SideEffectInterfaces.h"
 #include <optional>
@@ -124,6 +125,16 @@ mlir::Value sumToShape(mlir::OpBuilder &builder, mlir::Location loc,
 /// function or operation that is not.
 llvm::LogicalResult verifyFunctions(mlir::ModuleOp module);
 
+/// The size of the arguments' batch dimension, if one of them has it.
+std::optional<int64_t> batchOf(mlir::FunctionOpInterface function);
+
+/// Erases the operations inside `root` that nothing needs.
+void eraseDeadOperations(mlir::Operation *root);
+
+/// Random initial values that depend on the seed and a variable's name alone.
+RandomAttr randomValues(mlir::MLIRContext *context, llvm::StringRef rule,
+                        double scale, int64_t seed, llvm::StringRef name);
+
 /// Whether `op` is an optimizer update, of which there is one per parameter.
 bool isUpdate(mlir::Operation *op);
 
@@ -166,6 +177,13 @@ llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);
 inline constexpr llvm::StringLiteral kLossScaleAttr = "partita.loss_scale";
 inline constexpr llvm::StringLiteral kUnscaleAttr = "partita.unscale";
 inline constexpr llvm::StringLiteral kGoodStepsAttr = "partita.good_steps";
+
+/// Attribute of a module whose gradients are clipped: their largest global
+/// norm.
+inline constexpr llvm::StringLiteral kClipNormAttr = "partita.clip_norm";
+/// Attribute of a module whose loss weighs classes: an f32 array.
+inline constexpr llvm::StringLiteral kClassWeightsAttr =
+    "partita.class_weights";
 
 /// Attribute of an argument that holds class labels: the value to ignore.
 inline constexpr llvm::StringLiteral kIgnoreIndexAttr = "nn.ignore_index";

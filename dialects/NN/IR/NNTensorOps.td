@@ -311,7 +311,8 @@ def NN_LabelWeightOp : NN_TensorOp<"label_weight", [PartitionableMethods]> {
   let description = [{
     Turns a mean over all positions into the mean over the counted ones. The
     runtime knows it from the data before the step, on every rank, so it costs
-    no collective. It is 1 where all labels are ignored.
+    no collective. It is 1 where all labels are ignored. With
+    `partita.class_weights` a label counts for the weight of its class.
 
         %w = nn.label_weight : tensor<f32>
   }];
@@ -355,6 +356,25 @@ def NN_CorrectOp : NN_TensorOp<"correct", [NN_InferType,
   let arguments = (ins NN_FloatTensor:$logits, NN_IndexTensor:$labels,
                        I64Attr:$axis);
   let results = (outs NN_FloatTensor:$hits);
+  let assemblyFormat = [{
+    $logits `,` $labels attr-dict `:` type($logits) `,` type($labels)
+  }];
+  let hasVerifier = 1;
+}
+
+def NN_LabelRankOp : NN_TensorOp<"label_rank", [NN_InferType,
+                                                PartitionableMethods]> {
+  let summary = "the place of the label among the classes by logit, from 1";
+  let description = [{
+    The label is among the top k where the result lies in [1, k]. Of equal
+    logits the first comes first, and NaN counts against the label. An ignored
+    label gives 0.
+
+    Constraints: (C1), (C2) as nn.cross_entropy.
+  }];
+  let arguments = (ins NN_FloatTensor:$logits, NN_IndexTensor:$labels,
+                       I64Attr:$axis);
+  let results = (outs NN_FloatTensor:$places);
   let assemblyFormat = [{
     $logits `,` $labels attr-dict `:` type($logits) `,` type($labels)
   }];

@@ -16,7 +16,8 @@ include "NNBase.td"
 def NN_VariableOp : NN_Op<"variable", [Symbol]> {
   let summary = "a tensor that outlives a step";
   let description = [{
-    A parameter, running statistic, optimizer state or constant. `initial` is
+    A trained or frozen parameter, running statistic, optimizer state or
+    constant. `initial` is
     `#nn.file`, `#nn.random` or a splat `dense<...>`. The symbol is the name
     of the ONNX initializer (optimizer state: the parameter's name, a dot, and
     the state's name).
@@ -65,7 +66,8 @@ def NN_AssignOp : NN_Op<"assign", [
     operations. Takes effect for reads of the next step.
 
     Constraints: (C1) the symbol names an nn.variable; (C2) the value has the
-    variable's element type and rank; (C3) the variable is no constant.
+    variable's element type and rank; (C3) the variable is neither constant nor
+    frozen.
   }];
   let arguments = (ins FlatSymbolRefAttr:$variable, NN_Tensor:$value);
   let assemblyFormat = "$variable `,` $value attr-dict `:` type($value)";
@@ -100,7 +102,8 @@ def NN_UpdateOp : NN_UpdateOpBase<"update"> {
     Applies the formula of `optimizer` (see Optimizers.cpp) to a parameter and
     its state. The learning rate and the step count are run-time values. With
     loss scaling, the gradient is first multiplied by the variable `unscale`;
-    if that is 0, parameter and state keep their values.
+    if that is 0, parameter and state keep their values. Every optimizer takes
+    the hyperparameter `lr_scale`, which multiplies the learning rate.
 
         nn.update "sgd" {momentum = 0.9} @w [@w.momentum], %g : tensor<3xf32>
 
@@ -127,6 +130,7 @@ def NN_SgdOp : NN_UpdateOpBase<"sgd"> {
     OptionalAttr<FlatSymbolRefAttr>:$state,
     DefaultValuedAttr<F64Attr, "0.0">:$momentum,
     DefaultValuedAttr<F64Attr, "0.0">:$weight_decay,
+    OptionalAttr<F64Attr>:$lr_scale,
     UnitAttr:$nesterov, OptionalAttr<FlatSymbolRefAttr>:$unscale);
   let assemblyFormat = [{
     $variable (`state` $state^)? `,` $grad attr-dict `:` type($grad)
@@ -144,6 +148,7 @@ def NN_AdamOp : NN_UpdateOpBase<"adam"> {
     DefaultValuedAttr<F64Attr, "0.999">:$beta2,
     DefaultValuedAttr<F64Attr, "1.0e-8">:$eps,
     DefaultValuedAttr<F64Attr, "0.0">:$weight_decay,
+    OptionalAttr<F64Attr>:$lr_scale,
     UnitAttr:$decoupled, OptionalAttr<FlatSymbolRefAttr>:$unscale);
   let assemblyFormat = [{
     $variable `moments` $first_moment `,` $second_moment `,` $grad attr-dict

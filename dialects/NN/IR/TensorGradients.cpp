@@ -226,6 +226,29 @@ LogicalResult LogSoftmaxOp::buildVjp(OpBuilder &b, ValueRange dy,
   return success();
 }
 
+/// Writes `dy` as a broadcast constant times `factors`, which are scalars or
+/// shaped as `dy`.
+static std::optional<double> splitOffMean(Value dy,
+                                          SmallVectorImpl<Value> &factors) {
+  Type type = dy.getType();
+  auto addFactor = [&](Value factor) {
+    factors.push_back(factor);
+    return tensorType(factor).getNumElements() == 1 || factor.getType() == type;
+  };
+  while (auto product = dy.getDefiningOp<MulOp>()) {
+    if (!addFactor(product.getB()))
+      return std::nullopt;
+    dy = product.getA();
+  }
+  auto broadcast = dy.getDefiningOp<BroadcastOp>();
+  if (!broadcast)
+    return std::nullopt;
+  auto scaled = broadcast.getX().getDefiningOp<MulOp>();
+  if (scaled && !addFactor(scaled.getA()))
+    return std::nullopt;
+  return splatValue(scaled ? scaled.getB() : broadcast.getX());
+}
+
 LogicalResult CrossEntropyOp::buildVjp(OpBuilder &b, ValueRange dy,
                                        ArrayRef<bool> wanted, Grads &grads) {
   grads.append(2, Value());
@@ -234,26 +257,20 @@ LogicalResult CrossEntropyOp::buildVjp(OpBuilder &b, ValueRange dy,
   Value unit = b.create<CrossEntropyGradOp>(
       getLoc(), getLogits().getType(), getLogits(), getLabels(), getAxisAttr(),
       b.getF64FloatAttr(1.0), getReweightedAttr());
-  // A uniform gradient, as a mean gives it, goes into the kernel's scale; of a
-  // loss that is scaled, too, the constant factor.
-  if (auto broadcast = dy[0].getDefiningOp<BroadcastOp>()) {
-    auto scaled = broadcast.getX().getDefiningOp<MulOp>();
-    Value factor = scaled ? scaled.getB() : broadcast.getX();
-    auto constant = factor.getDefiningOp<ConstantOp>();
-    auto value = constant ? dyn_cast<DenseElementsAttr>(constant.getValue())
-                          : DenseElementsAttr();
-    if (value && value.isSplat()) {
-      unit.getDefiningOp<CrossEntropyGradOp>().setScale(
-          APFloat(value.getSplatValue<APFloat>().convertToDouble()));
-      grads[0] = scaled ? b.create<MulOp>(getLoc(), unit, scaled.getA()) : unit;
-      return success();
-    }
-  }
+  // A mean's 1 / count goes into the kernel's scale. What else multiplies it,
+  // as a loss scale or class weights, stays outside.
+  SmallVector<Value> factors;
+  if (std::optional<double> scale = splitOffMean(dy[0], factors))
+    unit.getDefiningOp<CrossEntropyGradOp>().setScale(APFloat(*scale));
+  else
+    factors = {dy[0]};
+  grads[0] = unit;
   SmallVector<int64_t> shape(shapeOf(getLogits()));
   shape[getAxis()] = 1;
-  Value wide = b.create<ReshapeOp>(
-      getLoc(),
-      RankedTensorType::get(shape, tensorType(dy[0]).getElementType()), dy[0]);
-  grads[0] = b.create<MulOp>(getLoc(), unit, wide);
+  for (Value factor : factors) {
+    if (factor.getType() == getType())
+      factor = b.create<ReshapeOp>(getLoc(), getType().clone(shape), factor);
+    grads[0] = b.create<MulOp>(getLoc(), grads[0], factor);
+  }
   return success();
 }

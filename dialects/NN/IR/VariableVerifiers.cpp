@@ -157,7 +157,7 @@ LogicalResult AssignOp::verifySymbolUses(SymbolTableCollection &symbols) {
     return emitOpError() << "value has type " << getValue().getType() << " but "
                          << getVariableAttr() << " is " << variable.getType();
   // C3
-  if (variable.getRole() == Role::constant)
+  if (llvm::is_contained({Role::constant, Role::frozen}, variable.getRole()))
     return emitOpError() << "writes the constant " << getVariableAttr();
   return success();
 }

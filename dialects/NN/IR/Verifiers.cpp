@@ -342,3 +342,4 @@ LogicalResult LogSoftmaxGradOp::verify() {
 LogicalResult CrossEntropyOp::verify() { return verifyPositions(*this); }
 LogicalResult CrossEntropyGradOp::verify() { return verifyPositions(*this); }
 LogicalResult CorrectOp::verify() { return verifyPositions(*this); }
+LogicalResult LabelRankOp::verify() { return verifyPositions(*this); }

@@ -15,6 +15,7 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/NamePatterns.h"
 #include "llvm/ADT/StringSwitch.h"
 #include <cmath>
 
@@ -66,36 +67,6 @@ std::optional<Rule> parseRule(StringRef text) {
   return rule;
 }
 
-/// Whether `pattern` with `*` (any text) and `?` (any character) matches.
-bool matches(StringRef pattern, StringRef name) {
-  size_t p = 0, n = 0, star = StringRef::npos, resume = 0;
-  while (n < name.size()) {
-    if (p < pattern.size() && (pattern[p] == '?' || pattern[p] == name[n]) &&
-        pattern[p] != '*') {
-      ++p;
-      ++n;
-    } else if (p < pattern.size() && pattern[p] == '*') {
-      star = p++;
-      resume = n;
-    } else if (star != StringRef::npos) {
-      p = star + 1;
-      n = ++resume;
-    } else {
-      return false;
-    }
-  }
-  return pattern.drop_front(p).find_first_not_of('*') == StringRef::npos;
-}
-
-/// The 63 low bits of the FNV-1a hash: a number for a name that no compiler
-/// or library version changes.
-int64_t streamOf(StringRef name) {
-  uint64_t hash = 0xcbf29ce484222325;
-  for (unsigned char c : name)
-    hash = (hash ^ c) * 0x100000001b3;
-  return static_cast<int64_t>(hash & 0x7fffffffffffffff);
-}
-
 /// Inputs and outputs of one unit of a weight.
 struct Fan {
   double in = 1, out = 1;
@@ -112,13 +83,6 @@ Fan fanOf(ArrayRef<int64_t> shape, importer::Purpose purpose) {
   return {std::max(1.0, second * field), std::max(1.0, first * field)};
 }
 
-Attribute randomValue(MLIRContext *context, StringRef rule, double scale,
-                      int64_t seed, StringRef name) {
-  return RandomAttr::get(context, rule,
-                         FloatAttr::get(Float64Type::get(context), scale), seed,
-                         streamOf(name));
-}
-
 Attribute fillValue(RankedTensorType type, double value) {
   return importer::Constant::splat(type, value).toAttribute();
 }
@@ -128,8 +92,8 @@ Attribute initialValue(const Rule &rule, VariableOp variable,
   RankedTensorType type = variable.getTensorType();
   Fan fan = fanOf(type.getShape(), purpose);
   auto random = [&](StringRef name, double scale) {
-    return randomValue(variable.getContext(), name, scale, seed,
-                       variable.getSymName());
+    return randomValues(variable.getContext(), name, scale, seed,
+                        variable.getSymName());
   };
   switch (rule.scheme) {
   case Scheme::heNormal:
@@ -213,7 +177,7 @@ void applyInitRules(MutableArrayRef<Variable> variables,
         value = initialValue(*general, op, variable.purpose, options.seed);
     }
     for (auto [i, entry] : llvm::enumerate(options.initPatterns)) {
-      if (!matches(entry.first, op.getSymName()))
+      if (!matchesPattern(entry.first, op.getSymName()))
         continue;
       used[i] = true;
       if (takesFan(rules[i].scheme) && type.getRank() < 2)

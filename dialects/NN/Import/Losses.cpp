@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/LabelSmoothing.h"
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 
@@ -72,8 +73,6 @@ private:
   Value integer(int64_t value);
   /// `x` where the label counts, else `otherwise`.
   Value whereCounted(Value x, Value otherwise);
-  /// Mixes the loss against the uniform distribution into weighted `losses`.
-  Value smoothed(Value losses, double smoothing);
 
   NodeContext &c;
   Type type;
@@ -192,22 +191,6 @@ Value Loss::factors() {
   return whereCounted(factor, c.scalar(type, 0.0));
 }
 
-Value Loss::smoothed(Value losses, double smoothing) {
-  SmallVector<int64_t> shape(c.rank(0) - 1, 1);
-  shape[0] = c.shape(0)[1];
-  Value terms = c.create<LogSoftmaxOp>(scores, int64_t(1));
-  if (c.has(2))
-    terms = c.create<MulOp>(terms, c.reshape(c.operand(2), shape));
-  Value uniform =
-      c.create<ReduceOp>(ReduceKind::sum, terms, SmallVector<int64_t>{1},
-                         llvm::APFloat(1.0 / static_cast<double>(shape[0])),
-                         /*local=*/false);
-  uniform = c.create<MulOp>(uniform, c.scalar(type, -smoothing));
-  uniform = whereCounted(uniform, c.scalar(type, 0.0));
-  return c.create<AddOp>(c.create<MulOp>(losses, c.scalar(type, 1 - smoothing)),
-                         uniform);
-}
-
 LogicalResult Loss::finish(Value losses, double smoothing) {
   if (!losses)
     return failure();
@@ -216,7 +199,9 @@ LogicalResult Loss::finish(Value losses, double smoothing) {
     return failure();
   losses = c.create<MulOp>(losses, factor);
   if (smoothing > 0)
-    losses = smoothed(losses, smoothing);
+    losses = smoothLosses(
+        c.builder, c.loc, losses, smoothing,
+        {scores, /*axis=*/1, c.has(2) ? c.operand(2) : Value(), counted});
   if (reduction == "none") {
     c.set(0, losses);
     return success();

@@ -401,7 +401,9 @@ LogicalResult buildDropout(NodeContext &c) {
     trains = true;
   if (c.options.dropout == DropoutMode::off)
     trains = false;
-  if (!trains || ratio == 0.0) {
+  // partita-set-dropout may still give the node another ratio.
+  bool isKept = c.options.dropout == DropoutMode::training && !c.wants(1);
+  if (!trains || (ratio == 0.0 && !isKept)) {
     if (c.wants(1))
       c.set(1,
             Constant::splatInt(

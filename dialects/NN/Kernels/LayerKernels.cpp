@@ -257,6 +257,7 @@ std::vector<KernelDefinition> layerKernels() {
       labelled("nn.cross_entropy", "CrossEntropy"),
       labelled("nn.cross_entropy_grad", "CrossEntropyGrad"),
       labelled("nn.correct", "Correct"),
+      labelled("nn.label_rank", "LabelRank"),
   };
 }
 

@@ -56,6 +56,14 @@ static std::string flagOf(StringRef name) {
   return llvm::join(llvm::split(name, '_'), "-");
 }
 
+static std::vector<Hyperparameter> takenBy(const Optimizer &optimizer,
+                                           bool hasLrScale = true) {
+  std::vector<Hyperparameter> all = optimizer.hyperparameters;
+  if (hasLrScale)
+    all.push_back(kLrScale);
+  return all;
+}
+
 std::string Hyperparameter::flag() const { return flagOf(name); }
 
 std::string Optimizer::kernel() const {
@@ -64,7 +72,7 @@ std::string Optimizer::kernel() const {
 
 Hyperparameters Optimizer::withDefaults(const Hyperparameters &given) const {
   Hyperparameters all;
-  for (const Hyperparameter &each : hyperparameters) {
+  for (const Hyperparameter &each : takenBy(*this)) {
     auto it = given.find(each.name.str());
     all[each.name.str()] = it == given.end() ? each.defaultValue : it->second;
   }
@@ -76,7 +84,8 @@ DictionaryAttr Optimizer::toAttributes(MLIRContext *context,
   Builder builder(context);
   Hyperparameters values = withDefaults(given);
   NamedAttrList attributes;
-  for (const Hyperparameter &each : hyperparameters) {
+  for (const Hyperparameter &each :
+       takenBy(*this, values[kLrScale.name.str()] != 1)) {
     double value = values[each.name.str()];
     if (each.range != Hyperparameter::boolean)
       attributes.set(each.name, builder.getF64FloatAttr(value));
@@ -90,7 +99,7 @@ DictionaryAttr Optimizer::toAttributes(MLIRContext *context,
 
 Hyperparameters Optimizer::fromAttributes(DictionaryAttr attributes) const {
   Hyperparameters values;
-  for (const Hyperparameter &each : hyperparameters) {
+  for (const Hyperparameter &each : takenBy(*this)) {
     Attribute attribute = attributes ? attributes.get(each.name) : Attribute();
     if (!attribute)
       continue;
@@ -114,7 +123,7 @@ std::string Optimizer::check(const Hyperparameters &given, bool asFlags) const {
     if (value != 0 && !values.count(key) && ownersOf(key).count(0))
       return spell(key) + " belongs to " + spell("optimizer") + " " +
              alternatives(ownersOf(key)[0]) + ", not to " + name.str();
-  for (const Hyperparameter &each : hyperparameters) {
+  for (const Hyperparameter &each : takenBy(*this)) {
     double value = values[each.name.str()];
     std::string expected = expectation(each.range, value);
     if (!expected.empty())

@@ -42,6 +42,11 @@ struct Hyperparameter {
 /// Values by `Hyperparameter::name`; a boolean is 0 or 1.
 using Hyperparameters = std::map<std::string, double>;
 
+/// Multiplies the learning rate of a parameter group. Every optimizer takes it
+/// without listing it, and the IR leaves it out where it is 1.
+inline constexpr Hyperparameter kLrScale{"lr_scale", 1,
+                                         Hyperparameter::nonNegative, ""};
+
 struct Optimizer {
   /// As in --optimizer NAME.
   llvm::StringRef name;

@@ -11,10 +11,20 @@ using llvm::StringRef;
 
 namespace partita::nn {
 
+static void scaleVariable(Term &term, StringRef name, double scale) {
+  for (Term &operand : term.operands)
+    scaleVariable(operand, name, scale);
+  if (term.kind == Term::variable && term.name == name)
+    term = scale * term;
+}
+
 UpdateFormula::UpdateFormula(const Optimizer &optimizer,
                              const Hyperparameters &given)
     : results{{w.name, w}}, values(optimizer.withDefaults(given)) {
   optimizer.define(*this);
+  if (double scale = (*this)[kLrScale.name]; scale != 1)
+    for (Definition &each : llvm::concat<Definition>(scalars, locals, results))
+      scaleVariable(each.value, lr.name, scale);
 }
 
 Term UpdateFormula::state(StringRef name, StringRef symbol) {

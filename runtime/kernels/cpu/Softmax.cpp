@@ -345,3 +345,29 @@ void Correct::operator()(Stream &stream, const float *logits,
         });
   });
 }
+
+LabelRank::LabelRank(Device &, std::int64_t outer, std::int64_t classes,
+                     std::int64_t inner)
+    : Kernel(prepare("label_rank", outer, classes, inner)) {}
+
+void LabelRank::operator()(Stream &stream, const float *logits,
+                           const std::int64_t *labels, float *places) const {
+  const auto &sizes = as<SoftmaxState>(state);
+  stream.run("label_rank", [&sizes, logits, labels, places] {
+    sizes.forEachStrip(
+        [&](std::int64_t offset, std::int64_t position, std::int64_t width) {
+          for (std::int64_t i = 0; i < width; ++i) {
+            const float *x = logits + offset + i;
+            std::int64_t label = labels[position + i], place = 0;
+            if (label >= 0 && label < sizes.axis) {
+              float own = x[label * sizes.inner];
+              for (std::int64_t c = 0; c < sizes.axis; ++c) {
+                float other = x[c * sizes.inner];
+                place += !(c > label ? other <= own : other < own);
+              }
+            }
+            places[position + i] = static_cast<float>(place);
+          }
+        });
+  });
+}

@@ -194,6 +194,27 @@ __global__ void correctKernel(Positions positions, const float *logits,
   }
 }
 
+template <int kLanes>
+__global__ void labelRankKernel(Positions positions, const float *logits,
+                                const std::int64_t *labels, float *places) {
+  for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
+       p += positionStride<kLanes>()) {
+    const float *x = logits + positions.offset(p);
+    std::int64_t label = labels[p], count = 0;
+    if (label >= 0 && label < positions.axis) {
+      float own = x[label * positions.inner];
+      for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis;
+           c += kLanes) {
+        float other = x[c * positions.inner];
+        count += !(c > label ? other <= own : other < own);
+      }
+    }
+    double place = combineLanes<kLanes>(static_cast<double>(count), Add());
+    if (laneIndex<kLanes>() == 0)
+      places[p] = static_cast<float>(place);
+  }
+}
+
 } // namespace
 
 //===----------------------------------------------------------------------===//
@@ -291,5 +312,18 @@ void Correct::operator()(Stream &stream, const float *logits,
   stream.run("correct", [&] {
     launchWalk(correctKernel<1>, correctKernel<kWarp>, stream,
                softmax.positions, logits, labels, hits);
+  });
+}
+
+LabelRank::LabelRank(Device &, std::int64_t outer, std::int64_t classes,
+                     std::int64_t inner)
+    : Kernel(prepare("label_rank", outer, classes, inner)) {}
+
+void LabelRank::operator()(Stream &stream, const float *logits,
+                           const std::int64_t *labels, float *places) const {
+  const auto &softmax = as<SoftmaxState>(state);
+  stream.run("label_rank", [&] {
+    launchWalk(labelRankKernel<1>, labelRankKernel<kWarp>, stream,
+               softmax.positions, logits, labels, places);
   });
 }

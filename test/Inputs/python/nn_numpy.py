@@ -355,6 +355,12 @@ def correct(logits, labels, axis):
     return (logits.argmax(axis) == labels).astype(np.float64)
 
 
+def label_rank(logits, labels, axis):
+    order = np.argsort(-logits, axis, kind="stable")
+    places = (order == np.expand_dims(labels, axis)).argmax(axis) + 1.0
+    return np.where(labels < 0, 0.0, places)
+
+
 # ---- Values by place -------------------------------------------------------
 
 
@@ -468,6 +474,7 @@ OPERATIONS = {
     # What the runtime supplies for a batch without ignored labels.
     "label_weight": lambda o, a, s: np.ones(s),
     "correct": lambda o, a, s: correct(*o, a["axis"]),
+    "label_rank": lambda o, a, s: label_rank(*o, a["axis"]),
     "compare": lambda o, a, s: COMPARE[a["predicate"]](*o),
     "select": lambda o, a, s: np.where(*o),
     "cast": lambda o, a, s: cast(o[0], a["to"]),

@@ -9,11 +9,12 @@
 // CHECK-NEXT: return %[[M]] : tensor<f32>
 // CHECK-LABEL: func.func @eval(
 // CHECK-SAME: %[[L:[a-z0-9]+]]: tensor<4xi64>
-// CHECK-SAME: -> (tensor<4xf32> {nn.name = "losses"}, tensor<4xf32> {nn.name = "hits"})
+// CHECK-SAME: -> (tensor<4xf32> {nn.name = "losses"}, tensor<4xf32> {nn.name = "hits"}, tensor<4xf32> {nn.name = "label_ranks"})
 // CHECK-NEXT: %[[Y:.*]] = nn.relu
 // CHECK-NEXT: %[[C:.*]] = nn.cross_entropy %[[Y]], %[[L]] {axis = 1 : i64}
 // CHECK-NEXT: %[[H:.*]] = nn.correct %[[Y]], %[[L]] {axis = 1 : i64}
-// CHECK-NEXT: return %[[C]], %[[H]]
+// CHECK-NEXT: %[[R:.*]] = nn.label_rank %[[Y]], %[[L]] {axis = 1 : i64}
+// CHECK-NEXT: return %[[C]], %[[H]], %[[R]]
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: tensor<4x3xf32> {{.*}}) -> (tensor<4x3xf32> {nn.name = "logits"})
 // CHECK-NEXT: nn.relu

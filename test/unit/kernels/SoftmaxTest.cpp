@@ -11,6 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "KernelTesting.h"
+#include <algorithm>
+#include <numeric>
 
 using namespace partita;
 using namespace partita::testing;
@@ -205,6 +207,29 @@ TEST_F(Loss, first_maximum_is_the_prediction) {
   kernel(stream, logits.data(), &second, miss.data());
   EXPECT_EQ(hit.get()[0], 1.0f);
   EXPECT_EQ(miss.get()[0], 0.0f);
+}
+
+TEST_F(Loss, label_rank_is_the_place_in_a_stable_sort) {
+  for (Axis axis : {Axis{5, 4, 3}, Axis{6, 301, 1}}) {
+    Floats logits = randomFloats(axis.count(), 1, -2, 2);
+    for (float &x : logits)
+      x = std::round(x);
+    std::vector<std::int64_t> labels = labelsFor(axis), order(axis.size);
+    labels[1] = -1;
+    Output places(labels.size());
+    LabelRank(device, axis.outer, axis.size,
+              axis.inner)(stream, logits.data(), labels.data(), places.data());
+    Doubles expected(labels.size());
+    axis.forEach([&](std::int64_t i, std::int64_t first) {
+      std::iota(order.begin(), order.end(), 0);
+      std::stable_sort(order.begin(), order.end(), [&](auto a, auto b) {
+        return logits[first + a * axis.inner] > logits[first + b * axis.inner];
+      });
+      auto found = std::find(order.begin(), order.end(), labels[i]);
+      expected[i] = found == order.end() ? 0 : found - order.begin() + 1;
+    });
+    expectClose(places.get(), expected, 0.0);
+  }
 }
 
 } // namespace

@@ -47,6 +47,7 @@ Context::Context(bool showRemarks)
 
 Model readModel(MLIRContext &context, StringRef path, ModelOptions &options) {
   Model model;
+  options.pipeline.seed = options.import.seed;
   if (!isIrFile(path)) {
     StringRef loss = options.pipeline.loss;
     options.import.trainedOutput =

@@ -1,0 +1,40 @@
+//===- Adapters.h - Names of LoRA adapters ----------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// An adapted weight W stands for W + scale * B A, or for W + scale * (B A)^T
+// where it is stored [in, out]. A is [rank, in, kernel...] and B [out,
+// rank, 1...], as in PEFT. The names of variables say all that an export needs
+// to merge them.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_IR_ADAPTERS_H
+#define PARTITA_DIALECTS_NN_IR_ADAPTERS_H
+
+#include "mlir/IR/Operation.h"
+
+namespace partita::nn {
+
+/// Appended to the name of the weight. It has one of the two scales.
+inline constexpr llvm::StringLiteral kAdapterA = ".lora_A";
+inline constexpr llvm::StringLiteral kAdapterB = ".lora_B";
+inline constexpr llvm::StringLiteral kAdapterScale = ".lora_scale";
+inline constexpr llvm::StringLiteral kAdapterScaleTransposed =
+    ".lora_scale_transposed";
+
+/// Appended to the name of the node: the layers into the rank and out of it.
+inline constexpr llvm::StringLiteral kDownProjection = "/lora_down";
+inline constexpr llvm::StringLiteral kUpProjection = "/lora_up";
+
+inline bool isUpProjection(mlir::Operation *op) {
+  auto node = llvm::dyn_cast<mlir::NameLoc>(op->getLoc());
+  return node && node.getName().getValue().ends_with(kUpProjection);
+}
+
+} // namespace partita::nn
+
+#endif // PARTITA_DIALECTS_NN_IR_ADAPTERS_H

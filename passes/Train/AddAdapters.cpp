@@ -1,0 +1,337 @@
+//===- AddAdapters.cpp - Low-rank adaptation ------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Hu et al., "LoRA" (ICLR 2022), with PEFT's shapes and initial values. B A is
+// never formed: each reader of the weight gets two thin layers beside it.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/Adapters.h"
+#include "passes/Train/Parameters.h"
+#include "passes/Train/Passes.h"
+#include "passes/Train/RuleText.h"
+#include "llvm/ADT/TypeSwitch.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::nn;
+
+namespace partita {
+#define GEN_PASS_DEF_ADDADAPTERS
+#include "passes/Train/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// One factor of the low-rank update of a matrix.
+struct ThinMatrix {
+  Value value;
+  /// The dimension that it shares with the matrix; the other is the rank.
+  int dim;
+};
+/// Those of the rows and of the columns.
+using LowRank = std::array<ThinMatrix, 2>;
+
+/// Finds out whether a weight can be adapted, and how it is stored.
+struct Readers {
+  /// One that takes no adapter.
+  Operation *obstacle = nullptr;
+  /// Whether a matmul or convolution takes the weight as [out, in].
+  bool hasOutputsFirst = false;
+  bool areLookUps = true;
+
+  void add(Value view, bool isTransposed = false) {
+    for (OpOperand &use : view.getUses())
+      if (!add(use, isTransposed))
+        obstacle = use.getOwner();
+  }
+
+private:
+  bool add(OpOperand &use, bool isTransposed) {
+    Operation *op = use.getOwner();
+    unsigned index = use.getOperandNumber();
+    if (auto conv = dyn_cast<ConvOp>(op))
+      return addLayer(conv, true) && index == 1 && conv.getGroups() == 1;
+    if (shapeOf(use.get()).size() != 2)
+      return false;
+    if (auto matmul = dyn_cast<MatmulOp>(op)) {
+      bool outputsFirst =
+          index == 1 ? matmul.getTransposeB() : !matmul.getTransposeA();
+      return addLayer(op, outputsFirst != isTransposed) && !matmul.getRelu();
+    }
+    if (auto gather = dyn_cast<GatherOp>(op))
+      return gather.getAxis() == 0 && gather.getBatchDims().value_or(0) == 0 &&
+             !shapeOf(gather.getIndices()).empty();
+    if (auto transpose = dyn_cast<TransposeOp>(op))
+      isTransposed ^= transpose.getPermutation().front() == 1;
+    else if (!isa<SliceOp>(op))
+      return false;
+    add(op->getResult(0), isTransposed);
+    return true;
+  }
+
+  /// False for a layer that multiplies the weight with itself.
+  bool addLayer(Operation *op, bool outputsFirst) {
+    areLookUps = false;
+    hasOutputsFirst |= outputsFirst;
+    return layers.insert(op).second;
+  }
+
+  DenseSet<Operation *> layers;
+};
+
+/// Adds the update to everything that reads one weight.
+class AdapterBuilder {
+public:
+  explicit AdapterBuilder(Value scale)
+      : builder(scale.getContext()), scale(scale) {}
+
+  void adapt(Value view, const LowRank &factors) {
+    for (Operation *op : llvm::to_vector(view.getUsers())) {
+      builder.setInsertionPointAfter(op);
+      TypeSwitch<Operation *>(op)
+          .Case([&](TransposeOp each) {
+            ArrayRef<int64_t> order = each.getPermutation();
+            adapt(each, {factors[order[0]], factors[order[1]]});
+          })
+          .Case([&](SliceOp each) {
+            adapt(each,
+                  {sliced(each, 0, factors[0]), sliced(each, 1, factors[1])});
+          })
+          .Case([&](MatmulOp each) {
+            addTo(each, each.getB() == view ? rightOf(each, factors)
+                                            : leftOf(each, factors));
+          })
+          .Case<GatherOp, ConvOp>(
+              [&](auto each) { addTo(each, beside(each, factors)); });
+    }
+  }
+
+private:
+  static Location down(Operation *op) {
+    return sublayerOf(op, kDownProjection);
+  }
+  static Location up(Operation *op) { return sublayerOf(op, kUpProjection); }
+
+  /// Between the two layers, where there are fewest elements.
+  Value scaled(Value hidden) {
+    return builder.create<MulOp>(hidden.getLoc(), hidden, scale);
+  }
+
+  void addTo(Value result, Value update) {
+    auto sum = builder.create<AddOp>(update.getLoc(), result, update);
+    result.replaceAllUsesExcept(sum, sum);
+  }
+
+  ThinMatrix sliced(SliceOp op, int dim, ThinMatrix factor) {
+    SmallVector<int64_t> starts(2, 0), sizes(shapeOf(factor.value)),
+        steps(2, 1);
+    starts[factor.dim] = op.getStarts()[dim];
+    sizes[factor.dim] = op.getSizes()[dim];
+    steps[factor.dim] = op.getSteps()[dim];
+    if (!shapeOf(factor.value).equals(sizes) || steps[factor.dim] != 1)
+      factor.value =
+          builder.create<SliceOp>(down(op), factor.value, starts, sizes, steps);
+    return factor;
+  }
+
+  /// Puts a down-projection before the other readers of its input. Its gradient
+  /// is then added last, and under tensor parallelism their partial sums still
+  /// share one all-reduce.
+  static void hoist(Operation *op) {
+    Operation *last = nullptr;
+    for (Value operand : op->getOperands())
+      if (Operation *source = operand.getDefiningOp();
+          source && (!last || last->isBeforeInBlock(source)))
+        last = source;
+    op->moveAfter(last);
+  }
+
+  /// x W
+  Value rightOf(MatmulOp op, const LowRank &factors) {
+    ThinMatrix in = factors[op.getTransposeB()],
+               out = factors[!op.getTransposeB()];
+    Value hidden = builder.create<MatmulOp>(down(op), op.getA(), in.value,
+                                            op.getTransposeA(), in.dim == 1,
+                                            op.getAlpha());
+    hoist(hidden.getDefiningOp());
+    return projectUp(op, hidden, out);
+  }
+
+  /// W x
+  Value leftOf(MatmulOp op, const LowRank &factors) {
+    ThinMatrix in = factors[!op.getTransposeA()],
+               out = factors[op.getTransposeA()];
+    Value hidden =
+        builder.create<MatmulOp>(down(op), in.value, op.getB(), in.dim == 0,
+                                 op.getTransposeB(), op.getAlpha());
+    return builder.create<MatmulOp>(up(op), out.value, scaled(hidden),
+                                    out.dim == 1, false, APFloat(1.0));
+  }
+
+  Value projectUp(Operation *op, Value hidden, ThinMatrix out) {
+    return builder.create<MatmulOp>(up(op), scaled(hidden), out.value, false,
+                                    out.dim == 0, APFloat(1.0));
+  }
+
+  Value beside(GatherOp op, const LowRank &factors) {
+    Value table = factors[0].value;
+    if (factors[0].dim == 1)
+      table =
+          builder.create<TransposeOp>(down(op), table, ArrayRef<int64_t>{1, 0});
+    Value hidden =
+        builder.create<GatherOp>(down(op), table, op.getIndices(), int64_t(0));
+    return projectUp(op, hidden, factors[1]);
+  }
+
+  Value beside(ConvOp op, const LowRank &factors) {
+    Value hidden = builder.create<ConvOp>(down(op), op.getX(), factors[1].value,
+                                          Value(), op.getStrides(),
+                                          op.getDilations(), op.getPads());
+    SmallVector<int64_t> ones(op.getStrides().size(), 1),
+        pads(2 * ones.size(), 0);
+    return builder.create<ConvOp>(up(op), scaled(hidden), factors[0].value,
+                                  Value(), ones, ones, pads);
+  }
+
+  OpBuilder builder;
+  Value scale;
+};
+
+struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
+  using AddAdaptersBase::AddAdaptersBase;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    if (failed(verifyFunctions(module)))
+      return signalPassFailure();
+    Parameters parameters(module);
+    DenseMap<VariableOp, int64_t> ranks;
+    for (const std::string &text : rules)
+      if (failed(choose(text, parameters, ranks)))
+        signalPassFailure();
+    for (VariableOp weight : llvm::to_vector(module.getOps<VariableOp>()))
+      if (int64_t rank = ranks.lookup(weight))
+        adapt(weight, parameters.readsOf(weight), rank);
+  }
+
+private:
+  static Readers readersOf(ArrayRef<ReadOp> reads) {
+    Readers readers;
+    for (ReadOp read : reads)
+      readers.add(read);
+    return readers;
+  }
+
+  /// Why a weight takes no adapter, or "".
+  std::string obstacleOf(VariableOp weight, ArrayRef<ReadOp> reads) {
+    if (weight.getTensorType().getNumElements() == 0)
+      return "is empty";
+    for (StringRef suffix :
+         {kAdapterA, kAdapterB, kAdapterScale, kAdapterScaleTransposed})
+      if (getOperation().lookupSymbol((weight.getSymName() + suffix).str()))
+        return "has an adapter already";
+    Operation *op = readersOf(reads).obstacle;
+    return op ? "is read by " + op->getName().getStringRef().str() +
+                    " in a way that takes no adapter"
+              : "";
+  }
+
+  LogicalResult choose(StringRef text, const Parameters &parameters,
+                       DenseMap<VariableOp, int64_t> &ranks) {
+    auto refuse = [&] { return emitRuleError(&getContext(), "--lora", text); };
+    AdapterRule rule;
+    if (std::string expected = rule.parse(text); !expected.empty())
+      return refuse() << "expected " << expected;
+    SmallVector<VariableOp> weights = parameters.select("--lora", rule.pattern);
+    if (weights.empty())
+      return failure();
+    llvm::erase_if(weights, [](VariableOp each) {
+      return each.getRole() == Role::parameter ||
+             each.getTensorType().getRank() < 2;
+    });
+    if (weights.empty())
+      return refuse() << "matches only vectors, such as biases, and what "
+                         "--unfreeze trains in full";
+    SmallVector<std::string> obstacles;
+    for (VariableOp weight : weights)
+      if (std::string why = obstacleOf(weight, parameters.readsOf(weight));
+          !why.empty())
+        obstacles.push_back("'" + weight.getSymName().str() + "' " + why);
+      else
+        ranks[weight] = rule.rank;
+    if (obstacles.empty())
+      return success();
+    bool isUseless = obstacles.size() == weights.size();
+    InFlightDiagnostic report =
+        isUseless
+            ? refuse()
+            : emitWarning(UnknownLoc::get(&getContext()),
+                          "--lora '" + text + "' leaves " +
+                              Twine(obstacles.size()) + " weight(s) frozen: ");
+    report << obstacles.front();
+    report.attachNote()
+        << "linear layers, embeddings and convolutions without groups take "
+           "adapters; --unfreeze trains other weights in full";
+    return failure(isUseless);
+  }
+
+  void adapt(VariableOp weight, ArrayRef<ReadOp> reads, int64_t rank) {
+    Readers readers = readersOf(reads);
+    RankedTensorType type = weight.getTensorType();
+    bool isTransposed = !readers.hasOutputsFirst;
+    SmallVector<int64_t> shapeA(type.getShape()), shapeB(type.getRank(), 1);
+    shapeA[0] = shapeB[1] = rank;
+    shapeA[1] = type.getDimSize(!isTransposed);
+    shapeB[0] = type.getDimSize(isTransposed);
+
+    OpBuilder builder(&getContext());
+    builder.setInsertionPointAfter(weight);
+    auto add = [&](StringRef suffix, Role role, ArrayRef<int64_t> shape,
+                   double value) {
+      StringAttr name = builder.getStringAttr(weight.getSymName() + suffix);
+      auto variable = builder.create<VariableOp>(
+          NameLoc::get(name), name.getValue(), role, type.clone(shape),
+          DenseElementsAttr::get(
+              type.clone(shape),
+              builder.getFloatAttr(type.getElementType(), value)));
+      // It stands for no initializer, so that weights files may lack it.
+      variable->setAttr(kOnnxNamesAttr, builder.getArrayAttr({}));
+      return variable;
+    };
+    VariableOp a = add(kAdapterA, Role::parameter, shapeA, 0);
+    VariableOp b = add(kAdapterB, Role::parameter, shapeB, 0);
+    VariableOp scale =
+        add(isTransposed ? kAdapterScaleTransposed : kAdapterScale,
+            Role::frozen, {}, alpha / static_cast<double>(rank));
+    // One factor stays 0, so that training starts from the model as it is.
+    auto fanIn = static_cast<double>(
+        ShapedType::getNumElements(ArrayRef(shapeA).drop_front()));
+    if (readers.areLookUps)
+      b.setInitialAttr(
+          randomValues(&getContext(), "normal", 1, seed, b.getSymName()));
+    else
+      a.setInitialAttr(randomValues(&getContext(), "uniform",
+                                    1 / std::sqrt(fanIn), seed,
+                                    a.getSymName()));
+    // A constant would not be saved, and an export needs it for the merge.
+    weight.setRole(Role::frozen);
+
+    for (ReadOp base : reads) {
+      builder.setInsertionPointAfter(base);
+      auto read = [&](VariableOp each) -> Value {
+        return builder.create<ReadOp>(each.getLoc(), each.getType(),
+                                      each.getSymName());
+      };
+      ThinMatrix in{read(a), 1}, out{read(b), 0};
+      AdapterBuilder(read(scale))
+          .adapt(base, isTransposed ? LowRank{in, out} : LowRank{out, in});
+    }
+  }
+};
+
+} // namespace

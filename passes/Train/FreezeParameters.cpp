@@ -1,0 +1,55 @@
+//===- FreezeParameters.cpp - Parameters that are not trained -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Only the role changes: gradients are built for what depends on a parameter.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Train/Parameters.h"
+#include "passes/Train/Passes.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::nn;
+
+namespace partita {
+#define GEN_PASS_DEF_FREEZEPARAMETERS
+#include "passes/Train/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+struct FreezeParametersPass
+    : partita::impl::FreezeParametersBase<FreezeParametersPass> {
+  using FreezeParametersBase::FreezeParametersBase;
+
+  void runOnOperation() override {
+    Parameters parameters(getOperation());
+    auto change = [&](StringRef flag, StringRef pattern, Role role) {
+      SmallVector<VariableOp> matches = parameters.select(flag, pattern);
+      if (matches.empty())
+        signalPassFailure();
+      for (VariableOp weight : matches) {
+        if (weight.getRole() != Role::constant) {
+          weight.setRole(role);
+        } else if (role == Role::parameter) {
+          emitRuleError(&getContext(), flag, pattern)
+              << "'" << weight.getSymName()
+              << "' is a constant of the model; export it as a parameter with "
+                 "requires_grad=True";
+          return signalPassFailure();
+        }
+      }
+    };
+    for (const std::string &pattern : freeze)
+      change("--freeze", pattern, Role::frozen);
+    for (const std::string &pattern : unfreeze)
+      change("--unfreeze", pattern, Role::parameter);
+  }
+};
+
+} // namespace

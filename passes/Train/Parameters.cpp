@@ -1,0 +1,81 @@
+//===- Parameters.cpp - Parameters by pattern -----------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Train/Parameters.h"
+#include "dialects/NN/IR/NamePatterns.h"
+
+using namespace mlir;
+using namespace partita::nn;
+
+namespace partita {
+
+InFlightDiagnostic emitRuleError(MLIRContext *context, StringRef flag,
+                                 StringRef text) {
+  return emitError(UnknownLoc::get(context), flag + " '" + text + "': ");
+}
+
+static StringRef nodeOf(Operation *op) {
+  auto node = op->getLoc()->findInstanceOf<NameLoc>();
+  return node ? node.getName().getValue() : "";
+}
+
+Location sublayerOf(Operation *op, StringRef suffix) {
+  return NameLoc::get(StringAttr::get(op->getContext(), nodeOf(op) + suffix));
+}
+
+Parameters::Parameters(ModuleOp module) : context(module.getContext()) {
+  for (auto variable : module.getOps<VariableOp>()) {
+    Role role = variable.getRole();
+    if (role == Role::parameter || role == Role::frozen)
+      parameters.push_back(variable);
+    else if (role == Role::constant &&
+             isa<FloatType>(variable.getTensorType().getElementType()))
+      constants.push_back(variable);
+  }
+  module.walk([&](ReadOp read) { reads[read.getVariable()].push_back(read); });
+}
+
+SmallVector<OpOperand *> Parameters::usesOf(VariableOp weight) const {
+  SmallVector<OpOperand *> uses;
+  auto views = llvm::to_vector_of<Operation *>(readsOf(weight));
+  while (!views.empty())
+    for (OpOperand &use : views.pop_back_val()->getUses())
+      if (isa<ReshapeOp, TransposeOp, SliceOp>(use.getOwner()))
+        views.push_back(use.getOwner());
+      else
+        uses.push_back(&use);
+  return uses;
+}
+
+SmallVector<VariableOp> Parameters::select(StringRef flag,
+                                           StringRef pattern) const {
+  auto matches = [&](StringRef name) { return matchesPattern(pattern, name); };
+  const std::function<bool(VariableOp)> readings[] = {
+      [&](VariableOp each) { return matches(each.getSymName()); },
+      [&](VariableOp each) {
+        return matchesPattern(("*." + pattern + ".*").str(),
+                              ("." + each.getSymName() + ".").str());
+      },
+      [&](VariableOp each) { return llvm::any_of(namesOf(each), matches); },
+      [&](VariableOp each) {
+        return llvm::any_of(usesOf(each), [&](OpOperand *use) {
+          return matches(nodeOf(use->getOwner()));
+        });
+      }};
+  for (const auto *weights : {&parameters, &constants})
+    for (const auto &fits : readings)
+      if (auto found = llvm::make_filter_range(*weights, fits); !found.empty())
+        return llvm::to_vector(found);
+  auto names = llvm::map_to_vector(
+      parameters, [](VariableOp each) { return each.getSymName().str(); });
+  emitRuleError(context, flag, pattern)
+      << "no parameter matches; " << nearNames("parameters", pattern, names)
+      << " (partita lint lists all)";
+  return {};
+}
+
+} // namespace partita

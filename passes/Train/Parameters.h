@@ -1,0 +1,53 @@
+//===- Parameters.h - Parameters by pattern ---------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// What the pattern of a training flag selects.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_TRAIN_PARAMETERS_H
+#define PARTITA_PASSES_TRAIN_PARAMETERS_H
+
+#include "dialects/NN/IR/NNOps.h"
+
+namespace partita {
+
+/// Reports a fault of the rule `text` of `flag`: "--lora 'fc=4': ".
+mlir::InFlightDiagnostic emitRuleError(mlir::MLIRContext *context,
+                                       llvm::StringRef flag,
+                                       llvm::StringRef text);
+
+/// The weights of a module, with their readers at the time of construction.
+class Parameters {
+public:
+  explicit Parameters(mlir::ModuleOp module);
+
+  /// Those whose name matches. Only where there are none: those inside a
+  /// matching PyTorch module, then by ONNX initializer, then by node. Constants
+  /// come after all parameters; exports make them of `requires_grad=False`.
+  /// Empty after an error.
+  llvm::SmallVector<nn::VariableOp> select(llvm::StringRef flag,
+                                           llvm::StringRef pattern) const;
+
+  llvm::SmallVector<nn::ReadOp> readsOf(nn::VariableOp weight) const {
+    return reads.lookup(weight.getSymName());
+  }
+  /// The operations that read a weight, or a view of it.
+  llvm::SmallVector<mlir::OpOperand *> usesOf(nn::VariableOp weight) const;
+
+private:
+  mlir::MLIRContext *context;
+  llvm::SmallVector<nn::VariableOp> parameters, constants;
+  llvm::StringMap<llvm::SmallVector<nn::ReadOp>> reads;
+};
+
+/// The location of a new layer that belongs to the node of `op`.
+mlir::Location sublayerOf(mlir::Operation *op, llvm::StringRef suffix);
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_TRAIN_PARAMETERS_H

@@ -1,0 +1,53 @@
+//===- RuleText.h - The text of training flags ------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Each parser returns what it expected instead, or "". Rules view the text.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_TRAIN_RULETEXT_H
+#define PARTITA_PASSES_TRAIN_RULETEXT_H
+
+#include "dialects/NN/Optimizers/Optimizer.h"
+
+namespace partita {
+
+/// PATTERN:NAME=X,NAME=X...
+struct GroupRule {
+  llvm::StringRef pattern;
+  nn::Hyperparameters values;
+
+  std::string parse(llvm::StringRef text, const nn::Optimizer &optimizer);
+};
+
+/// PATTERN=RANK
+struct AdapterRule {
+  static constexpr int64_t kMaxRank = 65536;
+
+  llvm::StringRef pattern;
+  int64_t rank = 0;
+
+  std::string parse(llvm::StringRef text);
+};
+
+/// RATE or PATTERN=RATE
+struct DropoutRule {
+  llvm::StringRef pattern;
+  double rate = 0;
+
+  std::string parse(llvm::StringRef text);
+};
+
+/// The built-in losses, and output:NAME.
+inline constexpr llvm::StringLiteral kLossNames =
+    "cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME";
+bool isLossName(llvm::StringRef loss);
+bool takesClassLabels(llvm::StringRef loss);
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_TRAIN_RULETEXT_H

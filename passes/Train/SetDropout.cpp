@@ -1,0 +1,105 @@
+//===- SetDropout.cpp - Dropout at a given rate ---------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// PyTorch exports no trace of a dropout that is off, so the user names its
+// place.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Train/Parameters.h"
+#include "passes/Train/Passes.h"
+#include "passes/Train/RuleText.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::nn;
+
+namespace partita {
+#define GEN_PASS_DEF_SETDROPOUT
+#include "passes/Train/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+struct SetDropoutPass : partita::impl::SetDropoutBase<SetDropoutPass> {
+  using SetDropoutBase::SetDropoutBase;
+
+  void runOnOperation() override {
+    getOperation().walk(
+        [&](DropoutOp op) { streams = std::max(streams, op.getStream() + 1); });
+    for (const std::string &text : rules) {
+      DropoutRule rule;
+      if (std::string expected = rule.parse(text); !expected.empty()) {
+        refuse(text) << "expected " << expected;
+        return signalPassFailure();
+      }
+      if (failed(rule.pattern.empty() ? setAll(rule, text) : insert(rule)))
+        signalPassFailure();
+    }
+  }
+
+private:
+  InFlightDiagnostic refuse(StringRef text) {
+    return emitRuleError(&getContext(), "--dropout", text);
+  }
+
+  LogicalResult setAll(const DropoutRule &rule, StringRef text) {
+    getOperation().walk([&](DropoutOp op) { op.setRatio(APFloat(rule.rate)); });
+    if (streams > 0 || rule.rate == 0)
+      return success();
+    InFlightDiagnostic error = refuse(text)
+                               << "the model has no Dropout node; PyTorch "
+                                  "exports none in eval mode or at a rate of 0";
+    error.attachNote()
+        << "export model.train() with a rate above 0, or name the layers whose "
+           "inputs are to be dropped: --dropout 'PATTERN="
+        << text << "'";
+    return error;
+  }
+
+  LogicalResult insert(const DropoutRule &rule) {
+    Parameters parameters(getOperation());
+    SmallVector<VariableOp> weights =
+        parameters.select("--dropout", rule.pattern);
+    if (weights.empty())
+      return failure();
+    SmallVector<OpOperand *> inputs;
+    for (VariableOp weight : weights)
+      for (OpOperand *use : parameters.usesOf(weight))
+        if (isa<MatmulOp, ConvOp, ConvInputGradOp>(use->getOwner()) &&
+            use->getOperandNumber() < 2)
+          inputs.push_back(
+              &use->getOwner()->getOpOperand(1 - use->getOperandNumber()));
+    if (inputs.empty())
+      return refuse(rule.pattern)
+             << "matches no weight of a linear layer or convolution";
+    // Streams are numbered in program order, whatever the order of uses is.
+    getOperation().walk([&](Operation *op) {
+      for (OpOperand &input : op->getOpOperands())
+        if (llvm::is_contained(inputs, &input))
+          drop(input, APFloat(rule.rate));
+    });
+    return success();
+  }
+
+  void drop(OpOperand &input, const APFloat &rate) {
+    Value source = input.get();
+    while (isa_and_nonnull<ReshapeOp, TransposeOp>(source.getDefiningOp()))
+      source = source.getDefiningOp()->getOperand(0);
+    if (auto present = source.getDefiningOp<DropoutOp>())
+      return present.setRatio(rate);
+    OpBuilder builder(input.getOwner());
+    input.set(
+        builder.create<DropoutOp>(sublayerOf(input.getOwner(), "/dropout"),
+                                  input.get(), rate, streams++));
+  }
+
+  /// The first stream of random numbers that no dropout uses.
+  uint64_t streams = 0;
+};
+
+} // namespace
