@@ -97,7 +97,8 @@ config.substitutions.append(
 
 if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
-for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish"]:
+for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish", "chromium",
+                "rsync"]:
     if shutil.which(program):
         config.available_features.add(program)
 

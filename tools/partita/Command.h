@@ -29,6 +29,7 @@ int runProfile(const Words &words);
 int runReport(const Words &words);
 int runReproduce(const Words &words);
 int runSimulate(const Words &words);
+int runTrain(const Words &words);
 
 /// The command line of a subcommand. Its options point into it.
 struct Command : CommandLine {
@@ -61,6 +62,9 @@ bool writeFile(const std::string &path, Writer write);
 bool writeOutput(const llvm::Twine &what, const std::string &path,
                  Writer write);
 bool makeDirectory(const std::string &path);
+/// Writes the curves of a --metrics file as an HTML page.
+bool writeTrainingReport(const std::string &name, const std::string &metrics,
+                         const std::string &html);
 
 } // namespace partita::driver
 

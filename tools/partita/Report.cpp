@@ -9,6 +9,7 @@
 #include "codegen/Certificate/Certificate.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "tools/lib/Compare/Comparison.h"
+#include "tools/lib/Report/TrainingReport.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/MemoryBuffer.h"
@@ -54,14 +55,33 @@ static OwningOpRef<ModuleOp> programOf(const compare::Trace &trace,
   return nullptr;
 }
 
+bool writeTrainingReport(const std::string &name, const std::string &metrics,
+                         const std::string &html) {
+  llvm::Expected<report::Report> page = report::trainingReport(name, metrics);
+  if (!page) {
+    fail(llvm::toString(page.takeError()));
+    return false;
+  }
+  return writeFile(html, [&](auto &os) { os << writeHtml(*page); });
+}
+
 int runReport(const Words &words) {
   ModelCommand line(
-      "report", "TRACE.json PROGRAM --machine FILE [options]",
+      "report",
+      "TRACE.json PROGRAM --machine FILE [options]\n"
+      "       partita report --metrics FILE --html FILE",
       "Compares the trace of a run (its --trace) with the simulator's "
       "prediction: each layer, each collective, the step and the memory. "
       "PROGRAM is the program's source directory (NAME.src), scheduled IR, or "
-      "the model with the options it was compiled with.");
-  std::string csv, json, merged;
+      "the model with the options it was compiled with. With --metrics, draws "
+      "the curves of a run instead.");
+  std::string csv, json, merged, metrics, html;
+  line.heading("Curves");
+  line.text("--metrics", "FILE",
+            "what a program wrote, or is still writing, with --metrics",
+            metrics);
+  line.text("--html", "FILE",
+            "the page to write: loss, learning rate and throughput", html);
   line.heading("Output");
   line.text("--csv", "FILE", "also write the rows as CSV", csv);
   line.text("--json", "FILE", "also write all figures as JSON", json);
@@ -72,6 +92,13 @@ int runReport(const Words &words) {
   line.addModelOptions();
   if (std::optional<int> code = line.parse(words))
     return *code;
+  if (!metrics.empty() || !html.empty()) {
+    if (metrics.empty() || html.empty() || !line.operands.empty() ||
+        !(csv + json + merged).empty())
+      return line.usageError("for the curves of a run, expected only --metrics "
+                             "FILE and --html FILE");
+    return exitCode(writeTrainingReport(metrics, metrics, html));
+  }
   if (line.operands.size() != 2)
     return line.usageError("expected a trace and a program, found " +
                            std::to_string(line.operands.size()) + " names");

@@ -101,6 +101,7 @@ svg text.marked { font-weight: 600; }
 }
 .gap { fill: none; stroke-width: 2; }
 .area { stroke: none; fill-opacity: .22; }
+.range { opacity: .28; stroke-width: 1.5; stroke-linejoin: round; }
 .touch { fill: transparent; stroke: none; }
 .touch:hover { fill: var(--soft); fill-opacity: .18; }
 .lane { fill: var(--raised); stroke: none; }

@@ -7,4 +7,6 @@ partita_add_library(PartitaReport
   Pictures.cpp
   Printer.cpp
   Scale.cpp
-  TimelinePicture.cpp)
+  TimelinePicture.cpp
+  TrainingReport.cpp
+  LINK PartitaRuntimeText)

@@ -15,6 +15,8 @@ namespace {
 
 constexpr double kInfinity = std::numeric_limits<double>::infinity();
 constexpr double kLeft = 76;
+/// More would hide their line.
+constexpr size_t kMostMarkers = 64;
 
 /// Different for every series, so that they differ on paper too.
 void writeMarker(Markup &out, size_t series, double x, double y,
@@ -46,6 +48,21 @@ void writeMarker(Markup &out, size_t series, double x, double y,
   }
   out.element("title", {}, tip);
   out.close();
+}
+
+void writeBand(Markup &out, size_t colour, const Series &series, const Scale &x,
+               const Scale &y) {
+  std::string upper, lower;
+  for (const Point &point : series.points) {
+    if (!point.range)
+      continue;
+    std::string at = " " + coordinate(x.place(point.x)) + ",";
+    upper += at + coordinate(y.place(point.range->second));
+    lower.insert(0, at + coordinate(y.place(point.range->first)));
+  }
+  if (!upper.empty())
+    out.empty("polygon", {{"class", "range " + colourOf(colour)},
+                          {"points", upper + lower}});
 }
 
 struct Extent {
@@ -83,8 +100,11 @@ void writePart(Markup &out, const Lines &lines) {
   openFigure(out, "lines", lines.title, lines.origin, lines.note);
   Extent y;
   for (const Series &series : lines.series)
-    for (const Point &point : series.points)
-      y.add(point.y);
+    for (const Point &point : series.points) {
+      auto [low, high] = point.range.value_or(std::pair(point.y, point.y));
+      y.add(low);
+      y.add(high);
+    }
   std::vector<double> xs = valuesOfX(lines);
   if (xs.empty() || y.low > y.high) {
     out.element("p", {{"class", "muted"}}, "no points to draw");
@@ -102,8 +122,8 @@ void writePart(Markup &out, const Lines &lines) {
   Scale xScale(lines.x, xs.front(), xs.back(), frame.left + kInside,
                frame.right - kInside);
   double low = lines.y.isLog && y.low > 0 ? y.low : std::min(0.0, y.low);
-  Scale yScale(lines.y, low, y.high, frame.bottom - (low > 0 ? kInside : 0),
-               frame.top + 6);
+  Scale yScale(lines.y, low, y.high > low || low > 0 ? y.high : low + 1,
+               frame.bottom - (low > 0 ? kInside : 0), frame.top + 6);
   std::string description = lines.title + ", " + yScale.title() + " over " +
                             xScale.title() + ", " +
                             std::to_string(lines.series.size()) + " series";
@@ -134,13 +154,20 @@ void writePart(Markup &out, const Lines &lines) {
     names.push_back(series.name);
     std::string style = "line " + colourOf(colour) + " dash" +
                         std::to_string(colour / kColours % 2);
+    writeBand(out, colour, series, xScale, yScale);
     out.empty("path", {{"class", style}, {"d", path}});
-    for (const Point &point : series.points)
-      writeMarker(out, colour, xScale.place(point.x), yScale.place(point.y),
-                  series.name + "\n" + lines.x.title + " " +
-                      formatValue(point.x, lines.x.unit) + "\n" +
-                      lines.y.title + " " + formatValue(point.y, lines.y.unit) +
-                      (point.detail.empty() ? "" : "\n" + point.detail));
+    for (const Point &point : series.points) {
+      double atX = xScale.place(point.x), atY = yScale.place(point.y);
+      std::string tip = series.name + "\n" + lines.x.title + " " +
+                        formatValue(point.x, lines.x.unit) + "\n" +
+                        lines.y.title + " " +
+                        formatValue(point.y, lines.y.unit) +
+                        (point.detail.empty() ? "" : "\n" + point.detail);
+      if (series.points.size() <= kMostMarkers)
+        writeMarker(out, colour, atX, atY, tip);
+      else
+        writeRect(out, "touch", atX - 4, atY - 8, 8, 16, tip);
+    }
     for (const Gap &gap : series.gaps) {
       // Crosses stand at the axis, one above the other.
       double x = xScale.place(gap.x);
@@ -163,8 +190,7 @@ void writePart(Markup &out, const Lines &lines) {
       std::any_of(lines.series.begin(), lines.series.end(),
                   [](const Series &series) { return !series.gaps.empty(); });
   if (hasGaps)
-    out.element("p", {{"class", "muted"}},
-                "A cross marks a point that does not fit.");
+    out.element("p", {{"class", "muted"}}, lines.gapNote);
   out.close();
 }
 
