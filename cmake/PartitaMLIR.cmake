@@ -46,8 +46,9 @@ if(NOT LLVM_ENABLE_RTTI)
     $<$<COMPILE_LANGUAGE:CXX>:-fno-rtti>)
 endif()
 if(NOT LLVM_ENABLE_EH)
+  set(throws "$<BOOL:$<TARGET_PROPERTY:PARTITA_EXCEPTIONS>>")
   target_compile_options(PartitaCompilerFlags INTERFACE
-    $<$<COMPILE_LANGUAGE:CXX>:-fno-exceptions>)
+    $<$<AND:$<COMPILE_LANGUAGE:CXX>,$<NOT:${throws}>>:-fno-exceptions>)
 endif()
 # GCC 12 reports false positives inside inlined LLVM containers.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")

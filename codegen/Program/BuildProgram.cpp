@@ -135,6 +135,11 @@ Expected<std::string> findCxx(StringRef chosen) {
                       {"c++", "g++", "clang++"}, "C++ compiler");
 }
 
+Expected<std::string> findNvcc(StringRef chosen) {
+  return findCompiler(chosen, "CUDACXX", PARTITA_CUDA_COMPILER,
+                      {"nvcc", "/usr/local/cuda/bin/nvcc"}, "CUDA compiler");
+}
+
 /// Runs a command; the result or the error holds what it wrote.
 Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
   if (verbose) {
@@ -185,31 +190,13 @@ Error chooseKernels(std::vector<std::string> compile, RuntimeLink &runtime) {
   return Error::success();
 }
 
-} // namespace
+/// The commands of a build, without its source and its results.
+struct Toolchain {
+  std::string linkFile, linker;
+  std::vector<std::string> compile, link;
+};
 
-Error checkCpuArch(StringRef arch) {
-  if (arch == "native")
-    return Error::success();
-  bool isValid = !arch.empty() && all_of(arch, [](char c) {
-    return isAlnum(c) || StringRef("-+._").contains(c);
-  });
-  // Without a compiler, source can still be emitted for another host to build.
-  std::optional<std::string> compiler = expectedToOptional(findCxx(""));
-  if (isValid && compiler)
-    isValid = !errorToBool(run({*compiler, "-march=" + arch.str(),
-                                "-fsyntax-only", "-xc++", "/dev/null"})
-                               .takeError());
-  if (isValid)
-    return Error::success();
-  return fail(
-      "--cpu-arch: found '" + arch +
-      "', expected a processor that the C++ compiler takes as -march, such as "
-      "native, x86-64, x86-64-v3 (AVX2) or x86-64-v4 (AVX-512)");
-}
-
-Error buildProgram(StringRef folder, StringRef executable,
-                   const BuildOptions &options) {
-  bool isCuda = options.target == Target::cuda;
+Expected<Toolchain> findToolchain(const BuildOptions &options) {
   Expected<std::string> linkFile = findLinkFile(options);
   if (!linkFile)
     return linkFile.takeError();
@@ -220,18 +207,9 @@ Error buildProgram(StringRef folder, StringRef executable,
   if (!compiler)
     return compiler.takeError();
 
-  SmallString<128> source(folder), partial, object;
-  path::append(source, options.program + (isCuda ? ".cu" : ".cpp"));
-  fs::createUniquePath(executable + ".building-%%%%%%", partial,
-                       /*MakeAbsolute=*/false);
-  object = partial;
-  object += ".o";
-
   std::vector<std::string> compile;
-  if (isCuda) {
-    Expected<std::string> nvcc =
-        findCompiler(options.cudaCompiler, "CUDACXX", PARTITA_CUDA_COMPILER,
-                     {"nvcc", "/usr/local/cuda/bin/nvcc"}, "CUDA compiler");
+  if (options.target == Target::cuda) {
+    Expected<std::string> nvcc = findNvcc(options.cudaCompiler);
     if (!nvcc)
       return nvcc.takeError();
     // The level of the host code, which only launches kernels and is long;
@@ -255,11 +233,72 @@ Error buildProgram(StringRef folder, StringRef executable,
     if (Error error = chooseKernels(compile, *runtime))
       return error;
   }
+  return Toolchain{*linkFile, *compiler, compile, runtime->link};
+}
+
+} // namespace
+
+Error checkCpuArch(StringRef arch) {
+  if (arch == "native")
+    return Error::success();
+  bool isValid = !arch.empty() && all_of(arch, [](char c) {
+    return isAlnum(c) || StringRef("-+._").contains(c);
+  });
+  // Without a compiler, source can still be emitted for another host to build.
+  std::optional<std::string> compiler = expectedToOptional(findCxx(""));
+  if (isValid && compiler)
+    isValid = !errorToBool(run({*compiler, "-march=" + arch.str(),
+                                "-fsyntax-only", "-xc++", "/dev/null"})
+                               .takeError());
+  if (isValid)
+    return Error::success();
+  return fail(
+      "--cpu-arch: found '" + arch +
+      "', expected a processor that the C++ compiler takes as -march, such as "
+      "native, x86-64, x86-64-v3 (AVX2) or x86-64-v4 (AVX-512)");
+}
+
+Expected<std::vector<std::string>> buildInputs(const BuildOptions &options) {
+  Expected<Toolchain> tools = findToolchain(options);
+  if (!tools)
+    return tools.takeError();
+  std::vector<std::string> files = {tools->linkFile, tools->linker,
+                                    tools->compile.front()};
+  for (StringRef word : tools->link)
+    if (path::filename(word).starts_with("libPartita"))
+      files.push_back(word.str());
+  for (StringRef word : tools->compile) {
+    std::error_code error;
+    if (word.consume_front("-I"))
+      for (fs::directory_iterator header(word + "/partita", error), end;
+           !error && header != end; header.increment(error))
+        if (path::extension(header->path()) == ".h")
+          files.push_back(header->path());
+  }
+  sort(files);
+  return files;
+}
+
+Error buildProgram(StringRef folder, StringRef executable,
+                   const BuildOptions &options) {
+  bool isCuda = options.target == Target::cuda;
+  Expected<Toolchain> tools = findToolchain(options);
+  if (!tools)
+    return tools.takeError();
+
+  SmallString<128> source(folder), partial, object;
+  path::append(source, options.program + (isCuda ? ".cu" : ".cpp"));
+  fs::createUniquePath(executable + ".building-%%%%%%", partial,
+                       /*MakeAbsolute=*/false);
+  object = partial;
+  object += ".o";
+
+  std::vector<std::string> &compile = tools->compile;
   append_range(compile, std::vector<std::string>{"-c", source.str().str(), "-o",
                                                  object.str().str()});
-  std::vector<std::string> link = {*compiler, object.str().str(), "-o",
+  std::vector<std::string> link = {tools->linker, object.str().str(), "-o",
                                    partial.str().str()};
-  append_range(link, runtime->link);
+  append_range(link, tools->link);
 
   Error error = run(compile, options.verbose).takeError();
   if (!error)

@@ -42,6 +42,11 @@ struct BuildOptions {
 /// Refuses a value of --cpu-arch that the C++ compiler does not take as -march.
 llvm::Error checkCpuArch(llvm::StringRef arch);
 
+/// The files besides its source that a program is built from: the compilers,
+/// and the runtime's link file, headers and libraries.
+llvm::Expected<std::vector<std::string>>
+buildInputs(const BuildOptions &options);
+
 /// Compiles train.cpp, measure.cpp or the same with .cu in `folder` to
 /// `executable`, which appears when it is complete. The error is one sentence
 /// followed, if a compiler failed, by what it said.

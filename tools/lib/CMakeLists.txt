@@ -1,4 +1,5 @@
 add_subdirectory(Frontend)
+add_subdirectory(Launch)
 add_subdirectory(Report)
 add_subdirectory(Sweep)
 add_subdirectory(Compare)

@@ -10,9 +10,10 @@ partita_add_tool(partita
   Report.cpp
   Reproduce.cpp
   Simulate.cpp
+  Train.cpp
   partita.cpp
   LINK PartitaFrontend PartitaSweep PartitaCompare PartitaPublished
     PartitaCertificate PartitaCodegenProgram PartitaCheck PartitaRuntimeBase
-    PartitaNNExport)
+    PartitaNNExport PartitaLaunch)
 target_compile_definitions(partita PRIVATE
   PARTITA_VERSION="${PROJECT_VERSION}")

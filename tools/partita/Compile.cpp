@@ -10,7 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "ModelCommand.h"
+#include "Compile.h"
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
@@ -19,6 +19,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/PlanWriter.h"
+#include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/lib/Sweep/PlanReport.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -53,26 +54,30 @@ std::string textOf(ModuleOp module) {
   return text + "\n";
 }
 
-class Compilation : public ModelCommand {
-public:
-  using ModelCommand::ModelCommand;
+} // namespace
 
-  /// Without `output`, the program's source is generated and discarded.
-  int run(const frontend::Model &model);
+void Compilation::addBuildOptions() {
+  choice("--unproven", {"refuse", "warn"},
+         "what to do when the checker cannot prove a program's communication "
+         "correct (default refuse)",
+         unproven);
+  text("--save-temps", "DIR", "also write the IR after every phase into DIR",
+       saveTemps);
+  toggle("--quiet", "print errors only", quiet);
+  toggle("--verbose",
+         "print the layers that a grid shorthand leaves replicated, and the "
+         "build commands",
+         build.verbose);
+}
 
-  std::string emit, output, saveTemps, unproven = "refuse";
-  bool quiet = false;
-
-private:
-  llvm::raw_ostream &say() { return quiet ? llvm::nulls() : llvm::errs(); }
-  bool advance(Phase phase);
-  void describeProgram();
-  FailureOr<std::string> prove();
-  int writeProgram();
-
-  ModuleOp module;
-  std::string planJson;
-};
+std::string Compilation::checkTarget() const {
+  const PipelineOptions &pipeline = options.pipeline;
+  if (pipeline.forGpus || pipeline.precision == "fp32")
+    return "";
+  return "--precision " + pipeline.precision +
+         " is for GPUs; give --target cuda, or leave it out on cpus, which "
+         "compute in fp32";
+}
 
 int Compilation::run(const frontend::Model &model) {
   module = *model.module;
@@ -147,8 +152,8 @@ void Compilation::describeProgram() {
         "{0}: arena {1} (peak, all buffers), of it {2} for parameters, "
         "gradients, optimizer state, inputs\n",
         classOp.getServers() ? ", servers" : "",
-        cost::formatBytes(classOp.getArenaBytes().value_or(0)),
-        cost::formatBytes(classOp.getPersistentBytes().value_or(0)));
+        formatBytes(double(classOp.getArenaBytes().value_or(0))),
+        formatBytes(double(classOp.getPersistentBytes().value_or(0))));
   }
   int64_t collectives = 0, bytes = 0;
   for (auto function : module.getOps<func::FuncOp>()) {
@@ -163,7 +168,7 @@ void Compilation::describeProgram() {
   }
   if (collectives)
     say() << formatv("per step  {0} collectives on {1}\n", collectives,
-                     cost::formatBytes(bytes));
+                     formatBytes(double(bytes)));
 }
 
 /// The certificate, after the checker has proven it from its text alone.
@@ -212,17 +217,19 @@ int Compilation::writeProgram() {
   std::string directory = emit == "source" ? output : output + ".src";
   if (failed(codegen::emitProgram(module, source, directory)))
     return kFailure;
-  say() << "emitted   " << directory << '\n';
+  if (namesOutput)
+    say() << "emitted   " << directory << '\n';
   if (emit == "source")
     return kSuccess;
   if (llvm::Error error = codegen::buildProgram(directory, output, build))
     return fail(llvm::toString(std::move(error)));
-  say() << "built     " << output
-        << "; run it with --help to see what it can do\n";
+  if (namesOutput)
+    say() << "built     " << output
+          << "; run it with --help to see what it can do\n";
   return kSuccess;
 }
 
-void describeModel(ModuleOp module, const nn::ImportReport &report) {
+static void describeModel(ModuleOp module, const nn::ImportReport &report) {
   llvm::outs() << "nodes       " << report.nodes << ": " << report.represented
                << " kept, " << report.folded << " folded\n";
   if (auto forward = module.lookupSymbol<func::FuncOp>("forward")) {
@@ -248,8 +255,6 @@ void describeModel(ModuleOp module, const nn::ImportReport &report) {
     llvm::outs() << "note        " << finding << '\n';
 }
 
-} // namespace
-
 int runCompile(const Words &words) {
   Compilation line(
       "compile", "MODEL.onnx [options] -o PROGRAM",
@@ -270,17 +275,7 @@ int runCompile(const Words &words) {
               "-o); plan-file is the JSON for --plan, certificate the input of "
               "partita check",
               line.emit);
-  line.choice("--unproven", {"refuse", "warn"},
-              "what to do when the checker cannot prove a program's "
-              "communication correct (default refuse)",
-              line.unproven);
-  line.text("--save-temps", "DIR",
-            "also write the IR after every phase into DIR", line.saveTemps);
-  line.toggle("--quiet", "print errors only", line.quiet);
-  line.toggle("--verbose",
-              "print the layers that a grid shorthand leaves replicated, and "
-              "the build commands",
-              line.build.verbose);
+  line.addBuildOptions();
   std::string phases = "phases (--emit):\n";
   for (int phase = 0; phase <= int(Phase::source); ++phase)
     phases += formatv("  {0,-10}{1}\n", phaseName(Phase(phase)),
@@ -288,14 +283,11 @@ int runCompile(const Words &words) {
   line.epilogue(phases + kSplitHelp);
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
-  const PipelineOptions &pipeline = line.options.pipeline;
   bool writesProgram = line.emit.empty() || line.emit == "source";
   if (writesProgram && line.output.empty())
     return line.usageError("where to? give the program's name with -o");
-  if (writesProgram && !pipeline.forGpus && pipeline.precision != "fp32")
-    return line.usageError("--precision " + pipeline.precision +
-                           " is for GPUs; give --target cuda, or leave it out "
-                           "on cpus, which compute in fp32");
+  if (std::string error = line.checkTarget(); writesProgram && !error.empty())
+    return line.usageError(error);
 
   frontend::Context context(/*showRemarks=*/line.build.verbose);
   frontend::Model model = readModel(context, line.operands[0], line.options);

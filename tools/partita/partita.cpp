@@ -14,6 +14,10 @@ using namespace partita::driver;
 static constexpr char kFirstRun[] =
     R"(A first run, from a model to a trained model:
 
+  partita train model.onnx --data folder --batch 64 --epochs 3 -o trained.onnx
+
+Or step by step:
+
   partita compile model.onnx --batch 64 --ranks 4 --optimizer adam --lr 0.001 \
           -o train
   ./train --data folder --epochs 3 --save trained
@@ -35,6 +39,9 @@ int main(int argc, char **argv) {
   CommandLine line("partita", "COMMAND ...",
                    "Partita compiles ONNX models into programs that train them "
                    "on several ranks.");
+  line.subcommand("train",
+                  "compile, train and export a model, resuming if possible",
+                  runTrain);
   line.subcommand("compile", "compile an ONNX model into a training program",
                   runCompile);
   line.subcommand("lint", "check whether a model can be trained", runLint);
@@ -54,8 +61,9 @@ int main(int argc, char **argv) {
                   runMachines);
   line.subcommand("profile", "measure kernels and collectives on this machine",
                   runProfile);
-  line.subcommand("report", "compare the trace of a run with the prediction",
-                  runReport);
+  line.subcommand(
+      "report", "draw a run's curves, or compare its trace with the prediction",
+      runReport);
   line.subcommand("simulate",
                   "simulate a training step on one or many clusters",
                   runSimulate);

@@ -1,0 +1,213 @@
+# ===- hosts - partita train loses a host ----------------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""usage: hosts.py tools/benchmarks CASE...
+
+The launcher and three hosts are network namespaces. Each host sees a directory
+of its own in place of the working directory.
+"""
+
+import contextlib
+import functools
+import os
+import shlex
+import shutil
+import signal
+import sys
+import time
+from pathlib import Path
+
+import runs
+from runs import DATA, FOREVER, RUN, Job, checkpoint, metric, train
+
+sys.path.insert(0, sys.argv[1])
+import network
+
+# In place of ssh. A silent host neither answers nor refuses.
+AGENT = """host=$((${{1##*.}} - 1))
+shift
+disk=${{0%/*}}/disk$host
+[ -e $disk/silent ] && exec sleep 600
+exec ip netns exec {prefix}$host unshare --uts --mount sh -c '
+  [ -e $0/cpuinfo ] && mount --bind $0/cpuinfo /proc/cpuinfo
+  hostname $1 && mount --bind $0 "$2" && cd "$2" && exec sh -c "$3"
+' $disk host$host {here} "$*"
+"""
+REMOTE = "-work 'dir' [1] $(touch hacked)"
+STEPS = ["--steps", 300]
+
+
+class Hosts(network.Cluster):
+    def __init__(self):
+        super().__init__(4)
+        shutil.rmtree(RUN, ignore_errors=True)
+
+    def build(self):
+        super().build()
+        for host in range(1, 4):
+            self.disk(host).mkdir()
+        self.ssh = runs.write_script(
+            self.folder / "login",
+            AGENT.format(prefix=self.prefix, here=shlex.quote(os.getcwd())),
+        )
+
+    def disk(self, host):
+        return self.folder / f"disk{host}"
+
+    def job(self, *flags, hosts=(1, 2, 3)):
+        return Job(
+            "--hosts",
+            ",".join(map(self.address, hosts)),
+            "--ssh",
+            self.ssh,
+            "--remote-dir",
+            REMOTE,
+            "--host-timeout",
+            8,
+            "--checkpoint-every",
+            10,
+            *flags,
+            start=functools.partial(self.start, 0),
+        )
+
+    def pids(self, host):
+        return list(
+            map(
+                int, network.run("ip", "netns", "pids", self.name(host)).split()
+            )
+        )
+
+    def unplug(self, host):
+        network.run(
+            "ip", "-n", self.switch, "link", "set", f"port{host}", "down"
+        )
+
+    def silence(self, host):
+        (self.disk(host) / "silent").touch()
+        self.unplug(host)
+        for pid in self.pids(host):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+
+    def destroy(self, host):
+        self.unplug(host)
+        network.remove_namespace(self.name(host))
+
+    def await_idle(self, *hosts):
+        while any(map(self.pids, hosts)):
+            time.sleep(0.05)
+
+
+def finish_without(hosts, lose, lost, *flags):
+    # On slow links the run cannot end before the host is lost.
+    hosts.shape("300kbit")
+    with hosts.job(*STEPS, *flags) as job:
+        job.until(checkpoint)
+        step = checkpoint()
+        seconds = metric("seconds")[:step]
+        hosts.unplug(lost)
+        hosts.shape("1gbit")
+        lose(lost)
+        left = [host for host in (1, 2, 3) if host != lost]
+        said = job.ends(
+            0,
+            " on "
+            + ",".join(f"{hosts.address(host)}:1" for host in left)
+            + "\n",
+        )
+    assert "restart 1" in said and "restart 2" not in said, said
+    assert metric("seconds")[:step] == seconds, "the run started over"
+    assert checkpoint() == 300
+    hosts.await_idle(*left)
+    assert not any(os.listdir(hosts.disk(host) / REMOTE) for host in left)
+    assert not list(hosts.folder.rglob("hacked"))
+    train(*STEPS, run="unbroken")
+    runs.expect_same_training(RUN, "unbroken", 1e-5)
+    return said
+
+
+def first_falls_silent():
+    with Hosts() as hosts:
+        # One host lacks the data, one has it, and one has other labels.
+        for host in (2, 3):
+            shutil.copytree(
+                DATA, hosts.disk(host) / DATA, copy_function=shutil.copy
+            )
+        labels = hosts.disk(3) / DATA / "labels.npy"
+        other = labels.read_bytes()[:-8000] + bytes(8000)
+        labels.write_bytes(other)
+        said = finish_without(
+            hosts, hosts.silence, 1, "--tensorboard", "events"
+        )
+        assert [f"to {hosts.address(host)}" in said for host in (1, 2, 3)] == [
+            True,
+            False,
+            True,
+        ], said
+        assert labels.read_bytes() == other
+        assert len(os.listdir("events")) == 2
+
+
+def second_is_removed():
+    Path("machine.yaml").write_text(
+        "groups: [{nodes: 2, kind: cpu-core}, {nodes: 1, kind: knl}]\nlinks: {between: ethernet-1}\n"
+    )
+    with Hosts() as hosts:
+        (hosts.disk(3) / "cpuinfo").write_text(
+            Path("/proc/cpuinfo").read_text().replace(" avx2", "")
+        )
+        said = finish_without(
+            hosts,
+            hosts.destroy,
+            2,
+            "--machine",
+            "machine.yaml",
+            "--grid",
+            "3:batch",
+            "--micro-batch",
+            "2,3,3",
+        )
+        assert "compiling for x86-64-v2" in said, said
+        assert "planning again for 2 ranks, without --grid" in said, said
+        with hosts.job() as job:
+            assert "program" not in job.ends(1, "leave the host out of --hosts")
+
+
+def third_is_cut_off():
+    """Commands still reach the host, as over a management network."""
+    emit = "partita compile net.onnx --grid 3:batch --emit plan-file -o plan.json"
+    network.run(*emit.split())
+    with Hosts() as hosts:
+        said = finish_without(
+            hosts, hosts.unplug, 3, "--plan", "plan.json", "--watchdog", 10
+        )
+        assert "planning again for 2 ranks, without --plan" in said, said
+
+
+def stops():
+    with Hosts() as hosts:
+        with hosts.job("--data", "missing") as job:
+            job.ends(1, "exists neither here nor on host")
+        with hosts.job(*FOREVER, hosts=(1, 0)) as job:
+            job.until(checkpoint)
+            job.process.terminate()
+            job.ends(143)
+        stopped = checkpoint()
+        assert stopped == metric("step")[-1]
+        assert len(list(RUN.glob("checkpoints/*"))) <= 3
+        # What the ranks save after their launcher died is fetched by the next.
+        with hosts.job(*FOREVER, hosts=(1, 2)) as job:
+            job.until(lambda: checkpoint() > stopped)
+            job.process.kill()
+        hosts.await_idle(0, 1, 2)
+        newest = max(hosts.disk(1).rglob("checkpoint/step-*"))
+        step = int(newest.name[5:])
+        with hosts.job("--steps", step + 1, hosts=(0, 1)) as job:
+            job.ends(0, newest.name)
+        assert metric("step") == list(range(1, step + 2))
+
+
+runs.main(globals(), sys.argv[2:])

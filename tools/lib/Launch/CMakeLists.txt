@@ -1,0 +1,12 @@
+partita_add_library(PartitaLaunch EXCEPTIONS
+  Connection.cpp
+  Flags.cpp
+  Mirror.cpp
+  MpiLauncher.cpp
+  Placement.cpp
+  Process.cpp
+  ProgramCache.cpp
+  RunDirectory.cpp
+  ThreadLauncher.cpp
+  Training.cpp
+  LINK PartitaPipelines PartitaCodegenProgram PartitaRuntimeTrain)

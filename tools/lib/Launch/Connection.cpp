@@ -1,0 +1,219 @@
+//===- Connection.cpp - Commands and files on one host --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/Connection.h"
+#include "runtime/base/Clock.h"
+#include "runtime/io/File.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/xxhash.h"
+#include <filesystem>
+#include <ifaddrs.h>
+#include <netdb.h>
+#include <unistd.h>
+
+namespace partita::launch {
+
+/// Begins our lines among those of ssh and login scripts.
+static const std::string kReply = "partita-reply:";
+
+static std::string ownHostName() {
+  char name[256] = {};
+  gethostname(name, sizeof(name) - 1);
+  return name;
+}
+
+/// mpirun also starts ranks without ssh on any address of this host.
+static bool isThisHost(const std::string &name) {
+  if (name == "localhost" || name == ownHostName())
+    return true;
+  addrinfo wanted = {}, *found = nullptr;
+  wanted.ai_family = AF_INET;
+  if (getaddrinfo(name.c_str(), nullptr, &wanted, &found) != 0)
+    return false;
+  auto addressOf = [](const sockaddr *any) {
+    return reinterpret_cast<const sockaddr_in *>(any)->sin_addr.s_addr;
+  };
+  in_addr_t address = addressOf(found->ai_addr);
+  freeaddrinfo(found);
+  ifaddrs *interfaces = nullptr;
+  if (getifaddrs(&interfaces) != 0)
+    return false;
+  bool isOwn = false;
+  for (ifaddrs *each = interfaces; each; each = each->ifa_next)
+    isOwn |= each->ifa_addr && each->ifa_addr->sa_family == AF_INET &&
+             addressOf(each->ifa_addr) == address;
+  freeifaddrs(interfaces);
+  return isOwn;
+}
+
+static std::string lastReply(llvm::StringRef output) {
+  return output.rsplit(kReply).second.split('\n').first.str();
+}
+
+Connection::Connection(std::string host, const RemoteOptions &options,
+                       const RunDirectory &run, std::function<void()> meanwhile)
+    : name(std::move(host)), isLocal(isThisHost(name)), directory("."),
+      options(options), meanwhile(std::move(meanwhile)),
+      heard(std::chrono::steady_clock::now()) {
+  std::string root = options.directory.empty()
+                         ? "\"${XDG_CACHE_HOME:-$HOME/.cache}\"/partita/runs"
+                         : shellQuote(options.directory);
+  // With the host's name, because hosts may share their home directories.
+  std::string own =
+      isLocal
+          ? shellQuote(run.localRanks() + "-" + name)
+          : root + "/" +
+                llvm::utohexstr(llvm::xxh3_64bits(ownHostName() + run.path())) +
+                "-" + name;
+  directory =
+      ask("mkdir -p -- " + own + " && CDPATH= cd -- " + own + " && pwd");
+  if (directory.empty())
+    throw Error("host " + name + ": '" + options.ssh +
+                "' did not run a command there");
+  heard = std::chrono::steady_clock::now();
+  startHeartbeat();
+}
+
+Words Connection::shell(const std::string &script) const {
+  std::string inPlace = "cd " + shellQuote(directory) + " || exit; " + script;
+  if (isLocal)
+    return {"sh", "-c", inPlace};
+  llvm::SmallVector<llvm::StringRef> ssh;
+  llvm::SplitString(options.ssh, ssh);
+  Words command(ssh.begin(), ssh.end());
+  command.insert(command.end(), {name, "sh -c " + shellQuote(inPlace)});
+  return command;
+}
+
+Words Connection::rsync(const std::string &remote, Words arguments) const {
+  // The path goes to cd, because rsync would expand wildcards in it.
+  std::string server = "cd " +
+                       shellQuote(std::filesystem::path(directory) / remote) +
+                       " && rsync";
+  arguments.insert(arguments.begin(),
+                   {"rsync", "--recursive", "--times", "--omit-dir-times",
+                    "--copy-links", "--modify-window=-1",
+                    "--rsh=" + options.ssh, "--rsync-path=" + server});
+  return arguments;
+}
+
+std::string Connection::complete(const Words &command) {
+  // rsync's code for files that were renamed or removed while it ran.
+  constexpr int kVanished = 24;
+  auto lost = [&] { return HostLost("host " + name + " does not answer"); };
+  Process process(command, {/*captures=*/true});
+  int code = process.wait([&] {
+    meanwhile();
+    if (!isAlive())
+      throw lost();
+  });
+  if (code == 0 || (code == kVanished && command.front() == "rsync"))
+    return process.output;
+  if (heartbeat && !answers())
+    throw lost();
+  throw Error("host " + name + ": " + command.front() +
+              " failed with exit code " + std::to_string(code) + ": " +
+              llvm::StringRef(process.output).trim().take_back(2000).str());
+}
+
+void Connection::run(const std::string &script) { complete(shell(script)); }
+
+std::string Connection::ask(const std::string &script) {
+  return lastReply(complete(shell("reply=$(" + script + ") && printf '%s\\n' " +
+                                  kReply + "\"$reply\"")));
+}
+
+void Connection::push(const Words &local, const std::string &remote,
+                      Words flags) {
+  llvm::append_range(flags, local);
+  flags.push_back(name + ":./");
+  complete(rsync(remote, flags));
+}
+
+void Connection::pull(const std::string &remote, const std::string &local,
+                      Words flags) {
+  flags.insert(flags.end(),
+               {"--fsync", "--keep-dirlinks", name + ":./", local + "/"});
+  complete(rsync(remote, flags));
+}
+
+bool Connection::has(const std::string &path) {
+  return ask("test ! -r " + shellQuote(path) + " || echo yes") == "yes";
+}
+
+bool Connection::hasSame(const std::string &path, const Words &flags) {
+  if (!has(path))
+    return false;
+  auto matches = [&](const char *comparison) {
+    Words words = flags;
+    words.insert(words.end(),
+                 {"--dry-run", "--delete", "--keep-dirlinks", comparison,
+                  "--out-format=" + kReply + "%i", path, name + ":./"});
+    std::string changes =
+        complete(rsync(std::filesystem::path(path).parent_path(), words));
+    return !llvm::StringRef(changes).contains(kReply + "<") &&
+           !llvm::StringRef(changes).contains("*deleting");
+  };
+  // Equal sizes and times save reading the files.
+  return matches("--no-checksum") || matches("--checksum");
+}
+
+/// A loop that tests whether each rank runs, followed by `action`. Process ids
+/// are reused, so a rank is also known by its directory.
+static std::string forEachRank(const std::string &action) {
+  return "for pid in $(cat pids 2>/dev/null); do [ /proc/$pid/cwd -ef . ] " +
+         action + "; done";
+}
+
+void Connection::killRanks() {
+  run(forEachRank("&& kill -9 $pid") + "; rm -f pids");
+}
+
+void Connection::startHeartbeat() {
+  connected = std::chrono::steady_clock::now();
+  std::string ended = "$(" + forEachRank("|| echo ended") + ")";
+  heartbeat.emplace(shell("while echo " + kReply + " " + kRemoteCheckpoints +
+                          "/step-* , " + ended + "; do sleep 0.5; done"),
+                    ProcessOptions{/*captures=*/true});
+}
+
+bool Connection::isAlive() {
+  if (isLost)
+    return false;
+  if (heartbeat) {
+    bool hasEnded = heartbeat->poll().has_value();
+    std::string &output = heartbeat->output;
+    size_t end = output.rfind('\n') + 1;
+    if (std::string beat = lastReply(output.substr(0, end)); !beat.empty()) {
+      auto [names, ended] = llvm::StringRef(beat).split(',');
+      listing = names;
+      rankHasEnded = ended.contains("ended");
+      heard = std::chrono::steady_clock::now();
+    }
+    output.erase(0, end);
+    // A broken or stalled connection is not yet a lost host.
+    if (secondsSince(std::max(connected, heard)) >
+        (hasEnded ? 1 : options.timeout / 2))
+      startHeartbeat();
+  }
+  isLost = !isLocal && secondsSince(heard) > options.timeout;
+  return !isLost;
+}
+
+bool Connection::answers() {
+  // This also discards the heartbeats that came before.
+  if (!isAlive() || isLocal)
+    return isLocal;
+  for (auto before = heard; isAlive(); sleepBriefly()) {
+    if (heard != before)
+      return true;
+    meanwhile();
+  }
+  return false;
+}
+
+} // namespace partita::launch

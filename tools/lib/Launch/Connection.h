@@ -1,0 +1,82 @@
+//===- Connection.h - Commands and files on one host ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_CONNECTION_H
+#define PARTITA_TOOLS_LIB_LAUNCH_CONNECTION_H
+
+#include "partita/types.h"
+#include "tools/lib/Launch/Process.h"
+#include "tools/lib/Launch/RunDirectory.h"
+#include "tools/lib/Launch/Training.h"
+#include <chrono>
+
+namespace partita::launch {
+
+/// A host has been silent for the timeout.
+struct HostLost : Error {
+  using Error::Error;
+};
+
+/// A host, reached by ssh and rsync unless it is this one. It sends heartbeats,
+/// so an operation may take any time and still ends if the host vanishes.
+/// Operations throw `Error`.
+class Connection {
+public:
+  /// Creates the working directory. `meanwhile` is called during every wait.
+  Connection(std::string name, const RemoteOptions &options,
+             const RunDirectory &run, std::function<void()> meanwhile);
+
+  /// Runs a shell script in the working directory.
+  void run(const std::string &script);
+  /// The same, and returns the first line that it prints.
+  std::string ask(const std::string &script);
+  /// Copies with rsync, from or to a directory of the host. `local` is
+  /// absolute.
+  void push(const Words &local, const std::string &remote, Words flags = {});
+  void pull(const std::string &remote, const std::string &local,
+            Words flags = {});
+  bool has(const std::string &path);
+  /// Whether the host has the same content at the same absolute path.
+  bool hasSame(const std::string &path, const Words &flags);
+
+  /// Reads heartbeats. False from the moment that none came for the timeout.
+  bool isAlive();
+  /// Waits for a new heartbeat, or until the host is lost.
+  bool answers();
+  /// The names of the checkpoints on the host, as of the last heartbeat.
+  const std::string &checkpoints() const { return listing; }
+
+  /// Ranks append their process ids to the file "pids" in the working
+  /// directory.
+  bool hasEndedRank() const { return rankHasEnded; }
+  void killRanks();
+
+  const std::string name;
+  const bool isLocal;
+  /// The working directory; absolute.
+  std::string directory;
+
+private:
+  Words shell(const std::string &script) const;
+  Words rsync(const std::string &remote, Words arguments) const;
+  std::string complete(const Words &command);
+  void startHeartbeat();
+
+  const RemoteOptions &options;
+  std::function<void()> meanwhile;
+  std::optional<Process> heartbeat;
+  std::chrono::steady_clock::time_point connected, heard;
+  std::string listing;
+  bool isLost = false, rankHasEnded = false;
+};
+
+/// Where rank 0 writes checkpoints, in the working directory of its host.
+constexpr char kRemoteCheckpoints[] = "outputs/checkpoint";
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_CONNECTION_H

@@ -1,0 +1,97 @@
+//===- Flags.cpp - Options that are passed on -----------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/Flags.h"
+#include "runtime/train/Outputs.h"
+#include "tools/lib/Launch/RunDirectory.h"
+#include "llvm/ADT/STLExtras.h"
+
+namespace partita::launch {
+
+std::optional<std::string> Flags::find(const std::string &name) const {
+  for (const Flag &flag : llvm::reverse(*this))
+    if (flag.name == name)
+      return flag.value;
+  return std::nullopt;
+}
+
+void Flags::set(Flag flag) {
+  llvm::erase_if(*this, [&](const Flag &old) { return old.name == flag.name; });
+  push_back(std::move(flag));
+}
+
+CommandLine::Words Flags::words() const {
+  CommandLine::Words words;
+  for (const Flag &flag : *this)
+    words.push_back(flag.word());
+  return words;
+}
+
+void borrowOptions(CommandLine &line, const CommandLine &from, Flags &given,
+                   const CommandLine::Words &except) {
+  for (CommandLine::Option option : from.allOptions()) {
+    if (option.set) {
+      auto isSame = [&](const auto &other) {
+        return other.name == option.name;
+      };
+      if (llvm::is_contained(except, option.name) ||
+          llvm::any_of(line.allOptions(), isSame))
+        continue;
+      option.set = [option, &given](const std::string &value) {
+        Flag flag{option.name, value, option.path};
+        if (option.path == CommandLine::Path::none)
+          given.push_back(flag);
+        else
+          given.set(flag);
+        return option.set(value);
+      };
+    }
+    line.custom(option);
+  }
+}
+
+void borrowProgramOptions(CommandLine &line, Flags &given, double defaultLr) {
+  // The options of `line` write here; only the program needs these values.
+  static Options discarded;
+  Program program;
+  program.target.clear();
+  program.hyper.lr = discarded.lr = defaultLr;
+  CommandLine table("", "", "");
+  addProgramOptions(table, discarded, program);
+  borrowOptions(line, table, given);
+}
+
+std::string checkProgramFlags(const Flags &flags, const std::string &target) {
+  Options options;
+  Program program;
+  program.target = target;
+  CommandLine table("", "", "");
+  addProgramOptions(table, options, program);
+  for (const Flag &flag : flags)
+    if (!table.parseSilently({flag.word()}).error.empty())
+      return flag.name + " is no option of --target " + target;
+  try {
+    checkOptions(options);
+    return "";
+  } catch (const UsageError &error) {
+    return error.what();
+  }
+}
+
+void prepareOutputs(const Flags &flags) {
+  Options options;
+  Program program;
+  program.target.clear();
+  CommandLine table("", "", "");
+  addProgramOptions(table, options, program);
+  table.parseSilently(flags.words());
+  checkOutputs(options, program);
+  if (!isDevice(options.metrics))
+    checkOutput("--metrics", options.metrics, /*isDirectory=*/false);
+}
+
+} // namespace partita::launch

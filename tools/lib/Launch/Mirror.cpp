@@ -1,0 +1,109 @@
+//===- Mirror.cpp - The outputs of a remote rank 0 ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/Mirror.h"
+#include "runtime/base/Clock.h"
+#include "runtime/io/File.h"
+#include <filesystem>
+
+namespace partita::launch {
+
+namespace fs = std::filesystem;
+
+Mirror::Mirror(Connection &host, const Flags &flags, const RunDirectory &run)
+    : host(host), checkpoints(flags.find("--checkpoint").value_or("")),
+      mark(run.mirrorMark()) {
+  for (const Flag &flag : flags) {
+    if (!flag.isOutput() || isDevice(flag.value))
+      continue;
+    fs::path path = flag.value, remote = "outputs/" + flag.name.substr(2);
+    if (flag.path == CommandLine::Path::outputDirectory)
+      outputs.push_back({flag, path, remote, remote});
+    else
+      outputs.push_back(
+          {flag, path.parent_path(), remote, remote / path.filename()});
+  }
+}
+
+void Mirror::begin(Flags &flags) {
+  store.emplace(checkpoints, /*keep=*/0);
+  std::string script = "true";
+  for (const Output &output : outputs) {
+    // Checkpoints that the host has already are not sent again.
+    if (output.remote != kRemoteCheckpoints)
+      script += " && rm -rf " + output.remote;
+    script += " && mkdir -p " + output.remote;
+    flags.set({output.flag.name, output.argument});
+  }
+  host.run(script);
+  host.push({checkpoints + "/"}, kRemoteCheckpoints,
+            {"--delete", "--include=/step-*[0-9]/***", "--exclude=*"});
+  for (const Output &output : outputs)
+    if (output.flag.name == "--metrics" && fileExists(output.flag.value))
+      host.push({output.flag.value}, output.remote);
+  writeFile(mark, identity());
+  fetched = std::chrono::steady_clock::now();
+}
+
+void Mirror::update() {
+  if (host.checkpoints() == fetchedListing && secondsSince(fetched) < 60)
+    return;
+  fetchedListing = host.checkpoints();
+  fetched = std::chrono::steady_clock::now();
+  fetch();
+}
+
+void Mirror::finish() {
+  fetch();
+  fs::remove(mark);
+}
+
+bool Mirror::isUnfinished() const {
+  return fileExists(mark) && MappedFile(mark).text() == identity();
+}
+
+void Mirror::fetch() {
+  // Hard links keep the files while rank 0 goes on to remove old checkpoints.
+  std::string script =
+      "set -e; rm -rf outgoing; mkdir outgoing; for each in " +
+      std::string(kRemoteCheckpoints) +
+      "/step-*[0-9]; do cp -al $each outgoing && test -d $each || { test ! -d "
+      "$each "
+      "|| exit; rm -rf outgoing/${each##*/}; }; done; mkdir -p";
+  for (const Output &output : outputs)
+    script += " " + output.remote;
+  host.run(script);
+  std::string incoming = checkpoints + "/.incoming";
+  fs::remove_all(incoming);
+  host.pull("outgoing", incoming, {"--compare-dest=" + checkpoints});
+  // In this order, the metrics here always reach the newest checkpoint.
+  for (const Output &output : outputs)
+    if (output.remote != kRemoteCheckpoints)
+      host.pull(output.remote, output.local, {"--exclude=*.new-[0-9]*"});
+  publishCheckpoints(incoming);
+  fs::remove_all(incoming);
+}
+
+/// `incoming` has a directory for each checkpoint of the host, with those files
+/// that are new or differ.
+void Mirror::publishCheckpoints(const std::string &incoming) const {
+  Words kept;
+  for (const fs::path from : listCheckpoints(incoming)) {
+    fs::path to = kept.emplace_back(checkpoints / from.filename());
+    if (!fileExists(to))
+      fs::rename(from, to);
+    else
+      for (const auto &file : fs::directory_iterator(from))
+        fs::rename(file, to / file.path().filename());
+  }
+  syncFolder(checkpoints);
+  for (const std::string &old : listCheckpoints(checkpoints))
+    if (!kept.empty() && !llvm::is_contained(kept, old))
+      fs::rename(old, incoming / fs::path(old).filename());
+}
+
+} // namespace partita::launch

@@ -1,0 +1,58 @@
+//===- Mirror.h - The outputs of a remote rank 0 ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Only rank 0 writes checkpoints and other outputs. If it runs on another host,
+// they are copied to the paths that the user named here, so that the run
+// survives the loss of that host.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_MIRROR_H
+#define PARTITA_TOOLS_LIB_LAUNCH_MIRROR_H
+
+#include "runtime/checkpoint/Store.h"
+#include "tools/lib/Launch/Connection.h"
+
+namespace partita::launch {
+
+class Mirror {
+public:
+  /// The paths in `flags` are absolute.
+  Mirror(Connection &host, const Flags &flags, const RunDirectory &run);
+
+  /// Sends the host what a resumed run continues: checkpoints and metrics.
+  /// Points the outputs of `flags` to the host's working directory.
+  void begin(Flags &flags);
+  /// Fetches if there is a new checkpoint, and once a minute.
+  void update();
+  /// Fetches for the last time.
+  void finish();
+  /// Whether a launcher began this mirror and did not finish it.
+  bool isUnfinished() const;
+
+private:
+  struct Output {
+    Flag flag;
+    /// The directories that correspond, and the path that rank 0 is given.
+    std::string local, remote, argument;
+  };
+
+  void fetch();
+  void publishCheckpoints(const std::string &incoming) const;
+  std::string identity() const { return host.name + '\n' + checkpoints; }
+
+  Connection &host;
+  /// Locks the checkpoint directory here, as rank 0 would.
+  std::optional<CheckpointStore> store;
+  std::vector<Output> outputs;
+  std::string checkpoints, mark, fetchedListing;
+  std::chrono::steady_clock::time_point fetched;
+};
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_MIRROR_H

@@ -1,0 +1,170 @@
+//===- Placement.cpp - Ranks on hosts -------------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/Placement.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+
+namespace partita::launch {
+
+std::string parseHosts(llvm::StringRef text, HostList &hosts) {
+  hosts.clear();
+  for (llvm::StringRef item : llvm::split(text, ',')) {
+    llvm::StringRef name = item.split(':').first.trim();
+    // mpirun puts these names into shell commands.
+    if (name.empty() || !llvm::isAlnum(name.front()) ||
+        !llvm::all_of(name, [](char c) {
+          return llvm::isAlnum(c) || llvm::StringRef("._-").contains(c);
+        }))
+      return "host names or IPv4 addresses, such as a:2,b:2; a user name goes "
+             "into --ssh";
+    int64_t slots = 0;
+    if (item.contains(':') &&
+        (item.split(':').second.trim().getAsInteger(10, slots) || slots < 1 ||
+         slots > plan::kMaxRanks))
+      return "a positive number of ranks after ':', such as a:2,b:2";
+    auto same = llvm::find_if(
+        hosts, [&](const HostSlots &host) { return host.name == name; });
+    if (same == hosts.end())
+      hosts.push_back({name.str(), slots, int64_t(hosts.size())});
+    else
+      same->slots =
+          std::max<int64_t>(same->slots, 1) + std::max<int64_t>(slots, 1);
+  }
+  return "";
+}
+
+std::string printHosts(const HostList &hosts) {
+  std::string text;
+  for (const HostSlots &host : hosts)
+    text += (text.empty() ? "" : ",") + host.name + ":" +
+            std::to_string(host.slots);
+  return text;
+}
+
+static int64_t slotsOf(const HostList &hosts) {
+  int64_t slots = 0;
+  for (const HostSlots &host : hosts)
+    slots += host.slots;
+  return slots;
+}
+
+static int64_t serversOf(const PipelineOptions &options) {
+  return options.servers
+             ? options.servers
+             : options.givenPlan().value_or(plan::PlanText()).servers;
+}
+
+/// The ranks that train, if the user chose their number; else 0.
+static int64_t fixedWorkers(const PipelineOptions &options) {
+  std::optional<plan::PlanText> plan = options.givenPlan();
+  bool isFixed = options.ranks || llvm::any_of(options.grid, llvm::isDigit) ||
+                 (plan && !plan->grid.axes.empty());
+  return isFixed ? planner::ranksAskedFor(options) : 0;
+}
+
+static const cost::DeviceGroup &groupOf(const cost::Machine &machine,
+                                        int64_t node) {
+  return *llvm::find_if(machine.groups, [&](const cost::DeviceGroup &group) {
+    return (node -= group.nodes) < 0;
+  });
+}
+
+std::string assignSlots(HostList &hosts, PipelineOptions &options) {
+  if (hosts.empty())
+    return "";
+  const std::optional<cost::Machine> &machine = options.machine;
+  if (machine && machine->nodes() < int64_t(hosts.size()))
+    return llvm::formatv(
+        "--hosts names {0} hosts, expected at most the {1} nodes of --machine",
+        hosts.size(), machine->nodes());
+  int64_t workers = fixedWorkers(options), servers = serversOf(options);
+  int64_t ranks = std::max<int64_t>(workers, 1) + servers;
+  int64_t open =
+      llvm::count_if(hosts, [](const HostSlots &host) { return !host.slots; });
+  for (HostSlots &host : hosts) {
+    if (machine) {
+      int64_t devices = groupOf(*machine, host.node).devices;
+      if (host.slots > devices)
+        return llvm::formatv("--hosts gives {0} ranks to {1}, expected at most "
+                             "the {2} devices of its node in --machine",
+                             host.slots, host.name, devices);
+      host.slots = host.slots ? host.slots : devices;
+    } else if (!host.slots) {
+      host.slots = std::max<int64_t>(
+          1, llvm::divideCeilSigned(ranks - slotsOf(hosts), open--));
+    }
+  }
+  if (ranks > slotsOf(hosts))
+    return llvm::formatv(
+        "the job has {0} ranks, expected at most the {1} of --hosts {2}", ranks,
+        slotsOf(hosts), printHosts(hosts));
+  options.ranks = workers ? workers : slotsOf(hosts) - servers;
+  return "";
+}
+
+/// The nodes of `machine` that are `hosts`.
+static cost::Machine machineOf(const HostList &hosts,
+                               const cost::Machine &machine) {
+  cost::Machine result = machine;
+  result.groups.clear();
+  const cost::DeviceGroup *previous = nullptr;
+  for (const HostSlots &host : hosts) {
+    const cost::DeviceGroup &group = groupOf(machine, host.node);
+    if (&group != previous || result.groups.back().devices != host.slots)
+      result.groups.emplace_back(group).nodes = 0;
+    cost::DeviceGroup &last = result.groups.back();
+    last.devices = host.slots;
+    last.containers = std::min(group.containers, ++last.nodes);
+    previous = &group;
+  }
+  return result;
+}
+
+/// Sets aside what holds for one number of ranks only.
+static void shrink(Placement &placement, int64_t slots) {
+  PipelineOptions &options = placement.options;
+  // Accumulation stays, as memory only gets scarcer.
+  if (options.microBatch.empty())
+    options.microBatch =
+        options.givenPlan().value_or(plan::PlanText()).microBatch;
+  if (!options.microBatch.empty())
+    options.microBatch = {*llvm::min_element(options.microBatch)};
+  options.servers = std::min(options.servers, slots / 2);
+  options.ranks = slots - options.servers;
+  auto drop = [&](const char *flag, auto &value) {
+    if (!value.empty())
+      placement.dropped.emplace_back(flag);
+    value.clear();
+  };
+  drop("--grid", options.grid);
+  drop("--split", options.splits);
+  drop("--plan", options.planFile);
+  if (!placement.dropped.empty() && options.search == "auto")
+    options.search = "on";
+}
+
+Placement placeRanks(const HostList &hosts, const PipelineOptions &options) {
+  Placement placement{options};
+  if (hosts.empty())
+    return placement;
+  int64_t slots = slotsOf(hosts);
+  int64_t ranks = options.ranks + serversOf(options);
+  if (ranks > slots)
+    shrink(placement, ranks = slots);
+  for (HostSlots host : hosts) {
+    host.slots = std::min(host.slots, ranks);
+    ranks -= host.slots;
+    if (host.slots)
+      placement.hosts.push_back(host);
+  }
+  if (options.machine)
+    placement.options.machine = machineOf(placement.hosts, *options.machine);
+  return placement;
+}
+
+} // namespace partita::launch

@@ -1,0 +1,63 @@
+//===- Training.h - A run from the model to its weights ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Compiles, launches and restarts. The library throws like the runtime that it
+// builds on, but no exception leaves this header's functions.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_TRAINING_H
+#define PARTITA_TOOLS_LIB_LAUNCH_TRAINING_H
+
+#include "codegen/Program/BuildProgram.h"
+#include "tools/lib/Launch/Flags.h"
+#include "tools/lib/Launch/Placement.h"
+
+namespace partita::launch {
+
+struct RemoteOptions {
+  /// Runs a command on a host. It is split at spaces, as mpirun does.
+  std::string ssh;
+  /// Holds working directories on hosts. Empty: in the user's cache directory.
+  std::string directory;
+  /// Seconds of silence after which a host is lost.
+  double timeout = 60;
+};
+
+/// What to train, and where. A subclass supplies the compiler and the printing.
+class Training {
+public:
+  virtual ~Training() = default;
+
+  /// Fills in the defaults for a model's name. Returns a usage error, or "".
+  std::string complete(const std::string &modelName);
+  /// Returns the exit code.
+  int run(mlir::ModuleOp model) const;
+
+  /// Builds `program`. Called in a child process, so it may change the model.
+  virtual bool compile(const PipelineOptions &options,
+                       const codegen::BuildOptions &target,
+                       const std::string &program) const = 0;
+  virtual bool exportModel(const std::string &weights) const = 0;
+  virtual bool writeReport(const std::string &metrics) const = 0;
+  virtual void say(llvm::StringRef verb, const std::string &text) const = 0;
+  virtual void warn(const std::string &text) const = 0;
+  virtual void error(const std::string &text) const = 0;
+
+  Flags compileFlags, programFlags;
+  PipelineOptions pipeline;
+  codegen::BuildOptions build;
+  std::string runDirectory, cacheDirectory, trainedModel, report;
+  /// Empty: the ranks are threads.
+  HostList hosts;
+  RemoteOptions remote;
+  int64_t maxRestarts = 3;
+};
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_TRAINING_H

@@ -1,0 +1,46 @@
+//===- Compile.h - A compilation and its options ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_PARTITA_COMPILE_H
+#define PARTITA_TOOLS_PARTITA_COMPILE_H
+
+#include "ModelCommand.h"
+
+namespace partita::driver {
+
+class Compilation : public ModelCommand {
+public:
+  using ModelCommand::ModelCommand;
+
+  /// Adds --unproven, --save-temps, --quiet and --verbose.
+  void addBuildOptions();
+  /// What the target cannot run, or "".
+  std::string checkTarget() const;
+  /// Without `output`, the program's source is generated and discarded.
+  int run(const frontend::Model &model);
+  llvm::raw_ostream &say() const {
+    return quiet ? llvm::nulls() : llvm::errs();
+  }
+
+  std::string emit, output, saveTemps, unproven = "refuse";
+  bool quiet = false;
+  /// False if `output` is temporary.
+  bool namesOutput = true;
+
+private:
+  bool advance(Phase phase);
+  void describeProgram();
+  mlir::FailureOr<std::string> prove();
+  int writeProgram();
+
+  mlir::ModuleOp module;
+  std::string planJson;
+};
+
+} // namespace partita::driver
+
+#endif // PARTITA_TOOLS_PARTITA_COMPILE_H

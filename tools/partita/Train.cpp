@@ -1,0 +1,165 @@
+//===- Train.cpp - partita train ------------------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "Compile.h"
+#include "dialects/NN/Export/ExportOnnx.h"
+#include "tools/lib/Launch/Training.h"
+#include "llvm/Support/FileSystem.h"
+#include "llvm/Support/FormatVariadic.h"
+
+namespace partita::driver {
+
+namespace {
+
+constexpr char kTrainDefaults[] = R"(defaults, in the run directory:
+  --checkpoint checkpoints --resume auto --save weights
+  --metrics metrics.jsonl --status status.json
+
+SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
+The same command then resumes. To start over, remove the run directory.
+)";
+
+class DriverTraining : public launch::Training {
+public:
+  explicit DriverTraining(Compilation &compiler) : compiler(compiler) {}
+
+  bool compile(const PipelineOptions &options,
+               const codegen::BuildOptions &target,
+               const std::string &program) const override {
+    compiler.options.pipeline = options;
+    compiler.build = target;
+    compiler.output = program;
+    compiler.namesOutput = false;
+    return compiler.run(*model) == kSuccess;
+  }
+
+  bool exportModel(const std::string &weights) const override {
+    nn::ExportReport exported;
+    if (failed(nn::exportTrained(*model->module.get().getContext(),
+                                 compiler.operands[0], weights, trainedModel,
+                                 exported)))
+      return false;
+    for (const std::string &finding : exported.findings)
+      compiler.say() << "partita: note: " << finding << '\n';
+    say("exported", trainedModel);
+    return true;
+  }
+
+  bool writeReport(const std::string &metrics) const override {
+    if (!writeTrainingReport(compiler.modelName(), metrics, report))
+      return false;
+    say("report", report);
+    return true;
+  }
+
+  void say(llvm::StringRef verb, const std::string &text) const override {
+    compiler.say() << llvm::formatv("{0,-9} {1}\n", verb, text).str();
+  }
+  void warn(const std::string &text) const override {
+    llvm::errs() << "partita: warning: " + text + "\n";
+  }
+  void error(const std::string &text) const override { fail(text); }
+
+  const frontend::Model *model = nullptr;
+
+private:
+  Compilation &compiler;
+};
+
+void addRunOptions(Command &line, launch::Training &training) {
+  line.heading("Run");
+  line.text("--run-dir", "DIR",
+            "where the outputs go by default (default: MODEL.run, in the "
+            "working directory)",
+            training.runDirectory);
+  line.text("-o", "TRAINED.onnx",
+            "the trained model (default: trained.onnx in the run directory)",
+            training.trainedModel);
+  line.text("--html", "FILE",
+            "the report with the run's curves (default: report.html in the run "
+            "directory)",
+            training.report);
+  line.text(
+      "--cache-dir", "DIR",
+      "the cache of compiled programs (default: ~/.cache/partita/programs)",
+      training.cacheDirectory);
+  line.integer("--max-restarts", "N",
+               "how often to restart from the last checkpoint after a rank or "
+               "host is lost (default 3)",
+               training.maxRestarts, 0);
+  line.heading("Hosts");
+  line.option("--hosts", "HOST[:N],...",
+              "run N ranks on each host through mpirun; copies the program, "
+              "and the data where it is missing (default: ranks are threads)",
+              [&](llvm::StringRef given) {
+                return launch::parseHosts(given, training.hosts);
+              });
+  line.text("--ssh", "COMMAND",
+            "runs a command on a host, for example 'ssh -p 2222 -l me' "
+            "(default: $OMPI_MCA_plm_rsh_agent, else ssh)",
+            training.remote.ssh);
+  line.text("--remote-dir", "DIR",
+            "where the copies go on hosts (default: ~/.cache/partita/runs)",
+            training.remote.directory);
+  line.number("--host-timeout", "SECONDS",
+              "give up a host that is silent for this long (default 60)",
+              training.remote.timeout, 2);
+}
+
+} // namespace
+
+int runTrain(const Words &words) {
+  Compilation compiler("train", "", "");
+  compiler.addModelOptions();
+  compiler.addTargetOptions();
+  compiler.addBuildOptions();
+  DriverTraining training(compiler);
+  Command line(
+      "train", "MODEL.onnx --data DIR [options]",
+      "Compiles a model, trains it and exports the result. Resumes from the "
+      "last checkpoint, also after a rank or a host is lost. Takes the options "
+      "of partita compile and of the compiled program.");
+  addRunOptions(line, training);
+  // Both know these. They go to the program, so that a cached one stays valid.
+  borrowOptions(line, compiler, training.compileFlags,
+                {"--lr", "--seed", "--quiet"});
+  borrowProgramOptions(line, training.programFlags, training.pipeline.lr);
+  line.epilogue(kTrainDefaults);
+  if (std::optional<int> code = line.parse(words))
+    return *code;
+  if (line.operands.size() != 1 || frontend::isIrFile(line.operands[0]))
+    return line.usageError("expected one ONNX model");
+  for (const launch::Flag &flag : training.programFlags)
+    if (flag.name == "--seed" || flag.name == "--quiet")
+      compiler.parseSilently({flag.word()});
+  compiler.operands = line.operands;
+  training.pipeline = compiler.options.pipeline;
+  training.build = compiler.build;
+  std::string incomplete = training.complete(compiler.modelName());
+  compiler.options.pipeline = training.pipeline;
+  for (const std::string &error :
+       {compiler.check(), compiler.checkTarget(), incomplete})
+    if (!error.empty())
+      return line.usageError(error);
+  if (llvm::sys::fs::equivalent(line.operands[0], training.trainedModel))
+    return line.usageError(
+        "-o names the model itself, which a resumed run needs unchanged");
+
+  frontend::Context context(/*showRemarks=*/compiler.build.verbose);
+  frontend::Model model =
+      readModel(context, line.operands[0], compiler.options);
+  if (!model.module)
+    return kFailure;
+  training.model = &model;
+  training.pipeline = compiler.options.pipeline;
+  int code = training.run(*model.module);
+  // A closed terminal must not change the exit code.
+  llvm::errs().clear_error();
+  return code;
+}
+
+} // namespace partita::driver
