@@ -85,8 +85,11 @@ def ignored_labels(h):
 
     labels[-1] = -1
     write_data(labels=labels)
-    expect_text(h.start(status=1), "sample 4999", "label -1", "--ignore-index")
-    assert not metric("loss"), "trained before it refused"
+    os.truncate("metrics.jsonl", 0)
+    for flags in ("", "--check-data off"):
+        said = h.start(flags, status=1)
+        expect_text(said, "sample 4999", "label -1", "--ignore-index")
+        assert not metric("loss"), "trained before it refused"
 
 
 def ignored_class(h):
