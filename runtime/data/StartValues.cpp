@@ -62,9 +62,28 @@ static bool isRequired(const Variable &variable) {
          variable.onnxName != "";
 }
 
+/// Other surplus tensors are harmless, but without its LoRA adapter a weight is
+/// the untrained one.
+static void checkAdapters(const Safetensors &file, const Program &program) {
+  auto isVariable = [&](const std::string &name) {
+    return std::any_of(
+        program.variables.begin(), program.variables.end(),
+        [&](const Variable &each) { return each.tensor.name == name; });
+  };
+  for (const Variable &variable : program.variables)
+    if (std::string adapter = variable.tensor.name + ".lora_A";
+        file.find(adapter) && !isVariable(adapter))
+      throw Error("'" + file.path() + "' has a LoRA adapter of '" +
+                  variable.tensor.name +
+                  "', which this program lacks; compile with the same --lora, "
+                  "or merge it with partita export");
+}
+
 StartValues::StartValues(const Program &program, const std::string &weights) {
-  if (!weights.empty())
+  if (!weights.empty()) {
     chosen = std::make_unique<Safetensors>(weightsFileOf(weights));
+    checkAdapters(*chosen, program);
+  }
   for (const Variable &variable : program.variables)
     if (!own && !variable.fill &&
         !(chosen && findIn(*chosen, program, variable)))

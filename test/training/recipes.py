@@ -265,6 +265,9 @@ def adapter_forms(h):
     assert 0.7 < a.abs().max() * math.sqrt(4 * 3) <= 1
 
     saved = load_file("saved/parameters.safetensors")
+    save_file(saved | {"head.weight.lora_A": a}, "more.safetensors")
+    said = h.start("--weights more.safetensors", status=1)
+    expect_text(said, "adapter of 'head.weight'", "the same --lora")
     del saved["left.lora_B"]
     save_file(saved, "part.safetensors")
     command = "partita export model.onnx --weights part.safetensors -o no.onnx"
