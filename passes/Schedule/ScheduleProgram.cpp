@@ -37,7 +37,7 @@ struct ScheduleProgramPass
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(nn::verifyFunctions(module)) ||
-        failed(cost::verifyCosts(module)))
+        failed(cost::verifyCosts(module)) || failed(verifyClipNorm(module)))
       return signalPassFailure();
     promoteTables(module);
     std::vector<Scheduled> classes;
@@ -85,6 +85,16 @@ struct ScheduleProgramPass
   }
 
 private:
+  static LogicalResult verifyClipNorm(ModuleOp module) {
+    Attribute given = module->getAttr(nn::kClipNormAttr);
+    auto limit = dyn_cast_or_null<FloatAttr>(given);
+    if (!given ||
+        (limit && limit.getValue().isFinite() && limit.getValueAsDouble() > 0))
+      return success();
+    return module.emitError() << nn::kClipNormAttr << " is " << given
+                              << ", expected a positive, finite float";
+  }
+
   /// Those of the module's machine, unless options say otherwise.
   Speeds speedsOf(ModuleOp module) const {
     Speeds made;

@@ -160,7 +160,7 @@ private:
 
   static bool hasSameShard(const Action &squares, const Action &update) {
     return squares.parts == update.parts && squares.axes == update.axes &&
-           squares.group == update.group &&
+           squares.servers == update.servers && squares.group == update.group &&
            std::count(update.reads.begin(), update.reads.end(),
                       squares.reads[0]) > 0;
   }

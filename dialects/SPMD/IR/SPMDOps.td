@@ -427,7 +427,8 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     only an all_reduce has an `algorithm`: direct, ring, tree or hierarchical;
     (C5) `parts` has an entry for each rank of the communicator, which add up to
     the buffer's elements; (C6) `servers` is positive and stands at a broadcast,
-    at an all_reduce or beside `parts`, which are 0 for all ranks but the servers.
+    at the all_reduce of a scalar, or beside `parts`, which are 0 for all ranks
+    but the servers.
   }];
   let arguments = (ins SPMD_CollectiveAttr:$kind, SPMD_ReductionAttr:$reduction,
     AnyMemRef:$buffer, SPMD_StreamAttr:$stream, StrArrayAttr:$axes,

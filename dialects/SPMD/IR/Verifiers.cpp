@@ -49,7 +49,7 @@ bool isRecordedBefore(Operation *op, int64_t event) {
 }
 
 /// The number of servers beside `parts`; none is no attribute. A broadcast and
-/// an all-reduce have no parts.
+/// the all-reduce of a scalar have no parts.
 template <typename OpT> LogicalResult verifyServers(OpT op, bool needsParts) {
   if (!op.getServersAttr() && !op.getGroupAttr())
     return success();
@@ -353,8 +353,10 @@ LogicalResult CommunicateOp::verify() {
   Collective kind = getKind();
   bool isWhole =
       kind == Collective::all_reduce || kind == Collective::broadcast;
-  if (failed(verifyAxes(*this, getAxes())) ||                // C2
-      failed(verifyServers(*this, /*needsParts=*/!isWhole))) // C6
+  bool isScalar = cast<MemRefType>(getBuffer().getType()).getRank() == 0;
+  bool needsParts = !isWhole || (kind == Collective::all_reduce && !isScalar);
+  if (failed(verifyAxes(*this, getAxes())) ||   // C2
+      failed(verifyServers(*this, needsParts))) // C6
     return failure();
   // C4
   if (getAlgorithm() && kind != Collective::all_reduce)

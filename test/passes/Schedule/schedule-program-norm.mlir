@@ -27,6 +27,9 @@
 // LATE: the gradient norm grows after an update
 // STALE: the update does not wait for the gradient norm
 
+// RUN: sed 's/clip_norm = 1/clip_norm = -1/' %s | not partita-opt -partita-schedule-program 2>&1 | FileCheck %s --check-prefix=LIMIT
+// LIMIT: partita.clip_norm is -1.000000e+00 : f64, expected a positive, finite float
+
 module attributes {dist.grid = #dist.grid<data = 2>, partita.clip_norm = 1.0 : f64} {
   spmd.class @c0 ranks [0, 1]
   nn.variable @a parameter : tensor<20xf32> = dense<1.0> : tensor<20xf32>

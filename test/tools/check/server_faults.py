@@ -26,8 +26,12 @@ def served(cert, rng, wanted=lambda action: True, alone=False):
     return cert, cls, action
 
 
+def is_squares(action):
+    return action.get("launch") == "sum_of_squares"
+
+
 def is_update(action):
-    return "launch" in action
+    return "launch" in action and not is_squares(action)
 
 
 def is_push(action):
@@ -86,7 +90,8 @@ def server_updates_another_part(cert, rng):
 def two_servers_own_the_same_part(cert, rng):
     """One of them believes that its part reaches into another's."""
     cert, cls, action = served(cert, rng, lambda a: a["servers"] > 1
-                               and "parts" in a, alone=True)
+                               and "parts" in a and not is_squares(a),
+                               alone=True)
     if action is None:
         return None
     parts = parts_of(action)
@@ -105,7 +110,7 @@ def two_servers_own_the_same_part(cert, rng):
 
 @fault
 def server_misses_a_call(cert, rng):
-    cert, cls, call = served(cert, rng, lambda a: not is_update(a),
+    cert, cls, call = served(cert, rng, lambda a: "call" in a,
                              rng.random() < 0.5)
     if call is None:
         return None
@@ -116,7 +121,7 @@ def server_misses_a_call(cert, rng):
 @fault
 def server_swaps_calls(cert, rng):
     """Two pushes, or a fetch and the push of another bucket."""
-    cert, cls, first = served(cert, rng, lambda a: not is_update(a),
+    cert, cls, first = served(cert, rng, lambda a: "call" in a,
                               rng.random() < 0.5)
     if first is None:
         return None

@@ -171,6 +171,23 @@ TEST_F(PlannerTest, MicroBatchesSaveMemoryAndPayLatency) {
   EXPECT_DOUBLE_EQ(fourTimes.gradients, once.gradients);
 }
 
+TEST_F(PlannerTest, UpdatesWaitForTheGradientNorm) {
+  machine.groups.front().kind.bandwidth = 1e10;
+  StepGraph step = graph();
+  auto estimate = [&] {
+    GridProblem problem(step, machine, {{"data"}, {4}}, {});
+    return problem.estimate(problem.uniform({"batch"}), /*bucketBytes=*/1);
+  };
+  Estimate plain = estimate();
+  step.needsGradientNorm = true;
+  Estimate clipped = estimate();
+  // Updates move from the comm stream to the end of the step.
+  EXPECT_LT(clipped.gradients, plain.gradients);
+  EXPECT_GT(clipped.seconds, plain.seconds);
+  EXPECT_NEAR(clipped.seconds, clipped.compute + clipped.exposed,
+              1e-9 * clipped.seconds);
+}
+
 TEST_F(PlannerTest, TheLowerBoundIsTheEvenShareOfTheMatmuls) {
   PlannerOptions options;
   options.ranks = 4;
