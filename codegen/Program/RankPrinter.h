@@ -128,7 +128,7 @@ private:
                 spmd::CommunicateOp op);
   void printCommunicate(llvm::raw_ostream &os, const Phase &phase,
                         size_t action);
-  /// gather(), where owners keep what others do not have.
+  /// gather() and ownedShards(), where owners keep what others do not have.
   void printGather(llvm::raw_ostream &os);
   /// The ranks of the grid in a communicator.
   int64_t workersOf(spmd::CommunicatorOp op) const;

@@ -21,7 +21,19 @@ using namespace partita;
 /// Lock-free, and therefore safe in a handler.
 static std::atomic<int> noted{0}, continued{0};
 
+static std::function<void()> busErrorReport;
+
 extern "C" {
+/// The signal comes from the thread's own read of file data, when it holds no
+/// lock.
+static void endOnBusError(int /*number*/) {
+  static std::atomic<bool> isEnding{false};
+  while (isEnding.exchange(true))
+    pause();
+  busErrorReport();
+  _exit(1);
+}
+
 static void noteSignal(int number) {
   if (number == SIGINT && noted == SIGINT)
     _exit(128 + number);
@@ -49,6 +61,11 @@ SignalWatch::SignalWatch() {
 SignalWatch::~SignalWatch() {
   for (auto [number, handler] : formerHandlers)
     std::signal(number, handler);
+}
+
+void SignalWatch::onBusError(std::function<void()> report) {
+  busErrorReport = std::move(report);
+  formerHandlers.emplace_back(SIGBUS, std::signal(SIGBUS, endOnBusError));
 }
 
 int SignalWatch::continuations() { return continued; }

@@ -14,6 +14,7 @@
 #ifndef PARTITA_BASE_SIGNALS_H
 #define PARTITA_BASE_SIGNALS_H
 
+#include <functional>
 #include <utility>
 #include <vector>
 
@@ -32,6 +33,10 @@ public:
   static int pending();
   /// How often SIGCONT has come, by which launchers announce SIGTERM.
   static int continuations();
+
+  /// A thread that reads a mapped file which has shrunk or become unreadable
+  /// calls `report`; then the process exits with 1.
+  void onBusError(std::function<void()> report);
 
 private:
   std::vector<std::pair<int, void (*)(int)>> formerHandlers;

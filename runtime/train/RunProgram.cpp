@@ -82,6 +82,7 @@ private:
   std::unique_ptr<Job> prepareTogether(World &world);
   /// The exit code of a job whose ranks have ended in good order.
   int conclude(bool isFirst, int signal) const;
+  void watchSignals(Job &job);
   /// Runs one rank; failures go to `failure`.
   int runRank(Job &job, World &world, int localRank, RankLog &log);
   /// A watchdog over ranks of this process, or null when none is wanted.
@@ -107,6 +108,7 @@ private:
   const Backend &backend;
   Options options;
   Failure failure;
+  std::optional<SignalWatch> watch;
   /// Of rank 0, at its end.
   std::int64_t stepsDone = 0;
   /// Whether the ranks are processes that have joined.
@@ -250,6 +252,15 @@ std::unique_ptr<Job> Run::prepareTogether(World &world) {
   return job;
 }
 
+void Run::watchSignals(Job &job) {
+  watch.emplace().onBusError([this, &job] {
+    print(-1, "a file of " + (job.plan ? job.training : job.evaluation).name +
+                  " or another input can no longer be read (SIGBUS); do not "
+                  "overwrite data during a run, and check the disk");
+    job.rescue();
+  });
+}
+
 int Run::conclude(bool isFirst, int signal) const {
   int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
   if (isFirst && !halted)
@@ -365,7 +376,7 @@ int Run::asThreads() {
   }
   job->beacons = makeThreadBeacons(ranks);
   running = ranks;
-  SignalWatch watch;
+  watchSignals(*job);
   std::vector<std::unique_ptr<World>> worlds =
       backend.makeThreadWorlds(ranks, failure);
   std::vector<int> signals(ranks, 0);
@@ -395,7 +406,6 @@ int Run::asThreads() {
 }
 
 int Run::asProcess() {
-  std::optional<SignalWatch> watch;
   std::unique_ptr<World> world;
   std::unique_ptr<Job> job;
   std::unique_ptr<RankLog> log;
@@ -405,7 +415,7 @@ int Run::asProcess() {
     world = backend.processes->join(failure);
     joined = true;
     job = prepareTogether(*world);
-    watch.emplace();
+    watchSignals(*job);
     int localRank = backend.processes->localRank();
     log = std::make_unique<RankLog>(world->rank, program.workers());
     std::unique_ptr<Beacon> beacon;

@@ -161,6 +161,15 @@ def check_signals():
     assert metric("step")[-1] == expect_saved()
 
 
+def check_truncated_data(x):
+    with running(ENDLESS, steps=3) as job:
+        os.truncate("data/x.npy", 0)
+        assert job.wait() == 1
+    expect_text(Path("log").read_text(), "can no longer be read")
+    write_data(x=x)
+    assert expect_saved() > 0
+
+
 def mishaps(h):
     x, labels = write_network()
     h.compile(f"{ADAMW} {PLANS[0]}")
@@ -168,6 +177,7 @@ def mishaps(h):
     check_full_disk()
     check_bad_evaluation(x, labels)
     check_signals()
+    check_truncated_data(x)
     check_kills(10)
 
 

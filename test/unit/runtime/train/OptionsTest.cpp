@@ -111,7 +111,7 @@ TEST(Options, EvaluationAloneDoesNotTrain) {
 TEST(Options, WrongOnesAreNamed) {
   EXPECT_EQ(complaint({"--epoch", "3"}),
             "unknown option '--epoch'; did you mean --epochs?");
-  EXPECT_EQ(complaint({"--checkpoint", "d"}), "unknown option '--checkpoint'");
+  EXPECT_EQ(complaint({"--telemetry", "d"}), "unknown option '--telemetry'");
   EXPECT_EQ(complaint({"data"}),
             "found 'data', expected an option that begins with --");
   EXPECT_EQ(complaint({"--data"}), "option --data needs a value: DIR");
