@@ -11,11 +11,7 @@
 
 #include <algorithm>
 #include <cinttypes>
-#include <fcntl.h>
 #include <filesystem>
-#include <sys/file.h>
-#include <thread>
-#include <unistd.h>
 
 using namespace partita;
 namespace fs = std::filesystem;
@@ -90,25 +86,9 @@ static void renameFolder(const std::string &from, const std::string &to) {
 CheckpointStore::CheckpointStore(std::string folder, std::int64_t keep)
     : path(std::move(folder)), keep(keep) {
   makeFolder(path);
-  descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  // The run before may still be dying. Some file systems have no locks.
-  constexpr int kAttempts = 50;
-  for (int attempt = 0;
-       flock(descriptor, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK;
-       ++attempt) {
-    if (attempt == kAttempts) {
-      close(descriptor);
-      throw Error("another run writes checkpoints to '" + path +
-                  "'; stop it or choose another directory");
-    }
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
-  }
+  lock.emplace(path, "another run writes checkpoints to '" + path +
+                         "'; stop it or choose another directory");
   clearScratch();
-}
-
-CheckpointStore::~CheckpointStore() {
-  if (descriptor >= 0)
-    close(descriptor);
 }
 
 std::string CheckpointStore::pathOf(std::int64_t step) const {

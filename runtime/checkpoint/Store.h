@@ -14,6 +14,7 @@
 #define PARTITA_RUNTIME_CHECKPOINT_STORE_H
 
 #include "checkpoint/Index.h"
+#include "io/FileLock.h"
 
 #include <functional>
 
@@ -43,9 +44,6 @@ public:
   /// Creates and locks it, and removes what a killed writer left. `keep` is 0
   /// for all.
   CheckpointStore(std::string path, std::int64_t keep);
-  CheckpointStore(const CheckpointStore &) = delete;
-  CheckpointStore &operator=(const CheckpointStore &) = delete;
-  ~CheckpointStore();
 
   /// Sets damaged checkpoints aside. Throws `Error` if the run would overwrite
   /// or rotate away any that it does not descend from.
@@ -65,7 +63,7 @@ private:
 
   std::string path;
   std::int64_t keep;
-  int descriptor = -1;
+  std::optional<FileLock> lock;
 };
 
 } // namespace partita

@@ -8,6 +8,7 @@
 partita_add_runtime_library(PartitaRuntimeIO
   ArrayView.cpp
   File.cpp
+  FileLock.cpp
   Json.cpp
   NpyFile.cpp
   NumberList.cpp

@@ -8,7 +8,8 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_RUNDIRECTORY_H
 #define PARTITA_TOOLS_LIB_LAUNCH_RUNDIRECTORY_H
 
-#include <string>
+#include "runtime/io/FileLock.h"
+#include <memory>
 
 namespace partita::launch {
 
@@ -17,8 +18,6 @@ class RunDirectory {
 public:
   /// Creates and locks it. Throws `Error` if another run holds the lock.
   explicit RunDirectory(const std::string &name);
-  RunDirectory(const RunDirectory &) = delete;
-  ~RunDirectory();
 
   /// Absolute.
   const std::string &path() const { return root; }
@@ -28,11 +27,11 @@ public:
   /// Exists while a host may have outputs that are newer than those here.
   std::string mirrorMark() const { return root + "/.partita/mirror"; }
   /// The descriptor that holds the lock.
-  int lock() const { return descriptor; }
+  int lock() const { return held->descriptor; }
 
 private:
   std::string root;
-  int descriptor = -1;
+  std::unique_ptr<FileLock> held;
 };
 
 /// `path` from the root, without a final slash. Its last name stays, even if it

@@ -8,14 +8,15 @@
 #include "tools/lib/Launch/Training.h"
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
+#include "runtime/io/Json.h"
 #include "runtime/train/Outputs.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
 #include "llvm/Support/Path.h"
+#include <nlohmann/json.hpp>
 #include <unistd.h>
 
 namespace partita::launch {
@@ -41,10 +42,11 @@ std::string defaultCache(const RunDirectory &run) {
 std::string outcomeIn(const std::string &status) {
   if (!fileExists(status))
     return "";
-  auto json =
-      llvm::expectedToOptional(llvm::json::parse(MappedFile(status).text()));
-  const llvm::json::Object *object = json ? json->getAsObject() : nullptr;
-  return object ? object->getString("outcome").value_or("").str() : "";
+  Json json;
+  if (parseJson(MappedFile(status).text(), json))
+    return "";
+  const Json &outcome = memberOf(json, "outcome");
+  return outcome.is_string() ? outcome.get<std::string>() : "";
 }
 
 class Supervisor {
@@ -188,7 +190,6 @@ std::string Training::complete(const std::string &modelName) {
 
   Flags defaults = {
       {{"--checkpoint", inRun("checkpoints"), Path::outputDirectory},
-
        {"--resume", "auto"},
        {"--save", inRun("weights"), Path::outputDirectory},
        {"--metrics", inRun("metrics.jsonl"), Path::outputFile},

@@ -9,4 +9,4 @@ partita_add_library(PartitaReport
   Scale.cpp
   TimelinePicture.cpp
   TrainingReport.cpp
-  LINK PartitaRuntimeText)
+  LINK PartitaRuntimeIO PartitaRuntimeText)

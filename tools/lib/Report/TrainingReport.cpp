@@ -6,11 +6,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/TrainingReport.h"
+#include "runtime/io/Json.h"
 #include "llvm/Support/FormatVariadic.h"
-#include "llvm/Support/JSON.h"
 #include <cmath>
 #include <cstring>
 #include <fstream>
+#include <nlohmann/json.hpp>
 
 namespace partita::report {
 
@@ -118,22 +119,24 @@ struct RunMetrics {
 bool RunMetrics::addLine(llvm::StringRef line) {
   // Beyond these, sums and axes would overflow.
   constexpr double kMostSteps = 1e12, kLargest = 1e100;
-  auto json = llvm::expectedToOptional(llvm::json::parse(line));
-  const llvm::json::Object *object = json ? json->getAsObject() : nullptr;
-  if (!object)
+  Json object;
+  if (parseJson(line, object))
     return false;
-  std::optional<int64_t> step = object->getInteger("step");
+  std::optional<int64_t> step = integerOf(memberOf(object, "step"));
   if (!step)
-    step = object->getInteger("eval_after_step");
+    step = integerOf(memberOf(object, "eval_after_step"));
   // The closing figures of a run have no step.
   if (!step)
-    return object->get("training_seconds");
+    return object.contains("training_seconds");
   if (*step < 0 || double(*step) > kMostSteps)
     return false;
   lastStep = *step;
   for (Metric &metric : metrics)
-    if (const llvm::json::Value *value = object->get(metric.key)) {
-      std::optional<double> number = value->getAsNumber();
+    if (auto value = object.find(std::string_view(metric.key));
+        value != object.end()) {
+      std::optional<double> number;
+      if (value->is_number())
+        number = value->get<double>();
       metric.history.add(*step, number && std::abs(*number) < kLargest
                                     ? number
                                     : std::nullopt);

@@ -474,10 +474,8 @@ func.func @step(%c: tensor<4x3xf32>) -> tensor<f32> {
 // A gradient that differs from sample to sample multiplies the unscaled one.
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
-// CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.cross_entropy_grad %[[P]], %arg0 {axis = 1
-// CHECK-NEXT: %[[V8:.*]] = nn.reshape %[[DY]]
+// CHECK: %[[V7:.*]] = nn.cross_entropy_grad %[[P]], %arg0 {axis = 1 : i64, scale = 1.000000e+00
+// CHECK-NEXT: %[[V8:.*]] = nn.reshape %arg1 :
 // CHECK-NEXT: %[[V9:.*]] = nn.mul %[[V7]], %[[V8]]
 // CHECK-NEXT: nn.sgd @p, %[[V9]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
