@@ -16,6 +16,12 @@
 using namespace partita;
 using namespace std::chrono_literals;
 
+/// Whether a signal has come that SIGKILL usually follows.
+static bool isBeingKilled() {
+  int signal = SignalWatch::pending();
+  return signal == SIGTERM || signal == SIGHUP;
+}
+
 Saver::Saver(const Program &program, Snapshot snapshot, World &world,
              Beacon &beacon, Targets targets)
     : program(program), snapshot(std::move(snapshot)), world(world),
@@ -74,7 +80,7 @@ void Saver::startCheckpoint(const RunState &now) {
 std::string Saver::finish(const RunState &now) {
   std::lock_guard<std::mutex> lock(mutex);
   state = now;
-  return world.rank == 0 ? writeAll() : "";
+  return world.rank == 0 ? writeAll(isBeingKilled()) : "";
 }
 
 void Saver::rescue() noexcept {
@@ -119,7 +125,8 @@ void Saver::runWriter() {
   while (!isEnding) {
     link.poll();
     if (isCheckpointDue) {
-      if (std::string fault = writeCheckpoint(); !fault.empty())
+      if (std::string fault = writeCheckpoint(/*isUrgent=*/false);
+          !fault.empty())
         std::fprintf(stderr,
                      "warning: %s; earlier checkpoints are intact and training "
                      "goes on\n",
@@ -127,8 +134,7 @@ void Saver::runWriter() {
       isCheckpointDue = false;
       changed.notify_all();
     }
-    int signal = SignalWatch::pending();
-    if (signal != SIGTERM && signal != SIGHUP)
+    if (!isBeingKilled())
       calm = std::chrono::steady_clock::now();
     if (link.rescue() == Rescue::running) {
       writeUnasked();
@@ -157,7 +163,7 @@ void Saver::read(const Tensor &tensor, Range chunk, std::byte *out) {
 }
 
 void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
-                         const std::string &path) {
+                         const std::string &path, bool syncs) {
   SafetensorsWriter writer = beginTensorFile(program, tensors, "", path);
   std::vector<std::byte> buffer(kChunkBytes);
   for (const Tensor *tensor : tensors)
@@ -165,19 +171,20 @@ void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
       read(*tensor, chunk, buffer.data());
       writer.append(buffer.data(), chunk.size() * sizeOf(tensor->type));
     }
-  writer.commit();
+  writer.commit(syncs);
 }
 
-std::string Saver::writeCheckpoint() {
+std::string Saver::writeCheckpoint(bool isUrgent) {
   if (!targets.store || !state)
     return "";
   CheckpointIndex index = targets.index;
   index.state = *state;
   try {
-    targets.store->add(index, [this](const std::string &folder) {
-      writeTensors(modelVariables(program), joinPath(folder, kParametersFile));
+    targets.store->add(index, isUrgent, [this](const std::string &folder) {
+      writeTensors(modelVariables(program), joinPath(folder, kParametersFile),
+                   /*syncs=*/false);
       writeTensors(variablesOf(program, {Role::optimizer}),
-                   joinPath(folder, kOptimizerFile));
+                   joinPath(folder, kOptimizerFile), /*syncs=*/false);
     });
   } catch (const std::exception &error) {
     return "no checkpoint of step " + std::to_string(index.state.step) + ": " +
@@ -186,17 +193,19 @@ std::string Saver::writeCheckpoint() {
   return "";
 }
 
-std::string Saver::writeAll() {
+std::string Saver::writeAll(bool isUrgent) {
   if (!state || state->step == savedStep)
     return "";
   std::int64_t step = state->step;
   // One target may be on a disk that has room.
-  std::string faults = writeCheckpoint();
+  std::string faults = writeCheckpoint(isUrgent);
   try {
     if (!targets.folder.empty()) {
       makeFolder(targets.folder);
-      writeTensors(modelVariables(program),
-                   joinPath(targets.folder, kParametersFile));
+      std::string path = joinPath(targets.folder, kParametersFile);
+      writeTensors(modelVariables(program), path, /*syncs=*/!isUrgent);
+      if (isUrgent)
+        syncFile(path);
     }
   } catch (const std::exception &error) {
     faults += (faults.empty() ? "" : "; ") + std::string(error.what());
@@ -210,7 +219,7 @@ void Saver::writeUnasked() {
   // Start values are no work, and must not replace an earlier result.
   if (!state || state->step <= std::max(savedStep, targets.index.state.step))
     return;
-  if (std::string faults = writeAll(); !faults.empty())
+  if (std::string faults = writeAll(/*isUrgent=*/true); !faults.empty())
     std::fprintf(stderr, "warning: %s\n", faults.c_str());
   else
     std::fprintf(stderr, "note: saved the state after step %lld\n",

@@ -64,10 +64,10 @@ private:
   void runServer();
   void read(const Tensor &tensor, Range chunk, std::byte *out);
   void writeTensors(const std::vector<const Tensor *> &tensors,
-                    const std::string &path);
+                    const std::string &path, bool syncs);
   /// These two return what went wrong, or "".
-  std::string writeCheckpoint();
-  std::string writeAll();
+  std::string writeCheckpoint(bool isUrgent);
+  std::string writeAll(bool isUrgent);
   void writeUnasked();
 
   const Program &program;

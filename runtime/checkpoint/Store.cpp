@@ -121,8 +121,14 @@ void CheckpointStore::continueFrom(const CheckpointSearch &search) {
   }
 }
 
+static void syncCheckpoint(const std::string &folder) {
+  for (const char *name : {kParametersFile, kOptimizerFile, kIndexFile})
+    syncFile(joinPath(folder, name));
+  syncFolder(folder);
+}
+
 void CheckpointStore::add(
-    CheckpointIndex index,
+    CheckpointIndex index, bool isUrgent,
     const std::function<void(const std::string &)> &writeTensors) {
   std::string target = pathOf(index.state.step);
   if (fileExists(target))
@@ -132,12 +138,17 @@ void CheckpointStore::add(
     writeTensors(scratch());
     for (const char *name : kTensorFiles)
       index.files[name] = checksumOfFile(joinPath(scratch(), name));
-    writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index));
+    writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index),
+              /*syncs=*/false);
+    if (!isUrgent)
+      syncCheckpoint(scratch());
     renameFolder(scratch(), target);
   } catch (...) {
     clearScratch();
     throw;
   }
+  if (isUrgent)
+    syncCheckpoint(target);
   syncFolder(path);
   std::vector<std::string> all = listCheckpoints(path);
   for (; keep > 0 && std::int64_t(all.size()) > keep; all.pop_back()) {

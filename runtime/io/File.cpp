@@ -91,8 +91,8 @@ void NewFile::write(const void *data, std::size_t bytes) {
   }
 }
 
-void NewFile::commit() {
-  if (fsync(descriptor) != 0)
+void NewFile::commit(bool syncs) {
+  if (syncs && fsync(descriptor) != 0)
     failed("write");
   int closed = close(descriptor);
   descriptor = -1;
@@ -102,13 +102,25 @@ void NewFile::commit() {
     errno = error;
     failed("write");
   }
-  syncFolder(std::filesystem::path(path).parent_path().string());
+  if (syncs)
+    syncFolder(std::filesystem::path(path).parent_path().string());
 }
 
-void partita::writeFile(const std::string &path, std::string_view text) {
+void partita::writeFile(const std::string &path, std::string_view text,
+                        bool syncs) {
   NewFile file(path);
   file.write(text.data(), text.size());
-  file.commit();
+  file.commit(syncs);
+}
+
+void partita::syncFile(const std::string &path) {
+  int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  std::string failure =
+      descriptor < 0 || fsync(descriptor) != 0 ? reason() : "";
+  if (descriptor >= 0)
+    close(descriptor);
+  if (!failure.empty())
+    throw Error("cannot write '" + path + "': " + failure);
 }
 
 void partita::syncFolder(const std::string &path) {

@@ -55,8 +55,9 @@ public:
   ~NewFile();
 
   void write(const void *data, std::size_t bytes);
-  /// Brings the bytes to the disk and gives the file its name.
-  void commit();
+  /// Gives the file its name. Unless `syncs`, its bytes outlast the process but
+  /// not yet a power failure.
+  void commit(bool syncs = true);
 
 private:
   [[noreturn]] void failed(const char *what) const;
@@ -67,7 +68,11 @@ private:
 };
 
 /// Writes a NewFile at once.
-void writeFile(const std::string &path, std::string_view text);
+void writeFile(const std::string &path, std::string_view text,
+               bool syncs = true);
+
+/// Brings the bytes of a file to the disk.
+void syncFile(const std::string &path);
 
 /// Brings the names in a folder to the disk, where the file system can.
 void syncFolder(const std::string &path);

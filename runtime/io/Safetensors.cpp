@@ -68,9 +68,9 @@ void SafetensorsWriter::append(const void *data, std::size_t bytes) {
   written += bytes;
 }
 
-void SafetensorsWriter::commit() {
+void SafetensorsWriter::commit(bool syncs) {
   if (written != announced)
     throw Error("'" + path + "' got " + std::to_string(written) +
                 " bytes of data, expected " + std::to_string(announced));
-  file->commit();
+  file->commit(syncs);
 }

@@ -56,7 +56,7 @@ public:
   void begin(const std::string &path);
   void append(const void *data, std::size_t bytes);
   /// Throws `Error` when less was written than announced.
-  void commit();
+  void commit(bool syncs = true);
 
 private:
   std::vector<safetensors::Tensor> tensors;

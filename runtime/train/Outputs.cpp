@@ -88,7 +88,7 @@ void partita::tellResumption(const Checkpoint &resumed,
       std::printf("note: %s was %s in the checkpoint and is %s now\n",
                   what.c_str(), was.c_str(), is.c_str());
   };
-  compare("the hash of the model", before.model, now.model);
+  compare("the model", before.model, now.model);
   compare("the batch size", std::to_string(before.batch),
           std::to_string(now.batch));
   if (now.samples > 0)

@@ -353,7 +353,7 @@ void RankRun::checkReplicas() {
 
 CheckpointIndex RankRun::describeRun() const {
   return {state,
-          program.modelHash,
+          program.name,
           program.hyper.optimizer,
           program.globalBatch,
           job.training.samples,

@@ -326,8 +326,9 @@ void TrainingLoop::fail() {
     if (!loss.empty())
       text << "the loss is " << loss << where << ", expected a finite number; ";
     if (!gradient.empty() || loss.empty())
-      text << (gradient.empty() ? "a gradient"
-                                : "the gradient of '" + gradient + "'")
+      text << (gradient.empty()
+                   ? "a gradient"
+                   : "the update or gradient of '" + gradient + "'")
            << " is not finite" << (loss.empty() ? where : "") << "; ";
     text << "try a smaller --lr (now " << options.lr
          << "), --warmup or --clip-norm";

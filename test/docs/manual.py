@@ -34,9 +34,10 @@ def fine_tuning():
     Path("train.txt").write_text("\n".join(list(lines)[:8]))
     package = f"PYTHONPATH='{ROOT}/tools/python' '{sys.executable}'"
     command = f'partita-torch() {{ {package} -m partita_torch "$@"; }}\n'
+    command += 'partita() { XDG_CACHE_HOME=$PWD command partita "$@"; }\n'
     shell(command + FINE_TUNING)
     name = "transformer.ln_f.weight"
-    before = load_file("train.src/weights.safetensors")[name]
+    before = load_file("model.run/program/train.src/weights.safetensors")[name]
     assert (load_file("trained.safetensors")[name] != before).any()
 
 

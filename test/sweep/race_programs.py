@@ -118,7 +118,7 @@ def build(partita, tsan, folder, model, options):
          "-I" + os.path.join(ROOT, "runtime", "include"),
          os.path.join(source, "train.cpp"), "-o", binary,
          "-Wl,--start-group"] + libraries + ["-Wl,--end-group"] + mpi
-        + ["-ldnnl", "-lpthread"])
+        + ["-ldnnl", "-ljpeg", "-lpng", "-lzip", "-lpthread"])
     if linked.returncode:
         return None, linked.stderr
     return [binary, "--comm-thread", "on"], ""
@@ -155,6 +155,8 @@ def main():
         for seed in range(1, max(arguments.seeds, 1) + 1):
             result = run(command + ["--ranks", str(ranks), "--threads", "1",
                                     "--synthetic", "--steps", "4",
+                                    "--checkpoint", f"{folder}/run{seed}",
+                                    "--checkpoint-every", "3",
                                     "--check-replicas", *evaluation],
                          env=environment
                          | {"PARTITA_EMULATION_SEED": str(seed),
