@@ -12,6 +12,7 @@
 #include "checkpoint/TensorFiles.h"
 
 #include <csignal>
+#include <filesystem>
 
 using namespace partita;
 using namespace std::chrono_literals;
@@ -174,15 +175,27 @@ void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
   writer.commit(syncs);
 }
 
+/// Gives a second folder the parameters of one, if they share a file system.
+static void linkParameters(const std::string &from, const std::string &to) {
+  std::string path = joinPath(from, kParametersFile), link = path + ".link";
+  std::error_code ignored;
+  std::filesystem::create_hard_link(path, link, ignored);
+  std::filesystem::rename(link, joinPath(to, kParametersFile), ignored);
+  std::filesystem::remove(link, ignored);
+}
+
 std::string Saver::writeCheckpoint(bool isUrgent) {
   if (!targets.store || !state)
     return "";
   CheckpointIndex index = targets.index;
   index.state = *state;
   try {
-    targets.store->add(index, isUrgent, [this](const std::string &folder) {
+    targets.store->add(index, isUrgent, [&](const std::string &folder) {
       writeTensors(modelVariables(program), joinPath(folder, kParametersFile),
                    /*syncs=*/false);
+      // There may be no time for the rest.
+      if (isUrgent && !targets.folder.empty())
+        linkParameters(folder, targets.folder);
       writeTensors(variablesOf(program, {Role::optimizer}),
                    joinPath(folder, kOptimizerFile), /*syncs=*/false);
     });
