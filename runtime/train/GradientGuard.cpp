@@ -7,7 +7,6 @@
 
 #include "train/GradientGuard.h"
 
-#include "base/ServerGroups.h"
 #include "base/Tile.h"
 #include "partita/guard.h"
 
@@ -41,23 +40,11 @@ std::optional<BadGradient> GradientGuard::first() const {
 std::string GradientGuard::parameterAt(std::int64_t offset) const {
   for (const Variable &variable : program.variables) {
     const Tensor &tensor = variable.tensor;
-    auto holds = [&](int worker, std::int64_t begin) {
-      return offset >= begin &&
-             offset <
-                 begin + tileOf(program, tensor, worker).elements() *
-                             static_cast<std::int64_t>(sizeOf(tensor.type));
-    };
-    if (hasTile(program, tensor, rank.index) &&
-        holds(rank.index, tensor.offsets[rank.rankClass]))
-      return tensor.name;
-    for (const ServedVariable &served : program.served) {
-      if (rank.index < program.workers() || served.name != tensor.name)
-        continue;
-      ServerGroups groups(program, served.axes);
-      for (int place = 0; place < groups.served(rank.index); ++place)
-        if (holds(groups.leaderOf(groups.servedGroup(rank.index, place)),
-                  served.offsets[rank.rankClass][place]))
-          return tensor.name;
+    for (LocalShard shard : shardsOf(program, tensor, rank.index)) {
+      std::int64_t bytes = tileOf(program, tensor, shard.worker).elements() *
+                           static_cast<std::int64_t>(sizeOf(tensor.type));
+      if (offset >= shard.offset && offset < shard.offset + bytes)
+        return tensor.name;
     }
   }
   return "";
