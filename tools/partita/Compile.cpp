@@ -22,6 +22,7 @@
 #include "passes/Plan/PlanWriter.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
+#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/PlanReport.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
@@ -81,9 +82,8 @@ std::string Compilation::fitToGpus(bool builds) {
   std::optional<cost::Machine> &machine = options.pipeline.machine;
   if (machine && !hasArchs)
     build.archs = architecturesOf(*machine, build.archs);
-  // The machine of IR is what it was planned for.
-  if (machine && !machines.empty())
-    machine = withoutReserve(*machine);
+  if (reserveGpuMemory())
+    say() << "memory    " << frontend::kReserveNote << '\n';
   std::string obstacle =
       checkPrecision(build.archs, options.pipeline.precision);
   if (obstacle.empty() && builds)

@@ -68,15 +68,4 @@ std::string checkCpuPrecision(llvm::StringRef precision) {
          " is for GPUs; give --target cuda, or use bf16 or fp32 on cpus";
 }
 
-cost::Machine withoutReserve(cost::Machine machine) {
-  // Nominal: 0.5 GB are cuDNN's workspace at most. A smaller memory than
-  // kSmallestGpu is a budget for the arena, and a profile has measured what is
-  // free.
-  constexpr double kReserve = 2e9, kSmallestGpu = 8e9;
-  for (cost::DeviceGroup &group : machine.groups)
-    if (group.kind.memory >= kSmallestGpu && group.profile.points.empty())
-      group.kind.memory -= kReserve;
-  return machine;
-}
-
 } // namespace partita::driver

@@ -23,10 +23,6 @@ std::string checkPrecision(llvm::ArrayRef<std::string> architectures,
 /// The same for CPUs.
 std::string checkCpuPrecision(llvm::StringRef precision);
 
-/// The machine without the memory that CUDA's context, NCCL's buffers and the
-/// libraries' workspaces take.
-cost::Machine withoutReserve(cost::Machine machine);
-
 } // namespace partita::driver
 
 #endif // PARTITA_TOOLS_PARTITA_GPUTARGET_H

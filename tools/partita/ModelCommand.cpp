@@ -11,6 +11,7 @@
 #include "passes/Train/RuleText.h"
 #include "runtime/io/NumberList.h"
 #include "runtime/text/Quantity.h"
+#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Frontend/ThisHost.h"
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/ADT/StringExtras.h"
@@ -501,6 +502,17 @@ std::optional<int> ModelCommand::parseWithModel(const Words &words) {
   if (std::string error = check(); !error.empty())
     return usageError(error);
   return std::nullopt;
+}
+
+bool ModelCommand::reserveGpuMemory() {
+  PipelineOptions &pipeline = options.pipeline;
+  if (machines.empty())
+    return false;
+  bool isReserved =
+      frontend::reserveGpuMemory(*pipeline.machine, pipeline.forGpus);
+  for (cost::Machine &machine : machines)
+    isReserved |= frontend::reserveGpuMemory(machine, pipeline.forGpus);
+  return isReserved;
 }
 
 bool ModelCommand::matchProfiles(MLIRContext &context) {

@@ -35,6 +35,9 @@ struct ModelCommand : Command {
   /// models and applies --speeds, as `lower` does for the first. False after
   /// diagnostics.
   bool matchProfiles(mlir::MLIRContext &context);
+  /// Takes from the GPUs of --machine what is not for the arena, and says
+  /// whether there are any. The machine in IR has lost it already.
+  bool reserveGpuMemory();
   std::string modelName() const {
     return llvm::sys::path::stem(operands.front()).str();
   }

@@ -10,6 +10,7 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/LayerSplits.h"
+#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/OtherMachines.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -47,6 +48,7 @@ int PlanCommand::search() {
                       "--emit plan-file writes the plan of given options");
   if (std::string error = check(); !error.empty())
     return usageError(error);
+  bool isReserved = reserveGpuMemory();
   trained = lower(context, operands[0], Phase::train);
   if (!trained)
     return kFailure;
@@ -60,6 +62,8 @@ int PlanCommand::search() {
   PipelineOptions searched = pipeline;
   searched.weighsGossip = weighsGossip;
   found = searchPlan(*trained, searched);
+  if (!found && isReserved)
+    llvm::errs() << "partita: note: " << frontend::kReserveNote << '\n';
   if (!found)
     return kFailure;
   if (pipeline.microBatch.empty() && pipeline.planFile.empty() &&

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "ModelCommand.h"
+#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "tools/lib/Sweep/Sweep.h"
 #include "llvm/Support/FileSystem.h"
@@ -27,7 +28,7 @@ struct SimulateCommand : ModelCommand {
   int runSweep(sweep::StepSimulator &simulator);
 
   sweep::Sweep queries;
-  bool compares = false, timings = false;
+  bool compares = false, timings = false, isReserved = false;
   std::string trace, csv, html;
   report::Printer out{llvm::outs()};
 };
@@ -100,6 +101,8 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
   sweep::Step step = simulator.simulate(point.options);
   if (!step.fits()) {
     llvm::errs() << step.errors;
+    if (isReserved)
+      llvm::errs() << "partita: note: " << frontend::kReserveNote << '\n';
     return kFailure;
   }
   point.result = step;
@@ -143,6 +146,7 @@ int runSimulate(const Words &words) {
     return *code;
   const std::string &path = line.operands.front();
   frontend::Context context;
+  line.isReserved = line.reserveGpuMemory();
   if (line.machines.empty() && frontend::isIrFile(path)) {
     if (!readModel(context, path, line.options).module)
       return kFailure;

@@ -1,5 +1,6 @@
 partita_add_library(PartitaFrontend
   Diagnostics.cpp
+  GpuReserve.cpp
   Model.cpp
   ThisHost.cpp
   Workload.cpp

@@ -8,6 +8,7 @@
 #include "tools/lib/Sweep/SweepKeys.h"
 #include "passes/Plan/SplitText.h"
 #include "runtime/text/Spelling.h"
+#include "tools/lib/Frontend/GpuReserve.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -112,6 +113,7 @@ std::string applyMix(const SweepValue &value, ModelOptions &options) {
                    cost::findDeviceKind(part.kind)) {
       group.devices = machine.groups.front().devices;
       group.kind = *preset;
+      frontend::reserveGpuMemory(group, /*forGpus=*/false);
     } else {
       return "'" + part.kind +
              "' is neither in the machine file nor a preset; partita machines "
