@@ -315,7 +315,7 @@ TEST_F(Conv, types_without_kernels_are_refused) {
   if (kIsGpu)
     return;
   try {
-    HalfConvForward(device, sizes, /*bias=*/false, DType::f16);
+    HalfConvForward conv(device, sizes, /*bias=*/false, DType::f16);
     FAIL() << "accepted";
   } catch (const Error &error) {
     EXPECT_STREQ(error.what(), "conv: found factors of f16, expected bf16 on a "
