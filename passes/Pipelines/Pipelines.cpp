@@ -179,6 +179,7 @@ void addPartition(OpPassManager &manager) {
 void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // After the partition has been verified as that of one exact step.
   manager.addPass(createLocalizeReplicas());
+  manager.addPass(createAlignBatchNorms());
   if (options.overlap)
     manager.addPass(createGroupStatistics());
   // While operations are still what they were cut from.

@@ -1,4 +1,5 @@
 partita_add_passes(Schedule
+  AlignBatchNorms.cpp
   ArenaPlanner.cpp
   Bucket.cpp
   BucketSchedule.cpp

@@ -18,7 +18,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/Layouts.h"
-#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/Overlap.h"
 #include "passes/Schedule/Passes.h"
@@ -314,13 +313,7 @@ struct GroupStatisticsPass
     auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
     if (!grid)
       return;
-    // Classes must agree on the order of their calls.
-    llvm::MapVector<StringRef, SmallVector<func::FuncOp>> phases;
-    for (auto function : module.getOps<func::FuncOp>())
-      if (StringRef phase = spmd::phaseNameOf(function);
-          !phase.empty() && function.getBody().hasOneBlock())
-        phases[phase].push_back(function);
-    for (auto &[phase, functions] : phases)
+    for (auto &[phase, functions] : functionsByPhase(module))
       visit(functions, grid);
   }
 

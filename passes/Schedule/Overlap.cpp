@@ -12,6 +12,7 @@
 #include "passes/Schedule/Overlap.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/Moves.h"
@@ -50,6 +51,16 @@ int64_t bytesOf(Operation *op) {
 }
 
 } // namespace
+
+llvm::MapVector<StringRef, SmallVector<func::FuncOp>>
+partita::functionsByPhase(ModuleOp module) {
+  llvm::MapVector<StringRef, SmallVector<func::FuncOp>> phases;
+  for (auto function : module.getOps<func::FuncOp>())
+    if (StringRef phase = spmd::phaseNameOf(function);
+        !phase.empty() && function.getBody().hasOneBlock())
+      phases[phase].push_back(function);
+  return phases;
+}
 
 Value partita::rootOf(Value value) {
   while (auto reshape = value.getDefiningOp<nn::ReshapeOp>())

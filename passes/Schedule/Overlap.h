@@ -31,6 +31,7 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Cost/OpCost.h"
+#include "llvm/ADT/MapVector.h"
 #include <map>
 #include <vector>
 
@@ -73,6 +74,11 @@ private:
   int64_t end = 0;
   llvm::DenseMap<mlir::Operation *, int64_t> index;
 };
+
+/// The functions of all rank classes by phase. Those of one phase must agree on
+/// the order of their collectives.
+llvm::MapVector<llvm::StringRef, llvm::SmallVector<mlir::func::FuncOp>>
+functionsByPhase(mlir::ModuleOp module);
 
 /// What a value is another view of: what lies before reshapes.
 mlir::Value rootOf(mlir::Value value);

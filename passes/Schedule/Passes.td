@@ -96,6 +96,51 @@ def LocalizeReplicas : Pass<"partita-localize-replicas", "::mlir::ModuleOp"> {
   }];
 }
 
+def AlignBatchNorms : Pass<"partita-align-batch-norms", "::mlir::ModuleOp"> {
+  let summary = "reduce the statistics of independent batch norms together";
+  let description = [{
+    What: moves the all_reduce of a batch norm's mean, variance or gradient sums
+    directly behind an earlier one of the same kind that it does not depend on,
+    as in a residual block's projection or in parallel branches. At most 16
+    operations that it needs are hoisted with it, none of them recomputed.
+    Adjacent all_reduce operations become one call when they are scheduled.
+
+    Needs: local tensors.
+
+    Holds afterwards: the same values; all classes issue the same collectives in
+    the same order.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 2>} {
+      spmd.class @c0 ranks [0, 1]
+      func.func @step_c0(%a: tensor<4x3xf32>, %b: tensor<4x3xf32>, %v: tensor<3xf32>)
+          -> (tensor<4x3xf32>, tensor<4x3xf32>)
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+        %pa = nn.reduce sum %a {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
+        %ma = spmd.all_reduce sum %pa over ["data"] : tensor<3xf32>
+        %ya = nn.normalize %a, %ma, %v, %v, %v {axis = 1 : i64, eps = 0.1} : tensor<4x3xf32>, tensor<3xf32>
+        %c = nn.relu %b : tensor<4x3xf32>
+        %pc = nn.reduce sum %c {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
+        %mc = spmd.all_reduce sum %pc over ["data"] : tensor<3xf32>
+        %yc = nn.normalize %c, %mc, %v, %v, %v {axis = 1 : i64, eps = 0.1} : tensor<4x3xf32>, tensor<3xf32>
+        return %ya, %yc : tensor<4x3xf32>, tensor<4x3xf32>
+      }
+    }
+    ```
+    becomes
+    ```mlir
+        %pa = nn.reduce sum %a {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
+        %c = nn.relu %b : tensor<4x3xf32>
+        %pc = nn.reduce sum %c {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
+        %ma = spmd.all_reduce sum %pa over ["data"] : tensor<3xf32>
+        %mc = spmd.all_reduce sum %pc over ["data"] : tensor<3xf32>
+        ...
+    ```
+  }];
+}
+
 def GroupStatistics : Pass<"partita-group-statistics", "::mlir::ModuleOp"> {
   let summary = "send statistics that nobody waits for together";
   let description = [{
