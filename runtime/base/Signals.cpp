@@ -18,6 +18,10 @@
 
 using namespace partita;
 
+/// Those that are watched and come at any time, unlike SIGPIPE and SIGBUS.
+constexpr int kExternalSignals[] = {SIGINT,  SIGTERM, SIGHUP, SIGUSR1,
+                                    SIGUSR2, SIGXCPU, SIGCONT};
+
 /// Lock-free, and therefore safe in a handler.
 static std::atomic<int> noted{0}, continued{0};
 
@@ -46,14 +50,16 @@ static void noteSignal(int number) {
 
 SignalWatch::SignalWatch() {
   noted = 0;
-  for (int number :
-       {SIGINT, SIGTERM, SIGHUP, SIGUSR1, SIGUSR2, SIGXCPU, SIGPIPE, SIGCONT}) {
+  auto watch = [this](int number) {
     auto *former = std::signal(number, noteSignal);
     formerHandlers.emplace_back(number, former);
     // As under nohup.
     if (former == SIG_IGN && (number == SIGHUP || number == SIGPIPE))
       std::signal(number, SIG_IGN);
-  }
+  };
+  for (int number : kExternalSignals)
+    watch(number);
+  watch(SIGPIPE);
   // A file past its size limit is then an error of the write.
   formerHandlers.emplace_back(SIGXFSZ, std::signal(SIGXFSZ, SIG_IGN));
 }
@@ -71,3 +77,22 @@ void SignalWatch::onBusError(std::function<void()> report) {
 int SignalWatch::continuations() { return continued; }
 
 int SignalWatch::pending() { return noted; }
+
+SignalThread::SignalThread()
+    : thread([ended = end.get_future()] { ended.wait(); }) {
+  sigset_t signals;
+  sigemptyset(&signals);
+  for (int number : kExternalSignals)
+    sigaddset(&signals, number);
+  pthread_sigmask(SIG_BLOCK, &signals, &former);
+}
+
+SignalThread::~SignalThread() {
+  unblock();
+  end.set_value();
+  thread.join();
+}
+
+void SignalThread::unblock() const {
+  pthread_sigmask(SIG_SETMASK, &former, nullptr);
+}

@@ -14,7 +14,10 @@
 #ifndef PARTITA_BASE_SIGNALS_H
 #define PARTITA_BASE_SIGNALS_H
 
+#include <csignal>
 #include <functional>
+#include <future>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -40,6 +43,28 @@ public:
 
 private:
   std::vector<std::pair<int, void (*)(int)>> formerHandlers;
+};
+
+/// Runs the handlers of signals from other processes on an idle thread. The
+/// calling thread blocks them, and so do all that it starts from now on.
+///
+/// The GEMM kernels of oneDNN before 3.11.2 point the stack into a buffer on
+/// the heap, where a handler's frame overwrites what lies below (oneDNN issue
+/// 4845).
+class SignalThread {
+public:
+  SignalThread();
+  SignalThread(const SignalThread &) = delete;
+  SignalThread &operator=(const SignalThread &) = delete;
+  ~SignalThread();
+
+  /// Gives the calling thread the former mask; a child needs that before exec.
+  void unblock() const;
+
+private:
+  sigset_t former;
+  std::promise<void> end;
+  std::thread thread;
 };
 
 } // namespace partita

@@ -96,6 +96,7 @@ private:
   const Request &request;
   const MeasuredSet &set;
   Target &target;
+  SignalThread signalThread;
   Progress progress;
   std::unique_ptr<CalibrationFile> file;
   std::size_t measuredLaunches = 0, measuredCalls = 0;
@@ -341,6 +342,7 @@ void Measuring::startProcesses(int number) {
   std::string left = std::to_string(minutes);
   pid_t child = fork();
   if (child == 0) {
+    signalThread.unblock();
     execlp("mpirun", "mpirun", "--oversubscribe", "--bind-to", "none", "-np",
            ranks.c_str(), self, "-o", request.output.c_str(), "--minutes",
            left.c_str(), "--links", "--child", nullptr);

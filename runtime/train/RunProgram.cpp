@@ -537,6 +537,7 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
       std::fprintf(stderr, "%s: error: %s\n", executable.c_str(), error.what());
     return 1;
   }
+  SignalThread signals;
   Run run(executable,
           std::vector<std::string>(argv + std::min(argc, 1), argv + argc),
           program, backend, checks, options);
