@@ -67,7 +67,7 @@ TASKS = {
         lambda: Transformer(64, 2),
         text,
         32,
-        1000,
+        8000,
         0.005,
         f"{GOSSIP} --beta1 0.66",
     ),
