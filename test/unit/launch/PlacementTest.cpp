@@ -56,6 +56,10 @@ TEST_F(PlacementTest, GivenRanksAreNoLimit) {
   options.ranks = 6;
   ASSERT_EQ(assignSlots(hosts, options), "");
   EXPECT_FALSE(placeRanks(hosts, options).options.ranksAreLimit);
+  hosts.resize(1);
+  Placement fewer = placeRanks(hosts, options);
+  EXPECT_EQ(fewer.options.ranks, 2);
+  EXPECT_FALSE(fewer.options.ranksAreLimit);
 }
 
 TEST_F(PlacementTest, AGivenPlanChoosesItsHosts) {

@@ -203,7 +203,9 @@ Placement placeRanks(const HostList &all, const PipelineOptions &options) {
   if (all.empty())
     return placement;
   std::optional<HostList> hosts = all;
-  if (auto plan = options.givenPlan(); plan && !plan->devices.empty()) {
+  std::optional<plan::PlanText> plan = options.givenPlan();
+  bool choseDevices = plan && !plan->devices.empty();
+  if (choseDevices) {
     hosts = hostsOf(std::exchange(plan->devices, {}), all,
                     options.machine ? &*options.machine : nullptr);
     if (hosts)
@@ -214,7 +216,8 @@ Placement placeRanks(const HostList &all, const PipelineOptions &options) {
     placement.options.decisions = nullptr;
     hosts = all;
     shrink(placement, ranks = slotsOf(all));
-    placement.options.ranksAreLimit = true;
+    // What a plan left out may be too slow; a user's count asks for all.
+    placement.options.ranksAreLimit |= choseDevices;
   }
   for (HostSlots host : *hosts) {
     host.slots = std::min(host.slots, ranks);
