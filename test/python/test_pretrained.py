@@ -3,12 +3,14 @@
 """partita-torch export on folders of tiny models, against onnxruntime."""
 
 import numpy as np
+import onnx
 import pytest
 import timm
 import torch
 import transformers as hf
 from partita_torch import load_pretrained
 from partita_torch.cli import main
+from partita_torch.preprocessing import image_options
 from test_export import evaluate
 
 SMALL = dict(hidden_size=8, num_hidden_layers=1, num_attention_heads=2)
@@ -45,6 +47,54 @@ def test_folder(name, tmp_path):
     (found,) = evaluate(path, **inputs)
     assert found.shape[-1] == (classes or 20)
     np.testing.assert_allclose(found, expected.detach(), atol=1e-5)
+    keys = [entry.key for entry in onnx.load(path).metadata_props]
+    assert ("partita.image_options" in keys) == (name == "timm")
+
+
+def test_encoder_decoder(tmp_path):
+    torch.manual_seed(0)
+    sizes = dict(d_model=8, d_kv=4, d_ff=8, num_layers=1, num_heads=2)
+    module = hf.T5ForConditionalGeneration(hf.T5Config(vocab_size=20, **sizes))
+    module.eval().save_pretrained(tmp_path)
+    path = tmp_path / "model.onnx"
+    flags = "--no-dropout --sequence-length 6 --target-length 4".split()
+    assert main(["export", str(tmp_path), "-o", str(path), *flags]) == 0
+    inputs = {
+        "input_ids": torch.randint(20, (3, 6)),
+        "attention_mask": torch.ones(3, 6, dtype=torch.int64).tril(2),
+        "decoder_input_ids": torch.randint(20, (3, 4)),
+    }
+    (found,) = evaluate(path, **inputs)
+    expected = module(**inputs).logits.detach()
+    np.testing.assert_allclose(found, expected, atol=1e-5)
+    metadata = {m.key: m.value for m in onnx.load(path).metadata_props}
+    assert metadata["partita.task"] == "seq2seq-lm"
+
+
+HALVES = "--normalize 0.5,0.5,0.5/0.5,0.5,0.5"
+
+
+@pytest.mark.parametrize(
+    "processor, settings, expected",
+    [
+        ("ViT", {}, f"--resize 112x112 --interpolation bilinear {HALVES}"),
+        ("ConvNext", dict(size={"shortest_edge": 224}), "--resize 128 "),
+        ("ConvNext", dict(size={"shortest_edge": 384}), "--resize 112x112 "),
+        ("Bit", dict(size={"shortest_edge": 256}), "--resize 128 "),
+        ("DeiT", {}, f"--resize 128x128 --interpolation bicubic {HALVES}"),
+        ("ViT", dict(do_rescale=False, do_normalize=False), "0/0.0039215686"),
+    ],
+)
+def test_image_processors(processor, settings, expected, tmp_path):
+    kind = getattr(hf, f"{processor}ImageProcessor")
+    kind(**settings).save_pretrained(tmp_path)
+    assert expected in image_options(str(tmp_path), None, (112, 112))
+
+
+def test_timm_preprocessing():
+    module = timm.create_model("test_convnext")
+    expected = f"--resize 168 --interpolation bicubic {HALVES}"
+    assert image_options("", module, (160, 160)) == expected
 
 
 def test_folder_without_a_model(tmp_path, capsys):

@@ -2,37 +2,91 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """partita-torch tokenize, with a tokenizer of a few words."""
 
+import gzip
 import json
+import tracemalloc
 from pathlib import Path
 
 import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import tokenizers
-import transformers
+import transformers as hf
 from partita_torch.cli import main
 
 LABELS = ["--label-column", "label"]
+WORDS = "<end> a b é , NA 007 <s> <mask> <turn> user assistant c ##c".split()
+END, START, MASK, TURN = 0, 7, 8, 9
+NO = -100
+
+
+def save_tokenizer(frame="$A", **settings):
+    words = {word: i for i, word in enumerate(WORDS)}
+    core = tokenizers.Tokenizer(
+        tokenizers.models.WordPiece(words, unk_token="NA")
+    )
+    core.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
+    core.add_special_tokens(["<s>", "<turn>"])
+    core.post_processor = tokenizers.processors.TemplateProcessing(
+        single=frame, special_tokens=[("<s>", START), ("<end>", END)]
+    )
+    hf.PreTrainedTokenizerFast(
+        tokenizer_object=core,
+        eos_token="<end>",
+        mask_token="<mask>",
+        padding_side="left",
+        **settings,
+    ).save_pretrained("words")
+
+
+def save_config(model_class, model_type="llama", **settings):
+    defaults = dict(vocab_size=len(WORDS), bos_token_id=START, eos_token_id=END)
+    hf.AutoConfig.for_model(
+        model_type, architectures=[model_class], **defaults | settings
+    ).save_pretrained("words")
 
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    words = {word: i for i, word in enumerate("<end> a b é , NA 007".split())}
-    tokenizer = tokenizers.Tokenizer(tokenizers.models.WordLevel(words))
-    tokenizer.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
-    transformers.PreTrainedTokenizerFast(
-        tokenizer_object=tokenizer, eos_token="<end>", padding_side="left"
-    ).save_pretrained("words")
+    save_tokenizer()
 
 
-def tokenize(name, text, *flags, encoding="utf-8"):
-    Path(name).write_bytes(text.encode(encoding))
-    command = f"tokenize words {name} --sequence-length 3 -o data"
+def tokenize(name, text, *flags, encoding="utf-8", length=3):
+    """`text` may be a list of JSON records, or None for an existing file."""
+    if isinstance(text, list):
+        text = "".join(json.dumps(row) + "\n" for row in text)
+    if text is not None:
+        Path(name).write_bytes(text.encode(encoding))
+    command = f"tokenize words {name} --sequence-length {length} -o data"
     return main([*command.split(), *flags])
 
 
 def written(name):
     return np.load(f"data/{name}.npy").tolist()
+
+
+def classes():
+    return json.loads(Path("data/classes.json").read_text())
+
+
+def labelled(labels, *flags):
+    rows = [{"text": "a", "label": label} for label in labels]
+    return tokenize("f.jsonl", rows, *LABELS, *flags)
+
+
+ROWS = [{"text": "é, b a", "label": 1}, {"text": "NA", "label": 0}]
+
+
+def expect_rows(capsys):
+    assert written("input_ids") == [[3, 4, 2], [5, 0, 0]]
+    assert written("attention_mask") == [[1, 1, 1], [1, 0, 0]]
+    assert written("labels") == [1, 0]
+    said = capsys.readouterr().out
+    assert "2 samples of 3 tokens, 1 truncated" in said
+    assert "padding   33.3% of the positions" in said
+    assert "50.0% of the samples, 20.0% of the tokens" in said
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -43,14 +97,70 @@ def written(name):
         ("f.csv", "Title\r\n\r\nLabel; Text\r\n1.0;é, b a\r\n;\r\n0;NA"),
         ("f.tsv", "id\ttext\tlabel\n7\té, b a\t1\n8\tNA\t0\n"),
         ("f.jsonl", '{"text":"é, b a","label":1}\n\n{"label":0,"text":"NA"}'),
+        ("f.json", json.dumps(ROWS)),
+        ("f.json", f"```json\n// Reviews\n{json.dumps(ROWS)}\n```"),
+        ("f.json", json.dumps({"version": 1, "data": ROWS}, indent=2)),
+        ("f.json", "\n".join(json.dumps(row, indent=2) for row in ROWS)),
     ],
 )
 def test_formats(name, text, encoding, capsys):
     assert tokenize(name, text, *LABELS, encoding=encoding) == 0
-    assert written("input_ids") == [[3, 4, 2], [5, 0, 0]]
-    assert written("attention_mask") == [[1, 1, 1], [1, 0, 0]]
+    expect_rows(capsys)
+
+
+def save_dataset(folder, table):
+    """Writes shards as `save_to_disk` of datasets does."""
+    Path(folder).mkdir(parents=True)
+    names = [f"data-{i:05}-of-{len(table):05}.arrow" for i in range(len(table))]
+    for row, name in enumerate(names):
+        with pa.ipc.new_stream(f"{folder}/{name}", table.schema) as shard:
+            shard.write(table.slice(row, 1))
+    files = [{"filename": name} for name in names]
+    Path(folder, "state.json").write_text(json.dumps({"_data_files": files}))
+
+
+def test_binary_formats_and_several_files(capsys):
+    table = pa.Table.from_pylist(ROWS)
+    pq.write_table(table, "f.parquet", row_group_size=1)
+    with pa.ipc.new_file("f.arrow", table.schema) as file:
+        file.write(table)
+    save_dataset("splits/train", table)
+    save_dataset("splits/test", table.slice(1))
+    Path("splits/dataset_dict.json").write_text("{}")
+    Path("f.json.gz").write_bytes(gzip.compress(json.dumps(ROWS).encode()))
+    Path("0.jsonl").write_text(json.dumps(ROWS[0]))
+    pq.write_table(table.slice(1), "1.parquet")
+    for name in (
+        *"f.parquet f.arrow splits splits/train f.json.gz".split(),
+        "0.jsonl 1.parquet",
+    ):
+        assert tokenize(name, None, *LABELS) == 0
+        expect_rows(capsys)
+    for name in ("f.parquet", "f.arrow", "f.json.gz"):
+        Path(name).write_bytes(Path(name).read_bytes()[:-12])
+        assert tokenize(name, None, *LABELS) == 1
+        assert "cannot read" in capsys.readouterr().err
     assert written("labels") == [1, 0]
-    assert "2 samples of 3 tokens, 1 truncated" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("suffix", ["jsonl", "json", "csv", "parquet"])
+def test_memory_does_not_grow_with_the_data(suffix):
+    def peak(count):
+        rows = [{"text": "a" + " " * 1000, "label": "x"}] * count
+        pq.write_table(pa.Table.from_pylist(rows), "f.parquet")
+        Path("f.jsonl").write_text("\n".join(map(json.dumps, rows)))
+        Path("f.json").write_text(json.dumps(rows))
+        Path("f.csv").write_text(
+            "text,label" + f"\n{rows[0]['text']},x" * count
+        )
+        tracemalloc.start()
+        assert tokenize(f"f.{suffix}", None, *LABELS, length=64) == 0
+        size = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+        return size
+
+    # The added texts have 520 KB, and each of their arrays 266 KB.
+    assert peak(520) + 200_000 > peak(1040)
 
 
 def test_pack():
@@ -79,7 +189,13 @@ def test_classes_and_stale_labels():
         ("f.csv", "text,label\na,0\nb,NA", "f.csv:3: label 'NA'"),
         ("f.csv", "text,label\na,no\nb,No", "also spelled"),
         ("f.csv", "text,label\né,1", "f.csv:2: not utf-8"),
-        ("f.jsonl", '{"text":null}', "no string or number"),
+        ("f.jsonl", '{"text":null,"label":1}', "no string or number"),
+        ("f.jsonl", '{"review":"a"}', "found the columns ['review']"),
+        ("f.json", '[{"text":"a","label":1},\n{"text"}]', "f.json:2: expected"),
+        ("f.json", '[{"text":"a","label":1}, 2]', "record 2: found 2"),
+        ("f.json", '[{"text":"a","label":1}', "one JSON object"),
+        ("f.parquet", "text,label\na,1", "as a Parquet file"),
+        ("f.jsonl", '{"tokens":["a"],"label":[0,1]}', "1 words, but 2 labels"),
         pytest.param("f.jsonl", "[" * 100000, "one JSON object", id="deep"),
         ("f.txt", "a", "no columns"),
     ],
@@ -88,3 +204,234 @@ def test_refusals(name, text, message, capsys):
     assert tokenize(name, text, *LABELS, encoding="cp1252") == 1
     assert message in capsys.readouterr().err
     assert not Path("data").exists()
+
+
+def test_spellings_of_a_label_are_one_class(capsys):
+    cafe = ["cafe\u0301", "caf\u00e9", "caf\u00e9."]
+    assert labelled([*cafe, "\uff4e\uff4f", "no\u3002", "no", ".", "..."]) == 0
+    assert written("labels") == [2, 2, 2, 3, 3, 3, 0, 1]
+    assert classes() == [".", "...", "caf\u00e9", "no"]
+    assert "f.jsonl:1: label 'cafe\\u0301' is taken" in capsys.readouterr().out
+    assert labelled(["\uff11", "0.", NO]) == 0
+    assert written("labels") == [1, 0, NO]
+    assert labelled(["no.", "no", "YES"], "--classes", "yes", "no", "no.") == 0
+    assert written("labels") == [2, 1, 0]
+
+
+def test_the_head_numbers_the_classes(capsys):
+    head = "LlamaForSequenceClassification"
+    save_config(head, id2label={0: "YES", 1: "NO"})
+    assert labelled(["no", "no"]) == 0
+    assert written("labels") == [1, 1] and classes() == ["YES", "NO"]
+    assert labelled([0, 1]) == 0 and written("labels") == [0, 1]
+    assert labelled(["yes", "on"]) == 1
+    assert "'on' is none of the model's classes" in capsys.readouterr().err
+    assert labelled(["y", "x"]) == 0 and written("labels") == [1, 0]
+    assert "the model's head has other classes" in capsys.readouterr().out
+    config = json.loads(Path("words/config.json").read_text())
+    config |= {"id2label": None, "label2id": {"2": 1, "1": 0}}
+    Path("words/config.json").write_text(json.dumps(config))
+    assert labelled([2, 1]) == 0 and written("labels") == [1, 0]
+    assert labelled([0, 1]) == 0 and written("labels") == [0, 1]
+
+
+def test_class_names_of_a_data_set():
+    label = {"_type": "ClassLabel", "names": ["yes", "no"]}
+    info = json.dumps({"info": {"features": {"label": label}}})
+    table = pa.Table.from_pylist(ROWS, metadata={"huggingface": info})
+    pq.write_table(table, "f.parquet")
+    assert tokenize("f.parquet", None, *LABELS) == 0
+    assert written("labels") == [1, 0] and classes() == ["yes", "no"]
+    save_config("LlamaForSequenceClassification", id2label={0: "no", 1: "yes"})
+    assert tokenize("f.parquet", None, *LABELS) == 0
+    assert written("labels") == [0, 1]
+
+
+def test_the_model_chooses_the_pad_token():
+    save_config("LlamaForSequenceClassification", pad_token_id=MASK)
+    assert tokenize("f.txt", "a") == 0
+    assert written("input_ids") == [[1, MASK, MASK]]
+
+
+def test_start_and_end_of_text(capsys):
+    save_tokenizer("<s> $A", truncation_side="left")
+    save_config("LlamaForCausalLM")
+    text = "a\n<s> a <end>\na b é ,"
+    assert tokenize("f.txt", text, length=4) == 0
+    short = [START, 1, END, END]
+    assert written("input_ids") == [short, short, [START, 1, 2, 3]]
+    assert written("attention_mask")[0] == [1, 1, 1, 0]
+    assert "--truncate left" in capsys.readouterr().out
+    assert tokenize("f.txt", text, "--truncate", "left", length=4) == 0
+    assert written("input_ids")[2] == [START, 3, 4, END]
+    assert labelled([0]) == 0 and written("attention_mask") == [[1, 1, 0]]
+
+
+def test_prompt_and_completion(capsys):
+    save_tokenizer("<s> $A")
+    save_config("LlamaForCausalLM")
+    # Tokenised as a whole, the last row would be one unknown word.
+    text = 'prompt,completion\na, b\n"a ",b <end>\nb,b'
+    assert tokenize("f.csv", text, length=5) == 0
+    assert written("input_ids") == [[START, t, 2, END, END] for t in (1, 1, 2)]
+    assert written("labels") == [[NO, NO, 2, END, NO]] * 3
+    assert "f.csv:4: nothing separates" in capsys.readouterr().out
+    assert tokenize("f.csv", text, "--pack", length=5) == 0
+    assert written("labels")[1] == [NO, 2, END, NO, NO]
+    assert tokenize("f.csv", text, length=2) == 1
+    assert "3 of 3 samples no token to train on" in capsys.readouterr().err
+
+
+def turns(*texts):
+    roles = ["user", "assistant"] * len(texts)
+    return [
+        {"role": r, "content": t} for r, t in zip(roles, texts, strict=False)
+    ]
+
+
+def chat_template(answer="{{ m.content }} <turn>", after=""):
+    return (
+        "<s>{% for m in messages %} {{ m.role }} {% if m.role == 'user' %}"
+        "{{ m.content }} <turn>{% else %}"
+        + answer
+        + "{% endif %} ,{% endfor %}"
+        "{% if add_generation_prompt %} assistant {% endif %}" + after
+    )
+
+
+def trained_words():
+    """The first row's words, with those that the loss counts in brackets."""
+    names = ("input_ids", "labels", "attention_mask")
+    return " ".join(
+        WORDS[token] if label == NO else f"[{WORDS[label]}]"
+        for token, label, mask in zip(
+            *(written(n)[0] for n in names), strict=True
+        )
+        if mask
+    )
+
+
+FIRST = "<s> user a <turn> , assistant "
+SECOND = " , user b <turn> , assistant "
+
+
+@pytest.mark.parametrize(
+    "template, first, second",
+    [
+        (chat_template(), "[a] [<turn>]", "[b] [é] [<turn>] ,"),
+        (
+            chat_template(after="<end>"),
+            "[a] [<turn>]",
+            "[b] [é] [<turn>] , <end>",
+        ),
+        # The last answer alone gets a block of thoughts, as under Qwen3.
+        (
+            chat_template("{{ '007' if loop.last }} {{ m.content }} <turn>"),
+            "[a] [<turn>]",
+            "[007] [b] [é] [<turn>] ,",
+        ),
+        (
+            chat_template(
+                "007 {% generation %}{{ m.content }}{% endgeneration %} <turn>"
+            ),
+            "007 [a] [<turn>]",
+            "007 [b] [é] [<turn>] ,",
+        ),
+    ],
+    ids=["plain", "final-eos", "rewriting", "marks"],
+)
+def test_chat_templates(template, first, second):
+    save_tokenizer("<s> $A", chat_template=template)
+    rows = [{"messages": turns("a", "a", "b", "b é")}]
+    assert tokenize("f.jsonl", rows, length=24) == 0
+    assert trained_words() == FIRST + first + SECOND + second
+
+
+def test_tool_calls():
+    answer = "{{ m.content or m.tool_calls[0].name }} <turn>"
+    save_tokenizer(chat_template=chat_template(answer))
+    user, answer = turns("a", "é")
+    call = {"role": "assistant", "tool_calls": [{"name": "007"}]}
+    result = {"role": "tool", "content": "b"}
+    rows = [{"messages": [user, call, result, answer]}]
+    assert tokenize("f.jsonl", rows, length=24) == 0
+    assert trained_words() == (
+        FIRST + "[007] [<turn>] [,] NA b <turn> , assistant [é] [<turn>] ,"
+    )
+
+
+def test_forms_of_chats(capsys):
+    messages = turns("a", "a", "b", "b")
+    assert tokenize("f.jsonl", [{"messages": messages}]) == 1
+    assert "no chat template" in capsys.readouterr().err
+    Path("chat.jinja").write_text(chat_template())
+
+    def trained(name, text, *flags):
+        flags += ("--chat-template", "chat.jinja")
+        assert tokenize(name, text, *flags, length=24) == 0
+        return trained_words()
+
+    both = FIRST + "[a] [<turn>]" + SECOND + "[b] [<turn>] ,"
+    speakers = zip(["human", "gpt"] * 2, "aabb", strict=True)
+    shared = [{"from": name, "value": text} for name, text in speakers]
+    assert trained("f.jsonl", [{"conversations": shared}]) == both
+    assert (
+        trained("f.csv", f'chat\n"{messages}"', "--text-column", "chat") == both
+    )
+    pq.write_table(pa.table({"messages": [messages]}), "f.parquet")
+    assert trained("f.parquet", None) == both
+    pair = {"prompt": messages[:3], "completion": messages[3:]}
+    assert trained("f.jsonl", [pair]) == both.replace(
+        "[a] [<turn>]", "a <turn>"
+    )
+    save_tokenizer(chat_template=chat_template())
+    for bad, message in (
+        (turns("a"), "f.jsonl:1: the chat has no turn of the assistant"),
+        ([{"role": "asistant"}], "message 1 of 'messages' has the role"),
+        (turns("a", None), "message 2 of 'messages' has the content None"),
+        ("a", "expected a JSON list"),
+    ):
+        assert tokenize("f.jsonl", [{"messages": bad}]) == 1
+        assert message in capsys.readouterr().err
+
+
+def test_source_and_target():
+    save_tokenizer("$A <end>")
+    save_config(
+        "T5ForConditionalGeneration",
+        "t5",
+        pad_token_id=MASK,
+        decoder_start_token_id=START,
+    )
+    pairs = [{"en": "a b a b", "de": "é"}, {"en": "b <end>", "de": "a b é"}]
+    flags = "--source-column pair.en --target-column pair.de --target-length 3"
+    rows = [{"pair": pair} for pair in pairs]
+    assert (
+        tokenize("f.jsonl", rows, *flags.split(), "--prefix", ",", length=4)
+        == 0
+    )
+    assert written("input_ids") == [[4, 1, 2, END], [4, 2, END, MASK]]
+    assert written("labels") == [[3, END, NO], [1, 2, END]]
+    assert written("decoder_input_ids") == [[START, 3, END], [START, 1, 2]]
+
+
+def test_word_labels():
+    save_tokenizer("<s> $A <end>")
+    row = {"tokens": ["acc", "b", "a"], "ner_tags": ["PER", "O", "LOC"]}
+    assert tokenize("f.jsonl", [row], length=6) == 0
+    assert written("input_ids") == [[START, 1, 13, 13, 2, END]]
+    assert written("labels") == [[NO, 2, NO, NO, 1, NO]]
+    assert classes() == ["LOC", "O", "PER"]
+
+
+def test_masked_language_model():
+    save_config("BertForMaskedLM", "bert")
+    assert tokenize("f.txt", "a b", "--mask-probability", "0.4") == 0
+    assert written("attention_mask") == [[1, 1, 0]]
+    assert json.loads(Path("data/masking.json").read_text()) == {
+        "mask_token_id": MASK,
+        "probability": 0.4,
+        "special_token_ids": [END, START, MASK, TURN],
+        "vocab_size": len(WORDS),
+    }
+    assert labelled([0]) == 0 and not Path("data/masking.json").exists()

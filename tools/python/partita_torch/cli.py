@@ -3,18 +3,17 @@
 """The partita-torch command: flags and printing."""
 
 import argparse
-import json
+import contextlib
+import dataclasses
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import numpy as np
-
-from . import pretrained, tokenization
+from . import data_folder, hub, pretrained
 from .errors import InputError, summary
-from .labels import encode_labels
-from .records import read_records
-from .staging import staged
+from .formats import FORMATS
+from .packed_rows import require_packable
+from .preprocessing import image_options
 
 MAX_SIZE = 1 << 20
 
@@ -25,6 +24,15 @@ def _size(text: str) -> int:
             f"found '{text}', expected a whole number from 1 to {MAX_SIZE}"
         )
     return int(text)
+
+
+def _probability(text: str) -> float:
+    with contextlib.suppress(ValueError):
+        if 0 < float(text) <= 1:
+            return float(text)
+    raise argparse.ArgumentTypeError(
+        f"found '{text}', expected a number above 0 and at most 1"
+    )
 
 
 def _encoding(name: str) -> str:
@@ -38,25 +46,69 @@ def _encoding(name: str) -> str:
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("-o", "--output", type=Path, required=True, help="the ONNX file")
-    add("--task", choices=pretrained.TASKS, help="default: the checkpoint's")
     add("--num-labels", type=_size, metavar="N", help="classify into N classes")
     add("--image-size", type=_size, metavar="N", help="default: the model's")
     add("--batch", type=_size, metavar="N", help="default: dynamic")
     add("--no-dropout", action="store_true", help="switch all dropout off")
     add("--seed", type=int, default=0, help="of a new head (default 0)")
+    add(
+        "--copy-weights",
+        action=argparse.BooleanOptionalAction,
+        help="write the weights beside the ONNX file in float32, or read them "
+        "where they lie (default: copy only one float32 file below 2 GB)",
+    )
     parser.set_defaults(run=_export)
 
 
 def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("file", type=Path, help="text (a sample a line), CSV, TSV or JSONL")
+    add(
+        "files",
+        type=Path,
+        nargs="+",
+        metavar="file",
+        help="text (a sample a line), CSV, JSON, Parquet or a saved data set",
+    )
     add("-o", "--output", type=Path, required=True, help="the data folder")
-    add("--format", choices=["text", "csv", "jsonl"], help="default: by suffix")
+    add("--format", choices=FORMATS, help="default: by suffix")
     add("--encoding", type=_encoding, help="default: UTF-8, or UTF-16 by BOM")
-    add("--text-column", default="text", metavar="NAME", help="default: text")
-    add("--label-column", metavar="NAME", help="written to labels.npy")
+    add(
+        "--text-column",
+        metavar="NAME",
+        help="texts, chats or lists of words (default: text, messages, tokens)",
+    )
+    add("--label-column", metavar="NAME", help="of each text or of each word")
     add("--classes", nargs="+", metavar="NAME", help="labels in index order")
-    add("--pack", action="store_true", help="join samples into full rows")
+    add(
+        "--prompt-column",
+        "--source-column",
+        metavar="NAME",
+        help="what the model reads (default: prompt, source)",
+    )
+    add(
+        "--completion-column",
+        "--target-column",
+        metavar="NAME",
+        help="what the model writes (default: completion, target)",
+    )
+    add("--prefix", default="", metavar="TEXT", help="put before each input")
+    add("--chat-template", type=Path, metavar="FILE", help="a Jinja template")
+    add(
+        "--mask-probability",
+        type=_probability,
+        metavar="P",
+        help=f"of masked-lm (default {data_folder.MASK_PROBABILITY})",
+    )
+    add(
+        "--truncate",
+        choices=["right", "left"],
+        help="where a long sample loses tokens (default right)",
+    )
+    add(
+        "--pack",
+        action="store_true",
+        help="join samples into full rows, in which they attend to each other",
+    )
     parser.set_defaults(run=_tokenize)
 
 
@@ -79,78 +131,133 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
             metavar="N",
             help="tokens in a sample (default 128)",
         )
+        command.add_argument(
+            "--target-length",
+            type=_size,
+            metavar="N",
+            help="tokens of an encoder-decoder's target (default: as many)",
+        )
+        command.add_argument(
+            "--task", choices=pretrained.TASKS, help="default: the checkpoint's"
+        )
+        command.add_argument(
+            "--pack-samples",
+            action="store_true",
+            help="put several whole samples into a row and keep them apart; "
+            "export and tokenize both need it",
+        )
         add_flags(command)
     flags = parser.parse_args(argv)
     if flags.command == "tokenize":
         if flags.pack and flags.label_column:
             parser.error("--pack joins samples, so it takes no --label-column")
+        if flags.pack and flags.pack_samples:
+            parser.error(
+                "--pack lets the samples of a row attend to each other and "
+                "--pack-samples keeps them apart; pass one of them"
+            )
         if flags.classes and not flags.label_column:
             parser.error("--classes needs --label-column")
+        is_pair = flags.prompt_column or flags.completion_column
+        if is_pair and (flags.text_column or flags.label_column):
+            parser.error(
+                "--prompt-column and --completion-column take no --text-column "
+                "or --label-column"
+            )
     return flags
 
 
 def _export(flags: argparse.Namespace) -> None:
-    module = pretrained.load_pretrained(
+    tensors = hub.stored_tensors(flags.model)
+    copies = flags.copy_weights
+    if copies is None:
+        copies = hub.is_worth_copying(tensors)
+    loaded = pretrained.load_for_tracing(
         flags.model,
-        task=flags.task,
-        num_labels=flags.num_labels,
-        seed=flags.seed,
+        flags.task,
+        flags.num_labels,
+        flags.seed,
+        {} if copies else tensors,
     )
+    module, places = loaded.module, loaded.places
     inputs = pretrained.example_inputs(
         module,
         batch=flags.batch or 2,
         sequence_length=flags.sequence_length,
         image_size=flags.image_size,
+        target_length=flags.target_length,
     )
+    task = pretrained.task_of_module(module) or flags.task
+    metadata = {"partita.task": task} if task else {}
+    metadata["partita.source"] = hub.describe_source(
+        flags.model, loaded, tensors, flags.output
+    )
+    if "pixel_values" in inputs:
+        size = inputs["pixel_values"].shape[2:]
+        if options := image_options(flags.model, module, size):
+            metadata["partita.image_options"] = options
     from .exporter import export
 
-    export(
-        module,
-        # timm and transformers call the image argument differently.
-        inputs.get("pixel_values", inputs),
-        flags.output,
-        input_names=list(inputs),
-        dropout=not flags.no_dropout,
-        dynamic_batch=not flags.batch,
-    )
+    with contextlib.ExitStack() as undo:
+        if flags.pack_samples:
+            require_packable(task)
+            from .packed_model import packed
+
+            shape = inputs["input_ids"].shape
+            inputs = undo.enter_context(packed(module, *shape))
+        export(
+            module,
+            # timm and transformers call the image argument differently.
+            inputs.get("pixel_values", inputs),
+            flags.output,
+            input_names=list(inputs),
+            dropout=not flags.no_dropout,
+            dynamic_batch=not flags.batch,
+            metadata=metadata,
+            stored={name: (t.file.name, t.key) for name, t in places.items()},
+        )
     count = sum(parameter.numel() for parameter in module.parameters())
     print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
+    if places:
+        folder = next(iter(places.values())).file.parent
+        print(f"weights   stay in {folder}; --copy-weights copies them")
     for name, value in inputs.items():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
+    if "partita.image_options" in metadata:
+        print(f"images    {metadata['partita.image_options']}")
+    if task:
+        print(f"compile   with {pretrained.LOSSES[task]}")
 
 
 def _tokenize(flags: argparse.Namespace) -> None:
-    columns = [flags.text_column, *filter(None, [flags.label_column])]
-    records = read_records(flags.file, columns, flags.format, flags.encoding)
-    arrays: tokenization.Arrays = {}
-    if flags.label_column:
-        labels, classes = encode_labels(records, flags.classes)
-        arrays["labels"] = np.array(labels, np.int64)
-    elif (flags.output / "labels.npy").exists():
-        raise InputError(
-            f"{flags.output} holds the labels.npy of other samples; pass "
-            "--label-column, or choose another folder"
-        )
-    texts = [record.values[0] for record in records]
-    tokenizer = tokenization.load_tokenizer(flags.model)
-    length, truncated = flags.sequence_length, 0
-    if flags.pack:
-        tokens = tokenization.pack(tokenizer, texts, length)
-    else:
-        tokens, truncated = tokenization.pad(tokenizer, texts, length)
-    with staged(flags.output) as scratch:
-        for name, array in (arrays | tokens).items():
-            np.save(scratch / f"{name}.npy", array)
-        if flags.label_column:
-            (scratch / "classes.json").write_text(json.dumps(classes) + "\n")
+    names = (field.name for field in dataclasses.fields(data_folder.Request))
+    request = data_folder.Request(**{n: getattr(flags, n) for n in names})
+    done = data_folder.write_data_folder(request)
+    tokens = done.arrays["input_ids"]
+    inputs = [a for n, a in done.arrays.items() if n.endswith("input_ids")]
+    positions = sum(array.rows * array.length for array in inputs)
+    filled = done.tokens - done.dropped
     print(
-        f"wrote     {flags.output}: {len(tokens['input_ids'])} samples of "
-        f"{length} tokens, {truncated} truncated"
+        f"wrote     {flags.output}: {tokens.rows} "
+        f"{'packed rows' if flags.pack_samples else 'samples'} of "
+        f"{tokens.length} tokens, {done.truncated} truncated"
     )
-    if flags.label_column:
-        count = len(classes) or max(0, *labels) + 1
-        print(f"classes   {count}", *map(ascii, classes[:20]))
+    print(f"read      {done.samples} {done.kind} ({', '.join(done.layout)})")
+    print(f"padding   {1 - filled / positions:.1%} of the positions")
+    print(
+        f"truncated {done.truncated / done.samples:.1%} of the samples, "
+        f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
+        f"{done.longest}"
+    )
+    if done.labelled:
+        print(f"labels    on {done.labelled / filled:.1%} of the tokens")
+    if done.class_count:
+        print(f"classes   {done.class_count}", *map(ascii, done.classes[:20]))
+    if done.task:
+        print(f"compile   with {pretrained.LOSSES[done.task]}")
+    for note in done.notes:
+        print(f"note: {note}")
 
 
 def main(argv: Sequence[str] | None = None) -> int:

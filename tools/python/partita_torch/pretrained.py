@@ -4,11 +4,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import copy
 import json
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .errors import InputError, summary
+from .hub import Pretrained, StoredTensor, fresh_names
+from .tokenization import is_model_token, load_tokenizer, pad_id
 
 if TYPE_CHECKING:
     import torch
@@ -17,9 +22,16 @@ if TYPE_CHECKING:
 TASKS = {
     "causal-lm": "ForCausalLM",
     "masked-lm": "ForMaskedLM",
+    "seq2seq-lm": "ForSeq2SeqLM",
     "text-classification": "ForSequenceClassification",
     "token-classification": "ForTokenClassification",
     "image-classification": "ForImageClassification",
+}
+# The flags of `partita compile` that train for a task.
+LOSSES = dict.fromkeys(TASKS, "--loss cross_entropy --class-axis -1") | {
+    "causal-lm": "--loss causal_lm",
+    "text-classification": "--loss cross_entropy",
+    "image-classification": "--loss cross_entropy",
 }
 
 
@@ -44,18 +56,32 @@ def load_pretrained(
     Raises:
         InputError: The model is not found or does not fit the task.
     """
+    loaded = load_for_tracing(name, task, num_labels, seed, {})
+    module: torch.nn.Module = loaded.module
+    return module
+
+
+def load_for_tracing(
+    name: str,
+    task: str | None,
+    num_labels: int | None,
+    seed: int,
+    stored: dict[str, StoredTensor],
+) -> Pretrained:
+    """As load_pretrained, but leaves the tensors of `stored` in their files."""
     if task is not None and task not in TASKS:
         raise InputError(f"task '{task}' is not one of {', '.join(TASKS)}")
-    if num_labels and task in ("causal-lm", "masked-lm"):
+    if num_labels and task and task.endswith("-lm"):
         raise InputError(f"task '{task}' has no classes; drop --num-labels")
     try:
         is_timm = "architecture" in _read_config(name)
-        load = _load_timm if is_timm else _load_transformers
         import torch
 
         with torch.random.fork_rng(devices=[]):
             torch.default_generator.manual_seed(seed)
-            module: torch.nn.Module = load(name, task, num_labels)
+            if is_timm:
+                return Pretrained(_load_timm(name, task, num_labels))
+            return _load_transformers(name, task, num_labels, stored)
     except (InputError, ImportError):
         raise
     except Exception as error:
@@ -64,15 +90,25 @@ def load_pretrained(
             "Hub name (timm/NAME for timm) or a folder with config.json and "
             "weights"
         ) from error
-    return module
 
 
 def example_inputs(
-    module: Any, *, batch: int, sequence_length: int, image_size: int | None
+    module: Any,
+    *,
+    batch: int,
+    sequence_length: int,
+    image_size: int | None,
+    target_length: int | None = None,
 ) -> dict[str, torch.Tensor]:
     """A batch of the right shapes for a module from load_pretrained."""
     import torch
 
+    has_decoder = task_of_module(module) == "seq2seq-lm"
+    if target_length and not has_decoder:
+        raise InputError(
+            "--target-length is for encoder-decoder models with the task "
+            "seq2seq-lm; drop it"
+        )
     if hasattr(module, "pretrained_cfg"):
         channels, *size = module.pretrained_cfg["input_size"]
     elif module.main_input_name == "pixel_values":
@@ -81,16 +117,88 @@ def example_inputs(
         size = [side, side] if isinstance(side, int) else side
     else:
         limit = getattr(module.config, "max_position_embeddings", None) or 0
-        if 0 < limit < sequence_length:
-            raise InputError(
-                f"--sequence-length is {sequence_length}, but the model has "
-                f"{limit} positions"
-            )
+        lengths = {"sequence": sequence_length, "target": target_length or 0}
+        for kind, length in lengths.items():
+            if 0 < limit < length:
+                raise InputError(
+                    f"--{kind}-length is {length}, but the model has {limit} "
+                    "positions"
+                )
         ones = torch.ones(batch, sequence_length, dtype=torch.int64)
-        return {"input_ids": ones, "attention_mask": ones}
+        inputs = {"input_ids": ones, "attention_mask": ones}
+        # The decoder needs no mask, since its padding comes last.
+        if has_decoder:
+            length = target_length or sequence_length
+            inputs["decoder_input_ids"] = ones.new_ones(batch, length)
+        return inputs
     if image_size:
         size = [image_size, image_size]
     return {"pixel_values": torch.zeros(batch, channels, *size)}
+
+
+def find_config(name: str) -> Any:
+    """The configuration of a transformers model, or None if it has none."""
+    import transformers
+
+    try:
+        return transformers.AutoConfig.from_pretrained(
+            name, trust_remote_code=False
+        )
+    except Exception as error:
+        if Path(name, "config.json").exists():
+            raise InputError(
+                f"cannot load the configuration of '{name}': {summary(error)}"
+            ) from error
+        return None
+
+
+def task_of(config: Any, classes: str | None = None) -> str | None:
+    """The task of the model classes, by default those of the checkpoint."""
+    if config is None:
+        return None
+    classes = classes or " ".join(config.architectures or [])
+    is_seq2seq = getattr(config, "is_encoder_decoder", False)
+    if is_seq2seq and not re.search("For(?!ConditionalGeneration)", classes):
+        return "seq2seq-lm"
+    classes = classes.replace("LMHeadModel", "ForCausalLM")
+    return next((task for task, end in TASKS.items() if end in classes), None)
+
+
+def task_of_module(module: Any) -> str | None:
+    """The task of a module from load_pretrained."""
+    if hasattr(module, "pretrained_cfg"):
+        return "image-classification"
+    return task_of(module.config, type(module).__name__)
+
+
+def token_ids(config: Any, key: str) -> list[int]:
+    """The tokens that the model or its generation settings have under `key`."""
+    if config is None:
+        return []
+    import transformers
+
+    sources = [config.get_text_config(), config]
+    with contextlib.suppress(OSError, ValueError):
+        load = transformers.GenerationConfig.from_pretrained
+        sources.append(load(config.name_or_path))
+    found: list[Any] = []
+    for value in (getattr(source, key, None) for source in sources):
+        found += value if isinstance(value, list) else [value]
+    return [token for token in found if is_model_token(config, token)]
+
+
+def class_names(config: Any) -> dict[int, str]:
+    """The classes of a text classifier's head, if they have real names."""
+    if task_of(config) not in ("text-classification", "token-classification"):
+        return {}
+    # transformers discards a label2id that comes without an id2label.
+    saved, _ = config.get_config_dict(config.name_or_path)
+    by_name = saved.get("label2id") or {}
+    for names in (config.id2label, {int(i): n for n, i in by_name.items()}):
+        is_made_up = all(name == f"LABEL_{i}" for i, name in names.items())
+        if not is_made_up and sorted(names) == list(range(len(names))):
+            return {index: str(name) for index, name in names.items()}
+    return {}
 
 
 def _read_config(name: str) -> Any:
@@ -115,8 +223,7 @@ def _load_timm(name: str, task: str | None, num_labels: int | None) -> Any:
 
 def _default_task(config: Any, num_labels: int | None) -> str:
     classes = " ".join(config.architectures or [])
-    classes = classes.replace("LMHeadModel", "ForCausalLM")
-    own = next((task for task, end in TASKS.items() if end in classes), "")
+    own = task_of(config) or ""
     if num_labels and not own.endswith("classification"):
         kind = "image" if hasattr(config, "num_channels") else "text"
         return f"{kind}-classification"
@@ -129,11 +236,15 @@ def _default_task(config: Any, num_labels: int | None) -> str:
 
 
 def _load_transformers(
-    name: str, task: str | None, num_labels: int | None
-) -> Any:
+    name: str,
+    task: str | None,
+    num_labels: int | None,
+    stored: dict[str, StoredTensor],
+) -> Pretrained:
+    import torch
     import transformers
 
-    from .tokenization import load_tokenizer
+    from .hollow import load_hollow
 
     config = transformers.AutoConfig.from_pretrained(
         name, trust_remote_code=False
@@ -143,13 +254,29 @@ def _load_transformers(
     if num_labels:
         config.num_labels = num_labels
     # Decoders find the last token of a sample by the padding behind it.
-    unpadded = getattr(config, "pad_token_id", None) is None
-    if task == "text-classification" and unpadded:
-        config.pad_token_id = load_tokenizer(name).pad_token_id
-    return getattr(transformers, f"AutoModel{TASKS[task]}").from_pretrained(
-        name,
-        config=config,
-        dtype="float32",
-        ignore_mismatched_sizes=num_labels is not None,
-        trust_remote_code=False,
+    text = config.get_text_config()
+    is_padded = is_model_token(config, getattr(text, "pad_token_id", None))
+    if task == "text-classification" and not is_padded:
+        text.pad_token_id = pad_id(config, load_tokenizer(name))
+        config.pad_token_id = text.pad_token_id
+    auto = getattr(transformers, f"AutoModel{TASKS[task]}")
+    options = {
+        "dtype": "float32",
+        "output_loading_info": True,
+        "ignore_mismatched_sizes": num_labels is not None,
+    }
+    if stored and not getattr(config, "quantization_config", None):
+        with torch.device("meta"), torch.random.fork_rng(devices=[]):
+            empty = auto.from_config(
+                copy.deepcopy(config), trust_remote_code=False
+            )
+        hollow = load_hollow(
+            type(empty), stored, config=empty.config, **options
+        )
+        if hollow:
+            hollow.module.config.name_or_path = name
+            return hollow
+    module, report = auto.from_pretrained(
+        name, config=config, trust_remote_code=False, **options
     )
+    return Pretrained(module, fresh=fresh_names(report))

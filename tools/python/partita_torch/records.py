@@ -1,167 +1,133 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Reads samples from text, CSV and JSON Lines files."""
+"""A row of a data set, and the choice of its columns."""
 
-import codecs
-import csv
-import itertools
+import ast
 import json
 import re
-from collections.abc import Iterator, Sequence
-from pathlib import Path
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
 
 from .errors import InputError
 
-MAX_LINE = 1 << 24  # Characters in a line or a CSV field.
-MAX_PREAMBLE = 20  # Lines in which to look for a CSV header.
-_SUFFIXES = {
-    ".csv": "csv",
-    ".tsv": "csv",
-    ".json": "jsonl",
-    ".jsonl": "jsonl",
-    ".ndjson": "jsonl",
-}
+# The columns that one kind of sample needs, such as ("prompt", "completion").
+Layout = tuple[str, ...]
+
+_SURROGATE = re.compile("[\ud800-\udfff]")
+
+
+class Pair(Layout):
+    """A layout whose second column continues the text of the first."""
 
 
 class Record(NamedTuple):
-    """One sample: "file:line" for messages, and the requested columns."""
+    """One row of a file, whose accessors raise InputError for bad values."""
 
-    where: str
-    values: list[str]
+    where: str  # "file:line" or "file: row N", for messages.
+    fields: Mapping[str, Any]
+    # The names that the file itself gives to the class numbers of a column.
+    class_names: Mapping[str, Sequence[str]] = {}
 
+    def value(self, column: str) -> Any:
+        """The value, or None. "a.b" also names the member b of column a."""
+        value = member(self.fields, column)
+        if value is None and "." in column:
+            value = self.fields
+            for name in column.split("."):
+                value = member(value, name)
+        return value
 
-def read_records(
-    path: Path,
-    columns: Sequence[str],
-    file_format: str | None = None,
-    encoding: str | None = None,
-) -> list[Record]:
-    """Reads `columns` of every sample. Blank lines and rows are no samples."""
-    file_format = file_format or _SUFFIXES.get(path.suffix.lower(), "text")
-    parse = {"text": _text, "csv": _csv, "jsonl": _jsonl}[file_format]
-    records = list(parse(path, _lines(path, encoding), columns))
-    if not records:
-        raise InputError(f"{path} holds no samples")
-    for where, values in records:
-        for column, value in zip(columns, values, strict=True):
-            if not value.strip():
-                raise InputError(
-                    f"{where}: '{column}' is empty; fill it in or remove the row"
-                )
-    return records
+    def text(self, column: str) -> str:
+        return self.as_text(column, self.value(column))
 
-
-def _lines(path: Path, encoding: str | None) -> Iterator[str]:
-    if not encoding and path.is_file():
-        with path.open("rb") as raw:
-            if raw.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
-                encoding = "utf-16"
-    with path.open(encoding=encoding or "utf-8", errors="surrogateescape") as f:
-        lines = iter(lambda: f.readline(MAX_LINE + 1), "")
-        for number, line in enumerate(lines, 1):
-            if re.search("[\0\ud800-\udfff]", line):
-                raise InputError(
-                    f"{path}:{number}: not {f.encoding} text, or holds a NUL; "
-                    "save the file as UTF-8 or pass --encoding, such as cp1252"
-                )
-            if len(line) > MAX_LINE:
-                raise InputError(
-                    f"{path}:{number}: more than {MAX_LINE} characters in a "
-                    "line; split it"
-                )
-            yield line.removeprefix("\ufeff")
-
-
-def _text(
-    path: Path, lines: Iterator[str], columns: Sequence[str]
-) -> Iterator[Record]:
-    if list(columns) != ["text"]:
-        raise InputError(
-            f"{path} is read as plain text, which has no columns; pass "
-            "--format csv or --format jsonl"
-        )
-    for number, line in enumerate(lines, 1):
-        if line.strip():
-            yield Record(f"{path}:{number}", [line.removesuffix("\n")])
-
-
-def _jsonl(
-    path: Path, lines: Iterator[str], columns: Sequence[str]
-) -> Iterator[Record]:
-    for where, (line,) in _text(path, lines, ["text"]):
-        try:
-            row = json.loads(line, parse_int=str, parse_float=str)
-        except (ValueError, RecursionError) as error:
+    def as_text(self, column: str, value: Any) -> str:
+        """Checks a value or a list element of `column`."""
+        if isinstance(value, bool):
+            value = json.dumps(value)
+        elif isinstance(value, int | float) and value == value:
+            value = str(value)
+        if not isinstance(value, str):
             raise InputError(
-                f"{where}: expected one JSON object a line: {error}"
-            ) from None
-        if not isinstance(row, dict):
-            raise InputError(f"{where}: expected one JSON object a line")
-        values = []
-        for column in columns:
-            value = row.get(column)
-            if isinstance(value, bool):
-                value = json.dumps(value)
-            if not isinstance(value, str):
-                raise InputError(
-                    f"{where}: no string or number under '{column}'; choose "
-                    f"--text-column and --label-column from {list(row)[:20]}"
-                )
-            if re.search("[\ud800-\udfff]", value):
-                raise InputError(f"{where}: '{column}' has a lone surrogate")
-            values.append(value)
-        yield Record(where, values)
-
-
-def _find_header(
-    path: Path, lines: Iterator[str], columns: Sequence[str]
-) -> tuple[int, str, list[str]]:
-    """Reads up to the header; returns its line, delimiter and column names."""
-    wanted = [column.casefold() for column in columns]
-    delimiters = "\t,;|" if path.suffix.lower() == ".tsv" else ",;\t|"
-    first = ""
-    for number, line in enumerate(itertools.islice(lines, MAX_PREAMBLE), 1):
-        first = first or line.strip()
-        for delimiter in delimiters:
-            row = csv.reader([line], delimiter=delimiter, skipinitialspace=True)
-            names = [name.strip().casefold() for name in next(row)]
-            if all(names.count(name) == 1 for name in wanted):
-                return number, delimiter, names
-    raise InputError(
-        f"{path}: no header names each of {list(columns)} once; the file "
-        f"starts with {first[:100]!r}. Add a header, or pass --text-column "
-        "and --label-column"
-    )
-
-
-def _csv(
-    path: Path, lines: Iterator[str], columns: Sequence[str]
-) -> Iterator[Record]:
-    csv.field_size_limit(MAX_LINE)
-    header, delimiter, names = _find_header(path, lines, columns)
-    places = [names.index(column.casefold()) for column in columns]
-    rows = csv.reader(
-        lines, delimiter=delimiter, skipinitialspace=True, strict=True
-    )
-    while True:
-        where = f"{path}:{header + rows.line_num + 1}"
-        try:
-            row = next(rows, None)
-        except csv.Error as error:
-            raise InputError(
-                f"{where}: {error}; close the quoted field and double the "
-                "quotes inside it"
-            ) from None
-        if row is None:
-            return
-        cells = [cell.strip().casefold() for cell in row]
-        # Files joined by cat repeat their header.
-        if not any(cells) or (cells == names and len(names) > 1):
-            continue
-        if len(row) <= max(places) or any(cells[len(names) :]):
-            raise InputError(
-                f"{where}: {len(row)} fields, but the header has {len(names)}; "
-                f"quote text that contains {delimiter!r} or a line break"
+                f"{self.where}: no string or number under '{column}', found "
+                f"{value!r:.60}; correct the row, or choose another column "
+                f"from {list(self.fields)[:20]}"
             )
-        yield Record(where, [row[place] for place in places])
+        if not value.strip():
+            raise InputError(
+                f"{self.where}: '{column}' is empty; fill it in or remove the "
+                "row"
+            )
+        self.check_unicode(column, value)
+        return value
+
+    def check_unicode(self, column: str, text: str) -> None:
+        if _SURROGATE.search(text):
+            raise InputError(f"{self.where}: '{column}' has a lone surrogate")
+
+    def items(self, column: str) -> list[Any]:
+        """A list that is not empty. A table may hold it as text."""
+        value = self.value(column)
+        items = _parse_list(value) if isinstance(value, str) else value
+        if not isinstance(items, list) or not items:
+            raise InputError(
+                f"{self.where}: expected a JSON list with elements under "
+                f"'{column}', found {value!r:.60}"
+            )
+        return items
+
+    def first_item(self, column: str) -> Any:
+        """The first element, or None if the column holds no list."""
+        value = self.value(column)
+        items = _parse_list(value) if isinstance(value, str) else value
+        return items[0] if isinstance(items, list) and items else None
+
+
+def fold_name(name: str) -> str:
+    return name.strip().casefold()
+
+
+def member(fields: Any, name: str) -> Any:
+    """A member of a mapping, in any case if none has exactly this name."""
+    if not isinstance(fields, Mapping):
+        return None
+    if name in fields:
+        return fields[name]
+    alike = [key for key in fields if fold_name(key) == fold_name(name)]
+    return fields[alike[0]] if len(alike) == 1 else None
+
+
+def fitting_layouts(
+    layouts: Sequence[Layout], names: Iterable[str]
+) -> list[Layout]:
+    """The layouts whose columns are each among `names` once."""
+    folded = [fold_name(name) for name in names]
+
+    def is_named(column: str) -> bool:
+        outer = column.partition(".")[0]
+        return 1 in (folded.count(fold_name(each)) for each in (column, outer))
+
+    return [layout for layout in layouts if all(map(is_named, layout))]
+
+
+def expected_columns(layouts: Sequence[Layout]) -> str:
+    """Says which columns were looked for, and how to name others."""
+    *others, last = (" and ".join(map(repr, each)) for each in layouts)
+    return (
+        f"expected {', '.join(others) + ' or ' if others else ''}{last}; name "
+        "other columns with --text-column, --label-column, --prompt-column "
+        "and --completion-column"
+    )
+
+
+def _parse_list(text: str) -> Any:
+    """Reads JSON, or a list as Python prints it and pandas thus writes it."""
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError):
+        pass
+    try:
+        value = ast.literal_eval(text) if text.startswith("[") else None
+    except (ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
+        return None
+    # NumPy prints ['a' 'b'], which Python would read as ['ab'].
+    return value if repr(value) == text else None

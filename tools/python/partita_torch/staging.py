@@ -11,8 +11,17 @@ from pathlib import Path
 @contextlib.contextmanager
 def staged(folder: Path) -> Iterator[Path]:
     """Yields a scratch folder whose files move into `folder` on success."""
+    missing = [each for each in (folder, *folder.parents) if not each.exists()]
     folder.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=folder, prefix=".partita-") as scratch:
-        yield Path(scratch)
-        for file in list(Path(scratch).iterdir()):
-            file.replace(folder / file.name)
+    try:
+        with tempfile.TemporaryDirectory(
+            dir=folder, prefix=".partita-"
+        ) as name:
+            yield Path(name)
+            for file in list(Path(name).iterdir()):
+                file.replace(folder / file.name)
+    except BaseException:
+        with contextlib.suppress(OSError):
+            for each in missing:
+                each.rmdir()
+        raise

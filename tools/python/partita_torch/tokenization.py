@@ -1,27 +1,19 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Tokenises samples into the arrays of a data folder."""
+"""Loads a model's tokenizer, and adds its special tokens exactly once."""
 
 from collections.abc import Sequence
-from typing import Any
-
-import numpy as np
-from numpy.typing import NDArray
+from typing import Any, TypeGuard
 
 from .errors import InputError, summary
 
-Arrays = dict[str, NDArray[np.int64]]
-# Samples per call of the tokenizer, whose results are large Python objects.
-_CHUNK = 1024
-
 
 def load_tokenizer(name: str) -> Any:
-    """Loads a model's tokenizer, set to pad on the right."""
     import transformers
 
     try:
         tokenizer: Any = transformers.AutoTokenizer.from_pretrained(
-            name, trust_remote_code=False, padding_side="right"
+            name, trust_remote_code=False
         )
     except Exception as error:
         raise InputError(
@@ -31,59 +23,99 @@ def load_tokenizer(name: str) -> Any:
     # For a folder without tokenizer files, transformers makes up an empty one.
     if len(tokenizer) <= len(tokenizer.all_special_tokens):
         raise InputError(f"'{name}' has no vocabulary; add its tokenizer files")
-    if tokenizer.pad_token is None:
-        tokenizer.pad_token = tokenizer.eos_token
-    if tokenizer.pad_token is None:
-        raise InputError(f"the tokenizer of '{name}' has no pad or eos token")
     return tokenizer
 
 
-def pad(
-    tokenizer: Any, texts: Sequence[str], length: int
-) -> tuple[Arrays, int]:
-    """One row per text; also counts the truncated rows."""
-    special = tokenizer.num_special_tokens_to_add()
-    if length <= special:
+def is_model_token(config: Any, token: object) -> TypeGuard[int]:
+    """Whether the model, if there is one, has an embedding for the token."""
+    size = config and getattr(config.get_text_config(), "vocab_size", None)
+    return isinstance(token, int) and 0 <= token < (size or 2**31)
+
+
+def pad_id(config: Any, tokenizer: Any) -> int:
+    """The model's pad token, since decoders find a sample's end by it."""
+    own = config and getattr(config.get_text_config(), "pad_token_id", None)
+    tokens: list[object] = [own, tokenizer.pad_token_id, tokenizer.eos_token_id]
+    for token in tokens:
+        if is_model_token(config, token):
+            return token
+    raise InputError(
+        f"the tokenizer of '{tokenizer.name_or_path}' has no pad or eos token; "
+        "set pad_token_id in config.json"
+    )
+
+
+def special_ids(tokenizer: Any) -> set[int]:
+    """All special tokens, including those that have no role such as eos."""
+    added = tokenizer.added_tokens_decoder.items()
+    return {*tokenizer.all_special_ids, *(i for i, t in added if t.special)}
+
+
+class Framing:
+    """The special tokens that a tokenizer puts before and after a text."""
+
+    def __init__(
+        self, tokenizer: Any, length: int, side: str, is_target: bool = False
+    ) -> None:
+        """`side` says where a text loses the tokens beyond `length`."""
+        self._tokenizer, self.length, self._side = tokenizer, length, side
+        # The targets of a translation model may have a vocabulary of their own.
+        self._keyword = "text_target" if is_target else "text"
+        self.start, self.end = self._probe()
+        if length <= len(self.start + self.end):
+            flag = "--target-length" if is_target else "--sequence-length"
+            raise InputError(
+                f"{flag} {length} leaves no room beside "
+                f"{len(self.start + self.end)} special tokens"
+            )
+
+    def encode(self, texts: Sequence[str]) -> list[list[int]]:
+        """Tokenises without the special tokens, even if a text spells them."""
+        bodies = self._encode(texts, add_special_tokens=False)
+        for body in bodies:
+            if body[: len(self.start)] == self.start:
+                del body[: len(self.start)]
+            if self.end and body[-len(self.end) :] == self.end:
+                del body[-len(self.end) :]
+        return bodies
+
+    def frame(self, body: list[int], filler: int | None = None) -> list[int]:
+        """Truncates `body`, and adds the special tokens or else `filler`s."""
+        start, end = self.start, self.end
+        if filler is not None:
+            start, end = [filler] * len(start), [filler] * len(end)
+        room = self.length - len(start + end)
+        kept = body[-room:] if self._side == "left" else body[:room]
+        return start + kept + end
+
+    def excess(self, body: list[int]) -> int:
+        """How many tokens `frame` drops."""
+        return max(len(self.start + self.end) + len(body) - self.length, 0)
+
+    def _encode(
+        self, texts: Sequence[str], add_special_tokens: bool
+    ) -> list[list[int]]:
+        encoded = self._tokenizer(
+            **{self._keyword: list(texts)},
+            add_special_tokens=add_special_tokens,
+            return_attention_mask=False,
+            verbose=False,
+        )
+        return list(encoded["input_ids"])
+
+    def _probe(self) -> tuple[list[int], list[int]]:
+        """Compares an ordinary word with and without the special tokens."""
+        special = special_ids(self._tokenizer)
+        for token in range(len(self._tokenizer)):
+            word = self._tokenizer.decode([token])
+            if token in special or not word.isalnum():
+                continue
+            (body,) = self._encode([word], add_special_tokens=False)
+            (whole,) = self._encode([word], add_special_tokens=True)
+            for at in range(len(whole) if body else 0):
+                if whole[at : at + len(body)] == body:
+                    return whole[:at], whole[at + len(body) :]
         raise InputError(
-            f"--sequence-length {length} leaves no room beside {special} "
-            "special tokens"
+            f"the tokenizer of '{self._tokenizer.name_or_path}' has no ordinary "
+            "word in its vocabulary; add its tokenizer files"
         )
-    arrays = {
-        name: np.empty((len(texts), length), np.int64)
-        for name in ("input_ids", "attention_mask")
-    }
-    truncated = 0
-    for start in range(0, len(texts), _CHUNK):
-        rows = slice(start, start + _CHUNK)
-        chunk = list(texts[rows])
-        whole = tokenizer(chunk, verbose=False)["input_ids"]
-        truncated += sum(len(ids) > length for ids in whole)
-        encoded = tokenizer(
-            chunk,
-            max_length=length,
-            padding="max_length",
-            truncation=True,
-            return_attention_mask=True,
-        )
-        for name, array in arrays.items():
-            array[rows] = encoded[name]
-    return arrays, truncated
-
-
-def pack(tokenizer: Any, texts: Sequence[str], length: int) -> Arrays:
-    """Joins texts, each ended by the eos token, and cuts them into rows."""
-    end = [] if tokenizer.eos_token_id is None else [tokenizer.eos_token_id]
-    pieces = []
-    for start in range(0, len(texts), _CHUNK):
-        chunk = list(texts[start : start + _CHUNK])
-        for ids in tokenizer(chunk, verbose=False)["input_ids"]:
-            ended = ids if ids[-1:] == end else ids + end
-            pieces.append(np.array(ended, np.int64))
-    tokens = np.concatenate(pieces)
-    rest = (0, -len(tokens) % length)
-    padded = np.pad(tokens, rest, constant_values=tokenizer.pad_token_id)
-    mask = np.pad(np.ones_like(tokens), rest)
-    return {
-        "input_ids": padded.reshape(-1, length),
-        "attention_mask": mask.reshape(-1, length),
-    }
