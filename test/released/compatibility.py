@@ -157,6 +157,40 @@ def check_source():
     expect_released_metrics("./train")
 
 
+def expect_resumption(program, checkpoint, metrics):
+    """The released run wrote its checkpoint after the first of three steps."""
+    flags = ["--data", "data", "--epochs", "3", "--steps", "3"]
+    said = run(program, *flags, "--resume", checkpoint, "--metrics", "rest")
+    assert "average" not in said, said
+    np.testing.assert_allclose(
+        read_metrics("rest")[1], read_metrics(metrics)[1][1:], rtol=1e-4
+    )
+
+
+def compiled(*flags):
+    model = [MODEL.name, "--batch", "8", *OPTIMIZER]
+    run("partita", "compile", *model, *flags, "-o", "other")
+    return "./other"
+
+
+def check_checkpoint():
+    expect_resumption(planned_program(), "checkpoint", "metrics.jsonl")
+
+
+def check_gossip_checkpoint():
+    program = compiled("--ranks", "2", "--sync", "gossip")
+    expect_resumption(program, "gossip-checkpoint", "gossip.jsonl")
+
+
+def check_adapters():
+    flags = ["--data", "data", "--weights", "lora", "--predict", "today.npy"]
+    run(compiled("--lora", "fc1=2"), *flags)
+    np.testing.assert_allclose(
+        np.load("today.npy"), np.load("lora.npy"), atol=1e-5
+    )
+    run("partita", "export", MODEL.name, "--weights", "lora", "-o", "new.onnx")
+
+
 if __name__ == "__main__":
     shutil.rmtree(WORKDIR, ignore_errors=True)
     os.chdir(shutil.copytree(RELEASE, WORKDIR))
