@@ -55,7 +55,7 @@ static std::string layerText(Operation *op) {
 /// What the proofs need to know of a constant that is one number throughout.
 static void printConstant(nn::VariableOp variable, llvm::raw_ostream &os) {
   auto value = dyn_cast<DenseElementsAttr>(variable.getInitial());
-  if (variable.getRole() != nn::Role::constant || !value || !value.isSplat())
+  if (!nn::isConstant(variable.getRole()) || !value || !value.isSplat())
     return;
   auto number = value.getSplatValue<Attribute>();
   if (StringRef neutral = neutralOf(number); !neutral.empty())

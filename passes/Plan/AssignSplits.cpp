@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
@@ -18,6 +19,7 @@
 #include "passes/Plan/TensorParallel.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Path.h"
+#include <deque>
 #include <numeric>
 #include <set>
 
@@ -222,9 +224,11 @@ private:
     for (auto variable : module.getOps<VariableOp>()) {
       if (variable.getRole() == Role::parameter)
         parameters.push_back(variable.getSymName().str());
-      if (llvm::is_contained({Role::parameter, Role::frozen, Role::constant},
-                             variable.getRole()))
-        exists |= llvm::is_contained(namesOf(variable), parameter.name);
+      if (llvm::is_contained(
+              {Role::parameter, Role::frozen, Role::constant, Role::buffer},
+              variable.getRole()))
+        exists |= llvm::is_contained(namesOf(variable), parameter.name) ||
+                  sourceOf(variable) == parameter.name;
     }
     if (!exists)
       error(loc, "there is no parameter " + quoted(parameter.name) + "; " +
@@ -271,6 +275,8 @@ private:
     SmallVector<SmallVector<Cut>> cuts =
         applySplit(layer, choice.items, unused);
     SplitItems balanced = choice.items;
+    std::deque<SplitItem> inRows;
+    countRowsOfSamples(layer, cuts, inRows);
     confineTables(layer, choice.items, balanced, cuts);
     for (const SplitItem &item : choice.items)
       if (!llvm::is_contained(unused, &item))
@@ -292,6 +298,25 @@ private:
       if (isWhole || (!list.empty() && isLegal(layer, op, list, choice.source)))
         splits[op.op] = makeSplit(module.getContext(), op.space, list);
     }
+  }
+
+  /// A table for the batch may count samples where an operation has merged them
+  /// with their positions. Such cuts get an item of `inRows` that counts rows.
+  static void countRowsOfSamples(const Layer &layer,
+                                 MutableArrayRef<SmallVector<Cut>> cuts,
+                                 std::deque<SplitItem> &inRows) {
+    for (auto [op, list] : llvm::zip(layer.ops, cuts))
+      for (Cut &cut : list) {
+        const SplitItem &item = *cut.item;
+        if (item.what != "batch" || !op.batch || op.batch->outer != 1 ||
+            op.batch->inner == 1 || op.batch->dim != int(cut.dim) ||
+            op.batch->size != std::accumulate(item.sizes.begin(),
+                                              item.sizes.end(), int64_t(0)))
+          continue;
+        cut.item = &inRows.emplace_back(item);
+        for (int64_t &size : inRows.back().sizes)
+          size *= op.batch->inner;
+      }
   }
 
   /// One name may mean dimensions of several sizes in a layer. If a table suits

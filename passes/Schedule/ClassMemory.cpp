@@ -257,12 +257,13 @@ void ClassMemory::formFrozenBuckets() {
   int64_t all = 0;
   for (nn::VariableOp variable : facts.frozen)
     all += nn::byteSize(variable.getTensorType());
-  // The open bucket over each set of axes, and its bytes.
-  llvm::DenseMap<Attribute, std::pair<size_t, int64_t>> open;
+  // The open bucket of each set of axes and element type, and its bytes.
+  llvm::DenseMap<std::pair<Attribute, Type>, std::pair<size_t, int64_t>> open;
   for (nn::VariableOp variable : facts.frozen) {
     ArrayAttr axes = listOf(variable.getContext(), dist::ownerAxes(variable));
     RankedTensorType type = variable.getTensorType();
-    auto [entry, isNew] = open.try_emplace(axes, buckets.size(), 0);
+    auto [entry, isNew] =
+        open.try_emplace({axes, type.getElementType()}, buckets.size(), 0);
     auto &[number, bytes] = entry->second;
     if (isNew) {
       Bucket &bucket = buckets.emplace_back();
@@ -381,7 +382,7 @@ void ClassMemory::placeVariables(ModuleOp module) {
   for (auto variable : module.getOps<nn::VariableOp>()) {
     RankedTensorType type = variable.getTensorType();
     StringRef name = variable.getSymName();
-    if (elsewhere.contains(name))
+    if (elsewhere.contains(name) || variable->hasAttr(nn::kUnreadAttr))
       continue;
     dist::LayoutAttr layout = layoutOfVariable(variable, type);
     if (auto state = layoutOfState.find(name); state != layoutOfState.end())

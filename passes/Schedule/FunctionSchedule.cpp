@@ -115,8 +115,10 @@ private:
     if (!isStep())
       return;
     for (auto variable : module.getOps<nn::VariableOp>()) {
+      if (!lasting.contains(variable.getSymName()))
+        continue;
       Storage storage = classMemory.variable(variable.getSymName());
-      if (lasting.contains(variable.getSymName()) && !out.isDeclared(storage))
+      if (!out.isDeclared(storage))
         out.declare(storage, classMemory.localType(storage.layout,
                                                    variable.getTensorType()));
     }

@@ -35,6 +35,25 @@ bool hasNode(func::FuncOp function, StringRef pattern) {
   });
 }
 
+llvm::StringMap<size_t> countUsesOfVariables(func::FuncOp function) {
+  llvm::StringMap<size_t> uses;
+  for (auto read : function.getOps<ReadOp>())
+    uses[read.getVariable()] += llvm::range_size(read->getUses());
+  return uses;
+}
+
+/// A buffer that has lost a use, such as a causal mask, is now part of a fused
+/// layer's definition.
+void markFoldedBuffers(ModuleOp module, const llvm::StringMap<size_t> &before,
+                       const llvm::StringMap<size_t> &after) {
+  for (auto variable : module.getOps<VariableOp>()) {
+    StringRef name = variable.getSymName();
+    if (variable.getRole() == Role::buffer &&
+        after.lookup(name) < before.lookup(name))
+      variable->setAttr(kFoldedAttr, UnitAttr::get(module.getContext()));
+  }
+}
+
 struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
   using FuseLayersBase::FuseLayersBase;
 
@@ -49,12 +68,15 @@ struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
       return;
     OwningOpRef<func::FuncOp> original =
         keep.empty() ? nullptr : forward.clone();
+    eraseDeadOperations(forward);
+    llvm::StringMap<size_t> usesBefore = countUsesOfVariables(forward);
     std::vector<FoundLayer> layers = fuse(forward);
     if (original && breaksPatterns(*original, forward, layers)) {
       forward.getBody().takeBody(original->getBody());
       for (FoundLayer &layer : layers)
         layer.obstacle = "a --split rule names a node inside a fused layer";
     }
+    markFoldedBuffers(module, usesBefore, countUsesOfVariables(forward));
     if (llvm::any_of(layers,
                      [](auto &layer) { return layer.obstacle.empty(); }))
       simplify::finishRewrite(module, getArgument());
@@ -78,7 +100,6 @@ private:
       }
       eraseDeadOperations(forward);
     };
-    eraseDeadOperations(forward);
     BatchFactors batches(forward);
     sweep("attention", forward.getOps<SoftmaxOp>(),
           [&](SoftmaxOp softmax, simplify::StaticValues &values) {

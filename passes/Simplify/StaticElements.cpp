@@ -153,7 +153,7 @@ static ElementReader elementsOf(Value value, const SymbolTable &symbols,
     return readerOf(constant.getValue(), type.getElementType());
   if (auto read = dyn_cast_or_null<ReadOp>(op)) {
     auto variable = symbols.lookup<VariableOp>(read.getVariable());
-    return variable && variable.getRole() == Role::constant
+    return variable && isConstant(variable.getRole())
                ? readerOf(variable.getInitial(), type.getElementType())
                : nullptr;
   }

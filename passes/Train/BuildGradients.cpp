@@ -344,7 +344,7 @@ private:
       variable.emitWarning() << "parameter '" << variable.getSymName()
                              << "' does not influence the loss and keeps its "
                                 "value";
-      variable.setRole(Role::constant);
+      variable.setRole(Role::buffer);
     }
   }
 

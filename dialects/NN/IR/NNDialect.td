@@ -61,7 +61,8 @@ def NN_Role : I32EnumAttr<"Role", "what a variable is to the training program", 
     I32EnumAttrCase<"state", 1>,      // running statistics
     I32EnumAttrCase<"optimizer", 2>,  // moments
     I32EnumAttrCase<"constant", 3>,   // never written
-    I32EnumAttrCase<"frozen", 4>]> {  // never written, but saved as parameters are
+    I32EnumAttrCase<"frozen", 4>,     // never written, but saved as parameters are
+    I32EnumAttrCase<"buffer", 5>]> {  // a constant that belongs to the state dict
   let cppNamespace = "::partita::nn";
   let genSpecializedAttr = 0;
 }

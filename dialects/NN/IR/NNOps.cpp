@@ -176,6 +176,12 @@ SmallVector<StringRef> partita::nn::namesOf(VariableOp variable) {
   return names;
 }
 
+void partita::nn::addSetting(ModuleOp module, StringRef name, StringRef value) {
+  NamedAttrList settings(module->getAttrOfType<DictionaryAttr>(kSettingsAttr));
+  settings.set(name, StringAttr::get(module.getContext(), value));
+  module->setAttr(kSettingsAttr, settings.getDictionary(module.getContext()));
+}
+
 std::optional<double> partita::nn::splatValue(Value value) {
   auto constant = value.getDefiningOp<ConstantOp>();
   auto elements = constant ? dyn_cast<DenseFPElementsAttr>(constant.getValue())

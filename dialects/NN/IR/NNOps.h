@@ -178,6 +178,28 @@ inline constexpr llvm::StringLiteral kOnnxNamesAttr = "nn.onnx_names";
 inline constexpr llvm::StringLiteral kOnnxTransposedAttr = "nn.onnx_transposed";
 /// The shape of a variable in weights files, where a pass has reshaped it.
 inline constexpr llvm::StringLiteral kSavedShapeAttr = "nn.saved_shape";
+/// The further names that a tied tensor has in the state dict.
+inline constexpr llvm::StringLiteral kTiedNamesAttr = "nn.tied_names";
+/// Marks a buffer whose values were folded into the program, so that no others
+/// can be loaded.
+inline constexpr llvm::StringLiteral kFoldedAttr = "nn.folded";
+/// Marks a buffer that no function reads, and that gets no place in the arena.
+inline constexpr llvm::StringLiteral kUnreadAttr = "nn.unread";
+/// What each step adds to a buffer that counts the calls of a batch norm.
+inline constexpr llvm::StringLiteral kPerStepAttr = "nn.per_step";
+/// Attribute of a module: the buffers that the exporter has folded away.
+inline constexpr llvm::StringLiteral kLostBuffersAttr = "nn.lost_buffers";
+
+/// True if a variable of this role is neither trained nor ever written.
+inline bool isConstant(Role role) {
+  return role == Role::constant || role == Role::buffer;
+}
+
+/// Attribute of a module: the choices that change what is trained, as strings
+/// under the names of their flags. A resumed run reports those that differ.
+inline constexpr llvm::StringLiteral kSettingsAttr = "partita.settings";
+void addSetting(mlir::ModuleOp module, llvm::StringRef name,
+                llvm::StringRef value);
 
 /// The symbol of `variable`, followed by its `nn.onnx_names`.
 llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);

@@ -16,8 +16,9 @@ include "NNBase.td"
 def NN_VariableOp : NN_Op<"variable", [Symbol]> {
   let summary = "a tensor that outlives a step";
   let description = [{
-    A trained or frozen parameter, running statistic, optimizer state or
-    constant. `initial` is
+    A trained or frozen parameter, running statistic, optimizer state, buffer
+    or constant. A buffer is never written, but programs load and save it with
+    the parameters, even if nothing reads it. `initial` is
     `#nn.file`, `#nn.random` or a splat `dense<...>`. The symbol is the name
     of the ONNX initializer (optimizer state: the parameter's name, a dot, and
     the state's name).
@@ -29,6 +30,10 @@ def NN_VariableOp : NN_Op<"variable", [Symbol]> {
     a file reference of exactly the tensor's bytes, a random rule on a
     floating-point tensor, or dense elements of the tensor's type; (C3) a
     parameter is floating-point.
+
+    A variable with `nn.encoding` holds the codes or the scales of the quantised
+    weight `nn.source`. Its initial value is that of the weight: an f32 tensor
+    of the shape `nn.saved_shape`.
   }];
   let arguments = (ins SymbolNameAttr:$sym_name, NN_RoleAttr:$role,
                        TypeAttrOf<NN_Tensor>:$type, AnyAttr:$initial);
@@ -66,11 +71,35 @@ def NN_AssignOp : NN_Op<"assign", [
     operations. Takes effect for reads of the next step.
 
     Constraints: (C1) the symbol names an nn.variable; (C2) the value has the
-    variable's element type and rank; (C3) the variable is neither constant nor
-    frozen.
+    variable's element type and rank; (C3) the variable is no constant, buffer
+    or frozen parameter.
   }];
   let arguments = (ins FlatSymbolRefAttr:$variable, NN_Tensor:$value);
   let assemblyFormat = "$variable `,` $value attr-dict `:` type($value)";
+}
+
+def NN_DequantizeOp : NN_TensorOp<"dequantize", [PartitionableMethods]> {
+  let summary = "a weight from its NF4 codes and scales";
+  let description = [{
+    Each byte of `codes` holds two elements, the first in its high nibble. An
+    element is the NF4 level of its code times the scale of its block, rounded
+    to the result's type. A block is 64 elements along the last dimension, which
+    is sharded in whole blocks only.
+
+        %w = nn.dequantize %codes, %scales
+            : tensor<8x64xi8>, tensor<8x2xf32> -> tensor<8x128xbf16>
+
+    Constraints: (C1) all three tensors agree in all dimensions but the last;
+    (C2) there, each scale stands for 32 bytes of codes and for 64 elements.
+  }];
+  let arguments = (ins StaticShapeTensorOf<[I8]>:$codes,
+                       StaticShapeTensorOf<[F16, BF16, F32]>:$scales);
+  let results = (outs StaticShapeTensorOf<[F16, BF16, F32]>:$y);
+  let assemblyFormat = [{
+    $codes `,` $scales attr-dict
+    `:` type($codes) `,` type($scales) `->` type($y)
+  }];
+  let hasVerifier = 1;
 }
 
 def NN_ConstantOp : NN_Op<"constant", [Pure, ConstantLike,

@@ -24,7 +24,12 @@ std::string convertFloats(StringRef bytes, Type from, Type to) {
   const llvm::fltSemantics &target = cast<FloatType>(to).getFloatSemantics();
   size_t in = from.getIntOrFloatBitWidth() / 8;
   size_t out = to.getIntOrFloatBitWidth() / 8;
-  auto convert = [&](uint64_t bits) {
+  bool isToBFloat = from.isF32() && to.isBF16();
+  auto convert = [&](uint64_t bits) -> uint64_t {
+    // Whole models take this way, for which APFloat would need minutes.
+    constexpr uint64_t kLargestBFloat = 0x7F7F0000;
+    if (isToBFloat && (bits & 0x7FFFFFFF) <= kLargestBFloat)
+      return (bits + 0x7FFF + (bits >> 16 & 1)) >> 16;
     APFloat value(source, APInt(in * 8, bits));
     bool inexact;
     if (value.convert(target, APFloat::rmNearestTiesToEven, &inexact) &

@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/ExportedFrozen.h"
 #include "dialects/NN/Import/Importer.h"
 
 using namespace llvm;
@@ -20,12 +21,24 @@ namespace partita::nn::importer {
 void restoreVariable(VariableOp variable, const OnnxValue &value,
                      const ModelFile &file) {
   const Restoration &restored = file.restoration;
-  if (variable.getRole() == Role::parameter &&
-      restored.untrained.contains(value.name))
-    variable.setRole(Role::constant);
   const ModuleTensor *tensor = restored.find(value.name);
+  if (variable.getRole() == Role::parameter &&
+      restored.untrained.contains(value.name)) {
+    bool isFrozen = tensor && tensor->isParameter;
+    variable.setRole(isFrozen ? Role::frozen : Role::constant);
+    if (isFrozen)
+      variable->setAttr(kExportedFrozenAttr,
+                        UnitAttr::get(variable.getContext()));
+  }
   if (!tensor || !value.tensor)
     return;
+  if (variable.getRole() == Role::constant)
+    variable.setRole(Role::buffer);
+  Builder builder(variable.getContext());
+  SmallVector<StringRef> ties(tensor->ties.begin(), tensor->ties.end());
+  llvm::erase(ties, value.name);
+  if (!ties.empty())
+    variable->setAttr(kTiedNamesAttr, builder.getStrArrayAttr(ties));
   SmallVector<StringRef> names(tensor->sources.begin(), tensor->sources.end());
   if (!tensor->isNew && names.empty() &&
       !restored.sharedWithConstants.contains(value.name))
@@ -33,7 +46,6 @@ void restoreVariable(VariableOp variable, const OnnxValue &value,
   // Programs load weights by the first name.
   if (!tensor->isNew || (!tensor->isView && !names.empty()))
     names.insert(names.begin(), value.name);
-  Builder builder(variable.getContext());
   variable->setAttr(kOnnxNamesAttr, builder.getStrArrayAttr(names));
   if (file.isTransposed(*value.tensor))
     variable->setAttr(kOnnxTransposedAttr, builder.getUnitAttr());

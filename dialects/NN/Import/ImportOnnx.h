@@ -76,6 +76,10 @@ struct ImportReport {
   int64_t folded = 0;
   /// Names of the variables that will be trained, in order of first use.
   std::vector<std::string> parameters;
+  /// What `partita-torch export` has exported the model for, as "causal-lm".
+  std::string task;
+  /// True if the weights stay in the files of the Hub.
+  bool readsHubWeights = false;
   /// What the user should know, a sentence each.
   std::vector<std::string> findings;
 };

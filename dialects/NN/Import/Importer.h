@@ -116,8 +116,10 @@ public:
   Reporter &reporter;
   mlir::OpBuilder builder;
   DataInputs data;
-  /// Numbers the Dropout nodes.
+  /// Numbers the streams of Dropout nodes and of other random numbers.
   int64_t dropoutNodes = 0;
+  /// Nodes other than Dropout that draw random numbers.
+  std::set<std::string> randomNodes;
   /// Nodes exported for inference, by operator, for one finding each.
   std::map<std::string, std::vector<std::string>> inferenceNodes;
   /// Reshape targets whose first entry was the replaced batch.
@@ -140,7 +142,12 @@ private:
   void createFunction();
   void importNode(const GraphNode &node);
   void finishFunction();
+  void listFloat32Nodes();
   void demoteUntrained();
+  /// Gives every tensor of the state dict a variable; see ModuleState.cpp.
+  void completeState();
+  /// Records what a resumed run compares with its checkpoint.
+  void recordSettings();
   void writeFindings();
 
   ImportReport &report;

@@ -93,13 +93,20 @@ Value NodeContext::statistic(unsigned index, Purpose purpose, bool updated) {
                 "freeze them with --batch-norm=frozen");
     return Value();
   }
-  // A tensor that something else reads, too, must not change with the
-  // statistics, so that each of its readers gets a variable of its own.
+  // A module that is called twice has one state. In other models a tensor that
+  // something else reads, too, must not change with the statistics, so that
+  // each of its readers gets a variable of its own.
+  const Restoration &restored = importer.file.restoration;
   std::string symbol = value.name;
-  if (updated && importer.graph.countReads(value.name) > 1)
+  if (updated && !restored.find(value.name) &&
+      importer.graph.countReads(value.name) > 1)
     symbol += "@" + node.name;
-  Value read = importer.readVariable(
-      value, symbol, updated ? Role::state : Role::constant, purpose);
+  Role role = Role::state;
+  if (!updated)
+    role = importer.graph.getInitializer(value.name) && !restored.isFromPyTorch
+               ? Role::buffer
+               : Role::constant;
+  Value read = importer.readVariable(value, symbol, role, purpose);
   failed |= !read;
   return read;
 }

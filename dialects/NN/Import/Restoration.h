@@ -34,6 +34,9 @@ struct ModuleTensor {
   /// Whether it has all elements of its first source, at most transposed.
   bool isView = true;
   bool isParameter = false;
+  /// True for a buffer that may be read at run time even if it is a scalar or
+  /// an integer: no constant was merged with it, and no shape depends on it.
+  bool isLoadable = false;
   /// The state dict entry, where the file holds only some of its rows.
   std::string rowsOf;
   /// All state dict names of a tied tensor, that of named_parameters() first.
@@ -47,6 +50,8 @@ struct Restoration {
   llvm::StringSet<> untrained;
   /// Initializers that the exporter had also used for an equal constant.
   llvm::StringSet<> sharedWithConstants;
+  /// Buffers of the state dict that the exporter has folded into constants.
+  std::vector<std::string> lostBuffers;
   /// Results of added Transpose nodes, which matmuls absorb.
   llvm::StringSet<> transposes;
   /// Values through which no gradient flows.

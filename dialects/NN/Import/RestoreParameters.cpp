@@ -76,6 +76,7 @@ private:
   void keepFusedLayer(NodeProto &node, const FxNode &fx);
   void separateSplit(NodeProto &node, const FxNode &fx, int slot);
   void findLosses();
+  void describeBuffers();
 
   /// The parameter or buffer of an FX argument, or "".
   StringRef targetOf(StringRef argument) const {
@@ -451,6 +452,35 @@ void ParameterRestorer::findLosses() {
       editor.lose("removed parameters", name);
 }
 
+void ParameterRestorer::describeBuffers() {
+  // The optimiser gives an equal constant the name of a buffer, and only item()
+  // turns a buffer into a size or another argument of an operator. A variable
+  // cannot have a name that the train phase gives to a symbol of its own.
+  StringSet<> readAsConstants;
+  bool readsItems = false;
+  for (const NodeProto &node : editor.graph.node()) {
+    FxNode fx(node);
+    readsItems |= fx.target == "item" || fx.target == "_local_scalar_dense";
+    for (const std::string &input : node.input())
+      if (signature.buffers.contains(input) &&
+          !is_contained(targetsOf(fx), input))
+        readAsConstants.insert(input);
+  }
+  Restoration &result = editor.result;
+  auto names = signature.buffers.keys();
+  for (StringRef name : std::set<StringRef>(names.begin(), names.end())) {
+    if (signature.transient.contains(name))
+      continue;
+    if (auto known = result.tensors.find(name.str());
+        known != result.tensors.end())
+      known->second.isLoadable =
+          !readsItems && !readAsConstants.contains(name) &&
+          !is_contained({"step", "eval", "predict", "loss_scale"}, name);
+    else if (traced.contains(name))
+      result.lostBuffers.push_back(name.str());
+  }
+}
+
 void ParameterRestorer::run() {
   for (NodeProto &node : *editor.graph.mutable_node())
     visit(node);
@@ -471,6 +501,7 @@ void ParameterRestorer::run() {
     if (signature.buffers.contains(name) && !signature.transient.contains(name))
       result.tensors.try_emplace(name);
   }
+  describeBuffers();
 }
 
 } // namespace

@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/ExternalData.h"
+#include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/WireFormat.h"
 #include "llvm/ADT/APFloat.h"
 #include "llvm/ADT/StringExtras.h"
@@ -214,7 +215,33 @@ Expected<std::unique_ptr<ModelFile>> ModelFile::open(StringRef path,
     return fail("is damaged or no ONNX model: protobuf cannot parse it");
   if (!file->model.has_graph())
     return fail("has no graph; is it an ONNX model?");
+  if (Error error = attachHubWeights(*file))
+    return error;
   return file;
+}
+
+void ModelFile::setHubExtent(TensorProto &tensor, Extent extent) {
+  tensor.set_data_location(TensorProto::EXTERNAL);
+  onnx::StringStringEntryProto &entry = *tensor.add_external_data();
+  entry.set_key(kHubWeightsKey.str());
+  entry.set_value(tensor.name());
+  hubExtents[tensor.name()] = std::move(extent);
+}
+
+const Extent *ModelFile::getHubExtent(const TensorProto &tensor) const {
+  if (tensor.external_data_size() != 1 ||
+      tensor.external_data(0).key() != kHubWeightsKey)
+    return nullptr;
+  auto found = hubExtents.find(tensor.external_data(0).value());
+  return found == hubExtents.end() ? nullptr : &found->second;
+}
+
+Expected<Extent> ModelFile::locateOutside(const TensorProto &tensor,
+                                          int64_t bytes) const {
+  if (const Extent *extent = getHubExtent(tensor);
+      extent && extent->length == bytes)
+    return *extent;
+  return locateExternalData(path, tensor.external_data(), bytes);
 }
 
 Expected<RankedTensorType> ModelFile::getType(const TensorProto &tensor) const {
@@ -248,8 +275,7 @@ Expected<std::optional<Extent>> ModelFile::locate(const TensorProto &tensor,
                                                   RankedTensorType type) const {
   int64_t expected = byteSize(type);
   if (tensor.data_location() == TensorProto::EXTERNAL) {
-    Expected<Extent> extent =
-        locateExternalData(path, tensor.external_data(), expected);
+    Expected<Extent> extent = locateOutside(tensor, expected);
     if (!extent)
       return extent.takeError();
     return std::optional<Extent>(std::move(*extent));
@@ -341,8 +367,8 @@ Expected<StringRef> ModelFile::mapBytes(const TensorProto &tensor) const {
   Expected<RankedTensorType> type = getType(tensor);
   if (!type)
     return type.takeError();
-  Expected<Extent> extent = locateExternalData(
-      path, tensor.external_data(), byteSize(asStored(tensor, *type)));
+  Expected<Extent> extent =
+      locateOutside(tensor, byteSize(asStored(tensor, *type)));
   if (!extent)
     return extent.takeError();
   std::unique_ptr<MemoryBuffer> &side = sideFiles[extent->path];

@@ -69,6 +69,14 @@ public:
   ::onnx::ModelProto &getModel() { return model; }
   mlir::MLIRContext *getContext() const { return context; }
 
+  const std::string &getPath() const { return path; }
+
+  /// Says that the elements of `tensor` lie in a file of the Hub; see
+  /// HubSource.h. Copies of the message refer to them, too.
+  void setHubExtent(::onnx::TensorProto &tensor, Extent extent);
+  /// Returns null for all other tensors.
+  const Extent *getHubExtent(const ::onnx::TensorProto &tensor) const;
+
   /// Says that the data of the matrix `tensor` are those of its transpose.
   void setTransposed(const ::onnx::TensorProto &tensor) {
     transposed.insert(tensor.name());
@@ -106,6 +114,8 @@ private:
 
   mlir::RankedTensorType asStored(const ::onnx::TensorProto &tensor,
                                   mlir::RankedTensorType type) const;
+  llvm::Expected<Extent> locateOutside(const ::onnx::TensorProto &tensor,
+                                       int64_t bytes) const;
   /// Where the elements lie; nothing when they are in the message itself.
   llvm::Expected<std::optional<Extent>>
   locate(const ::onnx::TensorProto &tensor, mlir::RankedTensorType type) const;
@@ -118,6 +128,7 @@ private:
   std::unique_ptr<llvm::MemoryBuffer> buffer;
   ::onnx::ModelProto model;
   llvm::StringSet<> transposed;
+  llvm::StringMap<Extent> hubExtents;
   /// Side files that were mapped, by path.
   mutable llvm::StringMap<std::unique_ptr<llvm::MemoryBuffer>> sideFiles;
 };
