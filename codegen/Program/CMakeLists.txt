@@ -6,6 +6,7 @@ partita_add_library(PartitaCodegenProgram
   RankCalls.cpp
   RankPrinter.cpp
   SourcePrinter.cpp
+  StatePrinter.cpp
   TablePrinter.cpp
   Weights.cpp
   LINK PartitaRuntimeIO PartitaCodegenCpu PartitaCodegenCuda)

@@ -84,6 +84,12 @@ public:
     return result;
   }
 
+  LogicalResult link(StringRef name, StringRef target) {
+    std::error_code error =
+        llvm::sys::fs::create_link(target, path + "/" + name);
+    return error ? refuse(name, error) : success();
+  }
+
   LogicalResult putInPlace() {
     SmallString<128> old;
     if (llvm::sys::fs::exists(folder)) {
@@ -168,13 +174,17 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
     };
   };
   std::string build = cmakeFile(name, options);
+  WeightLinks links;
   if (failed(files.create()) ||
       failed(files.write(printer->fileName(), content(source))) ||
       failed(files.write("CMakeLists.txt", content(build))) ||
       failed(files.write("weights.safetensors", [&](raw_ostream &os) {
-        return writeWeights(*variables, os);
+        return writeWeights(*variables, os, links);
       })))
     return failure();
+  for (const auto &[link, target] : links)
+    if (failed(files.link(link, target)))
+      return failure();
   for (const auto &[file, text] : options.extraFiles)
     if (failed(files.write(file, content(text))))
       return failure();

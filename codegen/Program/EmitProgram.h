@@ -9,6 +9,7 @@
 //
 //     train.cpp or train.cu     the program
 //     weights.safetensors       initial values under their ONNX names
+//     weights-N.safetensors     links to pretrained weights that stay in place
 //     CMakeLists.txt            builds it against an installed runtime
 //
 // and the files the caller adds. The bytes depend on the module and the options

@@ -203,7 +203,8 @@ void printLaunches(const LaunchTable &table, const MeasuringOptions &options,
                    ", printed by partita",
                0);
   os << "\n#include \"partita/attention.h\"\n#include \"partita/fused.h\"\n"
-     << "#include \"partita/kernels.h\"\n#include \"partita/measure.h\"\n\n";
+     << "#include \"partita/kernels.h\"\n#include \"partita/measure.h\"\n"
+     << "#include \"partita/nf4.h\"\n\n";
   target.printIncludes(os, table.kernels);
   os << "#include <cstdint>\n\n";
   target.printGlobals(os, table.kernels);

@@ -145,8 +145,18 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   if (launches({"nn.layer_norm", "nn.rotary", "nn.linear_cross_entropy"}))
     os << "#include \"partita/fused.h\"\n";
   os << "#include \"partita/kernels.h\"\n";
+  if (launches({"nn.dequantize"}))
+    os << "#include \"partita/nf4.h\"\n";
   if (llvm::any_of(printers, [](const auto &each) { return each->hasMoves(); }))
     os << "#include \"partita/redistribution.h\"\n";
+  WalkResult small = schedule.module->walk([](spmd::CommunicateOp op) {
+    return cast<ShapedType>(op.getBuffer().getType()).getElementTypeBitWidth() <
+                   32
+               ? WalkResult::interrupt()
+               : WalkResult::advance();
+  });
+  if (small.wasInterrupted())
+    os << "#include \"partita/small_types.h\"\n";
   os << "#include \"partita/tables.h\"\n";
   os << '\n';
   target.printIncludes(os, shared.generated);

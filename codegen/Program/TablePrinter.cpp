@@ -13,7 +13,9 @@
 #include "codegen/Program/TablePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
+#include "codegen/Program/StatePrinter.h"
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/NN/IR/ExportedFrozen.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSwitch.h"
@@ -72,16 +74,17 @@ programVariables(const Schedule &schedule) {
   std::vector<ProgramVariable> result;
   ModuleOp module = schedule.module;
   for (auto op : module.getOps<nn::VariableOp>()) {
-    if (!hasBuffer(schedule, op.getSymName()))
+    ProgramVariable variable{op, std::nullopt,
+                             hasBuffer(schedule, op.getSymName())};
+    if (!variable.isInArena && nn::roleInTables(op) != nn::Role::buffer)
       continue;
-    ProgramVariable variable{op, std::nullopt};
     Type type = op.getTensorType().getElementType();
     if (dtypeName(type).empty())
       return op.emitError() << "elements of type " << type
                             << " cannot be kept by emitted programs";
     if (auto dense = dyn_cast<DenseElementsAttr>(op.getInitial());
         dense && dense.isSplat()) {
-      if (isa<FloatType>(type)) {
+      if (isa<FloatType>(dense.getElementType())) {
         variable.fill = dense.getSplatValue<FloatAttr>().getValueAsDouble();
       } else {
         APInt value = dense.getSplatValue<APInt>();
@@ -366,22 +369,6 @@ void TablePrinter::printRow(raw_ostream &os, StringRef head,
   printList(os, head, {text}, head.ends_with("(") ? ");" : ";", 6);
 }
 
-/// The other forms in which weights files hold a variable.
-static void printStoredForms(raw_ostream &os, nn::VariableOp op) {
-  std::string name = stringLiteral(op.getSymName());
-  if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
-    printList(os, "  setSavedShape(", {"p", name, braces(shape.asArrayRef())},
-              ");", 6);
-  if (!op->hasAttr(nn::kOnnxNamesAttr))
-    return;
-  SmallVector<StringRef> names = nn::namesOf(op);
-  printList(os, "  setOnnxName(",
-            {"p", name, stringLiteral(names.size() > 1 ? names[1] : ""),
-             op->hasAttr(nn::kOnnxTransposedAttr) ? "/*transposed=*/true"
-                                                  : "/*transposed=*/false"},
-            ");", 6);
-}
-
 /// The member of Program for a result of eval(), or "".
 static StringRef evalMemberOf(StringRef result) {
   return llvm::StringSwitch<StringRef>(result)
@@ -461,6 +448,8 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
         "index.\n";
   if (StringRef tokens = text(nn::kTokenInputAttr, ""); !tokens.empty())
     os << "  p.tokenInput = " << stringLiteral(tokens) << ";\n";
+  if (StringRef images = text("partita.image_options", ""); !images.empty())
+    os << "  p.imageOptions = " << stringLiteral(images) << ";\n";
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.op;
     std::string tail = std::string(op.getLabel() ? "true" : "false") + ", " +
@@ -480,6 +469,8 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
         "variables "
         "without\n  // a start value.\n";
   for (ProgramVariable &row : *rows) {
+    if (!row.isInArena)
+      continue;
     const Place &place = variables[row.op.getSymName()];
     spmd::BufferOp op = place.op;
     RankedTensorType type = row.op.getTensorType();
@@ -490,15 +481,15 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
                 ");", 6);
     } else {
       std::vector<std::string> args = {
-          "p", "Role::" + stringifyRole(row.op.getRole()).str(),
+          "p", "Role::" + stringifyRole(nn::roleInTables(row.op)).str(),
           row.fill ? doubleLiteral(*row.fill) : "{}",
           tensor(place, row.op.getSymName(), type, op.getLayoutAttr())};
       printList(os, "  addVariable(", args, ");", 14);
     }
     printShard(os, place, "p.variables.back().tensor");
   }
-  for (ProgramVariable &row : *rows)
-    printStoredForms(os, row.op);
+  printStateDict(os, module, *rows);
+  printSettings(os, schedule);
   for (auto [attribute, member] : {std::pair(nn::kLossScaleAttr, "lossScale"),
                                    std::pair(nn::kUnscaleAttr, "unscale")})
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))

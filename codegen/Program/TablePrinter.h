@@ -15,20 +15,36 @@
 
 #include "codegen/Emit/Schedule.h"
 #include "codegen/Emit/Splits.h"
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Encodings.h"
 
 #include <map>
 
 namespace partita::codegen {
 
-/// A variable of the module that the program keeps in its arena.
+/// A variable of the module that the program knows.
 struct ProgramVariable {
   nn::VariableOp op;
   /// The value every element starts with; none: it is in the weights file.
   std::optional<double> fill;
+  /// False for a part of the state dict that no step reads.
+  bool isInArena = true;
+
+  /// Returns the name in the state dict, which the symbol may differ from.
+  llvm::StringRef name() const {
+    auto unread = op->getAttrOfType<mlir::StringAttr>(nn::kUnreadAttr);
+    return unread ? unread.getValue() : nn::sourceOf(op);
+  }
+
+  /// True if weights.safetensors has to hold the start value. Programs pass a
+  /// tensor that they neither read, check nor change on only if they get one.
+  bool needsFile() const {
+    return !fill && (isInArena || op->hasAttr(nn::kFoldedAttr) ||
+                     op->hasAttr(nn::kPerStepAttr));
+  }
 };
 
-/// The variables that have a buffer, in the module's order.
+/// The variables that are in the arena or the state dict, in the module's
+/// order.
 mlir::FailureOr<std::vector<ProgramVariable>>
 programVariables(const Schedule &schedule);
 

@@ -13,13 +13,17 @@
 #include "codegen/Program/Weights.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "partita/philox.h"
-#include "runtime/io/SafetensorsFormat.h"
+#include "runtime/io/Digest.h"
+#include "runtime/io/Json.h"
 #include "llvm/ADT/SmallString.h"
+#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/Endian.h"
 #include "llvm/Support/FileSystem.h"
+#include "llvm/Support/MemoryBuffer.h"
 #include "llvm/Support/raw_ostream.h"
 
 #include <cmath>
+#include <nlohmann/json.hpp>
 
 using namespace mlir;
 
@@ -65,24 +69,89 @@ LogicalResult copyFile(nn::VariableOp op, nn::FileAttr file,
   return result;
 }
 
+/// Returns the type in which weights.safetensors holds a variable. Programs
+/// convert as they load, so it is that of the original unless that is f64.
+RankedTensorType storedType(nn::VariableOp op) {
+  RankedTensorType type = nn::initialTypeOf(op);
+  if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
+    type = type.clone(shape.asArrayRef());
+  auto file = dyn_cast<nn::FileAttr>(op.getInitial());
+  if (file && file.getElement() && !file.getElement().isF64())
+    return type.clone(file.getElement());
+  return type;
+}
+
 /// Holds one tensor in memory where the file has it in another form.
 LogicalResult writeFile(nn::VariableOp op, nn::FileAttr file,
                         llvm::raw_ostream &os) {
-  if (!file.getElement() && !file.getTransposed())
+  Type element = storedType(op).getElementType();
+  bool converts = file.getElement() && file.getElement() != element;
+  if (!converts && !file.getTransposed())
     return copyFile(op, file, os);
   std::string bytes;
   llvm::raw_string_ostream stream(bytes);
   if (failed(copyFile(op, file, stream)))
     return failure();
-  RankedTensorType type = op.getTensorType();
-  if (file.getElement())
-    bytes = nn::convertFloats(bytes, file.getElement(), type.getElementType());
+  if (converts)
+    bytes = nn::convertFloats(bytes, file.getElement(), element);
   if (file.getTransposed())
-    bytes = nn::transposeBytes(bytes, type.getShape().back(),
-                               (type.getElementTypeBitWidth() + 7) / 8);
+    bytes = nn::transposeBytes(bytes, nn::initialTypeOf(op).getShape().back(),
+                               (element.getIntOrFloatBitWidth() + 7) / 8);
   os << bytes;
   return success();
 }
+
+/// Finds the variables that are whole tensors of safetensors files.
+class StoredWeights {
+public:
+  explicit StoredWeights(WeightLinks &links) : links(links) {}
+
+  /// Returns the link to the variable's file and its key there, or null.
+  Json placeOf(nn::VariableOp op) {
+    auto file = dyn_cast<nn::FileAttr>(op.getInitial());
+    if (!file || file.getTransposed() ||
+        !file.getPath().ends_with(".safetensors"))
+      return nullptr;
+    auto [entry, isNew] = headers.try_emplace(file.getPath());
+    Header &header = entry->second;
+    if (isNew)
+      read(file.getPath(), header);
+    auto found = header.byOffset.find(file.getOffset());
+    RankedTensorType type = storedType(op);
+    if (found == header.byOffset.end() ||
+        ArrayRef(found->second.shape) != type.getShape() ||
+        found->second.type != nn::safetensorsType(type.getElementType()))
+      return nullptr;
+    links[header.link] = header.path;
+    return Json::array({header.link, found->second.name});
+  }
+
+private:
+  struct Header {
+    std::string link, path;
+    std::map<int64_t, safetensors::Tensor> byOffset;
+  };
+
+  /// Leaves the header empty after a fault, which the attempt to copy reports.
+  void read(StringRef path, Header &header) {
+    auto buffer = llvm::MemoryBuffer::getFile(path, /*IsText=*/false,
+                                              /*RequiresNullTerminator=*/false);
+    safetensors::Contents contents;
+    SmallString<128> real;
+    if (!buffer || llvm::sys::fs::real_path(path, real) ||
+        !safetensors::read((*buffer)->getBuffer(), contents).empty())
+      return;
+    header.path = real.str();
+    header.link = "weights-" + std::to_string(headers.size()) + ".safetensors";
+    for (const auto &[name, tensor] : contents.tensors)
+      if (!tensor.bytes.empty())
+        header.byOffset[tensor.bytes.data() - (*buffer)->getBufferStart()] = {
+            name, tensor.type, tensor.shape};
+  }
+
+  WeightLinks &links;
+  llvm::StringMap<Header> headers;
+};
 
 /// Element `index` of a random variable, for scale 1.
 class RandomElements {
@@ -123,13 +192,13 @@ private:
 
 LogicalResult writeRandom(nn::VariableOp op, nn::RandomAttr attr,
                           llvm::raw_ostream &os) {
-  Type type = op.getTensorType().getElementType();
+  Type type = storedType(op).getElementType();
   double scale = attr.getScale().getValueAsDouble();
   RandomElements elements(attr);
   const llvm::fltSemantics &semantics =
       cast<FloatType>(type).getFloatSemantics();
   unsigned bytes = type.getIntOrFloatBitWidth() / 8;
-  int64_t count = op.getTensorType().getNumElements();
+  int64_t count = storedType(op).getNumElements();
   for (int64_t i = 0; i < count; ++i) {
     double value = scale * elements(static_cast<uint64_t>(i));
     char raw[8];
@@ -150,7 +219,7 @@ LogicalResult writeRandom(nn::VariableOp op, nn::RandomAttr attr,
 
 LogicalResult writeDense(nn::VariableOp op, DenseElementsAttr dense,
                          llvm::raw_ostream &os) {
-  Type type = op.getTensorType().getElementType();
+  Type type = storedType(op).getElementType();
   unsigned bytes = (type.getIntOrFloatBitWidth() + 7) / 8;
   auto write = [&](const APInt &bits) {
     char raw[8];
@@ -169,23 +238,31 @@ LogicalResult writeDense(nn::VariableOp op, DenseElementsAttr dense,
 } // namespace
 
 LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
-                           llvm::raw_ostream &os) {
+                           llvm::raw_ostream &os, WeightLinks &links) {
+  StoredWeights stored(links);
+  Json linked = Json::object();
+  llvm::StringSet<> names;
+  std::vector<nn::VariableOp> copied;
   std::vector<safetensors::Tensor> tensors;
-  for (ProgramVariable variable : variables) {
-    RankedTensorType type = variable.op.getTensorType();
-    if (auto shape =
-            variable.op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
-      type = type.clone(shape.asArrayRef());
-    if (!variable.fill)
-      tensors.push_back({variable.op.getSymName().str(),
-                         nn::safetensorsType(type.getElementType()),
-                         type.getShape()});
-  }
-  os << safetensors::header(tensors);
   for (const ProgramVariable &variable : variables) {
-    if (variable.fill)
+    // The codes and the scales of a quantised weight share its name.
+    if (!variable.needsFile() || !names.insert(variable.name()).second)
       continue;
-    nn::VariableOp op = variable.op;
+    if (Json place = stored.placeOf(variable.op); !place.is_null()) {
+      linked[variable.name().str()] = place;
+      continue;
+    }
+    RankedTensorType type = storedType(variable.op);
+    copied.push_back(variable.op);
+    tensors.push_back({variable.name().str(),
+                       nn::safetensorsType(type.getElementType()),
+                       type.getShape()});
+  }
+  safetensors::Metadata metadata;
+  if (!linked.empty())
+    metadata[kLinkedKey] = dumpJson(linked);
+  os << safetensors::header(tensors, metadata);
+  for (nn::VariableOp op : copied) {
     Attribute initial = op.getInitial();
     LogicalResult result = failure();
     if (auto file = dyn_cast<nn::FileAttr>(initial))

@@ -35,10 +35,16 @@
 
 namespace partita::codegen {
 
-/// Writes the variables without `fill` to `os`. Relative paths of `#nn.file`
-/// are those of the process. Errors are diagnostics on the variable.
+/// The files of pretrained weights that a program reads where they lie: for
+/// each link in its folder, the absolute path of the file.
+using WeightLinks = std::map<std::string, std::string>;
+
+/// Writes the variables that need a file to `os`, or, if they lie in a
+/// safetensors file, their places there and that file to `links`. Relative
+/// paths of `#nn.file` are those of the process. Errors are diagnostics on the
+/// variable.
 mlir::LogicalResult writeWeights(llvm::ArrayRef<ProgramVariable> variables,
-                                 llvm::raw_ostream &os);
+                                 llvm::raw_ostream &os, WeightLinks &links);
 
 } // namespace partita::codegen
 

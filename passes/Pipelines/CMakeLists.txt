@@ -2,6 +2,7 @@ partita_add_passes(Pipelines
   Configure.cpp
   Pipelines.cpp
   Registration.cpp
+  Settings.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPlan PartitaPartition
        PartitaAutoPlan PartitaRecompute PartitaSchedule PartitaVerify
        PartitaRuntimeIO)

@@ -92,6 +92,9 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
                       DenseI64ArrayAttr::get(&getContext(), *microBatch));
     if (downcast)
       module->setAttr(dist::kDowncastAttr, UnitAttr::get(&getContext()));
+    for (StringRef setting : settings)
+      nn::addSetting(module, setting.split('=').first,
+                     setting.split('=').second);
     if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
       if (std::optional<int64_t> batch = nn::batchOf(forward))
         module->setAttr("partita.batch",

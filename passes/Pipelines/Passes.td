@@ -15,7 +15,8 @@ def Configure : Pass<"partita-configure", "::mlir::ModuleOp"> {
   let description = [{
     What: sets the module attributes that later phases read: `dist.machine`,
     with the texts of its calibrations, from a machine file; `dist.micro_batch`;
-    and `partita.batch` from the inputs of `@forward`.
+    `partita.batch` from the inputs of `@forward`; and `partita.settings`, by
+    which a resumed run tells how it differs from its checkpoint.
 
     Needs: nothing. An attribute whose option is not given stays as it is.
 
@@ -38,7 +39,9 @@ def Configure : Pass<"partita-configure", "::mlir::ModuleOp"> {
     ListOption<"microBatch", "micro-batch", "int64_t",
                "samples per micro-step: one size, or one per batch shard">,
     Option<"downcast", "downcast", "bool", "false",
-           "reduce buckets of gradients in bf16">
+           "reduce buckets of gradients in bf16">,
+    ListOption<"settings", "settings", "std::string",
+               "NAME=VALUE of each option that changes what is trained">
   ];
   let dependentDialects = ["::partita::dist::DistDialect"];
 }

@@ -55,11 +55,15 @@ std::int64_t partita::mixingPeriod(const Program &program) {
                         : 1;
 }
 
+bool partita::isChanging(const Variable &variable) {
+  return variable.role == Role::parameter || variable.role == Role::state ||
+         variable.role == Role::optimizer;
+}
+
 bool partita::isAveraged(const Variable &variable) {
   const Tensor &tensor = variable.tensor;
   bool isLossScaling = variable.role == Role::optimizer &&
                        tensor.dims.empty() &&
                        tensor.name.rfind("loss_scale", 0) == 0;
-  return tensor.type == DType::f32 && variable.role != Role::frozen &&
-         variable.role != Role::constant && !isLossScaling;
+  return tensor.type == DType::f32 && isChanging(variable) && !isLossScaling;
 }

@@ -35,6 +35,9 @@ std::int64_t mixingPeriod(const Program &program);
 /// frozen parameters and the loss scale it has the first replica's.
 bool isAveraged(const Variable &variable);
 
+/// True if steps write the variable.
+bool isChanging(const Variable &variable);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_BASE_REPLICAS_H

@@ -63,20 +63,30 @@ void partita::setBucket(Tensor &t, int bucket,
   t.bucketOffsets.resize(t.offsets.size(), *offsets.begin());
 }
 
+void partita::addHostVariable(Program &p, const char *name, DType type,
+                              std::initializer_list<std::int64_t> dims,
+                              std::optional<double> fill) {
+  p.hostVariables.push_back({{name, type, dims}, Role::buffer, fill});
+}
+
+Variable &partita::variableNamed(Program &p, const char *name) {
+  for (std::vector<Variable> *list : {&p.variables, &p.hostVariables})
+    for (Variable &variable : *list)
+      if (variable.tensor.name == name)
+        return variable;
+  throw Error("the program has no variable '" + std::string(name) + "'");
+}
+
 void partita::setSavedShape(Program &p, const char *name,
                             std::initializer_list<std::int64_t> dims) {
-  for (Variable &variable : p.variables)
-    if (variable.tensor.name == name)
-      variable.savedDims = dims;
+  variableNamed(p, name).savedDims = dims;
 }
 
 void partita::setOnnxName(Program &p, const char *name, const char *onnxName,
                           bool transposed) {
-  for (Variable &variable : p.variables)
-    if (variable.tensor.name == name) {
-      variable.onnxName = onnxName;
-      variable.onnxTransposed = transposed;
-    }
+  Variable &variable = variableNamed(p, name);
+  variable.onnxName = onnxName;
+  variable.onnxTransposed = transposed;
 }
 
 void partita::addGradient(Program &p, const char *name, DType type,

@@ -7,6 +7,7 @@
 
 partita_add_runtime_library(PartitaRuntimeCheckpoint
   Chunks.cpp
+  HostState.cpp
   Index.cpp
   ReplicaFile.cpp
   Saver.cpp
@@ -15,8 +16,3 @@ partita_add_runtime_library(PartitaRuntimeCheckpoint
   Store.cpp
   TensorFiles.cpp
   LINK PartitaCommGroup PartitaRuntimeIO)
-
-# Used as a header, so that programs need no further library.
-find_path(PARTITA_XXHASH_DIR xxhash.h REQUIRED)
-target_include_directories(PartitaRuntimeCheckpoint SYSTEM PRIVATE
-  "${PARTITA_XXHASH_DIR}")

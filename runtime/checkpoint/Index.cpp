@@ -7,14 +7,13 @@
 
 #include "checkpoint/Index.h"
 
+#include "io/Digest.h"
 #include "io/File.h"
 #include "io/Json.h"
 
 #include <nlohmann/json.hpp>
 #define XXH_INLINE_ALL
 #include <xxhash.h>
-
-#include <cinttypes>
 
 using namespace partita;
 
@@ -23,12 +22,6 @@ static constexpr std::int64_t kVersion = 1;
 static constexpr JsonLimits kIndexLimits = {8, 1 << 16};
 /// Sums of counts stay far from overflow.
 static constexpr std::int64_t kLargestCount = std::int64_t(1) << 53;
-
-static std::string hexOf(std::uint64_t hash) {
-  char text[17];
-  std::snprintf(text, sizeof(text), "%016" PRIx64, hash);
-  return text;
-}
 
 FileChecksum partita::checksumOfFile(const std::string &path) {
   constexpr std::size_t kWindow = 8 << 20;
@@ -74,6 +67,14 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                {"options", index.options}};
   if (state.bestEvalLoss)
     root["best_eval_loss"] = *state.bestEvalLoss;
+  const RunIdentity &identity = index.identity;
+  if (identity.lr)
+    root["identity"] = {{"lr", *identity.lr},
+                        {"settings", identity.settings},
+                        {"model_weights", identity.modelWeights},
+                        {"start_weights", identity.startWeights},
+                        {"data", identity.data},
+                        {"evaluation", identity.evaluation}};
   if (!index.gossipPlan.empty())
     root["gossip"] = {{"plan", index.gossipPlan},
                       {"updates", state.updatesOfReplicas}};
@@ -105,10 +106,16 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
       throw lacks(key, "a string");
     return memberOf(object, key).get<std::string>();
   };
-  auto number = [&](const char *key) {
-    if (!memberOf(root, key).is_number())
+  auto strings = [&](const Json &object) {
+    RunIdentity::Texts texts;
+    for (const auto &each : object.items())
+      texts[each.key()] = string(object, each.key());
+    return texts;
+  };
+  auto number = [&](const Json &object, const char *key) {
+    if (!memberOf(object, key).is_number())
       throw lacks(key, "a number");
-    return memberOf(root, key).get<double>();
+    return memberOf(object, key).get<double>();
   };
   if (string(root, "format") != kFormat)
     throw lacks("format", kFormat);
@@ -132,12 +139,19 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
   index.state.position = {count(root, "epoch"), count(root, "sample")};
   if (index.state.position.epoch > kLargestCount / (index.samples + 1))
     throw lacks("epoch", "at most 2^53 / samples");
-  index.state.seconds = number("seconds");
+  index.state.seconds = number(root, "seconds");
   if (root.contains("best_eval_loss"))
-    index.state.bestEvalLoss = number("best_eval_loss");
-  const Json &options = memberOf(root, "options");
-  for (const auto &option : options.items())
-    index.options[option.key()] = string(options, option.key());
+    index.state.bestEvalLoss = number(root, "best_eval_loss");
+  index.options = strings(memberOf(root, "options"));
+  if (root.contains("identity")) {
+    const Json &identity = memberOf(root, "identity");
+    index.identity = {number(identity, "lr"),
+                      strings(memberOf(identity, "settings")),
+                      string(identity, "model_weights"),
+                      string(identity, "start_weights"),
+                      strings(memberOf(identity, "data")),
+                      string(identity, "evaluation")};
+  }
   if (root.contains("gossip")) {
     const Json &gossip = memberOf(root, "gossip");
     index.gossipPlan = string(gossip, "plan");

@@ -57,6 +57,23 @@ struct FileChecksum {
 
 FileChecksum checksumOfFile(const std::string &path);
 
+/// What defines a run besides the options that it was given. Whatever is empty
+/// is unknown, as all of it is in the checkpoints of released programs.
+struct RunIdentity {
+  using Texts = std::map<std::string, std::string>;
+
+  /// The learning rate before the schedule, wherever it came from.
+  std::optional<double> lr;
+  /// See Program::settings.
+  Texts settings;
+  /// Digests of the model's own weights, and of those that step 1 began with.
+  std::string modelWeights, startWeights;
+  /// A digest of the training samples for each input.
+  Texts data;
+  /// A digest of the data and the loss with which `bestEvalLoss` was measured.
+  std::string evaluation;
+};
+
 struct CheckpointIndex {
   RunState state;
   std::string model, optimizer;
@@ -67,6 +84,7 @@ struct CheckpointIndex {
   std::map<std::string, FileChecksum> files;
   /// Identifies the plan whose replicas are stored; empty without gossip.
   std::string gossipPlan = {};
+  RunIdentity identity = {};
 
   std::vector<std::string> tensorFiles() const;
 };

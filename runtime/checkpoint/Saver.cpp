@@ -170,7 +170,8 @@ void Saver::read(int replica, const Tensor &tensor, Range chunk,
 }
 
 void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
-                         const std::string &path, bool syncs,
+                         const HostState &host, const std::string &path,
+                         bool syncs,
                          const std::optional<ReplicaFile> &written) {
   auto readReplica = [&](int replica, const Tensor &tensor, Range chunk,
                          std::byte *out) {
@@ -180,13 +181,21 @@ void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
     written->read(replica, tensor, chunk, out);
     ++progress;
   };
-  SafetensorsWriter writer = beginTensorFile(program, tensors, "", path);
+  SafetensorsWriter writer = beginTensorFile(program, tensors, "", path, host);
   std::vector<std::byte> buffer(kChunkBytes);
-  for (const Tensor *tensor : tensors)
+  for (const Tensor *tensor : tensors) {
+    if (host.has(*tensor)) {
+      host.write(*tensor, state.value_or(RunState()).step, writer, [this] {
+        link.poll();
+        ++progress;
+      });
+      continue;
+    }
     for (Range chunk : chunksOf(*tensor)) {
       readAverage(program, readReplica, *tensor, chunk, buffer.data());
       writer.append(buffer.data(), chunk.size() * sizeOf(tensor->type));
     }
+  }
   writer.commit(syncs);
 }
 
@@ -216,12 +225,13 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
             path);
         replicas.emplace(program, path);
       }
-      writeTensors(modelVariables(program), joinPath(folder, kParametersFile),
+      writeTensors(modelVariables(program, targets.host), targets.host,
+                   joinPath(folder, kParametersFile),
                    /*syncs=*/false, replicas);
       // There may be no time for the rest.
       if (isUrgent && !targets.folder.empty())
         linkParameters(folder, targets.folder);
-      writeTensors(variablesOf(program, {Role::optimizer}),
+      writeTensors(variablesOf(program, {Role::optimizer}), HostState(),
                    joinPath(folder, kOptimizerFile), /*syncs=*/false, replicas);
     });
   } catch (const std::exception &error) {
@@ -241,7 +251,8 @@ std::string Saver::writeAll(bool isUrgent) {
     if (!targets.folder.empty()) {
       makeFolder(targets.folder);
       std::string path = joinPath(targets.folder, kParametersFile);
-      writeTensors(modelVariables(program), path, /*syncs=*/!isUrgent);
+      writeTensors(modelVariables(program, targets.host), targets.host, path,
+                   /*syncs=*/!isUrgent);
       if (isUrgent)
         syncFile(path);
     }

@@ -14,6 +14,7 @@
 #ifndef PARTITA_RUNTIME_CHECKPOINT_SAVER_H
 #define PARTITA_RUNTIME_CHECKPOINT_SAVER_H
 
+#include "checkpoint/HostState.h"
 #include "checkpoint/SnapshotLink.h"
 #include "checkpoint/Store.h"
 
@@ -33,6 +34,7 @@ public:
     /// The directory of --save, or empty.
     std::string folder;
     bool hasLauncher;
+    const HostState &host;
   };
 
   Saver(const Program &program, Snapshot snapshot, World &world, Beacon &beacon,
@@ -66,7 +68,7 @@ private:
   /// Writes the average of the replicas. What `written` has is read from there
   /// and not fetched again.
   void writeTensors(const std::vector<const Tensor *> &tensors,
-                    const std::string &path, bool syncs,
+                    const HostState &host, const std::string &path, bool syncs,
                     const std::optional<ReplicaFile> &written = std::nullopt);
   /// These two return what went wrong, or "".
   std::string writeCheckpoint(bool isUrgent);

@@ -34,8 +34,7 @@ Snapshot::Snapshot(const Program &program, const Rank &rank,
     : program(program), device(rank.device) {
   std::vector<Piece> mine;
   for (const Variable &variable : program.variables) {
-    if (variable.role == Role::constant ||
-        (variable.role == Role::frozen && replicaOf(program, rank.index) > 0))
+    if (!isChanging(variable))
       continue;
     const Tensor &tensor = variable.tensor;
     auto width = std::int64_t(sizeOf(tensor.type));
@@ -48,14 +47,9 @@ Snapshot::Snapshot(const Program &program, const Rank &rank,
       mine.push_back({&variable - program.variables.data(),
                       std::int64_t(mine.size()), rank.index, shard.worker,
                       range});
-      Copy copy{start + (range.begin - shard.range.begin) * width,
-                range.size() * width, variable.role == Role::frozen,
-                std::nullopt};
-      if (!copy.isFrozen || device.kind() != Device::Kind::cpu) {
-        copy.offset = copiedBytes;
-        copiedBytes += copy.bytes;
-      }
-      copies.push_back(copy);
+      copies.push_back({start + (range.begin - shard.range.begin) * width,
+                        range.size() * width, copiedBytes});
+      copiedBytes += copies.back().bytes;
     }
   }
   for (const std::vector<std::byte> &list :
@@ -72,22 +66,15 @@ Snapshot::Snapshot(const Program &program, const Rank &rank,
   sharded = hasPieces != 0;
 }
 
-void Snapshot::allocate() {
-  memory.resize(copiedBytes);
-  for (const Copy &copy : copies)
-    if (copy.isFrozen && copy.offset)
-      device.copyOut(&memory[*copy.offset], copy.source, copy.bytes);
-}
+void Snapshot::allocate() { memory.resize(copiedBytes); }
 
 void Snapshot::take() {
   for (const Copy &copy : copies)
-    if (!copy.isFrozen && copy.offset)
-      device.copyOut(&memory[*copy.offset], copy.source, copy.bytes);
+    device.copyOut(&memory[copy.offset], copy.source, copy.bytes);
 }
 
 const std::byte *Snapshot::find(const Extent &extent) const {
-  const Copy &copy = copies[extent.piece];
-  return (copy.offset ? &memory[*copy.offset] : copy.source) + extent.offset;
+  return &memory[copies[extent.piece].offset] + extent.offset;
 }
 
 void Snapshot::read(int replica, const Tensor &tensor, Range chunk,

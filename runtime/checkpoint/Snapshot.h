@@ -57,10 +57,8 @@ private:
   };
   struct Copy {
     const std::byte *source;
-    std::int64_t bytes;
-    bool isFrozen;
-    /// In `memory`; absent where the source itself can be read.
-    std::optional<std::int64_t> offset;
+    /// The offset is that in `memory`.
+    std::int64_t bytes, offset;
   };
 
   const Program &program;

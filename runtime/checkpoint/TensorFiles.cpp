@@ -7,9 +7,9 @@
 
 #include "checkpoint/TensorFiles.h"
 
+#include "io/Encoding.h"
+
 #include <algorithm>
-#include <cstring>
-#include <strings.h>
 
 using namespace partita;
 
@@ -23,14 +23,23 @@ partita::variablesOf(const Program &program,
   return tensors;
 }
 
-std::vector<const Tensor *> partita::modelVariables(const Program &program) {
-  return variablesOf(program, {Role::parameter, Role::frozen, Role::state});
+std::vector<const Tensor *> partita::modelVariables(const Program &program,
+                                                    const HostState &host) {
+  std::vector<const Tensor *> tensors =
+      variablesOf(program, {Role::parameter, Role::state});
+  for (const Tensor *tensor : host.tensors())
+    tensors.push_back(tensor);
+  // With the widest elements first, every tensor is aligned in the file.
+  std::stable_sort(tensors.begin(), tensors.end(),
+                   [](const Tensor *a, const Tensor *b) {
+                     return sizeOf(a->type) > sizeOf(b->type);
+                   });
+  return tensors;
 }
 
-SafetensorsWriter
-partita::beginTensorFile(const Program &program,
-                         const std::vector<const Tensor *> &tensors,
-                         const std::string &prefix, const std::string &path) {
+SafetensorsWriter partita::beginTensorFile(
+    const Program &program, const std::vector<const Tensor *> &tensors,
+    const std::string &prefix, const std::string &path, const HostState &host) {
   SafetensorsWriter writer;
   for (const Tensor *tensor : tensors)
     writer.announce(prefix + tensor->name, tensor->type,
@@ -43,49 +52,47 @@ partita::beginTensorFile(const Program &program,
   if (std::any_of(program.variables.begin(), program.variables.end(),
                   [](const Variable &each) { return each.onnxName; }))
     writer.note("names", "module");
+  host.annotate(writer);
   writer.begin(path);
   return writer;
 }
 
 CheckpointReader::CheckpointReader(const Program &program,
                                    const Checkpoint &checkpoint)
-    : parameters(joinPath(checkpoint.path, kParametersFile)),
-      optimizer(joinPath(checkpoint.path, kOptimizerFile)) {
-  auto parse = [&](const MappedFile &file) {
-    if (std::string fault = safetensors::read(file.text(), contents);
-        !fault.empty())
-      throw Error("'" + file.path() +
-                  "' is not a usable safetensors file: " + fault);
-  };
-  parse(parameters);
-  std::map<std::string, safetensors::Tensor> unused = contents.tensors;
-  parse(optimizer);
-
+    : parameters(WeightsFile::open(program,
+                                   joinPath(checkpoint.path, kParametersFile))),
+      optimizer(WeightsFile::open(program,
+                                  joinPath(checkpoint.path, kOptimizerFile))) {
   std::vector<std::string> faults;
   if (checkpoint.index.optimizer != program.hyper.optimizer)
     faults.push_back("its optimizer is " + checkpoint.index.optimizer +
                      ", expected " + program.hyper.optimizer);
-  for (const Variable &variable : program.variables) {
-    const Tensor &tensor = variable.tensor;
-    unused.erase(tensor.name);
-    // Only fp16 programs have the scalars of loss scaling.
-    bool isOptional = variable.role == Role::optimizer && tensor.dims.empty();
-    if (variable.role == Role::constant || (isOptional && !has(tensor)))
+  for (const Variable *variable : allVariables(program)) {
+    const Tensor &tensor = variable->tensor;
+    if (variable->role == Role::constant)
       continue;
-    if (!has(tensor)) {
-      faults.push_back("it lacks '" + tensor.name + "'");
-      continue;
-    }
-    const safetensors::Tensor &stored = contents.tensors.at(tensor.name);
+    bool isOptimizers = variable->role == Role::optimizer;
+    std::optional<StoredValue> value =
+        (isOptimizers ? optimizer : parameters)->find(*variable);
+    // Only fp16 programs have the scalars of loss scaling, and released
+    // programs saved no buffers.
+    bool isOptional = (isOptimizers && tensor.dims.empty()) ||
+                      variable->role == Role::buffer ||
+                      parameters->omitted(*variable) != nullptr;
     const Dims &dims = savedDims(program, tensor);
-    if (stored.shape != dims ||
-        strcasecmp(stored.type.c_str(), nameOf(tensor.type)) != 0)
-      faults.push_back("'" + tensor.name + "' is " + toString(stored.shape) +
-                       " of " + stored.type + ", expected " + toString(dims) +
-                       " of " + nameOf(tensor.type));
+    if (value && value->array.dims == dims &&
+        isFloating(value->array.type) == holdsFloats(*variable))
+      stored[&tensor] = {variable, value->array};
+    else if (value)
+      faults.push_back("'" + nameInFiles(*variable) + "' is " +
+                       toString(value->array.dims) + " of " +
+                       nameOf(value->array.type) + ", expected " +
+                       toString(dims) + " of " + nameOf(tensor.type));
+    else if (!isOptional)
+      faults.push_back("it lacks '" + nameInFiles(*variable) + "'");
   }
-  for (const auto &each : unused)
-    faults.push_back("the program has no '" + each.first + "'");
+  for (const std::string &name : parameters->surplus())
+    faults.push_back("the program has no '" + name + "'");
   if (faults.empty()) {
     if (hasReplicasOf(checkpoint.index, program))
       replicas.emplace(program, joinPath(checkpoint.path, kReplicasFile));
@@ -104,10 +111,9 @@ CheckpointReader::CheckpointReader(const Program &program,
 
 void CheckpointReader::read(const Tensor &tensor, Range chunk,
                             std::byte *out) const {
-  std::size_t width = sizeOf(tensor.type);
-  std::memcpy(
-      out, contents.tensors.at(tensor.name).bytes.data() + chunk.begin * width,
-      chunk.size() * width);
-  parameters.evict();
-  optimizer.evict();
+  const auto &[variable, array] = stored.at(&tensor);
+  Tile whole{Dims(tensor.dims.size(), 0), tensor.dims};
+  readVariable(array, *variable, whole, chunk, out);
+  parameters->evict();
+  optimizer->evict();
 }

@@ -13,23 +13,26 @@
 #ifndef PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H
 #define PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H
 
+#include "checkpoint/HostState.h"
 #include "checkpoint/ReplicaFile.h"
 #include "checkpoint/Store.h"
-#include "io/Safetensors.h"
+#include "io/WeightsFile.h"
 
 namespace partita {
 
 std::vector<const Tensor *> variablesOf(const Program &program,
                                         std::initializer_list<Role> roles);
 
-/// What kParametersFile holds.
-std::vector<const Tensor *> modelVariables(const Program &program);
+/// Returns what kParametersFile holds, in its order.
+std::vector<const Tensor *> modelVariables(const Program &program,
+                                           const HostState &host);
 
 /// Begins a file of `tensors`, whose names get `prefix`.
 SafetensorsWriter beginTensorFile(const Program &program,
                                   const std::vector<const Tensor *> &tensors,
                                   const std::string &prefix,
-                                  const std::string &path);
+                                  const std::string &path,
+                                  const HostState &host);
 
 /// The tensors of a checkpoint, as the variables of a program.
 class CheckpointReader {
@@ -39,16 +42,15 @@ public:
 
   /// A ChunkReader.
   void read(const Tensor &tensor, Range chunk, std::byte *out) const;
-  bool has(const Tensor &tensor) const {
-    return contents.tensors.count(tensor.name) > 0;
-  }
+  bool has(const Tensor &tensor) const { return stored.count(&tensor) > 0; }
 
+  const std::shared_ptr<const WeightsFile> parameters;
   /// Set if the checkpoint has the replicas of the program's plan.
   std::optional<ReplicaFile> replicas;
 
 private:
-  MappedFile parameters, optimizer;
-  safetensors::Contents contents;
+  const std::shared_ptr<const WeightsFile> optimizer;
+  std::map<const Tensor *, std::pair<const Variable *, ArrayView>> stored;
 };
 
 } // namespace partita

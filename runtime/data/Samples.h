@@ -33,6 +33,10 @@ public:
   /// value that the model cannot take. An id is epoch * samples() + sample.
   virtual void read(const std::vector<std::int64_t> &ids, const Tile &tile,
                     std::byte *out) const = 0;
+
+  /// Returns the file of a sample if each has its own, which identifies it
+  /// whatever the augmentation; else "".
+  virtual std::string fileOf(std::int64_t /*sample*/) const { return ""; }
 };
 
 /// All inputs of a program from one place.

@@ -7,6 +7,8 @@
 
 #include "data/StartValues.h"
 
+#include "io/Encoding.h"
+
 #include <algorithm>
 #include <filesystem>
 
@@ -15,20 +17,15 @@ using namespace partita;
 /// The weights that the compiler wrote for the program that is running.
 static std::string ownWeightsPath() {
   std::error_code error;
-  std::string path =
-      std::filesystem::read_symlink("/proc/self/exe", error).string() +
-      ".src/weights.safetensors";
-  if (!fileExists(path))
-    throw Error("the start values '" + path +
-                "' are missing, which the compiler wrote beside this program; "
-                "compile again or use --weights FILE");
-  return path;
+  return std::filesystem::read_symlink("/proc/self/exe", error).string() +
+         ".src/weights.safetensors";
 }
 
 static std::string weightsFileOf(const std::string &path) {
   if (!isFolder(path))
     return path;
-  for (const char *name : {"parameters.safetensors", "model.safetensors"})
+  for (const char *name : {"parameters.safetensors", "model.safetensors",
+                           "model.safetensors.index.json"})
     if (fileExists(joinPath(path, name)))
       return joinPath(path, name);
   throw Error(
@@ -37,22 +34,17 @@ static std::string weightsFileOf(const std::string &path) {
       "the directory of --save, or one checkpoint (DIR/step-N)");
 }
 
-/// The variable under its own name, or else as the ONNX file had it.
-static std::optional<ArrayView> findIn(const Safetensors &file,
-                                       const Program &program,
-                                       const Variable &variable) {
-  if (const ArrayView *array = file.find(variable.tensor.name))
-    return *array;
-  const ArrayView *onnx =
-      variable.onnxName ? file.find(*variable.onnxName) : nullptr;
-  if (!onnx)
-    return std::nullopt;
-  if (variable.onnxTransposed && onnx->dims.size() == 2)
-    return onnx->transposed();
-  ArrayView reshaped = *onnx;
-  if (elementsOf(onnx->dims) == elementsOf(variable.tensor.dims))
-    reshaped.dims = savedDims(program, variable.tensor);
-  return reshaped;
+/// Integers in place of floats are quantized weights without their scales.
+static bool fits(const ArrayView &array, const Program &program,
+                 const Variable &variable) {
+  return array.dims == savedDims(program, variable.tensor) &&
+         isFloating(array.type) == holdsFloats(variable);
+}
+
+/// True for a host variable that is saved only if a file of the user's has it.
+static bool isPassedOn(const Variable &variable) {
+  return variable.tensor.offsets.empty() && !variable.isFolded &&
+         variable.perStep == 0;
 }
 
 /// Whether a file of the user's must hold the variable. It may lack
@@ -64,85 +56,112 @@ static bool isRequired(const Variable &variable) {
 
 /// Other surplus tensors are harmless, but without its LoRA adapter a weight is
 /// the untrained one.
-static void checkAdapters(const Safetensors &file, const Program &program) {
+static void checkAdapters(const WeightsFile &file, const Program &program) {
   auto isVariable = [&](const std::string &name) {
     return std::any_of(
         program.variables.begin(), program.variables.end(),
         [&](const Variable &each) { return each.tensor.name == name; });
   };
-  for (const Variable &variable : program.variables)
-    if (std::string adapter = variable.tensor.name + ".lora_A";
-        file.find(adapter) && !isVariable(adapter))
-      throw Error("'" + file.path() + "' has a LoRA adapter of '" +
-                  variable.tensor.name +
-                  "', which this program lacks; compile with the same --lora, "
-                  "or merge it with partita export");
+  for (const Variable &variable : program.variables) {
+    std::vector<std::string> names = variable.tiedNames;
+    names.push_back(nameInFiles(variable));
+    for (const std::string &name : names)
+      if (file.has(name + ".lora_A") && !isVariable(name + ".lora_A"))
+        throw Error("'" + file.path() + "' has a LoRA adapter of '" + name +
+                    "', which this program lacks; compile with the same "
+                    "--lora, or merge it with partita export");
+  }
 }
 
-StartValues::StartValues(const Program &program, const std::string &weights) {
+StartValues::StartValues(const Program &program, const std::string &weights)
+    : program(program) {
   if (!weights.empty()) {
-    chosen = std::make_unique<Safetensors>(weightsFileOf(weights));
+    chosen = WeightsFile::open(program, weightsFileOf(weights));
     checkAdapters(*chosen, program);
   }
-  for (const Variable &variable : program.variables)
-    if (!own && !variable.fill &&
-        !(chosen && findIn(*chosen, program, variable)))
-      own = std::make_unique<Safetensors>(ownWeightsPath());
+  std::vector<const Variable *> variables = allVariables(program);
+  bool needsOwn = std::any_of(
+      variables.begin(), variables.end(), [&](const Variable *each) {
+        return !each->fill && !isPassedOn(*each) &&
+               (each->isFolded || !chosen || !chosen->find(*each));
+      });
+  std::string path = ownWeightsPath();
+  if (needsOwn && !fileExists(path))
+    throw Error("the start values '" + path +
+                "' are missing, which the compiler wrote beside this program; "
+                "compile again or use --weights FILE");
+  try {
+    own = WeightsFile::open(program, path);
+  } catch (const Error &) {
+    // Otherwise the file only serves to tell what has changed.
+    if (needsOwn)
+      throw;
+  }
   std::string complaints;
-  for (const Variable &variable : program.variables)
-    if (std::string fault = locate(program, variable); !fault.empty())
-      complaints += (complaints.empty() ? "'" : "; '") + variable.tensor.name +
-                    "' " + fault;
+  for (const Variable *variable : variables)
+    if (std::string fault = locate(*variable);
+        !fault.empty() && !isPassedOn(*variable))
+      complaints += (complaints.empty() ? "'" : "; '") +
+                    nameInFiles(*variable) + "' " + fault;
   if (!complaints.empty())
     throw Error(complaints);
 }
 
-std::string StartValues::locate(const Program &program,
-                                const Variable &variable) {
-  const Tensor &tensor = variable.tensor;
-  std::optional<ArrayView> array =
-      chosen ? findIn(*chosen, program, variable) : std::nullopt;
-  if (!array && chosen && isRequired(variable))
+std::string StartValues::locate(const Variable &variable) {
+  std::optional<StoredValue> value =
+      chosen && !variable.isFolded ? chosen->find(variable) : std::nullopt;
+  if (!value && chosen && isRequired(variable) && !chosen->omitted(variable))
     return "is missing in '" + chosen->path() + "'" +
            (variable.onnxName
                 ? " (if that holds the ONNX file's initializers, put it into "
                   "the model with partita export and compile the result)"
                 : "");
-  if (!array && own && own->find(tensor.name))
-    array = *own->find(tensor.name);
-  if (!array)
-    return variable.fill ? "" : "is missing in '" + own->path() + "'";
-  const Dims &dims = savedDims(program, tensor);
-  // Integers in place of floats are quantized weights without their scales.
-  if (array->dims != dims || isFloating(array->type) != isFloating(tensor.type))
-    return "has shape " + toString(array->dims) + " of " + nameOf(array->type) +
-           " in the weights file, expected " + toString(dims) + " of " +
-           nameOf(tensor.type);
-  stored[tensor.name] = *array;
+  if (!value && !isPassedOn(variable))
+    value = ownValueOf(variable);
+  if (!value)
+    return "is missing in '" + ownWeightsPath() + "'";
+  if (value->file && !fits(value->array, program, variable))
+    return "has shape " + toString(value->array.dims) + " of " +
+           nameOf(value->array.type) + " in the weights file, expected " +
+           toString(savedDims(program, variable.tensor)) + " of " +
+           (holdsFloats(variable) ? "f32" : nameOf(variable.tensor.type));
+  stored[&variable] = *value;
   return "";
+}
+
+std::optional<StoredValue>
+StartValues::valueOf(const Variable &variable) const {
+  auto found = stored.find(&variable);
+  if (found == stored.end())
+    return std::nullopt;
+  return found->second;
+}
+
+std::optional<StoredValue>
+StartValues::ownValueOf(const Variable &variable) const {
+  // A file wins over the fill value: it may hold running statistics.
+  if (own && own->has(nameInFiles(variable)))
+    return own->find(variable);
+  if (!variable.fill)
+    return std::nullopt;
+  ArrayView repeated{DType::f64, savedDims(program, variable.tensor),
+                     reinterpret_cast<const std::byte *>(&*variable.fill)};
+  repeated.strides = Dims(repeated.dims.size(), 0);
+  return StoredValue{repeated, nullptr};
 }
 
 void StartValues::read(const Variable &variable, const Tile &tile, Range range,
                        std::byte *out) const {
-  const Tensor &tensor = variable.tensor;
-  std::string name = "'" + tensor.name + "'";
-  // A file wins over the fill value: it may hold running statistics.
-  if (auto found = stored.find(tensor.name); found != stored.end())
-    return readTile(found->second, tensor.dims, tile, tensor.type, out,
-                    name + " in the weights file", range);
-  if (*variable.fill == 0) {
-    std::fill_n(out, range.size() * sizeOf(tensor.type), std::byte());
+  const StoredValue &value = stored.at(&variable);
+  if (!value.file && variable.fill == 0.0 && variable.source.empty()) {
+    std::fill_n(out, range.size() * sizeOf(variable.tensor.type), std::byte());
     return;
   }
-  ArrayView repeated{DType::f64,
-                     {elementsOf(tensor.dims)},
-                     reinterpret_cast<const std::byte *>(&*variable.fill)};
-  repeated.strides = {0};
-  readTile(repeated, tensor.dims, tile, tensor.type, out, name, range);
+  readVariable(value.array, variable, tile, range, out);
 }
 
 void StartValues::evict() const {
-  for (const Safetensors *file : {chosen.get(), own.get()})
+  for (const WeightsFile *file : {chosen.get(), own.get()})
     if (file)
       file->evict();
 }

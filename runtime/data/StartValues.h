@@ -8,7 +8,7 @@
 #ifndef PARTITA_RUNTIME_DATA_STARTVALUES_H
 #define PARTITA_RUNTIME_DATA_STARTVALUES_H
 
-#include "io/Safetensors.h"
+#include "io/WeightsFile.h"
 
 namespace partita {
 
@@ -24,15 +24,23 @@ public:
   /// Writes a range of a tile of the variable, dense and in its type.
   void read(const Variable &variable, const Tile &tile, Range range,
             std::byte *out) const;
+  /// Returns what a variable starts from. A host variable may have nothing.
+  std::optional<StoredValue> valueOf(const Variable &variable) const;
+  /// Returns the value that the compiler has given a variable, if that is
+  /// known.
+  std::optional<StoredValue> ownValueOf(const Variable &variable) const;
+  /// Returns the user's file, or null.
+  const WeightsFile *chosenFile() const { return chosen.get(); }
   /// Lets go of the pages that have been read.
   void evict() const;
 
 private:
   /// Notes where the variable is stored; returns what is wrong, or "".
-  std::string locate(const Program &program, const Variable &variable);
+  std::string locate(const Variable &variable);
 
-  std::unique_ptr<Safetensors> chosen, own;
-  std::map<std::string, ArrayView> stored;
+  const Program &program;
+  std::shared_ptr<const WeightsFile> chosen, own;
+  std::map<const Variable *, StoredValue> stored;
 };
 
 } // namespace partita

@@ -7,6 +7,8 @@
 
 partita_add_runtime_library(PartitaRuntimeIO
   ArrayView.cpp
+  Digest.cpp
+  Encoding.cpp
   File.cpp
   FileLock.cpp
   Json.cpp
@@ -14,8 +16,14 @@ partita_add_runtime_library(PartitaRuntimeIO
   NumberList.cpp
   Safetensors.cpp
   SafetensorsFormat.cpp
+  WeightsFile.cpp
   LINK PartitaRuntimeBase PartitaRuntimeText)
 
 find_path(PARTITA_NLOHMANN_JSON_DIR nlohmann/json.hpp REQUIRED)
 target_include_directories(PartitaRuntimeIO SYSTEM PUBLIC
   "$<BUILD_INTERFACE:${PARTITA_NLOHMANN_JSON_DIR}>")
+
+# Used as a header, so that programs need no further library.
+find_path(PARTITA_XXHASH_DIR xxhash.h REQUIRED)
+target_include_directories(PartitaRuntimeIO SYSTEM PUBLIC
+  "$<BUILD_INTERFACE:${PARTITA_XXHASH_DIR}>")

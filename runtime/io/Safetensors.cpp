@@ -33,6 +33,13 @@ static DType typeOf(const safetensors::Tensor &tensor,
               ", which programs do not read");
 }
 
+ArrayView partita::arrayOf(const safetensors::Tensor &tensor,
+                           const std::string &path) {
+  return {typeOf(tensor, path), tensor.shape,
+          reinterpret_cast<const std::byte *>(tensor.bytes.data()),
+          tensor.bytes.size()};
+}
+
 Safetensors::Safetensors(const std::string &path) : file(path) {
   safetensors::Contents contents;
   std::string fault = safetensors::read(file.text(), contents);
@@ -40,9 +47,7 @@ Safetensors::Safetensors(const std::string &path) : file(path) {
     throw Error("'" + path + "' is not a usable safetensors file: " + fault);
   notes = std::move(contents.metadata);
   for (const auto &[name, tensor] : contents.tensors)
-    entries[name] = {typeOf(tensor, path), tensor.shape,
-                     reinterpret_cast<const std::byte *>(tensor.bytes.data()),
-                     tensor.bytes.size()};
+    entries[name] = arrayOf(tensor, path);
 }
 
 const Safetensors::Entry *Safetensors::find(const std::string &name) const {

@@ -22,6 +22,9 @@
 
 namespace partita {
 
+/// Throws `Error`, which names `path`, for a type that programs do not read.
+ArrayView arrayOf(const safetensors::Tensor &tensor, const std::string &path);
+
 /// A mapped safetensors file.
 class Safetensors {
 public:

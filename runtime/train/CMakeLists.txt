@@ -11,13 +11,16 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
   Evaluation.cpp
   GradientGuard.cpp
+  Identity.cpp
   LrSchedule.cpp
+  ModelValues.cpp
   Options.cpp
   Outputs.cpp
   Rank.cpp
   RankRun.cpp
   ReplicaAverage.cpp
   Report.cpp
+  Resumption.cpp
   RunProgram.cpp
   SelfCheck.cpp
   StepPlan.cpp

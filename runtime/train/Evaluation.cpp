@@ -14,6 +14,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <utility>
 
 using namespace partita;
 
@@ -33,7 +34,16 @@ void RankRun::forEvaluationBatches(
   for (std::int64_t index = 0; index < batches && !signal; ++index) {
     if (loader)
       takeInputs(*loader);
+    // Random numbers depend on the place in the data only: each global batch
+    // is a step of its own, of a number that training does not use.
+    std::int64_t sample = index * batch;
+    std::int64_t period =
+        program.globalBatch % batch == 0 ? program.globalBatch : batch;
+    std::int64_t step = std::exchange(rank.stepIndex, -1 - sample / period);
+    rank.firstSample = sample % period;
     issueBatch(index + 1);
+    rank.stepIndex = step;
+    rank.firstSample = 0;
     finishStreams();
     visit(index, std::min(batch, samples - index * batch));
     signal = agreeOnSignal();

@@ -25,10 +25,11 @@ using Path = CommandLine::Path;
 /// Whether a checkpoint remembers an option.
 static bool isRecipe(const std::string &name) {
   static const std::set<std::string> names = {
-      "--epochs", "--steps",        "--seed",     "--no-shuffle",
-      "--lr",     "--lr-schedule",  "--warmup",   "--schedule-steps",
-      "--min-lr", "--lr-step-size", "--lr-gamma", "--resize",
-      "--pad",    "--crop",         "--flip",     "--normalize"};
+      "--epochs",       "--steps",        "--seed",     "--no-shuffle",
+      "--lr",           "--lr-schedule",  "--warmup",   "--schedule-steps",
+      "--min-lr",       "--lr-step-size", "--lr-gamma", "--resize",
+      "--pad",          "--crop",         "--flip",     "--normalize",
+      "--interpolation"};
   return names.count(name) > 0;
 }
 
@@ -139,6 +140,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.text("--save", "DIR",
             "write the parameters to DIR/parameters.safetensors", o.save,
             Path::outputDirectory);
+  line.choice(
+      "--save-frozen", {"on", "off", "auto"},
+      "off: checkpoints and saved parameters only identify the frozen "
+      "weights that the model has; auto: off if most are frozen (default "
+      "on)",
+      o.saveFrozen);
 
   line.heading("Debugging");
   if (!program.target.empty())

@@ -71,6 +71,9 @@ struct Options {
 
   std::string weights;
   std::string save;
+  /// "on", "off" or "auto": whether files hold frozen weights that the model
+  /// has.
+  std::string saveFrozen = "on";
   std::string metrics;
   std::string tensorBoard;
   std::string status;

@@ -77,36 +77,6 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
   return result;
 }
 
-void partita::tellResumption(const Checkpoint &resumed,
-                             const CheckpointIndex &now) {
-  const CheckpointIndex &before = resumed.index;
-  std::printf("resumed '%s' after step %lld\n", resumed.path.c_str(),
-              static_cast<long long>(before.state.step));
-  auto compare = [](const std::string &what, const std::string &was,
-                    const std::string &is) {
-    if (was != is)
-      std::printf("note: %s was %s in the checkpoint and is %s now\n",
-                  what.c_str(), was.c_str(), is.c_str());
-  };
-  if (before.gossipPlan != now.gossipPlan && !before.gossipPlan.empty())
-    std::printf("note: the plan has changed, so the run continues from the "
-                "average of the checkpoint's %zu replicas\n",
-                before.state.updatesOfReplicas.size());
-  compare("the model", before.model, now.model);
-  compare("the batch size", std::to_string(before.batch),
-          std::to_string(now.batch));
-  if (now.samples > 0)
-    compare("the number of samples", std::to_string(before.samples),
-            std::to_string(now.samples));
-  for (const auto &[name, value] : now.options) {
-    auto was = before.options.find(name);
-    if (was == before.options.end())
-      compare(name, "not given", value.empty() ? "given" : value);
-    else
-      compare(name, was->second, value);
-  }
-}
-
 void partita::writeStatus(const Options &options, int exitCode,
                           std::int64_t step, const std::string &message) {
   if (options.status.empty())

@@ -36,9 +36,6 @@ struct RunCheckpoints {
 /// Warns of damaged checkpoints.
 RunCheckpoints openCheckpoints(const Options &options, const Program &program);
 
-/// Says what is resumed, and how the run now differs from it.
-void tellResumption(const Checkpoint &resumed, const CheckpointIndex &now);
-
 /// Writes the file of --status, if any; does not throw.
 void writeStatus(const Options &options, int exitCode, std::int64_t step,
                  const std::string &message);

@@ -17,6 +17,7 @@
 #include "base/Replicas.h"
 #include "base/Signals.h"
 #include "text/Quantity.h"
+#include "train/Identity.h"
 #include "train/TrainingLoop.h"
 
 #include <algorithm>
@@ -36,6 +37,34 @@ static std::size_t bytesOfArena(const Program &program, int rank) {
 /// include that of its parent.
 static std::int64_t residentBytes() {
   return kernelBytes("/proc/self/status", "VmHWM:").value_or(0);
+}
+
+void Job::describe() {
+  const std::optional<Checkpoint> &resumed = checkpoints.resumed;
+  ModelValues model(program, values);
+  if (const WeightsFile *chosen = values.chosenFile())
+    model.check(*chosen);
+  const WeightsFile *stored =
+      resumed ? checkpoints.reader->parameters.get() : nullptr;
+  if (stored)
+    model.check(*stored);
+  if (!options.save.empty() || !options.keepBest.empty() || checkpoints.store)
+    hostState =
+        model.toSave(options.saveFrozen, stored, checkpoints.start().step);
+  index = {checkpoints.start(),
+           program.name,
+           program.hyper.optimizer,
+           program.globalBatch,
+           training.samples,
+           options.recipe,
+           {},
+           gossipPlanOf(program)};
+  if (resumed || checkpoints.store)
+    index.identity = identifyRun(program, options, model, training, evaluation);
+  if (resumed)
+    resumption = compareRuns(*resumed, index, options);
+  for (const std::string &warning : resumption.warnings)
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
 }
 
 void Job::rescue() {
@@ -103,7 +132,11 @@ void RankRun::stop() noexcept {
 }
 
 int RankRun::run() {
-  usesGraphs = job.options.trains() && repeatsSteps();
+  // NCCL wants a call captured on all its ranks or on none.
+  std::int64_t lacksGraphs = !job.options.trains() || !repeatsSteps();
+  if (device->kind() == Device::Kind::cuda)
+    world.maximum(&lacksGraphs, 1);
+  usesGraphs = lacksGraphs == 0;
   if (first())
     metrics = std::make_unique<Metrics>(job.options, state.step);
   if (talks())
@@ -202,7 +235,10 @@ void RankRun::greet() const {
     if (std::find(notes.begin(), notes.end(), note) == notes.end())
       std::printf("note: %s\n", note.c_str());
   if (const auto &resumed = job.checkpoints.resumed)
-    tellResumption(*resumed, describeRun());
+    std::printf("resumed '%s' after step %lld\n", resumed->path.c_str(),
+                static_cast<long long>(resumed->index.state.step));
+  for (const std::string &note : job.resumption.notes)
+    std::printf("note: %s\n", note.c_str());
   std::fflush(stdout);
 }
 
@@ -414,29 +450,23 @@ void RankRun::checkReplicas() {
                 program.gossip ? " of each replica" : "", tensors.size());
 }
 
-CheckpointIndex RankRun::describeRun() const {
-  return {state,
-          program.name,
-          program.hyper.optimizer,
-          program.globalBatch,
-          job.training.samples,
-          job.options.recipe,
-          {},
-          gossipPlanOf(program)};
-}
-
 void RankRun::resume() {
   RankLog::Doing doing(log, Activity::files);
+  bool keepsBest = job.resumption.keepsBest;
+  world.broadcast(&keepsBest, sizeof(keepsBest), /*root=*/0);
+  if (!keepsBest)
+    state.bestEvalLoss.reset();
   const CheckpointReader *reader = job.checkpoints.reader.get();
+  bool hasReplicas = hasReplicasOf(job.checkpoints.resumed->index, program);
   std::vector<const Tensor *> tensors;
   for (const Variable &variable : program.variables) {
-    bool isStored = first() && variable.role != Role::constant &&
-                    reader->has(variable.tensor);
+    bool isStored = first() && reader->has(variable.tensor);
     world.broadcast(&isStored, sizeof(isStored), /*root=*/0);
-    if (isStored)
+    // Replicas have all that changes.
+    if (isStored && (!hasReplicas || !isChanging(variable)))
       tensors.push_back(&variable.tensor);
   }
-  if (hasReplicasOf(job.checkpoints.resumed->index, program)) {
+  if (hasReplicas) {
     state.updates = state.updatesOfReplicas[replicaOf(program, world.rank)];
     scatterReplicas(
         program,
@@ -444,7 +474,6 @@ void RankRun::resume() {
           reader->replicas->read(replica, tensor, chunk, out);
         },
         rank, world);
-    tensors = variablesOf(program, {Role::frozen});
   } else {
     state.updatesOfReplicas.clear();
   }
@@ -487,10 +516,10 @@ void RankRun::startSaver() {
           obstacle.c_str());
     return;
   }
-  saver = std::make_unique<Saver>(program, std::move(snapshot), world, *beacon,
-                                  Saver::Targets{job.checkpoints.store.get(),
-                                                 describeRun(), options.save,
-                                                 !job.oneProcess});
+  saver = std::make_unique<Saver>(
+      program, std::move(snapshot), world, *beacon,
+      Saver::Targets{job.checkpoints.store.get(), job.index, options.save,
+                     !job.oneProcess, job.hostState});
   std::lock_guard<std::mutex> lock(job.saverMutex);
   if (first() || !job.oneProcess)
     job.saver = saver.get();
@@ -498,8 +527,8 @@ void RankRun::startSaver() {
 
 void RankRun::saveParameters(const std::string &folder) {
   RankLog::Doing doing(log, Activity::files);
-  saveTensors(program, modelVariables(program), "",
-              joinPath(folder, kParametersFile), world, *device, arena.data());
+  saveModel(program, job.hostState, state.step,
+            joinPath(folder, kParametersFile), world, *device, arena.data());
 }
 
 std::string RankRun::save() {

@@ -24,6 +24,7 @@
 #include "train/RankParts.h"
 #include "train/ReplicaAverage.h"
 #include "train/Report.h"
+#include "train/Resumption.h"
 #include "train/SelfCheck.h"
 #include "train/Variables.h"
 
@@ -55,6 +56,14 @@ struct Job {
   /// For the savers, by rank; null where ranks cannot talk beside their steps.
   std::vector<std::unique_ptr<Beacon>> beacons = {};
   const TargetChecks *targetChecks = nullptr;
+  /// What all checkpoints of this run say. This and the next two are filled
+  /// only in the process of rank 0.
+  CheckpointIndex index = {};
+  Resumption resumption = {};
+  HostState hostState = {};
+
+  /// Fills these three, once the files are open.
+  void describe();
 
   /// See Saver::rescue; does nothing while no rank of this process has a saver.
   void rescue();
@@ -93,8 +102,6 @@ private:
   void scanLabels();
   /// Refuses, or warns of, what training with gossip cannot bear.
   void checkGossip() const;
-  /// What checkpoints of this run say beside their files.
-  CheckpointIndex describeRun() const;
   void resume();
   /// Makes the saver, if there is somewhere to save to and memory for it.
   void startSaver();

@@ -136,7 +136,7 @@ std::string Run::differingArguments(World &world) const {
 std::unique_ptr<Job> Run::prepare(int ranksOnMachine, bool oneProcess,
                                   RunCheckpoints checkpoints) {
   if (checkpoints.resumed)
-    adoptRecipe(options, checkpoints.resumed->index.options, program);
+    continueOptions(options, checkpoints.resumed->index, program);
   int threads =
       options.threads
           ? options.threads
@@ -227,6 +227,8 @@ std::unique_ptr<Job> Run::prepareTogether(World &world, const Launch &launch) {
   std::unique_ptr<Job> job;
   together([&] {
     job = prepare(ranksOnMachine, /*oneProcess=*/false, std::move(checkpoints));
+    if (world.rank == 0)
+      job->describe();
   });
   job->beacons.resize(world.size);
   if (options.takesSnapshots() || program.gossip)
@@ -384,6 +386,7 @@ int Run::asThreads() {
     checkOutputs(options, program);
     job =
         prepare(ranks, /*oneProcess=*/true, openCheckpoints(options, program));
+    job->describe();
   } catch (const std::exception &error) {
     failure.raise(-1, error.what());
     print(-1, error.what());

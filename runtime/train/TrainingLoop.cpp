@@ -244,8 +244,10 @@ void TrainingLoop::issueMicroSteps() {
     };
     rank.device.selectVariant(
         isLast ? (rank.stepIndex - 1) % mixingPeriod(program) : 0);
-    // A device keeps the graphs of the function which runs most often.
-    if (run.usesGraphs && (!isLast || i == 0))
+    // A device keeps the graphs of the function which runs most often. NCCL
+    // wants a call captured on all its ranks or on none, so the program decides
+    // which that is, not the trips of this rank.
+    if (run.usesGraphs && (!isLast || !program.accumulation))
       rank.device.repeat(work);
     else
       work();
@@ -281,14 +283,9 @@ std::optional<double> TrainingLoop::inspectGradients() {
   run.gatherOwned();
   std::optional<double> norm;
   auto inspect = [&](float factor) {
-    if (dumps) {
-      std::vector<const Tensor *> gradients;
-      gradients.reserve(program.gradients.size());
-      for (const Tensor &gradient : program.gradients)
-        gradients.push_back(&gradient);
-      saveTensors(program, gradients, "grad:", options.dumpStep, run.world,
-                  rank.device, rank.arena, factor);
-    }
+    if (dumps)
+      saveGradients(program, factor, options.dumpStep, run.world, rank.device,
+                    rank.arena);
     if (addsNorm)
       norm = run.gradientNorm() * factor;
   };

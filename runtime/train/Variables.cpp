@@ -13,7 +13,6 @@
 #include "train/Variables.h"
 
 #include "base/Replicas.h"
-#include "checkpoint/TensorFiles.h"
 
 #include <algorithm>
 #include <cstring>
@@ -82,26 +81,48 @@ std::vector<std::byte> partita::gatherTensor(const Program &program,
   return whole;
 }
 
-void partita::saveTensors(const Program &program,
-                          const std::vector<const Tensor *> &tensors,
-                          const std::string &prefix, const std::string &path,
-                          World &world, Device &device, const std::byte *arena,
-                          float factor) {
+void partita::saveGradients(const Program &program, float factor,
+                            const std::string &path, World &world,
+                            Device &device, const std::byte *arena) {
+  std::vector<const Tensor *> gradients;
+  gradients.reserve(program.gradients.size());
+  for (const Tensor &gradient : program.gradients)
+    gradients.push_back(&gradient);
   SafetensorsWriter writer;
   if (world.rank == 0)
-    writer = beginTensorFile(program, tensors, prefix, path);
-  for (const Tensor *tensor : tensors) {
+    writer = beginTensorFile(program, gradients, "grad:", path, HostState());
+  for (const Tensor *gradient : gradients) {
     std::vector<std::byte> whole =
-        gatherTensor(program, *tensor, world, device, arena);
-    if (factor != 1)
-      for (std::size_t at = 0; at < whole.size(); at += sizeof(float)) {
-        float value;
-        std::memcpy(&value, &whole[at], sizeof(value));
-        value *= factor;
-        std::memcpy(&whole[at], &value, sizeof(value));
-      }
+        gatherTensor(program, *gradient, world, device, arena);
+    for (std::size_t at = 0; at < whole.size(); at += sizeof(float)) {
+      float value = 0;
+      std::memcpy(&value, &whole[at], sizeof(value));
+      value *= factor;
+      std::memcpy(&whole[at], &value, sizeof(value));
+    }
     if (world.rank == 0)
       writer.append(whole.data(), whole.size());
+  }
+  if (world.rank == 0)
+    writer.commit();
+}
+
+void partita::saveModel(const Program &program, const HostState &host,
+                        std::int64_t step, const std::string &path,
+                        World &world, Device &device, const std::byte *arena) {
+  std::vector<const Tensor *> tensors = modelVariables(program, host);
+  SafetensorsWriter writer;
+  if (world.rank == 0)
+    writer = beginTensorFile(program, tensors, "", path, host);
+  for (const Tensor *tensor : tensors) {
+    if (!host.has(*tensor)) {
+      std::vector<std::byte> whole =
+          gatherTensor(program, *tensor, world, device, arena);
+      if (world.rank == 0)
+        writer.append(whole.data(), whole.size());
+    } else if (world.rank == 0) {
+      host.write(*tensor, step, writer, [] {});
+    }
   }
   if (world.rank == 0)
     writer.commit();

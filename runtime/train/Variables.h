@@ -15,6 +15,7 @@
 #define PARTITA_TRAIN_VARIABLES_H
 
 #include "base/Tile.h"
+#include "checkpoint/TensorFiles.h"
 #include "data/StartValues.h"
 #include "partita/backend.h"
 
@@ -32,13 +33,16 @@ std::vector<std::byte> gatherTensor(const Program &program,
                                     const Tensor &tensor, World &world,
                                     Device &device, const std::byte *arena);
 
-/// Writes whole tensors to a file; all ranks call it, rank 0 writes. The names
-/// get `prefix`, and elements, which are f32 then, are multiplied by `factor`.
-void saveTensors(const Program &program,
-                 const std::vector<const Tensor *> &tensors,
-                 const std::string &prefix, const std::string &path,
-                 World &world, Device &device, const std::byte *arena,
-                 float factor = 1);
+/// Writes gradients, which are multiplied by `factor`, to a file. All ranks
+/// call it, and rank 0 writes.
+void saveGradients(const Program &program, float factor,
+                   const std::string &path, World &world, Device &device,
+                   const std::byte *arena);
+
+/// The same for the model as it is after `step` steps.
+void saveModel(const Program &program, const HostState &host, std::int64_t step,
+               const std::string &path, World &world, Device &device,
+               const std::byte *arena);
 
 /// Compares, bit by bit, what ranks of a replica hold of the same tile.
 /// Returns the first tensor whose copies differ, or null; the same on all

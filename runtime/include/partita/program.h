@@ -138,7 +138,8 @@ enum class Role {
   state,     ///< changed by the step without gradient, as running statistics
   optimizer, ///< moments and the like
   constant,  ///< never changed
-  frozen     ///< a parameter that is saved but not trained
+  frozen,    ///< a parameter that is saved but not trained
+  buffer     ///< never changed, but saved; weights files may lack it
 };
 
 /// A tensor that lives from step to step.
@@ -155,6 +156,25 @@ struct Variable {
   std::optional<std::string> onnxName = std::nullopt;
   /// Whether that initializer is the transpose.
   bool onnxTransposed = false;
+  /// The further names of a tied tensor, under which files may hold it, too.
+  std::vector<std::string> tiedNames = {};
+  /// True if the code relies on the start value, so that no other is accepted.
+  bool isFolded = false;
+  /// What each step adds to a host variable that counts, which is one i64.
+  std::int64_t perStep = 0;
+
+  /// How the elements follow from the array in a weights file.
+  enum class Encoding {
+    plain,    ///< they are its elements, converted to the tensor's type
+    nf4Codes, ///< two 4-bit codes per byte; see partita/nf4.h
+    nf4Scales ///< the largest magnitude of each block of 64 elements
+  };
+  /// For an encoded variable, the state dict name of the weight that it is
+  /// computed from, whose shape is `savedDims`. Files hold only that weight.
+  std::string source = {};
+  Encoding encoding = Encoding::plain;
+  /// True if the blocks run through the transpose of that weight.
+  bool encodesTranspose = false;
 };
 
 /// A variable that servers own.
@@ -310,6 +330,20 @@ struct Program {
   /// For each rank, its device in the machine that was planned for; empty: rank
   /// i has device i.
   std::vector<int> devices;
+
+  /// Tensors of the model's state dict that no step reads. They have no place
+  /// in the arena, and pass from the files that are read to those written.
+  std::vector<Variable> hostVariables;
+  /// The names of buffers that the model's exporter has folded into constants.
+  std::vector<std::string> lostBuffers;
+  /// The compiler's options that change what is trained, by flag, without those
+  /// that have their default. Empty if the program does not tell them.
+  std::vector<std::pair<std::string, std::string>> settings;
+
+  /// The preprocessing that the model was pretrained with, as image options of
+  /// the command line, such as "--resize 256 --normalize imagenet". They are
+  /// the defaults for image files.
+  std::string imageOptions;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {

@@ -63,6 +63,14 @@ void setSavedShape(Program &p, const char *name,
 void setOnnxName(Program &p, const char *name, const char *onnxName,
                  bool transposed);
 
+/// Appends to Program::hostVariables.
+void addHostVariable(Program &p, const char *name, DType type,
+                     std::initializer_list<std::int64_t> dims,
+                     std::optional<double> fill);
+
+/// The variable or host variable `name`, which must exist.
+Variable &variableNamed(Program &p, const char *name);
+
 } // namespace partita
 
 #endif // PARTITA_TABLES_H

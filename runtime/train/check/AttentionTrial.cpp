@@ -18,6 +18,22 @@ namespace {
 
 using Doubles = std::vector<double>;
 
+bool hasMargins(const AttentionSizes &s) { return s.mask.size() == 3; }
+
+/// What the mask adds to a score.
+double biasOf(const AttentionSizes &s, const Operand &mask, std::int64_t head,
+              std::int64_t query, std::int64_t key) {
+  if (s.mask.empty())
+    return 0;
+  if (!hasMargins(s))
+    return mask[(head % s.mask[1] * s.mask[2] + query % s.mask[2]) * s.mask[3] +
+                key % s.mask[3]];
+  std::int64_t at = query % s.mask[1] * 2;
+  return double(key) < mask[at] || double(s.keys - 1 - key) < mask[at + 1]
+             ? -INFINITY
+             : 0;
+}
+
 /// One sample's result and gradients, of dense tensors.
 struct AttentionDefinition {
   AttentionDefinition(const AttentionSizes &s, const Operand &q,
@@ -38,17 +54,12 @@ struct AttentionDefinition {
         for (std::int64_t f = 0; f < s.valueDepth; ++f)
           dp[j] +=
               dy[row * s.valueDepth + f] * v[(firstKey + j) * s.valueDepth + f];
-        double bias =
-            s.mask.empty()
-                ? 0
-                : mask[(head % s.mask[1] * s.mask[2] + query % s.mask[2]) *
-                           s.mask[3] +
-                       j % s.mask[3]];
-        p[j] = std::exp(s.scale * score + bias);
+        p[j] = std::exp(s.scale * score + biasOf(s, mask, head, query, j));
         total += p[j];
         mean += p[j] * dp[j];
       }
-      for (std::int64_t j = 0; j < seen; ++j) {
+      // A query without keys gives zeros.
+      for (std::int64_t j = 0; total > 0 && j < seen; ++j) {
         std::int64_t key = firstKey + j;
         double share = p[j] / total;
         double dscore = s.scale * share * (dp[j] - mean / total);
@@ -79,9 +90,10 @@ static AttentionSizes withShortSequences(AttentionSizes s) {
   s.keys = shrunk(s.keys, 128);
   s.diagonal = std::clamp<std::int64_t>(s.diagonal, 0, s.keys / 2);
   s.scale = 1 / std::sqrt(float(s.depth));
-  const Dims scores = {1, s.heads, s.queries, s.keys};
+  const Dims full = hasMargins(s) ? Dims{1, s.queries, 2}
+                                  : Dims{1, s.heads, s.queries, s.keys};
   for (std::size_t i = 0; i < s.mask.size(); ++i)
-    s.mask[i] = s.mask[i] == 1 ? 1 : scores[i];
+    s.mask[i] = s.mask[i] == 1 ? 1 : full[i];
   return s;
 }
 

@@ -1,0 +1,125 @@
+//===- StatePrinter.cpp - The tables for weights and checkpoints ----------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "codegen/Program/StatePrinter.h"
+#include "codegen/Emit/ScalarCode.h"
+#include "codegen/Program/RankPrinter.h"
+#include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Encodings.h"
+#include "llvm/ADT/StringExtras.h"
+
+using namespace mlir;
+
+namespace partita::codegen {
+
+static std::string joinNumbers(ArrayRef<int64_t> numbers) {
+  return llvm::join(
+      llvm::map_range(numbers, [](int64_t n) { return std::to_string(n); }),
+      ", ");
+}
+
+/// Assigns the strings of the attribute `name` to `member`, if `op` has it.
+static void printNames(raw_ostream &os, const Twine &member, Operation *op,
+                       StringRef name) {
+  auto names = op->getAttrOfType<ArrayAttr>(name);
+  if (!names)
+    return;
+  std::vector<std::string> literals;
+  for (Attribute each : names)
+    if (auto text = dyn_cast<StringAttr>(each))
+      literals.push_back(stringLiteral(text.getValue()));
+  printList(os, ("  " + member + " = {").str(), literals, "};", 6);
+}
+
+static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
+  nn::VariableOp op = row.op;
+  std::string name =
+      stringLiteral(row.isInArena ? op.getSymName() : row.name());
+  if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
+    printList(os, "  setSavedShape(",
+              {"p", name, "{" + joinNumbers(shape.asArrayRef()) + "}"}, ");",
+              6);
+  if (op->hasAttr(nn::kOnnxNamesAttr)) {
+    SmallVector<StringRef> names = nn::namesOf(op);
+    printList(os, "  setOnnxName(",
+              {"p", name, stringLiteral(names.size() > 1 ? names[1] : ""),
+               op->hasAttr(nn::kOnnxTransposedAttr) ? "/*transposed=*/true"
+                                                    : "/*transposed=*/false"},
+              ");", 6);
+  }
+  std::string variable = "variableNamed(p, " + name + ")";
+  printNames(os, variable + ".tiedNames", op, nn::kTiedNamesAttr);
+  if (auto encoding = op->getAttrOfType<StringAttr>(nn::kEncodingAttr))
+    os << "  " << variable << ".source =\n      "
+       << stringLiteral(nn::sourceOf(op)) << ";\n  " << variable
+       << ".encoding =\n      Variable::Encoding::"
+       << (encoding == nn::kNf4Codes ? "nf4Codes" : "nf4Scales") << ";\n";
+  if (op->hasAttr(nn::kEncodesTransposeAttr))
+    os << "  " << variable << ".encodesTranspose = true;\n";
+  if (op->hasAttr(nn::kFoldedAttr))
+    os << "  " << variable << ".isFolded = true;\n";
+  if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))
+    os << "  " << variable << ".perStep = " << increment.getInt() << ";\n";
+}
+
+void printStateDict(raw_ostream &os, ModuleOp module,
+                    ArrayRef<ProgramVariable> variables) {
+  for (ProgramVariable variable : variables) {
+    RankedTensorType type = variable.op.getTensorType();
+    if (!variable.isInArena)
+      printList(os, "  addHostVariable(",
+                {"p", stringLiteral(variable.name()),
+                 "DType::" + dtypeName(type.getElementType()).str(),
+                 "{" + joinNumbers(type.getShape()) + "}",
+                 variable.fill ? doubleLiteral(*variable.fill) : "{}"},
+                ");", 6);
+    printStoredForms(os, variable);
+  }
+  printNames(os, "p.lostBuffers", module, nn::kLostBuffersAttr);
+}
+
+void printSettings(raw_ostream &os, const Schedule &schedule) {
+  ModuleOp module = schedule.module;
+  auto recorded = module->getAttrOfType<DictionaryAttr>(nn::kSettingsAttr);
+  // IR that an earlier Partita has taken through the train phase tells nothing.
+  if (!recorded || !recorded.contains("--loss"))
+    return;
+  std::map<std::string, std::string> settings;
+  for (NamedAttribute each : recorded)
+    if (auto value = dyn_cast<StringAttr>(each.getValue()))
+      settings[each.getName().str()] = value.str();
+  if (module->hasAttr(dist::kDowncastAttr))
+    settings["--comm-precision"] = "bf16";
+  if (auto gossip = dist::GossipAttr::of(module)) {
+    settings["--sync"] =
+        "gossip (" + stringifyEnum(gossip.getTopology()).str() + ") between " +
+        std::to_string(dist::mixingRounds(gossip).front().size()) + " replicas";
+    if (gossip.getEvery() != 1)
+      settings["--mix-every"] = std::to_string(gossip.getEvery());
+  }
+  // Batch norm depends on which samples share their statistics.
+  bool hasStatistics =
+      llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
+        return each.getRole() == nn::Role::state;
+      });
+  if (auto steps = dist::MicroStepsAttr::of(module); steps && hasStatistics)
+    settings["the micro-batch of batch norm"] =
+        std::to_string(steps.getSamples(/*ofStep=*/false));
+  if (auto mode = recorded.getAs<StringAttr>("--batch-norm");
+      mode && mode == "local" && hasStatistics)
+    settings["--batch-norm"] +=
+        " on " + std::to_string(schedule.grid.getNumRanks()) + " rank(s)";
+
+  os << "  // A resumed run says which of these differ from its "
+        "checkpoint's.\n";
+  for (const auto &[name, value] : settings)
+    printList(os, "  p.settings.emplace_back(",
+              {stringLiteral(name), stringLiteral(value)}, ");", 6);
+}
+
+} // namespace partita::codegen

@@ -1,0 +1,26 @@
+//===- StatePrinter.h - The tables for weights and checkpoints --*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_CODEGEN_PROGRAM_STATEPRINTER_H
+#define PARTITA_CODEGEN_PROGRAM_STATEPRINTER_H
+
+#include "codegen/Program/TablePrinter.h"
+
+namespace partita::codegen {
+
+/// Prints the host variables, and the names and shapes under which weights
+/// files hold each variable.
+void printStateDict(llvm::raw_ostream &os, mlir::ModuleOp module,
+                    llvm::ArrayRef<ProgramVariable> variables);
+
+/// Prints Program::settings: those that the import and the train phase have
+/// recorded, and the parts of the plan that change the mathematics.
+void printSettings(llvm::raw_ostream &os, const Schedule &schedule);
+
+} // namespace partita::codegen
+
+#endif // PARTITA_CODEGEN_PROGRAM_STATEPRINTER_H

@@ -1,0 +1,52 @@
+//===- HostState.h - What is saved without the arena ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_HOSTSTATE_H
+#define PARTITA_RUNTIME_CHECKPOINT_HOSTSTATE_H
+
+#include "io/WeightsFile.h"
+
+namespace partita {
+
+/// The tensors that no step changes: frozen parameters, buffers and host
+/// variables. Rank 0 saves them from the files that they were loaded from, so
+/// they need no snapshot, and are saved as they were before any quantisation.
+class HostState {
+public:
+  /// Saves a variable as `value`, which it has after `step` steps.
+  void add(const Program &program, const Variable &variable, StoredValue value,
+           std::int64_t step);
+  /// Saves only the digest of a variable.
+  void omit(const Variable &variable, const std::string &digest) {
+    digests[nameInFiles(variable)] = digest;
+  }
+
+  /// Returns names, types and shapes as they are saved.
+  std::vector<const Tensor *> tensors() const;
+  /// Names the omitted tensors in the metadata of a file.
+  void annotate(SafetensorsWriter &writer) const;
+  /// True for the results of `tensors`.
+  bool has(const Tensor &tensor) const;
+  /// Appends the value that a tensor has after `step` steps of the whole run.
+  /// Calls `meanwhile` after each piece.
+  void write(const Tensor &tensor, std::int64_t step, SafetensorsWriter &writer,
+             const std::function<void()> &meanwhile) const;
+
+private:
+  struct Entry {
+    Tensor tensor;
+    StoredValue value;
+    /// A counter has `value` after `step` steps, and grows by `increment`.
+    std::int64_t step = 0, increment = 0;
+  };
+  std::map<std::string, Entry> entries;
+  std::map<std::string, std::string> digests;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_HOSTSTATE_H

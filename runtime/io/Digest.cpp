@@ -1,0 +1,32 @@
+//===- Digest.cpp - Checksums that identify values ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "io/Digest.h"
+
+#include "io/WeightsFile.h"
+
+#define XXH_INLINE_ALL
+#include <xxhash.h>
+
+#include <cinttypes>
+
+using namespace partita;
+
+std::string partita::hexOf(std::uint64_t hash) {
+  char text[17];
+  std::snprintf(text, sizeof(text), "%016" PRIx64, hash);
+  return text;
+}
+
+void Digest::add(const void *data, std::size_t bytes) {
+  hash = XXH3_64bits_withSeed(data, bytes, hash);
+}
+
+std::string partita::digestOfElements(const safetensors::Tensor &tensor) {
+  ArrayView array = arrayOf(tensor, "");
+  return StoredValue{array, nullptr}.digest(isFloating(array.type));
+}

@@ -1,0 +1,91 @@
+//===- WeightsFile.h - A model's variables in a file ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_IO_WEIGHTSFILE_H
+#define PARTITA_RUNTIME_IO_WEIGHTSFILE_H
+
+#include "io/Safetensors.h"
+
+#include <deque>
+#include <set>
+
+namespace partita {
+
+class WeightsFile;
+
+/// The value of a variable as a file has it.
+struct StoredValue {
+  ArrayView array;
+  /// Keeps the array mapped. It is null for a variable's fill value.
+  std::shared_ptr<const WeightsFile> file;
+
+  /// Reads the array as `type` and hands it to `take` piece by piece, so that
+  /// little of it is in memory at a time.
+  void
+  stream(DType type,
+         const std::function<void(const std::byte *, std::size_t)> &take) const;
+  /// Identifies the elements, as f32 if `isFloat` and else as i64.
+  std::string digest(bool isFloat) const;
+};
+
+/// Returns the name under which files hold a variable, or what it is encoded
+/// from.
+inline const std::string &nameInFiles(const Variable &variable) {
+  return variable.source.empty() ? variable.tensor.name : variable.source;
+}
+
+inline bool holdsFloats(const Variable &variable) {
+  return !variable.source.empty() || isFloating(variable.tensor.type);
+}
+
+/// Returns the variables and the host variables.
+std::vector<const Variable *> allVariables(const Program &program);
+
+/// Safetensors files as the values of a program's variables. It knows the other
+/// names and forms under which a file may hold a variable.
+class WeightsFile : public std::enable_shared_from_this<WeightsFile> {
+public:
+  /// `path` is a safetensors file, or the JSON index of a model in shards.
+  /// Throws `Error` if it cannot be read, or if it has different values for the
+  /// names of a tied tensor.
+  static std::shared_ptr<const WeightsFile> open(const Program &program,
+                                                 const std::string &path);
+
+  std::optional<StoredValue> find(const Variable &variable) const;
+  bool has(const std::string &name) const { return arrays.count(name) > 0; }
+  /// Returns the digest of a variable that the file leaves out because the
+  /// model has it, or null.
+  const std::string *omitted(const Variable &variable) const;
+  /// Returns the names of the tensors that stand for no variable.
+  std::vector<std::string> surplus() const;
+
+  const std::string &path() const { return name; }
+  /// Lets go of the pages that have been read.
+  void evict() const;
+
+private:
+  void readFile();
+  void readIndex();
+  /// Makes the tensor `key` of another file known as `as`.
+  void link(const std::string &as, const std::string &file,
+            const std::string &key);
+  std::optional<ArrayView> locate(const Program &program,
+                                  const Variable &variable);
+  std::optional<ArrayView> mergeStatistics(const Variable &variable);
+  const ArrayView *take(const std::string &key);
+
+  std::string name;
+  std::map<std::string, Safetensors> files;
+  std::map<std::string, ArrayView> arrays, byVariable;
+  std::map<std::string, std::string> digests;
+  std::set<std::string> taken;
+  std::deque<std::vector<float>> merged;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_IO_WEIGHTSFILE_H

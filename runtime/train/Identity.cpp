@@ -1,0 +1,98 @@
+//===- Identity.cpp - What tells one run from another ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/Identity.h"
+
+#include "io/Digest.h"
+
+#include <algorithm>
+#include <numeric>
+
+using namespace partita;
+
+/// Adds `count` samples from `first` on.
+static void addSamples(Digest &digest, const SampleSource &source,
+                       const Tensor &tensor, std::int64_t first,
+                       std::int64_t count) {
+  constexpr std::size_t kBytesOfFile = 64 << 10;
+  std::vector<std::int64_t> ids(count);
+  std::iota(ids.begin(), ids.end(), first);
+  try {
+    if (source.fileOf(first).empty()) {
+      std::vector<std::byte> bytes(count * elementsOf(sampleDims(tensor.dims)) *
+                                   sizeOf(tensor.type));
+      source.read(ids, {Dims(tensor.dims.size(), 0), tensor.dims},
+                  bytes.data());
+      return digest.add(bytes.data(), bytes.size());
+    }
+    for (std::int64_t id : ids)
+      digest.add(MappedFile(source.fileOf(id)).text().substr(0, kBytesOfFile));
+  } catch (const Error &) {
+    // The step that needs a bad sample reports it, and saves what came before.
+    digest.add("bad sample");
+  }
+}
+
+/// Reads evenly spread runs of samples, which cover all of a small data set.
+static std::string digestOfSamples(const SampleSource &source,
+                                   const Tensor &tensor, std::int64_t samples) {
+  constexpr std::int64_t kRuns = 64, kMostBytes = 1 << 20, kMostSamples = 4096;
+  std::int64_t bytes =
+      std::max<std::int64_t>(1, elementsOf(sampleDims(tensor.dims)) *
+                                    std::int64_t(sizeOf(tensor.type)));
+  std::int64_t length =
+      std::clamp<std::int64_t>(kMostBytes / bytes, 1, kMostSamples);
+  std::int64_t stride = std::max(length, (samples - 1) / kRuns + 1);
+  Digest digest;
+  digest.add(std::to_string(samples));
+  for (std::int64_t first = 0; first < samples; first += stride)
+    addSamples(digest, source, tensor, first,
+               std::min(length, samples - first));
+  return digest.str();
+}
+
+static RunIdentity::Texts digestsOfData(const Program &program,
+                                        const DataSet &data) {
+  RunIdentity::Texts digests;
+  for (std::size_t i = 0; i < data.sources.size(); ++i)
+    if (const Input &input = program.inputs[i];
+        data.sources[i] && !input.onlyPredicts)
+      digests[input.tensor.name] =
+          data.isOnDisk
+              ? digestOfSamples(*data.sources[i], input.tensor, data.samples)
+              : "synthetic";
+  return digests;
+}
+
+static std::string digestOfEvaluation(const Program &program,
+                                      const DataSet &data,
+                                      const RunIdentity::Texts &settings) {
+  Digest digest;
+  for (const auto &each : digestsOfData(program, data))
+    digest.add(each.second);
+  for (const char *flag :
+       {"--loss", "--output", "--class-axis", "--ignore-index",
+        "--label-smoothing", "--class-weights", "--huber-delta"})
+    if (auto found = settings.find(flag); found != settings.end())
+      digest.add(found->first + found->second);
+  return digest.str();
+}
+
+RunIdentity partita::identifyRun(const Program &program, const Options &options,
+                                 ModelValues &model, const DataSet &training,
+                                 const DataSet &evaluation) {
+  RunIdentity identity;
+  identity.lr = options.lr;
+  identity.settings = {program.settings.begin(), program.settings.end()};
+  identity.startWeights = model.startDigest();
+  identity.modelWeights = model.ownDigest();
+  identity.data = digestsOfData(program, training);
+  if (!options.keepBest.empty())
+    identity.evaluation =
+        digestOfEvaluation(program, evaluation, identity.settings);
+  return identity;
+}

@@ -1,0 +1,27 @@
+//===- Identity.h - What tells one run from another -------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_IDENTITY_H
+#define PARTITA_RUNTIME_TRAIN_IDENTITY_H
+
+#include "checkpoint/Index.h"
+#include "data/Samples.h"
+#include "train/ModelValues.h"
+#include "train/Options.h"
+
+namespace partita {
+
+/// Identifies the run as this program and command line would begin it. The
+/// digests do not depend on the plan or the batch size. A data set that the run
+/// does not use is empty.
+RunIdentity identifyRun(const Program &program, const Options &options,
+                        ModelValues &model, const DataSet &training,
+                        const DataSet &evaluation);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_IDENTITY_H
