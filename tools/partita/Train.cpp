@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Compile.h"
-#include "dialects/NN/Export/ExportOnnx.h"
+#include "dialects/NN/Export/ExportHub.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -16,8 +16,11 @@ namespace partita::driver {
 namespace {
 
 constexpr char kTrainDefaults[] = R"(defaults, in the run directory:
-  --checkpoint checkpoints --resume auto --save weights
+  --checkpoint checkpoints --resume auto --save weights --save-frozen auto
   --metrics metrics.jsonl --status status.json
+
+A model of partita-torch export also goes back as it came: to the folder adapter
+for PEFT after --lora, and otherwise to the folder model for from_pretrained.
 
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes. To start over, remove the run directory.
@@ -43,14 +46,26 @@ public:
   }
 
   bool exportModel(const std::string &weights) const override {
-    nn::ExportReport exported;
-    if (failed(nn::exportTrained(*model->module.get().getContext(),
-                                 compiler.operands[0], weights, trainedModel,
-                                 exported)))
+    mlir::MLIRContext &context = *model->module.get().getContext();
+    auto tell = [&](const nn::ExportReport &report, const std::string &path) {
+      for (const std::string &finding : report.findings)
+        compiler.say() << "partita: note: " << finding << '\n';
+      if (!path.empty())
+        say("exported", path);
+    };
+    nn::HubReport forHub;
+    if (failed(nn::exportForHub(
+            context, compiler.operands[0], weights,
+            {runDirectory + "/adapter", runDirectory + "/model"}, forHub)))
       return false;
-    for (const std::string &finding : exported.findings)
-      compiler.say() << "partita: note: " << finding << '\n';
-    say("exported", trainedModel);
+    tell(forHub, forHub.written);
+    if (!wantsOnnx && !forHub.written.empty() && (isLarge || !forHub.fitsOnnx))
+      return true;
+    nn::ExportReport exported;
+    if (failed(nn::exportTrained(context, compiler.operands[0], weights,
+                                 trainedModel, exported)))
+      return false;
+    tell(exported, trainedModel);
     return true;
   }
 
@@ -71,6 +86,9 @@ public:
 
   const frontend::Model *model = nullptr;
   std::optional<cost::RunSpeeds> speeds;
+  /// An ONNX file holds all weights in fp32, so a large pretrained model gets
+  /// one only on request.
+  bool wantsOnnx = false, isLarge = false;
 
 private:
   Compilation &compiler;
@@ -83,7 +101,8 @@ void addRunOptions(Command &line, launch::Training &training) {
             "working directory)",
             training.runDirectory);
   line.text("-o", "TRAINED.onnx",
-            "the trained model (default: trained.onnx in the run directory)",
+            "the trained model (default: trained.onnx in the run directory, "
+            "unless it is a pretrained model of more than 2 GB)",
             training.trainedModel);
   line.text("--html", "FILE",
             "the report with the run's curves (default: report.html in the run "
@@ -133,7 +152,8 @@ int runTrain(const Words &words) {
   // Both know these. They go to the program, so that a cached one stays valid.
   borrowOptions(line, compiler, training.compileFlags,
                 {"--lr", "--seed", "--quiet"});
-  borrowProgramOptions(line, training.programFlags, training.pipeline.lr);
+  borrowProgramOptions(line, training.programFlags,
+                       PipelineOptions::kDefaultLr);
   line.epilogue(kTrainDefaults);
   if (std::optional<int> code = line.parse(words))
     return *code;
@@ -145,6 +165,7 @@ int runTrain(const Words &words) {
   compiler.operands = line.operands;
   training.pipeline = compiler.options.pipeline;
   training.build = compiler.build;
+  training.wantsOnnx = !training.trainedModel.empty();
   std::string incomplete = training.complete(compiler.modelName());
   compiler.options.pipeline = training.pipeline;
   for (const std::string &error :
@@ -162,6 +183,10 @@ int runTrain(const Words &words) {
   if (!model.module)
     return kFailure;
   training.model = &model;
+  constexpr int64_t kLargeModel = 500'000'000;
+  training.isLarge =
+      model.report.readsHubWeights &&
+      frontend::countParameters(*model.module).first > kLargeModel;
   training.pipeline = compiler.options.pipeline;
   int code = training.run(*model.module);
   // A closed terminal must not change the exit code.

@@ -1,7 +1,9 @@
 partita_add_library(PartitaNNExport
+  ExportHub.cpp
   ExportOnnx.cpp
   ExportStateDict.cpp
   MergeAdapters.cpp
   ModelWriter.cpp
+  PeftAdapter.cpp
   TrainedModel.cpp
   LINK PartitaNNImport PartitaRuntimeIO)

@@ -13,10 +13,12 @@
 
 #include "dialects/NN/Export/ExportOnnx.h"
 
+#include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/TrainedModel.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/Graph.h"
+#include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TensorData.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSet.h"
@@ -371,6 +373,12 @@ void Exporter::collectPayloads() {
 }
 
 void Exporter::run(StringRef outPath) {
+  // The graph computes in f32, whatever type the Hub's files have.
+  for (TensorProto &tensor : *graph.mutable_initializer())
+    if (file.getHubExtent(tensor))
+      tensor.set_data_type(TensorProto::FLOAT);
+  erase_if(*model.mutable_metadata_props(),
+           [](const auto &entry) { return entry.key() == kHubWeightsKey; });
   separateStatistics();
   replaceInitializers();
   replaceConstantNodes();
@@ -423,14 +431,35 @@ LogicalResult exportTrained(mlir::MLIRContext &context, StringRef modelPath,
       TrainedModel::open(modelPath, weightsPath, reporter);
   if (!model)
     return failure();
+  if (std::string head = model->untiedHead(); !head.empty()) {
+    reporter.error(quote(head) +
+                   " has an adapter that its tied table lacks, which the ONNX "
+                   "graph cannot hold; use --format peft, hf or torch");
+    return failure();
+  }
+  for (const onnx::TensorProto &tensor :
+       model->file->getModel().graph().initializer())
+    if (model->file->getHubExtent(tensor) &&
+        !model->weights->find(tensor.name()))
+      if (std::optional<StoredTensor> value =
+              model->initialValue(tensor, reporter))
+        model->weights->tensors[tensor.name()] = *value;
+  for (const auto &[name, adapter] : model->adapters) {
+    StoredTensor &weight = model->weights->tensors[name];
+    weight.bytes = model->owned.emplace_back(mergeAdapter(&context, adapter));
+    weight.type = "F32";
+  }
+  noteMerge(*model, reporter);
   // Weights go back into the graph that they were trained in.
+  std::unique_ptr<ModelFile> original;
   if (!model->hasModuleWeights())
-    if (Error error =
-            ModelFile::open(modelPath, &context).moveInto(model->file)) {
+    if (Error error = ModelFile::open(modelPath, &context).moveInto(original)) {
       reporter.error(toString(std::move(error)));
       return failure();
     }
-  Exporter(*model->file, *model->weights, reporter, report).run(outPath);
+  Exporter(original ? *original : *model->file, *model->weights, reporter,
+           report)
+      .run(outPath);
   return failure(reporter.failed());
 }
 

@@ -11,9 +11,9 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/NN/Export/ExportOnnx.h"
+#include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
-#include "dialects/NN/Export/TrainedModel.h"
+#include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/RestorePasses.h"
@@ -30,31 +30,31 @@ constexpr StringLiteral kExportAdvice =
 
 class StateDict {
 public:
-  StateDict(const TrainedModel &model, const SafetensorsFile *base,
+  StateDict(TrainedModel &model, const SafetensorsFile *base,
             Reporter &reporter, ExportReport &report)
       : model(model), base(base), reporter(reporter), report(report),
         hasModuleWeights(model.hasModuleWeights()) {}
 
-  void collect();
-  void write(StringRef path);
+  StateEntries collect();
 
 private:
-  struct Entry {
-    mlir::RankedTensorType type;
-    StringRef bytes;
-  };
+  using Entry = StateEntry;
 
   Entry entryOf(const StoredTensor &stored) const {
     return {typeOf(reporter.getContext(), stored), stored.bytes};
   }
   static std::string asFloats(const Entry &entry) {
     mlir::Type element = entry.type.getElementType();
+    if (entry.adapter)
+      return mergeAdapter(element.getContext(), *entry.adapter);
     return isa<mlir::FloatType>(element)
                ? convertFloats(entry.bytes, element,
                                mlir::Float32Type::get(element.getContext()))
                : "";
   }
   Entry initialValue(const onnx::TensorProto &tensor);
+  /// Returns `entry` with the adapter of `name`, if there is one.
+  Entry adapted(Entry entry, const std::string &name) const;
   std::optional<Entry> trainedValue(const onnx::TensorProto &tensor,
                                     const ModuleTensor &origin);
   void add(const onnx::TensorProto &tensor, const ModuleTensor &origin);
@@ -62,27 +62,28 @@ private:
                  const Entry &after);
   void addRestOfBase();
 
-  const TrainedModel &model;
+  TrainedModel &model;
   const SafetensorsFile *base;
   Reporter &reporter;
   ExportReport &report;
   bool hasModuleWeights;
-  std::map<std::string, Entry> entries;
+  StateEntries entries;
   StringSet<> used;
-  std::deque<std::string> owned;
 };
 
 StateDict::Entry StateDict::initialValue(const onnx::TensorProto &tensor) {
-  if (Error error =
-          model.file->getBytes(tensor).moveInto(owned.emplace_back())) {
-    reporter.error("tensor " + quote(tensor.name()) + ": " +
-                   toString(std::move(error)));
-    return {};
-  }
-  return {mlir::RankedTensorType::get(
-              dimsOf(tensor),
-              storedTypeOf(reporter.getContext(), tensor.data_type())),
-          owned.back()};
+  std::optional<StoredTensor> stored = model.initialValue(tensor, reporter);
+  return stored ? entryOf(*stored) : Entry();
+}
+
+StateDict::Entry StateDict::adapted(Entry entry,
+                                    const std::string &name) const {
+  auto found = model.adapters.find(name);
+  if (found == model.adapters.end())
+    return entry;
+  return {entry.type.clone(mlir::Float32Type::get(reporter.getContext())),
+          {},
+          &found->second};
 }
 
 std::optional<StateDict::Entry>
@@ -100,18 +101,21 @@ StateDict::trainedValue(const onnx::TensorProto &tensor,
                          mlir::ShapedType::getNumElements(dimsOf(tensor))) {
     entry.type = entry.type.clone(dimsOf(tensor));
     if (model.file->isTransposed(tensor))
-      entry.bytes = owned.emplace_back(
+      entry.bytes = model.owned.emplace_back(
           transposeBytes(entry.bytes, tensor.dims(1),
                          entry.bytes.size() / entry.type.getNumElements()));
   }
+  bool wantsFloats = isa_and_present<mlir::FloatType>(
+      storedTypeOf(reporter.getContext(), tensor.data_type()));
   if (entry.type.getShape() != dimsOf(tensor) ||
-      !isa<mlir::FloatType>(entry.type.getElementType()))
+      isa<mlir::FloatType>(entry.type.getElementType()) != wantsFloats)
     reporter.error("weight " + quote(name) + " is " + stored->type +
-                   " of shape " + shapeText(stored->shape) +
-                   ", expected floats of shape " + shapeText(dimsOf(tensor)) +
+                   " of shape " + shapeText(stored->shape) + ", expected " +
+                   (wantsFloats ? "floats" : "integers") + " of shape " +
+                   shapeText(dimsOf(tensor)) +
                    "; were the weights trained from this model?");
   ++report.replaced;
-  return entry;
+  return adapted(entry, name);
 }
 
 /// Finds each row in the base by the values that it had before training.
@@ -123,7 +127,7 @@ void StateDict::mergeRows(const std::string &name, const Entry &before,
         "--base has no tensor " + quote(name) +
         "; expected the state dict that the model was exported from");
   Entry &entry = entries.try_emplace(name, entryOf(*stored)).first->second;
-  std::string &merged = owned.emplace_back(asFloats(entry));
+  std::string &merged = model.owned.emplace_back(asFloats(entry));
   std::string table = asFloats(entryOf(*stored)), from = asFloats(before),
               to = asFloats(after);
   size_t width = before.type.getShape().back() * sizeof(float);
@@ -163,7 +167,7 @@ void StateDict::add(const onnx::TensorProto &tensor,
       entry.type = entry.type.clone(stored->shape);
   entries[tensor.name()] = entry;
   for (const std::string &name : origin.ties)
-    entries[name] = entry;
+    entries[name] = adapted(entry, name);
 }
 
 void StateDict::addRestOfBase() {
@@ -181,50 +185,74 @@ void StateDict::addRestOfBase() {
   }
 }
 
-void StateDict::collect() {
+StateEntries StateDict::collect() {
   const Restoration &restored = model.file->restoration;
-  if (restored.lost.count(kFoldedBatchNorm.str()))
-    return reporter.error("the export " + kFoldedBatchNorm +
-                          ", so the weights do not fit the PyTorch module" +
-                          kExportAdvice);
+  if (restored.lost.count(kFoldedBatchNorm.str())) {
+    reporter.error("the export " + kFoldedBatchNorm +
+                   ", so the weights do not fit the PyTorch module" +
+                   kExportAdvice);
+    return {};
+  }
   for (const onnx::TensorProto &tensor :
        model.file->getModel().graph().initializer())
     if (const ModuleTensor *origin = restored.find(tensor.name()))
       add(tensor, *origin);
     else if (!restored.isFromPyTorch && model.weights->find(tensor.name()))
       add(tensor, {});
+    // A folded weight that was saved but never trained needs no place.
+    else if (const StoredTensor *stored = model.weights->find(tensor.name());
+             stored && model.adapters.count(tensor.name()) == 0 &&
+             StringRef(stored->bytes) == initialValue(tensor).bytes)
+      used.insert(tensor.name());
   for (const auto &[name, stored] : model.weights->tensors)
-    if (!used.contains(name))
-      return reporter.error(
+    if (!used.contains(name)) {
+      reporter.error(
           "the trained tensor " + quote(name) +
           " is no parameter or buffer of the model's PyTorch module" +
           kExportAdvice);
+      return {};
+    }
   if (report.replaced == 0)
     reporter.error("the weights file has no tensor of the model");
   if (base)
     addRestOfBase();
-}
-
-void StateDict::write(StringRef path) {
-  std::vector<StoredTensor> tensors;
-  for (const auto &[name, entry] : entries)
-    tensors.push_back({name, safetensorsType(entry.type.getElementType()),
-                       entry.type.getShape(), entry.bytes});
-  // Widest first, so that every tensor is aligned.
-  llvm::stable_sort(tensors, [&](const auto &a, const auto &b) {
-    return entries[a.name].type.getElementTypeBitWidth() >
-           entries[b.name].type.getElementTypeBitWidth();
-  });
-  Error error = writeComplete(path, [&](raw_ostream &os) {
-    os << safetensors::header(tensors, {{"format", "pt"}});
-    for (const auto &tensor : tensors)
-      os << tensor.bytes;
-  });
-  if (error)
-    reporter.error(toString(std::move(error)));
+  return std::move(entries);
 }
 
 } // namespace
+
+StateEntries collectStateDict(TrainedModel &model, const SafetensorsFile *base,
+                              Reporter &reporter, ExportReport &report) {
+  return StateDict(model, base, reporter, report).collect();
+}
+
+Error writeStateDict(const StateEntries &entries, StringRef path) {
+  std::vector<StoredTensor> tensors;
+  for (const auto &[name, entry] : entries)
+    tensors.push_back({name,
+                       safetensorsType(entry.writtenType().getElementType()),
+                       entry.type.getShape()});
+  // Widest first, so that every tensor is aligned.
+  llvm::stable_sort(tensors, [&](const auto &a, const auto &b) {
+    return entries.at(a.name).writtenType().getElementTypeBitWidth() >
+           entries.at(b.name).writtenType().getElementTypeBitWidth();
+  });
+  return writeComplete(path, [&](raw_ostream &os) {
+    os << safetensors::header(tensors, {{"format", "pt"}});
+    for (const StoredTensor &tensor : tensors) {
+      const StateEntry &entry = entries.at(tensor.name);
+      mlir::Type from = entry.type.getElementType();
+      std::string merged =
+          entry.adapter ? mergeAdapter(from.getContext(), *entry.adapter) : "";
+      StringRef bytes = entry.adapter ? merged : entry.bytes;
+      if (entry.writtenType() == entry.type)
+        os << bytes;
+      else
+        os << convertFloats(bytes, from, entry.writtenAs);
+    }
+  });
+}
+
 } // namespace importer
 
 LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
@@ -240,10 +268,18 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
       (!basePath.empty() &&
        !(base = openWeights(&context, basePath, "model.safetensors"))))
     return failure();
-  StateDict dict(*model, base.get(), reporter, report);
-  dict.collect();
-  if (!reporter.failed())
-    dict.write(outPath);
+  StateEntries entries = collectStateDict(*model, base.get(), reporter, report);
+  if (reporter.failed())
+    return failure();
+  noteMerge(*model, reporter);
+  if (std::string head = model->untiedHead(); !head.empty())
+    mlir::emitWarning(reporter.getFileLoc())
+        << quote(head)
+        << " has an adapter that its tied table lacks; load the state dict "
+           "into a "
+           "module that does not tie them (tie_word_embeddings=False)";
+  if (Error error = writeStateDict(entries, outPath))
+    reporter.error(toString(std::move(error)));
   return failure(reporter.failed());
 }
 

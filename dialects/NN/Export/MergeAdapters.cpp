@@ -17,18 +17,13 @@ namespace {
 
 /// A tensor with all dimensions but the first as its columns.
 struct Matrix {
-  /// Has no elements unless `stored` holds floating-point numbers.
-  Matrix(mlir::MLIRContext *context, const StoredTensor *stored,
+  Matrix(mlir::MLIRContext *context, const StoredTensor &stored,
          bool transposed = false) {
-    if (!stored || stored->bytes.empty())
-      return;
-    mlir::Type element = typeOf(context, *stored).getElementType();
-    if (!isa<mlir::FloatType>(element))
-      return;
+    mlir::Type element = typeOf(context, stored).getElementType();
     std::string bytes =
-        convertFloats(stored->bytes, element, mlir::Float32Type::get(context));
+        convertFloats(stored.bytes, element, mlir::Float32Type::get(context));
     values.resize(bytes.size() / sizeof(float));
-    rows = stored->shape.empty() ? 1 : stored->shape.front();
+    rows = stored.shape.empty() ? 1 : stored.shape.front();
     columns = static_cast<int64_t>(values.size()) / rows;
     if (transposed) {
       bytes = transposeBytes(bytes, rows, sizeof(float));
@@ -55,52 +50,83 @@ struct Matrix {
   std::vector<float> values;
 };
 
-void mergeAdapter(SafetensorsFile &weights, const std::string &name,
-                  StringRef scaleSuffix, Reporter &reporter) {
-  bool isTransposed = scaleSuffix == kAdapterScaleTransposed;
+/// Returns the rows and columns of a Matrix; 0 unless it holds floats.
+std::pair<int64_t, int64_t> sizesOf(mlir::MLIRContext *context,
+                                    const StoredTensor &stored) {
+  if (stored.bytes.empty())
+    return {0, 0};
+  mlir::RankedTensorType type = typeOf(context, stored);
+  if (!isa<mlir::FloatType>(type.getElementType()))
+    return {0, 0};
+  int64_t rows = stored.shape.empty() ? 1 : stored.shape.front();
+  return {rows, type.getNumElements() / rows};
+}
+
+/// Returns the name of the weight that `owner` stands for, which is another one
+/// for an output head that is tied to a table.
+std::string weightOf(const TrainedModel &model, const std::string &owner) {
+  for (const auto &[name, tensor] : model.file->restoration.tensors)
+    if (is_contained(tensor.ties, owner) && model.weights->find(name))
+      return name;
+  return owner;
+}
+
+void takeAdapter(TrainedModel &model, const std::string &owner,
+                 StringRef scaleSuffix, Reporter &reporter) {
+  mlir::MLIRContext *context = reporter.getContext();
   auto take = [&](StringRef suffix) {
-    Matrix matrix(reporter.getContext(), weights.find(name + suffix.str()),
-                  isTransposed);
-    weights.tensors.erase(name + suffix.str());
-    return matrix;
+    auto node = model.weights->tensors.extract(owner + suffix.str());
+    return node ? node.mapped() : StoredTensor();
   };
-  Matrix weight(reporter.getContext(), weights.find(name));
-  Matrix left = take(kAdapterB), right = take(kAdapterA),
-         scale = take(scaleSuffix);
-  if (isTransposed)
-    std::swap(left, right);
-  if (weight.values.empty() || scale.values.size() != 1 ||
-      left.rows != weight.rows || left.columns != right.rows ||
-      right.columns != weight.columns)
+  const StoredTensor *weight = model.weights->find(weightOf(model, owner));
+  Adapter adapter{weight ? *weight : StoredTensor(), take(kAdapterA),
+                  take(kAdapterB), 0, scaleSuffix == kAdapterScaleTransposed};
+  StoredTensor scale = take(scaleSuffix);
+  auto [rank, in] = sizesOf(context, adapter.a);
+  auto [out, rankOfB] = sizesOf(context, adapter.b);
+  if (rank == 0 || rank != rankOfB ||
+      sizesOf(context, scale) != std::pair<int64_t, int64_t>(1, 1) ||
+      sizesOf(context, adapter.weight) !=
+          (adapter.isTransposed ? std::pair(in, out) : std::pair(out, in)))
     return reporter.error(
-        "the LoRA adapter of " + quote(name) +
+        "the LoRA adapter of " + quote(owner) +
         " cannot be merged: the weight or a factor is missing or of another "
         "shape; expected the file as --save wrote it");
-  weight.addProduct(scale.values.front(), left, right);
-  const auto &merged = weights.merged.emplace_back(std::move(weight.values));
-  StoredTensor &stored = weights.tensors.at(name);
-  stored.type = "F32";
-  stored.bytes = {reinterpret_cast<const char *>(merged.data()),
-                  merged.size() * sizeof(float)};
+  adapter.scale = Matrix(context, scale).values.front();
+  model.adapters[owner] = adapter;
 }
 
 } // namespace
 
-void mergeAdapters(SafetensorsFile &weights, const ModelFile &model,
-                   Reporter &reporter) {
+void takeAdapters(TrainedModel &model, Reporter &reporter) {
   // A model may bring adapters of its own, which are weights like any other.
   StringSet<> initializers;
-  for (const onnx::TensorProto &tensor : model.getModel().graph().initializer())
+  for (const onnx::TensorProto &tensor :
+       model.file->getModel().graph().initializer())
     initializers.insert(tensor.name());
   for (StringRef name :
-       to_vector_of<std::string>(make_first_range(weights.tensors)))
+       to_vector_of<std::string>(make_first_range(model.weights->tensors)))
     for (StringRef suffix : {kAdapterScale, kAdapterScaleTransposed})
       if (name.ends_with(suffix) && !initializers.contains(name))
-        mergeAdapter(weights, name.drop_back(suffix.size()).str(), suffix,
-                     reporter);
-  if (!weights.merged.empty())
-    reporter.finding("merged " + Twine(weights.merged.size()) +
+        takeAdapter(model, name.drop_back(suffix.size()).str(), suffix,
+                    reporter);
+}
+
+void noteMerge(const TrainedModel &model, Reporter &reporter) {
+  if (!model.adapters.empty())
+    reporter.finding("merged " + Twine(model.adapters.size()) +
                      " LoRA adapter(s) into their weights");
+}
+
+std::string mergeAdapter(mlir::MLIRContext *context, const Adapter &adapter) {
+  Matrix weight(context, adapter.weight);
+  Matrix left(context, adapter.b, adapter.isTransposed),
+      right(context, adapter.a, adapter.isTransposed);
+  if (adapter.isTransposed)
+    std::swap(left, right);
+  weight.addProduct(adapter.scale, left, right);
+  return {reinterpret_cast<const char *>(weight.values.data()),
+          weight.values.size() * sizeof(float)};
 }
 
 } // namespace partita::nn::importer

@@ -12,9 +12,15 @@
 
 namespace partita::nn::importer {
 
-/// Adds each adapter to its weight, which becomes float32, and removes it.
-void mergeAdapters(SafetensorsFile &weights, const ModelFile &model,
-                   Reporter &reporter);
+/// Removes the adapters from `model.weights` and puts them into
+/// `model.adapters`.
+void takeAdapters(TrainedModel &model, Reporter &reporter);
+
+/// Returns the adapted weight as f32.
+std::string mergeAdapter(mlir::MLIRContext *context, const Adapter &adapter);
+
+/// Tells the user how many adapters an export has merged, if any.
+void noteMerge(const TrainedModel &model, Reporter &reporter);
 
 } // namespace partita::nn::importer
 

@@ -13,8 +13,11 @@
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "runtime/io/Digest.h"
+#include "runtime/io/Json.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
+#include <nlohmann/json.hpp>
 
 using namespace llvm;
 
@@ -51,6 +54,55 @@ openWeights(mlir::MLIRContext *context, StringRef path, StringRef fileName) {
   return nullptr;
 }
 
+std::optional<StoredTensor>
+TrainedModel::initialValue(const onnx::TensorProto &tensor,
+                           Reporter &reporter) {
+  bool isInFile = tensor.has_segment() ||
+                  tensor.data_location() == onnx::TensorProto::EXTERNAL;
+  auto read = [&]() -> Expected<StringRef> {
+    if (Error error = file->getInitialValue(tensor).takeError())
+      return error;
+    if (isInFile && !file->isTransposed(tensor))
+      return file->mapBytes(tensor);
+    if (Error error = file->getBytes(tensor).moveInto(owned.emplace_back()))
+      return error;
+    return StringRef(owned.back());
+  };
+  Expected<StringRef> bytes = read();
+  if (!bytes) {
+    reporter.error("tensor " + quote(tensor.name()) + ": " +
+                   toString(bytes.takeError()));
+    return std::nullopt;
+  }
+  return StoredTensor{
+      tensor.name(),
+      safetensorsType(storedTypeOf(file->getContext(), tensor.data_type())),
+      {tensor.dims().begin(), tensor.dims().end()},
+      *bytes};
+}
+
+/// Adds the tensors that the weights file only identifies.
+static void addOmitted(TrainedModel &model, Reporter &reporter) {
+  Json digests;
+  if (parseJson(model.weights->metadata[kOmittedKey], digests))
+    return;
+  for (const onnx::TensorProto &tensor :
+       model.file->getModel().graph().initializer()) {
+    const Json &digest = memberOf(digests, tensor.name());
+    std::optional<StoredTensor> value =
+        digest.is_null() ? std::nullopt : model.initialValue(tensor, reporter);
+    if (!value)
+      continue;
+    if (digest != digestOfElements(*value))
+      return reporter.error(
+          "the weights hold only what training has changed, and belong to a "
+          "model with other values for " +
+          quote(tensor.name()) +
+          "; export them with the model that was trained");
+    model.weights->tensors.try_emplace(tensor.name(), *value);
+  }
+}
+
 std::optional<TrainedModel> TrainedModel::open(StringRef modelPath,
                                                StringRef weightsPath,
                                                Reporter &reporter) {
@@ -66,10 +118,19 @@ std::optional<TrainedModel> TrainedModel::open(StringRef modelPath,
     return std::nullopt;
   reporter.getContext()->loadDialect<NNDialect>();
   restoreModule(*model.file);
-  mergeAdapters(*model.weights, *model.file, reporter);
+  addOmitted(model, reporter);
+  if (!reporter.failed())
+    takeAdapters(model, reporter);
   if (reporter.failed())
     return std::nullopt;
   return model;
+}
+
+std::string TrainedModel::untiedHead() const {
+  for (const auto &[owner, adapter] : adapters)
+    if (owner != adapter.weight.name)
+      return owner;
+  return "";
 }
 
 bool TrainedModel::hasModuleWeights() const {

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The inputs of both formats of export.
+// The inputs of all formats of export.
 //
 //===----------------------------------------------------------------------===//
 
@@ -16,6 +16,7 @@
 #include "dialects/NN/Import/TensorData.h"
 #include "runtime/io/SafetensorsFormat.h"
 #include <deque>
+#include <list>
 
 namespace partita::nn::importer {
 
@@ -29,8 +30,6 @@ struct SafetensorsFile : safetensors::Contents {
   }
 
   std::unique_ptr<llvm::MemoryBuffer> buffer;
-  /// The elements of weights that adapters were merged into.
-  std::deque<std::vector<float>> merged;
 };
 
 mlir::RankedTensorType typeOf(mlir::MLIRContext *context,
@@ -41,9 +40,16 @@ std::unique_ptr<SafetensorsFile> openWeights(mlir::MLIRContext *context,
                                              llvm::StringRef path,
                                              llvm::StringRef fileName);
 
+/// A LoRA adapter; see Adapters.h.
+struct Adapter {
+  StoredTensor weight, a, b;
+  float scale = 0;
+  bool isTransposed = false;
+};
+
 struct TrainedModel {
-  /// Opens both, restores the model and merges adapters. Nothing after an
-  /// error.
+  /// Opens both and restores the model. The weights get what their file has
+  /// left to the model, and lose their adapters. Nothing after an error.
   static std::optional<TrainedModel> open(llvm::StringRef modelPath,
                                           llvm::StringRef weightsPath,
                                           Reporter &reporter);
@@ -52,8 +58,21 @@ struct TrainedModel {
   /// initializers of the file.
   bool hasModuleWeights() const;
 
+  /// Returns the values of an initializer, without a copy where they lie in a
+  /// file.
+  std::optional<StoredTensor> initialValue(const onnx::TensorProto &tensor,
+                                           Reporter &reporter);
+
+  /// Returns the name of an output head that has an adapter of its own although
+  /// it is tied to a table, or "". Merging that adapter unties the two.
+  std::string untiedHead() const;
+
   std::unique_ptr<ModelFile> file;
   std::unique_ptr<SafetensorsFile> weights;
+  /// By the state dict name of what they adapt.
+  std::map<std::string, Adapter> adapters;
+  /// Elements that are in no file as they are needed.
+  std::list<std::string> owned;
 };
 
 } // namespace partita::nn::importer

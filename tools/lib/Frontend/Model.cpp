@@ -46,6 +46,24 @@ Context::Context(bool showRemarks)
   printOpOnDiagnostic(false);
 }
 
+/// Gives a model of `partita-torch export` the loss of its task.
+static void useLossOfTask(nn::ImportReport &report, ModelOptions &options) {
+  PipelineOptions &pipeline = options.pipeline;
+  if (options.hasLoss || pipeline.classAxis)
+    return;
+  if (report.task == "causal-lm")
+    pipeline.loss = "causal_lm";
+  else if (llvm::is_contained(
+               {"masked-lm", "seq2seq-lm", "token-classification"},
+               StringRef(report.task)))
+    pipeline.classAxis = -1;
+  else
+    return;
+  report.findings.push_back("the model was exported for " + report.task +
+                            ", so it is trained with --loss " + pipeline.loss +
+                            (pipeline.classAxis ? " --class-axis -1" : ""));
+}
+
 static Model readFile(MLIRContext &context, StringRef path,
                       ModelOptions &options) {
   Model model;
@@ -57,6 +75,7 @@ static Model readFile(MLIRContext &context, StringRef path,
     model.module = nn::importOnnx(context, path, options.import, model.report);
     if (!model.module)
       return model;
+    useLossOfTask(model.report, options);
     model.workload = describeWorkload(*model.module, path, options.pipeline);
     if (options.pipeline.machine)
       dropOtherProfiles(*options.pipeline.machine, model.workload);

@@ -20,6 +20,8 @@ struct ModelOptions {
   PipelineOptions pipeline;
   /// Of an earlier run; `readModel` moves them into the machine.
   std::optional<cost::RunSpeeds> speeds = std::nullopt;
+  /// False while the loss is the default, which an exported task replaces.
+  bool hasLoss = false;
 };
 
 /// What is wrong with the text of the grid and the rules, or "".

@@ -45,6 +45,8 @@ void Mirror::begin(Flags &flags) {
   for (const Output &output : outputs)
     if (output.flag.name == "--metrics" && fileExists(output.flag.value))
       host.push({output.flag.value}, output.remote);
+    else if (output.flag.name == "--keep-best" && isFolder(output.flag.value))
+      host.push({output.flag.value + "/"}, output.remote);
   writeFile(mark, identity());
   fetched = std::chrono::steady_clock::now();
 }

@@ -24,8 +24,9 @@ public:
   /// The paths in `flags` are absolute.
   Mirror(Connection &host, const Flags &flags, const RunDirectory &run);
 
-  /// Sends the host what a resumed run continues: checkpoints and metrics.
-  /// Points the outputs of `flags` to the host's working directory.
+  /// Sends the host what a resumed run continues: checkpoints, metrics and
+  /// the best parameters. Points the outputs of `flags` to the host's working
+  /// directory.
   void begin(Flags &flags);
   /// Fetches if there is a new checkpoint, and once a minute.
   void update();

@@ -103,6 +103,7 @@ private:
   }
   void connect(const HostSlots &host);
   void stageInput(const Flag &flag);
+  void copyProgram(Connection &host, const std::string &program);
   void stageProgram(Connection &host, const Flags &flags);
   /// Runs a script, given by its path from the working directory, in each slot.
   Words mpirun(const HostList &placement, const std::string &script);
@@ -207,12 +208,33 @@ std::string MpiLauncher::cpuArch() {
   return commonLevel(cpus);
 }
 
+void MpiLauncher::copyProgram(Connection &host, const std::string &program) {
+  host.push({program, program + ".src"}, ".",
+            {"--checksum", "--exclude=weights-*.safetensors"});
+  // Pretrained weights are large, and the host may have them or an earlier
+  // copy.
+  for (const auto &link : fs::directory_iterator(program + ".src")) {
+    if (!link.is_symlink())
+      continue;
+    std::string weights = fs::read_symlink(link);
+    std::string copy = shellQuote("train.src" / link.path().filename());
+    if (host.hasSame(weights, {})) {
+      host.run(("ln -sf " + shellQuote(weights)).append(" ").append(copy));
+      continue;
+    }
+    training.say("copying", weights + " to " + host.name);
+    host.run(
+        ("if [ -L " + copy).append(" ]; then rm ").append(copy).append("; fi"));
+    host.push({link.path()}, "train.src");
+  }
+}
+
 void MpiLauncher::stageProgram(Connection &host, const Flags &flags) {
   std::string program = directory.program();
   if (host.isLocal)
     host.run("ln -sf " + shellQuote(program) + " train");
   else
-    host.push({program, program + ".src"}, ".", {"--checksum"});
+    copyProgram(host, program);
   // A trial start finds missing libraries and instructions.
   host.run("printf %s " + shellQuote(startScript(flags)) +
            " > start && sh ./start --help > /dev/null && rm pids");

@@ -36,8 +36,11 @@ void CacheKey::add(mlir::ModuleOp model) {
   mlir::AttrTypeReplacer replacer;
   replacer.addReplacement([&](nn::FileAttr file) {
     std::string &digest = digests[file.getPath()];
+    // A program links to pretrained weights, so only their place counts.
     if (digest.empty())
-      digest = digestOfFile(file.getPath().str());
+      digest = file.getPath().ends_with(".safetensors")
+                   ? fs::canonical(file.getPath().str()).string()
+                   : digestOfFile(file.getPath().str());
     return nn::FileAttr::get(file.getContext(), digest, file.getOffset(),
                              file.getLength(), file.getElement(),
                              file.getTransposed());
@@ -134,7 +137,8 @@ void ProgramCache::install(const CacheKey &key,
   fs::remove(program);
   fs::remove_all(program + ".src");
   fs::copy(entry / "train", program);
-  fs::copy(entry / "train.src", program + ".src", fs::copy_options::recursive);
+  fs::copy(entry / "train.src", program + ".src",
+           fs::copy_options::recursive | fs::copy_options::copy_symlinks);
 }
 
 void ProgramCache::evict() const {

@@ -196,6 +196,7 @@ std::string Training::complete(const std::string &modelName) {
       {{"--checkpoint", inRun("checkpoints"), Path::outputDirectory},
        {"--resume", "auto"},
        {"--save", inRun("weights"), Path::outputDirectory},
+       {"--save-frozen", "auto"},
        {"--metrics", inRun("metrics.jsonl"), Path::outputFile},
        {"--status", inRun("status.json"), Path::outputFile}}};
   // With --eval or --predict alone, the program would not train.

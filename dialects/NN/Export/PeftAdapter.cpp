@@ -1,0 +1,215 @@
+//===- PeftAdapter.cpp - LoRA adapters as PEFT stores them ----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Export/PeftAdapter.h"
+#include "dialects/NN/Import/TorchMetadata.h"
+#include "runtime/io/Digest.h"
+#include "runtime/io/Json.h"
+#include "llvm/ADT/StringSwitch.h"
+#include "llvm/Support/Regex.h"
+#include <nlohmann/json.hpp>
+#include <set>
+
+using namespace llvm;
+
+namespace partita::nn::importer {
+namespace {
+
+constexpr StringLiteral kPeftPrefix = "base_model.model.";
+
+Json peftTaskOf(StringRef task) {
+  StringRef name = StringSwitch<StringRef>(task)
+                       .Case("causal-lm", "CAUSAL_LM")
+                       .Case("seq2seq-lm", "SEQ_2_SEQ_LM")
+                       .Case("text-classification", "SEQ_CLS")
+                       .Case("token-classification", "TOKEN_CLS")
+                       .Default("");
+  return name.empty() ? Json() : Json(name.str());
+}
+
+/// Returns "fc" for "fc.weight", and "" for a tensor of the model itself.
+std::string ownerOf(StringRef tensor) {
+  return tensor.contains('.') ? tensor.rsplit('.').first.str() : "";
+}
+
+bool liesIn(StringRef name, const std::string &module) {
+  return name.starts_with(module + ".");
+}
+
+class PeftBuilder {
+public:
+  PeftBuilder(TrainedModel &model, const StateEntries &state,
+              Reporter &reporter)
+      : model(model), state(state), reporter(reporter),
+        graph(model.file->getModel().graph()) {}
+
+  Expected<PeftAdapter> build(const std::optional<HubSource> &source) {
+    if (model.adapters.empty())
+      return refuse(
+          "the weights have no adapter, since the program was compiled "
+          "without --lora");
+    const Adapter &first = model.adapters.begin()->second;
+    Json task = peftTaskOf(metadataOf(model.file->getModel(), "partita.task"));
+    config = {{"peft_type", "LORA"},
+              {"task_type", task},
+              {"base_model_name_or_path", source ? Json(source->name) : Json()},
+              {"inference_mode", true},
+              {"r", first.a.shape.front()},
+              {"lora_alpha", alphaOf(first)},
+              {"bias", "none"},
+              {"fan_in_fan_out", false},
+              {"target_modules", Json::array()},
+              {"rank_pattern", Json::object()},
+              {"alpha_pattern", Json::object()}};
+    for (const auto &[name, adapter] : model.adapters)
+      if (Error error = add(name, adapter))
+        return error;
+    std::set<std::string> changed = changedTensors();
+    if (source)
+      changed.insert(source->fresh.begin(), source->fresh.end());
+    if (Error error =
+            addWholeModules(changed, task == "SEQ_CLS" || task == "TOKEN_CLS"))
+      return error;
+    return PeftAdapter{dumpJson(config, 2) + "\n", std::move(tensors)};
+  }
+
+private:
+  static Error refuse(const Twine &why) {
+    return createStringError(inconvertibleErrorCode(), why);
+  }
+
+  static Json alphaOf(const Adapter &adapter) {
+    return roundedJson(double(adapter.scale) * double(adapter.a.shape.front()),
+                       7);
+  }
+
+  /// Tells whether Gather nodes read a weight, and whether others do.
+  std::pair<bool, bool> readersOf(const std::string &weight) const {
+    StringSet<> names = {weight};
+    bool isLookedUp = false, isMultiplied = false;
+    for (const onnx::NodeProto &node : graph.node()) {
+      if (none_of(node.input(),
+                  [&](StringRef x) { return names.contains(x); }) ||
+          node.op_type() == "Shape")
+        continue;
+      if (node.op_type() == "Identity" || node.op_type() == "Cast")
+        names.insert(node.output().begin(), node.output().end());
+      else
+        (node.op_type() == "Gather" ? isLookedUp : isMultiplied) = true;
+    }
+    return {isLookedUp, isMultiplied};
+  }
+
+  Error add(const std::string &name, const Adapter &adapter) {
+    if (!StringRef(name).ends_with(".weight"))
+      return refuse(quote(name) + " is not the weight of a layer of its own");
+    bool isHead = name != adapter.weight.name;
+    auto [isLookedUp, isMultiplied] = readersOf(adapter.weight.name);
+    if (!isHead && isLookedUp && isMultiplied && model.untiedHead().empty())
+      return refuse(
+          "the adapter of " + quote(name) +
+          " serves both a table and the output head that is tied to it");
+    bool isTable = isLookedUp && !isHead;
+    // Each module that shares the weight needs the adapter.
+    std::set<std::string> owners = {ownerOf(name)};
+    if (const ModuleTensor *tensor = model.file->restoration.find(name);
+        tensor && !isHead)
+      for (const std::string &tied : tensor->ties)
+        if (model.adapters.count(tied) == 0)
+          owners.insert(ownerOf(tied));
+    auto entryOf = [&](const StoredTensor &stored) {
+      return StateEntry{typeOf(reporter.getContext(), stored), stored.bytes};
+    };
+    for (const std::string &owner : owners) {
+      std::string key = kPeftPrefix.str() + owner;
+      tensors[key + (isTable ? ".lora_embedding_A" : ".lora_A.weight")] =
+          entryOf(adapter.a);
+      tensors[key + (isTable ? ".lora_embedding_B" : ".lora_B.weight")] =
+          entryOf(adapter.b);
+      config["target_modules"].push_back(owner);
+      std::string pattern = "^" + Regex::escape(owner);
+      if (config["r"] != adapter.a.shape.front())
+        config["rank_pattern"][pattern] = adapter.a.shape.front();
+      if (config["lora_alpha"] != alphaOf(adapter))
+        config["alpha_pattern"][pattern] = alphaOf(adapter);
+    }
+    if (adapter.isTransposed && !isTable)
+      config["fan_in_fan_out"] = true;
+    return Error::success();
+  }
+
+  /// Returns all names of the tensors whose values differ from the model's.
+  std::set<std::string> changedTensors() {
+    std::set<std::string> changed;
+    for (const onnx::TensorProto &tensor : graph.initializer()) {
+      const StoredTensor *trained = model.weights->find(tensor.name());
+      std::optional<StoredTensor> initial =
+          trained ? model.initialValue(tensor, reporter) : std::nullopt;
+      if (!initial || trained->bytes.data() == initial->bytes.data() ||
+          digestOfElements(*trained) == digestOfElements(*initial))
+        continue;
+      changed.insert(tensor.name());
+      if (const ModuleTensor *origin =
+              model.file->restoration.find(tensor.name()))
+        changed.insert(origin->ties.begin(), origin->ties.end());
+    }
+    return changed;
+  }
+
+  Error addWholeModules(const std::set<std::string> &changed, bool classifies) {
+    std::set<std::string> modules;
+    for (const std::string &name : changed)
+      modules.insert(ownerOf(name));
+    // PEFT expects every module whose name ends like a listed one, and lists
+    // the heads of classifiers itself.
+    std::set<std::string> endings = modules;
+    if (classifies)
+      endings.insert({"classifier", "score"});
+    for (const auto &entry : state)
+      for (std::string module = ownerOf(entry.first); !module.empty();
+           module = ownerOf(module))
+        if (any_of(endings, [&](StringRef end) {
+              return StringRef(module).ends_with(end);
+            }))
+          modules.insert(module);
+    if (modules.count("") > 0)
+      return refuse("a tensor that belongs to no layer was trained in full");
+    Json listed = Json::array();
+    for (const std::string &module : modules) {
+      if (any_of(modules, [&](auto &outer) { return liesIn(module, outer); }))
+        continue;
+      if (any_of(make_first_range(model.adapters),
+                 [&](StringRef name) { return liesIn(name, module); }))
+        return refuse(
+            quote(module) +
+            " has both an adapter and tensors that have to be saved whole");
+      listed.push_back(module);
+      for (const auto &[name, entry] : state)
+        if (liesIn(name, module))
+          tensors[kPeftPrefix.str() + name] = entry;
+    }
+    config["modules_to_save"] = listed.empty() ? Json() : listed;
+    return Error::success();
+  }
+
+  TrainedModel &model;
+  const StateEntries &state;
+  Reporter &reporter;
+  const onnx::GraphProto &graph;
+  Json config;
+  StateEntries tensors;
+};
+
+} // namespace
+
+Expected<PeftAdapter> toPeft(TrainedModel &model, const StateEntries &state,
+                             const std::optional<HubSource> &source,
+                             Reporter &reporter) {
+  return PeftBuilder(model, state, reporter).build(source);
+}
+
+} // namespace partita::nn::importer

@@ -1,0 +1,44 @@
+//===- StateDict.h - Trained weights under PyTorch's names ------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_NN_EXPORT_STATEDICT_H
+#define PARTITA_DIALECTS_NN_EXPORT_STATEDICT_H
+
+#include "dialects/NN/Export/ExportOnnx.h"
+#include "dialects/NN/Export/TrainedModel.h"
+
+namespace partita::nn::importer {
+
+/// A tensor that is converted only when it is written, so that one at a time is
+/// in memory.
+struct StateEntry {
+  mlir::RankedTensorType type;
+  llvm::StringRef bytes;
+  /// If it is set, the elements are those of its merged weight instead.
+  const Adapter *adapter = nullptr;
+  /// The floating-point type to write, if it is not that of `type`.
+  mlir::Type writtenAs = {};
+
+  mlir::RankedTensorType writtenType() const {
+    return writtenAs ? mlir::RankedTensorType::get(type.getShape(), writtenAs)
+                     : type;
+  }
+};
+
+using StateEntries = std::map<std::string, StateEntry>;
+
+/// Returns each parameter and buffer under all its names. `base`, which may be
+/// null, supplies what the exporter left out. Errors go to the reporter.
+StateEntries collectStateDict(TrainedModel &model, const SafetensorsFile *base,
+                              Reporter &reporter, ExportReport &report);
+
+/// Writes a safetensors file, completely or not at all.
+llvm::Error writeStateDict(const StateEntries &entries, llvm::StringRef path);
+
+} // namespace partita::nn::importer
+
+#endif // PARTITA_DIALECTS_NN_EXPORT_STATEDICT_H
