@@ -92,6 +92,11 @@ double sizeFactor(std::string_view unit, std::string &hint) {
 
 /// In bytes per second.
 double rateFactor(std::string_view unit, std::string &hint) {
+  if (std::string_view rest = unit;
+      consume(rest, {"gige", "gethernet", "ge", "gbethernet", "gbitethernet",
+                     "gigabitethernet"}) &&
+      rest.empty())
+    return 1e9 / 8;
   // Who writes "gb/s" or "GBPS" does not tell b from B.
   bool isLowerCase = unit.find_first_of("mgtp") == 0;
   double factor = consumePrefix(unit);

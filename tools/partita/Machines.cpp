@@ -53,7 +53,8 @@ A machine file is YAML:
                             # may pass at once after a pause
   calibration: host.json    # for groups and links that say nothing else
 
-Units may be spelled as data sheets do: 80 GiB, 19.5 TFLOPS, 25 Gbps.
+Units may be spelled as data sheets do: 80 GiB, 19.5 TFLOPS, 25 Gbps. A link may
+be Ethernet of any rate, such as 10GbE. One device needs no links.
 A line --- separates several machines in one file, which partita simulate
 compares.
 )";

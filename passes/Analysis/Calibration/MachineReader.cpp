@@ -23,6 +23,7 @@
 #include "llvm/Support/Regex.h"
 #include "llvm/Support/SourceMgr.h"
 #include "llvm/Support/YAMLParser.h"
+#include <cmath>
 #include <cstring>
 
 namespace partita::cost {
@@ -35,6 +36,31 @@ using llvm::yaml::Node;
 
 constexpr size_t kLargestDocument = 1 << 20;
 constexpr int64_t kMostNodes = 1 << 20;
+
+/// The link that a name like "10GbE" or "2.5 GbE" means. A rate without a
+/// preset has the latency of the next slower preset.
+std::optional<LinkKind> ethernetLink(StringRef name) {
+  std::string hint, folded = foldKeyword(name);
+  StringRef word = folded;
+  if (!word.ends_with("be") && !word.ends_with("ge") &&
+      !word.ends_with("ethernet"))
+    return std::nullopt;
+  std::optional<double> rate =
+      parseQuantity(llvm::isAlpha(word.front()) ? "1" + name.str() : name.str(),
+                    Unit::bytesPerSecond, hint);
+  if (!rate)
+    return std::nullopt;
+  LinkKind link = *findLinkKind("ethernet-1");
+  for (const LinkKind &kind : linkKinds())
+    if (StringRef(kind.name).starts_with("ethernet-") &&
+        kind.cost.beta * *rate > 1 - 1e-9)
+      link = kind;
+  if (std::abs(link.cost.beta * *rate - 1) > 1e-9) {
+    link.name = formatDecimals(8e-9 * *rate, 6) + "GbE";
+    link.cost.beta = 1 / *rate;
+  }
+  return link;
+}
 
 class Reader {
 public:
@@ -56,17 +82,14 @@ public:
     auto document = stream.begin();
     Node *root = document == stream.end() ? nullptr : document->getRoot();
     Machine machine;
-    bool hasLinks = false;
     readMapping(
         root, "'groups' and 'links'",
         {{"name", [&](Node *n) { machine.name = textOf(n); }},
          {"groups", [&](Node *n) { readGroups(n, machine); }},
-         {"links", [&](Node *n) { hasLinks = readLinks(n, machine); }},
+         {"links", [&](Node *n) { readLinks(n, machine); }},
          {"calibration", [&](Node *n) { calibrationOfAll = calibration(n); }}});
     if (machine.groups.empty())
       fail(root, "has no 'groups', expected at least one group of nodes");
-    if (!hasLinks && !calibrationOfAll)
-      fail(root, "has no 'links', expected 'inside' or 'between'");
     if (error.empty())
       completeGroups(machine);
     if (error.empty())
@@ -78,9 +101,11 @@ public:
     if (stream.failed())
       fail(root, "cannot be read as YAML");
     if (machine.nodes() > 1 && machine.between.name.empty())
-      fail(root, "has several nodes and no link 'between' them");
+      fail(root, "has several nodes and no link 'between' them; add for "
+                 "example 'links: {between: 10GbE}'");
     if (machine.devices() > machine.nodes() && machine.inside.name.empty())
-      fail(root, "has nodes with several devices and no link 'inside' them");
+      fail(root, "has nodes with several devices and no link 'inside' them; "
+                 "add for example 'links: {inside: pcie-4}'");
     return error.empty() ? std::optional(machine) : std::nullopt;
   }
 
@@ -450,7 +475,7 @@ private:
     return number->value;
   }
 
-  bool readLinks(Node *node, Machine &machine) {
+  void readLinks(Node *node, Machine &machine) {
     auto inside = [&](Node *n) {
       machine.inside = readLink(n, LinkLevel::processes, Sharing::device);
     };
@@ -459,7 +484,6 @@ private:
     };
     readMapping(node, "'inside' and 'between'",
                 {{"inside", inside}, {"between", between}});
-    return error.empty();
   }
 
   /// `sharing` is that of links without a preset.
@@ -471,10 +495,15 @@ private:
     double alpha = 0, rate = 0, oversubscription = 1, burst = 0;
     std::optional<Sharing> given;
     std::shared_ptr<const Calibration> measured;
+    std::optional<LinkKind> ethernet;
+    auto bandwidth = [&](Node *n) {
+      into(rate, Unit::bytesPerSecond, "25 Gbit/s")(n);
+      ethernet = ethernetLink(textOf(n));
+    };
     readMapping(
         mapping, "a link",
         {{"kind", [&](Node *n) { link = linkPreset(n); }},
-         {"bandwidth", into(rate, Unit::bytesPerSecond, "25 Gbit/s")},
+         {"bandwidth", bandwidth},
          {"latency", into(alpha, Unit::seconds, "20 us")},
          {"sharing", [&](Node *n) { given = sharingOf(n); }},
          {"oversubscription", [&](Node *n) { oversubscription = ratio(n); }},
@@ -498,6 +527,7 @@ private:
     if (!isPreset) {
       link.name = name.str();
       link.sharing = sharing;
+      link.cost.alpha = ethernet ? ethernet->cost.alpha : 0;
     }
     if (alpha > 0)
       link.cost.alpha = alpha;
@@ -535,15 +565,17 @@ private:
   }
 
   LinkKind linkPreset(Node *node) {
-    std::string given = textOf(node);
+    std::string given = numberTextOf(node);
     if (const LinkKind *preset = findLinkKind(given))
       return *preset;
+    if (std::optional<LinkKind> ethernet = ethernetLink(given))
+      return *ethernet;
     std::vector<StringRef> names;
     for (const LinkKind &kind : linkKinds())
       names.push_back(kind.name);
     fail(node, "found '" + given +
-                   "', expected 'bandwidth' and 'latency', or "
-                   "one of " +
+                   "', expected 'bandwidth' and 'latency', Ethernet "
+                   "such as 10GbE, or one of " +
                    llvm::join(names, ", "));
     return {};
   }

@@ -242,6 +242,37 @@ TEST(Machine, FiguresOfAFileWinOverThePreset) {
   EXPECT_EQ(machine->price(), 0);
 }
 
+TEST(Machine, OneDeviceNeedsNoLinks) {
+  std::string error;
+  std::optional<Machine> machine =
+      readMachine("groups: [{kind: t4}]\n", "m.yaml", error);
+  ASSERT_TRUE(machine) << error;
+  EXPECT_EQ(machine->devices(), 1);
+}
+
+TEST(Machine, EthernetIsNamedByItsRate) {
+  auto expectLink = [](const std::string &link, double gigabits,
+                       double latency) {
+    std::string error;
+    std::optional<Machine> machine = readMachine(
+        "groups: [{kind: t4, nodes: 2}]\nlinks:\n  between: " + link, "m.yaml",
+        error);
+    ASSERT_TRUE(machine) << error;
+    EXPECT_DOUBLE_EQ(machine->between.cost.beta, 8e-9 / gigabits) << link;
+    EXPECT_DOUBLE_EQ(machine->between.cost.alpha, latency) << link;
+  };
+  for (const char *link : {"10GbE", "10 gbe", "10GigE", "10 Gigabit Ethernet",
+                           "{kind: 10GbE}", "{bandwidth: 10GbE}"})
+    expectLink(link, 10, 5e-5);
+  expectLink("GbE", 1, 2e-4);
+  expectLink("100MbE", 0.1, 2e-4);
+  expectLink("2.5GbE", 2.5, 2e-4);
+  expectLink("25 GbE", 25, 3e-5);
+  expectLink("{kind: 400GbE, latency: 5 us}", 400, 5e-6);
+  EXPECT_NE(errorOf("links: {between: 2,5GbE}\n").find("found '2,5'"),
+            std::string::npos);
+}
+
 TEST(Machine, PresetsHaveEveryFigureAndASource) {
   for (const DeviceKind &kind : deviceKinds()) {
     EXPECT_GT(kind.memory, 1e9) << kind.name;
@@ -273,11 +304,12 @@ TEST(Machine, SaysWhatIsWrongAndWhere) {
             "m.yaml:3:13: found '-1 GB', expected a positive number with a "
             "unit, for example 80 GB");
   EXPECT_EQ(errorOf("groups: [{kind: t4, nodes: 2}]\n" + std::string(links)),
-            "m.yaml:1:1: has several nodes and no link 'between' them");
+            "m.yaml:1:1: has several nodes and no link 'between' them; add for "
+            "example 'links: {between: 10GbE}'");
   EXPECT_EQ(errorOf("groups: [{kind: t4, devices: 2}]\n"
                     "links: {between: ethernet-10}\n"),
             "m.yaml:1:1: has nodes with several devices and no link 'inside' "
-            "them");
+            "them; add for example 'links: {inside: pcie-4}'");
   EXPECT_EQ(errorOf(links),
             "m.yaml:1:1: has no 'groups', expected at least one group of "
             "nodes");
