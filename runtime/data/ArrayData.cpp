@@ -46,6 +46,8 @@ NameList ArrayData::arrayNames(bool onlyRequired) const {
       names.push_back(arrayOf(input));
   if (!onlyRequired && !program.tokenInput.empty())
     names.push_back(kAttentionMask);
+  if (!onlyRequired && !std::count(names.begin(), names.end(), kSampleLengths))
+    names.push_back(kSampleLengths);
   return names;
 }
 
@@ -68,7 +70,7 @@ ArrayShards ArrayData::shardsOf(const Input &input) {
 std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
                                                   const ArrayShards &shards) {
   if (shards.empty()) {
-    if (!request.needs(input))
+    if (!request.needs(input) && !isNextTokens(program, input))
       return nullptr;
     anyMissing = true;
     const std::string &path = request.path();
@@ -94,11 +96,18 @@ std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
 bool ArrayData::takesShiftedTokens(const Input &input) const {
   return (input.isLabel || input.tensor.name == "targets") &&
          input.tensor.dims == tokens->tensor.dims &&
-         !isNextTokens(program, input) && !has(input);
+         !isNextTokens(program, input) && !has(input) && !masking;
 }
 
 std::unique_ptr<SampleSource> ArrayData::openTokens() {
   ArrayShards shards = shardsOf(*tokens);
+  if (!shards.empty() && request.withLabels)
+    masking = findMasking(request, *tokens, shards[0].name);
+  if (masking && has(*masking->labels)) {
+    data.notes.push_back("'" + masking->path +
+                         "' is not read, since the data has labels");
+    masking.reset();
+  }
   if (shards.empty() || shards[0].view.dims.size() != 1)
     return sourceOf(*tokens, shards);
   bool shiftsLabels = std::any_of(
@@ -116,9 +125,43 @@ std::unique_ptr<SampleSource> ArrayData::openTokens() {
   return source;
 }
 
+/// Returns null if the data has no labels for the tokens, which then predict
+/// themselves.
+std::unique_ptr<SampleSource> ArrayData::openCausalLabels(const Input &labels) {
+  ArrayShards shards = files.open(arrayOf(labels));
+  bool isNamed = request.options.arrayNames.count(arrayNameOf(program, labels));
+  if (shards.empty() && !isNamed) {
+    for (const std::string &location : files.unnamed())
+      if (namesTargets(location.substr(location.find_last_of("/:") + 1)))
+        data.notes.push_back("'" + location +
+                             "' is not read; --array labels=NAME takes the "
+                             "labels from an array of another name");
+    return nullptr;
+  }
+  if (windows)
+    typeRawTokens(shards, *tokens, request.options);
+  if (!isNamed && !windows && !shards[0].isRaw &&
+      shards[0].view.dims.size() == 1) {
+    data.notes.push_back(describeShards(shards) +
+                         " is not read, since it has one label per sample and "
+                         "a causal language model takes one per token");
+    return nullptr;
+  }
+  auto source = sourceOf(labels, shards);
+  data.notes.push_back(describeShards(shards) +
+                       " holds the labels: each position predicts the next "
+                       "one's, unless that is " +
+                       std::to_string(labels.ignoreIndex.value_or(0)));
+  return source;
+}
+
 std::unique_ptr<SampleSource> ArrayData::openInput(const Input &input) {
   if (&input == tokens)
     return openTokens();
+  if (isNextTokens(program, input))
+    return openCausalLabels(input);
+  if (masking && &input == masking->labels)
+    return nullptr;
   if (windows && takesShiftedTokens(input))
     return makeArraySource(request, input, flatTokens, data.notes,
                            WindowRange{1, 0});
@@ -144,7 +187,28 @@ std::unique_ptr<SampleSource> ArrayData::openExtraMask() {
   return shards.empty() ? nullptr : sourceOf(Input{labels->tensor}, shards);
 }
 
+/// Throws `Error` unless both or neither of the model and the data are packed.
+void ArrayData::checkPacking() const {
+  bool readsLengths = false, readsTokens = tokens != nullptr;
+  for (const Input &input : program.inputs) {
+    readsLengths |= arrayOf(input) == kSampleLengths;
+    readsTokens |= input.tensor.name == "input_ids";
+  }
+  if (readsLengths && takesPackedRows(program) && !files.has(kSampleLengths))
+    throw Error("the model was exported with --pack-samples, and '" +
+                request.path() + "' is not packed: it has no array '" +
+                kSampleLengths +
+                "'; pass --pack-samples to partita-torch tokenize too");
+  if (!readsLengths && readsTokens && files.has(kSampleLengths))
+    throw Error("'" + request.path() + "' holds packed rows, as its array '" +
+                kSampleLengths +
+                "' tells, and this model would let their samples attend to "
+                "each other; pass --pack-samples to partita-torch export too, "
+                "or tokenize without it");
+}
+
 void ArrayData::open() {
+  checkPacking();
   // The tokens decide how the others are read.
   std::vector<const Input *> inputs;
   for (const Input &input : program.inputs)
@@ -166,6 +230,8 @@ void ArrayData::open() {
                   ": --array INPUT=NAME reads an array of another name";
   if (!complaints.empty())
     throw Error(complaints);
+  if (masking)
+    applyMasking(request, *masking, data);
   if (request.withLabels)
     prepareLabels(program, data, openExtraMask());
 }

@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_DATA_ARRAYDATA_H
 
 #include "data/ArraySource.h"
+#include "data/Masking.h"
 
 namespace partita {
 
@@ -33,8 +34,10 @@ private:
                                          const ArrayShards &shards);
   bool takesShiftedTokens(const Input &input) const;
   std::unique_ptr<SampleSource> openTokens();
+  std::unique_ptr<SampleSource> openCausalLabels(const Input &labels);
   std::unique_ptr<SampleSource> openInput(const Input &input);
   std::unique_ptr<SampleSource> openExtraMask();
+  void checkPacking() const;
 
   const DataRequest &request;
   const Program &program;
@@ -44,6 +47,8 @@ private:
   /// Set where the tokens are flat.
   std::optional<WindowRange> windows;
   ArrayShards flatTokens;
+  /// Set where the data asks for masked language modelling.
+  std::optional<Masking> masking;
   /// The array that the number of samples was taken from.
   std::string counted;
   bool anyMissing = false;

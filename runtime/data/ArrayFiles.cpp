@@ -80,6 +80,7 @@ ArrayFiles::ArrayFiles(const DataRequest &request, NameList names,
   const std::string &path = request.path();
   for (const std::string &name : required)
     isPlain &= fileExists(joinPath(path, name + ".npy"));
+  isPlain = isPlain && !hasOptionalArrayElsewhere();
   if (isFolder(path))
     addFolder({});
   else if (!fileExists(path))
@@ -97,6 +98,23 @@ ArrayFiles::ArrayFiles(const DataRequest &request, NameList names,
     if (!entry.name.empty() && !isPlain)
       named.push_back(&entry);
   subset = subsetOf(named);
+}
+
+/// True if an array that the program can do without is named by a directory or
+/// by a file of another format, where it must not be overlooked.
+bool ArrayFiles::hasOptionalArrayElsewhere() const {
+  const std::string &path = request.path();
+  if (!isFolder(path))
+    return false;
+  FolderListing listing(path);
+  NameList stems = listing.folders;
+  for (const std::string &file : listing.files)
+    if (isArraySuffix(suffixOf(file)) && suffixOf(file) != ".npy")
+      stems.push_back(std::filesystem::path(file).stem());
+  return std::any_of(stems.begin(), stems.end(), [&](const std::string &stem) {
+    std::string name = bestName(names, stem);
+    return !name.empty() && !fileExists(joinPath(path, name + ".npy"));
+  });
 }
 
 void ArrayFiles::addFolder(const NameList &folders) {

@@ -64,6 +64,7 @@ private:
   };
   using Entries = std::vector<const Entry *>;
 
+  bool hasOptionalArrayElsewhere() const;
   void addFolder(const NameList &folders);
   void addFile(const std::string &path, const NameList &folders,
                const std::string &stem);

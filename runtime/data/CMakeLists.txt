@@ -9,6 +9,7 @@ partita_add_runtime_library(PartitaRuntimeData
   ArrayData.cpp
   ArrayFiles.cpp
   ArraySource.cpp
+  ClassNames.cpp
   DataOptions.cpp
   FileNames.cpp
   ImageData.cpp
@@ -16,10 +17,12 @@ partita_add_runtime_library(PartitaRuntimeData
   ImageTransform.cpp
   Labels.cpp
   Loader.cpp
+  Masking.cpp
   MicroSteps.cpp
   OpenData.cpp
   SampleOrder.cpp
   Samples.cpp
+  Sequences.cpp
   StartValues.cpp
   SyntheticSamples.cpp
   Tokens.cpp

@@ -14,6 +14,7 @@
 #include "io/File.h"
 
 #include <algorithm>
+#include <iterator>
 #include <sstream>
 
 using namespace partita;
@@ -136,6 +137,10 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
                [&images](const std::string &given) {
                  return setResize(images, given);
                }});
+  addChoice(line, "--interpolation",
+            "the filter of resizing (default bilinear)", images.interpolation,
+            {{"bilinear", ImageOptions::Interpolation::bilinear},
+             {"bicubic", ImageOptions::Interpolation::bicubic}});
   addChoice(line, "--crop",
             "crop in training (default center, which evaluation always uses)",
             images.crop,
@@ -155,6 +160,39 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
                options.threads, 1, 256);
 }
 
+ImageOptions partita::withModelDefaults(const Program &program,
+                                        ImageOptions given, NameList &notes) {
+  DataOptions options;
+  const ImageOptions &own = options.images;
+  CommandLine line(program.name, "", "");
+  addDataOptions(line, options);
+  std::istringstream words(program.imageOptions);
+  CommandLine::Outcome outcome =
+      line.parseSilently({std::istream_iterator<std::string>(words), {}});
+  if (!outcome.error.empty())
+    throw Error("cannot read the model's image options '" +
+                program.imageOptions +
+                "'; correct partita.image_options in the metadata of its ONNX "
+                "file");
+  std::string taken;
+  for (const auto &[name, value] : outcome.given) {
+    if (name == "--resize" && given.resize.empty()) {
+      given.resize = own.resize;
+    } else if (name == "--interpolation" && !given.interpolation) {
+      given.interpolation = own.interpolation;
+    } else if (name == "--normalize" && given.mean.empty()) {
+      given.mean = own.mean;
+      given.deviation = own.deviation;
+    } else {
+      continue;
+    }
+    taken.append(" ").append(name).append(" ").append(value);
+  }
+  if (!taken.empty())
+    notes.push_back("images get the model's own preprocessing:" + taken);
+  return given;
+}
+
 std::string partita::dataHelp(const Program &program) {
   std::string text = "Files in DIR, one row per sample:\n";
   for (const Input &input : program.inputs) {
@@ -170,6 +208,10 @@ std::string partita::dataHelp(const Program &program) {
       text += ", " + std::to_string(*input.ignoreIndex) + " is ignored";
     text += "\n";
   }
+  if (!program.tokenInput.empty())
+    text +=
+        "An optional labels.npy, shaped as the tokens, leaves positions out "
+        "of the loss.\n";
   text += "Other numeric types are converted. The arrays may also be members "
           "of .npz or\n"
           ".safetensors files, and in numbered shards (NAME-0.npy, NAME-1.npy, "
@@ -180,5 +222,8 @@ std::string partita::dataHelp(const Program &program) {
   if (imageInputOf(program))
     text +=
         "Or: JPEG and PNG files in a directory per class (DIR/cat/1.jpg).\n";
+  if (!program.imageOptions.empty())
+    text +=
+        "For these, the model's defaults are " + program.imageOptions + "\n";
   return text;
 }

@@ -19,9 +19,12 @@ class CommandLine;
 /// How an image becomes a sample. The steps apply in this order.
 struct ImageOptions {
   enum class Crop { center, random, randomResized };
+  enum class Interpolation { bilinear, bicubic };
 
   /// The shorter side, or height and width. Empty: just covers the input.
   Dims resize;
+  /// Absent: bilinear.
+  std::optional<Interpolation> interpolation;
   /// These three apply to training only.
   std::int64_t pad = 0;
   Crop crop = Crop::center;
@@ -52,6 +55,11 @@ struct DataOptions {
 
 /// Adds the options, under headings of their own.
 void addDataOptions(CommandLine &line, DataOptions &options);
+
+/// Returns `given` with the model's own preprocessing in place of the options
+/// that the user left out, and adds a note that names these.
+ImageOptions withModelDefaults(const Program &program, ImageOptions given,
+                               std::vector<std::string> &notes);
 
 /// What --help says about the program's files.
 std::string dataHelp(const Program &program);

@@ -25,11 +25,10 @@ struct DataRequest {
   }
 
   /// Whether an input is read if the data has it, and whether it must.
-  bool wants(const Input &input) const {
-    return (withLabels || !input.isLabel) && !isNextTokens(program, input);
-  }
+  bool wants(const Input &input) const { return withLabels || !input.isLabel; }
   bool needs(const Input &input) const {
-    return wants(input) && (predicts || !input.onlyPredicts);
+    return wants(input) && !isNextTokens(program, input) &&
+           (predicts || !input.onlyPredicts);
   }
 };
 

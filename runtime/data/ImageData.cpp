@@ -26,8 +26,10 @@ bool isChannelCount(std::int64_t size) { return size == 1 || size == 3; }
 class ImageSource final : public SampleSource {
 public:
   ImageSource(const DataRequest &request, const Tensor &tensor,
-              std::shared_ptr<const ImageFolder> folder)
-      : folder(std::move(folder)), options(request.options.images),
+              std::shared_ptr<const ImageFolder> folder, NameList &notes)
+      : folder(std::move(folder)),
+        options(
+            withModelDefaults(request.program, request.options.images, notes)),
         seed(request.seed), threads(request.options.threads), type(tensor.type),
         dims(sampleDims(tensor.dims)), isPlanar(isChannelCount(dims[0])),
         levels(dims[isPlanar ? 0 : 2]) {
@@ -73,6 +75,10 @@ public:
     work(0);
     for (std::future<void> &other : others)
       other.get();
+  }
+
+  std::string fileOf(std::int64_t sample) const override {
+    return folder->pathOf(sample);
   }
 
 private:
@@ -208,7 +214,8 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
     if (!request.needs(input))
       continue;
     if (&input == imageInputOf(program)) {
-      data.sources[i] = std::make_unique<ImageSource>(request, tensor, folder);
+      data.sources[i] =
+          std::make_unique<ImageSource>(request, tensor, folder, data.notes);
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +
           (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));

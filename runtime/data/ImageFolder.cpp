@@ -7,6 +7,7 @@
 
 #include "data/ImageFolder.h"
 
+#include "data/ClassNames.h"
 #include "io/File.h"
 
 #include <algorithm>
@@ -23,25 +24,77 @@ static bool holdsOnlyClasses(const std::string &path) {
          std::none_of(listing.files.begin(), listing.files.end(), isImageName);
 }
 
-/// The directory of the subset to read. A lone "train" may be a class instead.
-static std::string subsetFolderOf(const std::string &path, bool isHeldOut) {
-  NameList folders = FolderListing(path).folders;
-  std::set<std::string> subsets;
+/// Links may form a circle, so directories are searched only this deep.
+constexpr int kDeepestImageFolder = 16;
+
+static bool holdsImages(const std::string &path, int depth = 1) {
+  FolderListing listing(path);
+  return std::any_of(listing.files.begin(), listing.files.end(), isImageName) ||
+         (depth < kDeepestImageFolder &&
+          std::any_of(
+              listing.folders.begin(), listing.folders.end(),
+              [&](const std::string &folder) {
+                return holdsImages(joinPath(path, folder), depth + 1);
+              }));
+}
+
+/// True if two of the directories have a subdirectory of the same name.
+static bool shareClasses(const std::string &path, const NameList &folders) {
+  std::set<std::string> classes;
   for (const std::string &folder : folders)
-    if (isSubsetName(lowerCase(folder)))
+    for (const std::string &name :
+         FolderListing(joinPath(path, folder)).folders)
+      if (!classes.insert(name).second)
+        return true;
+  return false;
+}
+
+/// Returns the directory to read. "train" and "test" may name subsets or
+/// classes. Beside other directories of images they are subsets only if they
+/// have classes in common.
+static std::string subsetFolderOf(const std::string &path, bool isHeldOut,
+                                  NameList &notes) {
+  NameList named, others;
+  std::set<std::string> subsets;
+  for (const std::string &folder : FolderListing(path).folders) {
+    bool isNamed = isSubsetName(lowerCase(folder));
+    (isNamed ? named : others).push_back(folder);
+    if (isNamed)
       subsets.insert(lowerCase(folder));
+  }
   if (subsets.empty())
     return path;
+  others.erase(std::remove_if(others.begin(), others.end(),
+                              [&](const std::string &folder) {
+                                return !holdsImages(joinPath(path, folder));
+                              }),
+               others.end());
+  if (!others.empty() && !shareClasses(path, named)) {
+    for (const std::string &folder : named)
+      if (holdsOnlyClasses(joinPath(path, folder)))
+        notes.push_back("'" + joinPath(path, folder) +
+                        "' is read as one class beside " + quoteNames(others) +
+                        "; if its directories are the classes, name it as the "
+                        "data");
+    return path;
+  }
   std::string chosen = chooseSubset(subsets, isHeldOut, path);
-  for (const std::string &folder : folders)
-    if (lowerCase(folder) == chosen &&
-        (subsets.size() > 1 || holdsOnlyClasses(joinPath(path, folder))))
-      return joinPath(path, folder);
+  for (const std::string &folder : named) {
+    std::string subset = joinPath(path, folder);
+    if (lowerCase(folder) != chosen ||
+        (subsets.size() == 1 && !holdsOnlyClasses(subset)))
+      continue;
+    if (!others.empty())
+      notes.push_back(
+          "'" + subset + "' is read as a subset, so the images in " +
+          quoteNames(others) + " are left out; if it is a class, rename it");
+    return subset;
+  }
   return path;
 }
 
 ImageFolder::ImageFolder(const std::string &path, bool isHeldOut)
-    : top(subsetFolderOf(path, isHeldOut)) {
+    : top(subsetFolderOf(path, isHeldOut, choices)) {
   FolderListing listing(top);
   for (const std::string &folder : listing.folders) {
     addTree(folder, 1);
@@ -73,10 +126,10 @@ void ImageFolder::addFiles(const std::string &folder, const NameList &files) {
 }
 
 void ImageFolder::addTree(const std::string &folder, int depth) {
-  constexpr int kDeepest = 16;
   std::string path = joinPath(top, folder);
-  if (depth > kDeepest)
-    throw Error("'" + path + "' is more than " + std::to_string(kDeepest) +
+  if (depth > kDeepestImageFolder)
+    throw Error("'" + path + "' is more than " +
+                std::to_string(kDeepestImageFolder) +
                 " directories deep; does a link point to its own parent?");
   FolderListing listing(path);
   addFiles(folder, listing.files);
@@ -94,7 +147,11 @@ std::size_t ImageFolder::classOf(std::int64_t sample) const {
 }
 
 NameList ImageFolder::notes() const {
-  NameList notes, empty;
+  NameList notes = choices, empty;
+  if (NameList twins = findTwoSpellings(classNames); !twins.empty())
+    notes.push_back("'" + top + "' has the classes " + quoteNames(twins) +
+                    ", which look like two spellings of one; if they are, "
+                    "merge the directories");
   if (skipped > 0)
     notes.push_back("skipped " + std::to_string(skipped) +
                     (skipped == 1 ? " file" : " files") +

@@ -32,7 +32,7 @@ public:
   std::string pathOf(std::int64_t sample) const;
   std::size_t classOf(std::int64_t sample) const;
 
-  /// What was left out, and classes without images.
+  /// Says what was left out, and which classes are empty or spelled alike.
   NameList notes() const;
 
 private:
@@ -40,6 +40,8 @@ private:
   void addTree(const std::string &folder, int depth);
   void skip(const std::string &file);
 
+  /// Notes on which directories were taken for subsets.
+  NameList choices;
   std::string top;
   NameList classNames;
   /// The sample after the last of each class.

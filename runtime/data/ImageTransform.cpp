@@ -101,9 +101,20 @@ struct Taps {
   std::vector<std::int32_t> weights;
 };
 
-std::vector<Taps> filterOf(const ImageAxis &axis) {
+double triangleFilter(double distance) { return std::max(0.0, 1 - distance); }
+
+/// This is Keys' cubic with a = -0.5.
+double cubicFilter(double distance) {
+  double x = distance;
+  if (x < 1)
+    return (1.5 * x - 2.5) * x * x + 1;
+  return x < 2 ? -0.5 * (((x - 5) * x + 8) * x - 4) : 0;
+}
+
+std::vector<Taps> filterOf(const ImageAxis &axis, const ImageOptions &options) {
+  bool isCubic = options.interpolation == ImageOptions::Interpolation::bicubic;
   double scale = double(axis.length) / double(axis.resized),
-         radius = std::max(scale, 1.0);
+         stretch = std::max(scale, 1.0), radius = (isCubic ? 2 : 1) * stretch;
   std::vector<Taps> filter(axis.size);
   for (std::int64_t i = std::max<std::int64_t>(-axis.offset, 0);
        i < std::min(axis.size, axis.resized - axis.offset); ++i) {
@@ -111,22 +122,23 @@ std::vector<Taps> filterOf(const ImageAxis &axis) {
     auto first = std::max<std::int64_t>(std::llround(center - radius), 0);
     auto end =
         std::min<std::int64_t>(std::llround(center + radius), axis.length);
-    auto triangle = [&](std::int64_t at) {
-      return std::max(0.0, radius - std::abs(double(at) + 0.5 - center));
+    auto weight = [&](std::int64_t at) {
+      double distance = std::abs(double(at) + 0.5 - center) / stretch;
+      return isCubic ? cubicFilter(distance) : triangleFilter(distance);
     };
     double sum = 0;
     for (std::int64_t at = first; at < end; ++at)
-      sum += triangle(at);
+      sum += weight(at);
     filter[i].first = axis.begin + first;
     for (std::int64_t at = first; at < end; ++at)
       filter[i].weights.push_back(
-          std::lround(triangle(at) / sum * (1 << kWeightBits)));
+          std::lround(weight(at) / sum * (1 << kWeightBits)));
   }
   return filter;
 }
 
 std::uint8_t levelOf(std::int32_t sum) {
-  return std::min((sum + (1 << (kWeightBits - 1))) >> kWeightBits, 255);
+  return std::clamp((sum + (1 << (kWeightBits - 1))) >> kWeightBits, 0, 255);
 }
 
 template <int Channels>
@@ -184,8 +196,8 @@ Image partita::transformImage(const Image &image, std::int64_t height,
     chooseOffset(y, options, draws);
     chooseOffset(x, options, draws);
   }
-  std::vector<Taps> horizontal = filterOf(x);
+  std::vector<Taps> horizontal = filterOf(x, options);
   if (options.flip && draws.between(0, 1))
     std::reverse(horizontal.begin(), horizontal.end());
-  return resample(image, filterOf(y), horizontal);
+  return resample(image, filterOf(y, options), horizontal);
 }

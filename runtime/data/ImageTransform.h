@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The geometry is that of torchvision's transforms, and the filter is Pillow's
-// antialiased bilinear one, which pretrained models were trained with.
+// The geometry is that of torchvision's transforms, and the filters are
+// Pillow's antialiased ones, which pretrained models were trained with.
 //
 //===----------------------------------------------------------------------===//
 

@@ -14,6 +14,7 @@
 
 #include "base/Signals.h"
 #include "data/FileNames.h"
+#include "data/Sequences.h"
 #include "io/ArrayView.h"
 #include "trace/RankLog.h"
 
@@ -54,48 +55,32 @@ private:
   std::int64_t ignoreIndex;
 };
 
-/// A source of [samples, sequence] and the type that it gives.
-struct Sequences {
-  const SampleSource *source = nullptr;
-  DType type = DType::i64;
-
-  /// `count` elements of one sample from `begin` on.
-  std::vector<double> read(std::int64_t id, std::int64_t begin,
-                           std::int64_t count) const {
-    std::vector<std::byte> bytes(source ? count * sizeOf(type) : 0);
-    if (!bytes.empty())
-      source->read({id}, Tile{{0, begin}, {1, count}}, bytes.data());
-    std::vector<double> values(source ? count : 0);
-    ArrayView{type, {count}, bytes.data()}.read(
-        0, values.size(), DType::f64,
-        reinterpret_cast<std::byte *>(values.data()));
-    return values;
-  }
-};
-
-Sequences sequencesOf(const Program &program, const DataSet &data,
-                      const std::string &name) {
-  for (std::size_t i = 0; i < program.inputs.size(); ++i)
-    if (program.inputs[i].tensor.name == name)
-      return {data.sources[i].get(), program.inputs[i].tensor.type};
-  return {};
-}
-
 /// The label of a position is the token after it. It is ignored where there is
-/// none, or where that token is padding or the ignore index.
+/// none, or where that token is padding or the ignore index. An array of labels
+/// replaces both the tokens and the mask, as in Hugging Face Transformers.
 class NextTokenSource final : public SampleSource {
 public:
   NextTokenSource(const Program &program, const DataSet &data,
-                  const Input &labels, std::unique_ptr<SampleSource> maskFile)
+                  const Input &labels, std::unique_ptr<SampleSource> labelFile,
+                  std::unique_ptr<SampleSource> maskFile)
       : labels(labels), tokens(sequencesOf(program, data, program.tokenInput)),
         mask(sequencesOf(program, data, kAttentionMask)),
-        ownedMask(std::move(maskFile)),
+        ownedLabels(std::move(labelFile)), ownedMask(std::move(maskFile)),
         name("'" + program.tokenInput + "' in " + data.name) {
     if (!tokens.source || labels.tensor.dims.size() != 2)
       throw Error("program '" + program.name + "' has no sequences '" +
                   program.tokenInput + "' to take its labels from");
     if (ownedMask)
       mask = {ownedMask.get(), DType::i64};
+    if (ownedLabels) {
+      refuseShiftedLabels();
+      tokens = {ownedLabels.get(), DType::i64};
+      mask = {};
+    }
+    // The position is 0 at padding and at each sample's first token, which the
+    // sample before must not predict.
+    if (takesPackedRows(program))
+      mask = sequencesOf(program, data, "position_ids");
   }
 
   std::int64_t samples() const override { return tokens.source->samples(); }
@@ -118,6 +103,30 @@ public:
   }
 
 private:
+  /// Throws `Error` if the labels of the first samples are the next tokens
+  /// already, since a second shift would train on the wrong ones.
+  void refuseShiftedLabels() const {
+    constexpr std::int64_t kProbes = 64, kFewestDifferences = 8;
+    std::int64_t length = labels.tensor.dims[1], differences = 0;
+    for (std::int64_t id = 0; id < std::min(samples(), kProbes); ++id) {
+      std::vector<double> given =
+          Sequences{ownedLabels.get()}.read(id, 0, length);
+      std::vector<double> text = tokens.read(id, 0, length);
+      for (std::int64_t i = 0; i + 1 < length; ++i) {
+        if (std::llrint(given[i]) == labels.ignoreIndex)
+          continue;
+        if (given[i] != text[i + 1])
+          return;
+        differences += given[i] != text[i];
+      }
+    }
+    if (differences >= kFewestDifferences)
+      throw Error("the labels beside " + name +
+                  " are shifted already, and --loss causal_lm would shift them "
+                  "again; save them at the positions of their tokens, or "
+                  "compile with --loss cross_entropy --class-axis -1");
+  }
+
   std::int64_t labelOf(std::int64_t token, std::int64_t id) const {
     if (token == labels.ignoreIndex)
       return kIgnored;
@@ -131,11 +140,20 @@ private:
 
   const Input &labels;
   Sequences tokens, mask;
-  std::unique_ptr<SampleSource> ownedMask;
+  std::unique_ptr<SampleSource> ownedLabels, ownedMask;
   std::string name;
 };
 
 } // namespace
+
+bool partita::takesPackedRows(const Program &program) {
+  auto takes = [&](const char *name) {
+    return std::any_of(
+        program.inputs.begin(), program.inputs.end(),
+        [&](const Input &input) { return input.tensor.name == name; });
+  };
+  return takes(kSampleLengths) && takes("position_ids");
+}
 
 const Input *partita::ignorableLabels(const Program &program) {
   for (const Input &input : program.inputs)
@@ -144,14 +162,18 @@ const Input *partita::ignorableLabels(const Program &program) {
   return nullptr;
 }
 
+bool partita::namesTargets(const std::string &name) {
+  for (const std::string &word : wordsOfName(name))
+    if (isOneOf(word, {"label", "labels", "target", "targets", "y"}))
+      return true;
+  return false;
+}
+
 bool partita::isTarget(const Program &program, const Input &input) {
   for (const Input &other : program.inputs)
     if (other.isLabel)
       return input.isLabel;
-  for (const std::string &word : wordsOfName(input.tensor.name))
-    if (isOneOf(word, {"label", "labels", "target", "targets", "y"}))
-      return true;
-  return input.ignoreIndex.has_value();
+  return namesTargets(input.tensor.name) || input.ignoreIndex.has_value();
 }
 
 void partita::prepareLabels(const Program &program, DataSet &data,
@@ -161,8 +183,8 @@ void partita::prepareLabels(const Program &program, DataSet &data,
     return;
   auto &source = data.sources[labels - program.inputs.data()];
   if (isNextTokens(program, *labels))
-    source = std::make_unique<NextTokenSource>(program, data, *labels,
-                                               std::move(mask));
+    source = std::make_unique<NextTokenSource>(
+        program, data, *labels, std::move(source), std::move(mask));
   else
     source = std::make_unique<IgnoringSource>(std::move(source),
                                               *labels->ignoreIndex);

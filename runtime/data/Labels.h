@@ -25,10 +25,17 @@ class RankLog;
 /// The input or file that is 0 at the padding of a causal language model.
 inline constexpr const char *kAttentionMask = "attention_mask";
 
+/// Only packed rows have this array. It gives each token its sample's length.
+inline constexpr const char *kSampleLengths = "sample_lengths";
+
+/// Whether the model takes rows that hold several samples.
+bool takesPackedRows(const Program &program);
+
 /// The program's labels if some of them may be ignored, else null.
 const Input *ignorableLabels(const Program &program);
 
-/// Whether an input is computed from Program::tokenInput and has no file.
+/// Whether an input is the labels of a causal language model. They are computed
+/// from their array, which is optional, or else from Program::tokenInput.
 inline bool isNextTokens(const Program &program, const Input &input) {
   return input.isLabel && !program.tokenInput.empty();
 }
@@ -37,6 +44,9 @@ inline bool isNextTokens(const Program &program, const Input &input) {
 inline bool isBinaryTarget(const Input &input) {
   return input.isLabel && input.tensor.type == DType::f32 && input.limit == 2;
 }
+
+/// Whether a name has a word such as "label" or "target".
+bool namesTargets(const std::string &name);
 
 /// Whether the loss compares with an input. Of a model that computes its own
 /// loss, only the input's name may tell.

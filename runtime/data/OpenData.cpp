@@ -20,6 +20,8 @@ static const char *imageOptionOf(const DataRequest &request) {
     return "--normalize";
   if (!images.resize.empty())
     return "--resize";
+  if (images.interpolation)
+    return "--interpolation";
   if (request.trains && images.crop != ImageOptions::Crop::center)
     return "--crop";
   return request.trains && images.flip ? "--flip" : nullptr;

@@ -20,6 +20,8 @@ namespace partita {
 
 constexpr std::uint32_t kPurposeOfOrder = 0x80000000u;
 constexpr std::uint32_t kPurposeOfAugmentation = 0x80000001u;
+constexpr std::uint32_t kPurposeOfTrainingMasks = 0x80000002u;
+constexpr std::uint32_t kPurposeOfEvaluationMasks = 0x80000003u;
 /// Plus the index of the input.
 constexpr std::uint32_t kPurposeOfTemplates = 0x80020000u;
 /// Plus the index of the input.

@@ -291,6 +291,40 @@ def token_files(r, text):
     r.refuses({"a.bin": b""}, "has 0 samples")
 
 
+def causal_labels(r, text):
+    """Labels beside --loss causal_lm count by whatever route they come."""
+    ids = text.reshape(-1, 6)
+    labels = np.where(np.arange(6) < np.arange(15)[:, None] % 5, -100, ids)
+    labels[3, 5] = 7
+    r.expect(ids, labels[:, 1:])
+    plain = {
+        "input_ids.npy": ids,
+        "attention_mask.npy": np.ones_like(ids),
+        "position_ids.npy": np.tile(np.arange(6), (15, 1)),
+    }
+    archive = {Path(name).stem: array for name, array in plain.items()}
+    for files in (
+        plain | {"labels.npz": {"arr_0": labels}},
+        plain | {"labels/0.npy": labels[:4], "labels/1.npy": labels[4:]},
+        {"a.safetensors": archive | {"labels": labels.astype("i2")}},
+        {"train.npy": text, "labels_train.npy": labels.ravel()},
+        plain | {"labels.npy": labels},
+    ):
+        expect_text(r.reads(files), "holds the labels")
+    r.reads(flags="--eval --eval-data data")
+    counts = (labels[:, 1:] != -100).reshape(3, -1).sum(1)
+    expected = np.average(r.losses, weights=counts)
+    expect_close(metric("eval_loss"), [expected], "evaluation")
+    r.reads(plain | {"y.npy": labels}, "--array labels=y")
+    r.refuses(None, "'data/z.npy' is missing", flags="--array labels=z")
+    r.expect(ids, ids[:, 1:])
+    expect_text(r.reads(), "'data/y.npy' is not read")
+    said = r.reads(plain | {"labels.npy": ids[:, 0]})
+    expect_text(said, "one label per sample")
+    r.refuses(plain | {"labels.npy": labels[:9]}, "has 9 samples")
+    r.refuses(plain | {"labels.npy": np.roll(ids, -1, 1)}, "shifted already")
+
+
 def tokens(h):
     model = Model(
         lambda m, ids, mask, at: m.head(
@@ -322,6 +356,7 @@ def tokens(h):
     h.compile("--loss causal_lm --ranks 2")
     r.expect(text.reshape(-1, 6), text.reshape(-1, 6)[:, 1:])
     token_files(r, text)
+    causal_labels(r, text)
     h.compile("--class-axis -1")
     r.expect(text[:84].reshape(-1, 6), text[1:85].reshape(-1, 6))
     token_files(r, text)

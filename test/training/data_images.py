@@ -11,6 +11,7 @@ import shutil
 from pathlib import Path
 
 import numpy as np
+import onnx
 import torch
 import torch.nn.functional as F
 from harness import expect_close, expect_text, export, metric, run
@@ -113,6 +114,24 @@ def evaluation(h):
     expect_text(h.start("--data flat", status=1), "a directory for each class")
 
 
+def class_names(h):
+    def classes(*folders):
+        shutil.rmtree("tree", ignore_errors=True)
+        for folder, i in itertools.product(folders, range(3)):
+            picture(f"tree/{folder}/{i}.png", *SIZE)
+        return h.start("--data tree --lr 0 --epochs 1")
+
+    for name in ("train", "val", "Test"):
+        said = classes("bus", f"{name}/day", f"{name}/night")
+        expect_text(said, "has 9 images", "one class beside 'bus'")
+    expect_text(classes("bus", "test", "train"), "3 classes")
+    said = classes("extra", "train/a", "train/b", "val/a")
+    expect_text(said, "has 6 images", "images in 'extra' are left out")
+    for twin in ("cafe\u0301", "caf\u00e9.", "\uff43af\u00e9"):
+        expect_text(classes("caf\u00e9", twin), "two spellings of one")
+    assert "spellings" not in classes("cafe\u0301", "cafe", "th\u00e9")
+
+
 def bad_images(h):
     bad = Path("data/train/z.jpg")
     for source in ("cat/9.png", "train/progressive.jpg", "cat/Thumbs.db"):
@@ -188,6 +207,7 @@ def images(h):
         Path(f"five/{i}").symlink_to("0")
     h.compile("--ranks 2")
     evaluation(h)
+    class_names(h)
     bad_images(h)
     augmentation(h)
 
@@ -202,6 +222,24 @@ def images(h):
     ):
         h.compile(plan)
         expect_close(losses(), expected, plan, 1e-6)
+
+
+def own_preprocessing(h):
+    """The options in the model's metadata are the defaults for image files."""
+    write_tree()
+    export(identity(pixels=240), {"x": torch.zeros(BATCH, 3, *SIZE)}, BATCH)
+    model = onnx.load("model.onnx")
+    options = "--resize 13 --interpolation bicubic --normalize 0.5/0.25"
+    onnx.helper.set_model_props(model, {"partita.image_options": options})
+    onnx.save(model, "model.onnx")
+    h.compile()
+    bicubic = T.Resize(13, T.InterpolationMode.BICUBIC)
+    x, _ = reference(bicubic, T.CenterCrop(SIZE))
+    expect_text(expect_samples(h, "", (x - 0.5) / 0.25, 0.25), options)
+    expect_samples(h, "--normalize 0/1", x)
+    x, _ = reference(T.Resize(SIZE))
+    flags = "--resize 8x10 --interpolation bilinear"
+    expect_samples(h, flags, (x - 0.5) / 0.25, 0.25)
 
 
 def images_channels_last(h):
