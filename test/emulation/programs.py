@@ -120,6 +120,51 @@ def graphs(setting):
     says(result, "error: ", "--graphs: found 'maybe', expected on|off")
 
 
+def captures(setting, sample=False):
+    """Graphs change no bit where micro-steps differ: a later one needs a larger
+    buffer, ranks make unequal trips, servers make none. The emulation objects
+    where only some ranks capture a call."""
+    llama = ["--search", "off", "--loss", "causal_lm", "--precision", "bf16",
+             "--optimizer", "adamw", "--clip-norm", "1", "--micro-batch", "2",
+             "--lr", "0.01"]
+    mlp = ["--search", "off", "--batch", "12", "--micro-batch", "2",
+           "--clip-norm", "1", "--ranks", "2"]
+    plans = [
+        (2, "../exports/llama", *llama, "--batch", "16", "--ranks", "2",
+         "--comm-precision", "bf16", "--sync", "*embed*=zero2"),
+        (2, "../exports/llama", *llama, "--batch", "10", "--grid", "d=2",
+         "--split", "*=batch:d=8/2"),
+        (3, "mlp", *mlp, "--sync", "parameter_server", "--servers", "1"),
+        (2, "mlp", *mlp, "--sync", "gossip", "--mix-every", "2", "--split",
+         "*=batch:data=10/2"),
+    ]
+    for i, (ranks, model, *flags) in enumerate(plans[:2] if sample else plans):
+        program = setting.build(f"plan{i}",
+                                setting.source(f"plan{i}", model, *flags))
+        for mpi in [False] if sample else setting.ways():
+            found = {}
+            for graphs in ("on", "off"):
+                metrics = os.path.join(setting.work, graphs + ".metrics")
+                result = setting.run(program, ranks, [
+                    "--synthetic", "--steps", "3" if sample else "6",
+                    "--graphs", graphs, "--metrics", metrics], mpi)
+                check(result.returncode == 0, result.stderr)
+                check(("steps are CUDA graphs" in result.stdout)
+                      == (graphs == "on"), result.stdout)
+                with open(metrics) as file:
+                    found[graphs] = [(line["loss"], line["grad_norm"])
+                                     for line in map(json.loads, file)
+                                     if "loss" in line]
+            check(found["on"] == found["off"], f"{flags}: {found}")
+    if setting.mpirun and not sample:
+        # One rank that does without graphs decides for all.
+        each = ["--synthetic", "--steps", "4", "--graphs"]
+        result = setting.run(program, 1, [*each, "on", ":", "-np", "1", program,
+                                          *each, "off"], mpi=True)
+        check(result.returncode == 0, result.stderr)
+        check("CUDA graphs" not in result.stdout, result.stdout)
+
+
 def failures(setting, sample=False):
     """A call that fails on one rank ends all ranks, and is named. The ranks have
     several communicators, whose calls are queued behind each other."""
@@ -273,6 +318,8 @@ CASES = {"self-check": self_check, "library-failures": library_failures,
          "failures": failures, "stalls": stalls, "idleness": idleness,
          "some-failures": lambda setting: failures(setting, sample=True),
          "refusals": refusals, "graphs": graphs, "trace": trace,
+         "captures": captures,
+         "some-captures": lambda setting: captures(setting, sample=True),
          "stop": watch.stop,
          "kill": watch.kill}
 for name in ("e03", "e06"):

@@ -37,7 +37,8 @@ compiler's verifiers and the checker.
 
 With --emulation the programs under every plan, and one on one rank, are those
 for GPUs, run on the emulation that the link file belongs to (test/emulation);
-what they are compared with stays the program for one CPU. With --shared-gpu all
+what they are compared with stays the program for one CPU. Each runs with CUDA
+graphs and without, which must give the same bits. With --shared-gpu all
 ranks use one GPU and communicate through the host.
 """
 
@@ -364,19 +365,18 @@ class Sweep:
         if target == "cuda":
             devices = 1 if self.shared_gpu else ranks + servers
             environment["PARTITA_EMULATION_DEVICES"] = str(devices)
-            # Several ranks would do without graphs by default; test both.
-            command += ["--graphs", "off" if ranks == 3 else "on"]
+            command += ["--graphs", "on"]
         if self.shared_gpu and target == "cuda" and ranks > 1:
             command += ["--channel", self.channel]
         launch = list(command)
         predictions = os.path.join(folder, "predictions")
         if evaluate:
             command += ["--eval", "--predict", predictions]
-        output = run(command + [
-            *self.model.data, "--seed", SEED, "--steps", str(self.model.steps),
-            "--check-replicas", "--metrics", metrics, *(
-                ["--grad-norm"] if norms else []),
-            "--dump-step",
+        training = [*self.model.data, "--seed", SEED, "--steps",
+                    str(self.model.steps), "--check-replicas",
+                    *(["--grad-norm"] if norms else [])]
+        output = run(command + training + [
+            "--metrics", metrics, "--dump-step",
             os.path.join(folder, "gradients.safetensors"),
             "--save", os.path.join(folder, "saved"),
         ], limit=self.patience, env=environment)
@@ -393,6 +393,11 @@ class Sweep:
             if evaluate else None,
             norm,
         )
+        if "steps are CUDA graphs" in output.stdout:
+            self.compare_without_graphs(launch + training, environment, folder,
+                                        result)
+        elif target == "cuda" and not self.shared_gpu:
+            raise RuntimeError("no graphs were used:\n" + output.stdout[:500])
         initial = read_safetensors(weights)
         if not set(result[2]) <= set(initial):
             # The program itself fills tensors whose elements are all equal.
@@ -407,6 +412,21 @@ class Sweep:
         if label != "one":  # measure() runs that program again.
             shutil.rmtree(folder, ignore_errors=True)
         return (*result, updates)
+
+    def compare_without_graphs(self, command, environment, folder, captured):
+        """Trains again with kernels launched one by one."""
+        direct = os.path.join(folder, "direct")
+        run(command + ["--graphs", "off", "--metrics", direct + ".jsonl",
+                       "--save", direct], limit=self.patience, env=environment)
+        lines = [json.loads(line) for line in open(direct + ".jsonl")]
+        losses = [line["loss"] for line in lines if "loss" in line]
+        if losses != list(captured[0]):
+            raise RuntimeError("losses are %s with graphs and %s without"
+                               % (list(captured[0]), losses))
+        saved = read_safetensors(os.path.join(direct, "parameters.safetensors"))
+        for name, value in saved.items():
+            if not np.array_equal(value, captured[2][name]):
+                raise RuntimeError(name + " differs with graphs and without")
 
     @staticmethod
     def evaluation(text, predictions):

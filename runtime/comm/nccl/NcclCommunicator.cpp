@@ -19,11 +19,10 @@
 
 #include "comm/group/Transfer.h"
 #include "comm/nccl/Casts.h"
-#include "device/cuda/CudaDevice.h"
+#include "device/cuda/Scratch.h"
 
 #include <algorithm>
 #include <cstring>
-#include <deque>
 #include <exception>
 #include <nccl.h>
 #include <random>
@@ -65,6 +64,8 @@ static ncclDataType_t typeOf(DType type) {
     return ncclFloat32;
   case DType::f64:
     return ncclFloat64;
+  case DType::f16:
+    return ncclFloat16;
   case DType::bf16:
     return ncclBfloat16;
   case DType::i32:
@@ -143,9 +144,8 @@ private:
   CudaDevice &device;
   /// Null once it has been abandoned.
   ncclComm_t comm = nullptr;
-  /// For bf16 copies, the largest last. They are made in the first step, and
-  /// none is freed before the end: that would wait for the device.
-  std::deque<Memory> copies;
+  /// For bf16 copies.
+  Scratch copies;
 };
 
 } // namespace
@@ -294,10 +294,8 @@ void NcclCommunicator::gatherShards(const Transfer &t) {
 
 std::int64_t NcclCommunicator::performInBf16(const Transfer &t) {
   auto needed = static_cast<std::size_t>(t.all().size / 2);
-  if (copies.empty() || copies.back().size() < needed)
-    copies.emplace_back(device, needed);
   Stream &stream = device.commFor("a collective");
-  Transfer narrow = t.downcastTo(copies.back().data());
+  Transfer narrow = t.downcastTo(copies.get(device, needed));
   castToBf16(stream, t.data, narrow.data, t.call.count);
   std::int64_t sent = perform(narrow);
   auto [sums, bytes] = narrow.reducedOn(rank());
@@ -306,6 +304,7 @@ std::int64_t NcclCommunicator::performInBf16(const Transfer &t) {
 }
 
 std::int64_t NcclCommunicator::perform(const Transfer &t) {
+  device.captured().noteCollective({comm, t.data, t.received, t.call.count});
   // The first call of each kind connects the ranks, and spins while it waits
   // for them: the watchdog must not take that for work.
   Observer *told = device.commFor("a collective").toldOf();

@@ -38,6 +38,7 @@ void CapturedStep::Graph::drop() noexcept {
   executable = nullptr;
   captured = nullptr;
   kernels.clear();
+  collectives.clear();
 }
 
 void CapturedStep::issue(CudaStream &compute, CudaStream &comm,
@@ -48,6 +49,9 @@ void CapturedStep::issue(CudaStream &compute, CudaStream &comm,
   if (!graph->launched)
     graph->launched = std::make_unique<CudaEvent>(/*withTime=*/true);
   if (!graph->executable || !repeatAll(step)) {
+    if (!graph->collectives.empty())
+      throw Error("a step that communicates is not the step of which its CUDA "
+                  "graph was made; run with --graphs off");
     graph->drop();
     comm.forgetCaptured();
     compute.forgetCaptured();
@@ -85,7 +89,7 @@ void CapturedStep::capture(CudaStream &compute, CudaStream &comm,
 
 bool CapturedStep::repeatAll(const std::function<void()> &step) {
   state = State::repeating;
-  next = 0;
+  next = nextCollective = 0;
   isSame = true;
   try {
     step();
@@ -94,7 +98,21 @@ bool CapturedStep::repeatAll(const std::function<void()> &step) {
     throw;
   }
   state = State::direct;
-  return isSame && next == graph->kernels.size();
+  return isSame && next == graph->kernels.size() &&
+         nextCollective == graph->collectives.size();
+}
+
+void CapturedStep::noteCollective(const Collective &call) {
+  if (isCapturing())
+    graph->collectives.push_back(call);
+  if (!isRepeating())
+    return;
+  isSame = isSame && nextCollective < graph->collectives.size();
+  if (!isSame)
+    return;
+  const Collective &kept = graph->collectives[nextCollective++];
+  isSame = kept.communicator == call.communicator && kept.data == call.data &&
+           kept.received == call.received && kept.count == call.count;
 }
 
 void CapturedStep::launch(CudaStream &compute, CudaStream &comm) {

@@ -15,7 +15,9 @@
 // launched. Whoever is told what a step does is told so in each step.
 //
 // Collectives cannot be replaced. Steps that differ in them are variants, each
-// of which goes through these stages with a graph of its own.
+// of which goes through these stages with a graph of its own. NCCL wants all
+// ranks of a call to launch graphs of one and the same capture, so a rank never
+// captures collectives a second time of its own accord.
 //
 // A graph records the same events at each launch. Where a step is issued before
 // those of the last have been read, two graphs of a variant take turns.
@@ -46,9 +48,10 @@ public:
   ~CapturedStep();
 
   /// Does what `step` issues on the two streams, which is the same each time
-  /// but for arguments of kernels. When the kernels are others, they are
-  /// captured anew. Work issued before comes before all of the step on both
-  /// streams, work issued afterwards comes after all of it.
+  /// but for arguments of kernels. When the work is other work, it is
+  /// captured anew; throws `Error` if it has collectives. Work issued before
+  /// comes before all of the step on both streams, work issued afterwards comes
+  /// after all of it.
   void issue(CudaStream &compute, CudaStream &comm,
              const std::function<void()> &step);
 
@@ -65,6 +68,7 @@ public:
   /// Forgets the graphs, which hold communicators.
   void drop() noexcept;
 
+  bool hasGraphs() const { return captures > 0; }
   bool isCapturing() const { return state == State::capturing; }
   bool isRepeating() const { return state == State::repeating; }
 
@@ -79,6 +83,14 @@ public:
   /// What CUDA says of such an event between launch and record is the time of
   /// the record before.
   bool isReached(const CudaEvent &event, Key of) const;
+
+  /// What a graph keeps of a collective.
+  struct Collective {
+    const void *communicator, *data, *received;
+    std::int64_t count;
+  };
+  /// Called for each that is issued, to compare it with that of the graph.
+  void noteCollective(const Collective &call);
 
   // For cuda::launch.
   void repeat(const cuda::KernelLaunch &launch);
@@ -102,6 +114,7 @@ private:
     cudaGraph_t captured = nullptr;
     cudaGraphExec_t executable = nullptr;
     std::vector<Kernel> kernels;
+    std::vector<Collective> collectives;
     /// The moment of its last launch.
     std::unique_ptr<CudaEvent> launched;
   };
@@ -120,8 +133,8 @@ private:
   /// All, and that of the step at hand.
   std::map<Key, Graph> graphs;
   Graph *graph = nullptr;
-  /// The next kernel that is repeated, and whether all were as expected.
-  std::size_t next = 0;
+  /// What is repeated next, and whether all were as expected.
+  std::size_t next = 0, nextCollective = 0;
   bool isSame = true;
   /// Ends of ways between the streams.
   std::unique_ptr<CudaEvent> there, back;

@@ -14,10 +14,9 @@
 #include "KernelState.h"
 
 #include "Libraries.h"
-#include "device/cuda/CudaDevice.h"
+#include "device/cuda/Scratch.h"
 
 #include <algorithm>
-#include <optional>
 
 using namespace partita;
 
@@ -46,18 +45,10 @@ struct Lane {
       cudnnDestroy(cudnn);
   }
 
-  void reserve(Device &device, std::size_t bytes) {
-    if (memory && memory->size() >= bytes)
-      return;
-    // Freed first: there may not be room for both.
-    memory.reset();
-    memory.emplace(device, bytes);
-  }
-
   cudnnHandle_t cudnn = nullptr;
   /// The stream that the handle is set to.
   cudaStream_t cudnnStream = nullptr;
-  std::optional<Memory> memory;
+  Scratch memory;
 };
 
 struct Lanes final : CudaDevice::Extension {
@@ -97,7 +88,8 @@ cudnnHandle_t cudnnIn(Lane &lane) {
 
 void kernels::reserveWorkspace(Device &device, std::size_t bytes) {
   if (bytes > 0)
-    lanesOf(device).compute.reserve(device, bytes);
+    lanesOf(device).compute.memory.reserve(static_cast<CudaDevice &>(device),
+                                           bytes);
 }
 
 void kernels::checkFactors(const char *kernel, DType type) {
@@ -109,9 +101,8 @@ void kernels::checkFactors(const char *kernel, DType type) {
 void *kernels::workspace(Stream &stream, std::size_t bytes) {
   if (bytes == 0)
     return nullptr;
-  Lane &lane = laneOf(stream);
-  lane.reserve(stream.device, bytes);
-  return lane.memory->data();
+  return laneOf(stream).memory.get(static_cast<CudaDevice &>(stream.device),
+                                   bytes);
 }
 
 cudnnHandle_t kernels::prepareCudnn(Device &device) {

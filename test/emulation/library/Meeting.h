@@ -38,6 +38,8 @@ struct Mailbox {
   int type;
   /// Of the piece.
   std::size_t bytes;
+  /// See CallText.
+  std::uint64_t captured;
 };
 
 /// One rank's seat.

@@ -24,6 +24,7 @@
 
 #include <atomic>
 #include <condition_variable>
+#include <map>
 #include <memory>
 #include <thread>
 
@@ -123,6 +124,9 @@ public:
   bool isFinal = false;
   /// NCCL connects the ranks in their first call.
   bool isConnected = false;
+  /// How many calls have been captured so far; messages by kind and peer.
+  std::uint64_t capturedCollectives = 0;
+  std::map<std::pair<CallKind, int>, std::uint64_t> capturedMessages;
 
 private:
   std::mutex mutex;
@@ -376,6 +380,14 @@ static ncclResult_t submit(Group group) {
       each.text.place = place++;
       each.text.size = size;
     }
+  // NCCL's guide: a call is captured on all its ranks or on none, and these
+  // launch the graphs of that one capture.
+  if (stream->capturing().capture)
+    for (Call &each : group.calls)
+      each.text.captured =
+          ++(each.text.kind < CallKind::send
+                 ? comm.capturedCollectives
+                 : comm.capturedMessages[{each.text.kind, each.text.peer}]);
   comm.begin();
   // As NCCL does when it has to set something up first.
   bool isLate =

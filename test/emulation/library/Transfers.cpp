@@ -22,6 +22,7 @@
 #include <algorithm>
 #include <cstring>
 #include <cuda_bf16.h>
+#include <cuda_fp16.h>
 #include <deque>
 #include <map>
 #include <type_traits>
@@ -60,6 +61,8 @@ static std::string nameOf(ncclDataType_t type) {
     return "ncclInt32";
   case ncclInt64:
     return "ncclInt64";
+  case ncclFloat16:
+    return "ncclFloat16";
   case ncclFloat32:
     return "ncclFloat32";
   case ncclFloat64:
@@ -107,6 +110,8 @@ std::string emulation::describe(const CallText &call) {
   if (call.size > 1)
     text += ", " + std::to_string(call.place + 1) + ". of the " +
             std::to_string(call.size) + " collectives of its group";
+  if (call.captured > 0)
+    text += ", in a graph as captured call " + std::to_string(call.captured);
   return text;
 }
 
@@ -128,6 +133,7 @@ std::size_t emulation::bytesOf(ncclDataType_t type) {
   switch (type) {
   case ncclUint8:
     return 1;
+  case ncclFloat16:
   case ncclBfloat16:
     return 2;
   case ncclInt32:
@@ -221,6 +227,8 @@ static void combine(const CallText &call, void *result,
   case ncclInt64:
     return combineTyped<std::int64_t>(call.operation, result, parts, first,
                                       bytes);
+  case ncclFloat16:
+    return combineTyped<__half>(call.operation, result, parts, first, bytes);
   case ncclFloat32:
     return combineTyped<float>(call.operation, result, parts, first, bytes);
   case ncclFloat64:
@@ -238,7 +246,7 @@ static void combine(const CallText &call, void *result,
 static bool isSame(const CallText &a, const CallText &b) {
   return a.kind == b.kind && a.count == b.count && a.type == b.type &&
          a.operation == b.operation && a.peer == b.peer && a.place == b.place &&
-         a.size == b.size;
+         a.size == b.size && a.captured == b.captured;
 }
 
 /// Faults unless all ranks have come with the same call.
@@ -381,18 +389,22 @@ public:
       if (size > 0)
         std::memcpy(letter, static_cast<const std::byte *>(call.send) + done,
                     size);
-      meeting.change(
-          [&] { mailbox = {true, call.text.count, call.text.type, size}; });
+      meeting.change([&] {
+        mailbox = {true, call.text.count, call.text.type, size,
+                   call.text.captured};
+      });
       hasBegun = true;
       done += size;
       return false;
     }
-    if (mailbox.count != call.text.count || mailbox.type != call.text.type) {
+    if (mailbox.count != call.text.count || mailbox.type != call.text.type ||
+        mailbox.captured != call.text.captured) {
       CallText sent = call.text;
       sent.kind = CallKind::send;
       sent.count = mailbox.count;
       sent.type = static_cast<ncclDataType_t>(mailbox.type);
       sent.peer = to;
+      sent.captured = mailbox.captured;
       fault("ncclRecv", "rank " + std::to_string(to) + " of the communicator " +
                             meeting.name.substr(1) + " makes " +
                             describe(call.text) + ", while rank " +

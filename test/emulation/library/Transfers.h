@@ -44,6 +44,10 @@ struct CallText {
   int peer;
   /// Of the collectives of its group.
   std::uint32_t place, size;
+  /// 0 unless a graph makes the call. Else its number, from 1, among the
+  /// captured collectives of the communicator, or among the captured messages
+  /// from the one rank to the other.
+  std::uint64_t captured = 0;
 };
 
 struct Call {

@@ -30,29 +30,6 @@ __global__ void addLate(const int *from, int *to) {
   *to += *from;
 }
 
-/// A graph of what `body` does, which begins on `stream`.
-class OwnGraph {
-public:
-  OwnGraph(cudaStream_t stream, const std::function<void()> &body) {
-    EXPECT_CUDA(cudaStreamBeginCapture(stream, kMode));
-    body();
-    EXPECT_CUDA(cudaStreamEndCapture(stream, &graph));
-    EXPECT_CUDA(cudaGraphInstantiate(&executable, graph, 0));
-  }
-  OwnGraph(const OwnGraph &) = delete;
-  OwnGraph &operator=(const OwnGraph &) = delete;
-  ~OwnGraph() {
-    EXPECT_CUDA(cudaGraphExecDestroy(executable));
-    EXPECT_CUDA(cudaGraphDestroy(graph));
-  }
-
-  operator cudaGraphExec_t() const { return executable; }
-
-private:
-  cudaGraph_t graph = nullptr;
-  cudaGraphExec_t executable = nullptr;
-};
-
 TEST(Graphs, captured_work_is_done_by_launches_only) {
   OwnStream stream;
   Array<int> sum(std::vector<int>{0});

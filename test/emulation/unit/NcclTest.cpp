@@ -15,6 +15,7 @@
 
 #include "nccl.h"
 
+#include <array>
 #include <chrono>
 #include <cstring>
 #include <future>
@@ -436,6 +437,62 @@ TEST(NcclFault, different_messages) {
       },
       "ncclRecv: rank 1 of the communicator .* makes ncclRecv of 7 ncclInt32 "
       "from rank 0, while rank 0 makes ncclSend of 8 ncclInt32 to rank 1");
+}
+
+/// Two ranks make one call each. A rank captures it `captures[rank]` times and
+/// launches the last graph; if that is 0, it makes the call directly.
+void makeCapturedCalls(std::array<int, 2> captures, const OneCall &call) {
+  onRanks(2, [&](Rank &self) {
+    Array<int> data(std::vector<int>(64, self.rank));
+    if (captures[self.rank] == 0)
+      self.issued(call(self, data.data()));
+    for (int i = 1; i <= captures[self.rank]; ++i) {
+      OwnGraph graph(self.stream,
+                     [&] { self.issued(call(self, data.data())); });
+      if (i == captures[self.rank])
+        EXPECT_CUDA(cudaGraphLaunch(graph, self.stream));
+      self.stream.sync();
+    }
+    self.stream.sync();
+  });
+}
+
+ncclResult_t sumEight(Rank &self, int *data) {
+  return ncclAllReduce(data, data, 8, ncclInt32, ncclSum, self.comms[0],
+                       self.stream);
+}
+
+ncclResult_t sendEight(Rank &self, int *data) {
+  return self.rank == 0
+             ? ncclSend(data, 8, ncclInt32, 1, self.comms[0], self.stream)
+             : ncclRecv(data, 8, ncclInt32, 0, self.comms[0], self.stream);
+}
+
+TEST(Nccl, calls_that_all_ranks_capture) {
+  makeCapturedCalls({1, 1}, sumEight);
+  makeCapturedCalls({2, 2}, sendEight);
+}
+
+TEST(NcclFault, a_collective_that_one_rank_captures) {
+  expectFault([] { makeCapturedCalls({0, 1}, sumEight); },
+              "the ranks .* disagree: rank 0 makes ncclAllReduce of 8 "
+              "ncclInt32, ncclSum; "
+              "rank 1 makes ncclAllReduce of 8 ncclInt32, ncclSum, in a graph "
+              "as captured call 1");
+}
+
+TEST(NcclFault, graphs_of_different_captures) {
+  expectFault([] { makeCapturedCalls({2, 1}, sumEight); },
+              "the ranks .* disagree: rank 0 makes .* as captured call 2; rank "
+              "1 makes .* "
+              "as captured call 1");
+}
+
+TEST(NcclFault, a_message_that_one_side_captures) {
+  expectFault(
+      [] { makeCapturedCalls({1, 0}, sendEight); },
+      "rank 1 .* makes ncclRecv of 8 ncclInt32 from rank 0, while rank 0 makes "
+      "ncclSend of 8 ncclInt32 to rank 1, in a graph");
 }
 
 TEST(NcclFault, a_message_that_nobody_receives) {

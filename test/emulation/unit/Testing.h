@@ -61,6 +61,30 @@ private:
   cudaEvent_t handle = nullptr;
 };
 
+/// A graph of what `body` does, which begins on `stream`.
+class OwnGraph {
+public:
+  OwnGraph(cudaStream_t stream, const std::function<void()> &body) {
+    EXPECT_CUDA(
+        cudaStreamBeginCapture(stream, cudaStreamCaptureModeThreadLocal));
+    body();
+    EXPECT_CUDA(cudaStreamEndCapture(stream, &graph));
+    EXPECT_CUDA(cudaGraphInstantiate(&executable, graph, 0));
+  }
+  OwnGraph(const OwnGraph &) = delete;
+  OwnGraph &operator=(const OwnGraph &) = delete;
+  ~OwnGraph() {
+    EXPECT_CUDA(cudaGraphExecDestroy(executable));
+    EXPECT_CUDA(cudaGraphDestroy(graph));
+  }
+
+  operator cudaGraphExec_t() const { return executable; }
+
+private:
+  cudaGraph_t graph = nullptr;
+  cudaGraphExec_t executable = nullptr;
+};
+
 /// Elements in device memory.
 template <typename T> class Array {
 public:
