@@ -34,6 +34,8 @@ def test_folder(name, tmp_path):
         timm.models.save_for_hf(timm.create_model("test_convnext"), tmp_path)
     path = tmp_path / "model.onnx"
     flags = "--no-dropout --sequence-length 6 --image-size 32".split()
+    # onnxruntime cannot read weights that stay in the model's folder.
+    flags += ["--copy-weights"]
     flags += ["--num-labels", str(classes)] if classes else []
     assert main(["export", str(tmp_path), "-o", str(path), *flags]) == 0
 

@@ -3,7 +3,7 @@
 """Loads a model's tokenizer, and adds its special tokens exactly once."""
 
 from collections.abc import Sequence
-from typing import Any, TypeGuard
+from typing import Any
 
 from .errors import InputError, summary
 
@@ -26,7 +26,7 @@ def load_tokenizer(name: str) -> Any:
     return tokenizer
 
 
-def is_model_token(config: Any, token: object) -> TypeGuard[int]:
+def is_model_token(config: Any, token: object) -> bool:
     """Whether the model, if there is one, has an embedding for the token."""
     size = config and getattr(config.get_text_config(), "vocab_size", None)
     return isinstance(token, int) and 0 <= token < (size or 2**31)
@@ -35,10 +35,10 @@ def is_model_token(config: Any, token: object) -> TypeGuard[int]:
 def pad_id(config: Any, tokenizer: Any) -> int:
     """The model's pad token, since decoders find a sample's end by it."""
     own = config and getattr(config.get_text_config(), "pad_token_id", None)
-    tokens: list[object] = [own, tokenizer.pad_token_id, tokenizer.eos_token_id]
+    tokens: list[Any] = [own, tokenizer.pad_token_id, tokenizer.eos_token_id]
     for token in tokens:
         if is_model_token(config, token):
-            return token
+            return int(token)
     raise InputError(
         f"the tokenizer of '{tokenizer.name_or_path}' has no pad or eos token; "
         "set pad_token_id in config.json"
