@@ -33,6 +33,18 @@ struct MaskTerm {
   bool replaces = false;
 };
 
+/// A mask that shows each query only the keys on one side of a position.
+struct KeyBound {
+  /// The positions are integers that do not change along the keys.
+  Value position;
+  bool isLower;
+  /// Whether the key at the position is hidden too.
+  bool isStrict;
+};
+
+/// Margins are f32, which holds all whole numbers up to this one.
+constexpr int64_t kMostMarginKeys = 1 << 24;
+
 Value withoutBroadcast(Value value) {
   while (auto broadcast = value.getDefiningOp<BroadcastOp>())
     value = broadcast.getX();
@@ -99,6 +111,7 @@ public:
         }))
       return "a trained bias is added to its scores";
     simplifyMask();
+    findBounds();
     if ((terms.size() > 1 || causal) && llvm::any_of(terms, hidesGradient))
       return "it replaces scores by a finite number, beside another mask";
     return "";
@@ -122,7 +135,7 @@ public:
       k = reshaped(builder, loc, keys, withoutAxes(shapeOf(keys), 2));
       v = reshaped(builder, loc, rows, withoutAxes(shapeOf(rows), 2));
     }
-    Value mask = buildMask(builder, q);
+    Value mask = bounds.empty() ? buildMask(builder, q) : buildMargins(builder);
     auto shaped = [&](int64_t size) {
       SmallVector<int64_t> result(shapeOf(q));
       result.back() = size;
@@ -269,14 +282,97 @@ private:
     });
   }
 
+  /// A mask that all layers share is named after its source, not after a layer.
+  Location placeOfMask(Value source) {
+    return isa<NameLoc, FusedLoc>(source.getLoc()) && source.getDefiningOp()
+               ? source.getLoc()
+               : last.getLoc();
+  }
+
+  /// The size of `value` along a dimension of the scores, counted from the
+  /// last.
+  static int64_t sizeFromBack(Value value, size_t dim) {
+    ArrayRef<int64_t> own = shapeOf(value);
+    return dim < own.size() ? own[own.size() - 1 - dim] : 1;
+  }
+
+  /// Recognizes `key >= first` and its like, where `key` numbers the keys.
+  std::optional<KeyBound> boundOf(const MaskTerm &term) const {
+    auto compare = term.value.getDefiningOp<CompareOp>();
+    if (!compare || term.fill != kMinusInfinity ||
+        !isa<IntegerType>(tensorType(compare.getA()).getElementType()))
+      return std::nullopt;
+    Predicate predicate = compare.getPredicate();
+    if (predicate == Predicate::eq || predicate == Predicate::ne)
+      return std::nullopt;
+    bool isGreater = predicate == Predicate::gt || predicate == Predicate::ge;
+    bool isStrict = predicate == Predicate::gt || predicate == Predicate::lt;
+    for (unsigned i = 0; i < 2; ++i) {
+      Value position = withoutBroadcast(compare->getOperand(1 - i));
+      if (sizeFromBack(position, 0) == 1 &&
+          (shape.size() == 3 || sizeFromBack(position, 2) == 1) &&
+          values.countsColumns(compare->getOperand(i), shape[shape.size() - 2],
+                               shape.back()))
+        return KeyBound{position, (isGreater == (i == 0)) != term.hiddenAt,
+                        isStrict != term.hiddenAt};
+    }
+    return std::nullopt;
+  }
+
+  /// Replaces the terms by bounds if all of them are such. A mask that is the
+  /// same for all queries is a mere vector, and stays one.
+  void findBounds() {
+    SmallVector<KeyBound> found;
+    bool dependsOnQuery = false;
+    for (const MaskTerm &term : terms) {
+      std::optional<KeyBound> bound = boundOf(term);
+      if (!bound)
+        return;
+      found.push_back(*bound);
+      dependsOnQuery |= sizeFromBack(bound->position, 1) > 1;
+    }
+    if (!dependsOnQuery || shape.back() > kMostMarginKeys)
+      return;
+    bounds = found;
+    terms.clear();
+  }
+
+  /// Returns how many keys the bounds hide from each query at the front and at
+  /// the back, as [batch or 1, queries, 2].
+  Value buildMargins(OpBuilder &builder) {
+    Location loc = placeOfMask(bounds.front().position);
+    Type f32 = builder.getF32Type();
+    auto number = [&](int64_t x) {
+      return scalarConstant(builder, loc, f32, double(x));
+    };
+    SmallVector<Value, 2> margins(2, number(0));
+    SmallVector<int64_t> column = {1, shape[shape.size() - 2], 1};
+    for (const KeyBound &bound : bounds) {
+      int64_t batch = sizeFromBack(bound.position, shape.size() - 1);
+      column[0] = std::max(column[0], batch);
+      Value at = reshaped(builder, loc, bound.position,
+                          {batch, sizeFromBack(bound.position, 1), 1});
+      at = builder.create<CastOp>(loc, tensorType(at).clone(f32), at);
+      int64_t strict = bound.isStrict ? 1 : 0;
+      if (!bound.isLower)
+        at = builder.create<SubOp>(loc, number(shape.back() - 1 + strict), at);
+      else if (bound.isStrict)
+        at = builder.create<AddOp>(loc, at, number(strict));
+      Value &margin = margins[bound.isLower ? 0 : 1];
+      margin = builder.create<MaxOp>(loc, margin, at);
+    }
+    for (Value &margin : margins)
+      if (shapeOf(margin) != ArrayRef(column))
+        margin = builder.create<BroadcastOp>(
+            loc, RankedTensorType::get(column, f32), margin);
+    return builder.create<ConcatOp>(loc, margins, 2);
+  }
+
   /// The sum of the terms; null for none.
   Value buildMask(OpBuilder &builder, Value &q) {
     Value sum;
     for (const MaskTerm &term : terms) {
-      Location loc = isa<NameLoc, FusedLoc>(term.value.getLoc()) &&
-                             term.value.getDefiningOp()
-                         ? term.value.getLoc()
-                         : last.getLoc();
+      Location loc = placeOfMask(term.value);
       auto number = [&](double x) {
         return scalarConstant(builder, loc, builder.getF32Type(), x);
       };
@@ -311,6 +407,7 @@ private:
   DropoutOp dropout;
   double scale = 1;
   SmallVector<MaskTerm> terms;
+  SmallVector<KeyBound> bounds;
   std::optional<int64_t> causal;
   bool isShared = false, isAltered = false;
 };

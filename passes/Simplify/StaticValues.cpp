@@ -48,6 +48,14 @@ public:
   MatrixAnalysis(const SymbolTable &symbols, int64_t rows, int64_t columns)
       : symbols(symbols), rows(rows), columns(columns) {}
 
+  /// Returns the formula that all matrices of `value` share.
+  std::optional<Formula> formulaOf(Value value) {
+    Subscripts at(shapeOf(value).size(), {Subscript::any});
+    at.append({{Subscript::row}, {Subscript::column}});
+    return formulaOf(value, at);
+  }
+
+private:
   /// `at` is aligned with the last dimensions of `value`.
   std::optional<Formula> formulaOf(Value value, ArrayRef<Subscript> at) {
     Operation *op = value.getDefiningOp();
@@ -84,7 +92,6 @@ public:
         });
   }
 
-private:
   /// Guesses from the corners and the first row, then checks every element.
   std::optional<Formula> fit(const ElementReader &read, ArrayRef<int64_t> shape,
                              ArrayRef<Subscript> at) const {
@@ -232,13 +239,19 @@ std::optional<Triangle> StaticValues::triangleOf(Value value, int64_t rows,
   auto [known, isNew] = triangles.try_emplace({value, rows, columns});
   if (!isNew)
     return known->second;
-  Subscripts at(shapeOf(value).size(), {Subscript::any});
-  at.append({{Subscript::row}, {Subscript::column}});
   if (std::optional<Formula> found =
-          MatrixAnalysis(symbols, rows, columns).formulaOf(value, at);
+          MatrixAnalysis(symbols, rows, columns).formulaOf(value);
       found && !found->isRamp())
     known->second = *found;
   return known->second;
+}
+
+bool StaticValues::countsColumns(Value value, int64_t rows,
+                                 int64_t columns) const {
+  std::optional<Formula> found =
+      MatrixAnalysis(symbols, rows, columns).formulaOf(value);
+  return found && found->value == 0 && found->perRow == 0 &&
+         found->perColumn == 1;
 }
 
 bool StaticValues::isTrained(Value value) const {

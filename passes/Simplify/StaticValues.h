@@ -35,6 +35,9 @@ public:
   std::optional<Triangle> triangleOf(mlir::Value value, int64_t rows,
                                      int64_t columns);
 
+  /// Whether `value`, broadcast to `rows` and `columns`, is j in column j.
+  bool countsColumns(mlir::Value value, int64_t rows, int64_t columns) const;
+
   /// Whether a gradient may flow from `value` to a parameter.
   bool isTrained(mlir::Value value) const;
 

@@ -33,6 +33,18 @@ static void planMask(const char *kernel, const Dims &mask, const Dims &scores,
   plan.maskKey = strides[3];
 }
 
+static void planMargins(const char *kernel, const Dims &margins,
+                        AttentionPlan &plan) {
+  if ((margins[0] != plan.batch && margins[0] != 1) ||
+      (margins[1] != plan.queries && margins[1] != 1) || margins[2] != 2)
+    refuse(kernel, "found margins of " + toString(margins) + ", expected " +
+                       toString({plan.batch, plan.queries, 2}) +
+                       ", where the first two sizes may be 1 instead");
+  plan.hasMargins = true;
+  plan.mask = {0, margins[0] == 1 ? 0 : 2 * margins[1], 0,
+               margins[1] == 1 ? 0 : 2};
+}
+
 static void planDraws(const char *kernel, const AttentionDropout &dropout,
                       const Dims &scores, AttentionPlan &plan) {
   checkBlock(kernel, scores, dropout.global, dropout.start);
@@ -93,7 +105,9 @@ static AttentionPlan planPass(const char *kernel, const AttentionSizes &sizes,
   plan.type = sizes.type;
   plan.strides = strides;
   Dims scores = {sizes.batch, sizes.heads, sizes.queries, sizes.keys};
-  if (!sizes.mask.empty())
+  if (sizes.mask.size() == 3)
+    planMargins(kernel, sizes.mask, plan);
+  else if (!sizes.mask.empty())
     planMask(kernel, sizes.mask, scores, plan);
   if (dropout.ratio != 0.0f)
     planDraws(kernel, dropout, scores, plan);

@@ -32,6 +32,11 @@ PARTITA_HOST_DEVICE inline std::int64_t rowAt(const HeadStrides &strides,
          i * strides.row;
 }
 
+/// The keys in [begin, end), which are none if `end` is not above `begin`.
+struct KeySpan {
+  std::int64_t begin, end;
+};
+
 struct AttentionPlan {
   std::int64_t batch = 0, heads = 0, keyHeads = 0, queries = 0, keys = 0;
   std::int64_t depth = 0, valueDepth = 0;
@@ -43,7 +48,8 @@ struct AttentionPlan {
   DType type = DType::f32;
   AttentionStrides strides, gradients;
 
-  bool masked = false;
+  /// Whether the mask is added to the scores, or else holds margins.
+  bool masked = false, hasMargins = false;
   /// The strides of the mask are 0 along axes of size 1.
   HeadStrides mask;
   std::int64_t maskKey = 0;
@@ -57,6 +63,21 @@ struct AttentionPlan {
   PARTITA_HOST_DEVICE std::int64_t keysSeenBy(std::int64_t query) const {
     std::int64_t count = query + diagonal + 1;
     return count < 0 ? 0 : count < keys ? count : keys;
+  }
+
+  /// The keys that the margins, if there are any, leave to a query.
+  PARTITA_HOST_DEVICE KeySpan keysInMargins(const float *margins,
+                                            std::int64_t b,
+                                            std::int64_t query) const {
+    if (!hasMargins)
+      return {0, keys};
+    const float *two = margins + rowAt(mask, b, 0, query);
+    return {keysHiddenBy(two[0]), keys - keysHiddenBy(two[1])};
+  }
+  PARTITA_HOST_DEVICE std::int64_t keysHiddenBy(float margin) const {
+    if (margin >= static_cast<float>(keys))
+      return keys;
+    return margin > 0.0f ? static_cast<std::int64_t>(margin) : 0;
   }
 
   /// The position of a query in a dense [batch, heads, queries].

@@ -32,6 +32,9 @@ static bool liesInside(ArrayRef<int64_t> view, ArrayRef<int64_t> shape,
          end <= double(tensorType(tensor).getNumElements());
 }
 
+/// Whether a mask holds margins rather than a term of the scores.
+static bool holdsMargins(Value mask) { return shapeOf(mask).size() == 3; }
+
 /// `tensors` are q, k, v and y, and then their gradients.
 template <typename OpT>
 static LogicalResult verifyAttention(OpT op, ArrayRef<Value> tensors) {
@@ -64,13 +67,20 @@ static LogicalResult verifyAttention(OpT op, ArrayRef<Value> tensors) {
   // C3
   SmallVector<int64_t> scores = {sizes.batch, sizes.heads, sizes.queries,
                                  sizes.keys};
-  if (Value mask = op.getMask();
-      mask && (shapeOf(mask).size() != 4 ||
-               !tensorType(mask).getElementType().isF32() ||
-               broadcastShapes(shapeOf(mask), scores) != scores))
-    return op.emitOpError()
-           << "has a mask of type " << mask.getType()
-           << ", expected f32 that broadcasts to [" << scores << "]";
+  if (Value mask = op.getMask()) {
+    ArrayRef<int64_t> own = shapeOf(mask);
+    SmallVector<int64_t> full = scores;
+    if (holdsMargins(mask))
+      full = {sizes.batch, sizes.queries, 2};
+    if (own.size() != full.size() ||
+        !tensorType(mask).getElementType().isF32() ||
+        broadcastShapes(own, full) != full)
+      return op.emitOpError()
+             << "has a mask of type " << mask.getType()
+             << ", expected f32 that broadcasts to [" << full << "]";
+    if (holdsMargins(mask) && own.back() != 2)
+      return op.emitOpError("needs two margins for each query");
+  }
   if (!llvm::equal(llvm::ArrayRef(scores).take_back(),
                    op.getGlobalShape().take_back()) ||
       op.getGlobalShape().size() != 4 ||
@@ -127,7 +137,12 @@ static AttentionMaps attentionMaps(OpT op, DimKind queries) {
   maps.keys = {direct(b), direct(h), wholeDim(), wholeDim()};
   if (Value mask = op.getMask()) {
     TensorMap &map = maps.mask.emplace_back(maps.queries);
-    for (auto [dim, own, size] : llvm::zip(map, shapeOf(mask), sizes.shape(0)))
+    auto full = llvm::to_vector(sizes.shape(0));
+    if (holdsMargins(mask)) {
+      map.erase(map.begin() + 1);
+      full.erase(full.begin() + 1);
+    }
+    for (auto [dim, own, size] : llvm::zip(map, shapeOf(mask), full))
       if (own != size)
         dim = wholeDim();
   }

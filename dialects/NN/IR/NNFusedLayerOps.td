@@ -45,14 +45,17 @@ def NN_AttentionOp : NN_TensorOp<"attention", [PartitionablePlaced,
     probabilities are multiplied by the nn.dropout_mask of `stream`. Both count
     in the unsharded scores of `global_shape`; `layout` is that of y.
 
+    A mask of rank 4 is added to the scores. A mask of rank 3, [b, t, 2], holds
+    margins: how many keys at the front and at the back each query does not see.
+
     Scheduling turns the transposes, slices and reshapes around it into `views`:
     for each of q, k, v and y an offset and the strides of b, head and row. The
     tensors may then have any shape, and `sizes` is b, h, g, t, s, d, e.
 
     Constraints: (C1) the shapes are as above, or the views lie inside their
     tensors; (C2) q, k, v and y have one element type; (C3) the mask is f32 and
-    broadcasts to the scores, which lie inside global_shape; (C4) ratio lies in
-    [0, 1) and has a stream.
+    broadcasts to the scores or has two margins for each query, and the scores
+    lie inside global_shape; (C4) ratio lies in [0, 1) and has a stream.
   }];
   let arguments = !con((ins NN_FloatTensor:$q, NN_FloatTensor:$k,
       NN_FloatTensor:$v, Optional<NN_FloatTensor>:$mask), AttentionAttributes);

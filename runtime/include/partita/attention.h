@@ -41,6 +41,10 @@ struct AttentionSizes {
   /// Empty, or the shape of a dense mask that is added to the scaled scores:
   /// [batch, heads, queries, keys], where any size may be 1 instead. Keys that
   /// it gives the probability 0 may be skipped, and with them a NaN in k or v.
+  ///
+  /// A mask of three dimensions, [batch or 1, queries or 1, 2], holds margins
+  /// instead: how many keys at the front and at the back a query does not see.
+  /// They are rounded down, and a negative one hides nothing.
   Dims mask = {};
   /// Query i sees the keys up to i + diagonal only.
   bool causal = false;

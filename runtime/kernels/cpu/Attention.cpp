@@ -83,8 +83,10 @@ protected:
       QueryBlock block(plan, inputs, task.keyHead / plan.keyHeads,
                        task.keyHead % plan.keyHeads * plan.group + i / blocks,
                        i % blocks * kQueryBlock);
-      if (task.firstKey > 0 &&
-          task.firstKey >= plan.keysSeenBy(block.first + block.count - 1))
+      // A task with all keys also writes the rows of queries that see none.
+      bool hasAllKeys = task.endKey - task.firstKey == plan.keys;
+      if (!hasAllKeys &&
+          (task.firstKey >= block.seen.end || task.endKey <= block.seen.begin))
         continue;
       readColumns(inputs.q, block.rowsIn(plan.strides.q, plan.depth),
                   plan.scale, q, qColumns);

@@ -29,7 +29,10 @@ QueryBlock::QueryBlock(const AttentionPlan &plan, const AttentionInputs &inputs,
                        std::int64_t batch, std::int64_t head,
                        std::int64_t first)
     : plan(plan), batch(batch), head(head), first(first),
-      count(std::min(kQueryBlock, plan.queries - first)), drawn(inputs.draw) {
+      count(std::min(kQueryBlock, plan.queries - first)),
+      seen{0, plan.keysSeenBy(first + count - 1)}, drawn(inputs.draw) {
+  if (plan.hasMargins)
+    readMargins(inputs.mask);
   if (!plan.masked || plan.keys == 0)
     return;
   mask = inputs.mask + rowAt(plan.mask, batch, head, first);
@@ -48,6 +51,45 @@ QueryBlock::QueryBlock(const AttentionPlan &plan, const AttentionInputs &inputs,
     if (!showsAKey(i))
       return;
   hiding = kMaskHides;
+}
+
+void QueryBlock::readMargins(const float *margins) {
+  KeySpan any = {plan.keys, 0};
+  for (std::int64_t i = 0; i < count; ++i) {
+    spans[i] = plan.keysInMargins(margins, batch, first + i);
+    any = {std::min(any.begin, spans[i].begin),
+           std::max(any.end, spans[i].end)};
+  }
+  seen = {any.begin, std::min(seen.end, any.end)};
+}
+
+bool QueryBlock::passesMargins(KeyRange &range) const {
+  std::int64_t end = range.first + range.count;
+  bool shows = false;
+  for (std::int64_t i = range.firstColumn; i < count; ++i) {
+    shows |=
+        std::max(range.first, spans[i].begin) < std::min(end, spans[i].end);
+    range.masked |= spans[i].begin > range.first || spans[i].end < end;
+  }
+  return shows;
+}
+
+void QueryBlock::hideMargins(const KeyRange &range, Tile scores) const {
+  auto inRange = [&](std::int64_t key) {
+    return static_cast<std::int32_t>(
+        std::clamp<std::int64_t>(key - range.first, 0, range.count));
+  };
+  for (std::int64_t i = range.firstColumn; i < count; i += kLanes) {
+    Mask begins = {}, ends = {};
+    for (std::int64_t l = 0; l < std::min(kLanes, count - i); ++l) {
+      begins[l] = inRange(spans[i + l].begin);
+      ends[l] = inRange(spans[i + l].end);
+    }
+    for (std::int32_t j = 0; j < range.count; ++j) {
+      Mask hidden = (begins > j) | (ends <= j);
+      store(scores[j] + i, hidden ? Vector{} - INFINITY : load(scores[j] + i));
+    }
+  }
 }
 
 bool QueryBlock::passesMask(KeyRange &range) const {
@@ -85,7 +127,9 @@ void QueryBlock::score(const KeyRange &range, Tile keys, Tile queries,
   std::int64_t column = range.firstColumn;
   multiply(plain(keys), queries.from(0, column), scores.from(0, column),
            range.count, count - column, plan.depth, /*adds=*/false);
-  if (range.masked)
+  if (range.masked && plan.hasMargins)
+    hideMargins(range, scores);
+  else if (range.masked)
     addMask(range, scores);
   // Key j of the range is hidden from the queries before `blind + j`.
   std::int64_t blind = range.first - plan.diagonal - first;

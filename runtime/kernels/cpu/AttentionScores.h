@@ -49,7 +49,7 @@ struct KeyRange {
   /// The queries of the block before this one see none of the keys. A multiple
   /// of kLanes.
   std::int64_t firstColumn;
-  /// Whether the mask has anything but zeros here.
+  /// Whether the mask has anything but zeros here, or margins hide anything.
   bool masked;
 };
 
@@ -70,17 +70,20 @@ public:
   template <typename Visit>
   void forEachRange(std::int64_t begin, std::int64_t end,
                     const Visit &visit) const {
-    end = std::min(end, plan.keysSeenBy(first + count - 1));
+    begin = std::max(begin, seen.begin / kKeyBlock * kKeyBlock);
+    end = std::min(end, seen.end);
     for (std::int64_t block = begin; block < end; block += kKeyBlock) {
       std::int64_t blockEnd = std::min(end, block + kKeyBlock);
       // Narrow ranges follow the diagonal more closely.
       std::int64_t step = blockEnd > plan.keysSeenBy(first) ? 16 : kKeyBlock;
-      for (std::int64_t key = block; key < blockEnd; key += step) {
+      for (std::int64_t key = std::max(block, seen.begin / 16 * 16);
+           key < blockEnd; key += step) {
         std::int64_t blind =
             std::max<std::int64_t>(0, key - plan.diagonal - first);
         KeyRange range = {key, std::min(step, blockEnd - key),
                           blind / kLanes * kLanes, false};
-        if (!plan.masked || passesMask(range))
+        if (plan.masked ? passesMask(range)
+                        : !plan.hasMargins || passesMargins(range))
           visit(range);
       }
     }
@@ -97,8 +100,14 @@ public:
 
   const AttentionPlan &plan;
   const std::int64_t batch, head, first, count;
+  /// No query of the block sees a key outside this span.
+  KeySpan seen;
 
 private:
+  void readMargins(const float *margins);
+  /// Sets `range.masked`; false if the margins hide the whole range.
+  bool passesMargins(KeyRange &range) const;
+  void hideMargins(const KeyRange &range, Tile scores) const;
   /// Sets `range.masked`; false if the mask hides the whole range.
   bool passesMask(KeyRange &range) const;
   void addMask(const KeyRange &range, Tile scores) const;
@@ -110,6 +119,8 @@ private:
   const float *mask = nullptr;
   /// Elements of the mask up to this one give the probability 0.
   float hiding = -INFINITY;
+  /// The keys that the margins leave to each query.
+  KeySpan spans[kQueryBlock];
 };
 
 } // namespace partita::kernels

@@ -10,7 +10,8 @@
 //
 // A mask may hold -3e38 and -infinity, which overflow inside cuDNN, so it gets
 // a clamped copy. That changes only queries whose keys are all masked. Their
-// statistics give them away, and the blocked path computes them again.
+// statistics give them away, and the blocked path computes them again. Margins
+// reach cuDNN as such a mask too.
 //
 //===----------------------------------------------------------------------===//
 
@@ -37,6 +38,17 @@ __global__ void clampMaskKernel(const float *mask, std::int64_t count,
     bias[i] = mask[i] < -kLargestBias  ? -kLargestBias
               : mask[i] > kLargestBias ? kLargestBias
                                        : mask[i];
+}
+
+__global__ void spellMarginsKernel(AttentionPlan plan, const float *margins,
+                                   std::int64_t count, float *bias) {
+  for (std::int64_t i = cuda::firstIndex(); i < count;
+       i += cuda::indexStride()) {
+    std::int64_t row = i / plan.keys, key = i % plan.keys;
+    KeySpan span =
+        plan.keysInMargins(margins, row / plan.queries, row % plan.queries);
+    bias[i] = key >= span.begin && key < span.end ? 0.0f : -kLargestBias;
+  }
 }
 
 __global__ void spreadLogSumsKernel(const float *logSums, std::int64_t count,
@@ -81,7 +93,10 @@ struct AttentionState final : Kernel::State {
       explainBlocks(obstacle);
       return;
     }
-    maskElements = plan.masked ? elementsOf(sizes.mask) : 0;
+    if (plan.masked)
+      maskElements = elementsOf(sizes.mask);
+    else if (plan.hasMargins)
+      maskElements = marginMaskElements(plan);
     logSumsAt = workspace;
     biasAt = logSumsAt + aligned(queries * sizeof(float));
     libraryAt = biasAt + aligned(maskElements * sizeof(float));
@@ -100,15 +115,22 @@ struct AttentionState final : Kernel::State {
     return false;
   }
 
+  bool hasBias() const { return plan.masked || plan.hasMargins; }
+
   float *floatsAt(Stream &stream, std::size_t offset) const {
     return static_cast<float *>(kernels::workspace(stream, workspace)) +
            offset / sizeof(float);
   }
 
   const float *biasOf(Stream &stream, const float *mask) const {
-    cuda::launch(clampMaskKernel, cuda::blocksFor(maskElements), cuda::kThreads,
-                 0, stream, mask, maskElements, floatsAt(stream, biasAt));
-    return floatsAt(stream, biasAt);
+    float *bias = floatsAt(stream, biasAt);
+    if (plan.hasMargins)
+      cuda::launch(spellMarginsKernel, cuda::blocksFor(maskElements),
+                   cuda::kThreads, 0, stream, plan, mask, maskElements, bias);
+    else
+      cuda::launch(clampMaskKernel, cuda::blocksFor(maskElements),
+                   cuda::kThreads, 0, stream, mask, maskElements, bias);
+    return bias;
   }
 
   void forward(Stream &stream, const AttentionInputs &in, void *y,
@@ -120,7 +142,7 @@ struct AttentionState final : Kernel::State {
                floatsAt(stream, libraryAt));
     cuda::launch(spreadLogSumsKernel, cuda::blocksFor(queries), cuda::kThreads,
                  0, stream, logSums, queries, statistics);
-    if (plan.masked)
+    if (hasBias())
       attendInBlocks(stream, plan, in, y, statistics, logSums);
   }
 
@@ -132,12 +154,12 @@ struct AttentionState final : Kernel::State {
       return differentiateInBlocks(stream, plan, in, call, means);
     float *logSums = floatsAt(stream, logSumsAt);
     cuda::launch(joinStatisticsKernel, cuda::blocksFor(queries), cuda::kThreads,
-                 0, stream, call.statistics, queries, plan.masked, logSums);
+                 0, stream, call.statistics, queries, hasBias(), logSums);
     cudnn->run(stream,
                {in.q, in.k, in.v, call.y, biasOf(stream, in.mask), logSums,
                 call.dy, call.dq, call.dk, call.dv},
                floatsAt(stream, libraryAt));
-    if (plan.masked)
+    if (hasBias())
       differentiateInBlocks(stream, plan, in, call, means, logSums);
   }
 

@@ -263,6 +263,15 @@ template <bool kOwnsKeys> struct Scores {
     return !problem.logSums ||
            anyThread(takes(0) || takes(1) || takes(2) || takes(3), tiles);
   }
+  /// The keys that `causal` and the margins leave to a query of this kernel.
+  __device__ KeySpan keysOf(int i) const {
+    if (!takes(i))
+      return {0, 0};
+    const AttentionPlan &plan = problem.plan;
+    KeySpan span = plan.keysInMargins(problem.inputs.mask, batch, query(i));
+    std::int64_t end = plan.keysSeenBy(query(i));
+    return {span.begin, span.end < end ? span.end : end};
+  }
   /// The end of the keys that the tile's queries see.
   __device__ std::int64_t endOfKeys() const {
     const AttentionPlan &plan = problem.plan;
@@ -281,20 +290,21 @@ template <bool kOwnsKeys> struct Scores {
     unsigned seen = 0;
 #pragma unroll
     for (int i = 0; i < kEach; ++i) {
-      std::int64_t end = takes(i) ? plan.keysSeenBy(query(i)) : 0;
+      const KeySpan span = keysOf(i);
       std::int64_t row = rowAt(plan.mask, batch, head, query(i));
       float hiding = reached[i] > kMaskShows ? kMaskHides : -INFINITY;
 #pragma unroll
       for (int j = 0; j < kEach; ++j) {
         float &mask = at(added, i, j);
-        mask = plan.masked && key(j) < end
+        const bool sees = key(j) >= span.begin && key(j) < span.end;
+        mask = plan.masked && sees
                    ? problem.inputs.mask[row + key(j) * plan.maskKey]
                    : 0.0f;
-        seen |= (key(j) < end ? 1u : 0u) << (i * kEach + j);
-        matters |= key(j) < end && !(mask <= hiding);
+        seen |= (sees ? 1u : 0u) << (i * kEach + j);
+        matters |= sees && !(mask <= hiding);
       }
     }
-    if (plan.masked && !anyThread(matters, tiles))
+    if ((plan.masked || plan.hasMargins) && !anyThread(matters, tiles))
       return false;
     dotRows(kOwnsKeys ? k() : q(), kOwnsKeys ? q() : k(), tiles, scores);
 #pragma unroll

@@ -141,15 +141,41 @@ static CudnnChoice sliceBackward(const AttentionPlan &plan,
   return choice;
 }
 
-CudnnChoice kernels::chooseCudnn(const AttentionPlan &plan, AttentionPass pass,
+std::int64_t kernels::marginMaskElements(const AttentionPlan &plan) {
+  return (plan.mask.batch == 0 ? 1 : plan.batch) * plan.queries * plan.keys;
+}
+
+AttentionPlan kernels::withMarginsAsMask(AttentionPlan plan) {
+  if (!plan.hasMargins)
+    return plan;
+  plan.hasMargins = false;
+  plan.masked = true;
+  plan.mask = {0, plan.mask.batch == 0 ? 0 : plan.queries * plan.keys, 0,
+               plan.keys};
+  plan.maskKey = 1;
+  return plan;
+}
+
+static std::string marginObstacle(const AttentionPlan &plan) {
+  std::int64_t bytes = plan.hasMargins ? 4 * marginMaskElements(plan) : 0;
+  if (bytes <= kMostBiasBytes)
+    return "";
+  return "cuDNN would need a mask of " + to_string(bytes >> 20) +
+         " MiB, expected at most " + to_string(kMostBiasBytes >> 20) +
+         "; use smaller micro-batches or shorter rows";
+}
+
+CudnnChoice kernels::chooseCudnn(const AttentionPlan &given, AttentionPass pass,
                                  const CudnnPlatform &platform,
                                  std::int64_t mostScoreBytes) {
   bool isForward = pass == AttentionPass::forward;
+  const AttentionPlan plan = withMarginsAsMask(given);
   for (const std::string &obstacle :
        {platformObstacle(platform), optionObstacle(plan),
         depthObstacle(plan, pass, platform), strideObstacle(plan, plan.strides),
         isForward ? "" : strideObstacle(plan, plan.gradients),
-        isForward ? "" : backwardObstacle(plan, platform)})
+        isForward ? "" : backwardObstacle(plan, platform),
+        marginObstacle(given)})
     if (!obstacle.empty())
       return {obstacle};
   if (isForward)

@@ -35,6 +35,17 @@ constexpr std::int64_t kCudnnAlignment = 16;
 /// called for as many heads at a time as fit into this many bytes.
 constexpr std::int64_t kMostScoreBytes = std::int64_t(512) << 20;
 
+/// The most bytes of the mask that cuDNN gets in place of margins.
+constexpr std::int64_t kMostBiasBytes = std::int64_t(512) << 20;
+
+/// Returns the plan in which margins are spelled out as a mask of [batch or 1,
+/// 1, queries, keys]. cuDNN's own form of them, ragged tensors, has no
+/// deterministic backward pass on compute capabilities 8 and 12.
+AttentionPlan withMarginsAsMask(AttentionPlan plan);
+
+/// Returns the number of floats in the mask of that plan.
+std::int64_t marginMaskElements(const AttentionPlan &plan);
+
 struct CudnnChoice {
   /// Empty if cuDNN is to be used. Otherwise what was found and is expected.
   std::string obstacle;
@@ -44,7 +55,7 @@ struct CudnnChoice {
 };
 
 /// For a plan without a size of 0.
-CudnnChoice chooseCudnn(const AttentionPlan &plan, AttentionPass pass,
+CudnnChoice chooseCudnn(const AttentionPlan &given, AttentionPass pass,
                         const CudnnPlatform &platform,
                         std::int64_t mostScoreBytes = kMostScoreBytes);
 

@@ -64,7 +64,7 @@ class FrontendAttention final : public CudnnAttention {
 public:
   FrontendAttention(const AttentionPlan &plan, AttentionPass pass,
                     const CudnnChoice &choice)
-      : plan(plan), choice(choice) {
+      : plan(withMarginsAsMask(plan)), choice(choice) {
     graph
         .set_io_data_type(plan.type == DType::bf16 ? fe::DataType_t::BFLOAT16
                                                    : fe::DataType_t::HALF)

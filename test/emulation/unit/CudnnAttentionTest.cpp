@@ -99,6 +99,20 @@ TEST_F(CudnnSupport, options) {
   EXPECT_EQ(forward(), "found elements of f32, expected bf16 or f16");
 }
 
+TEST_F(CudnnSupport, margins_are_a_mask) {
+  sizes.mask = {16, 1024, 2};
+  platform.architecture = 86;
+  EXPECT_EQ(forward() + backward(), "");
+  platform.architecture = 100;
+  EXPECT_EQ(forward() + backward(),
+            "cuDNN has no deterministic backward pass on this GPU with a mask");
+  sizes.queries = sizes.keys = sizes.mask[1] = 4096;
+  EXPECT_EQ(forward(), "cuDNN would need a mask of 1024 MiB, expected at most "
+                       "512; use smaller micro-batches or shorter rows");
+  sizes.mask[0] = 1;
+  EXPECT_EQ(forward(), "");
+}
+
 TEST_F(CudnnSupport, depths) {
   auto passes = [&](int architecture, std::int64_t depth,
                     std::int64_t valueDepth) {
@@ -205,6 +219,19 @@ TEST_F(CudnnCalls, diagonals_and_masks) {
     sizes.diagonal = std::int64_t(3) * axes;
     sizes.mask = {axes & 1 ? 2 : 1, axes & 2 ? 2 : 1, axes & 4 ? 9 : 1, 21};
     AttentionCase c(sizes);
+    checkCudnn(c);
+  }
+}
+
+TEST_F(CudnnCalls, margins) {
+  AttentionSizes sizes = halfSizes(2, 2, 21, 21, 8);
+  for (int axes = 0; axes < 8; ++axes) {
+    sizes.mask = {axes & 1 ? 2 : 1, axes & 2 ? 21 : 1, 2};
+    sizes.causal = (axes & 4) != 0;
+    AttentionCase c(sizes);
+    c.pack(6);
+    // The last query sees no key.
+    c.mask.back() = 21;
     checkCudnn(c);
   }
 }

@@ -115,3 +115,60 @@ func.func @forward(%x: tensor<2x4x3xf32>) -> tensor<2x4x3xf32> {
   %y = nn.div %x, %d : tensor<2x4x3xf32>, tensor<2x1x3xf32>
   return %y : tensor<2x4x3xf32>
 }
+
+// -----
+
+// Bounds on the keys of each query become two margins, and no matrix is made.
+// CHECK-LABEL: func.func @forward(
+// CHECK-NOT: 8x8
+// CHECK: %[[M:.*]] = nn.concat
+// CHECK: nn.attention {{.*}} mask %[[M]] {causal = 0 : i64, {{.*}} tensor<2x8x2xf32>)
+func.func @forward(%q: tensor<2x4x8x16xf32>, %first: tensor<2x1x8x1xi64>) -> tensor<2x4x8x16xf32> {
+  %s = nn.matmul %q, %q {transpose_b} : tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>
+  %j = nn.constant dense<[0, 1, 2, 3, 4, 5, 6, 7]> : tensor<8xi64>
+  %i = nn.reshape %j : tensor<8xi64> -> tensor<8x1xi64>
+  %c = nn.compare le, %j, %i : tensor<8xi64>, tensor<8x1xi64>
+  %d = nn.compare ge, %j, %first : tensor<8xi64>, tensor<2x1x8x1xi64>
+  %fill = nn.constant dense<0xFF800000> : tensor<f32>
+  %b = nn.select %c, %d, %c : tensor<8x8xi1>, tensor<2x1x8x8xi1>, tensor<8x8xi1>
+  %m = nn.select %b, %s, %fill : tensor<2x1x8x8xi1>, tensor<2x4x8x8xf32>, tensor<f32>
+  %p = nn.softmax %m {axis = 3 : i64} : tensor<2x4x8x8xf32>
+  %y = nn.matmul %p, %q : tensor<2x4x8x8xf32>, tensor<2x4x8x16xf32>
+  return %y : tensor<2x4x8x16xf32>
+}
+
+// -----
+
+// Keys are hidden where end <= key, so 8 - end of them at the back.
+// CHECK-LABEL: func.func @forward(
+// CHECK: %[[KEYS:.*]] = nn.constant dense<8.0
+// CHECK: %[[BACK:.*]] = nn.sub %[[KEYS]],
+// CHECK: %[[MAX:.*]] = nn.max %{{.*}}, %[[BACK]]
+// CHECK: nn.concat %{{.*}}, %[[MAX]]
+// CHECK: nn.attention {{.*}} tensor<1x8x2xf32>)
+func.func @forward(%q: tensor<2x4x8x16xf32>, %end: tensor<8x1xi64>) -> tensor<2x4x8x16xf32> {
+  %s = nn.matmul %q, %q {transpose_b} : tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>
+  %j = nn.constant dense<[0, 1, 2, 3, 4, 5, 6, 7]> : tensor<8xi64>
+  %c = nn.compare le, %end, %j : tensor<8x1xi64>, tensor<8xi64>
+  %fill = nn.constant dense<0xFF800000> : tensor<f32>
+  %m = nn.select %c, %fill, %s : tensor<8x8xi1>, tensor<f32>, tensor<2x4x8x8xf32>
+  %p = nn.softmax %m {axis = 3 : i64} : tensor<2x4x8x8xf32>
+  %y = nn.matmul %p, %q : tensor<2x4x8x8xf32>, tensor<2x4x8x16xf32>
+  return %y : tensor<2x4x8x16xf32>
+}
+
+// -----
+
+// A bound that all queries share stays a vector.
+// CHECK-LABEL: func.func @forward(
+// CHECK: nn.attention {{.*}} tensor<2x1x1x8xf32>)
+func.func @forward(%q: tensor<2x4x8x16xf32>, %end: tensor<2x1x1x1xi64>) -> tensor<2x4x8x16xf32> {
+  %s = nn.matmul %q, %q {transpose_b} : tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>
+  %j = nn.constant dense<[0, 1, 2, 3, 4, 5, 6, 7]> : tensor<8xi64>
+  %c = nn.compare lt, %j, %end : tensor<8xi64>, tensor<2x1x1x1xi64>
+  %fill = nn.constant dense<0xFF800000> : tensor<f32>
+  %m = nn.select %c, %s, %fill : tensor<2x1x1x8xi1>, tensor<2x4x8x8xf32>, tensor<f32>
+  %p = nn.softmax %m {axis = 3 : i64} : tensor<2x4x8x8xf32>
+  %y = nn.matmul %p, %q : tensor<2x4x8x8xf32>, tensor<2x4x8x16xf32>
+  return %y : tensor<2x4x8x16xf32>
+}

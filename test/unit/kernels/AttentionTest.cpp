@@ -171,6 +171,60 @@ TEST_F(AttentionTest, skips_hidden_blocks) {
   }
 }
 
+TEST_F(AttentionTest, margins_of_packed_samples) {
+  for (bool causal : {false, true})
+    for (std::int64_t length : {23, 64}) {
+      AttentionSizes sizes = attentionSizes(2, 2, 150, 150, 4);
+      sizes.keyHeads = 1;
+      sizes.causal = causal;
+      sizes.mask = {2, 150, 2};
+      AttentionCase c(sizes);
+      c.pack(length);
+      c.dropout = {length == 23 ? 0.2f : 0.0f, 1, c.scoreShape(), {0, 0, 0, 0}};
+      check(c);
+    }
+}
+
+// Some of these margins are negative, and some leave no key.
+TEST_F(AttentionTest, any_margins_broadcast) {
+  AttentionSizes sizes = attentionSizes(2, 1, 70, 140, 4);
+  sizes.diagonal = 50;
+  for (int axes = 0; axes < 8; ++axes) {
+    sizes.mask = {axes & 1 ? 2 : 1, axes & 2 ? 70 : 1, 2};
+    sizes.causal = (axes & 4) != 0;
+    AttentionCase c(sizes);
+    c.mask = randomFloats(c.mask.size(), 6, -20.0f, 110.0f);
+    if (c.mask.size() > 2) {
+      c.mask.front() = INFINITY;
+      c.mask.back() = -INFINITY;
+    }
+    check(c);
+  }
+}
+
+TEST_F(AttentionTest, skips_the_blocks_of_other_samples) {
+  AttentionSizes sizes = attentionSizes(1, 1, 192, 192, 4);
+  sizes.mask = {1, 192, 2};
+  AttentionCase c(sizes);
+  c.pack(64);
+  AttentionCase poisoned = c;
+  for (std::size_t tensor : {0, 2})
+    poisoned.operands.set(c.qkv[tensor].strides.offset + 100 * sizes.depth,
+                          NAN);
+  check(c);
+  poisoned.run(device, stream);
+  auto expectOthersEqual = [&](Doubles found, Doubles clean) {
+    for (Doubles *each : {&found, &clean})
+      each->erase(each->begin() + 64 * sizes.depth,
+                  each->begin() + 128 * sizes.depth);
+    EXPECT_EQ(found, clean);
+  };
+  expectOthersEqual(c.out[0].in(poisoned.y), c.out[0].in(c.y));
+  for (std::size_t i = 0; i < 3; ++i)
+    expectOthersEqual(c.dqkv[i].in(poisoned.gradients),
+                      c.dqkv[i].in(c.gradients));
+}
+
 TEST_F(AttentionTest, nan_stays_in_its_query) {
   for (DType type : {DType::f32, DType::bf16, DType::f16}) {
     AttentionSizes sizes = attentionSizes(1, 1, 3, 70, 3);
@@ -216,13 +270,16 @@ TEST_F(AttentionTest, memory_is_linear_in_the_sequence) {
 #ifdef _OPENMP
 TEST_F(AttentionTest, same_bits_on_any_number_of_threads) {
   int before = omp_get_max_threads();
-  for (std::int64_t batch : {1, 4}) {
+  for (std::int64_t batch : {1, 2, 4}) {
     AttentionSizes sizes = attentionSizes(batch, 2, 200, 230, 16);
     sizes.keyHeads = 1;
     sizes.causal = batch == 1;
-    sizes.mask = {batch, 1, 1, 230};
+    sizes.mask = batch == 2 ? Dims{batch, 200, 2} : Dims{batch, 1, 1, 230};
     AttentionCase one(sizes);
-    one.hide(kLowest, [](const Dims &i) { return i[3] >= 60 && i[3] < 130; });
+    if (batch == 2)
+      one.pack(75);
+    else
+      one.hide(kLowest, [](const Dims &i) { return i[3] >= 60 && i[3] < 130; });
     one.dropout = {0.1f, 1, one.scoreShape(), {0, 0, 0, 0}};
     AttentionCase three = one;
     omp_set_num_threads(1);
@@ -272,6 +329,11 @@ TEST_F(AttentionTest, refuses_what_does_not_fit) {
     EXPECT_EQ(with(&AttentionSizes::mask, mask),
               "attention: found a mask of " + toString(mask) +
                   ", expected [2, 4, 3, 5], where any size may be 1 instead");
+  for (const Dims &mask : {Dims{2, 3, 1}, Dims{4, 3, 2}, Dims{2, 5, 2}})
+    EXPECT_EQ(with(&AttentionSizes::mask, mask),
+              "attention: found margins of " + toString(mask) +
+                  ", expected [2, 3, 2], where the first two sizes may be 1 "
+                  "instead");
   EXPECT_EQ(refusal(good.sizes, {0.5f, 0, {2, 4, 3, 5}, {1, 0, 0, 0}}),
             "attention: the block [2, 4, 3, 5] at [1, 0, 0, 0] leaves the "
             "tensor [2, 4, 3, 5]");

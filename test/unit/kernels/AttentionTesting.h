@@ -199,6 +199,16 @@ struct AttentionCase {
     });
   }
 
+  /// Sets the margins so that each row holds samples of `length` + b tokens.
+  void pack(std::int64_t length) {
+    forEachIndex({sizes.mask[0], sizes.mask[1]}, [&](const Dims &i) {
+      std::int64_t own = length + i[0], begin = i[1] / own * own;
+      float *two = &mask[positionOf({i[0], i[1], 0}, sizes.mask)];
+      two[0] = static_cast<float>(begin);
+      two[1] = static_cast<float>(sizes.keys - begin - own);
+    });
+  }
+
   void run(Device &device, Stream &stream) {
     Attention forward(device, sizes, strides(), dropout);
     AttentionGrad backward(device, sizes, strides(), gradientStrides(),
@@ -248,6 +258,13 @@ struct AttentionReference {
     score *= sizes.scale;
     if (sizes.mask.empty())
       return score;
+    if (sizes.mask.size() == 3) {
+      const float *two = &c.mask[positionOf(
+          {index[0] % sizes.mask[0], index[2] % sizes.mask[1], 0}, sizes.mask)];
+      bool isHidden = double(index[3]) < std::floor(two[0]) ||
+                      double(sizes.keys - 1 - index[3]) < std::floor(two[1]);
+      return isHidden ? -INFINITY : score;
+    }
     for (std::size_t axis = 0; axis < index.size(); ++axis)
       index[axis] %= sizes.mask[axis];
     return score + c.mask[positionOf(index, sizes.mask)];

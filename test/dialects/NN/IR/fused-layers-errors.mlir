@@ -49,6 +49,14 @@ func.func @attention_c3_mask(%q: tensor<2x4x8x16xf32>, %k: tensor<2x4x8x16xf32>,
 
 // -----
 
+func.func @attention_c3_margins(%q: tensor<2x4x8x16xf32>, %m: tensor<2x8x1xf32>) {
+  // expected-error @+1 {{needs two margins for each query}}
+  %y, %s = nn.attention %q, %q, %q mask %m {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x8x1xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
 func.func @attention_c4_stream(%q: tensor<2x4x8x16xf32>, %k: tensor<2x4x8x16xf32>) {
   // expected-error @+1 {{needs a ratio in [0, 1) and a stream}}
   %y, %s = nn.attention %q, %k, %k {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, ratio = 0.5 : f64} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
