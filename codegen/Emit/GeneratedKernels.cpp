@@ -87,7 +87,8 @@ FailureOr<LoopNest> loopNest(const Launch &launch) {
 LogicalResult checkElements(const Launch &launch, const Buffer &buffer,
                             bool updates, bool halves) {
   if (updates ? buffer.elementType.isF32()
-              : !cType(buffer.elementType, halves).empty())
+              : !cType(buffer.elementType, halves).empty() &&
+                    (halves || !buffer.elementType.isF16()))
     return success();
   return launch.op().emitError()
          << "kernel '" << launch.kernel() << "' cannot hold elements of "
@@ -294,7 +295,8 @@ FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
                                                Names &names) {
   bool updates = launch.kernel() != "nn.fused";
   for (unsigned i = 0; i < launch.numInputs(); ++i)
-    if (failed(checkElements(launch, launch.input(i), updates, halves)))
+    if (failed(checkElements(launch, launch.input(i), updates,
+                             /*halves=*/true)))
       return failure();
   for (unsigned i = 0; i < launch.numOutputs(); ++i)
     if (failed(checkElements(launch, launch.output(i), updates, halves)))

@@ -83,7 +83,7 @@ LogicalResult MoveObjects::check(spmd::CommunicatorOp op) const {
   Type element = reshard.getGlobal().getElementType();
   if (cType(element, halves).empty())
     return op->emitError() << "a move cannot hold elements of " << element
-                           << ": expected " << cTypeNames(halves);
+                           << ": expected " << cTypeNames(/*halves=*/true);
   return success();
 }
 

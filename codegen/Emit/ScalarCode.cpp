@@ -29,8 +29,8 @@ StringRef cTypeNames(bool halves) {
 }
 
 std::string cType(Type type, bool halves) {
-  if (halves && type.isF16())
-    return "__half";
+  if (type.isF16())
+    return halves ? "__half" : "partita::float16";
   if (type.isBF16())
     return "Bf16";
   if (type.isF32())

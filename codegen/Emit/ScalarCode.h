@@ -23,7 +23,8 @@
 namespace partita::codegen {
 
 /// The C++ type of an element; empty for types emitted code cannot hold. Only
-/// Only GPUs have `halves`, f16. Each target defines the name for bf16.
+/// Only GPUs have `halves`, f16 that kernels write; a CPU reads and moves such
+/// weights. Each target defines the name for bf16.
 std::string cType(mlir::Type type, bool halves);
 
 /// The types that `cType` knows, for messages.

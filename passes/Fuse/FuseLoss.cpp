@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Recomputed.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Simplify/Rewrites.h"
@@ -102,7 +103,7 @@ private:
     if (!matmul || !isPlain(matmul) || matmul.getBias())
       return false;
     if (!matmul.getTransposeA())
-      return take(dx, matmul.getB() == linear.getB() &&
+      return take(dx, isSameOrDecodedAgain(matmul.getB(), linear.getB()) &&
                           matmul.getTransposeB() != linear.getTransposeB());
     return take(dw, !matmul.getTransposeB() &&
                         matmul->getOperand(linear.getTransposeB()) ==

@@ -13,6 +13,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Fuse/Passes.h"
@@ -105,6 +106,32 @@ bool canMoveTo(FusedOp producer, FusedOp consumer) {
   return true;
 }
 
+/// Whether `consumer` may be computed right behind `producer`, and that takes
+/// less memory: its results are smaller than what only it reads of the
+/// producer. Under mixed precision, the two gradients of a gated MLP then share
+/// one loop, and no f32 tensor lives between them.
+bool gainsByHoisting(FusedOp producer, FusedOp consumer) {
+  int64_t gain = 0;
+  for (Value input : consumer.getInputs()) {
+    Operation *source = input.getDefiningOp();
+    if (source && producer->isBeforeInBlock(source))
+      return false;
+    if (source != producer)
+      continue;
+    // Within one loop a product may be contracted with a sum. Recomputation
+    // could prevent the hoisting, and would then change the rounding.
+    Operation *yield = producer.getBody().front().getTerminator();
+    if (yield->getOperand(cast<OpResult>(input).getResultNumber())
+            .getDefiningOp<arith::MulFOp>())
+      return false;
+    if (input.hasOneUse())
+      gain += byteSize(tensorType(input));
+  }
+  for (Value result : consumer.getOutputs())
+    gain -= byteSize(tensorType(result));
+  return gain > 0;
+}
+
 ArrayRef<int64_t> shapeOfFused(FusedOp op) {
   return shapeOf(op.getOutputs()[0]);
 }
@@ -184,7 +211,7 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
 /// Whether joining is allowed and worth it.
 bool shouldJoin(FusedOp producer, FusedOp consumer) {
   if (producer->getBlock() != consumer->getBlock() ||
-      !canMoveTo(producer, consumer))
+      !(canMoveTo(producer, consumer) || gainsByHoisting(producer, consumer)))
     return false;
   // The loops of gradients stay what they are without recomputation, and so
   // does their rounding.
@@ -237,6 +264,8 @@ private:
           auto producer = input.getDefiningOp<FusedOp>();
           if (!producer || !shouldJoin(producer, consumer))
             continue;
+          if (!canMoveTo(producer, consumer))
+            consumer->moveAfter(producer);
           consumer = join(producer, consumer);
           ++numFused;
           changed = true;

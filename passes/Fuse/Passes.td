@@ -237,7 +237,8 @@ def FusePointwise : Pass<"partita-fuse-pointwise", "::mlir::ModuleOp"> {
     What: every point-wise operation becomes an nn.fused, and a producer is
     joined with its consumer when both iterate over the same shape (or the
     producer only repeats its operand) and nothing between them needs the
-    producer's result. Splat constants become part of the body.
+    producer's result. If something does, the consumer moves up to the producer
+    where that saves memory. Splat constants become part of the body.
 
     Needs: nn operations on tensors.
 

@@ -18,6 +18,7 @@
 #include "passes/Fuse/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Pipelines/Passes.h"
+#include "passes/Pipelines/Settings.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Simplify/Passes.h"
@@ -117,6 +118,7 @@ void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
   AddAdaptersOptions adapters;
   adapters.rules = options.lora;
   adapters.alpha = options.loraAlpha.value_or(adapters.alpha);
+  adapters.dropout = options.loraDropout;
   adapters.seed = options.seed;
   manager.addPass(createAddAdapters(adapters));
 }
@@ -125,6 +127,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createDowncastDoubles());
   // Before the rewrites, so that variables and masks do not depend on the plan.
   addFineTuning(manager, options);
+  manager.addPass(createChooseStorage({options.frozenType, options.precision}));
   addRewrites(manager, options);
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
@@ -140,7 +143,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createExpandTraining());
   BuildGradientsOptions gradients;
   gradients.optimizer = options.optimizer;
-  gradients.lr = options.lr;
+  gradients.lr = options.lr.value_or(PipelineOptions::kDefaultLr);
   gradients.groups = options.groups;
   gradients.clipNorm = options.clipNorm.value_or(0);
   // Small gradients are 0 in fp16, which has few exponents.
@@ -156,6 +159,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
     narrow.type = options.precision;
     manager.addPass(createNarrowProducts(narrow));
   }
+  // When all users of a weight are known, and the type that each multiplies.
+  manager.addPass(createCompressWeights());
   // Before planning, which counts the activations that are saved.
   manager.addPass(createRematerialize());
   manager.addPass(createVerifyTrain());
@@ -225,6 +230,10 @@ void addConfigure(OpPassManager &manager, Phase phase,
                 : options.microBatch;
   configure.microBatch = sizes;
   configure.downcast = options.commPrecision == "bf16";
+  std::vector<std::string> settings;
+  if (phase == Phase::train)
+    settings = trainingSettings(options);
+  configure.settings = settings;
   manager.addPass(createConfigure(configure));
   if (phase == Phase::plan)
     manager.addPass(createPrepareAccumulation());

@@ -49,13 +49,20 @@ struct PipelineOptions : planner::SearchOptions {
   std::vector<std::string> freeze, unfreeze, lora, groups, dropout;
   /// Adapters are scaled by alpha / rank; none: 8, as in PEFT.
   std::optional<double> loraAlpha;
+  /// The rate at which the inputs of adapters are dropped.
+  double loraDropout = 0;
+  /// What frozen weights are stored in: fp32, bf16, nf4, or auto for the 16-bit
+  /// type that their file has, if any.
+  std::string frozenType = "auto";
   /// Of the adapters' initial values.
   int64_t seed = 0;
   /// The largest global norm of the gradients; none: they are not clipped.
   std::optional<double> clipNorm;
   /// The name of one of `nn::optimizers()`.
   std::string optimizer = "sgd";
-  double lr = 0.01;
+  /// Unset, it is kDefaultLr, or the rate of a checkpoint that is resumed.
+  std::optional<double> lr;
+  static constexpr double kDefaultLr = 0.01;
   /// Those that the user gave; the optimizer has defaults for the rest.
   nn::Hyperparameters hyperparameters;
   /// fp32, or what products and convolutions of training multiply: bf16 or

@@ -104,6 +104,8 @@ private:
     bind("unfreeze", values.unfreeze, "PATTERN; may be repeated");
     bind("lora", values.lora, "PATTERN=RANK; may be repeated");
     bind("lora-alpha", values.loraAlpha, "adapters are scaled by alpha / rank");
+    bind("lora-dropout", values.loraDropout, "dropout rate of the adapters");
+    bind("frozen-type", values.frozenType, "auto, fp32, bf16 or nf4");
     bind("seed", values.seed, "seed of the adapters");
     bind("group", values.groups, "PATTERN:NAME=X,...; may be repeated");
     bind("optimizer", values.optimizer, "the optimizer");

@@ -308,14 +308,15 @@ private:
     for (auto [op, list] : llvm::zip(layer.ops, cuts))
       for (Cut &cut : list) {
         const SplitItem &item = *cut.item;
-        if (item.what != "batch" || !op.batch || op.batch->outer != 1 ||
-            op.batch->inner == 1 || op.batch->dim != int(cut.dim) ||
-            op.batch->size != std::accumulate(item.sizes.begin(),
-                                              item.sizes.end(), int64_t(0)))
+        int64_t rows = op.space.dims[cut.dim].size;
+        int64_t samples =
+            std::accumulate(item.sizes.begin(), item.sizes.end(), int64_t(0));
+        if (item.what != "batch" || samples == 0 || rows == samples ||
+            rows % samples != 0 || samples != batchOf(op.function))
           continue;
         cut.item = &inRows.emplace_back(item);
         for (int64_t &size : inRows.back().sizes)
-          size *= op.batch->inner;
+          size *= rows / samples;
       }
   }
 

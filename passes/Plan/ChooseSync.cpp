@@ -12,12 +12,14 @@
 
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
 #include "passes/Plan/Replicas.h"
+#include "passes/Plan/Splits.h"
 #include "passes/Plan/SyncText.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/StringMap.h"
@@ -56,10 +58,13 @@ public:
       if (variable.getRole() == nn::Role::parameter ||
           variable.getRole() == nn::Role::frozen)
         parameters[variable.getSymName()].variable = variable;
-    for (auto &[own, parameter] : parameters)
+    for (auto &[own, parameter] : parameters) {
       for (StringRef name : nn::namesOf(parameter.variable))
         if (name == own || !parameters.count(name))
           parameter.names.push_back(name);
+      if (nn::isEncoded(parameter.variable))
+        parameter.names.push_back(nn::sourceOf(parameter.variable));
+    }
     for (auto function : module.getOps<func::FuncOp>())
       for (Operation &op : function.front()) {
         if (nn::isUpdate(&op)) {
@@ -208,8 +213,7 @@ private:
 
   /// A frozen parameter has a value only.
   void shardFrozen(nn::VariableOp variable, SyncMethod method) {
-    if (definitionOf(method).placements(false).shardsValue() &&
-        variable.getTensorType().getElementType().isF32())
+    if (definitionOf(method).placements(false).shardsValue())
       shardReplicas(variable, method);
   }
 
@@ -356,8 +360,8 @@ private:
       if (group < 2 || firstAxisOfGroup(grid, group) < 0)
         return error() << "--zero-group: found " << group
                        << ", expected at least 2 ranks that are the last axes "
-                          "of "
-                       << grid
+                          "of the grid "
+                       << describeAxes(grid)
                        << "; choose a divisor of --ranks, or end --grid with "
                           "the axes inside a node";
       getOperation()->setAttr(kZeroGroupAttr, builder.getI64IntegerAttr(group));
@@ -423,6 +427,16 @@ private:
     return number;
   }
 
+  /// Whether partita-prepare-accumulation has deferred the divisor of the loss.
+  static bool dividesAfterMicroSteps(ModuleOp module) {
+    auto step = module.lookupSymbol<func::FuncOp>("step");
+    return step && module->hasAttr(kMicroBatchAttr) &&
+           llvm::all_of(step.front(), [](Operation &op) {
+             return !nn::isUpdate(&op) ||
+                    op.getOperand(0).getDefiningOp<nn::DivOp>();
+           });
+  }
+
   /// Notes the servers in the module, where they get something to own.
   LogicalResult addServers(ModuleOp module, GridAttr grid, int64_t number) {
     bool isUsed = llvm::any_of(
@@ -431,13 +445,19 @@ private:
           return sync && !sync.getAxes().empty() &&
                  placementsOf(sync, /*hasServers=*/true).usesServers();
         });
+    if (!isUsed && dividesAfterMicroSteps(module))
+      return emitError(UnknownLoc::get(&getContext()))
+             << "--servers: with --micro-batch, a model whose own loss divides "
+                "by a count needs its gradients complete on every rank, which "
+                "leaves nothing to servers; leave out one of the two, or use a "
+                "built-in --loss";
     if (!isUsed)
       return emitError(UnknownLoc::get(&getContext()))
              << "--servers: found " << number
              << " servers and no parameter for them, expected one at least "
                 "that is combined by parameter_server over several ranks of "
                 "the grid "
-             << grid
+             << describeAxes(grid)
              << "; try --sync parameter_server with --ranks 2 or more, or "
                 "leave out --servers";
     module->setAttr(kServersAttr,

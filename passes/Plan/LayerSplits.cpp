@@ -10,7 +10,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/LayerSplits.h"
+#include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include <numeric>
 #include <set>
@@ -93,7 +95,8 @@ std::optional<SmallVector<int, 6>> alignProduct(MatmulOp gradient,
   IterationSpace other = forward.getIterationSpace();
   for (unsigned i : {0u, 1u})
     for (unsigned j : {0u, 1u}) {
-      if (gradient->getOperand(i) != forward->getOperand(j) ||
+      if (!isSameOrDecodedAgain(gradient->getOperand(i),
+                                forward->getOperand(j)) ||
           shapeOf(gradient->getOperand(1 - i)) != shapeOf(forward.getY()))
         continue;
       SmallVector<int, 6> dims(space.dims.size(), -1);
@@ -181,7 +184,7 @@ bool saysWhatIsThere(const Layer &layer, const SplitItems &items) {
 bool partita::plan::followsOperands(Operation *op) {
   return isa<PointwiseOpInterface, DropoutOp, DropoutMaskOp, ConstantOp,
              BroadcastOp, ReshapeOp, TransposeOp, SliceOp, PadOp, ConcatOp,
-             RotaryOp>(op);
+             RotaryOp, DequantizeOp>(op);
 }
 
 bool Layer::follows() const {
@@ -224,10 +227,15 @@ std::set<std::string> partita::plan::layersMatching(const Layers &layers,
                                                     StringRef pattern) {
   auto isMatchingRead = [&](Value value) {
     while (
-        isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp>(value.getDefiningOp()))
+        isa_and_nonnull<ReshapeOp, TransposeOp, SliceOp, CastOp, DequantizeOp>(
+            value.getDefiningOp()))
       value = value.getDefiningOp()->getOperand(0);
     auto read = value.getDefiningOp<ReadOp>();
-    return read && matchesPattern(pattern, read.getVariable());
+    if (!read)
+      return false;
+    auto [weight, suffix] = read.getVariable().rsplit('.');
+    return matchesPattern(pattern,
+                          suffix == kNf4Codes ? weight : read.getVariable());
   };
   std::set<std::string> byNode, byParameter;
   for (const auto &[name, layer] : layers) {

@@ -8,6 +8,7 @@
 #include "passes/Recompute/Blocks.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "llvm/ADT/SetVector.h"
@@ -75,9 +76,9 @@ static std::vector<LayerBlock> moduleBlocks(const ForwardPass &forward,
     StringRef module;
     bool isOfModule = false;
     for (nn::VariableOp weight : layer.weights) {
-      isOfModule |= weight.getSymName().contains('.');
+      isOfModule |= nn::sourceOf(weight).contains('.');
       if (module.empty())
-        module = moduleMatching(pattern, weight.getSymName());
+        module = moduleMatching(pattern, nn::sourceOf(weight));
     }
     if (!module.empty() && !calls.empty() && calls.back().module == module)
       calls.back().last = index;
@@ -125,7 +126,7 @@ FailureOr<std::vector<LayerBlock>> blocksMatching(const ForwardPass &forward,
   llvm::SetVector<StringRef> modules;
   for (const Layer &layer : forward.getLayers())
     for (nn::VariableOp weight : layer.weights) {
-      StringRef name = weight.getSymName();
+      StringRef name = nn::sourceOf(weight);
       for (size_t dot = name.find('.'); dot != StringRef::npos;
            dot = name.find('.', dot + 1))
         modules.insert(name.take_front(dot));

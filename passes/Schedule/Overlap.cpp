@@ -209,7 +209,7 @@ static void fillBefore(Operation *op,
         !nn::isUpdate(candidate) &&
         !candidate->hasTrait<OpTrait::IsTerminator>() &&
         !candidate->hasAttr(dist::kFactorsAttr) &&
-        !nn::isRecomputed(candidate) &&
+        !nn::isRecomputed(candidate) && !nn::isDecoded(candidate) &&
         (movesGradients || !makesGradient(candidate)) &&
         llvm::none_of(candidate->getOperands(), [&](Value operand) {
           return later.contains(operand) || onTheWay.contains(rootOf(operand));

@@ -11,7 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Adapters.h"
-#include "passes/Train/Parameters.h"
+#include "passes/Train/LinearLayers.h"
 #include "passes/Train/Passes.h"
 #include "passes/Train/RuleText.h"
 #include "llvm/ADT/TypeSwitch.h"
@@ -36,21 +36,35 @@ struct ThinMatrix {
 /// Those of the rows and of the columns.
 using LowRank = std::array<ThinMatrix, 2>;
 
+/// The readers of a weight that one adapter serves. The last two are those of a
+/// table that is tied to an output head with an adapter of its own.
+enum class Scope { all, lookUps, head };
+
+bool isInScope(Operation *reader, Scope scope) {
+  return scope == Scope::all ||
+         isa<GatherOp>(reader) == (scope == Scope::lookUps);
+}
+
 /// Finds out whether a weight can be adapted, and how it is stored.
 struct Readers {
+  explicit Readers(ArrayRef<ReadOp> reads, Scope scope = Scope::all) {
+    for (ReadOp read : reads)
+      add(read, /*isTransposed=*/false, scope);
+  }
+
   /// One that takes no adapter.
   Operation *obstacle = nullptr;
   /// Whether a matmul or convolution takes the weight as [out, in].
   bool hasOutputsFirst = false;
-  bool areLookUps = true;
+  bool areLookUps = true, hasLookUps = false;
 
-  void add(Value view, bool isTransposed = false) {
+private:
+  void add(Value view, bool isTransposed, Scope scope = Scope::all) {
     for (OpOperand &use : view.getUses())
-      if (!add(use, isTransposed))
+      if (isInScope(use.getOwner(), scope) && !add(use, isTransposed))
         obstacle = use.getOwner();
   }
 
-private:
   bool add(OpOperand &use, bool isTransposed) {
     Operation *op = use.getOwner();
     unsigned index = use.getOperandNumber();
@@ -59,10 +73,10 @@ private:
     if (shapeOf(use.get()).size() != 2)
       return false;
     if (auto matmul = dyn_cast<MatmulOp>(op)) {
-      bool outputsFirst =
-          index == 1 ? matmul.getTransposeB() : !matmul.getTransposeA();
+      bool outputsFirst = contractedDim(use) == 1;
       return addLayer(op, outputsFirst != isTransposed) && !matmul.getRelu();
     }
+    hasLookUps |= isa<GatherOp>(op);
     if (auto gather = dyn_cast<GatherOp>(op))
       return gather.getAxis() == 0 && gather.getBatchDims().value_or(0) == 0 &&
              !shapeOf(gather.getIndices()).empty();
@@ -84,14 +98,25 @@ private:
   DenseSet<Operation *> layers;
 };
 
+/// The dropout on the inputs of all adapters. Each gets a stream of its own.
+struct InputDropout {
+  double rate = 0;
+  uint64_t nextStream = 0;
+};
+
 /// Adds the update to everything that reads one weight.
 class AdapterBuilder {
 public:
-  explicit AdapterBuilder(Value scale)
-      : builder(scale.getContext()), scale(scale) {}
+  AdapterBuilder(Value scale, InputDropout &dropout)
+      : builder(scale.getContext()), scale(scale), dropout(dropout) {}
 
-  void adapt(Value view, const LowRank &factors) {
-    for (Operation *op : llvm::to_vector(view.getUsers())) {
+  void adapt(Value view, const LowRank &factors, Scope scope = Scope::all) {
+    // Dropout streams are numbered in program order.
+    auto users = llvm::to_vector(view.getUsers());
+    llvm::sort(users, std::mem_fn(&Operation::isBeforeInBlock));
+    for (Operation *op : users) {
+      if (!isInScope(op, scope))
+        continue;
       builder.setInsertionPointAfter(op);
       TypeSwitch<Operation *>(op)
           .Case([&](TransposeOp each) {
@@ -116,6 +141,16 @@ private:
     return sublayerOf(op, kDownProjection);
   }
   static Location up(Operation *op) { return sublayerOf(op, kUpProjection); }
+
+  /// As in PEFT, the frozen layer still reads all of `input`.
+  Value dropped(Operation *op, Value input) {
+    if (dropout.rate == 0)
+      return input;
+    OpBuilder::InsertionGuard guard(builder);
+    builder.setInsertionPointAfterValue(input);
+    return builder.create<DropoutOp>(down(op), input, APFloat(dropout.rate),
+                                     dropout.nextStream++);
+  }
 
   /// Between the two layers, where there are fewest elements.
   Value scaled(Value hidden) {
@@ -155,9 +190,9 @@ private:
   Value rightOf(MatmulOp op, const LowRank &factors) {
     ThinMatrix in = factors[op.getTransposeB()],
                out = factors[!op.getTransposeB()];
-    Value hidden = builder.create<MatmulOp>(down(op), op.getA(), in.value,
-                                            op.getTransposeA(), in.dim == 1,
-                                            op.getAlpha());
+    Value hidden = builder.create<MatmulOp>(down(op), dropped(op, op.getA()),
+                                            in.value, op.getTransposeA(),
+                                            in.dim == 1, op.getAlpha());
     hoist(hidden.getDefiningOp());
     return projectUp(op, hidden, out);
   }
@@ -166,9 +201,9 @@ private:
   Value leftOf(MatmulOp op, const LowRank &factors) {
     ThinMatrix in = factors[!op.getTransposeA()],
                out = factors[op.getTransposeA()];
-    Value hidden =
-        builder.create<MatmulOp>(down(op), in.value, op.getB(), in.dim == 0,
-                                 op.getTransposeB(), op.getAlpha());
+    Value hidden = builder.create<MatmulOp>(down(op), in.value,
+                                            dropped(op, op.getB()), in.dim == 0,
+                                            op.getTransposeB(), op.getAlpha());
     return builder.create<MatmulOp>(up(op), out.value, scaled(hidden),
                                     out.dim == 1, false, APFloat(1.0));
   }
@@ -189,9 +224,9 @@ private:
   }
 
   Value beside(ConvOp op, const LowRank &factors) {
-    Value hidden = builder.create<ConvOp>(down(op), op.getX(), factors[1].value,
-                                          Value(), op.getStrides(),
-                                          op.getDilations(), op.getPads());
+    Value hidden = builder.create<ConvOp>(
+        down(op), dropped(op, op.getX()), factors[1].value, Value(),
+        op.getStrides(), op.getDilations(), op.getPads());
     SmallVector<int64_t> ones(op.getStrides().size(), 1),
         pads(2 * ones.size(), 0);
     return builder.create<ConvOp>(up(op), scaled(hidden), factors[0].value,
@@ -200,6 +235,25 @@ private:
 
   OpBuilder builder;
   Value scale;
+  InputDropout &dropout;
+};
+
+/// Returns the state dict name of the output head that a table is tied to, or
+/// "". PyTorch lists the modules of a tied tensor as they were registered, and
+/// heads come last.
+StringRef tiedHeadOf(VariableOp weight, ArrayRef<ReadOp> reads) {
+  SmallVector<StringRef> names = tiedNamesOf(weight);
+  Readers readers(reads);
+  if (names.empty() || !readers.hasLookUps || readers.areLookUps)
+    return "";
+  bool isHeadFirst =
+      names.back().contains("emb") && !weight.getSymName().contains("emb");
+  return isHeadFirst ? "" : names.back();
+}
+
+/// The ranks of a weight's own adapter and of its tied head's; 0 for none.
+struct Ranks {
+  int64_t own = 0, head = 0;
 };
 
 struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
@@ -210,21 +264,49 @@ struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
     if (failed(verifyFunctions(module)))
       return signalPassFailure();
     Parameters parameters(module);
-    DenseMap<VariableOp, int64_t> ranks;
+    if (!(dropout >= 0 && dropout < 1)) {
+      module.emitError("--lora-dropout: expected a rate from 0 to below 1");
+      return signalPassFailure();
+    }
+    DenseMap<VariableOp, Ranks> chosen;
     for (const std::string &text : rules)
-      if (failed(choose(text, parameters, ranks)))
+      if (failed(choose(text, parameters, chosen)))
         signalPassFailure();
-    for (VariableOp weight : llvm::to_vector(module.getOps<VariableOp>()))
-      if (int64_t rank = ranks.lookup(weight))
-        adapt(weight, parameters.readsOf(weight), rank);
+    inputDropout = {dropout, firstFreeStream(module)};
+    for (VariableOp weight : llvm::to_vector(module.getOps<VariableOp>())) {
+      Ranks ranks = chosen.lookup(weight);
+      SmallVector<ReadOp> reads = parameters.readsOf(weight);
+      if (ranks.head)
+        adapt(weight, tiedHeadOf(weight, reads), reads, ranks.head,
+              Scope::head);
+      if (ranks.own)
+        adapt(weight, weight.getSymName(), reads, ranks.own,
+              ranks.head ? Scope::lookUps : Scope::all);
+    }
   }
 
 private:
-  static Readers readersOf(ArrayRef<ReadOp> reads) {
-    Readers readers;
-    for (ReadOp read : reads)
-      readers.add(read);
-    return readers;
+  /// Empty after an error.
+  SmallVector<VariableOp> select(StringRef pattern,
+                                 const Parameters &parameters) {
+    if (pattern != AdapterRule::kAllLinear)
+      return parameters.select("--lora", pattern);
+    auto weights =
+        llvm::map_to_vector(hiddenLinearWeights(getOperation(), parameters),
+                            [](LinearWeight each) { return each.variable; });
+    if (weights.empty())
+      emitRuleError(&getContext(), "--lora", pattern)
+          << "the model has no linear layer but its output heads; name the "
+             "weights to adapt (partita lint lists all)";
+    return weights;
+  }
+
+  /// True if `pattern` names a table by the output head that is tied to it.
+  static bool namesHead(StringRef pattern, VariableOp weight,
+                        ArrayRef<ReadOp> reads) {
+    StringRef head = tiedHeadOf(weight, reads);
+    return !head.empty() && matchesNameOrModule(pattern, head) &&
+           !matchesNameOrModule(pattern, weight.getSymName());
   }
 
   /// Why a weight takes no adapter, or "".
@@ -235,19 +317,19 @@ private:
          {kAdapterA, kAdapterB, kAdapterScale, kAdapterScaleTransposed})
       if (getOperation().lookupSymbol((weight.getSymName() + suffix).str()))
         return "has an adapter already";
-    Operation *op = readersOf(reads).obstacle;
+    Operation *op = Readers(reads).obstacle;
     return op ? "is read by " + op->getName().getStringRef().str() +
                     " in a way that takes no adapter"
               : "";
   }
 
   LogicalResult choose(StringRef text, const Parameters &parameters,
-                       DenseMap<VariableOp, int64_t> &ranks) {
+                       DenseMap<VariableOp, Ranks> &ranks) {
     auto refuse = [&] { return emitRuleError(&getContext(), "--lora", text); };
     AdapterRule rule;
     if (std::string expected = rule.parse(text); !expected.empty())
       return refuse() << "expected " << expected;
-    SmallVector<VariableOp> weights = parameters.select("--lora", rule.pattern);
+    SmallVector<VariableOp> weights = select(rule.pattern, parameters);
     if (weights.empty())
       return failure();
     llvm::erase_if(weights, [](VariableOp each) {
@@ -262,8 +344,10 @@ private:
       if (std::string why = obstacleOf(weight, parameters.readsOf(weight));
           !why.empty())
         obstacles.push_back("'" + weight.getSymName().str() + "' " + why);
+      else if (namesHead(rule.pattern, weight, parameters.readsOf(weight)))
+        ranks[weight].head = rule.rank;
       else
-        ranks[weight] = rule.rank;
+        ranks[weight].own = rule.rank;
     if (obstacles.empty())
       return success();
     bool isUseless = obstacles.size() == weights.size();
@@ -280,8 +364,10 @@ private:
     return failure(isUseless);
   }
 
-  void adapt(VariableOp weight, ArrayRef<ReadOp> reads, int64_t rank) {
-    Readers readers = readersOf(reads);
+  /// The adapter's variables are named after `owner`.
+  void adapt(VariableOp weight, StringRef owner, ArrayRef<ReadOp> reads,
+             int64_t rank, Scope scope) {
+    Readers readers(reads, scope);
     RankedTensorType type = weight.getTensorType();
     bool isTransposed = !readers.hasOutputsFirst;
     SmallVector<int64_t> shapeA(type.getShape()), shapeB(type.getRank(), 1);
@@ -293,7 +379,7 @@ private:
     builder.setInsertionPointAfter(weight);
     auto add = [&](StringRef suffix, Role role, ArrayRef<int64_t> shape,
                    double value) {
-      StringAttr name = builder.getStringAttr(weight.getSymName() + suffix);
+      StringAttr name = builder.getStringAttr(owner + suffix);
       auto variable = builder.create<VariableOp>(
           NameLoc::get(name), name.getValue(), role, type.clone(shape),
           DenseElementsAttr::get(
@@ -328,10 +414,13 @@ private:
                                       each.getSymName());
       };
       ThinMatrix in{read(a), 1}, out{read(b), 0};
-      AdapterBuilder(read(scale))
-          .adapt(base, isTransposed ? LowRank{in, out} : LowRank{out, in});
+      AdapterBuilder(read(scale), inputDropout)
+          .adapt(base, isTransposed ? LowRank{in, out} : LowRank{out, in},
+                 scope);
     }
   }
+
+  InputDropout inputDropout;
 };
 
 } // namespace

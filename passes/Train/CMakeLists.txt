@@ -2,9 +2,12 @@ partita_add_passes(Train
   AddAdapters.cpp
   AppendLoss.cpp
   BuildGradients.cpp
+  ChooseStorage.cpp
+  CompressWeights.cpp
   ExpandTraining.cpp
   FreezeParameters.cpp
   JoinPads.cpp
+  LinearLayers.cpp
   NarrowProducts.cpp
   Parameters.cpp
   Rematerialize.cpp

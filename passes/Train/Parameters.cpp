@@ -27,12 +27,36 @@ Location sublayerOf(Operation *op, StringRef suffix) {
   return NameLoc::get(StringAttr::get(op->getContext(), nodeOf(op) + suffix));
 }
 
+bool matchesNameOrModule(StringRef pattern, StringRef name) {
+  return matchesPattern(pattern, name) ||
+         matchesPattern(("*." + pattern + ".*").str(),
+                        ("." + name + ".").str());
+}
+
+SmallVector<StringRef> tiedNamesOf(VariableOp weight) {
+  SmallVector<StringRef> names;
+  if (auto tied = weight->getAttrOfType<ArrayAttr>(kTiedNamesAttr))
+    for (Attribute each : tied)
+      if (auto name = dyn_cast<StringAttr>(each))
+        names.push_back(name.getValue());
+  return names;
+}
+
+uint64_t firstFreeStream(ModuleOp module) {
+  uint64_t free = 0;
+  module.walk([&](Operation *op) {
+    if (auto stream = op->getAttrOfType<IntegerAttr>("stream"))
+      free = std::max<uint64_t>(free, stream.getInt() + 1);
+  });
+  return free;
+}
+
 Parameters::Parameters(ModuleOp module) : context(module.getContext()) {
   for (auto variable : module.getOps<VariableOp>()) {
     Role role = variable.getRole();
     if (role == Role::parameter || role == Role::frozen)
       parameters.push_back(variable);
-    else if (role == Role::constant &&
+    else if (isConstant(role) && !variable->hasAttr(kUnreadAttr) &&
              isa<FloatType>(variable.getTensorType().getElementType()))
       constants.push_back(variable);
   }
@@ -57,8 +81,12 @@ SmallVector<VariableOp> Parameters::select(StringRef flag,
   const std::function<bool(VariableOp)> readings[] = {
       [&](VariableOp each) { return matches(each.getSymName()); },
       [&](VariableOp each) {
-        return matchesPattern(("*." + pattern + ".*").str(),
-                              ("." + each.getSymName() + ".").str());
+        return matchesNameOrModule(pattern, each.getSymName());
+      },
+      [&](VariableOp each) {
+        return llvm::any_of(tiedNamesOf(each), [&](StringRef name) {
+          return matchesNameOrModule(pattern, name);
+        });
       },
       [&](VariableOp each) { return llvm::any_of(namesOf(each), matches); },
       [&](VariableOp each) {

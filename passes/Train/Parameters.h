@@ -26,9 +26,12 @@ class Parameters {
 public:
   explicit Parameters(mlir::ModuleOp module);
 
+  /// The parameters, trained or frozen.
+  llvm::ArrayRef<nn::VariableOp> all() const { return parameters; }
+
   /// Those whose name matches. Only where there are none: those inside a
-  /// matching PyTorch module, then by ONNX initializer, then by node. Constants
-  /// come after all parameters; exports make them of `requires_grad=False`.
+  /// matching PyTorch module, then by the other names of a tied tensor, by ONNX
+  /// initializer, and by node. Constants come after all parameters.
   /// Empty after an error.
   llvm::SmallVector<nn::VariableOp> select(llvm::StringRef flag,
                                            llvm::StringRef pattern) const;
@@ -44,6 +47,15 @@ private:
   llvm::SmallVector<nn::VariableOp> parameters, constants;
   llvm::StringMap<llvm::SmallVector<nn::ReadOp>> reads;
 };
+
+/// True if `pattern` matches the state dict name, or a module that it lies in.
+bool matchesNameOrModule(llvm::StringRef pattern, llvm::StringRef name);
+
+/// The further state dict names of a tied tensor.
+llvm::SmallVector<llvm::StringRef> tiedNamesOf(nn::VariableOp weight);
+
+/// The first stream of random numbers that no operation uses.
+uint64_t firstFreeStream(mlir::ModuleOp module);
 
 /// The location of a new layer that belongs to the node of `op`.
 mlir::Location sublayerOf(mlir::Operation *op, llvm::StringRef suffix);

@@ -86,7 +86,10 @@ def AddAdapters : Pass<"partita-add-adapters", "::mlir::ModuleOp"> {
     What: a frozen weight W that matches gets the parameters `W.lora_A` and
     `W.lora_B` and the frozen scalar alpha / rank. Every matmul, look-up and
     convolution that reads W, its transpose or a slice gets the layers
-    `NODE/lora_down` and `NODE/lora_up` beside it. Later rules win.
+    `NODE/lora_down` and `NODE/lora_up` beside it. Later rules win. The pattern
+    `all-linear` stands for all linear layers but output heads. Where a table is
+    tied to a linear layer, each of its names adapts the readers that it stands
+    for.
 
     Needs: `@forward` after partita-freeze-parameters, and before the rewrites
     that depend on the plan.
@@ -117,7 +120,92 @@ def AddAdapters : Pass<"partita-add-adapters", "::mlir::ModuleOp"> {
     ListOption<"rules", "rules", "std::string", "PATTERN=RANK">,
     Option<"alpha", "alpha", "double", "8.0",
            "updates are scaled by alpha / rank">,
+    Option<"dropout", "dropout", "double", "0.0",
+           "rate at which the inputs of adapters are dropped">,
     Option<"seed", "seed", "int64_t", "0", "seed of the initial values">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def ChooseStorage : Pass<"partita-choose-storage", "::mlir::ModuleOp"> {
+  let summary = "choose the types that frozen weights are stored in";
+  let description = [{
+    What: frozen matrices get `nn.storage`, the 16-bit type of their file, unless
+    `type` is `fp32`. With `bf16`, all frozen weights but scalars get that type.
+    With `nf4`, the weights of linear layers other than output heads get
+    `nn.nf4_axis`, the dimension of their input features, and `nn.storage` is the
+    type of their scales. Matrices whose file has no 16-bit type then take that
+    of `precision`, as if the model had been loaded in it.
+
+    Needs: `@forward` after partita-add-adapters, and before the rewrites that
+    depend on the plan, so that the weights do not.
+
+    Holds afterwards: no operation has changed.
+
+    Example (type=nf4):
+
+    ```mlir
+    nn.variable @body frozen : tensor<2x64xf32> = dense<1.0> : tensor<2x64xf32>
+    nn.variable @head frozen : tensor<3x2xf32> = dense<1.0> : tensor<3x2xf32>
+    func.func @forward(%x: tensor<4x64xf32>) -> tensor<4x3xf32> {
+      %body = nn.read @body : tensor<2x64xf32>
+      %head = nn.read @head : tensor<3x2xf32>
+      %h = nn.matmul %x, %body {transpose_b} : tensor<4x64xf32>, tensor<2x64xf32>
+      %y = nn.matmul %h, %head {transpose_b} : tensor<4x2xf32>, tensor<3x2xf32>
+      return %y : tensor<4x3xf32>
+    }
+    ```
+    marks
+    ```mlir
+    nn.variable @body frozen : tensor<2x64xf32> = dense<1.0> : tensor<2x64xf32> {nn.nf4_axis = 1 : i64, nn.storage = f32}
+    ```
+
+    Refuses: `bf16` and `nf4` where they would apply to no weight.
+  }];
+  let options = [
+    Option<"type", "type", "std::string", "\"auto\"", "auto, fp32, bf16 or nf4">,
+    Option<"precision", "precision", "std::string", "\"fp32\"",
+           "what matmuls multiply in training">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
+  let summary = "store frozen weights in 16 or 4 bits";
+  let description = [{
+    What: a variable with `nn.storage` gets that type, or becomes NF4 codes and
+    scales. Each user gets a copy of its own, decoded right before it to the type
+    that it computes in. Look-ups decode only the rows that they return. Under
+    mixed precision, evaluation multiplies a weight in 16 bits too if its f32
+    copy would be larger than `max-copy-bytes`.
+
+    Needs: a module after partita-narrow-products, if that runs.
+
+    Holds afterwards: no decoded weight lives from the forward pass to the
+    backward pass. `nn.decoded` keeps CSE from merging the copies.
+
+    Example:
+
+    ```mlir
+    nn.variable @w frozen : tensor<2x64xf32> = dense<1.0> : tensor<2x64xf32> {nn.nf4_axis = 1 : i64, nn.storage = f32}
+    func.func @forward(%x: tensor<4x64xf32>) -> tensor<4x2xf32> {
+      %w = nn.read @w : tensor<2x64xf32>
+      %y = nn.matmul %x, %w {transpose_b} : tensor<4x64xf32>, tensor<2x64xf32>
+      return %y : tensor<4x2xf32>
+    }
+    ```
+    multiplies by
+    ```mlir
+    %codes = nn.read @w.nf4_codes : tensor<2x32xi8>
+    %scales = nn.read @w.nf4_scales : tensor<2x1xf32>
+    %w = nn.dequantize %codes, %scales {nn.decoded = 0 : i64} : tensor<2x32xi8>, tensor<2x1xf32> -> tensor<2x64xf32>
+    ```
+
+    Refuses: marks that are malformed, or are not on a frozen f32 weight.
+  }];
+  let options = [
+    Option<"maxCopyBytes", "max-copy-bytes", "int64_t", "134217728",
+           "the largest f32 copy that evaluation makes under mixed precision">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
@@ -238,7 +326,9 @@ def ExpandTraining : Pass<"partita-expand-training", "::mlir::ModuleOp"> {
     What: in `@step`, nn.batch_norm becomes batch statistics, nn.normalize
     and an update of the running statistics, and nn.dropout a product with
     nn.dropout_mask. In `@eval` and `@predict` the first normalises with the
-    running statistics and the second passes through.
+    running statistics and the second passes through. A select on whether the
+    dropout of 1 equals 1, by which a model asks for the mode, becomes one of
+    its operands.
 
     Needs: `@step`, `@eval`, `@predict`.
 
@@ -332,7 +422,9 @@ def NarrowProducts : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
     gradients of parameters, residual streams, statistics, logits, optimizer
     state. A value has one copy, which the
     backward pass keeps in place of the value where it can. Products with
-    constants, which interpolate, stay as they are. With the type tf32 no value
+    constants, which interpolate, stay as they are. So do the nodes that the
+    module lists in `nn.float32_nodes`, outer products with integers such as
+    positions, and the gradients of both. With the type tf32 no value
     changes: matmuls and convolutions get the attribute `tf32`.
 
     Needs: `@step` after partita-build-gradients.

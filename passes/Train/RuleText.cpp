@@ -30,12 +30,16 @@ std::string GroupRule::parse(StringRef text, const nn::Optimizer &optimizer) {
 }
 
 std::string AdapterRule::parse(StringRef text) {
+  if (text == kAllLinear) {
+    *this = {text, kDefaultRank};
+    return "";
+  }
   StringRef number;
   std::tie(pattern, number) = text.rsplit('=');
   if (pattern.empty() || number.getAsInteger(10, rank) || rank < 1 ||
       rank > kMaxRank)
     return "PATTERN=RANK with a rank from 1 to " + std::to_string(kMaxRank) +
-           ", such as '*q_proj*=8'";
+           ", such as '*q_proj*=8' or all-linear=8";
   return "";
 }
 

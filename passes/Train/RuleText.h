@@ -24,8 +24,11 @@ struct GroupRule {
   std::string parse(llvm::StringRef text, const nn::Optimizer &optimizer);
 };
 
-/// PATTERN=RANK
+/// PATTERN=RANK, or all-linear alone
 struct AdapterRule {
+  /// PEFT's name for all linear layers but output heads, and its default rank.
+  static constexpr llvm::StringLiteral kAllLinear = "all-linear";
+  static constexpr int64_t kDefaultRank = 8;
   static constexpr int64_t kMaxRank = 65536;
 
   llvm::StringRef pattern;

@@ -29,8 +29,7 @@ struct SetDropoutPass : partita::impl::SetDropoutBase<SetDropoutPass> {
   using SetDropoutBase::SetDropoutBase;
 
   void runOnOperation() override {
-    getOperation().walk(
-        [&](DropoutOp op) { streams = std::max(streams, op.getStream() + 1); });
+    streams = firstFreeStream(getOperation());
     for (const std::string &text : rules) {
       DropoutRule rule;
       if (std::string expected = rule.parse(text); !expected.empty()) {
@@ -48,8 +47,12 @@ private:
   }
 
   LogicalResult setAll(const DropoutRule &rule, StringRef text) {
-    getOperation().walk([&](DropoutOp op) { op.setRatio(APFloat(rule.rate)); });
-    if (streams > 0 || rule.rate == 0)
+    bool isFound = false;
+    getOperation().walk([&](DropoutOp op) {
+      op.setRatio(APFloat(rule.rate));
+      isFound = true;
+    });
+    if (isFound || rule.rate == 0)
       return success();
     InFlightDiagnostic error = refuse(text)
                                << "the model has no Dropout node; PyTorch "
@@ -98,7 +101,7 @@ private:
                                   input.get(), rate, streams++));
   }
 
-  /// The first stream of random numbers that no dropout uses.
+  /// The first stream of random numbers that no operation uses.
   uint64_t streams = 0;
 };
 

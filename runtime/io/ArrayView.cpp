@@ -6,6 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "io/ArrayView.h"
+#include "partita/bfloat16.h"
+#include "partita/float16.h"
 
 #include <algorithm>
 #include <cmath>
@@ -16,36 +18,24 @@ using namespace partita;
 
 namespace {
 
-/// Stored forms that are no C++ numbers.
-enum class Float16 : std::uint16_t {};
-enum class BFloat16 : std::uint16_t {};
+/// A stored boolean, which may be any byte.
 enum class BoolByte : std::uint8_t {};
 
-float floatOfBits(std::uint32_t bits) {
-  float value;
-  std::memcpy(&value, &bits, sizeof(value));
-  return value;
-}
+template <typename T>
+constexpr bool kIsHalf =
+    std::is_same_v<T, float16> || std::is_same_v<T, bfloat16>;
 
 template <typename T> T widen(T stored) { return stored; }
 std::uint8_t widen(BoolByte stored) { return stored != BoolByte(); }
-float widen(BFloat16 stored) {
-  return floatOfBits(std::uint32_t(stored) << 16);
-}
-float widen(Float16 stored) {
-  auto bits = std::uint32_t(stored);
-  std::uint32_t exponent = bits >> 10 & 31, fraction = bits & 1023;
-  std::uint32_t rebiased = exponent == 31 ? 255 : exponent + 127 - 15;
-  float magnitude = exponent == 0
-                        ? float(fraction) * 0x1p-24f
-                        : floatOfBits(rebiased << 23 | fraction << 13);
-  return bits >> 15 ? -magnitude : magnitude;
-}
+float widen(bfloat16 stored) { return stored; }
+float widen(float16 stored) { return stored; }
 
 template <typename To, typename From> bool canHold(From value) {
   using Limits = std::numeric_limits<To>;
   constexpr bool kFromFloat = std::is_floating_point_v<From>;
-  if constexpr (std::is_floating_point_v<To>) {
+  if constexpr (kIsHalf<To>) {
+    return !std::isinf(float(To(float(value)))) || std::isinf(value);
+  } else if constexpr (std::is_floating_point_v<To>) {
     if constexpr (kFromFloat && sizeof(From) > sizeof(To))
       return !std::isinf(To(value)) || std::isinf(value);
     return true;
@@ -74,7 +64,8 @@ std::int64_t convert(const std::byte *from, std::int64_t count, std::byte *to) {
     auto value = widen(stored);
     if (!canHold<To>(value))
       return i;
-    auto result = static_cast<To>(value);
+    auto result = static_cast<To>(
+        static_cast<std::conditional_t<kIsHalf<To>, float, To>>(value));
     std::memcpy(to + i * sizeof(To), &result, sizeof(To));
   }
   return count;
@@ -84,7 +75,7 @@ template <typename To> Converter converterFrom(DType type) {
   // In the order of DType.
   static constexpr Converter kConverters[] = {
       convert<float, To>,         convert<double, To>,
-      convert<Float16, To>,       convert<BFloat16, To>,
+      convert<float16, To>,       convert<bfloat16, To>,
       convert<BoolByte, To>,      convert<std::int8_t, To>,
       convert<std::uint8_t, To>,  convert<std::int16_t, To>,
       convert<std::int32_t, To>,  convert<std::int64_t, To>,
@@ -93,13 +84,17 @@ template <typename To> Converter converterFrom(DType type) {
   return kConverters[int(type)];
 }
 
-/// Targets are the types that programs compute with.
+/// Targets are the types that programs keep tensors in.
 Converter converterOf(DType from, DType to) {
   switch (to) {
   case DType::f32:
     return converterFrom<float>(from);
   case DType::f64:
     return converterFrom<double>(from);
+  case DType::f16:
+    return converterFrom<float16>(from);
+  case DType::bf16:
+    return converterFrom<bfloat16>(from);
   case DType::boolean:
     return converterFrom<bool>(from);
   case DType::i8:

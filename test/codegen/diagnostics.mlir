@@ -244,10 +244,10 @@ module attributes {dist.grid = #dist.grid<row = 2>, partita.batch = 2 : i64} {
 module attributes {dist.grid = #dist.grid<row = 2>, partita.batch = 2 : i64} {
   spmd.class @c0 ranks [0, 1] {arena_bytes = 256 : i64}
   func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
-    %x = spmd.buffer temporary "x" at 0 : memref<4xf16>
-    %y = spmd.buffer temporary "y" at 64 : memref<2xf16>
-    // expected-error @below {{a move cannot hold elements of 'f16': expected f32, f64, bf16, i1, i8, i16, i32 or i64}}
-    spmd.launch "spmd.slice" on compute(%x) -> (%y) attributes {reshard = #spmd.reshard<from = <[[]]>, to = <[[row]]>, global = tensor<4xf16>>} : (memref<4xf16>) -> (memref<2xf16>)
+    %x = spmd.buffer temporary "x" at 0 : memref<4xf8E5M2>
+    %y = spmd.buffer temporary "y" at 64 : memref<2xf8E5M2>
+    // expected-error @below {{a move cannot hold elements of 'f8E5M2': expected f32, f64, bf16, f16, i1, i8, i16, i32 or i64}}
+    spmd.launch "spmd.slice" on compute(%x) -> (%y) attributes {reshard = #spmd.reshard<from = <[[]]>, to = <[[row]]>, global = tensor<4xf8E5M2>>} : (memref<4xf8E5M2>) -> (memref<2xf8E5M2>)
     return
   }
 }

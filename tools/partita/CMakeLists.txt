@@ -3,6 +3,7 @@ partita_add_tool(partita
   Compile.cpp
   Completion.cpp
   Export.cpp
+  FrozenReport.cpp
   GpuTarget.cpp
   Machines.cpp
   ModelCommand.cpp

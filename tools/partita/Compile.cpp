@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Compile.h"
+#include "FrozenReport.h"
 #include "GpuTarget.h"
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Program/EmitProgram.h"
@@ -48,6 +49,14 @@ splits (--split PATTERN=SPLIT, plan files):
   AXES@16     shard sizes are multiples of 16
   AXES=3/3/2  shards of these sizes
 )";
+
+/// False if the model has neither trained nor frozen parameters.
+bool hasWeights(ModuleOp module) {
+  return llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
+    return each.getRole() == nn::Role::parameter ||
+           each.getRole() == nn::Role::frozen;
+  });
+}
 
 std::string textOf(ModuleOp module) {
   std::string text;
@@ -117,7 +126,7 @@ int Compilation::run(const frontend::Model &model) {
                      model.report.folded, count, elements);
     if (!advance(Phase::import))
       return kFailure;
-    if (last >= Phase::train && frontend::countParameters(module).second == 0)
+    if (last >= Phase::train && !hasWeights(module))
       return fail(
           input +
           " has nothing to train: no floating-point weight reaches an output; "
@@ -365,8 +374,9 @@ int runLint(const Words &words) {
   Compilation line(
       "lint", "MODEL.onnx [options]",
       "Checks whether a model can be trained. Lists all problems at once, the "
-      "trainable parameters, what the exporter left out, and which layers get "
-      "fused kernels.");
+      "trainable parameters, what is frozen and adapted, what the exporter "
+      "left "
+      "out, and which layers get fused kernels.");
   line.addModelOptions();
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
@@ -385,12 +395,14 @@ int runLint(const Words &words) {
   std::string problem;
   if (model.module)
     describeModel(*model.module, model.report);
-  if (model.module && frontend::countParameters(*model.module).second == 0)
+  if (model.module && !hasWeights(*model.module))
     problem = "there is no parameter; if the weights are Constant or "
               "ConstantOfShape nodes, try --train-constants";
   else if (!model.module || line.run(model) != kSuccess)
     problem = formatv("{0} problem(s), listed above",
                       std::max(context.diagnostics.getNumErrors(), 1u));
+  if (problem.empty())
+    printFrozenWeights(llvm::outs(), *model.module);
   layers.print();
   llvm::outs() << (problem.empty() ? "can be trained" : "cannot be trained: ")
                << problem << '\n';

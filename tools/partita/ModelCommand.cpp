@@ -185,15 +185,18 @@ void addImportOptions(Command &line, frontend::ModelOptions &options) {
               [&](StringRef given) { return addDropout(given, options); });
 }
 
-void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
+void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
+  PipelineOptions &pipeline = options.pipeline;
   line.heading("Training");
   line.option(
       "--loss", "LOSS",
-      "cross_entropy (default; integer labels), causal_lm (labels are the next "
+      "cross_entropy (integer labels; the default, unless partita-torch has "
+      "exported the model for another task), causal_lm (labels are the next "
       "tokens of the input), bce (binary cross-entropy), mse, l1, huber, or "
       "output:NAME for an output that is the loss",
       [&](StringRef given) {
         pipeline.loss = given;
+        options.hasLoss = true;
         return isLossName(given) && given != "output:" ? "" : kLossNames.data();
       });
   line.text("--output", "NAME",
@@ -228,10 +231,16 @@ void addTrainingOptions(Command &line, PipelineOptions &pipeline) {
     optimizers.push_back(optimizer.name.str());
   line.choice("--optimizer", optimizers, "default " + pipeline.optimizer,
               pipeline.optimizer);
-  line.number(
-      "--lr", "X",
-      "learning rate, which the program's own --lr overrides (default 0.01)",
-      pipeline.lr, 0.0);
+  line.option("--lr", "X",
+              "learning rate, which the program's own --lr overrides (default: "
+              "that of a resumed checkpoint, else 0.01)",
+              [&](StringRef given) {
+                double &rate = pipeline.lr.emplace();
+                return !given.getAsDouble(rate) && rate >= 0 &&
+                               std::isfinite(rate)
+                           ? ""
+                           : "a number not below 0";
+              });
   for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags())
     line.option("--" + each.flag, each.isBoolean ? "" : "X", each.help,
                 [&](StringRef given) {
@@ -291,7 +300,8 @@ void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
   line.option(
       "--lora", "PATTERN=RANK",
       "freeze the model and train low-rank adapters of the weights that match, "
-      "for example q_proj=8; partita export merges them; may be repeated",
+      "for example q_proj=8, or all-linear=8 for all linear layers but the "
+      "output head; partita export merges them; may be repeated",
       [&](StringRef given) {
         pipeline.lora.push_back(given.str());
         return AdapterRule().parse(given);
@@ -299,6 +309,18 @@ void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
   line.option("--lora-alpha", "X",
               "adapters are scaled by X / RANK (default 8)",
               setPositive(pipeline.loraAlpha));
+  line.option("--lora-dropout", "RATE",
+              "drop the inputs of adapters at this rate (default 0)",
+              [&](StringRef given) -> std::string {
+                double &rate = pipeline.loraDropout;
+                bool isRate = !given.getAsDouble(rate) && rate >= 0 && rate < 1;
+                return isRate ? "" : "a rate from 0 to below 1";
+              });
+  line.choice("--frozen-type", {"auto", "fp32", "bf16", "nf4"},
+              "what frozen weights are stored in; auto keeps the 16-bit type "
+              "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
+              "does (default auto)",
+              pipeline.frozenType);
   line.option("--unfreeze", "PATTERN",
               "train these in full despite --freeze and --lora, as a new head; "
               "may be repeated",
@@ -319,6 +341,8 @@ std::string checkTraining(const PipelineOptions &pipeline) {
     return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
   if (pipeline.loraAlpha && pipeline.lora.empty())
     return "--lora-alpha needs --lora PATTERN=RANK";
+  if (pipeline.loraDropout > 0 && pipeline.lora.empty())
+    return "--lora-dropout needs --lora PATTERN=RANK";
   if (!pipeline.unfreeze.empty() && pipeline.freeze.empty() &&
       pipeline.lora.empty())
     return "--unfreeze needs --freeze or --lora; to train nothing else, add "
@@ -442,7 +466,7 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
 
 void ModelCommand::addModelOptions() {
   addImportOptions(*this, options);
-  addTrainingOptions(*this, options.pipeline);
+  addTrainingOptions(*this, options);
   addFineTuningOptions(*this, options.pipeline);
   addPlanOptions(*this, options.pipeline);
 }

@@ -17,6 +17,7 @@ partita_add_library(PartitaNN
   NNOps.cpp
   AttentionOps.cpp
   AxisOps.cpp
+  Encodings.cpp
   Factors.cpp
   FusedOp.cpp
   GatherOps.cpp

@@ -25,9 +25,31 @@ inline bool isRecomputed(mlir::Operation *op) {
 /// value, a number, keeps CSE from merging it with other copies.
 inline constexpr llvm::StringLiteral kRematerializedAttr = "nn.rematerialized";
 
+/// Marks the operations that turn a stored weight into what one user reads.
+/// They stay right before that user. The value numbers the users of the weight,
+/// which keeps CSE from merging their copies.
+inline constexpr llvm::StringLiteral kDecodedAttr = "nn.decoded";
+
+inline bool isDecoded(mlir::Operation *op) {
+  return op && op->hasAttr(kDecodedAttr);
+}
+
+/// True if `a` and `b` are one value, or one weight decoded twice.
+inline bool isSameOrDecodedAgain(mlir::Value a, mlir::Value b) {
+  mlir::Operation *first = a.getDefiningOp(), *second = b.getDefiningOp();
+  return a == b ||
+         (isDecoded(first) && isDecoded(second) && a.getType() == b.getType() &&
+          first->getName() == second->getName() &&
+          first->getPropertiesAsAttribute() ==
+              second->getPropertiesAsAttribute() &&
+          std::equal(first->operand_begin(), first->operand_end(),
+                     second->operand_begin(), isSameOrDecodedAgain));
+}
+
 /// Marks `made` as `origin`, which it is made from, is marked.
 inline void inheritRecomputed(mlir::Operation *origin, mlir::Operation *made) {
-  for (llvm::StringRef name : {kRecomputedAttr, kRematerializedAttr})
+  for (llvm::StringRef name :
+       {kRecomputedAttr, kRematerializedAttr, kDecodedAttr})
     if (mlir::Attribute mark = origin->getAttr(name))
       made->setAttr(name, mark);
 }

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
 
@@ -94,7 +95,10 @@ LogicalResult VariableOp::verify() {
   if (!type || !type.hasStaticShape())
     return emitOpError() << "needs a tensor type with a static shape, found "
                          << getType();
+  if (isEncoded(*this) && failed(verifyEncoding(*this)))
+    return failure();
   // C2
+  type = initialTypeOf(*this);
   if (auto file = dyn_cast<FileAttr>(getInitial())) {
     if (file.getElement() && !isa<FloatType>(type.getElementType()))
       return emitOpError() << "is initialised by floating-point numbers, but "
@@ -115,7 +119,12 @@ LogicalResult VariableOp::verify() {
                               "floating-point type: "
                            << type;
   } else if (auto elements = dyn_cast<ElementsAttr>(getInitial())) {
-    if (elements.getType() != type)
+    // A program rounds a frozen weight to 16 bits as it loads it.
+    bool isRounded = getRole() == Role::frozen &&
+                     elements.getElementType().isF32() &&
+                     isa<BFloat16Type, Float16Type>(type.getElementType()) &&
+                     elements.getShapedType().getShape() == type.getShape();
+    if (elements.getType() != type && !isRounded)
       return emitOpError() << "initial value has type " << elements.getType()
                            << ", expected " << type;
   } else {
@@ -157,7 +166,7 @@ LogicalResult AssignOp::verifySymbolUses(SymbolTableCollection &symbols) {
     return emitOpError() << "value has type " << getValue().getType() << " but "
                          << getVariableAttr() << " is " << variable.getType();
   // C3
-  if (llvm::is_contained({Role::constant, Role::frozen}, variable.getRole()))
+  if (isConstant(variable.getRole()) || variable.getRole() == Role::frozen)
     return emitOpError() << "writes the constant " << getVariableAttr();
   return success();
 }

@@ -187,6 +187,11 @@ static void copy(CallBuilder &c) {
   c.construct("Copy", "Copy", {Arg(Arg::Kind::bytes, "", bytes)});
 }
 
+static void dequantize(CallBuilder &c) {
+  c.construct("Dequantize", "Weight",
+              {countOf(c.shape(1)), c.dtype(1), c.dtype(kResult)});
+}
+
 /// Stands for the packing of a reshard: even rows of a matrix, then odd rows.
 static void copyBoxes(CallBuilder &c) {
   if (c.shape(0).size() != 2)
@@ -233,6 +238,7 @@ std::vector<KernelDefinition> tensorKernels() {
       {"nn.slice", unary(E::wordsOrHalves), memory, slice, {"starts"}},
       {"nn.pad", floats(1), memory, pad},
       {"nn.concat", {{E::words}, {E::words}, 1, SIZE_MAX}, memory, concat},
+      {"nn.dequantize", {{E::any, E::real}, {E::real}}, memory, dequantize},
       {"nn.fill", floats(0), memory, fill()},
       {"nn.label_weight", floats(0), memory, fill("rank.labelWeight")},
       {"nn.first_sample", floats(0), memory, fill("float(rank.firstSample)")},

@@ -61,7 +61,7 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
     // These say nothing about one rank, which is the default without a search.
     if (given.sharesWork() && !wantsSearch(given) && given.grid.empty())
       given.ranks = ranksAskedFor(given);
-    if (wantsSearch(given)) {
+    if (wantsSearch(given) || oneRankNeedsSearch(module, given)) {
       std::optional<FoundPlan> found = findPlan(module, given, lowering);
       if (!found)
         return signalPassFailure();

@@ -84,8 +84,9 @@ static double generousBytesOf(ModuleOp module) {
   func::FuncOp step = stepOf(module);
   double variables = 0, whole = 1, own = 1;
   for (auto variable : module.getOps<nn::VariableOp>())
-    variables += double(nn::byteSize(variable.getTensorType())) *
-                 (variable.getRole() == nn::Role::parameter ? 3 : 1);
+    if (!variable->hasAttr(nn::kUnreadAttr))
+      variables += double(nn::byteSize(variable.getTensorType())) *
+                   (variable.getRole() == nn::Role::parameter ? 3 : 1);
   dist::GridAttr grid = dist::gridOf(module);
   for (mlir::Operation &op : step.front()) {
     double parts = 1;
@@ -102,6 +103,22 @@ static double generousBytesOf(ModuleOp module) {
   return variables + 2 * peakBytesOf(step) * own / whole;
 }
 
+static double leastMemoryOf(const cost::Machine &machine) {
+  double least = HUGE_VAL;
+  for (const cost::DeviceGroup &group : machine.groups)
+    least = std::min(least, group.kind.memory);
+  return least;
+}
+
+bool oneRankNeedsSearch(ModuleOp trained, const SearchOptions &options) {
+  bool isDecided = trained->hasAttr(dist::kMicroBatchAttr) &&
+                   !options.recompute.empty() &&
+                   !llvm::is_contained(options.recompute, recompute::kAuto);
+  return options.machine && !isDecided && leavesPlanOpen(options) &&
+         ranksAskedFor(options) == 1 && stepOf(trained) &&
+         generousBytesOf(trained) > leastMemoryOf(*options.machine);
+}
+
 std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
                              const Lowering &lowering) {
   int64_t ranks = ranksAskedFor(options);
@@ -115,9 +132,7 @@ std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
     return "";
   cost::Machine machine = options.machine.value_or(cost::nominalMachine(
       ranks, options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu));
-  double least = HUGE_VAL;
-  for (const cost::DeviceGroup &group : machine.groups)
-    least = std::min(least, group.kind.memory);
+  double least = leastMemoryOf(machine);
   if (generousBytesOf(trained) <= least)
     return "";
 

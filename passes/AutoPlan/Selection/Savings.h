@@ -20,6 +20,10 @@ mlir::FailureOr<Recomputing> recomputingOf(mlir::ModuleOp trained,
 
 Savings savingsOf(mlir::ModuleOp trained, const cost::DeviceKind &device);
 
+/// True if the options leave one rank on a known machine to choose its
+/// micro-batch or its recomputation, and the step may not fit without them.
+bool oneRankNeedsSearch(mlir::ModuleOp trained, const SearchOptions &options);
+
 /// Where the options decide the splits: sets what they leave to `auto`, to the
 /// least recomputation and then the lowest ZeRO stage that fit the machine.
 /// Returns what it has chosen, for people, or "".

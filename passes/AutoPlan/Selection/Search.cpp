@@ -105,13 +105,16 @@ int64_t ranksAskedFor(const SearchOptions &options) {
   return options.machine ? options.machine->devices() : 1;
 }
 
-bool wantsSearch(const SearchOptions &options) {
+bool leavesPlanOpen(const SearchOptions &options) {
   if (options.search == "off" || options.decisions)
     return false;
-  return (options.search == "on" || options.allowsGossip ||
-          (options.grid.empty() && !options.hasRules() &&
-           (options.zeroGroup == 0 || options.machine))) &&
-         ranksAskedFor(options) > 1;
+  return options.search == "on" || options.allowsGossip ||
+         (options.grid.empty() && !options.hasRules() &&
+          (options.zeroGroup == 0 || options.machine));
+}
+
+bool wantsSearch(const SearchOptions &options) {
+  return leavesPlanOpen(options) && ranksAskedFor(options) > 1;
 }
 
 std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,

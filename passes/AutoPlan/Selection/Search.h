@@ -84,7 +84,11 @@ struct Lowering {
 /// The ranks of the options, else of their grid, else of their machine, else 1.
 int64_t ranksAskedFor(const SearchOptions &options);
 
-/// Whether the options leave a plan to be found.
+/// Whether the options leave the plan to the search.
+bool leavesPlanOpen(const SearchOptions &options);
+
+/// Whether they do so for several ranks. One rank is searched only if it is
+/// short of memory.
 bool wantsSearch(const SearchOptions &options);
 
 /// Searches a plan for a module after the train phase, which stays as it is.

@@ -13,6 +13,7 @@
 
 #include "comm/combine/Combine.h"
 #include "partita/bfloat16.h"
+#include "partita/float16.h"
 
 #include <algorithm>
 #include <cmath>
@@ -91,16 +92,17 @@ void combine(void *out, const std::vector<const void *> &parts,
   }
 }
 
-void sumHalves(bfloat16 *out, const std::vector<const void *> &parts,
+template <typename Half>
+void sumHalves(Half *out, const std::vector<const void *> &parts,
                std::int64_t count) {
   for (std::int64_t start = 0; start < count; start += kBlock) {
     std::int64_t n = std::min(kBlock, count - start);
     float sums[kBlock] = {};
     for (const void *part : parts)
       for (std::int64_t i = 0; i < n; ++i)
-        sums[i] += static_cast<const bfloat16 *>(part)[start + i];
+        sums[i] += static_cast<const Half *>(part)[start + i];
     for (std::int64_t i = 0; i < n; ++i)
-      out[start + i] = bfloat16(sums[i]);
+      out[start + i] = Half(sums[i]);
   }
 }
 
@@ -111,6 +113,8 @@ void partita::combineInOrder(void *out, const std::vector<const void *> &parts,
                              Reduction reduction) {
   if (type == DType::bf16 && reduction == Reduction::sum)
     return sumHalves(static_cast<bfloat16 *>(out), parts, count);
+  if (type == DType::f16 && reduction == Reduction::sum)
+    return sumHalves(static_cast<float16 *>(out), parts, count);
   switch (type) {
   case DType::f32:
     return combine<float>(out, parts, count, reduction);

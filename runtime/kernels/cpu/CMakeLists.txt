@@ -23,6 +23,7 @@ set(sources
   CopyBoxes.cpp
   CumSum.cpp
   Depthwise.cpp
+  Dequantize.cpp
   DropoutMask.cpp
   Gather.cpp
   KernelState.cpp

@@ -21,6 +21,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   CudnnAttention.cpp
   CudnnConv.cpp
   CumSum.cu
+  Dequantize.cu
   DropoutMask.cu
   Gather.cu
   KernelState.cpp

@@ -280,6 +280,34 @@ def without_search() -> None:
     assert saved("6 MB", 1, *auto) == (0, True)
 
 
+def one_rank() -> None:
+    model = [*small_llama(), "--batch", 8]
+
+    def saved(size: str, *more: object) -> tuple[bool, bool]:
+        plan = planned(*model, *machine(device(1, size)), *more).plan
+        return "micro_batch" in plan, "recompute" in plan
+
+    assert saved("1 GB") == (False, False)
+    assert saved("6 MB") == (True, False)
+    assert saved("4 MB") == (True, True)
+    assert saved("6 MB", "--micro-batch", 4) == (True, True)
+    options = [*model, *machine(device(1, "2 MB")), "--emit", "plan"]
+    assert "no plan fits" in run("partita", "compile", *options, code=1)
+
+
+def frozen_llama_8b() -> None:
+    """LoRA fits a 24 GB card, and QLoRA 7.4 GB."""
+    sizes = "--kv-heads 8 --mlp 14336 --vocabulary 128256"
+    flags = "--batch 8 --init zeros --precision bf16 --lora q_proj=8 --lora v_proj=8"
+    model = [*llama(*sizes.split()), *flags.split(), "--emit", "certificate"]
+    for memory, more in [
+        ("22 GB", "--frozen-type bf16"),
+        ("7.4 GB", "--frozen-type nf4 --micro-batch 1 --recompute layers"),
+    ]:
+        card = machine(device(100000, memory))
+        run("partita", "compile", *model, *card, *more.split(), "-o", "c.json")
+
+
 def more_memory_fits_too() -> None:
     """Though the first plan that is tried needs more than was estimated."""
     model = [*small_llama(), "--batch", 16, "--micro-batch", 4, "--recompute", "off"]

@@ -158,3 +158,19 @@ func.func @predict(%a: tensor<2xf32>, %b: tensor<2xf32>, %c: tensor<2xf32>, %d: 
   %11 = nn.add %10, %m : tensor<2xf32>, tensor<2xf32>
   return %11 : tensor<2xf32>
 }
+
+// -----
+
+// The second loop moves above the matmul, so that no f32 sigmoid is stored.
+// CHECK-LABEL: func.func @predict
+// CHECK: nn.fused({{.*}}) -> tensor<4x4xbf16>, tensor<4x4xbf16> {
+// CHECK: nn.matmul
+// CHECK-NOT: nn.fused
+func.func @predict(%x: tensor<4x4xf32>, %w: tensor<4x4xbf16>) -> (tensor<4x4xbf16>, tensor<4x4xbf16>) {
+  %s = nn.sigmoid %x : tensor<4x4xf32>
+  %n = nn.neg %s : tensor<4x4xf32>
+  %a = nn.cast %n : tensor<4x4xf32> -> tensor<4x4xbf16>
+  %y = nn.matmul %a, %w : tensor<4x4xbf16>, tensor<4x4xbf16>
+  %b = nn.cast %s : tensor<4x4xf32> -> tensor<4x4xbf16>
+  return %y, %b : tensor<4x4xbf16>, tensor<4x4xbf16>
+}

@@ -14,6 +14,7 @@
 
 #include "partita/cuda.h"
 #include "partita/kernels.h"
+#include "partita/nf4.h"
 #include "partita/program.h"
 
 using namespace partita;
@@ -65,6 +66,7 @@ public:
     scatterAdd(compute, x, labels, y);
     scatterMax(compute, x, labels, y);
     cumSum(compute, x, y);
+    dequantize(compute, reinterpret_cast<const std::int8_t *>(x), x, y);
     topK(compute, x, reinterpret_cast<std::int64_t *>(y));
     transpose(compute, x, y);
     slice(compute, x, y);
@@ -119,6 +121,7 @@ private:
   ScatterAdd scatterAdd{device, gatherOf};
   ScatterReduce scatterMax{device, gatherOf, ReduceKind::max};
   CumSum cumSum{device, kBatch, kClasses, 1, /*reverse=*/false};
+  Dequantize dequantize{device, /*blocks=*/1, DType::f32, DType::f32};
   TopK topK{device, kBatch, kClasses, 1, /*k=*/2, /*smallest=*/false};
   Transpose transpose{device, {kBatch, kClasses}, {1, 0}};
   Slice slice{device, {kBatch, kClasses}, {0, 1}, {kBatch, 2}, {1, 3}};

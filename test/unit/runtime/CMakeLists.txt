@@ -15,6 +15,7 @@ partita_add_unit_test(RuntimeTest
   data/DataTest.cpp
   data/SampleOrderTest.cpp
   device/StreamTest.cpp
+  io/EncodingTest.cpp
   io/JsonTest.cpp
   io/NpyFileTest.cpp
   io/SafetensorsTest.cpp

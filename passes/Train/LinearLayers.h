@@ -1,0 +1,35 @@
+//===- LinearLayers.h - The linear layers of a model ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_TRAIN_LINEARLAYERS_H
+#define PARTITA_PASSES_TRAIN_LINEARLAYERS_H
+
+#include "passes/Train/Parameters.h"
+
+namespace partita {
+
+/// Returns the dimension of the right or left factor `use` that a matmul sums
+/// over, counted among the last two.
+int contractedDim(mlir::OpOperand &use);
+
+struct LinearWeight {
+  nn::VariableOp variable;
+  /// The dimension of the input features: 1 for nn.Linear, 0 for GPT-2's
+  /// Conv1D.
+  int inputDim = 1;
+};
+
+/// Returns the matrices that only matmuls with activations read, without those
+/// of output heads. A head is a layer behind which no weight but a bias
+/// follows. These are the layers that PEFT calls all-linear and that
+/// transformers quantises.
+llvm::SmallVector<LinearWeight> hiddenLinearWeights(mlir::ModuleOp module,
+                                                    const Parameters &weights);
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_TRAIN_LINEARLAYERS_H

@@ -1,0 +1,121 @@
+//===- FrozenReport.cpp - What lint says about fine-tuning ----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "FrozenReport.h"
+#include "dialects/NN/IR/Adapters.h"
+#include "dialects/NN/IR/Encodings.h"
+#include "runtime/text/Quantity.h"
+#include "llvm/ADT/MapVector.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringSet.h"
+#include <map>
+
+using namespace mlir;
+
+namespace partita::driver {
+
+namespace {
+
+/// Returns `name` with * for the numbers of repeated blocks.
+std::string withoutNumbers(StringRef name) {
+  SmallVector<StringRef> parts;
+  name.split(parts, '.');
+  // Those of a flat nn.Sequential tell its layers apart.
+  for (StringRef &part :
+       llvm::drop_end(parts, std::min<size_t>(parts.size(), 2)))
+    if (!part.empty() && llvm::all_of(part, llvm::isDigit))
+      part = "*";
+  return llvm::join(parts, ".");
+}
+
+/// Weights of which one thing is said.
+class WeightList {
+public:
+  void add(StringRef name, int64_t size) {
+    ++count;
+    elements += size;
+    alike[withoutNumbers(name)].push_back(name);
+  }
+
+  void print(raw_ostream &os, StringRef heading, const Twine &remark) const {
+    os << llvm::left_justify(heading, 12) << count << " with " << elements
+       << " elements" << remark << '\n';
+    for (const auto &[pattern, names] : alike)
+      if (names.size() == 1)
+        os << "  " << names.front() << '\n';
+      else
+        os << "  " << pattern << " (" << names.size() << " x)\n";
+  }
+
+  int64_t bytes = 0;
+
+private:
+  int64_t count = 0, elements = 0;
+  llvm::MapVector<std::string, SmallVector<StringRef>,
+                  std::map<std::string, unsigned>>
+      alike;
+};
+
+StringRef storageOf(nn::VariableOp weight) {
+  Type element = weight.getTensorType().getElementType();
+  return nn::isEncoded(weight) ? "nf4"
+         : element.isBF16()    ? "bf16"
+         : element.isF16()     ? "fp16"
+                               : "fp32";
+}
+
+} // namespace
+
+void printFrozenWeights(raw_ostream &os, ModuleOp module) {
+  SymbolTable symbols(module);
+  std::map<StringRef, WeightList> frozen;
+  std::map<int64_t, WeightList> adapted;
+  WeightList trained;
+  llvm::StringSet<> listed;
+  for (auto scale : module.getOps<nn::VariableOp>()) {
+    StringRef name = scale.getSymName();
+    if (!name.consume_back(nn::kAdapterScale) &&
+        !name.consume_back(nn::kAdapterScaleTransposed))
+      continue;
+    auto a = symbols.lookup<nn::VariableOp>((name + nn::kAdapterA).str());
+    auto b = symbols.lookup<nn::VariableOp>((name + nn::kAdapterB).str());
+    if (!a || !b || a.getTensorType().getRank() == 0)
+      continue;
+    adapted[a.getTensorType().getDimSize(0)].add(
+        name, a.getTensorType().getNumElements() +
+                  b.getTensorType().getNumElements());
+    for (nn::VariableOp each : {scale, a, b})
+      listed.insert(each.getSymName());
+  }
+  bool trainsOthers = false;
+  for (auto weight : module.getOps<nn::VariableOp>()) {
+    if (listed.contains(weight.getSymName()))
+      continue;
+    StringRef name = nn::sourceOf(weight);
+    int64_t elements = nn::initialTypeOf(weight).getNumElements();
+    if (weight.getRole() == nn::Role::parameter) {
+      trained.add(name, elements);
+      trainsOthers = true;
+    } else if (weight.getRole() == nn::Role::frozen) {
+      WeightList &list = frozen[storageOf(weight)];
+      list.bytes += nn::byteSize(weight.getTensorType());
+      if (listed.insert(name).second)
+        list.add(name, elements);
+    }
+  }
+  if (frozen.empty())
+    return;
+  for (const auto &[type, list] : frozen)
+    list.print(os, "frozen",
+               ", " + formatBytes(double(list.bytes)) + " in " + type);
+  for (const auto &[rank, list] : adapted)
+    list.print(os, "adapters", ", of rank " + Twine(rank));
+  if (trainsOthers)
+    trained.print(os, "trained", ", in full");
+}
+
+} // namespace partita::driver
