@@ -140,7 +140,10 @@ public:
                     head.getScale().convertToDouble());
     auto reduce = dyn_cast<nn::ReduceOp>(op.getOperation());
     Value result = launch.getOutputs()[0];
+    // Other sums of the loss, as that over the classes of label smoothing, keep
+    // the samples apart.
     if (!reduce || reduce.getKind() != nn::ReduceKind::sum ||
+        tensorOf(result).getRank() > 0 ||
         launch.getSection() != spmd::Section::loss ||
         (!isResult(result) && llvm::none_of(result.getUsers(), takesLoss)))
       return std::nullopt;

@@ -152,6 +152,10 @@ struct PartitionProgramPass
       signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
         return steps.getTripsOf(grid, rank);
       });
+      if (auto gossip = GossipAttr::of(module))
+        signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
+          return fractionOfReplica(gossip, grid, steps, rank);
+        });
     }
     std::vector<SmallVector<int64_t>> classes = signatures.classes();
     numClasses = classes.size();

@@ -11,6 +11,7 @@
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Plan/Splits.h"
 
 using namespace mlir;
 
@@ -105,7 +106,7 @@ LogicalResult formReplicas(ModuleOp module, GossipChoice choice,
                          "axes of the batch first in --grid";
   }
   if (axes.empty() && !group && grid.getNumRanks() > 1)
-    return refuse() << "no axis of " << grid
+    return refuse() << "no axis of the grid " << describeAxes(grid)
                     << " shards the batch, so there is one replica; try "
                        "--ranks N, or --grid RxC";
   if (axes.empty())

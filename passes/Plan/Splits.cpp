@@ -12,10 +12,18 @@
 #include "passes/Plan/Splits.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "passes/Plan/SplitText.h"
 
 using namespace mlir;
 using namespace partita;
 using namespace partita::dist;
+
+std::string partita::plan::describeAxes(GridAttr grid) {
+  GridText text;
+  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
+    text.axes.emplace_back(axis.str(), size);
+  return describeAxes(text);
+}
 
 Operation *partita::plan::separateBias(nn::ConvOp conv) {
   OpBuilder builder(conv);

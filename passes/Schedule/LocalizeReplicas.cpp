@@ -36,7 +36,6 @@ struct LocalizeReplicasPass
       return markAllAnalysesPreserved();
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
-    replicas = double(gossip.getNumReplicas());
     for (auto function : module.getOps<func::FuncOp>())
       if ((spmd::phaseOf(function) == spmd::Phase::step ||
            spmd::phaseOf(function) == spmd::Phase::accumulate) &&
@@ -47,9 +46,9 @@ struct LocalizeReplicasPass
       localizeSync(variable);
     auto type = RankedTensorType::get({}, Float32Type::get(&getContext()));
     OpBuilder(module.getBodyRegion())
-        .create<nn::VariableOp>(module.getLoc(), dist::kReplicasVariable,
-                                nn::Role::constant, type,
-                                DenseElementsAttr::get(type, float(replicas)));
+        .create<nn::VariableOp>(
+            module.getLoc(), dist::kReplicasVariable, nn::Role::constant, type,
+            DenseElementsAttr::get(type, float(gossip.getNumReplicas())));
   }
 
 private:
@@ -67,16 +66,24 @@ private:
     return nn::isUpdate(user) && use.getOperandNumber() == 0;
   }
 
-  /// Divides what is computed from estimates, and so stands for the global
-  /// batch, where a part is taken.
-  void makePart(OpOperand &use) const {
-    auto reduce = use.get().getDefiningOp<spmd::AllReduceOp>();
-    if (!takesPart(use) || (reduce && crossesReplicas(reduce.getAxes())))
+  /// Whether a value is a sum over all replicas, or the total of such sums over
+  /// the micro-steps. Each replica will have its own part of it.
+  bool isSumOverReplicas(Value value) const {
+    if (auto total = value.getDefiningOp<nn::AccumulateOp>())
+      value = total->getOperand(0);
+    auto reduce = value.getDefiningOp<spmd::AllReduceOp>();
+    return reduce && crossesReplicas(reduce.getAxes());
+  }
+
+  /// What is computed from estimates stands for the global batch. Where a part
+  /// is taken, it is weighted by the replica's `share` of the samples.
+  void makePart(OpOperand &use, double share) const {
+    if (!takesPart(use) || isSumOverReplicas(use.get()))
       return;
     OpBuilder builder(use.getOwner());
     if (Operation *producer = use.get().getDefiningOp())
       builder.setInsertionPointAfter(producer);
-    use.set(times(builder, use.get(), 1 / replicas));
+    use.set(times(builder, use.get(), share));
   }
 
   void localizeSync(Operation *op) const {
@@ -115,6 +122,11 @@ private:
                            factor));
   }
 
+  /// Whether a use of a sum over all replicas needs no estimate of it.
+  static bool staysPart(OpOperand &use) {
+    return takesPart(use) || isa<nn::AccumulateOp>(use.getOwner());
+  }
+
   /// Multiplies what the users of a sum see. A count is multiplied once it has
   /// become a float.
   LogicalResult scale(Value sum, double factor) const {
@@ -124,7 +136,7 @@ private:
       Value scaled = times(builder, sum, factor);
       sum.replaceUsesWithIf(scaled, [&](OpOperand &use) {
         return use.getOwner() != scaled.getDefiningOp() &&
-               !(takesPart(use) && sum.getDefiningOp<spmd::AllReduceOp>());
+               !(staysPart(use) && isSumOverReplicas(sum));
       });
       return success();
     }
@@ -140,10 +152,20 @@ private:
     return success();
   }
 
-  /// Makes the replica's part of a sum stand for all of it.
-  LogicalResult estimate(spmd::AllReduceOp reduce, double fraction) const {
-    if (reduce.getReduction() != spmd::Reduction::sum ||
-        llvm::all_of(reduce->getUses(), takesPart))
+  /// Makes the replica's part of a sum stand for all of it. The replica has
+  /// `fraction` of the function's samples, and `share` of the step's.
+  LogicalResult estimate(spmd::AllReduceOp reduce, double fraction,
+                         double share) const {
+    if (reduce.getReduction() != spmd::Reduction::sum)
+      return success();
+    // What a replica without samples computes is weighted by 0 in the end.
+    double toStep = share > 0 ? 1 / share : 1;
+    for (Operation *user : llvm::to_vector(reduce->getUsers()))
+      if (isa<nn::AccumulateOp>(user) &&
+          !llvm::all_of(user->getUses(), takesPart) &&
+          failed(scale(user->getResult(0), toStep)))
+        return failure();
+    if (llvm::all_of(reduce->getUses(), staysPart))
       return success();
     bool isOfStep = rootOf(reduce.getX()).getDefiningOp<nn::AccumulateOp>();
     if (!isOfStep && fraction == 0)
@@ -151,7 +173,7 @@ private:
              << "--sync gossip: a replica has no samples for the statistics of "
                 "this layer; choose --batch and --micro-batch so that every "
                 "replica has samples in every micro-step";
-    return scale(reduce.getY(), isOfStep ? replicas : 1 / fraction);
+    return scale(reduce.getY(), isOfStep ? toStep : 1 / fraction);
   }
 
   /// Bessel's correction of a running variance counts the replica's values.
@@ -167,10 +189,14 @@ private:
   }
 
   LogicalResult localize(func::FuncOp function) const {
-    double fraction = fractionOf(function);
+    double fraction = fractionOf(function), share = fraction;
+    if (auto steps = dist::MicroStepsAttr::of(function))
+      share =
+          dist::fractionOfReplica(gossip, dist::gridOf(function), steps,
+                                  spmd::classOf(function).getRanks().front());
     for (Operation &op : llvm::make_early_inc_range(function.front()))
       for (OpOperand &use : op.getOpOperands())
-        makePart(use);
+        makePart(use, share);
     for (Operation &op : llvm::make_early_inc_range(function.front())) {
       if (std::optional<MoveView> move = asMove(&op);
           move && crossesReplicas(move->axes))
@@ -182,7 +208,7 @@ private:
       auto reduce = dyn_cast<spmd::AllReduceOp>(op);
       if (!reduce || !crossesReplicas(reduce.getAxes()))
         continue;
-      if (failed(estimate(reduce, fraction)))
+      if (failed(estimate(reduce, fraction, share)))
         return failure();
       auto axes = dist::insideReplica(gossip, reduce.getAxes());
       if (axes.empty()) {
@@ -197,7 +223,6 @@ private:
   }
 
   dist::GossipAttr gossip;
-  double replicas = 1;
 };
 
 } // namespace

@@ -327,12 +327,10 @@ Sizes partita::dist::sizesOf(RankedTensorType type) {
   return {type.getShape().begin(), type.getShape().end()};
 }
 
-double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
-                                        LayoutAttr layout,
-                                        RankedTensorType type, int64_t dim,
-                                        int64_t rank) {
-  DimCut cut = toLayout(grid, layout).dims[dim];
-  int64_t held = 0, size = type.getDimSize(dim);
+/// The fraction of a dimension of `size` that `rank`'s replica holds.
+static double fractionOfCut(GossipAttr gossip, GridAttr grid, const DimCut &cut,
+                            int64_t size, int64_t rank) {
+  int64_t held = 0;
   for (auto [part, range] :
        llvm::enumerate(rangesOf(toGrid(grid), cut, size))) {
     auto rest = int64_t(part);
@@ -345,4 +343,28 @@ double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
     held += isOwn ? range.size() : 0;
   }
   return size > 0 ? double(held) / double(size) : 0;
+}
+
+double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
+                                        LayoutAttr layout,
+                                        RankedTensorType type, int64_t dim,
+                                        int64_t rank) {
+  return fractionOfCut(gossip, grid, toLayout(grid, layout).dims[dim],
+                       type.getDimSize(dim), rank);
+}
+
+double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
+                                        MicroStepsAttr steps, int64_t rank) {
+  DimCut cut;
+  for (StringRef name : steps.getAxes().getAsValueRange<StringAttr>())
+    if (int axis = grid.findAxis(name); axis >= 0)
+      cut.axes.push_back(axis);
+  int64_t samples = 0;
+  for (auto [size, trips, last] :
+       llvm::zip(steps.getSizes().asArrayRef(), steps.getTrips().asArrayRef(),
+                 steps.getLast().asArrayRef())) {
+    cut.ranges.push_back({samples, samples + size * trips + last});
+    samples = cut.ranges.back().end;
+  }
+  return fractionOfCut(gossip, grid, cut, samples, rank);
 }

@@ -74,6 +74,11 @@ double fractionOfReplica(GossipAttr gossip, GridAttr grid, LayoutAttr layout,
                          mlir::RankedTensorType type, int64_t dim,
                          int64_t rank);
 
+/// The fraction of a step's samples that `rank`'s replica takes in all its
+/// micro-steps.
+double fractionOfReplica(GossipAttr gossip, GridAttr grid, MicroStepsAttr steps,
+                         int64_t rank);
+
 /// The type of `rank`'s part of a tensor.
 mlir::RankedTensorType localType(GridAttr grid, LayoutAttr layout,
                                  mlir::RankedTensorType type, int64_t rank);

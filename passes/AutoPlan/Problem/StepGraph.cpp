@@ -252,7 +252,9 @@ private:
             from.push_back(origin);
       bool isJoin = from.size() > 1 && isBig(operation) &&
                     graph.signatures[operation.signature].isPointwise;
-      if (isDecision(sources[i]) || isJoin) {
+      // What is made of constants is no layer that a plan could name.
+      bool isGenerated = graph.tensors[operation.results[0]].isGenerated;
+      if ((isDecision(sources[i]) && !isGenerated) || isJoin) {
         operation.anchor = int(graph.anchors.size());
         Anchor anchor;
         anchor.operation = int(i);

@@ -48,13 +48,14 @@ std::vector<GridShape> shapesOf(const StepGraph &graph,
     if (llvm::any_of(grids, holds))
       llvm::erase_if(grids, std::not_fn(holds));
   };
-  // A list of micro-batch sizes needs an axis with as many batch shards.
+  if (int64_t group = options.constraints.zeroGroup)
+    demand([&](const GridShape &grid) { return grid.lastAxesOf(group) != 0; });
+  // A list of micro-batch sizes needs as many batch shards. Unless groups have
+  // ruled it out, there is a grid that has them along one axis.
   if (graph.microBatch.size() > 1)
     demand([&](const GridShape &grid) {
       return llvm::is_contained(grid.sizes, int64_t(graph.microBatch.size()));
     });
-  if (int64_t group = options.constraints.zeroGroup)
-    demand([&](const GridShape &grid) { return grid.lastAxesOf(group) != 0; });
   return grids;
 }
 

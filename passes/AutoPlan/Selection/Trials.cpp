@@ -12,6 +12,7 @@
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "passes/Verify/Passes.h"
 #include "llvm/ADT/ScopeExit.h"
+#include "llvm/Support/FileSystem.h"
 #include <chrono>
 
 using namespace mlir;
@@ -24,6 +25,21 @@ static auto stopwatch(double &seconds) {
   return llvm::make_scope_exit([&seconds, begin = Clock::now()] {
     seconds += std::chrono::duration<double>(Clock::now() - begin).count();
   });
+}
+
+/// Writes a plan into a new temporary file, and sets `path` to it.
+static std::error_code writeTemporary(StringRef text,
+                                      SmallVectorImpl<char> &path) {
+  int descriptor = -1;
+  if (std::error_code error = llvm::sys::fs::createTemporaryFile(
+          "partita-bug", "json", descriptor, path))
+    return error;
+  llvm::raw_fd_ostream os(descriptor, /*shouldClose=*/true);
+  os << text;
+  os.close();
+  std::error_code error = os.error();
+  os.clear_error();
+  return error;
 }
 
 Trials::Trials(ModuleOp trained, const SearchOptions &options,
@@ -193,9 +209,14 @@ void Trials::reportBug(const Candidate &candidate, const Lowered &lowered) {
         << candidate.grid->shape().text()
         << " cannot be compiled: " << lowered.error
         << "; please report it, and pass --search off or --grid meanwhile";
-  error.attachNote(UnknownLoc::get(context))
-      << "this file reproduces it with --plan:\n"
-      << candidate.planText();
+  Diagnostic &note = error.attachNote(UnknownLoc::get(context));
+  SmallString<128> path;
+  if (std::error_code failure = writeTemporary(candidate.planText(), path))
+    note << "the plan that reproduces it cannot be written: "
+         << failure.message() << "; set TMPDIR to a writable directory";
+  else
+    note << "the same options with --search off --plan " << path
+         << " reproduce it";
 }
 
 } // namespace partita::planner

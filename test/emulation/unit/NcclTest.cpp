@@ -449,8 +449,9 @@ void makeCapturedCalls(std::array<int, 2> captures, const OneCall &call) {
     for (int i = 1; i <= captures[self.rank]; ++i) {
       OwnGraph graph(self.stream,
                      [&] { self.issued(call(self, data.data())); });
-      if (i == captures[self.rank])
-        EXPECT_CUDA(cudaGraphLaunch(graph, self.stream));
+      if (i < captures[self.rank])
+        continue;
+      EXPECT_CUDA(cudaGraphLaunch(graph, self.stream));
       self.stream.sync();
     }
     self.stream.sync();

@@ -4,11 +4,17 @@
 // CHECK: nn.matmul {{.*}} {dist.split = #dist.split<n = [data]>}
 
 // A candidate that fails a pass or a verifier is not dropped.
-// RUN: not partita-opt %t "-partita-auto-plan=ranks=2 partition-pipeline=partita-verify-partition" 2>&1 | FileCheck %s --check-prefix=BUG
-// RUN: not partita-opt %t "-partita-auto-plan=ranks=2 schedule-pipeline=cse" 2>&1 | FileCheck %s --check-prefix=BUG
+// RUN: rm -rf %t.bugs && mkdir %t.bugs
+// RUN: env TMPDIR=%t.bugs not partita-opt %t "-partita-auto-plan=ranks=2 partition-pipeline=partita-verify-partition" 2>&1 | FileCheck %s --check-prefix=BUG
+// RUN: env TMPDIR=%t.bugs not partita-opt %t "-partita-auto-plan=ranks=2 schedule-pipeline=cse" 2>&1 | FileCheck %s --check-prefix=BUG
 // BUG: error: compiler bug: the candidate '{{.*}}' on data = 2 cannot be compiled:
-// BUG: note: this file reproduces it with --plan
-// BUG: "fc"
+// BUG: note: the same options with --search off --plan {{.*}}.bugs/partita-bug-{{.*}}.json reproduce it
+// BUG-NOT: "layers"
+// RUN: cat %t.bugs/*.json | FileCheck %s --check-prefix=FILE
+// FILE: "layers"
+// FILE: "fc"
+// RUN: env TMPDIR=%t.bugs/none not partita-opt %t "-partita-auto-plan=ranks=2 schedule-pipeline=cse" 2>&1 | FileCheck %s --check-prefix=UNWRITTEN
+// UNWRITTEN: note: the plan that reproduces it cannot be written: {{.*}}; set TMPDIR
 
 // Two micro-batch sizes ask for two batch shards.
 // RUN: partita-opt %t "-partita-plan-pipeline=ranks=6 micro-batch=1,1" | FileCheck %s --check-prefix=MICRO

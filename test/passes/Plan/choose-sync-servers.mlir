@@ -19,7 +19,7 @@
 
 // What makes no sense.
 // RUN: not partita-opt %s -partita-choose-sync=servers=2 2>&1 | FileCheck %s --check-prefix=IDLE
-// IDLE: error: --servers: found 2 servers and no parameter for them, expected one at least that is combined by parameter_server over several ranks of the grid #dist.grid<data = 2>; try --sync parameter_server with --ranks 2 or more, or leave out --servers
+// IDLE: error: --servers: found 2 servers and no parameter for them, expected one at least that is combined by parameter_server over several ranks of the grid data = 2; try --sync parameter_server with --ranks 2 or more, or leave out --servers
 // RUN: not partita-opt %s "-partita-choose-sync=rules=parameter_server servers=1048575" 2>&1 | FileCheck %s --check-prefix=MANY
 // MANY: error: --servers: found 1048575, expected a number from 0 to 1048574, as there are 2 ranks in the grid and at most 1048576 in all
 // RUN: not partita-opt %s "-partita-choose-sync=rules=parameter_server servers=-1" 2>&1 | FileCheck %s --check-prefix=FEW

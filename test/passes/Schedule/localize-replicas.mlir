@@ -67,6 +67,24 @@ module attributes {dist.grid = #dist.grid<data = 2>, dist.gossip = #dist.gossip<
 
 // -----
 
+// With 2 of 8 samples, the replica's part of such a value is a quarter.
+// CHECK: %[[SQUARE:.*]] = nn.mul %[[MEAN:.*]], %[[MEAN]] :
+// CHECK-NEXT: %[[QUARTER:.*]] = nn.constant dense<2.5{{0*}}e-01>
+// CHECK-NEXT: %[[LOSS:.*]] = nn.mul %[[SQUARE]], %[[QUARTER]]
+// CHECK-NEXT: return %[[LOSS]]
+module attributes {dist.grid = #dist.grid<data = 2>, dist.gossip = #dist.gossip<topology = exp, axes = ["data"], nodes = [1, 1]>} {
+  spmd.class @c0 ranks [0]
+  func.func @step_c0(%x: tensor<2xf32> {nn.batch_dim = 0 : i64, spmd.global = tensor<8xf32>, dist.layout = #dist.layout<[[data] at [0:2, 2:8]]>}) -> tensor<f32>
+      attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+    %part = nn.reduce sum %x {axes = array<i64: 0>, scale = 1.250000e-01 : f64} : tensor<2xf32>
+    %mean = spmd.all_reduce sum %part over ["data"] : tensor<f32>
+    %square = nn.mul %mean, %mean : tensor<f32>, tensor<f32>
+    return %square : tensor<f32>
+  }
+}
+
+// -----
+
 module attributes {dist.grid = #dist.grid<data = 2>, dist.gossip = #dist.gossip<topology = exp, axes = ["data"], nodes = [2]>} {
   spmd.class @c0 ranks [0, 1]
   func.func @step_c0(%x: tensor<4xf32>) -> tensor<8xf32>
