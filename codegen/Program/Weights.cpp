@@ -75,6 +75,8 @@ RankedTensorType storedType(nn::VariableOp op) {
   RankedTensorType type = nn::initialTypeOf(op);
   if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
     type = type.clone(shape.asArrayRef());
+  if (auto dense = dyn_cast<DenseElementsAttr>(op.getInitial()))
+    return type.clone(dense.getElementType());
   auto file = dyn_cast<nn::FileAttr>(op.getInitial());
   if (file && file.getElement() && !file.getElement().isF64())
     return type.clone(file.getElement());

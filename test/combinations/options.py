@@ -1,0 +1,249 @@
+# ===- options - what is combined, and what is refused ---------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""The options of partita compile, in groups of alternatives.
+
+To add an option, add a line to OPTIONS. If it changes what is trained, teach
+reference.py what it means.
+"""
+
+import re
+
+# A large eps keeps rounding from deciding the sign of an update.
+ADAPTIVE = "--lr 0.01 --eps 0.01 --weight-decay 0.1"
+
+# The first of a group is its default. Words in braces are filled in by
+# flags_of().
+OPTIONS = {
+    "batch": ["--batch 12", "--batch 11"],
+    "loss": [
+        "{usual_loss}",
+        "--loss cross_entropy --class-axis -1 --output logits",
+        "--loss mse",
+        "--loss l1",
+        "--loss huber --huber-delta 2.5",
+        "--loss bce",
+        "--loss output:means",
+        "--loss output:in_batch",
+        "--loss output:symmetric",
+    ],
+    "smoothing": ["", "--label-smoothing 0.1"],
+    "class weights": ["", "--class-weights 1,2,0.5,1,3,1,0.25"],
+    "ignored class": ["", "--ignore-index 2"],
+    "optimizer": [
+        "--optimizer sgd --lr 0.1",
+        "--lr 0.05 --momentum 0.8 --nesterov --weight-decay 0.1",
+        f"--optimizer adam {ADAPTIVE} --beta1 0.8 --beta2 0.9",
+        f"--optimizer adamw {ADAPTIVE}",
+        f"--optimizer rmsprop {ADAPTIVE} --alpha 0.9 --centered --momentum 0.5",
+        f"--optimizer accum_adam {ADAPTIVE} --accum-window 3",
+        f"--optimizer accum_adamw {ADAPTIVE} --accum-window 2",
+    ],
+    "clipping": ["", "--clip-norm 0.1"],
+    "groups": ["", "--group *:lr_scale=0.5 --group blocks.*:weight_decay=0.3"],
+    "freezing": ["", "--freeze stem", "--freeze * --unfreeze out"],
+    "adapters": [
+        "",
+        "--lora mix=2 --lora dense=3 --lora-alpha 4 --lora-dropout 0.2",
+        "--lora stem=2 --lora mix=1 --seed 5",
+    ],
+    "frozen type": [
+        "",
+        "--frozen-type fp32",
+        "--freeze dense --frozen-type bf16",
+        "--freeze dense --frozen-type nf4",
+    ],
+    "dropout": ["", "--dropout off", "--dropout 0.3", "--dropout dense=0.2"],
+    "batch norm": [
+        "",
+        "--batch-norm global",
+        "--batch-norm local",
+        "--batch-norm frozen",
+    ],
+    "precision": [
+        "",
+        "--precision bf16",
+        "--precision tf32",
+        "--precision fp16 --loss-scale 128",
+    ],
+    "comm precision": ["", "--comm-precision bf16"],
+    "fusion": ["", "--fuse-layers off"],
+    "micro-batches": ["", "--micro-batch 2", "--micro-batch {sizes}"],
+    "recomputation": [
+        "",
+        "--recompute *",
+        "--recompute blocks.*",
+        "--recompute auto",
+    ],
+    "ranks": [
+        "--ranks 2",
+        "",
+        "--ranks 3",
+        "--ranks 4 --zero-group 2",
+        "--grid d=2 --split *=batch:d={most}/3",
+        "--grid 2:model",
+        "--grid 2:domain",
+        "--grid 2x2",
+        "--grid 2x2:paper",
+    ],
+    "sync": [
+        "",
+        "--sync all_reduce:ring --sync blocks.*=all_reduce:tree",
+        "--sync all_reduce:hierarchical --sync blocks.*=all_reduce:direct",
+        "--sync parameter_server",
+        "--sync parameter_server --servers 2",
+        "--sync factor_broadcast",
+        "--sync poseidon",
+        "--sync zero2 --sync blocks.*=zero3",
+        "--sync gossip",
+        "--sync gossip:ring --mix-every 2",
+    ],
+    "zero": ["", "--zero 0", "--zero 1", "--zero 2", "--zero 3"],
+    "state shares": ["", "--state-shares {weights}"],
+    "machine": ["", "--machine unequal.yaml"],
+    "search": [
+        "--search off",
+        "",
+        "--search on --ties off",
+        "--search on --allow gossip --jitter 0.2",
+    ],
+    "plan file": ["", "--plan plan.json"],
+    "buckets": ["", "--bucket-size 128 --network 10mbit"],
+    "overlap": [
+        "",
+        "--overlap off",
+        "--overlap-steps off",
+        "--priorities off --overlap-halos off",
+    ],
+    "target": ["", "--target cuda"],
+}
+
+# What a plan file holds. With --plan, these groups are given to the command that
+# writes the file, and not to the one that reads it.
+PLANNED = [
+    "micro-batches",
+    "recomputation",
+    "ranks",
+    "sync",
+    "zero",
+    "state shares",
+    "search",
+]
+
+# These take time, so a row gets them only for the sake of a pair.
+SLOW = r"^search: (?!--search off)|--plan|--target cuda|--recompute auto"
+
+# Flags of partita compile that are not combined, and why.
+IRRELEVANT = {
+    "--dim": "fixes a shape",
+    "--strict": "turns warnings into errors",
+    "--train-constants": "makes more parameters, which are like the others",
+    "--init": "changes only start values",
+    "--speeds": "makes a machine, as --machine does",
+    "--arch": "is for the C++ compiler",
+    "--cpu-arch": "is for the C++ compiler",
+    "--emit": "chooses the output",
+    "--save-temps": "chooses the output",
+    "--unproven": "must not be needed",
+    "--quiet": "changes only messages",
+    "--verbose": "changes only messages",
+    "--help": "changes only messages",
+}
+
+# Two kinds of slow devices with fast links, so that a search uses them.
+MACHINE = """groups:
+  - {nodes: 1, devices: 3, kind: quick, memory: 8 GB, flops: 30 M, bandwidth: 1 GB/s}
+  - {nodes: 1, devices: 3, kind: slow, memory: 4 GB, flops: 10 M, bandwidth: 1 GB/s}
+links: {inside: nvlink-3, between: infiniband-100}
+"""
+
+CLASS_OPTIONS = "--label-smoothing|--class-weights|--ignore-index"
+CONTRASTIVE, GOSSIP = "in_batch|symmetric", "--sync gossip"
+ALL_DEVICES = "ranks: $", "--machine"
+OWN_STATISTICS = "model: cnn", GOSSIP, "batch norm: (?!.*frozen)"
+
+# What the compiler says, and the options that together make it say so. Each is
+# a regular expression for "GROUP: FLAGS" or "model: NAME". Rows avoid these
+# combinations, so that they hide no other pair; they are compiled on their own.
+REFUSALS = [
+    ("has no output", "model: (cnn|transformer)", "--loss output:"),
+    ("belongs to --loss", "--loss (?!cross)", CLASS_OPTIONS),
+    ("belongs to --loss", "model: own", "usual_loss", CLASS_OPTIONS),
+    ("--target cuda", "tf32|fp16", "target: $"),
+    ("cannot accumulate", CONTRASTIVE, "--micro-batch"),
+    ("values of other replicas", CONTRASTIVE, GOSSIP),
+    ("shards the batch", GOSSIP, "2:model|2:domain"),
+    ("inside a replica", GOSSIP, "--zero [123]", "--ranks [23]|d=2"),
+    ("inside a replica", GOSSIP, "--zero [123]", *ALL_DEVICES),
+    ("a replica has no samples", *OWN_STATISTICS, "{sizes}"),
+    (
+        "a replica has no samples",
+        *OWN_STATISTICS,
+        "micro-batch 2",
+        "11$",
+        "d=2",
+    ),
+    ("in every micro-step", "factor_broadcast", "--micro-batch"),
+    ("can be combined so", "model: cnn", "factor_b", "--unfreeze|--lora stem"),
+    ("can be combined so", "factor_b", CONTRASTIVE, "--freeze [d*]|--lora"),
+    ("can be combined so", "factor_b", "output:means", "--unfreeze|--lora"),
+    ("divides by a count", "model: own", "usual_loss", "--servers", "--micro"),
+    ("no parameter for them", "--servers", "ranks: $|2:model"),
+    ("each of the 6 ranks", "--state-shares", *ALL_DEVICES, "search: $"),
+    (
+        "each of the 6 ranks",
+        "--state-shares",
+        *ALL_DEVICES,
+        "--ties|gossip|zero ?[123]",
+    ),
+]
+
+# Rows that are always trained, each named by the options that are no default.
+FIXED_ROWS = [
+    # The checker must not take the mean over the classes for the loss.
+    ("model: cnn", "--label-smoothing", "gossip$", "--frozen-type bf16"),
+    # A replica's gradients of batch norm count by its samples.
+    ("model: cnn", "gossip$", "d=2", "micro-batch 2", "--target cuda"),
+    # So does all that a model's own loss computes from sums over the batch.
+    ("model: own", "output:means", "gossip$", "d=2"),
+    ("model: own", "gossip$", "d=2", "micro-batch 2"),
+    # The labels of in-batch negatives are constants, which no plan shards.
+    ("model: own", "in_batch", "search: $"),
+    ("model: own", "symmetric", "11$", "--ranks 3", "--machine", "search: $"),
+    # Neither data parallelism nor the best exact plan leaves replicas here.
+    (
+        "model: cnn",
+        "--class-w",
+        "2x2$",
+        "{sizes}",
+        "gossip$",
+        "--ties",
+        "--machine",
+        "norm frozen",
+    ),
+    # The search needs a grid with groups, and a batch shard on each rank.
+    ("model: transformer", "--zero-group", "{sizes}", "--allow gossip"),
+]
+
+
+def count_ranks(flags):
+    """The ranks and the batch shards that an option of "ranks" asks for."""
+    if "2x2" in flags:
+        return 4, 2
+    ranks = int(re.search(r"\d", flags)[0]) if flags else 1
+    return ranks, 1 if re.search("model|domain", flags) else ranks
+
+
+def flags_of(row, model, without=()):
+    """The words of a row, which has an option of each group."""
+    ranks, shards = count_ranks(row["ranks"])
+    text = " ".join(row[group] for group in OPTIONS if group not in without)
+    return text.format(
+        usual_loss=model.usual_loss,
+        most=int(row["batch"].split()[1]) - 3,
+        weights=",".join("3121"[:ranks]),
+        sizes=",".join("3212"[:shards]),
+    ).split()

@@ -1,0 +1,158 @@
+# ===- round_trip - train, checkpoint, resume, export and reload -----------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""Takes the program of one row through a whole job, beside PyTorch."""
+
+import copy
+from pathlib import Path
+
+import numpy as np
+import onnxruntime
+import torch
+import torch.nn.functional as F
+from harness import metric, run, write_data
+from placement import Placement
+from reference import Reference, parse
+from resumable import remove
+from safetensors.torch import load_file
+
+STEPS, PAUSE = 6, 2
+# Relative errors in fp32, and where some numbers have 8 to 11 bits.
+EXACT, ROUNDED = 1e-3, 6e-2
+
+
+def draw_labels(options, inputs, logits):
+    """The labels of the loss; the program makes those of causal_lm itself."""
+    if options.loss == "causal_lm":
+        tokens = inputs["input_ids"]
+        return F.pad(tokens[:, 1:], (0, 1), value=options.ignore_index)
+    if options.loss == "cross_entropy":
+        labels = torch.randint(logits.shape[-1], logits.shape[:-1])
+        labels[1::5] = options.ignore_index
+        return labels
+    if options.loss == "bce":
+        return torch.rand(logits.shape)
+    # Far from the outputs, so that rounding turns the sign of no error.
+    signs = 2 * (torch.rand(logits.shape) < 0.7) - 1
+    return signs * (2.5 + torch.rand(logits.shape))
+
+
+def expect_near(found, expected, tolerance, what, least=0):
+    found, expected = np.asarray(found), np.asarray(expected)
+    error = np.linalg.norm(found - expected)
+    norm = max(np.linalg.norm(expected), least)
+    assert error <= tolerance * norm, (
+        f"{what}: off by {error:.2g} of {norm:.2g}"
+    )
+
+
+def train(flags):
+    common = "--data data --no-shuffle --threads 1 --metrics metrics.jsonl"
+    run("./train", *common.split(), *flags.split())
+    return metric("loss")
+
+
+def train_and_resume(target):
+    """Returns the losses. Neither a pause nor CUDA graphs may change a bit."""
+    on, off = ("--graphs on", "--graphs off") if target == "cuda" else ("", "")
+    remove("unbroken", "resumed", "state")
+    losses = train(f"--steps {STEPS} --save unbroken --check-replicas {on}")
+    train(f"--steps {PAUSE} --checkpoint state {off}")
+    again = train(
+        f"--steps {STEPS} --checkpoint state --resume state --save resumed "
+        f"--eval --predict predicted --eval-data first {off}"
+    )
+    assert again == losses, f"losses {again} after a resume, else {losses}"
+    unbroken = load_file("unbroken/parameters.safetensors")
+    for name, tensor in load_file("resumed/parameters.safetensors").items():
+        assert torch.equal(tensor, unbroken[name]), f"a resume changes {name}"
+    return losses
+
+
+def expect_state(reloaded, reference, tolerance):
+    """Compares how far each tensor has moved."""
+    start, found = reference.first_state, reloaded.state_dict()
+    moves = {
+        name: tensor - start[name]
+        for name, tensor in reference.state().items()
+        if reloaded.state_dict()[name].is_floating_point()
+    }
+    largest = max(move.norm().item() for move in moves.values())
+    for name, move in moves.items():
+        # A tensor that moves by rounding alone is measured by the others.
+        least = largest / 10 + 1e-6 * start[name].norm().item() / tolerance
+        expect_near(found[name] - start[name], move, tolerance, name, least)
+
+
+def reload(model, inputs):
+    """Returns the exported model in PyTorch, and its outputs."""
+    export = "partita", "export", "model.onnx", "--weights", "resumed"
+    run(*export, "--format", "torch", "-o", "trained.safetensors")
+    run(*export, "-o", "trained.onnx")
+    reloaded = copy.deepcopy(model).eval()
+    reloaded.load_state_dict(load_file("trained.safetensors"))
+    with torch.no_grad():
+        outputs = reloaded(**inputs)
+    settings = onnxruntime.SessionOptions()
+    settings.intra_op_num_threads, settings.log_severity_level = 1, 3
+    session = onnxruntime.InferenceSession("trained.onnx", settings)
+    arrays = {name: x.numpy() for name, x in inputs.items()}
+    logits = session.run(["logits"], arrays)[0]
+    expect_near(logits, outputs["logits"], 1e-4, "logits of trained.onnx")
+    return reloaded, outputs
+
+
+def round_trip(model, flags, toolchains):
+    """The current folder has model.onnx, train.src and the IR in temps."""
+    options = parse(flags)
+    batch = options.batch
+    toolchains(options.target).build("train.src", "train")
+    torch.manual_seed(1)
+    inputs = model.inputs(STEPS * batch)
+    with torch.no_grad():
+        logits = copy.deepcopy(model)(**inputs)["logits"]
+    labels = draw_labels(options, inputs, logits)
+    files = dict(inputs)
+    if not options.loss.startswith(("causal_lm", "output:")):
+        files["labels"] = labels
+    remove("data", "first", "predicted", "start")
+    write_data(**{name: x[:batch] for name, x in files.items()})
+    Path("data").rename("first")
+    write_data(**files)
+
+    start = {}
+    if options.lora:
+        train("--steps 1 --lr 0 --save start")
+        start = load_file("start/parameters.safetensors")
+    placement = Placement("temps", batch)
+    reference = Reference(model, options, placement, start)
+    expected = [
+        reference.step(
+            number, {name: x[rows] for name, x in inputs.items()}, labels[rows]
+        )
+        for number, rows in enumerate(torch.arange(len(labels)).split(batch), 1)
+    ]
+    is_exact = options.precision == options.comm_precision == "fp32"
+    tolerance = EXACT if is_exact else ROUNDED
+    losses = train_and_resume(options.target)
+    expect_near(losses, expected, tolerance / 10, f"{losses} for {expected}")
+
+    first = {name: x[:batch] for name, x in inputs.items()}
+    reloaded, outputs = reload(model, first)
+    expect_state(reloaded, reference, tolerance)
+    if options.frozen_type in ("bf16", "nf4"):
+        stored = reference.as_stored(dict(reloaded.named_parameters()))
+        with torch.no_grad():
+            outputs = torch.func.functional_call(reloaded, stored, (), first)
+    # Evaluation is in fp32, except that tensor cores may round its factors.
+    tolerance = 1e-2 if options.precision == "tf32" else 1e-4
+    expect_near(
+        np.load("predicted/logits.npy"), outputs["logits"], tolerance, "logits"
+    )
+    # A sum of means is evaluated micro-batch by micro-batch.
+    if not (placement.micro and options.loss == "output:means"):
+        loss = reference.loss(outputs, labels[:batch], list(range(batch)))
+        expect_near(metric("eval_loss"), [loss], tolerance, "--eval")
