@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Lets a Communicator take the types that frozen weights are stored in. All can
-// be gathered. The 16-bit types can be summed too, as the rows are that ranks look
-// up in their shards of a table.
+// be gathered. The 16-bit types can be summed too, as the rows are that ranks
+// look up in their shards of a table.
 //
 //===----------------------------------------------------------------------===//
 
