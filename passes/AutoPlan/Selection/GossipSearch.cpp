@@ -60,6 +60,18 @@ Candidate &fastestOf(std::vector<Candidate> &plans) {
   });
 }
 
+/// Returns a plan on the same grid that shards the model over one axis and the
+/// batch over the others, in equal shards.
+Candidate withModelOver(size_t axis, Candidate plan) {
+  std::vector<std::string> roles(plan.grid->shape().sizes.size(), "batch");
+  roles[axis] = "model";
+  plan.choice = plan.grid->uniform(roles);
+  plan.estimate = plan.grid->estimate(plan.choice, plan.bucketBytes);
+  plan.setup.batchShares.clear();
+  plan.setup.fractions.clear();
+  return plan;
+}
+
 } // namespace
 
 GivenGossip takeGossip(SearchOptions &options, const plan::PlanText &file) {
@@ -92,7 +104,7 @@ std::vector<Candidate> GossipSearch::simulatedPlans(const GivenGossip &given) {
   plans.push_back(onAllDevices.chosen);
   if (finalists.budgetFor(onAllDevices.chosen) > 1)
     llvm::append_range(plans, onAllDevices.allocations);
-  for (Candidate &plan : plans) {
+  auto simulate = [&](Candidate &plan) {
     Setup &setup = plan.setup;
     setup.gossip = given.choice;
     setup.mixEvery = given.mixEvery;
@@ -102,7 +114,14 @@ std::vector<Candidate> GossipSearch::simulatedPlans(const GivenGossip &given) {
       setup.stateShares.clear();
     }
     trials.simulate(&plan);
-  }
+  };
+  llvm::for_each(plans, simulate);
+  // An exact plan may shard anything over any axis, and the options may rule
+  // out data parallelism over all axes.
+  size_t axes = onAllDevices.chosen.grid->shape().sizes.size();
+  if (axes > 1 && !fastestOf(plans).scheduledSeconds)
+    for (size_t axis = 0; axis < axes; ++axis)
+      simulate(plans.emplace_back(withModelOver(axis, onAllDevices.chosen)));
   return plans;
 }
 
