@@ -51,24 +51,59 @@ Statistics buildStatistics(OpBuilder &builder, Location loc, Value x,
   return statistics;
 }
 
-/// running = running * momentum + batch * (1 - momentum), with Bessel's
-/// correction for `count` values if that is above 1. The mark keeps the count.
-void updateRunning(OpBuilder &builder, Location loc, Value running, Value batch,
-                   double momentum, double count = 0) {
-  double correction = count > 1 ? count / (count - 1) : 1.0;
-  auto read = running.getDefiningOp<ReadOp>();
-  Type element = tensorType(running).getElementType();
-  Value kept = builder.create<MulOp>(
-      loc, running, scalarConstant(builder, loc, element, momentum));
-  Value added = builder.create<MulOp>(
-      loc, batch,
-      scalarConstant(builder, loc, element, (1.0 - momentum) * correction));
-  Value next = builder.create<AddOp>(loc, kept, added);
-  builder.create<AssignOp>(loc, read.getVariableAttr(), next);
-  if (correction != 1.0)
-    added.getDefiningOp()->setAttr(kUnbiasedAttr,
-                                   builder.getF64FloatAttr(count));
-}
+/// Updates the running statistics of one function. A module that is called
+/// several times updates its statistics once after each call.
+class RunningStatistics {
+public:
+  /// running = running * momentum + batch * (1 - momentum), with Bessel's
+  /// correction for `count` values if that is above 1. The mark keeps the
+  /// count.
+  void update(OpBuilder &builder, Location loc, Value running, Value batch,
+              double momentum, double count = 0) {
+    double correction = count > 1 ? count / (count - 1) : 1.0;
+    auto read = running.getDefiningOp<ReadOp>();
+    Latest &latest = latestOf[read.getVariableAttr()];
+    Type element = tensorType(running).getElementType();
+    Value kept = builder.create<MulOp>(
+        loc, latest.assign ? latest.assign.getValue() : running,
+        scalarConstant(builder, loc, element, momentum));
+    Value added = builder.create<MulOp>(
+        loc, batch,
+        scalarConstant(builder, loc, element, (1.0 - momentum) * correction));
+    Value next = builder.create<AddOp>(loc, kept, added);
+    if (latest.assign)
+      latest.assign.erase();
+    latest.assign = builder.create<AssignOp>(loc, read.getVariableAttr(), next);
+    if (correction != 1.0)
+      added.getDefiningOp()->setAttr(kUnbiasedAttr,
+                                     builder.getF64FloatAttr(count));
+    showToLaterReaders(builder, running, latest);
+  }
+
+private:
+  struct Latest {
+    AssignOp assign;
+    /// What operations other than the updating ones read; null at first.
+    Value visible;
+  };
+
+  static void showToLaterReaders(OpBuilder &builder, Value running,
+                                 Latest &latest) {
+    Value outdated = latest.visible ? latest.visible : running;
+    auto isLater = [&](OpOperand &use) {
+      auto norm = dyn_cast<BatchNormOp>(use.getOwner());
+      return latest.assign->isBeforeInBlock(use.getOwner()) &&
+             (!norm || norm.getMode() == BatchNormMode::frozen);
+    };
+    if (llvm::none_of(outdated.getUses(), isLater))
+      return;
+    latest.visible = builder.create<StopGradientOp>(latest.assign.getLoc(),
+                                                    latest.assign.getValue());
+    outdated.replaceUsesWithIf(latest.visible, isLater);
+  }
+
+  llvm::DenseMap<Attribute, Latest> latestOf;
+};
 
 Value normalize(OpBuilder &builder, BatchNormOp op, Value mean,
                 Value variance) {
@@ -77,7 +112,8 @@ Value normalize(OpBuilder &builder, BatchNormOp op, Value mean,
       op.getBeta(), builder.getI64IntegerAttr(1), op.getEpsAttr());
 }
 
-Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training) {
+Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training,
+                      RunningStatistics &running) {
   if (!training || op.getMode() == BatchNormMode::frozen)
     return normalize(builder, op, op.getMean(), op.getVariance());
   Location loc = op.getLoc();
@@ -90,11 +126,11 @@ Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training) {
                           : used;
   Value y = normalize(builder, op, used.mean, used.variance);
   double momentum = op.getMomentum().convertToDouble();
-  updateRunning(builder, loc, op.getMean(), kept.mean, momentum);
+  running.update(builder, loc, op.getMean(), kept.mean, momentum);
   auto count = static_cast<double>(
       ShapedType::getNumElements(withoutAxes(shapeOf(op.getX()), {1})));
-  updateRunning(builder, loc, op.getVariance(), kept.variance, momentum,
-                op.getUnbiased() ? count : 0);
+  running.update(builder, loc, op.getVariance(), kept.variance, momentum,
+                 op.getUnbiased() ? count : 0);
   return y;
 }
 
@@ -106,8 +142,42 @@ Value expandDropout(OpBuilder &builder, DropoutOp op, bool training) {
   Value mask = builder.create<DropoutMaskOp>(
       op.getLoc(), op.getType(), op.getRatioAttr(), op.getStreamAttr(),
       builder.getDenseI64ArrayAttr(shape), builder.getDenseI64ArrayAttr(start),
-      DenseI64ArrayAttr(), IntegerAttr());
+      DenseI64ArrayAttr(), IntegerAttr(), UnitAttr());
   return builder.create<MulOp>(op.getLoc(), op.getX(), mask);
+}
+
+/// Returns the value of a scalar condition that only asks whether dropout is
+/// off. ONNX has no other way to ask for the mode, so the Python package
+/// compares 1 with its dropout; with `--dropout off` that is a constant.
+std::optional<bool> isDropoutOff(Value condition, bool training) {
+  if (tensorType(condition).getRank() != 0)
+    return std::nullopt;
+  if (auto constant = condition.getDefiningOp<ConstantOp>())
+    return cast<DenseElementsAttr>(constant.getValue()).getSplatValue<bool>();
+  while (auto reshape = condition.getDefiningOp<ReshapeOp>())
+    condition = reshape.getX();
+  auto compare = condition.getDefiningOp<CompareOp>();
+  auto dropout = compare ? compare.getA().getDefiningOp<DropoutOp>() : nullptr;
+  if (!dropout || compare.getPredicate() != Predicate::eq ||
+      splatValue(dropout.getX()) != 1.0 || splatValue(compare.getB()) != 1.0)
+    return std::nullopt;
+  return !training || dropout.getRatio().isZero();
+}
+
+/// Keeps of each choice between the modes the side that `function` runs.
+void chooseMode(func::FuncOp function, bool training) {
+  bool hasChosen = false;
+  function.walk([&](SelectOp select) {
+    std::optional<bool> isOff = isDropoutOff(select.getCondition(), training);
+    Value side = isOff == true ? select.getA() : select.getB();
+    if (!isOff || side.getType() != select.getType())
+      return;
+    select.replaceAllUsesWith(side);
+    hasChosen = true;
+  });
+  // A batch norm on the other side must not update its statistics.
+  if (hasChosen)
+    eraseDeadOperations(function);
 }
 
 struct ExpandTrainingPass
@@ -115,11 +185,13 @@ struct ExpandTrainingPass
   void runOnOperation() override {
     for (auto function : getOperation().getOps<func::FuncOp>()) {
       bool training = function.getName() == "step";
+      chooseMode(function, training);
+      RunningStatistics running;
       function.walk([&](Operation *op) {
         OpBuilder builder(op);
         Value replacement;
         if (auto norm = dyn_cast<BatchNormOp>(op))
-          replacement = expandBatchNorm(builder, norm, training);
+          replacement = expandBatchNorm(builder, norm, training, running);
         else if (auto dropout = dyn_cast<DropoutOp>(op))
           replacement = expandDropout(builder, dropout, training);
         if (auto attention = dyn_cast<AttentionOp>(op);

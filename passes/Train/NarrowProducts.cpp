@@ -12,10 +12,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/Float32Nodes.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Passes.h"
 #include "llvm/ADT/MapVector.h"
+#include "llvm/ADT/StringSet.h"
 
 using namespace mlir;
 using namespace partita;
@@ -28,9 +30,56 @@ namespace partita {
 
 namespace {
 
+/// Marks the operations that stay in f32, for the length of the pass.
+constexpr StringLiteral kStaysF32Attr = "nn.stays_f32";
+
+bool staysF32(Operation *op) { return op->hasAttr(kStaysF32Attr); }
+
+/// True if `op` multiplies integers by numbers and adds nothing up, as the
+/// angles of rotary and sinusoidal embeddings are computed. In bf16, positions
+/// above 256 would be rounded.
+bool scalesPositions(Operation &op) {
+  auto matmul = dyn_cast<MatmulOp>(op);
+  if (!matmul || shapeOf(matmul.getA()).size() < 2 ||
+      shapeOf(matmul.getA()).end()[matmul.getTransposeA() ? -2 : -1] != 1)
+    return false;
+  return llvm::any_of(op.getOperands().take_front(2), [](Value factor) {
+    while (isa_and_nonnull<ReshapeOp, TransposeOp, BroadcastOp, SliceOp>(
+        factor.getDefiningOp()))
+      factor = factor.getDefiningOp()->getOperand(0);
+    auto cast = factor.getDefiningOp<CastOp>();
+    return isa_and_nonnull<IotaOp>(factor.getDefiningOp()) ||
+           (cast && tensorType(cast.getX()).getElementType().isIntOrIndex());
+  });
+}
+
+/// Marks the forward and backward operations of the nodes that stay in f32.
+void markFloat32Nodes(ModuleOp module, Block &step) {
+  auto nodeAt = [](Operation &op) {
+    auto node = op.getLoc()->findInstanceOf<NameLoc>();
+    return node ? node.getName().getValue() : StringRef();
+  };
+  llvm::StringSet<> nodes;
+  if (auto listed = module->getAttrOfType<ArrayAttr>(kFloat32NodesAttr))
+    for (Attribute name : listed)
+      if (auto text = dyn_cast<StringAttr>(name))
+        nodes.insert(text.getValue());
+  Operation *loss = step.getTerminator()->getOperand(0).getDefiningOp();
+  for (Operation &op : step)
+    if (loss && op.isBeforeInBlock(loss) && scalesPositions(op))
+      nodes.insert(nodeAt(op));
+  for (Operation &op : step)
+    // Adapters and the nodes of subgraphs are called NODE/NAME.
+    for (StringRef name = nodeAt(op); !name.empty();
+         name = name.contains('/') ? name.rsplit('/').first : "")
+      if (nodes.contains(name))
+        op.setAttr(kStaysF32Attr, UnitAttr::get(op.getContext()));
+}
+
 /// Whether tensor cores compute `op`.
 bool isProduct(Operation &op) {
-  if (!isa<MatmulOp, ConvOp, ConvInputGradOp, ConvFilterGradOp>(op))
+  if (!isa<MatmulOp, ConvOp, ConvInputGradOp, ConvFilterGradOp>(op) ||
+      staysF32(&op))
     return false;
   // A product with a constant interpolates: its factors are weights of a mean,
   // which would not add up to 1 any more.
@@ -48,6 +97,8 @@ bool isMovement(Operation *op) {
 bool isReadInHalves(Value value) {
   return llvm::all_of(value.getUses(), [](OpOperand &use) {
     Operation *user = use.getOwner();
+    if (staysF32(user))
+      return false;
     if (isMovement(user))
       return isReadInHalves(user->getResult(0));
     if (isa<LayerNormGradOp>(user))
@@ -142,7 +193,8 @@ public:
       for (OpOperand &use : value.getUses()) {
         if (!isBackward(use.getOwner()))
           continue;
-        canGo &= isa<PointwiseOpInterface>(use.getOwner());
+        canGo &= isa<PointwiseOpInterface>(use.getOwner()) &&
+                 !staysF32(use.getOwner());
         uses.push_back(&use);
       }
       if (canGo && !uses.empty())
@@ -152,11 +204,15 @@ public:
 
   /// The gradient of a bias sums the copy that the other gradients read.
   void shareWithSums() {
-    for (auto [value, copy] : copies)
+    for (auto [value, copy] : copies) {
+      // CSE may have made one sum of the biases of layers in f32 and 16 bits.
+      if (llvm::any_of(value.getUsers(), staysF32))
+        continue;
       for (OpOperand &use : llvm::make_early_inc_range(value.getUses()))
         if (isa<ReduceOp>(use.getOwner()) && isBackward(use.getOwner()) &&
             value.getDefiningOp() && isBackward(value.getDefiningOp()))
           replace(&use, copy, value.getType());
+    }
   }
 
 private:
@@ -281,10 +337,13 @@ struct NarrowProductsPass
                                        "' of factors; use bf16, fp16 or tf32");
       return signalPassFailure();
     }
+    markFloat32Nodes(module, step.front());
     if (shortType)
       shorten(step, shortType);
     else
       allowTf32(step);
+    for (Operation &op : step.front())
+      op.removeAttr(kStaysF32Attr);
     module->setAttr("partita.precision", StringAttr::get(&getContext(), name));
   }
 
@@ -303,6 +362,8 @@ private:
     DenseSet<Value> rounded = roundedResults(step);
     for (Operation *op :
          llvm::to_vector(llvm::make_pointer_range(step.front()))) {
+      if (staysF32(op))
+        continue;
       if (isProduct(*op))
         numProducts += copies.narrow(*op);
       else if (isa<AttentionOp, AttentionGradOp>(op))

@@ -335,3 +335,10 @@ DropoutPlan kernels::planDropout(const Dims &local, const Dims &global,
   }
   return plan;
 }
+
+DropoutPlan kernels::planUniform(const Dims &local, const Dims &global,
+                                 const Dims &start, std::uint32_t id) {
+  DropoutPlan plan = planDropout(local, global, start, 0.0f, id);
+  plan.uniform = true;
+  return plan;
+}

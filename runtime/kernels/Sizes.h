@@ -66,11 +66,15 @@ struct DropoutPlan {
   std::int64_t rows = 1, width = 1, start = 0;
   float ratio = 0.0f, kept = 1.0f;
   std::uint32_t id = 0;
+  /// Whether the random numbers are the result, in place of a mask.
+  bool uniform = false;
 };
 
 /// Checks and lays out the arguments of DropoutMask; throws `Error`.
 DropoutPlan planDropout(const Dims &local, const Dims &global,
                         const Dims &start, float ratio, std::uint32_t id);
+DropoutPlan planUniform(const Dims &local, const Dims &global,
+                        const Dims &start, std::uint32_t id);
 
 } // namespace partita::kernels
 

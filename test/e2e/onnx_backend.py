@@ -71,6 +71,9 @@ def check(partita, folder, work):
            or any(a.name == "training_mode" and a.i for a in n.attribute)
            for n in model.graph.node):
         return "refused: predictions are made in inference mode"
+    if any(n.op_type.startswith(("Random", "Bernoulli"))
+           for n in model.graph.node):
+        return "refused: the expected result is one random draw"
     for i, entry in enumerate(model.graph.input):
         inputs[entry.name] = load_tensor(os.path.join(data, f"input_{i}.pb"))
     expected = load_tensor(os.path.join(data, "output_0.pb"))

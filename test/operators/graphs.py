@@ -84,6 +84,12 @@ def against_onnxruntime(harness):
             node("CumSum", "x one", "y"), node("ArgMax", "x", "at", axis=1),
             node("Transpose", "x", "t")], "y at t",
             {"x": RANDOM.integers(9, size=(3, 5)) + 2**55}),
+        case("discarded_infinity", [
+            node("Log", "distances", "logs"),
+            node("Cast", "logs", "far", to=onnx.TensorProto.INT64),
+            node("Where", "is_near one far", "buckets"),
+            node("Gather", "x buckets", "y", axis=1)],
+            distances=np.float32([0, -1, 9]), is_near=[True, True, False]),
         recurrent("LSTM", 4, "h0 p", clip=2.0),
         recurrent("GRU", 3),
         recurrent("RNN", 1, activations=["Relu", "Softsign"]),
@@ -126,6 +132,10 @@ def refusals(harness):
         case("the sizes 4 and 3", [node("Einsum", "x", "y", equation="iij")]),
         case("expected one of constant, reflect",
              [node("Pad", "x p", "y", mode="mirror")], p=[1] * 6),
+        case("'shape' is missing", [node("RandomNormal", "", "y")]),
+        case("dimension 0 is -1",
+             [node("RandomUniform", "", "y", shape=[-1])]),
+        case("'dtype' is 8", [node("Bernoulli", "x", "y", dtype=8)]),
         case("1025 time steps", [node("RNN", "x w w", "y")],
              data={"x": randn(1025, 1, 1)}, w=randn(1, 1, 1)),
     ]:

@@ -387,13 +387,17 @@ def NN_DropoutMaskOp : NN_TensorOp<"dropout_mask", [PartitionablePlaced]> {
     In a micro-step it is a part of the `micro_shape` elements of that tensor
     that begin at index nn.first_sample * `sample_stride`.
 
-    Constraints: (C1) ratio lies in [0, 1); (C2) global_shape and start have
-    the result's rank and the result lies inside.
+    With `uniform` the result is the numbers in [0, 1) themselves, which a mask
+    compares with its ratio. Every distribution that a model draws from is
+    computed from them.
+
+    Constraints: (C1) ratio lies in [0, 1), and is 0 with `uniform`; (C2)
+    global_shape and start have the result's rank and the result lies inside.
   }];
   let arguments = (ins F64Attr:$ratio, I64Attr:$stream,
     DenseI64ArrayAttr:$global_shape, DenseI64ArrayAttr:$start,
     OptionalAttr<DenseI64ArrayAttr>:$micro_shape,
-    OptionalAttr<I64Attr>:$sample_stride);
+    OptionalAttr<I64Attr>:$sample_stride, UnitAttr:$uniform);
   let results = (outs NN_FloatTensor:$y);
   let assemblyFormat = "attr-dict `:` type($y)";
   let hasVerifier = 1;

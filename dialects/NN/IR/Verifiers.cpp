@@ -234,6 +234,8 @@ LogicalResult DropoutMaskOp::verify() {
   // C1
   if (failed(verifyRatio(*this, getRatio().convertToDouble())))
     return failure();
+  if (getUniform() && !getRatio().isZero())
+    return emitOpError("uniform numbers take the ratio 0");
   // C2
   ArrayRef<int64_t> local = shapeOf(getY());
   bool fits = getGlobalShape().size() == local.size() &&

@@ -173,6 +173,11 @@ llvm::LogicalResult buildTopK(NodeContext &c);
 llvm::LogicalResult buildArgExtremum(NodeContext &c);
 llvm::LogicalResult buildHardmax(NodeContext &c);
 
+// Random.cpp.
+llvm::LogicalResult buildRandom(NodeContext &c);
+llvm::LogicalResult buildBernoulli(NodeContext &c);
+llvm::LogicalResult buildMultinomial(NodeContext &c);
+
 // Recurrent.cpp.
 llvm::LogicalResult buildRecurrent(NodeContext &c);
 

@@ -24,6 +24,7 @@ partita_add_library(PartitaNNImport
   Graph.cpp
   GraphEditor.cpp
   GridSample.cpp
+  HubSource.cpp
   Importer.cpp
   IndexMap.cpp
   Indexing.cpp
@@ -31,6 +32,7 @@ partita_add_library(PartitaNNImport
   InputLimits.cpp
   Layers.cpp
   Losses.cpp
+  ModuleState.cpp
   Movement.cpp
   NeededOutputs.cpp
   NodeContext.cpp
@@ -38,6 +40,7 @@ partita_add_library(PartitaNNImport
   OperatorTable.cpp
   Padding.cpp
   Pointwise.cpp
+  Random.cpp
   Ranking.cpp
   Recurrent.cpp
   Reductions.cpp

@@ -164,7 +164,7 @@ Constant Constant::gathered(ArrayRef<int64_t> shape,
   return result;
 }
 
-std::optional<Constant> Constant::castTo(Type to) const {
+Constant Constant::castTo(Type to) const {
   Constant result;
   result.type = RankedTensorType::get(getShape(), to);
   result.splatForm = splatForm;
@@ -178,10 +178,12 @@ std::optional<Constant> Constant::castTo(Type to) const {
       result.ints.push_back(floatAt(i) != 0.0);
     } else {
       double value = std::trunc(floatAt(i));
-      // 2^63 is the first double that does not fit.
-      if (!(value >= -0x1.0p63 && value < 0x1.0p63))
-        return std::nullopt;
-      result.ints.push_back(wrapTo(to, static_cast<int64_t>(value)));
+      // 2^63 is the first double that does not fit. PyTorch on x86 gives the
+      // lowest integer for all of those.
+      bool fits = value >= -0x1.0p63 && value < 0x1.0p63;
+      result.ints.push_back(
+          wrapTo(to, fits ? static_cast<int64_t>(value)
+                          : minIntN(to.getIntOrFloatBitWidth())));
     }
   }
   return result;

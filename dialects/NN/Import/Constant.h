@@ -74,8 +74,9 @@ public:
   /// splat stays one without calling it.
   Constant gathered(llvm::ArrayRef<int64_t> shape,
                     llvm::function_ref<int64_t(int64_t)> source) const;
-  /// Conversion by ONNX's Cast; nothing when a value does not fit.
-  std::optional<Constant> castTo(mlir::Type elementType) const;
+  /// Converts as ONNX's Cast does. The integer of NaN or an infinity is
+  /// arbitrary, since models compute such elements and then discard them.
+  Constant castTo(mlir::Type elementType) const;
 
   mlir::DenseElementsAttr toAttribute() const;
 

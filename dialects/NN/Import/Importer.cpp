@@ -13,8 +13,10 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/Float32Nodes.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/OperatorTable.h"
+#include "dialects/NN/Import/TorchMetadata.h"
 #include "mlir/IR/Verifier.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/Path.h"
@@ -74,6 +76,10 @@ std::shared_ptr<OnnxValue> Importer::lookup(StringRef name) {
     value->trainable = isa<FloatType>(type->getElementType()) &&
                        (type->getRank() > 0 || options.trainConstants ||
                         (known && known->isParameter));
+    // Such a buffer is not folded either, so that other values can be loaded.
+    value->trainable |= known && known->isLoadable &&
+                        !type->getElementType().isUnsignedInteger() &&
+                        type->getNumElements() > 0;
   }
   values[name] = value;
   return value;
@@ -98,8 +104,11 @@ const Constant *Importer::evaluate(OnnxValue &value) {
 
 Value Importer::readVariable(const OnnxValue &value, StringRef symbol,
                              Role role, Purpose purpose) {
-  if (Value read = reads.lookup(symbol))
+  if (Value read = reads.lookup(symbol)) {
+    if (role == Role::state)
+      variables[variableIndex[symbol]].op.setRole(role);
     return read;
+  }
   Attribute initial;
   if (value.tensor) {
     Expected<Attribute> data = file.getInitialValue(*value.tensor);
@@ -309,6 +318,15 @@ void Importer::finishFunction() {
   limitInputs(function);
 }
 
+void Importer::listFloat32Nodes() {
+  SmallVector<StringRef> names;
+  for (const GraphNode &node : graph.getNodes())
+    if (metadataOf(*node.proto, "partita.autocast") == "off")
+      names.push_back(node.name);
+  if (!names.empty())
+    (*module)->setAttr(kFloat32NodesAttr, builder.getStrArrayAttr(names));
+}
+
 void Importer::demoteUntrained() {
   // A parameter is trained only where floating-point values lead from it to an
   // output.
@@ -332,7 +350,7 @@ void Importer::demoteUntrained() {
       report.parameters.push_back(name.str());
       continue;
     }
-    variable.op.setRole(Role::constant);
+    variable.op.setRole(Role::buffer);
     reporter.finding("weight " + quote(name) +
                      " reaches no output by floating-point values and is not "
                      "trained");
@@ -355,6 +373,14 @@ void Importer::writeFindings() {
                        "nothing; --dropout=training turns them on (" +
                        shown + ")");
   }
+  // Only the Python package, which writes this key, knows what eval() changes.
+  if (!randomNodes.empty() &&
+      metadataOf(file.getModel(), "partita.frozen").empty())
+    reporter.finding(Twine(randomNodes.size()) +
+                     " nodes draw random numbers in --eval and --predict, too; "
+                     "partita_torch.export keeps draws such as stochastic "
+                     "depth to training (" +
+                     listNames(llvm::to_vector(randomNodes)) + ")");
   if (std::string losses = file.restoration.describeLosses(); !losses.empty()) {
     if (options.strict)
       reporter.error(losses);
@@ -405,6 +431,9 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
       producer += " " + model.producer_version();
     (*module)->setAttr("nn.producer", builder.getStringAttr(producer));
   }
+  if (StringRef images = metadataOf(model, "partita.image_options");
+      !images.empty())
+    (*module)->setAttr("partita.image_options", builder.getStringAttr(images));
   createFunction();
   for (const GraphNode &node : graph.getNodes())
     importNode(node);
@@ -419,8 +448,11 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   finishFunction();
   if (reporter.failed())
     return nullptr;
+  listFloat32Nodes();
   demoteUntrained();
   applyInitRules(variables, options, reporter);
+  completeState();
+  recordSettings();
   writeFindings();
   if (reporter.failed())
     return nullptr;

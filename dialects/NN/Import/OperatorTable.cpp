@@ -254,6 +254,14 @@ constexpr Operator kOperators[] = {
     {"NegativeLogLikelihoodLoss", 12, kNow, 2, 3, 1,
      buildNegativeLogLikelihoodLoss},
 
+    // Random numbers
+    {"RandomUniform", 1, kNow, 0, 0, 1, buildRandom},
+    {"RandomUniformLike", 1, kNow, 1, 1, 1, buildRandom},
+    {"RandomNormal", 1, kNow, 0, 0, 1, buildRandom},
+    {"RandomNormalLike", 1, kNow, 1, 1, 1, buildRandom},
+    {"Bernoulli", 15, kNow, 1, 1, 1, buildBernoulli},
+    {"Multinomial", 7, kNow, 1, 1, 1, buildMultinomial},
+
     // Constants and shapes
     {"Constant", 1, kNow, 0, 0, 1, buildConstant},
     {"ConstantOfShape", 9, kNow, 1, 1, 1, buildConstantOfShape},

@@ -151,11 +151,7 @@ LogicalResult convert(NodeContext &c, Type elementType) {
     return success();
   }
   if (const Constant *x = c.constant(0)) {
-    std::optional<Constant> value = x->castTo(elementType);
-    if (!value)
-      return c.error(c.describe(0) +
-                     " has a value that does not fit into the new type");
-    c.set(0, std::move(*value));
+    c.set(0, x->castTo(elementType));
     return success();
   }
   if (elementType.isUnsignedInteger())
@@ -263,12 +259,11 @@ LogicalResult buildPow(NodeContext &c) {
     return failure();
   const Constant *a = c.constant(0), *b = c.constant(1);
   if (a && b)
-    if (std::optional<Constant> exponent = b->castTo(a->elementType()))
-      if (std::optional<Constant> value =
-              evaluate(Arithmetic::pow, *a, *exponent)) {
-        c.set(0, std::move(*value));
-        return success();
-      }
+    if (std::optional<Constant> value =
+            evaluate(Arithmetic::pow, *a, b->castTo(a->elementType()))) {
+      c.set(0, std::move(*value));
+      return success();
+    }
   if (!c.isFloat(0)) {
     Expr x = Expr::input(c, 0), n = Expr::input(c, 1);
     Expr y = x.toI64().apply<PowOp>(n.toI64());

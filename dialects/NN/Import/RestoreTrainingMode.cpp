@@ -56,6 +56,21 @@ void restoreDropout(GraphEditor &editor) {
   }
 }
 
+/// Returns the buffers whose values from before a step may be read by it.
+StringSet<> readBuffers(const GraphProto &graph, const Signature &signature) {
+  StringSet<> read;
+  for (const NodeProto &node : graph.node()) {
+    read.insert(node.input().begin(), node.input().end());
+    for (StringRef value : FxNode(node).values)
+      read.insert(signature.byPlaceholder.lookup(value));
+  }
+  for (const ValueInfoProto &value : graph.value_info())
+    for (StringRef name :
+         quotedNames(metadataOf(value, "pkg.onnxscript.optimizer.folded_from")))
+      read.insert(name);
+  return read;
+}
+
 void restoreDetach(GraphEditor &editor) {
   StringSet<> present;
   for (NodeProto &node : *editor.graph.mutable_node()) {
@@ -102,7 +117,13 @@ void restoreTrainingMode(GraphEditor &editor, const Signature &signature) {
         row >= 0)
       editor.result.paddingRows[node.output(0)] = row;
   }
-  for (StringRef name : signature.mutated)
+  // Nothing is lost with a buffer that is overwritten before it is read and is
+  // not saved, such as the frequencies of LongRoPE.
+  StringSet<> read = readBuffers(editor.graph, signature);
+  auto matters = [&](StringRef name) {
+    return read.contains(name) || !signature.transient.contains(name);
+  };
+  for (StringRef name : make_filter_range(signature.mutated, matters))
     if (!statistics.contains(name) && !name.ends_with("num_batches_tracked"))
       editor.lose("removed the updates of buffers, which no export keeps",
                   name);

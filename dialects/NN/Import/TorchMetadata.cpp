@@ -41,7 +41,7 @@ Signature::Signature(const GraphProto &graph) {
     target = target.split('\'').first;
     if (target.empty())
       continue;
-    if (kind == "BUFFER_MUTATION") {
+    if (kind == "BUFFER_MUTATION" || kind == "PARAMETER_MUTATION") {
       mutated.push_back(target);
     } else if (kind == "PARAMETER" || kind == "BUFFER" ||
                kind == "CONSTANT_TENSOR") {

@@ -46,7 +46,7 @@ struct Signature {
   llvm::StringMap<unsigned> parameters, buffers;
   /// Buffers that are no part of the state dict.
   llvm::StringSet<> transient;
-  /// Buffers that the forward pass updates.
+  /// Buffers and parameters that the forward pass writes.
   llvm::SmallVector<llvm::StringRef> mutated;
 };
 

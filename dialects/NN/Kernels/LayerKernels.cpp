@@ -229,9 +229,14 @@ static auto softmax(StringRef pass, bool log) {
 //===----------------------------------------------------------------------===//
 
 static void dropoutMask(CallBuilder &c) {
-  c.construct("DropoutMask", "Mask",
-              {c.dims(kResult), c.list("global_shape"), shardStarts(c),
-               c.real("ratio"), c.integer("stream")});
+  if (c.has("uniform"))
+    c.construct("DropoutMask", "Random",
+                {c.dims(kResult), c.list("global_shape"), shardStarts(c),
+                 c.integer("stream")});
+  else
+    c.construct("DropoutMask", "Mask",
+                {c.dims(kResult), c.list("global_shape"), shardStarts(c),
+                 c.real("ratio"), c.integer("stream")});
   Arg mask = c.arguments.back();
   c.arguments = dropoutDraw(c);
   c.arguments.insert(c.arguments.begin() + 2, mask);
@@ -282,7 +287,7 @@ std::vector<KernelDefinition> layerKernels() {
        floats(0),
        memory,
        dropoutMask,
-       {"stream", "global_shape", "micro_shape", "sample_stride"}},
+       {"stream", "global_shape", "micro_shape", "sample_stride", "uniform"}},
       labelled("nn.cross_entropy", "CrossEntropy"),
       labelled("nn.cross_entropy_grad", "CrossEntropyGrad"),
       labelled("nn.correct", "Correct"),

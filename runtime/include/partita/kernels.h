@@ -544,6 +544,9 @@ class DropoutMask : public Kernel {
 public:
   DropoutMask(Device &device, Dims local, Dims global, Dims start, float ratio,
               std::uint32_t id);
+  /// Without a ratio it writes the numbers in [0, 1) that are compared above.
+  DropoutMask(Device &device, Dims local, Dims global, Dims start,
+              std::uint32_t id);
   /// `shift` is added to every global index: the samples of earlier
   /// micro-steps.
   void operator()(Stream &stream, std::uint64_t seed, std::uint64_t step,

@@ -46,8 +46,12 @@ void DropoutState::draw(std::uint64_t seed, std::uint64_t step,
       Random4 random =
           philox(seed, id, static_cast<std::uint64_t>(block + i), step);
       for (int j = 0; j < 4; ++j)
-        masks[i][j] = uniformOf(random.word[j]) < ratio ? 0.0f : kept;
+        masks[i][j] = uniformOf(random.word[j]);
     }
+    if (!uniform)
+      for (auto &four : masks)
+        for (float &mask : four)
+          mask = mask < ratio ? 0.0f : kept;
     std::int64_t from = std::max(first, block * 4);
     std::int64_t to = std::min(end, (block + kBlocks) * 4);
     std::copy_n(&masks[0][0] + (from - block * 4), to - from,
@@ -59,6 +63,11 @@ DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
                          float ratio, std::uint32_t id)
     : Kernel(std::make_unique<DropoutState>(
           planDropout(local, global, start, ratio, id))) {}
+
+DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
+                         std::uint32_t id)
+    : Kernel(std::make_unique<DropoutState>(
+          planUniform(local, global, start, id))) {}
 
 void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
                              std::uint64_t step, float *y,

@@ -41,8 +41,9 @@ struct DropoutState final : Kernel::State, DropoutPlan {
 __global__ void dropoutKernel(AxisMap outer, std::int64_t rows,
                               std::int64_t groups, std::int64_t width,
                               std::int64_t start, float ratio, float kept,
-                              std::uint32_t id, std::uint64_t seed,
-                              std::uint64_t step, float *y) {
+                              bool uniform, std::uint32_t id,
+                              std::uint64_t seed, std::uint64_t step,
+                              float *y) {
   for (std::int64_t i = cuda::firstIndex(); i < rows * groups;
        i += cuda::indexStride()) {
     std::int64_t row = i / groups;
@@ -52,9 +53,11 @@ __global__ void dropoutKernel(AxisMap outer, std::int64_t rows,
     // The group's place in the local row.
     std::int64_t at = group * kGroup - first;
     for (int j = 0; j < kGroup; ++j)
-      if (at + j >= 0 && at + j < width)
-        y[row * width + at + j] =
-            uniformOf(random.word[j]) < ratio ? 0.0f : kept;
+      if (at + j >= 0 && at + j < width) {
+        float number = uniformOf(random.word[j]);
+        float mask = number < ratio ? 0.0f : kept;
+        y[row * width + at + j] = uniform ? number : mask;
+      }
   }
 }
 
@@ -65,6 +68,11 @@ DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
     : Kernel(std::make_unique<DropoutState>(
           planDropout(local, global, start, ratio, id))) {}
 
+DropoutMask::DropoutMask(Device &, Dims local, Dims global, Dims start,
+                         std::uint32_t id)
+    : Kernel(std::make_unique<DropoutState>(
+          planUniform(local, global, start, id))) {}
+
 void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
                              std::uint64_t step, float *y,
                              std::int64_t shift) const {
@@ -73,7 +81,7 @@ void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
     std::int64_t groups = mask.groups();
     cuda::launch(dropoutKernel, cuda::blocksFor(mask.rows * groups),
                  cuda::kThreads, 0, stream, mask.map, mask.rows, groups,
-                 mask.width, mask.start + shift, mask.ratio, mask.kept, mask.id,
-                 seed, step, y);
+                 mask.width, mask.start + shift, mask.ratio, mask.kept,
+                 mask.uniform, mask.id, seed, step, y);
   });
 }

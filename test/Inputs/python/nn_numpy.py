@@ -382,6 +382,8 @@ def dropout_mask(a, shape):
     index = index_of(shape, a["global_shape"], a["start"]).astype(np.uint64)
     mixed = (index + np.uint64(1 + a["stream"])) * np.uint64(0x9E3779B97F4A7C15)
     mixed ^= mixed >> np.uint64(31)
+    if a.get("uniform"):
+        return (mixed % np.uint64(1000)) / 1000
     kept = (mixed % np.uint64(1000)) >= np.uint64(1000 * a["ratio"])
     return np.where(kept, 1.0 / (1.0 - a["ratio"]), 0.0)
 

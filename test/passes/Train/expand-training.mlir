@@ -106,3 +106,25 @@ func.func @step(%x: tensor<4x3xf32>, %s: tensor<3xf32>) -> tensor<4x3xf32> {
   %y = nn.batch_norm frozen %x, %s, %s, %s, %s {eps = 1.0e-5 : f64, momentum = 0.9 : f64} : tensor<4x3xf32>, tensor<3xf32>, tensor<3xf32>, tensor<3xf32>
   return %y : tensor<4x3xf32>
 }
+
+// -----
+
+// A choice by whether dropout is off is made at compile time.
+// CHECK-LABEL: func.func @step
+// CHECK-NEXT: return %arg1
+func.func @step(%plain: tensor<4xf32>, %noisy: tensor<4xf32>) -> tensor<4xf32> {
+  %one = nn.constant dense<1.0> : tensor<f32>
+  %kept = nn.dropout %one {ratio = 0.5 : f64, stream = 0 : i64} : tensor<f32>
+  %off = nn.compare eq, %kept, %one : tensor<f32>, tensor<f32>
+  %y = nn.select %off, %plain, %noisy : tensor<i1>, tensor<4xf32>, tensor<4xf32>
+  return %y : tensor<4xf32>
+}
+// CHECK-LABEL: func.func @eval
+// CHECK-NEXT: return %arg0
+func.func @eval(%plain: tensor<4xf32>, %noisy: tensor<4xf32>) -> tensor<4xf32> {
+  %one = nn.constant dense<1.0> : tensor<f32>
+  %kept = nn.dropout %one {ratio = 0.5 : f64, stream = 0 : i64} : tensor<f32>
+  %off = nn.compare eq, %kept, %one : tensor<f32>, tensor<f32>
+  %y = nn.select %off, %plain, %noisy : tensor<i1>, tensor<4xf32>, tensor<4xf32>
+  return %y : tensor<4xf32>
+}

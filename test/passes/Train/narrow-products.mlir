@@ -77,3 +77,35 @@ func.func @predict(%x: tensor<4x3xf32>, %w: tensor<3x2xf32>) -> tensor<4x2xf32> 
   %y = nn.matmul %x, %w : tensor<4x3xf32>, tensor<3x2xf32>
   return %y : tensor<4x2xf32>
 }
+
+// -----
+
+// A listed node stays in f32, with its adapter and its gradient.
+// CHECK-LABEL: func.func @step
+// CHECK-NEXT: nn.matmul %arg0, %arg1 : tensor<4x3xf32>, tensor<3x3xf32>
+// CHECK-NEXT: %[[Y:.*]] = nn.matmul %{{.*}}, %arg1 : tensor<4x3xf32>, tensor<3x3xf32>
+// CHECK: nn.matmul {{.*}} {wide} : tensor<4x3xbf16>, tensor<3x3xbf16>
+// CHECK: nn.matmul %[[Y]], %arg0 {transpose_a} : tensor<4x3xf32>, tensor<4x3xf32>
+module attributes {nn.float32_nodes = ["kept"]} {
+  func.func @step(%x: tensor<4x3xf32>, %w: tensor<3x3xf32>) -> tensor<f32> {
+    %h = nn.matmul %x, %w : tensor<4x3xf32>, tensor<3x3xf32> loc("kept")
+    %y = nn.matmul %h, %w : tensor<4x3xf32>, tensor<3x3xf32> loc("kept/lora_up")
+    %z = nn.matmul %y, %w : tensor<4x3xf32>, tensor<3x3xf32> loc("kept_1")
+    %l = nn.reduce sum %z {axes = array<i64: 0, 1>} : tensor<4x3xf32>
+    %g = nn.matmul %y, %x {transpose_a} : tensor<4x3xf32>, tensor<4x3xf32> loc("kept")
+    return %l : tensor<f32>
+  }
+}
+
+// -----
+
+// Positions are not rounded, even where the file has no marks.
+// CHECK-LABEL: func.func @step
+// CHECK: nn.matmul {{[^{]*}} : tensor<4x1xf32>, tensor<1x3xf32>
+func.func @step(%positions: tensor<4xi64>, %frequencies: tensor<1x3xf32>) -> tensor<f32> {
+  %p = nn.cast %positions : tensor<4xi64> -> tensor<4xf32>
+  %column = nn.reshape %p : tensor<4xf32> -> tensor<4x1xf32>
+  %y = nn.matmul %column, %frequencies : tensor<4x1xf32>, tensor<1x3xf32> loc("angles")
+  %l = nn.reduce sum %y {axes = array<i64: 0, 1>} : tensor<4x3xf32>
+  return %l : tensor<f32>
+}

@@ -237,6 +237,18 @@ TEST_F(Dropout, is_the_documented_function) {
   }
 }
 
+TEST_F(Dropout, without_a_ratio_gives_the_numbers) {
+  Output y(6);
+  DropoutMask(device, {2, 3}, {4, 5}, {1, 2}, /*id=*/9)(stream, /*seed=*/42,
+                                                        /*step=*/3, y.data());
+  Floats found = y.get();
+  for (std::uint64_t i = 0; i < 6; ++i) {
+    std::uint64_t global = (1 + i / 3) * 5 + 2 + i % 3;
+    EXPECT_EQ(found[i],
+              uniformOf(philox(42, 9u, global / 4, 3).word[global % 4]));
+  }
+}
+
 TEST_F(Dropout, any_split_gives_the_same_mask) {
   Dims global = {4, 6, 10};
   Floats whole = mask(global, global, {0, 0, 0}, 0.5f);

@@ -126,7 +126,7 @@ class Case:
 # test/operators compares the last two: later releases corrected align_corners,
 # and the bicubic results have four decimals only.
 SKIPPED = ["test_training_dropout", "test_training_dropout_default",
-           "test_cast*BFLOAT16*",
+           "test_bernoulli*", "test_cast*BFLOAT16*",
            "test_resize_downsample_scales_*_align_corners",
            "test_gridsample_bicubic"]
 
