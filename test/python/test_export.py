@@ -4,15 +4,17 @@
 
 import copy
 import json
+import warnings
 
 import numpy as np
 import onnx
 import onnxruntime
 import pytest
 import torch
-from modules import Dropouts, PartlyTrained
+from modules import Dropouts, Net, Noisy, PartlyTrained
 from partita_torch import InputError, export
 from torch import nn
+from torch.utils.checkpoint import checkpoint
 
 
 @pytest.fixture
@@ -90,14 +92,91 @@ def test_custom_backward_gets_a_warning(path):
         export(Adversary(3, 3), torch.rand(2, 3), path)
 
 
+def test_a_checkpoint_that_trains_nothing_gets_a_warning(path):
+    module = Net(
+        lambda s, x: checkpoint(s.a, x, use_reentrant=True), a=nn.Linear(3, 3)
+    )
+    with pytest.warns(UserWarning, match="use_reentrant=False"):
+        export(module, torch.rand(2, 3), path)
+    assert b"aten.detach" in path.read_bytes()
+
+
+def test_draws_of_training_are_off_with_dropout(path):
+    module, x = Noisy(), torch.randn(6, 4)
+    with warnings.catch_warnings(action="error", category=UserWarning):
+        export(module, x, path)
+    assert all(each.training for each in module.modules())
+    # The two modes share their layers.
+    nodes = onnx.load(path).graph.node
+    assert sum(node.op_type == "Gemm" for node in nodes) == 5
+    expected = module.eval()(x).detach()
+    assert np.abs(evaluate(path, x=x)[0] - expected.numpy()).max() > 0.1
+    export(module, x, path, dropout=False)
+    np.testing.assert_allclose(evaluate(path, x=x)[0], expected, atol=1e-6)
+
+
+def test_regions_without_autocast_are_marked(path):
+    def forward(s, x):
+        with torch.autocast("cpu", torch.bfloat16):
+            x = s.a(x)
+            with torch.autocast("cuda", enabled=False):
+                x = s.b(x.float())
+                with torch.autocast("cpu", torch.bfloat16):
+                    x = s.c(x)
+                x = s.d(x.float())
+            x = s.e(x)
+        return s.f(x.float())
+
+    layers = {name: nn.Linear(3, 3) for name in "abcdef"}
+    export(Net(forward, **layers), torch.rand(2, 3), path)
+    marked = [
+        node.input[1]
+        for node in onnx.load(path).graph.node
+        if node.op_type == "Gemm"
+        and any(each.key == "partita.autocast" for each in node.metadata_props)
+    ]
+    assert marked == ["b.weight", "d.weight"]
+    assert not torch.is_autocast_enabled("cpu")
+
+
+def test_no_name_occurs_twice(path):
+    def forward(s, x):
+        y = s.a(x).relu()
+        return {"relu": x, "sample": y, "linear": y, "a.bias": s.a.bias}
+
+    module, x = Net(forward, a=nn.Linear(3, 3)), torch.randn(2, 3)
+    export(module, x, path, input_names=["sample"])
+    names = [each.name for each in onnx.load(path).graph.output]
+    assert names == ["relu", "sample_output", "linear", "a.bias_output"]
+    found = evaluate(path, sample=x)
+    for ours, theirs in zip(found, module(x).values(), strict=True):
+        np.testing.assert_allclose(ours, theirs.detach(), atol=1e-6)
+    with pytest.raises(InputError, match="'a.bias' is called like a tensor"):
+        export(module, x, path, input_names=["a.bias"])
+
+
 @pytest.mark.parametrize(
     "module, inputs, message",
     [
-        (nn.Linear(3, 2), torch.ones(2, 4), "cannot export Linear"),
+        (nn.Linear(3, 2), torch.ones(2, 4), "fails on the example inputs"),
         (nn.Linear(3, 2), {"x": torch.ones(2, 3)}, "do not fit"),
         (nn.Linear(3, 2), np.ones((2, 3)), "not a tensor"),
         (nn.Bilinear(1, 1, 1), [torch.ones(2, 1), torch.ones(3, 1)], "sizes"),
-        (nn.AlphaDropout(), torch.ones(2, 3), "alpha dropout"),
+        (
+            Net(lambda _, x: x if x.sum() > 0 else -x),
+            torch.ones(2, 3),
+            r"depends on a tensor's values at .*test_export.py:\d+ .*x.sum",
+        ),
+        (
+            Net(lambda _, x: torch.stack(list(x))),
+            torch.ones(2, 3),
+            "dynamic_batch=False",
+        ),
+        (
+            Net(lambda _, x: x.digamma()),
+            torch.ones(2, 3),
+            r"no operator for \w+.digamma at .*modules.py",
+        ),
     ],
 )
 def test_a_refusal_changes_nothing(path, module, inputs, message):

@@ -9,7 +9,7 @@ import torch
 from onnxscript import FLOAT
 from onnxscript import opset18 as op
 
-from .errors import InputError
+from .nodes import constant, fx_name, named_node
 
 
 def bernoulli_as_dropout(like: FLOAT, p: float) -> FLOAT:
@@ -18,27 +18,37 @@ def bernoulli_as_dropout(like: FLOAT, p: float) -> FLOAT:
     Where dropout is off this gives p, which the model's division by p turns
     into 1, so evaluation passes the input through as PyTorch's does.
     """
-    ones = op.Expand(op.CastLike(1.0, like), op.Shape(like))
+    ones = op.Expand(op.Constant(value_float=1.0), op.Shape(like))
     mask, _ = op.Dropout(ones, 1.0 - p, True)
-    return op.Mul(mask, op.CastLike(p, like))
+    return op.CastLike(op.Mul(mask, op.Constant(value_float=float(p))), like)
 
 
-def check_masks(graph: torch.fx.Graph) -> None:
-    """Refuses masks for which bernoulli_as_dropout would evaluate wrongly."""
+def draw_other_masks(graph: ir.Graph, source: torch.fx.Graph) -> None:
+    """Makes Bernoulli nodes of the masks that are not divided by their p."""
     aten = torch.ops.aten
-    for mask in graph.find_nodes(op="call_function", target=aten.bernoulli.p):
+    masks = source.find_nodes(op="call_function", target=aten.bernoulli.p)
+    names = {
+        mask.name
+        for mask in masks
         if not all(
             user.target in (aten.div.Tensor, aten.div.Scalar)
             and isinstance(user.args[1], float)
             and math.isclose(user.args[1], mask.args[1])
             for user in mask.users
-        ):
-            scopes = list(mask.meta.get("nn_module_stack", {}).values())
-            raise InputError(
-                f"module '{scopes[-1][0] if scopes else ''}' draws a random "
-                "mask that is not divided by its keep probability, as alpha "
-                "dropout does; set its rate to 0 or use nn.Dropout"
-            )
+        )
+    }
+    for node in list(graph):
+        if node.op_type != "Dropout" or fx_name(node) not in names:
+            continue
+        (product,) = node.outputs[0].consumers()
+        (cast,) = product.outputs[0].consumers()
+        product.replace_input_with(0, node.inputs[0])
+        name = f"{fx_name(node)}_drawn"
+        draw = named_node(name, "Bernoulli", product.outputs[0])
+        draw.metadata_props.update(node.metadata_props)
+        cast.prepend(draw)
+        cast.replace_input_with(0, draw.outputs[0])
+        graph.remove(node, safe=True)
 
 
 def set_dropout(graph: ir.Graph, *, enabled: bool) -> None:
@@ -55,7 +65,6 @@ def set_dropout(graph: ir.Graph, *, enabled: bool) -> None:
 
 
 def _set_input(node: ir.Node, index: int, value: ir.TensorProtocol) -> None:
-    constant = ir.node("Constant", [], {"value": value})
-    constant.outputs[0].name = f"{node.outputs[0].name}_input{index}"
-    node.prepend(constant)
-    node.replace_input_with(index, constant.outputs[0])
+    source = constant(f"{node.outputs[0].name}_input{index}", value)
+    node.prepend(source)
+    node.replace_input_with(index, source.outputs[0])

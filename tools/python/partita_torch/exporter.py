@@ -3,21 +3,30 @@
 """Exports a torch.nn.Module to ONNX with nothing lost for training."""
 
 import contextlib
+import dataclasses
+import functools
 import inspect
 import json
 import os
 import warnings
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import onnx
 import onnx_ir as ir
 import torch
 
-from .dropout import bernoulli_as_dropout, check_masks, set_dropout
+from .autocast import mark_autocast
+from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .errors import InputError, summary
-from .gradients import detach_no_grad_results, warn_of_custom_backward
+from .evaluation import drawing_modules, draws_in_training_only, is_draw
+from .failures import explaining_trace, explaining_translation
+from .gradients import custom_backwards
+from .names import name_interface
+from .nodes import STACK_TRACE
 from .staging import staged
+from .tracing import trace
 
 # Fixed, so that attention is translated the way set_dropout expects.
 _OPSET = 20
@@ -33,6 +42,8 @@ def export(
     dropout: bool = True,
     dynamic_batch: bool = True,
     keep_modes: bool = False,
+    metadata: Mapping[str, str] | None = None,
+    stored: Mapping[str, tuple[str, str]] | None = None,
 ) -> None:
     """Writes `module` to `path`, and its weights to `path` + ".data".
 
@@ -45,10 +56,15 @@ def export(
         output_names: Names for the tensors that `forward` returns or, if it
             returns a mapping, the keys to export. Default: "logits" for one
             tensor or a mapping with that key, otherwise every tensor.
-        dropout: False switches off dropout and stochastic depth.
+            An output that is called like an input gets the suffix "_output".
+        dropout: False switches off dropout, stochastic depth and all other
+            random draws that the module makes only in training.
         dynamic_batch: False fixes the batch size at the example's.
         keep_modes: True skips `module.train()`, so that submodules in eval
             mode, such as a frozen batch norm, stay so.
+        metadata: Further entries of the ONNX model's metadata.
+        stored: For parameters that stay in the safetensors files of the folder
+            that `metadata` names, the file and the key. They become inputs.
 
     Raises:
         InputError: The module cannot be exported with these inputs.
@@ -56,47 +72,132 @@ def export(
     path = Path(path)
     if path.is_dir():
         raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
-    args, kwargs = _examples(module, inputs, dynamic_batch)
-    shapes = torch.export.ShapesCollection()
-    for tensor in (*args, *kwargs.values()):
-        shapes[tensor] = {0: torch.export.Dim.DYNAMIC} if dynamic_batch else {}
+    with torch.inference_mode(False), _training(module, keep_modes):
+        args, kwargs = _examples(module, inputs, dynamic_batch)
+        translate = functools.partial(
+            _translate, module, args, kwargs, output_names, dynamic_batch
+        )
+        result = translate()
+        if any(map(is_draw, result.model.graph)):
+            _add_evaluation(result, module, translate)
+    model = result.model
+    set_dropout(model.graph, enabled=dropout)
+    state = module.state_dict(keep_vars=True)
+    name_interface(model.graph, input_names or [], result.outputs, state)
+    _add_unused(model.graph, module)
+    _write_metadata(model, module)
+    model.metadata_props.update(metadata or {})
+    if stored:
+        _leave_in_files(model, stored)
+    _save(model, path)
+    for name in sorted(result.custom_backwards):
+        warnings.warn(
+            f"ONNX cannot hold the custom {name}; Partita differentiates its "
+            "forward instead. If the two differ, write the function with "
+            "detach()",
+            stacklevel=2,
+        )
+
+
+@dataclasses.dataclass
+class _Translation:
+    model: ir.Model
+    outputs: list[str]
+    custom_backwards: set[str]
+    drawing_modules: set[str]
+
+
+def _translate(
+    module: torch.nn.Module,
+    args: tuple[torch.Tensor, ...],
+    kwargs: dict[str, torch.Tensor],
+    output_names: Sequence[str] | None,
+    dynamic_batch: bool,
+) -> _Translation:
+    """Translates `module` in the modes that it is in."""
     names: list[str] = []
+    custom: set[str] = set()
 
     def select(_module: object, _args: object, result: object) -> object:
         outputs = _outputs(result, output_names)
         names[:] = outputs
-        warn_of_custom_backward(outputs.values())
+        custom.update(custom_backwards(outputs.values()))
         return tuple(outputs.values())
 
+    # A hook, since a wrapper module would prefix every parameter's name.
+    with (
+        explaining_trace(module, args, kwargs),
+        module.register_forward_hook(select),
+    ):
+        traced = trace(module, args, kwargs, dynamic_batch=dynamic_batch)
+    with explaining_translation(module, traced):
+        program = torch.onnx.export(
+            traced,
+            opset_version=_OPSET,
+            optimize=False,
+            verbose=False,
+            custom_translation_table={
+                torch.ops.aten.bernoulli.p: bernoulli_as_dropout
+            },
+        )
+    assert program is not None and program.exported_program is not None
+    graph = program.model.graph
+    draw_other_masks(graph, program.exported_program.graph)
+    mark_autocast(graph, program.exported_program.graph)
+    _name_batch(graph)
+    return _Translation(program.model, names, custom, drawing_modules(traced))
+
+
+def _add_evaluation(
+    training: _Translation,
+    module: torch.nn.Module,
+    translate: Callable[[], _Translation],
+) -> None:
+    """Lets evaluation draw only what the module draws in eval mode."""
+    for name, each in module.named_modules(remove_duplicate=False):
+        if name in training.drawing_modules:
+            each.training = False
+    try:
+        evaluation = translate()
+        if evaluation.outputs != training.outputs:
+            raise ValueError(f"it returns {evaluation.outputs} there")
+        draws_in_training_only(training.model.graph, evaluation.model.graph)
+    except ValueError as error:
+        warnings.warn(
+            "--eval and --predict may draw random numbers as training does, "
+            f"because the module's eval mode cannot be exported: {error}",
+            stacklevel=3,
+        )
+
+
+def _leave_in_files(
+    model: ir.Model, stored: Mapping[str, tuple[str, str]]
+) -> None:
+    """Turns initializers into inputs, as ONNX has no data outside its folder."""
+    places = {}
+    for name, value in list(model.graph.initializers.items()):
+        if name in stored and value.const_value is not None:
+            value.shape = ir.Shape(value.const_value.shape.numpy())
+            value.dtype = value.const_value.dtype
+            del model.graph.initializers[name]
+            value.const_value = None
+            model.graph.inputs.append(value)
+            places[name] = stored[name]
+    model.metadata_props["partita.weights"] = json.dumps(places)
+
+
+def _save(model: ir.Model, path: Path) -> None:
     with staged(path.parent) as scratch:
-        # A hook, since a wrapper module would prefix every parameter's name.
-        with (
-            _training(module, keep_modes),
-            module.register_forward_hook(select),
-            _explain_failure(module),
-        ):
-            traced = torch.export.export(
-                module, args, kwargs, dynamic_shapes=shapes, strict=False
-            )
-            detach_no_grad_results(traced)
-            program = torch.onnx.export(
-                traced,
-                input_names=input_names,
-                output_names=names,
-                opset_version=_OPSET,
-                optimize=False,
-                verbose=False,
-                custom_translation_table={
-                    torch.ops.aten.bernoulli.p: bernoulli_as_dropout
-                },
-            )
-        assert program is not None and program.exported_program is not None
-        check_masks(program.exported_program.graph)
-        set_dropout(program.model.graph, enabled=dropout)
-        _name_batch(program.model.graph)
-        _add_unused(program.model.graph, module)
-        _write_metadata(program.model, module)
-        program.save(scratch / path.name, external_data=True)
+        file = scratch / path.name
+        # The suffix of the file would otherwise choose a text format.
+        ir.save(model, file, "protobuf", external_data=f"{path.name}.data")
+        try:
+            onnx.checker.check_model(file)
+        except onnx.checker.ValidationError as error:
+            raise InputError(
+                f"PyTorch's translation is not valid ONNX: {summary(error)}; "
+                "spell that operation in another way"
+            ) from error
 
 
 def _examples(
@@ -150,10 +251,11 @@ def _outputs(
     tensors = list(_tensors(result))
     numbered = [f"output_{i}" for i in range(len(tensors))]
     names = names or (numbered if len(tensors) > 1 else ["logits"])
-    if len(names) != len(tensors):
+    if len(names) != len(tensors) or len(set(names)) != len(names):
         raise InputError(
             f"output_names is {names}, but forward() returns {len(tensors)} "
-            "tensors; return a tensor, or a tuple or dict of tensors"
+            "tensors; return a tensor, or a tuple or dict of tensors, and "
+            "give each a name of its own"
         )
     return dict(zip(names, tensors, strict=True))
 
@@ -197,21 +299,6 @@ def _training(module: torch.nn.Module, keep_modes: bool) -> Iterator[None]:
         yield
 
 
-@contextlib.contextmanager
-def _explain_failure(module: torch.nn.Module) -> Iterator[None]:
-    try:
-        yield
-    except InputError:
-        raise
-    except Exception as error:
-        raise InputError(
-            f"PyTorch cannot export {type(module).__name__}: "
-            f"{summary(error.__cause__ or error)}; check that forward() runs "
-            "on the example inputs and does not branch on tensor values, or "
-            "try a fixed batch size"
-        ) from error
-
-
 def _name_batch(graph: ir.Graph) -> None:
     """Gives the inputs' first dimensions one name; tracing gives each its own."""
     symbols = {value.shape[0] for value in graph.inputs if value.shape}
@@ -246,7 +333,7 @@ def _write_metadata(model: ir.Model, module: torch.nn.Module) -> None:
     # Stack traces hold paths of this machine.
     for graph in (model.graph, *(f.graph for f in model.functions.values())):
         for node in graph.all_nodes():
-            node.metadata_props.pop("pkg.torch.onnx.stack_trace", None)
+            node.metadata_props.pop(STACK_TRACE, None)
     parameters = module.named_parameters(remove_duplicate=False)
     frozen = [name for name, value in parameters if not value.requires_grad]
     tied = [names for names in _state(module).values() if len(names) > 1]

@@ -1,55 +1,173 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Keeps, or reports, what a module says about its backward pass."""
+"""Keeps, or reports, what a module says about its backward pass.
 
+ONNX has no gradient modes, but the exporter records `detach`. So wherever
+autograd would not record an operation, the trace gets a detach.
+"""
+
+import contextlib
 import warnings
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+from unittest import mock
 
 import torch
+import torch.utils.checkpoint
+from torch.multiprocessing.reductions import StorageWeakRef
+from torch.utils._pytree import tree_leaves, tree_map_only
+
+_ASSIGNMENTS = {"__setitem__", "__iadd__", "__isub__", "__imul__"}
+_ASSIGNMENTS |= {"__itruediv__", "__ifloordiv__", "__imod__", "__ipow__"}
 
 
-def detach_no_grad_results(program: torch.export.ExportedProgram) -> None:
-    """Detaches what `no_grad` blocks compute from parameters.
+class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
+    """Detaches what `no_grad` and `inference_mode` compute from parameters."""
 
-    The ONNX exporter inlines such a block without a trace, but records detach.
-    """
-    graph = program.graph
-    grad_mode = torch.ops.higher_order.wrap_with_set_grad_enabled
-    dependent = set(program.graph_signature.inputs_to_parameters)
-    for node in graph.nodes:
-        if not any(each.name in dependent for each in node.all_input_nodes):
-            continue
-        dependent.add(node.name)
-        if node.target is not grad_mode or node.args[0]:
-            continue
-        for result in list(node.users):
-            if not isinstance(result.meta.get("val"), torch.Tensor):
-                continue
-            users = [user for user in result.users if user.op != "output"]
-            with graph.inserting_after(result):
-                detached = graph.call_function(
-                    torch.ops.aten.detach.default, (result,)
-                )
-            detached.meta = dict(result.meta)
-            for user in users:
-                user.replace_input_with(result, detached)
-    program.graph_module.recompile()
+    def __init__(self) -> None:
+        super().__init__()
+        self._records = True
+        # These activations have an alias that autograd does not follow.
+        self._aliased: dict[StorageWeakRef, torch.Tensor] = {}
+
+    def __torch_function__(
+        self,
+        function: Callable[..., Any],
+        types: object,
+        args: tuple[Any, ...] = (),
+        kwargs: dict[str, Any] | None = None,
+    ) -> Any:
+        kwargs = kwargs or {}
+        # Dynamo reads this method, too, when it traces torch.cond.
+        if torch.compiler.is_dynamo_compiling():
+            return function(*args, **kwargs)
+        if function is torch._C._set_grad_enabled:
+            # The tracer would cut the graph here, even inside of autocast.
+            with torch._C.DisableTorchFunction():
+                function(*args, **kwargs)
+            self._is_stopped()
+            return None
+        # The tracer loses track of what passes through `data`.
+        if function == torch.Tensor.data.__get__:
+            function = torch.Tensor.detach
+        elif function == torch.Tensor.data.__set__ and args[0].grad_fn:
+            with _keeping_gradient(args[0]):
+                args[0].copy_(args[1])
+            return None
+        with torch._C.DisableTorchFunction():
+            stopped = self._is_stopped()
+            given = [
+                each
+                for each in tree_leaves((args, kwargs))
+                if isinstance(each, torch.Tensor)
+            ]
+            trained = [each for each in given if _may_be_trained(each)]
+            hidden = self._hidden_target(function, given, kwargs, stopped)
+        if hidden is not None:
+            with _keeping_gradient(hidden):
+                return function(*args, **kwargs)
+
+        def finish(value: torch.Tensor) -> torch.Tensor:
+            if any(value is each for each in given):
+                return value
+            if stopped and value.is_floating_point():
+                value = value.detach()
+            self._note_alias(value, trained)
+            return value
+
+        result = function(*args, **kwargs)
+        if not trained or not any(map(torch.is_tensor, tree_leaves(result))):
+            return result
+        return tree_map_only(torch.Tensor, finish, result)
+
+    def _is_stopped(self) -> bool:
+        if torch.is_inference_mode_enabled():
+            return True
+        # The forward of an autograd.Function runs with both kinds of gradient
+        # off. It is differentiated if its caller is.
+        if torch._C._is_fwd_grad_enabled():
+            self._records = torch.is_grad_enabled()
+        return not self._records
+
+    def _note_alias(
+        self, value: torch.Tensor, sources: list[torch.Tensor]
+    ) -> None:
+        with torch._C.DisableTorchFunction():
+            for source in sources:
+                if not value.requires_grad and source.grad_fn is not None:
+                    if _storage(source) == _storage(value):
+                        self._aliased[_storage(value)] = source
+
+    def _hidden_target(
+        self,
+        function: Callable[..., Any],
+        given: list[torch.Tensor],
+        kwargs: dict[str, Any],
+        stopped: bool,
+    ) -> torch.Tensor | None:
+        """The activation that a call overwrites unseen by autograd, if any."""
+        name = getattr(function, "__name__", "")
+        in_place = name.endswith("_") and not name.endswith("__")
+        in_place |= name in _ASSIGNMENTS or bool(kwargs.get("inplace"))
+        if not given or not in_place or name in ("requires_grad_", "detach_"):
+            return None
+        if given[0].requires_grad:
+            return given[0] if stopped and given[0].grad_fn else None
+        return self._aliased.get(_storage(given[0]))
 
 
-def warn_of_custom_backward(outputs: Iterable[torch.Tensor]) -> None:
-    """Warns of each autograd.Function that `outputs` were computed with."""
+def _may_be_trained(tensor: torch.Tensor) -> bool:
+    return tensor.requires_grad or isinstance(tensor, torch.nn.Parameter)
+
+
+def _storage(tensor: torch.Tensor) -> StorageWeakRef:
+    return StorageWeakRef(tensor.untyped_storage())
+
+
+@contextlib.contextmanager
+def _keeping_gradient(tensor: torch.Tensor) -> Iterator[None]:
+    """Lets gradients pass straight through the block's changes to `tensor`."""
+    with torch.inference_mode(False):
+        zero = (tensor - tensor.detach()).nan_to_num(0.0)
+    yield
+    with torch.inference_mode(False):
+        tensor.copy_(tensor.detach() + zero)
+
+
+def plain_checkpoints() -> contextlib.AbstractContextManager[object]:
+    """Makes reentrant checkpoints call their block, not hide it in no_grad."""
+
+    def call(block: Callable[..., Any], _keep_rng: bool, *args: Any) -> Any:
+        tracked = any(torch.is_tensor(x) and x.requires_grad for x in args)
+        if tracked or not torch.is_grad_enabled():
+            return block(*args)
+        warnings.warn(
+            "no input of a checkpoint with use_reentrant=True requires a "
+            "gradient, so its block is not trained, as in PyTorch; pass "
+            "use_reentrant=False to train it",
+            stacklevel=1,
+        )
+        with torch.no_grad():
+            return block(*args)
+
+    function = torch.utils.checkpoint.CheckpointFunction
+    return mock.patch.object(function, "apply", call)
+
+
+def custom_backwards(outputs: Iterable[torch.Tensor]) -> set[str]:
+    """Names each autograd.Function that `outputs` were computed with."""
     pending = [output.grad_fn for output in outputs]
     seen = set()
     while pending:
         node = pending.pop()
-        if node is None or node in seen:
-            continue
-        seen.add(node)
-        pending += [source for source, _ in node.next_functions]
-        if isinstance(node, torch.autograd.function.BackwardCFunction):
-            warnings.warn(
-                f"ONNX cannot hold the custom {type(node).__name__}; Partita "
-                "differentiates its forward instead. If the two differ, write "
-                "the function with detach()",
-                stacklevel=1,
-            )
+        if node is not None and node not in seen:
+            seen.add(node)
+            pending += [source for source, _ in node.next_functions]
+    custom = torch.autograd.function.BackwardCFunction
+    return {
+        type(node).__name__
+        for node in seen
+        if isinstance(node, custom)
+        # Control flow such as torch.cond is the derivative of its forward.
+        and not node._forward_cls.__module__.startswith("torch._higher_order")
+    }
