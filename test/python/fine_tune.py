@@ -7,6 +7,7 @@
 
 import argparse
 import csv
+import itertools
 import json
 import os
 import random
@@ -28,6 +29,8 @@ JOBS = {
     "distilbert/distilbert-base-uncased": ("Text classification", 2, 4),
     "distilbert/distilgpt2": ("Language modelling", None, 4),
     "HuggingFaceTB/SmolLM2-135M-Instruct": ("Language modelling", None, 4),
+    "google-t5/t5-small": ("Sequence to sequence", None, 4),
+    "sentence-transformers/all-MiniLM-L6-v2": ("Sentence embeddings", None, 8),
     "timm/resnet18.a1_in1k": ("Image classification", 10, 32),
 }
 
@@ -53,6 +56,29 @@ def write_text(count):
     Path("train.txt").write_text("".join(text + "\n" for text, _ in rows))
     with open("train.csv", "w", newline="") as file:
         csv.writer(file).writerows([("text", "label"), *rows])
+
+
+def write_pairs(count):
+    """Each line of the licences is the target of the line before it."""
+    lines = [
+        line.strip()
+        for name in ("Apache-2.0", "GPL-3")
+        for line in Path("/usr/share/common-licenses", name).open()
+        if len(line.split()) > 5
+    ]
+    rows = random.Random(0).sample(list(itertools.pairwise(lines)), count)
+    with open("train.csv", "w", newline="") as file:
+        csv.writer(file).writerows([("source", "target"), *rows])
+
+
+def export_embedder():
+    """Runs the page's code, and returns a new module of its class."""
+    code = documented("Sentence embeddings", "python")
+    code = code.replace("length=128", "length=32")
+    code = code.replace('"model.onnx"', '"model.onnx", dropout=False')
+    names = {"__name__": "page"}
+    exec(code, names)
+    return names["Pairs"]()
 
 
 def write_images(count):
@@ -87,6 +113,8 @@ def forward(model, batch):
         return torch.nn.functional.cross_entropy(
             logits, batch["labels"]
         ), logits
+    if "source" in batch:
+        return model(**batch)["loss"], None
     tokens = batch["input_ids"].masked_fill(batch["attention_mask"] == 0, -100)
     result = model(**{"labels": tokens, **batch})
     return result.loss, result.logits
@@ -119,7 +147,7 @@ def weights_of(model):
     return torch.nn.utils.parameters_to_vector(model.parameters()).detach()
 
 
-def compare_loaded(model, batch, initial):
+def compare_loaded(model, initial):
     expected = weights_of(model)
     run(*shlex.split(documented("Back to PyTorch", "sh")))
     model.load_state_dict(safetensors.torch.load_file("trained.safetensors"))
@@ -128,6 +156,8 @@ def compare_loaded(model, batch, initial):
     # Adam turns the rounding error of a zero gradient into a full step.
     assert error < 0.05
 
+
+def compare_logits(model, batch):
     os.makedirs("batch", exist_ok=True)
     for name, value in batch.items():
         np.save(f"batch/{name}.npy", value)
@@ -149,7 +179,13 @@ def main():
     os.makedirs(flags.workdir, exist_ok=True)
     os.chdir(flags.workdir)
     section, classes, size = JOBS[flags.model]
-    (write_images if "Image" in section else write_text)(STEPS * size)
+    writers = {
+        "Image classification": write_images,
+        "Sequence to sequence": write_pairs,
+        "Sentence embeddings": write_pairs,
+    }
+    writers.get(section, write_text)(STEPS * size)
+    embedder = export_embedder() if "embeddings" in section else None
 
     script = documented(section, "sh").replace("$MODEL", flags.model)
     script = script.replace("length 128", "length 32")
@@ -159,8 +195,9 @@ def main():
         # At the page's rate, PyTorch's tenth loss moves by 1e-3 when the
         # samples of each batch are reversed: rounding flips ReLUs.
         script = re.sub(r"--lr \S+", "--lr 4e-6", script)
-    _, *preparing, compiling, training = map(shlex.split, script.splitlines())
-    for command in preparing:
+    *preparing, compiling, training = map(shlex.split, script.splitlines())
+    # The first line sets MODEL.
+    for command in preparing[1:]:
         assert command[0] == "partita-torch" and cli.main(command[1:]) == 0
     compile_measured("CPU", *compiling)
     run(*training, "--no-shuffle", "--metrics", "metrics")
@@ -172,10 +209,12 @@ def main():
         {name: value.split(size)[step] for name, value in data.items()}
         for step in range(STEPS)
     ]
-    model = load_pretrained(flags.model, num_labels=classes)
+    model = embedder or load_pretrained(flags.model, num_labels=classes)
     initial = weights_of(model)
     compare_losses(model, batches, compiling)
-    compare_loaded(model, batches[0], initial)
+    compare_loaded(model, initial)
+    if not embedder:
+        compare_logits(model, batches[0])
     cuda = ["--target", "cuda", "--arch", "sm_90", "-o", "train-cuda"]
     cuda += ["--emit=source"] if flags.cuda == "source" else []
     compile_measured("CUDA", *compiling[:-2], *cuda)
