@@ -160,6 +160,34 @@ static int64_t activationShards(func::FuncOp step) {
   return shards;
 }
 
+/// Returns the last layer with weights if it multiplies the logits of a
+/// cross-entropy, which partita-fuse-loss computes chunk by chunk unless they
+/// are recomputed. Otherwise returns the number of layers.
+static int headOf(const ForwardPass &forward) {
+  ArrayRef<Layer> layers = forward.getLayers();
+  Operation *head = nullptr;
+  for (const auto *layer = layers.end(); layer != layers.begin();) {
+    Operation *op = (--layer)->op;
+    if (op == head && isa<nn::MatmulOp>(op))
+      return static_cast<int>(layer - layers.begin());
+    // An addition here is that of the bias.
+    if (!layer->weights.empty() && !isa<nn::AddOp>(op))
+      break;
+    if (isa<nn::CrossEntropyOp>(op)) {
+      head = op->getOperand(0).getDefiningOp();
+      while (isa_and_nonnull<nn::ReshapeOp, nn::AddOp>(head))
+        head = head->getOperand(0).getDefiningOp();
+    }
+  }
+  return static_cast<int>(layers.size());
+}
+
+/// True if the ranks divide the classes, so that the logits are stored.
+static bool hasShardedClasses(const Layer &head) {
+  auto split = head.op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
+  return split && split.find("n") >= 0;
+}
+
 /// With saved(i, j) for what the backward pass reads of the layers [i, j), and
 /// kept(i, j) for their results that cross cut j, the smallest peak of the
 /// layers from i on is
@@ -184,6 +212,11 @@ std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
               .shardsValue())
         saved.back() += shards * nn::byteSize(weight.getTensorType());
   }
+  // The head and the loss stay together in the last block.
+  int head = headOf(forward);
+  if (head < count && !hasShardedClasses(forward.getLayers()[head]))
+    for (int i = head; i < count; ++i)
+      saved[i] -= forward.getLayers()[i].savedBytes;
   std::vector<SmallVector<ForwardPass::Activation, 1>> made(count);
   for (const ForwardPass::Activation &each : forward.getActivations())
     if (each.first >= 0)
@@ -203,6 +236,8 @@ std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
     for (int j = i + 1; j <= count && inBlock <= peak[i]; ++j) {
       inBlock += saved[j - 1];
       kept += change[j - 1];
+      if (j > head && j < count)
+        continue;
       if (int64_t most = std::max(inBlock, kept + peak[j]); most <= peak[i]) {
         peak[i] = most;
         next[i] = j;

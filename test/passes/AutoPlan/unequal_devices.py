@@ -302,6 +302,8 @@ def frozen_llama_8b() -> None:
     model = [*llama(*sizes.split()), *flags.split(), "--emit", "certificate"]
     for memory, more in [
         ("22 GB", "--frozen-type bf16"),
+        # Recomputed logits would take 2.1 GB.
+        ("7.6 GB", "--frozen-type nf4"),
         ("7.4 GB", "--frozen-type nf4 --micro-batch 1 --recompute layers"),
     ]:
         card = machine(device(100000, memory))
