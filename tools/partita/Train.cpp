@@ -7,6 +7,7 @@
 
 #include "Compile.h"
 #include "dialects/NN/Export/ExportHub.h"
+#include "tools/lib/Launch/LocalDevice.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -177,6 +178,8 @@ int runTrain(const Words &words) {
         "-o names the model itself, which a resumed run needs unchanged");
 
   training.speeds = std::exchange(compiler.options.speeds, {});
+  if (training.hosts.empty() && !training.speeds)
+    launch::planForLocalDevice(compiler.options.pipeline);
   frontend::Context context(/*showRemarks=*/compiler.build.verbose);
   frontend::Model model =
       readModel(context, line.operands[0], compiler.options);

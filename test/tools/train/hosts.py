@@ -12,6 +12,7 @@ of its own in place of the working directory.
 
 import contextlib
 import functools
+import json
 import os
 import shlex
 import shutil
@@ -20,8 +21,11 @@ import sys
 import time
 from pathlib import Path
 
+import onnx
 import runs
+from onnx import helper, numpy_helper
 from runs import DATA, FOREVER, RUN, Job, checkpoint, metric, train
+from safetensors.numpy import save_file
 
 sys.path.insert(0, sys.argv[1])
 import network
@@ -178,7 +182,9 @@ def second_is_removed():
 
 def third_is_cut_off():
     """Commands still reach the host, as over a management network."""
-    emit = "partita compile net.onnx --grid 3:batch --emit plan-file -o plan.json"
+    emit = (
+        "partita compile net.onnx --grid 3:batch --emit plan-file -o plan.json"
+    )
     network.run(*emit.split())
     with Hosts() as hosts:
         said = finish_without(
@@ -208,6 +214,44 @@ def stops():
         with hosts.job("--steps", step + 1, hosts=(0, 1)) as job:
             job.ends(0, newest.name)
         assert metric("step") == list(range(1, step + 2))
+
+
+def leave_weights_in_hub():
+    """Gives the model the form that partita-torch export writes."""
+    model = onnx.load("net.onnx")
+    weights = {
+        w.name: numpy_helper.to_array(w) for w in model.graph.initializer
+    }
+    os.mkdir("hub")
+    save_file(weights, "hub/model.safetensors")
+    model.graph.input.extend(
+        helper.make_tensor_value_info(w.name, w.data_type, w.dims)
+        for w in model.graph.initializer
+    )
+    del model.graph.initializer[:]
+    source = {"folder": os.path.abspath("hub"), "config": {}}
+    places = {name: ["model.safetensors", name] for name in weights}
+    metadata = {"partita.source": source, "partita.weights": places}
+    helper.set_model_props(
+        model, {k: json.dumps(v) for k, v in metadata.items()}
+    )
+    onnx.save(model, "net.onnx")
+
+
+def pretrained_weights():
+    """Weights that stay in their files go to the hosts that lack them."""
+    flags = ["--steps", 20, "--freeze", "w1", "--save-frozen", "off"]
+    train(*flags, run="copied")
+    leave_weights_in_hub()
+    with Hosts() as hosts:
+        shutil.copytree("hub", hosts.disk(2) / "hub")
+        with hosts.job(*flags, hosts=(1, 2)) as job:
+            said = job.ends()
+        copy = "model.safetensors to "
+        assert copy + hosts.address(1) in said, said
+        assert copy + hosts.address(2) not in said, said
+    runs.expect_same_training(RUN, "copied", 1e-5)
+    runs.write_model()
 
 
 runs.main(globals(), sys.argv[2:])

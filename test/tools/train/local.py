@@ -218,6 +218,14 @@ def cuda():
         done
         exec "$CXX" -xc++ "$@" """,
     )
+    # One rank is planned for the memory that its GPU reports, here 1 MiB.
+    runs.write_script("prefix/bin/nvidia-smi", "echo 1; echo 1")
+    flags = ["--batch", 5000, "--steps", 2]
+    said = train("--target", "cuda", *flags, run="small")
+    assert "gradients accumulate over micro-batches" in said, said
+    assert "micro-batches" not in train(*flags, run="large")
+    runs.expect_same_training("small", "large", 1e-5)
+    os.remove("prefix/bin/nvidia-smi")
     interruptions("--target", "cuda", "--graphs", "on", *TWO)
     interruptions(
         "--target", "cuda", "--hosts", "localhost:2", "--channel", "mpi"

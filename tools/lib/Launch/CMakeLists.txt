@@ -1,6 +1,7 @@
 partita_add_library(PartitaLaunch EXCEPTIONS
   Connection.cpp
   Flags.cpp
+  LocalDevice.cpp
   Mirror.cpp
   MpiLauncher.cpp
   Placement.cpp

@@ -81,6 +81,8 @@ void CacheKey::add(const Placement &placement) {
     addText(llvm::Twine(options.seed));
   if (!options.machine)
     return;
+  for (const cost::DeviceGroup &group : options.machine->groups)
+    addText(std::to_string(group.kind.memory));
   for (const HostSlots &host : placement.hosts)
     addText(llvm::formatv("{0}:{1}", host.node, host.slots));
   for (const auto &calibration : options.machine->calibrations)
