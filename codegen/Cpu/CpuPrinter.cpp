@@ -68,9 +68,6 @@ void CpuPrinter::printIncludes(raw_ostream &os,
   if (any_of(kernels.all(), hasOwnFunctions))
     os << "#include \"partita/vector_math.h\"\n";
   os << "#include \"partita/cpu_check.h\"\n"
-     << (kernels.hasOperandsOf("partita::float16")
-             ? "#include \"partita/float16.h\"\n"
-             : "")
      << (kernels.hasGuards() ? "#include \"partita/guard.h\"\n" : "")
      << (kernels.hasOperandsOf("Bf16") ? "#include \"partita/half.h\"\n" : "")
      << "#include <cmath>\n";

@@ -155,6 +155,13 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
                ? WalkResult::interrupt()
                : WalkResult::advance();
   });
+  WalkResult halves = schedule.module->walk([](spmd::BufferOp op) {
+    return cast<ShapedType>(op.getBuffer().getType()).getElementType().isF16()
+               ? WalkResult::interrupt()
+               : WalkResult::advance();
+  });
+  if (halves.wasInterrupted())
+    os << "#include \"partita/float16.h\"\n";
   if (small.wasInterrupted())
     os << "#include \"partita/small_types.h\"\n";
   os << "#include \"partita/tables.h\"\n";

@@ -74,7 +74,7 @@ void ForwardPass::addLayer(Operation *op, SymbolTable &symbols) {
       auto weight = symbols.lookup<nn::VariableOp>(read.getVariable());
       nn::Role role = weight.getRole();
       if (role == nn::Role::parameter || role == nn::Role::frozen ||
-          (role == nn::Role::constant && isOwn))
+          (nn::isConstant(role) && isOwn))
         layer.weights.push_back(weight);
     } else if (isOwn) {
       if (!isa<nn::ReshapeOp>(producer))

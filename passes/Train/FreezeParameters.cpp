@@ -34,7 +34,7 @@ struct FreezeParametersPass
       if (matches.empty())
         signalPassFailure();
       for (VariableOp weight : matches) {
-        if (weight.getRole() != Role::constant) {
+        if (!isConstant(weight.getRole())) {
           weight.setRole(role);
         } else if (role == Role::parameter) {
           emitRuleError(&getContext(), flag, pattern)

@@ -27,6 +27,12 @@ void Digest::add(const void *data, std::size_t bytes) {
 }
 
 std::string partita::digestOfElements(const safetensors::Tensor &tensor) {
-  ArrayView array = arrayOf(tensor, "");
-  return StoredValue{array, nullptr}.digest(isFloating(array.type));
+  try {
+    ArrayView array = arrayOf(tensor, "");
+    return StoredValue{array, nullptr}.digest(isFloating(array.type));
+  } catch (const Error &) {
+    // No program can have loaded such a tensor, so this matches no digest of
+    // one.
+    return "unreadable";
+  }
 }

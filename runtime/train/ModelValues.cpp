@@ -33,6 +33,27 @@ bool ModelValues::areEqual(const StoredValue &a,
                digestOf(a, variable) == digestOf(*b, variable));
 }
 
+void ModelValues::warnOfRounding(const WeightsFile &file) {
+  for (const Variable &variable : program.variables) {
+    std::optional<StoredValue> given = file.find(variable),
+                               own = start.ownValueOf(variable);
+    // Only a weight that merely keeps the type of its file is expected to be
+    // exact.
+    if (!given || !own || sizeOf(variable.tensor.type) != 2 ||
+        own->array.type != variable.tensor.type ||
+        given->array.type == variable.tensor.type ||
+        areEqual(*given, own, variable))
+      continue;
+    std::fprintf(
+        stderr,
+        "warning: frozen weights of '%s', such as '%s', are rounded to "
+        "the model's %s; compile with --frozen-type fp32 to keep them\n",
+        file.path().c_str(), variable.tensor.name.c_str(),
+        nameOf(variable.tensor.type));
+    return;
+  }
+}
+
 void ModelValues::check(const WeightsFile &file) {
   for (const Variable *variable : allVariables(program)) {
     std::optional<StoredValue> value = start.valueOf(*variable);
@@ -52,6 +73,7 @@ void ModelValues::check(const WeightsFile &file) {
                   "program; load them into the module, then export and compile "
                   "it again");
   }
+  warnOfRounding(file);
   for (const std::string &name : program.lostBuffers)
     if (file.has(name))
       std::fprintf(

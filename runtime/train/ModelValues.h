@@ -44,6 +44,7 @@ private:
                               const Variable &variable);
   bool areEqual(const StoredValue &a, const std::optional<StoredValue> &b,
                 const Variable &variable);
+  void warnOfRounding(const WeightsFile &file);
   std::string digestOfModel(Getter get);
   bool omitsFrozen(const std::string &saveFrozen) const;
 

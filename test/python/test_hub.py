@@ -143,6 +143,10 @@ def test_lora_from_the_hub_and_back():
     run(*program, "--weights", "tuned", "--predict", "again.npy")
     expect_logits(tuned.float(), torch.from_numpy(np.load("again.npy")), 1e-2)
 
+    export_as("torch", "exact.safetensors")
+    flags = ["--weights", "exact.safetensors", "--steps", 1]
+    assert "are rounded to the model's bf16" in run(*program, *flags)
+
     shutil.move("hub", "elsewhere")
     assert "--copy-weights" in run("partita", "lint", "model.onnx", status=1)
     assert "are missing" in run(*program, status=1)

@@ -303,7 +303,7 @@ def batch_norm(opset, outputs, **attributes):
 def a17_batch_norm_modes():
     trains = ["nn.batch_norm global", "nn.variable @mean state",
               "nn.variable @variance state"]
-    frozen = ["nn.batch_norm frozen", "nn.variable @mean constant"]
+    frozen = ["nn.batch_norm frozen", "nn.variable @mean buffer"]
     momentum = ["momentum = 0.89999997615814208"]
     return [
         Variant("one_result", batch_norm(15, 1, training_mode=1,
@@ -642,7 +642,7 @@ def c15_integer_paths():
                     {"y": ([3, 2], [1.5, 3.5, 5.5, 1.5, 3.5, 5.5]),
                      "s": ([1], [3])},
                     text=["nn.variable @w parameter",
-                          "nn.variable @index constant"],
+                          "nn.variable @index buffer"],
                     absent=["@unused", "@target"])]
 
 
