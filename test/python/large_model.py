@@ -1,0 +1,104 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Takes an 8B Llama from its folder to a linked CUDA program in little memory.
+
+usage: large_model.py WORKDIR
+
+The weights are holes in sparse files. `partita` must be on the path, and
+partita_torch importable.
+"""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import torch
+import transformers
+
+LIMIT = 4e9
+SHARDS = 4
+
+
+def write_sparse_llama(folder):
+    config = transformers.LlamaConfig(
+        vocab_size=128256,
+        hidden_size=4096,
+        intermediate_size=14336,
+        num_hidden_layers=32,
+        num_attention_heads=32,
+        num_key_value_heads=8,
+        max_position_embeddings=8192,
+        architectures=["LlamaForCausalLM"],
+        dtype="bfloat16",
+    )
+    config.save_pretrained(folder)
+    with torch.device("meta"):
+        state = transformers.LlamaForCausalLM(config).state_dict()
+    files = {}
+    for shard in range(SHARDS):
+        name = f"model-{shard + 1:05}-of-{SHARDS:05}.safetensors"
+        header, end = {}, 0
+        for key in list(state)[shard::SHARDS]:
+            files[key] = name
+            header[key] = {
+                "dtype": "BF16",
+                "shape": list(state[key].shape),
+                "data_offsets": [end, end := end + 2 * state[key].numel()],
+            }
+        text = json.dumps(header).encode()
+        text += b" " * (-len(text) % 8)
+        with open(folder / name, "wb") as file:
+            file.write(len(text).to_bytes(8, "little") + text)
+            file.truncate(8 + len(text) + end)
+    index = json.dumps({"metadata": {}, "weight_map": files})
+    (folder / "model.safetensors.index.json").write_text(index)
+
+
+def anonymous_bytes(pid):
+    """The most that a process or one of its descendants has now."""
+    sizes = [0]
+    with contextlib.suppress(OSError):
+        status = Path(f"/proc/{pid}/status").read_text()
+        sizes += [
+            1024 * int(x) for x in re.findall(r"RssAnon:\s*(\d+)", status)
+        ]
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            sizes += map(anonymous_bytes, children.read_text().split())
+    return max(sizes)
+
+
+def run_within_limit(*command):
+    peak = 0
+    with subprocess.Popen(command) as process:
+        while process.poll() is None:
+            peak = max(peak, anonymous_bytes(process.pid))
+            time.sleep(0.1)
+    print(f"{' '.join(command)}: {peak / 1e9:.2f} GB", flush=True)
+    assert process.returncode == 0 and 0 < peak < LIMIT
+
+
+def main():
+    Path(sys.argv[1], "hub").mkdir(parents=True)
+    os.chdir(sys.argv[1])
+    write_sparse_llama(Path("hub"))
+    export = "-m partita_torch export hub --sequence-length 2048 --pack-samples"
+    run_within_limit(sys.executable, *export.split(), "-o", "model.onnx")
+    Path("card.yaml").write_text("groups: [{devices: 1, kind: rtx-4090}]\n")
+    run_within_limit(
+        *"partita compile model.onnx --target cuda --machine card.yaml".split(),
+        *"--batch 8 --lora all-linear=8 --precision bf16".split(),
+        *"--optimizer adamw --clip-norm 1 -o train".split(),
+    )
+    assert b"libcublasLt" in Path("train").read_bytes()
+    written = sum(each.lstat().st_blocks * 512 for each in Path().rglob("*"))
+    print(f"{written / 1e6:.0f} MB on disk")
+    assert written < 500e6
+
+
+if __name__ == "__main__":
+    main()
