@@ -1,69 +1,136 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Runs the README's commands and follows the manual's links."""
+"""Runs the manual's commands, follows its links and looks up its messages."""
 
+import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-README = (ROOT / "README.md").read_text()
-SETUP, EXAMPLE, FINE_TUNING = re.findall(r"```sh\n(.*?)```", README, re.S)
+README = ROOT / "README.md"
+GUIDE = ROOT / "docs" / "guide"
+SOURCES = ("dialects", "passes", "codegen", "runtime", "tools")
+GENERATED = ("nn.md", "dist.md", "spmd.md", "passes.md")
+
+
+def blocks(page):
+    """Returns the language and the text of each fenced block."""
+    return re.findall(r"```(\w+)\n(.*?)```", page.read_text(), re.S)
 
 
 def shell(commands):
-    subprocess.run(["bash", "-exc", commands], check=True)
+    """Runs the commands, and returns what they printed."""
+    done = subprocess.run(
+        ["bash", "-ec", commands],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+    print(commands, done.stdout, sep="\n", flush=True)
+    done.check_returncode()
+    return done.stdout
 
 
 def example():
+    # The third block is the job of test/python/chat_job.py.
+    setup, commands, _ = (text for kind, text in blocks(README) if kind == "sh")
     # These two are what runs this test.
-    for line in SETUP.splitlines():
+    for line in setup.splitlines():
         subprocess.run([ROOT / line.split()[0], "--help"], check=True)
     Path("test").symlink_to(ROOT / "test")
-    shell(EXAMPLE)
+    shell(commands)
     Path("test").unlink()
     assert "<svg" in Path("report.html").read_text()
     shell("partita lint trained.onnx --batch 1")
 
 
-def fine_tuning():
-    from safetensors.numpy import load_file
+def without_measurements(text):
+    """Masks the numbers that differ from host to host."""
+    return re.sub(r"\d+\.\d+|\d+(?= samples/s)", "N", re.sub(" +", " ", text))
 
-    lines = filter(str.strip, (ROOT / "LICENSE").read_text().splitlines())
-    Path("train.txt").write_text("\n".join(list(lines)[:8]))
-    package = f"PYTHONPATH='{ROOT}/tools/python' '{sys.executable}'"
-    command = f'partita-torch() {{ {package} -m partita_torch "$@"; }}\n'
-    command += 'partita() { XDG_CACHE_HOME=$PWD command partita "$@"; }\n'
-    shell(command + FINE_TUNING)
-    name = "transformer.ln_f.weight"
-    before = load_file("model.run/program/train.src/weights.safetensors")[name]
-    assert (load_file("trained.safetensors")[name] != before).any()
+
+def accuracies(text):
+    return [float(x) for x in re.findall(r"accuracy\D*([\d.]+) ?%", text)]
+
+
+def tutorial():
+    """Runs the sh blocks, and finds each text block in their output.
+
+    Any other block is a file, whose first line is a comment with its name.
+    """
+    os.environ.update(
+        SOURCE=str(ROOT),
+        XDG_CACHE_HOME=str(Path.cwd()),
+        PYTHONPATH=str(ROOT / "tools" / "python"),
+    )
+    python = f"python3() {{ '{sys.executable}' \"$@\"; }}\n"
+    output, reached = "", []
+    for kind, text in blocks(GUIDE / "tutorial.md"):
+        if kind == "sh":
+            output = shell(python + text)
+        elif kind == "text":
+            for line in without_measurements(text).splitlines():
+                assert line in without_measurements(output), line
+            pairs = zip(accuracies(output), accuracies(text), strict=True)
+            assert all(abs(found - shown) < 2 for found, shown in pairs)
+            reached += accuracies(output)
+        else:
+            Path(text.split()[1]).write_text(text)
+    _, in_partita, in_pytorch = reached
+    assert abs(in_partita - in_pytorch) < 0.05
 
 
 def anchors(page):
-    titles = re.findall(r"^#+ (.*)", page.read_text(), re.M)
+    text = re.sub(r"```.*?```", "", page.read_text(), flags=re.S)
+    titles = re.findall(r"^#+ (.*)", text, re.M)
     return {re.sub(r"[^\w -]", "", t.lower()).replace(" ", "-") for t in titles}
 
 
 def links():
-    broken = [
-        f"README.md does not list {page}"
-        for page in ROOT.glob("docs/**/*.md")
-        if f"({page.relative_to(ROOT)})" not in README
-    ]
-    for page in [ROOT / "README.md", *ROOT.glob("docs/*.md")]:
+    pages = sorted(ROOT.glob("docs/**/*.md"))
+    broken, listed = [], set()
+    for page in [README, *pages]:
+        if page.name in GENERATED:
+            continue
+        name = page.relative_to(ROOT)
         text = re.sub(r"```.*?```", "", page.read_text(), flags=re.S)
         for path, anchor in re.findall(r"\]\(([\w./-]*)#?([\w-]*)\)", text):
             target = page.parent / path if path else page
             if not target.exists() or anchor and anchor not in anchors(target):
-                broken.append(f"{page.name}: {path}#{anchor}")
-        tops = "dialects|passes|codegen|runtime|tools|test|cmake"
+                broken.append(f"{name}: {path}#{anchor}")
+            if page.name == "README.md":
+                listed.add(target.resolve())
+        tops = "|".join([*SOURCES, "test", "cmake"])
         for path in re.findall(rf"`((?:{tops})/[\w./-]+)[` ]", text):
             if "NAME" not in path and not (ROOT / path).exists():
-                broken.append(f"{page.name}: {path}")
+                broken.append(f"{name}: {path}")
+    broken += [f"no README lists {page}" for page in set(pages) - listed]
     assert not broken, "\n".join(broken)
 
 
+def messages():
+    """Finds each message of the troubleshooting tables in the source."""
+    source = "\n".join(
+        path.read_text()
+        for top in SOURCES
+        for path in (ROOT / top).rglob("*")
+        if path.suffix in (".cpp", ".cu", ".h", ".py")
+    )
+    source = re.sub(r'"\s+f?"', "", source)  # Joins adjacent literals.
+    page = (GUIDE / "troubleshooting.md").read_text()
+    tables = re.findall(r"^\| message .*\n((?:\|.*\n)+)", page, re.M)
+    pieces = [
+        piece.strip()
+        for row in "".join(tables).splitlines()
+        for message in re.findall("`(.*?)`", row.split("|")[1])
+        for piece in message.split("...")
+    ]
+    missing = [piece for piece in pieces if piece not in source]
+    assert pieces and not missing, missing
+
+
 if __name__ == "__main__":
-    {f.__name__: f for f in (example, fine_tuning, links)}[sys.argv[1]]()
+    {f.__name__: f for f in (example, tutorial, links, messages)}[sys.argv[1]]()

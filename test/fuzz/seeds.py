@@ -29,7 +29,7 @@ def embedded(suffix):
     part = rf"^(?:#|//)--- \S+\.{suffix}\n(.*?)(?=^(?:#|//)--- |\Z)"
     for path in sorted([*TESTS.rglob("*.test"), *TESTS.rglob("*.mlir")]):
         yield from re.findall(part.encode(), path.read_bytes(), re.M | re.S)
-    for path in sorted(TESTS.parent.glob("docs/*.md")):
+    for path in sorted(TESTS.parent.glob("docs/**/*.md")):
         block = rf"```{suffix}\n(.*?)```"
         yield from re.findall(block.encode(), path.read_bytes(), re.S)
 

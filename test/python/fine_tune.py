@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Fine-tunes a model by docs/fine-tuning.md and compares with PyTorch.
+"""Fine-tunes a model by docs/guide/fine-tuning.md and compares with PyTorch.
 
 `partita` must be on the path, and partita_torch importable.
 """
@@ -36,7 +36,7 @@ JOBS = {
 
 
 def documented(section, language):
-    page = (ROOT / "docs" / "fine-tuning.md").read_text()
+    page = (ROOT / "docs" / "guide" / "fine-tuning.md").read_text()
     return re.search(f"## {section}\n.*?```{language}\n(.*?)```", page, re.S)[1]
 
 

@@ -34,7 +34,8 @@ LogicalResult verifyCosts(ModuleOp module) {
       if (seen.insert(op.getName()).second && !isFree(&op) &&
           !hasCost(op.getName().getStringRef()))
         return op.emitOpError(
-            "has no cost; docs/adding-an-op.md says where to state one");
+            "has no cost; docs/internals/adding-an-op.md says where to state "
+            "one");
   return success();
 }
 

@@ -6,9 +6,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Picks the way to compute a pass, see docs/kernels.md. Through oneDNN it is a
-// fixed sequence: reorder the operands that are not in the layout it computes
-// fastest in, compute, reorder the result back.
+// Picks the way to compute a pass, see docs/internals/kernels.md. Through
+// oneDNN it is a fixed sequence: reorder the operands that are not in the
+// layout it computes fastest in, compute, reorder the result back.
 //
 //===----------------------------------------------------------------------===//
 

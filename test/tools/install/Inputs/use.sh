@@ -8,7 +8,7 @@ for tool in opt translate check lsp-server measure; do
   "$prefix/bin/partita-$tool" --help >/dev/null
 done
 for file in bash-completion/completions/partita zsh/vendor-completions/_partita \
-  fish/vendor_completions.d/partita.fish doc/partita/docs/installing.md \
+  fish/vendor_completions.d/partita.fish doc/partita/docs/guide/installing.md \
   partita/python/partita_torch/__init__.py; do
   test -s "$prefix/share/$file"
 done
