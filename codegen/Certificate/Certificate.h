@@ -7,8 +7,8 @@
 //
 // The certificate of a scheduled module: a JSON text that says for every rank
 // class which launches, calls, records and waits are issued in which order, on
-// which bytes, and where gradients go. docs/certificate.md describes the
-// format; the checker there proves it and shares no code with this.
+// which bytes, and where gradients go. docs/internals/certificate.md describes
+// the format; the checker there proves it and shares no code with this.
 //
 //===----------------------------------------------------------------------===//
 

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The plan file: JSON, keyed by ONNX node name. docs/file-formats.md has the
-// keys, the spellings and the limits.
+// The plan file: JSON, keyed by ONNX node name. docs/reference/file-formats.md
+// has the keys, the spellings and the limits.
 //
 //===----------------------------------------------------------------------===//
 

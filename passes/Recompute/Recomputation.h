@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Activation checkpointing as an analysis, which the search asks and the pass
-// applies. docs/recomputation.md has the rules.
+// applies. docs/internals/recomputation.md has the rules.
 //
 //===----------------------------------------------------------------------===//
 

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // index.json says where the run stood and what the tensor files must hash to.
-// Its format is in docs/checkpoints.md.
+// Its format is in docs/reference/file-formats.md.
 //
 //===----------------------------------------------------------------------===//
 

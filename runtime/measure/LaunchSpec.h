@@ -8,7 +8,7 @@
 //
 // What a calibration file says of a launch: the kernel's name in the IR, the
 // sizes of its tensors and its parameters.
-// docs/cost-model.md describes the file; the compiler
+// docs/reference/file-formats.md describes the file; the compiler
 // and this program know it from there.
 //
 //===----------------------------------------------------------------------===//

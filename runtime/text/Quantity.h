@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// docs/file-formats.md lists the spellings.
+// docs/reference/file-formats.md lists the spellings.
 // Nothing here throws, so that the compiler can use it too.
 //
 //===----------------------------------------------------------------------===//

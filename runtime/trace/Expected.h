@@ -7,8 +7,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Reads certificate.json, of which --debug-collectives needs one part: the
-// calls of each phase and what they send. docs/certificate.md describes the
-// format.
+// calls of each phase and what they send. docs/internals/certificate.md
+// describes the format.
 //
 //===----------------------------------------------------------------------===//
 

@@ -144,7 +144,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       "--save-frozen", {"on", "off", "auto"},
       "off: checkpoints and saved parameters only identify the frozen "
       "weights that the model has; auto: off if most are frozen (default "
-      "on)",
+      "on; for partita train, auto)",
       o.saveFrozen);
 
   line.heading("Debugging");

@@ -26,7 +26,7 @@
 
 namespace partita {
 
-/// The outputs of --metrics and --tensorboard; docs/running.md lists the keys.
+/// The outputs of --metrics and --tensorboard; docs/reference lists the keys.
 class Metrics {
 public:
   /// Continues the files of a run that has done `done` steps, or creates them.

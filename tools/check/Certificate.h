@@ -5,9 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A certificate as read from its JSON text; docs/certificate.md describes every
-// field. Ranks are numbered row-major over the grid, then come the servers.
-// Times are never in it: only what is done, in which order, on which bytes.
+// A certificate as read from its JSON text; docs/internals/certificate.md
+// describes every field. Ranks are numbered row-major over the grid, then come
+// the servers. Times are never in it: only what is done, in which order, on
+// which bytes.
 //
 //===----------------------------------------------------------------------===//
 

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // The checker as a library. It shares nothing with the compiler: all it knows
-// is the text of the certificate. docs/certificate.md says what is proven and
-// under which assumptions.
+// is the text of the certificate. docs/internals/certificate.md says what is
+// proven and under which assumptions.
 //
 //===----------------------------------------------------------------------===//
 

@@ -101,10 +101,11 @@ void addRunOptions(Command &line, launch::Training &training) {
             "where the outputs go by default (default: MODEL.run, in the "
             "working directory)",
             training.runDirectory);
-  line.text("-o", "TRAINED.onnx",
-            "the trained model (default: trained.onnx in the run directory, "
-            "unless it is a pretrained model of more than 2 GB)",
-            training.trainedModel);
+  line.text(
+      "-o", "TRAINED.onnx",
+      "the trained model (default: trained.onnx in the run directory, "
+      "unless it is a pretrained model of more than 500 million parameters)",
+      training.trainedModel);
   line.text("--html", "FILE",
             "the report with the run's curves (default: report.html in the run "
             "directory)",

@@ -7,7 +7,7 @@
 //
 // A sync method says how the ranks that hold partial sums of a gradient arrive
 // at the same updated parameter. Each is one subclass of SyncDefinition in
-// SyncMethods.cpp; see docs/adding-a-sync-method.md.
+// SyncMethods.cpp; see docs/internals/adding-a-sync-method.md.
 //
 //===----------------------------------------------------------------------===//
 

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Groups of like nodes, the links inside and between them, and presets of both.
-// docs/cost-model.md describes the machine file that they are read from.
+// docs/reference/file-formats.md describes the machine file that holds them.
 //
 //===----------------------------------------------------------------------===//
 

@@ -38,7 +38,7 @@ constexpr unsigned kVariadic = ~0u;
 /// The entry for an operator of the standard domain, or null.
 const Operator *findOperator(llvm::StringRef name, int64_t opset);
 
-/// The table of docs/operators.md.
+/// The table of docs/reference/operators.md.
 void printOperatorTable(llvm::raw_ostream &os);
 
 /// Whether inputs of the operator may be other values than tensors.

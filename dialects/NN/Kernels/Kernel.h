@@ -7,7 +7,7 @@
 //
 // A kernel is one entry in a table such as LayerKernels.cpp: its operands,
 // its cost and the call that programs make. The cost model, the printers and
-// the measuring program all read that entry; see docs/adding-an-op.md.
+// the measuring program all read that entry; docs/internals shows how.
 //
 //===----------------------------------------------------------------------===//
 

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // An optimizer is one entry in Optimizers.cpp. Flags, pass options, verifiers,
-// state variables and kernels derive from it; see docs/adding-an-optimizer.md.
+// state variables and kernels derive from it; docs/internals shows how.
 //
 //===----------------------------------------------------------------------===//
 

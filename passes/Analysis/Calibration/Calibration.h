@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// What `partita profile` has measured. docs/cost-model.md has the file format
-// and its limits.
+// What `partita profile` has measured. docs/reference/file-formats.md has the
+// file format and its limits.
 //
 //===----------------------------------------------------------------------===//
 

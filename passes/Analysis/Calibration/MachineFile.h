@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Reads machines from a file (docs/cost-model.md has the format) or a module,
-// together with the calibrations that they name.
+// Reads machines from a file (docs/reference/file-formats.md has the format) or
+// a module, together with the calibrations that they name.
 //
 //===----------------------------------------------------------------------===//
 

@@ -79,14 +79,11 @@ TEST_F(Evaluate, RoundsToTheElementType) {
   EXPECT_EQ(sum->floatAt(0), static_cast<double>(0.1f + 0.2f));
 }
 
-TEST_F(Evaluate, CastsThatDoNotFitAreLeftAlone) {
+TEST_F(Evaluate, CastsThatDoNotFitGiveTheLowestInteger) {
   Type i64 = IntegerType::get(&context, 64);
-  EXPECT_FALSE(floats({}, {1e30}).castTo(i64));
-  EXPECT_FALSE(
-      floats({}, {std::numeric_limits<double>::quiet_NaN()}).castTo(i64));
-  auto cast = floats({2}, {2.75, -2.75}).castTo(i64);
-  ASSERT_TRUE(cast);
-  EXPECT_EQ(cast->getInts(), SmallVector<int64_t>({2, -2}));
+  double nan = std::numeric_limits<double>::quiet_NaN();
+  EXPECT_EQ(floats({4}, {1e30, nan, 2.75, -2.75}).castTo(i64).getInts(),
+            SmallVector<int64_t>({INT64_MIN, INT64_MIN, 2, -2}));
 }
 
 TEST_F(Evaluate, Reduces) {

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// What `partita reproduce` prints; docs/reproducing.md has the method.
+// What `partita reproduce` prints; see docs/internals/reproducing.md.
 //
 //===----------------------------------------------------------------------===//
 
