@@ -29,8 +29,10 @@ static MemRefType typeOf(spmd::BufferOp buffer) {
   return cast<MemRefType>(buffer.getBuffer().getType());
 }
 
-static std::pair<int64_t, int64_t> keyOf(spmd::BufferOp buffer) {
-  return {buffer.getOffset(), buffer.getShardAttr().getElements()};
+/// Empty buckets begin at the same offset, and may differ in their types.
+static std::tuple<int64_t, int64_t, const void *> keyOf(spmd::BufferOp buffer) {
+  return {buffer.getOffset(), buffer.getShardAttr().getElements(),
+          typeOf(buffer).getElementType().getAsOpaquePointer()};
 }
 
 ShardTable::ShardTable(spmd::ClassOp classOp, dist::GridAttr grid)

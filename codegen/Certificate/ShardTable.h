@@ -54,8 +54,8 @@ private:
   spmd::ClassOp classOp;
   dist::GridAttr grid;
   std::vector<spmd::BufferOp> shards;
-  /// By offset and elements of the bucket.
-  std::map<std::pair<int64_t, int64_t>, int64_t> numbers;
+  /// By offset, elements and element type of the bucket.
+  std::map<std::tuple<int64_t, int64_t, const void *>, int64_t> numbers;
   /// The sharded variables, by name.
   llvm::MapVector<llvm::StringRef, spmd::BufferOp> variables;
 };

@@ -224,6 +224,16 @@ FIXED_ROWS = [
         "--machine",
         "norm frozen",
     ),
+    # Some ranks have empty buckets of several types.
+    (
+        "model: own",
+        "--lora-dropout",
+        "nf4",
+        "^precision: .*bf16",
+        "2x2$",
+        "zero2",
+        "--overlap off",
+    ),
     # The search needs a grid with groups, and a batch shard on each rank.
     ("model: transformer", "--zero-group", "{sizes}", "--allow gossip"),
 ]
