@@ -184,7 +184,7 @@ class Reference:
 
     def __init__(self, model, options, placement, start):
         self.model = copy.deepcopy(model).double()
-        self.options, self.placement = options, placement
+        self.options, self.placement, self.start = options, placement, start
         self.parameters = dict(self.model.named_parameters())
         first = {**self.parameters, **dict(self.model.named_buffers())}
         frozen = ["*"] if options.lora else options.freeze
@@ -246,10 +246,8 @@ class Reference:
         state = {n: t for n, t in tensors.items() if ".lora_" not in n}
         for name, scale in self.scales.items():
             a, b = (tensors[f"{name}.lora_{f}"].flatten(1) for f in "AB")
-            module = self.model.get_submodule(name.removesuffix(".weight"))
-            # PEFT's factors of an embedding are those of its transpose.
-            is_table = isinstance(module, torch.nn.Embedding)
-            update = (b @ a).T if is_table else b @ a
+            is_transposed = f"{name}.lora_scale_transposed" in self.start
+            update = (b @ a).T if is_transposed else b @ a
             state[name] = state[name] + scale * update.view_as(state[name])
         return state
 
