@@ -49,7 +49,9 @@ def example():
 
 def without_measurements(text):
     """Masks the numbers that differ from host to host."""
-    return re.sub(r"\d+\.\d+|\d+(?= samples/s)", "N", re.sub(" +", " ", text))
+    return re.sub(
+        r"[\d.e+]+(?= samples/s)|\d+\.\d+", "N", re.sub(" +", " ", text)
+    )
 
 
 def accuracies(text):

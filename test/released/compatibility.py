@@ -161,7 +161,7 @@ def expect_resumption(program, checkpoint, metrics):
     """The released run wrote its checkpoint after the first of three steps."""
     flags = ["--data", "data", "--epochs", "3", "--steps", "3"]
     said = run(program, *flags, "--resume", checkpoint, "--metrics", "rest")
-    assert "average" not in said, said
+    assert "the plan has changed" not in said, said
     np.testing.assert_allclose(
         read_metrics("rest")[1], read_metrics(metrics)[1][1:], rtol=1e-4
     )
