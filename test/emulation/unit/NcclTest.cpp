@@ -595,11 +595,11 @@ TEST(NcclFault, unknown_type_operation_and_root) {
   expectFault(
       [] {
         makeCalls(1, [](Rank &self, int *data) {
-          return ncclAllReduce(data, data, 8, static_cast<ncclDataType_t>(6),
+          return ncclAllReduce(data, data, 8, static_cast<ncclDataType_t>(5),
                                ncclSum, self.comms[0], self.stream);
         });
       },
-      "ncclAllReduce: found ncclAllReduce of 8 type 6, ncclSum, expected a "
+      "ncclAllReduce: found ncclAllReduce of 8 type 5, ncclSum, expected a "
       "type and an operation that are emulated");
   expectFault(
       [] {
