@@ -223,9 +223,9 @@ def cuda():
     flags = ["--batch", 5000, "--steps", 2]
     said = train("--target", "cuda", *flags, run="small")
     assert "gradients accumulate over micro-batches" in said, said
-    assert "micro-batches" not in train(*flags, run="large")
-    runs.expect_same_training("small", "large", 1e-5)
     os.remove("prefix/bin/nvidia-smi")
+    assert "micro-batches" not in train("--target", "cuda", *flags, run="large")
+    runs.expect_same_training("small", "large", 1e-5)
     interruptions("--target", "cuda", "--graphs", "on", *TWO)
     interruptions(
         "--target", "cuda", "--hosts", "localhost:2", "--channel", "mpi"
