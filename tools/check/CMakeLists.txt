@@ -3,9 +3,9 @@ add_library(PartitaCheck STATIC
   Certificate.cpp
   Check.cpp
   CallValues.cpp
-  CheckAccumulation.cpp
   CheckCalls.cpp
   CheckGossip.cpp
+  CheckMicroBatches.cpp
   CheckNorm.cpp
   CheckOrder.cpp
   CheckRanks.cpp
@@ -20,7 +20,9 @@ add_library(PartitaCheck STATIC
   Reader.cpp
   Run.cpp
   ShardValues.cpp
-  UpdateValues.cpp)
+  Unroll.cpp
+  UpdateValues.cpp
+  Upgrade.cpp)
 target_include_directories(PartitaCheck PUBLIC "${PROJECT_SOURCE_DIR}")
 target_include_directories(PartitaCheck SYSTEM PRIVATE
   "${PARTITA_NLOHMANN_JSON_DIR}")

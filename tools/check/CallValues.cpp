@@ -212,10 +212,7 @@ void ValueCheck::visitFetch(const Action &call) {
                     "bytes " + std::to_string(buffer.bytes.begin) + " to " +
                         std::to_string(buffer.bytes.end),
                     "all bytes of the parameter", "compile again", where);
-    std::int64_t covered = use.value.begin;
-    for (const Values::Piece &piece : values.in(use.value))
-      if (piece.bytes.begin == covered)
-        covered = piece.bytes.end;
+    std::int64_t covered = values.firstGap(use.value);
     if (covered < use.value.end && (in.isServers || call.servers == 0))
       return refuse("a parameter is fetched that no owner has updated",
                     "nothing at byte " + std::to_string(covered),
@@ -238,6 +235,35 @@ void ValueCheck::visitFetch(const Action &call) {
     value.base = 0;
     value.isGone = false;
   });
+}
+
+void ValueCheck::checkPushed(const Action &call, const ParameterUse &use,
+                             std::int64_t valueAt, const std::string &where) {
+  if (call.servers == 0 || in.isServers)
+    return;
+  const Parameter &parameter = certificate.parameters[use.parameter];
+  std::int64_t covered = values.firstGap(use.gradient);
+  for (const Values::Piece &piece : values.in(use.gradient)) {
+    if (piece.value->spoiled >= 0)
+      return refuse(spoils[piece.value->spoiled]);
+    if (!piece.value->isGone ||
+        piece.value->combined != certificate.significant(parameter.partial))
+      return refuse(
+          "a parameter is fetched from servers that have not got "
+          "its gradient",
+          piece.value->isGone ? "pushed over " + axesText(piece.value->combined)
+                              : std::string("a gradient that was not pushed"),
+          "a push over " + axesText(parameter.partial) + " before the fetch",
+          "every fetch of a step has its push", where);
+    std::int64_t gradientAt = use.gradient.begin - piece.value->base;
+    if (gradientAt != valueAt)
+      return refusePair(valueAt, gradientAt, where);
+  }
+  if (covered < use.gradient.end)
+    refuse("a gradient is pushed to servers that was not computed",
+           "nothing at byte " + std::to_string(covered),
+           "a gradient that this step computes",
+           "look for a launch that one class lacks", where);
 }
 
 void ValueCheck::visitMove(const Action &call) {

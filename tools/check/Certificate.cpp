@@ -11,6 +11,8 @@
 
 #include "Certificate.h"
 
+#include <algorithm>
+
 namespace partita::check {
 
 std::string describe(const RankSet &ranks) {
@@ -55,26 +57,21 @@ bool divides(const Parts &parts, std::int64_t elements, std::int64_t members) {
 }
 
 const char *nameOf(Reduction reduction) {
-  switch (reduction) {
-  case Reduction::none:
-    return "none";
-  case Reduction::sum:
-    return "sum";
-  case Reduction::max:
-    return "max";
-  case Reduction::min:
-    return "min";
-  case Reduction::prod:
-    return "prod";
-  }
-  return "none";
+  const char *const names[] = {"none", "sum", "max", "min", "prod"};
+  return names[static_cast<int>(reduction)];
 }
 
-std::int64_t Parameter::elements() const {
-  std::int64_t product = 1;
-  for (std::int64_t size : shape)
-    product *= size;
-  return product;
+std::vector<int> Action::operands() const {
+  std::vector<int> all = reads;
+  all.insert(all.end(), writes.begin(), writes.end());
+  if (buffer >= 0)
+    all.push_back(buffer);
+  return all;
+}
+
+std::int64_t saturatedProduct(std::int64_t count, std::int64_t times) {
+  return static_cast<std::int64_t>(
+      std::min(double(count) * double(times), 0x1p40));
 }
 
 AxisSet Parameter::cutAxes() const {
@@ -104,13 +101,6 @@ const Phase *RankClass::findPhase(const std::string &wanted) const {
     if (phase.name == wanted)
       return &phase;
   return nullptr;
-}
-
-std::int64_t Certificate::gridRanks() const {
-  std::int64_t product = 1;
-  for (const Axis &axis : grid)
-    product *= axis.size;
-  return product;
 }
 
 std::int64_t Certificate::coordinate(std::int64_t rank, int axis) const {
@@ -194,9 +184,8 @@ std::int64_t Certificate::servedBy(std::int64_t rank, AxisSet axes) const {
 
 std::int64_t Certificate::groupOf(std::int64_t rank, AxisSet axes,
                                   std::int64_t place) const {
-  AxisSet all = (AxisSet(1) << grid.size()) - 1;
   if (rank < gridRanks())
-    return memberIndex(rank, all & ~axes);
+    return memberIndex(rank, ~axes);
   std::int64_t groups = groupsOver(axes), server = rank - gridRanks();
   return servers < groups ? server + place * servers : server % groups;
 }

@@ -28,12 +28,19 @@ constexpr int kMaxAxes = 31;
 constexpr std::int64_t kMaxRanks = std::int64_t(1) << 20;
 /// Two queues of work: 0 computes, 1 communicates.
 constexpr int kStreams = 2;
+constexpr const char *kStreamNames[kStreams] = {"compute", "comm"};
 
 /// Ranks first, first + step, ..., last.
 struct RankRange {
   std::int64_t first = 0, last = 0, step = 1;
 };
 using RankSet = std::vector<RankRange>;
+
+template <typename Visit> void forEachRank(const RankSet &ranks, Visit visit) {
+  for (const RankRange &range : ranks)
+    for (std::int64_t r = range.first; r <= range.last; r += range.step)
+      visit(r);
+}
 
 /// "0-3, 8": for messages.
 std::string describe(const RankSet &ranks);
@@ -77,7 +84,6 @@ struct Parameter {
   AxisSet partial = 0;
   std::vector<DimCut> cut;
 
-  std::int64_t elements() const;
   AxisSet cutAxes() const;
 };
 
@@ -136,6 +142,8 @@ struct Buffer {
   std::string type;
   std::int64_t count = 0;
   Bytes bytes;
+  /// The distance between its copies in two neighbouring slots.
+  std::int64_t stride = 0;
   /// Of a constant: the combination that it does not change.
   Reduction neutral = Reduction::none;
   /// Of a constant scalar: its number, where that is stated; else 0.
@@ -178,6 +186,11 @@ struct Shard {
 
 enum class ActionKind { launch, call, record, wait };
 
+/// The purpose of a collective.
+enum class Payload { values, result, gradients, parameters, norm, factor };
+constexpr const char *kPayloadNames[] = {"values",     "result", "gradients",
+                                         "parameters", "norm",   "factor"};
+
 /// How far a bucket of parameters has come in a step of gossip: it is copied,
 /// summed among peers, divided by their number on its way back, and updated.
 enum class MixStage { none, copied, summed, scaled, updated };
@@ -186,6 +199,10 @@ enum class MixStage { none, copied, summed, scaled, updated };
 struct Action {
   ActionKind kind = ActionKind::launch;
   int stream = 0;
+  /// Its place among the stated actions, or -1 for a load of the inputs.
+  int number = -1;
+  /// The run of the unrolled phase that issues it.
+  int run = 0;
   /// Launch: the kernel. Call: all_reduce, halo_exchange, ...
   std::string name;
   std::string layer;
@@ -203,7 +220,7 @@ struct Action {
   /// Of a launch that fills its outputs with one number: the combination that
   /// this does not change.
   Reduction neutral = Reduction::none;
-  /// Of pack and unpack: the call of their move, or -1.
+  /// Of pack and unpack: the call of their move, or -1. They share its `table`.
   int ofCall = -1;
   /// Terms of a mean that this launch weighs by `scale`; 0: none. `over`: the
   /// axes that divide the terms among ranks.
@@ -212,7 +229,11 @@ struct Action {
   AxisSet over = 0;
   // Calls. `axes` and `parts` may be of launches too.
   int index = -1;
+  /// The label is for messages only.
   std::string label;
+  /// What tells a collective from others of the same kind and size.
+  Payload payload = Payload::values;
+  std::string subject;
   AxisSet axes = 0;
   /// Servers of the communicator; the place of the group among those that this
   /// server serves.
@@ -235,6 +256,10 @@ struct Action {
   // Records and waits.
   std::int64_t event = -1;
   bool isPrevious = false;
+
+  bool isLoad() const { return kind == ActionKind::launch && number < 0; }
+  /// Returns the buffers that it reads or writes.
+  std::vector<int> operands() const;
 };
 
 /// Samples of one input that a rank has; `axes` divide them among ranks.
@@ -244,27 +269,67 @@ struct InputShare {
   AxisSet axes = 0;
 };
 
-/// The phase that runs before "step", and the kernel that carries sums over.
-constexpr const char *kAccumulatePhase = "accumulate";
+/// Adds its operand to an accumulator, or overwrites that in micro-batch 0.
 constexpr const char *kAccumulateKernel = "nn.accumulate";
 /// Reads gradients and a sum, and writes the sum with their squares added.
 constexpr const char *kSquaresKernel = "sum_of_squares";
 /// Writes what it reads, divided by the size of the rank's group of peers.
 constexpr const char *kScaleMixedKernel = "scale_mixed";
 
-inline bool trains(const std::string &phase) {
-  return phase == "step" || phase == kAccumulatePhase;
-}
+enum class FragmentKind { prologue, forward, backward, update };
 
+/// The actions [begin, end) of a phase, which its schedule runs as a whole.
+struct Fragment {
+  std::string name;
+  FragmentKind kind = FragmentKind::forward;
+  int begin = 0, end = 0;
+  /// The samples that a forward fragment loads.
+  std::vector<InputShare> inputs;
+};
+
+/// Calls of fragments that are made `trips` times, each time on the next
+/// micro-batches. A call outside a loop is a group of its own with one trip.
+struct CallGroup {
+  struct Call {
+    int fragment = 0;
+    std::int64_t batch = 0, slot = 0;
+  };
+  std::vector<Call> calls;
+  std::int64_t trips = 1;
+  bool isLoop = false;
+};
+
+/// One run of a fragment in an unrolled phase.
+struct Run {
+  /// "backward of micro-batch 3", or empty in a phase without a schedule.
+  std::string name;
+  /// Its micro-batch, counted among the unrolled ones; -1 in the prologue.
+  int microBatch = -1;
+  /// The number of runs that it stands for.
+  std::int64_t times = 1;
+  bool isInLoop = false;
+};
+
+/// The reader gives a phase its actions as they are stated, with `fragments`
+/// and a `schedule`. `unrollPhases` replaces them by the actions as they are
+/// issued, with `runs`, and nearly all proofs work on that flat list.
 struct Phase {
   std::string name;
-  /// How often it runs in a step.
-  std::int64_t trips = 1;
-  std::vector<InputShare> inputs;
   std::vector<Buffer> buffers;
   std::vector<Action> actions;
   /// The actions that are calls, in order.
   std::vector<int> calls;
+  /// The number of calls in the text, for the summary.
+  std::size_t statedCalls = 0;
+  std::vector<Fragment> fragments;
+  std::vector<CallGroup> schedule;
+  std::vector<Run> runs;
+  /// The samples of all forward runs together; a name may occur several times.
+  std::vector<InputShare> inputs;
+  std::int64_t microBatches = 1;
+
+  bool isStep() const { return name == "step"; }
+  const Run &runOf(int action) const { return runs[actions[action].run]; }
 };
 
 /// Sets the members of actions that follow from their neighbours.
@@ -312,7 +377,7 @@ struct Gossip {
 struct Certificate {
   std::string program;
   /// Samples of a step, and of one run of evaluation or prediction.
-  std::int64_t batch = 0, microBatch = 0;
+  std::int64_t batch = 0, evalBatch = 0;
   /// Whether gradients are clipped, or their squares are summed for loss
   /// scaling.
   bool needsNorm = false;
@@ -324,7 +389,7 @@ struct Certificate {
   std::vector<RankClass> classes;
 
   /// Ranks of the grid; all ranks, servers included.
-  std::int64_t gridRanks() const;
+  std::int64_t gridRanks() const { return groupSize(~AxisSet(0)); }
   std::int64_t allRanks() const { return gridRanks() + servers; }
   std::int64_t coordinate(std::int64_t rank, int axis) const;
   /// "[pr, pc]"
@@ -338,6 +403,10 @@ struct Certificate {
   std::int64_t replicas() const { return groupSize(gossip.axes); }
   /// Members of a group over `axes`, without servers.
   std::int64_t groupSize(AxisSet axes) const;
+  /// Members of the communicator of an action, with its servers.
+  std::int64_t membersOf(const Action &action) const {
+    return groupSize(action.axes) + action.servers;
+  }
   /// The member of the group of `rank` over `axes` with the lowest number.
   std::int64_t leaderOf(std::int64_t rank, AxisSet axes) const;
   /// The number of `rank` in its group, which is ordered by rank.
@@ -354,6 +423,9 @@ struct Certificate {
   std::int64_t groupOf(std::int64_t rank, AxisSet axes,
                        std::int64_t place) const;
 };
+
+/// Returns `count` times `times`, but at most a number far above any batch.
+std::int64_t saturatedProduct(std::int64_t count, std::int64_t times);
 
 /// Bytes of one element of a type, or 0 for an unknown type.
 std::int64_t widthOf(const std::string &type);

@@ -41,21 +41,21 @@ std::string placeOf(const RankClass &in, const Phase *phase, int action) {
   if (!phase)
     return text;
   text += ", phase " + phase->name;
-  if (action < 0)
-    return text;
-  const Action &at = phase->actions[action];
-  switch (at.kind) {
-  case ActionKind::call:
-    return text + ", call " + std::to_string(at.index) + " '" + at.label + "'";
-  case ActionKind::launch:
-    return text + ", action " + std::to_string(action) + ": " + at.name +
-           (at.layer.empty() ? "" : " of " + at.layer);
-  case ActionKind::record:
-    return text + ", action " + std::to_string(action) + ": record";
-  case ActionKind::wait:
-    return text + ", action " + std::to_string(action) + ": wait";
-  }
-  return text;
+  return action < 0 ? text : text + ", " + placeInPhase(*phase, action);
+}
+
+std::string placeInPhase(const Phase &phase, int action) {
+  const Action &at = phase.actions[action];
+  std::string run = phase.runs.empty() ? "" : phase.runOf(action).name;
+  std::string text = run.empty() ? "" : run + ", ";
+  if (at.isLoad())
+    return text + at.name;
+  if (at.kind == ActionKind::call)
+    return text + "call " + std::to_string(at.index) + " '" + at.label + "'";
+  text += "action " + std::to_string(at.number) + ": ";
+  if (at.kind != ActionKind::launch)
+    return text + (at.kind == ActionKind::record ? "record" : "wait");
+  return text + at.name + (at.layer.empty() ? "" : " of " + at.layer);
 }
 
 namespace {
@@ -63,19 +63,21 @@ namespace {
 /// Proves everything about a certificate that could be read.
 class Proof {
 public:
-  explicit Proof(const Certificate &certificate) : certificate(certificate) {}
+  explicit Proof(Certificate &certificate) : certificate(certificate) {}
 
   void run() {
-    if (!checkSize())
+    for (const RankClass &each : certificate.classes)
+      for (const Phase &phase : each.phases)
+        checkEvents(each, phase, report);
+    if (!report.isEmpty() || !unrollPhases(certificate, report) || !checkSize())
       return;
     ClassOfRank classOf = checkRanks(certificate, report);
     if (classOf.empty() || !checkGossip(certificate, report) ||
         !checkShards(certificate, report))
       return;
     checkWeights(certificate, classOf, report);
-    checkAccumulation(certificate, report);
+    checkMicroBatches(certificate, report);
     checkCalls(certificate, classOf, report, counts);
-    AccumulatedTerms terms;
     for (const std::string &name : phasesOf(certificate)) {
       std::vector<ClassPhase> classes;
       for (const RankClass &each : certificate.classes)
@@ -86,17 +88,13 @@ public:
       for (auto [in, phase] : classes)
         checkStreams(*in, *phase, report);
       if (report.getFindings().size() == before)
-        checkValues(certificate, classes, terms, report);
+        checkValues(certificate, classes, report);
     }
     if (report.isEmpty() && certificate.needsNorm)
       checkNorm(certificate, report);
     // Orders are compared call by call, once it is known which calls meet.
     if (report.isEmpty())
-      checkOrder(certificate, classOf, report, counts);
-    for (const RankClass &each : certificate.classes)
-      for (const Phase &phase : each.phases)
-        counts.launches += phase.actions.size() - phase.calls.size();
-    counts.parameters = certificate.parameters.size();
+      checkOrder(certificate, classOf, report);
   }
 
   const Report &getReport() const { return report; }
@@ -113,7 +111,8 @@ public:
         std::to_string(certificate.classes.size()) +
         (certificate.classes.size() == 1 ? " class" : " classes");
     text += ") match and end; " + number(counts.messages, "message") +
-            " received as sent; " + number(counts.parameters, "gradient") +
+            " received as sent; " +
+            number(certificate.parameters.size(), "gradient") +
             " reduced and used once; no races; weights add up to batch " +
             std::to_string(certificate.batch);
     if (certificate.needsNorm)
@@ -145,7 +144,7 @@ private:
     return false;
   }
 
-  const Certificate &certificate;
+  Certificate &certificate;
   Report report;
   Counts counts;
 };

@@ -14,6 +14,7 @@
 #include "Checks.h"
 
 #include <algorithm>
+#include <numeric>
 #include <string_view>
 #include <tuple>
 
@@ -36,15 +37,6 @@ Communicator communicatorOf(const Certificate &certificate,
 namespace {
 
 constexpr std::size_t kMaxMessages = std::size_t(1) << 27;
-
-/// What a call is for: of "A reads B" and "values of A" it is A. A rank without
-/// a part of B may name what stands for it.
-std::string purposeOf(const std::string &label) {
-  const std::string values = "values of ";
-  if (label.compare(0, values.size(), values) == 0)
-    return label.substr(values.size());
-  return label.substr(0, label.find(" reads "));
-}
 
 std::string labelText(const Action &call) {
   return call.name + " '" + call.label + "'";
@@ -74,7 +66,7 @@ public:
       return;
     bool isGood = true;
     for (auto [first, second] : pairs())
-      isGood &= compare(first, second);
+      isGood &= compareTrips(first, second) && compare(first, second);
     if (!isGood)
       return;
     for (std::size_t n = 0; n < longest && report.isEmpty(); ++n)
@@ -92,14 +84,14 @@ private:
     std::vector<int> &own = calls.emplace_back();
     if (!phase)
       return;
-    for (int i : phase->calls) {
-      const Action &call = phase->actions[i];
-      Communicator used = communicatorOf(certificate, call);
-      if (!(used < communicator) && !(communicator < used) &&
-          call.group == place)
+    for (int i : phase->calls)
+      if (isOwn(phase->actions[i]) && phase->actions[i].group == place)
         own.push_back(i);
-    }
     longest = std::max(longest, own.size());
+  }
+
+  bool isOwn(const Action &call) const {
+    return communicatorOf(certificate, call) == communicator;
   }
 
   const RankClass &in(int column) const {
@@ -121,9 +113,7 @@ private:
       const Phase *phase = phases[c];
       for (int i : phase ? phase->calls : std::vector<int>()) {
         const Action &call = phase->actions[i];
-        Communicator used = communicatorOf(certificate, call);
-        if (!(used < communicator || communicator < used) &&
-            !checkServersOf(r, call, placeOf(in(c), phase, i)))
+        if (isOwn(call) && !checkServersOf(r, call, placeOf(in(c), phase, i)))
           return false;
       }
     }
@@ -165,8 +155,7 @@ private:
       if (leader != classOf[r])
         found.insert({leader, classOf[r]});
     }
-    forServed([&](std::int64_t leader, std::int64_t server, int column) {
-      (void)server;
+    forServed([&](std::int64_t leader, std::int64_t, int column) {
       found.insert({classOf[leader], column});
     });
     return found;
@@ -205,8 +194,12 @@ private:
                                                         const Action &other) {
     if (mine.name != other.name)
       return {mine.name, other.name};
-    if (purposeOf(mine.label) != purposeOf(other.label))
-      return {"'" + mine.label + "'", "'" + other.label + "'"};
+    auto purposeOf = [](const Action &call) {
+      return kPayloadNames[static_cast<int>(call.payload)] +
+             (call.subject.empty() ? "" : " of '" + call.subject + "'");
+    };
+    if (mine.payload != other.payload || mine.subject != other.subject)
+      return {purposeOf(mine), purposeOf(other)};
     if (mine.type != other.type)
       return {"elements of " + mine.type, "elements of " + other.type};
     if (mine.reduction != other.reduction)
@@ -228,6 +221,44 @@ private:
       return {std::to_string(mine.count) + " elements",
               std::to_string(other.count)};
     return {};
+  }
+
+  /// The last unrolled trip of a loop stands for the rest. Two members make the
+  /// same collectives only if each one stands for equally many on both.
+  bool compareTrips(int first, int second) {
+    auto timesOf = [&](int column) {
+      std::vector<std::int64_t> times;
+      for (int i : calls[column])
+        times.push_back(phases[column]->runOf(i).times);
+      return times;
+    };
+    auto repeats = [&](int column) {
+      return std::any_of(
+          calls[column].begin(), calls[column].end(),
+          [&](int i) { return phases[column]->runOf(i).isInLoop; });
+    };
+    auto microBatchesOf = [&](int column) {
+      return phases[column] ? phases[column]->microBatches : 0;
+    };
+    std::vector<std::int64_t> expected = timesOf(first), own = timesOf(second);
+    // With equal trip counts, a missing collective has a better message.
+    if (own == expected || (!repeats(first) && !repeats(second)) ||
+        (own.size() != expected.size() &&
+         microBatchesOf(first) == microBatchesOf(second)))
+      return true;
+    auto text = [&](int column, const std::vector<std::int64_t> &times) {
+      return std::to_string(
+                 std::accumulate(times.begin(), times.end(), std::int64_t(0))) +
+             " collectives in " + std::to_string(microBatchesOf(column)) +
+             " micro-batches";
+    };
+    report.add(
+        {"ranks that communicate in micro-steps make different numbers of them",
+         placeOf(in(second), phases[second]) + ", " + name(), text(second, own),
+         text(first, expected) + ", in the same loops as class " +
+             in(first).name,
+         "one rank would wait for ever; use one trip count"});
+    return false;
   }
 
   bool compare(int first, int second) {
@@ -356,26 +387,31 @@ private:
   // Numbers of elements
   //===--------------------------------------------------------------------===//
 
+  std::string placeOnRank(std::size_t n, std::int64_t rank) const {
+    int c = classOf[rank];
+    return placeOf(in(c), phases[c], calls[c][n]) + ", rank " +
+           std::to_string(rank);
+  }
+
+  /// Returns the table of the nth collective of a column, or -1.
+  int tableOf(std::size_t n, int column) const {
+    return n < calls[column].size()
+               ? phases[column]->actions[calls[column][n]].table
+               : -1;
+  }
+
   void checkNumbers(std::size_t n) {
-    // Per column the table of its nth call; -1: parts in the call, or none.
-    std::vector<int> tables;
     bool hasParts = false, hasMessages = false;
-    for (std::size_t c = 0; c < calls.size(); ++c) {
-      if (n >= calls[c].size()) {
-        tables.push_back(-1);
-        continue;
-      }
-      const Action &call = phases[c]->actions[calls[c][n]];
-      checkOwn(static_cast<int>(c), calls[c][n]);
-      tables.push_back(call.table);
-      if (call.table >= 0)
-        (certificate.tables[call.table].isParts ? hasParts : hasMessages) =
-            true;
+    for (int c = 0; c < static_cast<int>(calls.size()); ++c) {
+      if (n < calls[c].size())
+        checkOwn(c, calls[c][n]);
+      if (int table = tableOf(n, c); table >= 0)
+        (certificate.tables[table].isParts ? hasParts : hasMessages) = true;
     }
     if (hasParts)
-      checkPartTables(n, tables);
+      checkPartTables(n);
     if (hasMessages)
-      checkMessages(n, tables);
+      checkMessages(n);
   }
 
   void refuseCount(const RankClass &in, const Phase &phase, int action,
@@ -424,7 +460,7 @@ private:
       }
       sum += run.elements * run.times;
     }
-    std::int64_t size = certificate.groupSize(communicator.axes) + call.servers;
+    std::int64_t size = certificate.membersOf(call);
     if (members != size) {
       report.add({"a call does not have one part per member",
                   placeOf(in, &phase, action),
@@ -461,9 +497,8 @@ private:
   }
 
   /// The entry of a rank for the nth call; null after an error.
-  const TableEntry *entryOf(std::size_t n, std::int64_t rank,
-                            const std::vector<int> &tables) {
-    int table = tables[classOf[rank]];
+  const TableEntry *entryOf(std::size_t n, std::int64_t rank) {
+    int table = tableOf(n, classOf[rank]);
     const auto *of = entriesOf(table);
     if (!of)
       return nullptr;
@@ -479,23 +514,21 @@ private:
     return (*of)[rank];
   }
 
-  void checkPartTables(std::size_t n, const std::vector<int> &tables) {
+  void checkPartTables(std::size_t n) {
     std::set<std::pair<int, const TableEntry *>> checked;
     for (std::int64_t r = 0; r < certificate.gridRanks(); ++r) {
       int c = classOf[r];
-      if (tables[c] < 0)
+      if (tableOf(n, c) < 0)
         continue;
-      const TableEntry *own = entryOf(n, r, tables);
+      const TableEntry *own = entryOf(n, r);
       const TableEntry *leader =
-          entryOf(n, certificate.leaderOf(r, communicator.axes), tables);
+          entryOf(n, certificate.leaderOf(r, communicator.axes));
       if (!own || !leader)
         return;
       if (!(own->parts == leader->parts)) {
         report.add(
             {"members of a communicator divide a buffer differently",
-             placeOf(certificate.classes[c], phases[c], calls[c][n]) +
-                 ", rank " + std::to_string(r),
-             "parts " + describe(own->parts),
+             placeOnRank(n, r), "parts " + describe(own->parts),
              describe(leader->parts) + ", as rank " +
                  std::to_string(certificate.leaderOf(r, communicator.axes)),
              "parts come from one table of sizes; compile again"});
@@ -511,26 +544,22 @@ private:
   struct Message {
     std::int64_t from, to, elements;
 
-    bool operator<(const Message &other) const {
-      return from != other.from ? from < other.from
-             : to != other.to   ? to < other.to
-                                : elements < other.elements;
-    }
-    bool operator==(const Message &other) const {
-      return from == other.from && to == other.to && elements == other.elements;
-    }
+    auto key() const { return std::tie(from, to, elements); }
+    bool operator<(const Message &other) const { return key() < other.key(); }
+    bool operator==(const Message &other) const { return key() == other.key(); }
   };
 
-  void checkMessages(std::size_t n, const std::vector<int> &tables) {
+  void checkMessages(std::size_t n) {
     // A table that all classes use is checked once per phase.
-    bool isShared = std::all_of(tables.begin(), tables.end(),
-                                [&](int table) { return table == tables[0]; });
-    bool isKnown = isShared && !mutual.insert(tables[0]).second;
+    bool isShared = true;
+    for (int c = 1; c < static_cast<int>(calls.size()); ++c)
+      isShared &= tableOf(n, c) == tableOf(n, 0);
+    bool isKnown = isShared && !mutual.insert(tableOf(n, 0)).second;
     std::vector<Message> sent, received;
     for (std::int64_t r = 0; r < certificate.gridRanks(); ++r) {
-      if (tables[classOf[r]] < 0)
+      if (tableOf(n, classOf[r]) < 0)
         continue;
-      const TableEntry *entry = entryOf(n, r, tables);
+      const TableEntry *entry = entryOf(n, r);
       if (!entry || !checkStaging(n, r, *entry))
         return;
       if (isKnown)
@@ -566,9 +595,7 @@ private:
     if (sum == call.count && !isTooMuch)
       return true;
     report.add({"messages do not fill the buffer they are sent from",
-                placeOf(certificate.classes[c], phases[c], calls[c][n]) +
-                    ", rank " + std::to_string(rank),
-                std::to_string(call.count) + " elements",
+                placeOnRank(n, rank), std::to_string(call.count) + " elements",
                 (isTooMuch ? "more" : std::to_string(sum)) +
                     ", what the rank sends and receives",
                 "a halo that is wider or narrower than the buffer planned for "
@@ -579,13 +606,10 @@ private:
   bool expand(std::size_t n, std::int64_t rank,
               const std::vector<MessageRun> &runs, bool isSend,
               std::vector<Message> &to) {
-    int c = classOf[rank];
     auto refuse = [&](const std::string &what, std::int64_t peer,
                       const std::string &expected) {
       report.add(
-          {what,
-           placeOf(certificate.classes[c], phases[c], calls[c][n]) + ", rank " +
-               std::to_string(rank),
+          {what, placeOnRank(n, rank),
            std::string(isSend ? "sends to rank " : "receives from rank ") +
                std::to_string(peer),
            expected,
@@ -628,26 +652,25 @@ private:
     const std::vector<Message> &others = isSent ? received : sent;
     auto it = std::lower_bound(others.begin(), others.end(),
                                Message{message.from, message.to, 0});
-    std::string expected =
-        it != others.end() && it->from == message.from && it->to == message.to
-            ? std::to_string(it->elements) + " elements"
-            : "a message";
-    int c = classOf[isSent ? message.from : message.to];
+    std::string verb = isSent ? "send" : "receive",
+                otherVerb = isSent ? "receive" : "send";
+    std::int64_t rank = isSent ? message.from : message.to;
+    std::string expected = "rank " +
+                           std::to_string(isSent ? message.to : message.from) +
+                           " to " + otherVerb + " them";
+    if (it != others.end() && it->from == message.from && it->to == message.to)
+      expected += ", it " + otherVerb + "s " + std::to_string(it->elements) +
+                  " elements";
+    int c = classOf[rank];
     report.add(
         {isSent ? "a message is sent that is not received like that"
                 : "a message is awaited that is not sent like that",
-         placeOf(certificate.classes[c], phases[c], calls[c][n]) +
-             ", from rank " + std::to_string(message.from) + " to rank " +
+         placeOf(in(c), phases[c], calls[c][n]) + ", from rank " +
+             std::to_string(message.from) + " to rank " +
              std::to_string(message.to),
-         isSent ? "rank " + std::to_string(message.from) + " sends " +
-                      std::to_string(message.elements) + " elements"
-                : "rank " + std::to_string(message.to) + " receives " +
-                      std::to_string(message.elements) + " elements",
-         isSent
-             ? "rank " + std::to_string(message.to) + " to receive them" +
-                   (expected == "a message" ? "" : ", it receives " + expected)
-             : "rank " + std::to_string(message.from) + " to send them" +
-                   (expected == "a message" ? "" : ", it sends " + expected),
+         "rank " + std::to_string(rank) + " " + verb + "s " +
+             std::to_string(message.elements) + " elements",
+         expected,
          "both sides must come from one table of pieces; compile again"});
   }
 
@@ -681,9 +704,9 @@ void checkCalls(const Certificate &certificate, const ClassOfRank &classOf,
     std::size_t most = 0;
     for (const RankClass &each : certificate.classes)
       if (const Phase *phase = each.findPhase(name)) {
-        most = std::max(most, phase->calls.size());
         for (int i : phase->calls)
           used.insert(communicatorOf(certificate, phase->actions[i]));
+        most = std::max(most, phase->statedCalls);
       }
     counts.calls += most;
     for (const Communicator &communicator : used)

@@ -120,8 +120,11 @@ private:
       report.add(
           {what, placeOf(in, &phase, at), found, expected, "compile again"});
     };
-    if (action.mixStage != MixStage::none && phase.name != "step")
-      refuse("replicas are mixed outside the step", "phase " + phase.name,
+    if (action.mixStage != MixStage::none &&
+        (!phase.isStep() || phase.runOf(at).isInLoop))
+      refuse("replicas are mixed outside the step",
+             phase.isStep() ? "a loop over micro-batches"
+                            : "phase " + phase.name,
              "once per step, in phase step");
     if (action.mixPhase >= gossip.every)
       refuse("a bucket is never mixed",
@@ -137,7 +140,7 @@ private:
                std::string("reduction ") + nameOf(action.reduction), "a sum");
       return;
     }
-    if (!trains(phase.name))
+    if (!phase.isStep())
       return;
     if (action.kind == ActionKind::call && (action.axes & axes))
       refuse("a training step communicates across replicas",

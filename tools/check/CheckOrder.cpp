@@ -29,9 +29,9 @@ struct Dependency {
 class OrderCheck {
 public:
   OrderCheck(const Certificate &certificate, const ClassOfRank &classOf,
-             const std::string &phaseName, Report &report, Counts &counts)
+             const std::string &phaseName, Report &report)
       : certificate(certificate), classOf(classOf), phaseName(phaseName),
-        report(report), counts(counts) {}
+        report(report) {}
 
   void run() {
     for (const RankClass &each : certificate.classes)
@@ -75,7 +75,7 @@ private:
     for (auto &list : lastCall)
       list.push_back(-1);
     std::int32_t call = 0;
-    for (const Item &item : unroll(*phase).items) {
+    for (const Item &item : timelineOf(*phase).items) {
       bool isCall = phase->actions[item.action].kind == ActionKind::call;
       if (isCall)
         for (int s = 0; s < kStreams; ++s)
@@ -128,7 +128,6 @@ private:
     forEdges([&](std::int64_t from, std::int64_t to) {
       targets[next[from]++] = to;
     });
-    counts.orderings += targets.size();
   }
 
   template <typename Visit> void forEdges(Visit visit) const {
@@ -244,7 +243,6 @@ private:
   const ClassOfRank &classOf;
   const std::string &phaseName;
   Report &report;
-  Counts &counts;
   std::vector<ClassCalls> classes;
   std::map<Communicator, int> communicators;
   std::vector<Numbering> nodes;
@@ -257,9 +255,9 @@ private:
 } // namespace
 
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,
-                Report &report, Counts &counts) {
+                Report &report) {
   for (const std::string &name : phasesOf(certificate))
-    OrderCheck(certificate, classOf, name, report, counts).run();
+    OrderCheck(certificate, classOf, name, report).run();
 }
 
 } // namespace partita::check

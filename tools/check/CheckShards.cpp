@@ -35,14 +35,9 @@ public:
       for (const Buffer &buffer : phase.buffers)
         if (buffer.shard < 0)
           checkApart(buffer.name, buffer.bytes, &phase);
-      for (std::size_t i = 0; i < phase.actions.size(); ++i) {
-        const Action &action = phase.actions[i];
-        for (const auto *list : {&action.reads, &action.writes})
-          for (int index : *list)
-            checkUse(phase, static_cast<int>(i), phase.buffers[index]);
-        if (action.buffer >= 0)
-          checkUse(phase, static_cast<int>(i), phase.buffers[action.buffer]);
-      }
+      for (std::size_t i = 0; i < phase.actions.size(); ++i)
+        for (int index : phase.actions[i].operands())
+          checkUse(phase, static_cast<int>(i), phase.buffers[index]);
     }
   }
 
@@ -59,9 +54,9 @@ private:
   const std::map<std::int64_t, std::int64_t> &membersOver(AxisSet axes) {
     auto [it, isNew] = members.try_emplace(axes);
     if (isNew)
-      for (const RankRange &range : in.ranks)
-        for (std::int64_t r = range.first; r <= range.last; r += range.step)
-          it->second.insert({certificate.memberIndex(r, axes), r});
+      forEachRank(in.ranks, [&, &found = it->second](std::int64_t r) {
+        found.insert({certificate.memberIndex(r, axes), r});
+      });
     return it->second;
   }
 

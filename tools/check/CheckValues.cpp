@@ -17,14 +17,11 @@ namespace partita::check {
 
 void ValueCheck::run() {
   isMember.resize(certificate.allRanks(), false);
-  for (const RankRange &range : in.ranks)
-    for (std::int64_t r = range.first; r <= range.last; r += range.step)
-      isMember[r] = true;
-  fillByHost(Purpose::variable);
+  forEachRank(in.ranks, [&](std::int64_t r) { isMember[r] = true; });
+  fillVariables();
   fillShards();
   checkUses();
   for (step = 0; step < 2 && isGood; ++step) {
-    fillByHost(Purpose::input);
     fetched.clear();
     updatedShards.clear();
     mixing.clear();
@@ -66,10 +63,10 @@ std::string ValueCheck::axesText(AxisSet axes) const {
   return certificate.describe(axes);
 }
 
-void ValueCheck::fillByHost(Purpose purpose) {
+void ValueCheck::fillVariables() {
   for (std::size_t b = 0; b < phase.buffers.size(); ++b) {
     const Buffer &buffer = phase.buffers[b];
-    if (buffer.purpose != purpose)
+    if (buffer.purpose != Purpose::variable)
       continue;
     Value value;
     value.buffer = static_cast<int>(b);
@@ -80,12 +77,11 @@ void ValueCheck::fillByHost(Purpose purpose) {
 }
 
 void checkValues(const Certificate &certificate,
-                 const std::vector<ClassPhase> &classes,
-                 AccumulatedTerms &terms, Report &report) {
+                 const std::vector<ClassPhase> &classes, Report &report) {
   SentValues sent;
   auto visit = [&](Report *to) {
     for (auto [in, phase] : classes)
-      ValueCheck(certificate, *in, *phase, sent, terms, to).run();
+      ValueCheck(certificate, *in, *phase, sent, to).run();
   };
   Report first;
   visit(&first);

@@ -39,17 +39,6 @@ private:
       visit(certificate.leaderOf(r, axes), classOf[r], r);
   }
 
-  /// Whether the samples of `phase` count to the batch of the phase `name`.
-  static bool belongsTo(const Phase &phase, const std::string &name) {
-    return trains(name) ? trains(phase.name) : phase.name == name;
-  }
-
-  /// `count` in each trip of `phase`; saturates far above any batch.
-  static std::int64_t inAllTrips(const Phase &phase, std::int64_t count) {
-    return static_cast<std::int64_t>(
-        std::min(double(phase.trips) * double(count), 0x1p40));
-  }
-
   void checkSamples(const std::string &name) {
     std::map<std::string, AxisSet> axesOf;
     std::map<std::string, const RankClass *> statedBy;
@@ -77,12 +66,12 @@ private:
   void addUp(const std::string &name, const std::string &input, AxisSet axes) {
     std::vector<std::int64_t> ofClass(certificate.classes.size(), 0);
     for (std::size_t c = 0; c < certificate.classes.size(); ++c)
-      for (const Phase &phase : certificate.classes[c].phases)
-        for (const InputShare &share : phase.inputs)
-          if (share.name == input && belongsTo(phase, name))
-            ofClass[c] += inAllTrips(phase, share.samples);
+      if (const Phase *phase = certificate.classes[c].findPhase(name))
+        for (const InputShare &share : phase->inputs)
+          if (share.name == input)
+            ofClass[c] = saturatedProduct(ofClass[c] + share.samples, 1);
     std::int64_t batch =
-        trains(name) ? certificate.batch : certificate.microBatch;
+        name == "step" ? certificate.batch : certificate.evalBatch;
     std::map<std::int64_t, std::int64_t> sums;
     forRanks(axes, [&](std::int64_t leader, int rankClass, std::int64_t) {
       sums[leader] += ofClass[rankClass];
@@ -105,14 +94,14 @@ private:
     }
   }
 
-  /// What one class contributes to a mean.
+  /// The launches of one class that weigh terms of a mean, and their terms.
   struct Share {
-    const Action *launch = nullptr;
-    int action = -1;
-    double tolerance = 0;
+    const Phase *phase = nullptr;
+    std::vector<int> launches;
+    std::int64_t terms = 0;
   };
   /// By class.
-  using Terms = std::map<int, std::int64_t>;
+  using Mean = std::map<int, Share>;
 
   /// Scales are numbers of the loss's type, products of a few roundings.
   static double toleranceOf(const Phase &phase, const Action &launch) {
@@ -121,67 +110,75 @@ private:
     return type == "bf16" ? 4.0 / 128 : type == "f16" ? 4.0 / 1024 : 1e-6;
   }
 
-  /// A mean of all terms: each has weight 1 / (terms on all ranks). The nth
-  /// launch of a kernel in one class belongs to the nth one of the others.
+  /// Each term of a mean has the weight 1 / (terms on all ranks). The nth
+  /// launch of a kernel belongs to the same mean in every class and
+  /// micro-batch.
   void checkMeans(const std::string &name) {
-    std::map<std::pair<std::string, int>, std::map<int, Share>> means;
-    std::map<std::pair<std::string, int>, Terms> terms;
-    for (std::size_t c = 0; c < certificate.classes.size(); ++c)
-      for (const Phase &phase : certificate.classes[c].phases) {
-        std::map<std::string, int> seen;
-        for (std::size_t i = 0; i < phase.actions.size(); ++i) {
-          const Action &launch = phase.actions[i];
-          if (launch.terms == 0 || !belongsTo(phase, name))
-            continue;
-          std::pair key(launch.name, seen[launch.name]++);
-          terms[key][static_cast<int>(c)] += inAllTrips(phase, launch.terms);
-          if (phase.name == name)
-            means[key][static_cast<int>(c)] = {&launch, static_cast<int>(i),
-                                               toleranceOf(phase, launch)};
-        }
+    std::map<std::pair<std::string, int>, Mean> means;
+    for (int c = 0; c < static_cast<int>(certificate.classes.size()); ++c) {
+      const Phase *phase = certificate.classes[c].findPhase(name);
+      std::map<std::pair<std::string, int>, int> seen;
+      for (int i = 0; phase && i < static_cast<int>(phase->actions.size());
+           ++i) {
+        const Action &launch = phase->actions[i];
+        if (launch.terms == 0)
+          continue;
+        const Run &run = phase->runOf(i);
+        Share &share =
+            means[{launch.name, seen[{launch.name, run.microBatch}]++}][c];
+        share.phase = phase;
+        share.launches.push_back(i);
+        share.terms = saturatedProduct(
+            share.terms + saturatedProduct(launch.terms, run.times), 1);
       }
-    for (const auto &[key, shares] : means)
-      checkMean(name, shares, terms[key]);
+    }
+    for (const auto &[key, mean] : means)
+      checkMean(mean);
   }
 
-  void checkMean(const std::string &name, const std::map<int, Share> &shares,
-                 Terms &ofClass) {
-    AxisSet over = shares.begin()->second.launch->over;
-    for (const auto &[c, share] : shares)
-      if (share.launch->over != over) {
-        const RankClass &in = certificate.classes[c];
-        report.add({"classes divide the terms of a mean over different axes",
-                    placeOf(in, in.findPhase(name), share.action),
-                    certificate.describe(share.launch->over),
-                    certificate.describe(over), "compile again"});
-        return;
-      }
+  void checkMean(const Mean &mean) {
+    const Share &first = mean.begin()->second;
+    AxisSet over = first.phase->actions[first.launches.front()].over;
+    for (const auto &[c, share] : mean)
+      for (int i : share.launches)
+        if (AxisSet own = share.phase->actions[i].over; own != over)
+          return report.add(
+              {"classes divide the terms of a mean over different axes",
+               placeOf(certificate.classes[c], share.phase, i),
+               certificate.describe(own), certificate.describe(over),
+               "compile again"});
     std::map<std::int64_t, std::int64_t> terms;
     forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t) {
-      terms[leader] += ofClass[rankClass];
+      if (auto share = mean.find(rankClass); share != mean.end())
+        terms[leader] += share->second.terms;
     });
-    std::set<int> reported;
+    std::set<std::pair<int, std::int64_t>> checked;
     forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t rank) {
-      auto share = shares.find(rankClass);
-      if (share == shares.end())
-        return;
-      const auto &[launch, action, tolerance] = share->second;
-      double total = static_cast<double>(terms[leader]);
-      if (std::abs(launch->scale * total - 1) <= tolerance ||
-          !reported.insert(rankClass).second)
-        return;
-      const RankClass &in = certificate.classes[rankClass];
-      report.add({"a mean gives its terms wrong weights",
-                  placeOf(in, in.findPhase(name), action) + ", rank " +
-                      std::to_string(rank),
-                  "weight " + std::to_string(launch->scale) + " for each of " +
-                      std::to_string(launch->terms) + " terms",
-                  "1 / " + std::to_string(terms[leader]) +
-                      ", the terms on all ranks of the group over " +
-                      certificate.describe(over),
-                  "weigh by samples, not by rank: ranks may have batches of "
-                  "different sizes"});
+      auto share = mean.find(rankClass);
+      if (share != mean.end() &&
+          checked.insert({rankClass, terms[leader]}).second)
+        checkScales(share->second, terms[leader], rank);
     });
+  }
+
+  void checkScales(const Share &share, std::int64_t total, std::int64_t rank) {
+    for (int i : share.launches) {
+      const Action &launch = share.phase->actions[i];
+      if (std::abs(launch.scale * double(total) - 1) <=
+          toleranceOf(*share.phase, launch))
+        continue;
+      return report.add(
+          {"a mean gives its terms wrong weights",
+           placeOf(certificate.classes[classOf[rank]], share.phase, i) +
+               ", rank " + std::to_string(rank),
+           "weight " + std::to_string(launch.scale) + " for each of " +
+               std::to_string(launch.terms) + " terms",
+           "1 / " + std::to_string(total) +
+               ", the terms on all ranks of the group over " +
+               certificate.describe(launch.over),
+           "weigh by samples, not by rank: ranks may have batches of "
+           "different sizes"});
+    }
   }
 
   const Certificate &certificate;

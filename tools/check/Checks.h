@@ -16,7 +16,6 @@
 #include "Certificate.h"
 
 #include <array>
-#include <functional>
 #include <map>
 #include <set>
 
@@ -47,13 +46,23 @@ private:
 
 /// What has been counted, for the summary.
 struct Counts {
-  std::size_t calls = 0, communicators = 0, messages = 0, launches = 0;
-  std::size_t orderings = 0, parameters = 0;
+  std::size_t calls = 0, communicators = 0, messages = 0;
 };
 
 /// "class c0 (ranks 0-3), phase step, call 2 'bucket 0: fc1.weight'". The
 /// action may be -1.
 std::string placeOf(const RankClass &in, const Phase *phase, int action = -1);
+/// "backward of micro-batch 1, action 7: nn.matmul of fc1"
+std::string placeInPhase(const Phase &phase, int action);
+
+/// Checks that each event is recorded at one place, and that a wait is marked
+/// `previous` exactly if that place comes later. Reads the stated actions.
+void checkEvents(const RankClass &in, const Phase &phase, Report &report);
+
+/// Checks that each schedule runs every micro-batch once, and replaces the
+/// stated actions of all phases by those that are issued. All proofs below read
+/// the result. Returns false after a finding.
+bool unrollPhases(Certificate &certificate, Report &report);
 
 /// The class of every rank. Empty unless classes partition the ranks.
 using ClassOfRank = std::vector<int>;
@@ -76,10 +85,10 @@ bool checkGossip(const Certificate &certificate, Report &report);
 void checkWeights(const Certificate &certificate, const ClassOfRank &classOf,
                   Report &report);
 
-/// Every micro-step adds to the same accumulators once, nothing else touches
-/// them before the last has, and samples reach gradients and the loss through
-/// them alone. Ranks that communicate in micro-steps make equally many.
-void checkAccumulation(const Certificate &certificate, Report &report);
+/// Checks that a micro-batch reads its own values only, that it adds to each
+/// accumulator once, and that samples reach gradients and results by no other
+/// way.
+void checkMicroBatches(const Certificate &certificate, Report &report);
 
 /// Communicators over the same axes, one per group: the ranks that differ on
 /// `axes` only, and the servers of the group.
@@ -90,6 +99,9 @@ struct Communicator {
   bool operator<(const Communicator &other) const {
     return axes != other.axes ? axes < other.axes
                               : hasServers < other.hasServers;
+  }
+  bool operator==(const Communicator &other) const {
+    return axes == other.axes && hasServers == other.hasServers;
   }
 };
 
@@ -120,21 +132,20 @@ struct Item {
 };
 /// Items in the order in which they are issued, and at the end of each step
 /// what the compute stream knows then.
-struct Unrolled {
+struct Timeline {
   std::vector<Item> items;
   std::array<Clock, 2> atEnd = {};
 };
-Unrolled unroll(const Phase &phase);
+Timeline timelineOf(const Phase &phase);
 
-/// Events: recorded once, waits after records. Two uses of the same bytes on
-/// two streams, one of them a write, are ordered, also between one step and the
-/// next.
+/// Two uses of the same bytes on two streams, one of them a write, are ordered,
+/// also between one step and the next.
 void checkStreams(const RankClass &in, const Phase &phase, Report &report);
 
 /// One order of all calls on all ranks extends every rank's own: no rank waits
 /// for another in a circle.
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,
-                Report &report, Counts &counts);
+                Report &report);
 
 /// A class and its phase of a name.
 struct ClassPhase {
@@ -142,19 +153,13 @@ struct ClassPhase {
   const Phase *phase;
 };
 
-/// The axes over which the terms of an accumulator are partial, by class and
-/// offset.
-using AccumulatedTerms =
-    std::map<std::pair<const RankClass *, std::int64_t>, AxisSet>;
-
 /// Follows the values of one phase through the arenas of its classes: what is
 /// partial is combined once over exactly its axes before it is used; parameters
 /// are updated once per step from their own gradient and are whole where they
 /// are read; buffers still hold what is read from them. Under gossip each
 /// parameter is averaged with its peers' between its last use and its update.
 void checkValues(const Certificate &certificate,
-                 const std::vector<ClassPhase> &classes,
-                 AccumulatedTerms &terms, Report &report);
+                 const std::vector<ClassPhase> &classes, Report &report);
 
 /// Every update reads a number that comes from this step's global norm, in
 /// which each element of each reduced gradient counts once.

@@ -53,10 +53,8 @@ std::vector<Values::Piece> ValueCheck::read(int index) {
     checkGathered(index, found);
     return found;
   }
-  std::int64_t covered = buffer.bytes.begin;
+  std::int64_t covered = values.firstGap(buffer.bytes);
   for (const Values::Piece &piece : found) {
-    if (piece.bytes.begin == covered)
-      covered = piece.bytes.end;
     if (piece.value->spoiled >= 0 && buffer.purpose != Purpose::bucket) {
       refuse(spoils[piece.value->spoiled]);
       return found;
@@ -128,7 +126,7 @@ void ValueCheck::visitLaunch(const Action &launch) {
     return visitCopyToMix(launch);
   if (launch.mixStage == MixStage::scaled)
     return visitScaleMixed(launch);
-  auto updated = isStep ? updatedBy.find(at) : updatedBy.end();
+  auto updated = updatedBy.find(at);
   bool isUpdate = updated != updatedBy.end();
   if (launch.shard >= 0 && !isUpdate)
     return phase.buffers[launch.reads[0]].shard >= 0 ? visitCopyOfShard(launch)
@@ -218,11 +216,10 @@ void ValueCheck::combineOperand(const Action &launch, int index,
 
 void ValueCheck::checkTerm(const std::string &name, const Bytes &sum,
                            Value &term) {
-  std::pair key(&in, sum.begin);
-  auto earlier = terms.find(key);
+  auto earlier = terms.find(sum.begin);
   if (earlier == terms.end()) {
     if (!term.isSilent())
-      terms[key] = term.partial;
+      terms[sum.begin] = term.partial;
   } else if (term.isSilent()) {
     // The last micro-batch is empty here, the others were not.
     term.isUnknown = false;
@@ -256,7 +253,7 @@ void ValueCheck::addPartial(const Action &launch, std::size_t output,
   if (launch.partial.empty())
     return;
   // In training a replica's part of a sum is all that it wants.
-  AxisSet own = trains(phase.name)
+  AxisSet own = phase.isStep()
                     ? certificate.inReplica(launch.partial[output])
                     : certificate.significant(launch.partial[output]);
   if (own && result.partial &&
@@ -327,7 +324,7 @@ void ValueCheck::write(const Action &launch, int index, Value result,
 void ValueCheck::checkDivision(const Action &launch, const Buffer &buffer) {
   if (launch.parts.empty())
     return;
-  std::int64_t group = certificate.groupSize(launch.axes) + launch.servers;
+  std::int64_t group = certificate.membersOf(launch);
   if (!divides(launch.parts, buffer.elements(), group))
     refuse("a launch on parts does not divide its buffer",
            "parts " + describe(launch.parts) + " of " +
@@ -341,12 +338,11 @@ void ValueCheck::checkUnpacked(const Action &launch, const Buffer &buffer) {
   if (launch.ofCall < 0)
     return refuse("an unpack belongs to no call", "no \"move\"",
                   "the number of its call", "compile again");
-  const Action &call = phase.actions[phase.calls[launch.ofCall]];
-  if (call.table < 0 || certificate.tables[call.table].isParts)
+  if (launch.table < 0 || certificate.tables[launch.table].isParts)
     return;
-  if (!unpacked.insert({call.table, buffer.count}).second)
+  if (!unpacked.insert({launch.table, buffer.count}).second)
     return;
-  for (const TableEntry &entry : certificate.tables[call.table].entries) {
+  for (const TableEntry &entry : certificate.tables[launch.table].entries) {
     std::int64_t sum = entry.own;
     for (const MessageRun &run : entry.receives)
       sum += run.count * run.elements;
@@ -379,8 +375,10 @@ void ValueCheck::checkParameterWrite(
           "a parameter is written by something else than its "
           "update",
           "buffer '" + buffer.name + "' lies on the value of " + nameOf(use),
-          use.update >= 0 ? "action " + std::to_string(use.update) + " only"
-                          : std::string("a fetch only"),
+          use.update >= 0
+              ? "action " + std::to_string(phase.actions[use.update].number) +
+                    " only"
+              : std::string("a fetch only"),
           "each parameter has one update per step");
   }
 }

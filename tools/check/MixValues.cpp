@@ -45,6 +45,8 @@ const char *problemOf(MixStage from, MixStage to) {
 } // namespace
 
 void ValueCheck::advance(const ParameterUse &use, MixStage stage) {
+  if (!certificate.gossip.axes)
+    return;
   MixStage before = static_cast<MixStage>(static_cast<int>(stage) - 1);
   MixStage &current = mixing[&use].stage;
   if (current != before && isGood)

@@ -5,13 +5,13 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Every member is asked for by name; one that nobody asked for is refused, so
-// that nothing in a certificate goes unchecked by a spelling mistake.
+// Refuses what is malformed. What is well-formed but wrong is left to
+// the proofs.
 //
 //===----------------------------------------------------------------------===//
 
-#include "Certificate.h"
-#include "Json.h"
+#include "Members.h"
+#include "Upgrade.h"
 
 #include <algorithm>
 
@@ -19,118 +19,8 @@ namespace partita::check {
 
 namespace {
 
-constexpr std::int64_t kMaxNumber = std::int64_t(1) << 50;
-
-[[noreturn]] void refuse(const Json &at, const std::string &message) {
-  throw Refusal{at.offset, message};
-}
-
-const char *nameOf(Json::Kind kind) {
-  switch (kind) {
-  case Json::Kind::null:
-    return "null";
-  case Json::Kind::boolean:
-    return "a boolean";
-  case Json::Kind::number:
-    return "a number";
-  case Json::Kind::string:
-    return "a string";
-  case Json::Kind::array:
-    return "an array";
-  case Json::Kind::object:
-    return "an object";
-  }
-  return "nothing";
-}
-
-const Json &require(const Json &value, Json::Kind kind,
-                    const std::string &what) {
-  if (value.kind != kind)
-    refuse(value,
-           what + " must be " + nameOf(kind) + ", found " + nameOf(value.kind));
-  return value;
-}
-
-std::int64_t readNumber(const Json &value, const std::string &what,
-                        std::int64_t least = 0) {
-  require(value, Json::Kind::number, what);
-  if (!value.isInteger || value.integer < least || value.integer > kMaxNumber)
-    refuse(value, what + " must be an integer from " + std::to_string(least) +
-                      " to 2^50");
-  return value.integer;
-}
-
-const std::string &readText(const Json &value, const std::string &what) {
-  return require(value, Json::Kind::string, what).string;
-}
-
-/// An object whose members are taken one by one.
-class Members {
-public:
-  Members(const Json &value, std::string what) : value(value), what(what) {
-    require(value, Json::Kind::object, what);
-    taken.resize(value.members.size(), false);
-  }
-
-  /// Null where there is none.
-  const Json *optional(const char *name) {
-    for (std::size_t i = 0; i < value.members.size(); ++i)
-      if (value.members[i].first == name) {
-        taken[i] = true;
-        return &value.members[i].second;
-      }
-    return nullptr;
-  }
-  const Json &take(const char *name) {
-    if (const Json *member = optional(name))
-      return *member;
-    refuse(value, what + " has no \"" + name + "\"");
-  }
-  std::int64_t number(const char *name, std::int64_t least = 0) {
-    return readNumber(take(name), text(name), least);
-  }
-  std::int64_t numberOr(const char *name, std::int64_t otherwise,
-                        std::int64_t least = 0) {
-    const Json *member = optional(name);
-    return member ? readNumber(*member, text(name), least) : otherwise;
-  }
-  std::string string(const char *name) {
-    return readText(take(name), text(name));
-  }
-  std::string stringOr(const char *name, const char *otherwise) {
-    const Json *member = optional(name);
-    return member ? readText(*member, text(name)) : otherwise;
-  }
-  bool flag(const char *name) {
-    const Json *member = optional(name);
-    return member && require(*member, Json::Kind::boolean, text(name)).boolean;
-  }
-  const std::vector<Json> &list(const char *name) {
-    return require(take(name), Json::Kind::array, text(name)).elements;
-  }
-  /// Empty where there is none.
-  const std::vector<Json> &listOr(const char *name) {
-    static const std::vector<Json> none;
-    const Json *member = optional(name);
-    return member ? require(*member, Json::Kind::array, text(name)).elements
-                  : none;
-  }
-  void finish() const {
-    for (std::size_t i = 0; i < taken.size(); ++i)
-      if (!taken[i])
-        refuse(value.members[i].second, what + " has no member \"" +
-                                            value.members[i].first +
-                                            "\" in this version of the format");
-  }
-  std::string text(const char *name) const {
-    return std::string("\"") + name + "\" of " + what;
-  }
-
-private:
-  const Json &value;
-  std::string what;
-  std::vector<bool> taken;
-};
+constexpr std::int64_t kMaxTrips = std::int64_t(1) << 31;
+constexpr std::int64_t kMaxSlots = 4096;
 
 class Reader {
 public:
@@ -141,16 +31,16 @@ public:
       refuse(members.take("format"),
              "the format is \"" + format +
                  "\", expected \"partita-certificate\"");
-    std::int64_t version = members.number("version");
-    if (version != 1)
-      refuse(members.take("version"), "the format's version is " +
-                                          std::to_string(version) +
-                                          ", this checker reads version 1");
+    version = members.number("version");
+    if (version != 1 && version != 2)
+      refuse(members.take("version"),
+             "the format's version is " + std::to_string(version) +
+                 ", this checker reads versions 1 and 2");
     certificate.program = members.string("program");
     for (const char *name : {"model", "loss", "optimizer", "semantics"})
       members.stringOr(name, "");
     certificate.batch = members.number("batch");
-    certificate.microBatch = members.numberOr("micro_batch", certificate.batch);
+    certificate.evalBatch = members.numberOr("micro_batch", certificate.batch);
     if (const Json *limit = members.optional("clip_norm")) {
       require(*limit, Json::Kind::number, "\"clip_norm\"");
       certificate.needsNorm = true;
@@ -463,6 +353,7 @@ private:
       readPhase(entry, result);
     for (const Json &entry : members.list("parameters"))
       readUse(entry, result);
+    foldAccumulatePhase(result, value.offset);
     for (Shard &shard : result.shards)
       std::sort(shard.tensors.begin(), shard.tensors.end(),
                 [](const ShardedTensor &a, const ShardedTensor &b) {
@@ -517,45 +408,127 @@ private:
     Members members(value, "a phase");
     Phase phase;
     phase.name = members.string("phase");
-    if (phase.name == kAccumulatePhase)
-      phase.trips = members.number("trips");
     if (to.findPhase(phase.name))
       refuse(value, "phase \"" + phase.name + "\" is given twice");
-    for (const Json &entry : members.list("inputs")) {
-      Members fields(entry, "an input");
-      InputShare share;
-      share.name = fields.string("name");
-      share.samples = fields.number("samples");
-      share.axes = readAxes(fields.list("axes"));
-      fields.finish();
-      phase.inputs.push_back(std::move(share));
-    }
+    std::vector<InputShare> inputs = readInputs(members.list("inputs"));
     for (const Json &entry : members.list("buffers"))
       readBuffer(entry, to, phase);
     for (const Json &entry : members.list("actions"))
       readAction(entry, phase);
-    for (const Action &action : phase.actions)
+    for (Action &action : phase.actions) {
       if (action.ofCall >= static_cast<int>(phase.calls.size()))
         refuse(value, "a launch belongs to call " +
                           std::to_string(action.ofCall) + " of a phase with " +
                           std::to_string(phase.calls.size()) + " calls");
+      if (action.ofCall >= 0)
+        action.table = phase.actions[phase.calls[action.ofCall]].table;
+    }
+    if (version > 1 && phase.isStep() && members.optional("schedule")) {
+      if (!inputs.empty())
+        refuse(members.take("inputs"),
+               "with a schedule, the forward fragments state the inputs");
+      readFragments(members.take("fragments"), phase);
+      for (const Json &entry : members.list("schedule"))
+        readCallGroup(entry, phase);
+    } else {
+      bool isLoop = version == 1 && phase.name == kAccumulatePhase;
+      scheduleWhole(phase, std::move(inputs),
+                    isLoop ? members.number("trips", 0, kMaxTrips) : 1);
+    }
     members.finish();
-    linkActions(phase);
     to.phases.push_back(std::move(phase));
+  }
+
+  std::vector<InputShare> readInputs(const std::vector<Json> &list) {
+    std::vector<InputShare> inputs;
+    for (const Json &entry : list) {
+      Members fields(entry, "an input");
+      inputs.push_back({fields.string("name"), fields.number("samples"),
+                        readAxes(fields.list("axes"))});
+      fields.finish();
+    }
+    return inputs;
+  }
+
+  void readFragments(const Json &list, Phase &phase) {
+    const char *const names[] = {"prologue", "forward",      "backward",
+                                 "update",   "last_forward", "last_backward"};
+    const FragmentKind kinds[] = {
+        FragmentKind::prologue, FragmentKind::forward, FragmentKind::backward,
+        FragmentKind::update,   FragmentKind::forward, FragmentKind::backward};
+    auto size = static_cast<std::int64_t>(phase.actions.size());
+    std::string rule = "the fragments must cover the " + std::to_string(size) +
+                       " actions in order, each action once";
+    int end = 0;
+    for (const Json &entry :
+         require(list, Json::Kind::array, "\"fragments\"").elements) {
+      Members members(entry, "a fragment");
+      Fragment fragment;
+      fragment.kind = kinds[members.choice("fragment", names)];
+      fragment.name = members.string("fragment");
+      if (findFragment(phase, fragment.name) >= 0)
+        refuse(entry, "fragment \"" + fragment.name + "\" is given twice");
+      auto range =
+          readTuple(members.take("actions"), 2, 2, "actions [begin, end]");
+      if (range[0] != end || range[1] < end || range[1] > size)
+        refuse(members.take("actions"), rule);
+      fragment.begin = end;
+      fragment.end = end = static_cast<int>(range[1]);
+      if (fragment.kind == FragmentKind::forward)
+        fragment.inputs = readInputs(members.list("inputs"));
+      members.finish();
+      phase.fragments.push_back(std::move(fragment));
+    }
+    if (end != size)
+      refuse(list, rule);
+  }
+
+  static int findFragment(const Phase &phase, const std::string &name) {
+    for (std::size_t i = 0; i < phase.fragments.size(); ++i)
+      if (phase.fragments[i].name == name)
+        return static_cast<int>(i);
+    return -1;
+  }
+
+  static void readCallGroup(const Json &value, Phase &phase) {
+    Members members(value, "an entry of the schedule");
+    CallGroup &group = phase.schedule.emplace_back();
+    group.isLoop = members.optional("repeat") != nullptr;
+    if (!group.isLoop)
+      return group.calls.push_back(readFragmentCall(value, phase));
+    group.trips = members.number("repeat", 0, kMaxTrips);
+    for (const Json &entry : members.list("schedule"))
+      group.calls.push_back(readFragmentCall(entry, phase));
+    members.finish();
+  }
+
+  static CallGroup::Call readFragmentCall(const Json &value,
+                                          const Phase &phase) {
+    Members members(value, "an entry of the schedule");
+    if (members.optional("repeat"))
+      refuse(value, "a \"repeat\" cannot stand in another one");
+    CallGroup::Call call;
+    std::string name = members.string("run");
+    call.fragment = findFragment(phase, name);
+    if (call.fragment < 0)
+      refuse(members.take("run"), "there is no fragment \"" + name + "\"");
+    FragmentKind kind = phase.fragments[call.fragment].kind;
+    if (kind == FragmentKind::forward || kind == FragmentKind::backward) {
+      call.batch = members.number("batch");
+      call.slot = members.number("slot", 0, kMaxSlots - 1);
+    }
+    members.finish();
+    return call;
   }
 
   void readBuffer(const Json &value, const RankClass &of, Phase &phase) {
     Members members(value, "a buffer");
     Buffer buffer;
     buffer.name = members.string("name");
-    std::string purpose = members.string("purpose");
     const char *const names[] = {"input",       "variable", "gradient",
                                  "bucket",      "result",   "temporary",
                                  "accumulator", "gathered", "unreduced"};
-    auto found = std::find(std::begin(names), std::end(names), purpose);
-    if (found == std::end(names))
-      refuse(members.take("purpose"), "unknown purpose \"" + purpose + "\"");
-    buffer.purpose = static_cast<Purpose>(found - std::begin(names));
+    buffer.purpose = static_cast<Purpose>(members.choice("purpose", names));
     buffer.type = readType(members, "type");
     buffer.count = members.number("count");
     if (buffer.count > kMaxNumber / 8)
@@ -577,6 +550,13 @@ private:
       if (isShard)
         buffer.bytes = shard.whole;
     }
+    buffer.stride = members.numberOr("stride", 0);
+    bool isSaved = buffer.purpose == Purpose::temporary ||
+                   buffer.purpose == Purpose::gathered ||
+                   (buffer.purpose == Purpose::bucket && buffer.shard < 0);
+    if (buffer.stride > 0 && !isSaved)
+      refuse(members.take("stride"), "only temporaries, gathered parameters "
+                                     "and whole buckets have a \"stride\"");
     members.finish();
     phase.buffers.push_back(std::move(buffer));
   }
@@ -596,11 +576,8 @@ private:
     else
       refuse(value, "an action must be a \"launch\", a \"call\", a \"record\" "
                     "or a \"wait\"");
-    std::string stream = members.string("stream");
-    if (stream != "compute" && stream != "comm")
-      refuse(members.take("stream"),
-             "unknown stream \"" + stream + "\"; expected compute or comm");
-    action.stream = stream == "comm";
+    action.stream = members.choice("stream", kStreamNames);
+    action.number = static_cast<int>(phase.actions.size());
     members.finish();
     if (action.kind == ActionKind::call)
       phase.calls.push_back(static_cast<int>(phase.actions.size()));
@@ -673,23 +650,34 @@ private:
              "\"group\" belongs to actions with \"servers\"");
   }
 
+  /// A bucket serves several layers, and servers have none. The parameters in
+  /// it tell it from other buckets.
+  static void readPurpose(Members &members, Action &action) {
+    if (!members.optional("purpose"))
+      return inferSubject(action);
+    action.payload =
+        static_cast<Payload>(members.choice("purpose", kPayloadNames));
+    bool isOfLayer =
+        action.payload == Payload::values || action.payload == Payload::result;
+    if (isOfLayer && action.servers == 0)
+      action.subject = action.layer;
+  }
+
   void readCall(Members &members, const Phase &phase, Action &action) {
     action.kind = ActionKind::call;
     action.index = static_cast<int>(members.number("call"));
     if (action.index != static_cast<int>(phase.calls.size()))
       refuse(members.take("call"), "calls are numbered in order, expected " +
                                        std::to_string(phase.calls.size()));
-    action.name = members.string("kind");
     const char *const kinds[] = {"all_reduce", "broadcast",  "reduce_scatter",
                                  "all_gather", "all_to_all", "halo_exchange",
                                  "exchange",   "mix"};
-    if (std::find(std::begin(kinds), std::end(kinds), action.name) ==
-        std::end(kinds))
-      refuse(members.take("kind"), "unknown kind \"" + action.name + "\"");
+    action.name = kinds[members.choice("kind", kinds)];
     action.label = members.string("label");
     action.layer = members.stringOr("layer", "");
     action.axes = readAxes(members.list("axes"));
     readServers(members, action);
+    readPurpose(members, action);
     action.algorithm = members.stringOr("algorithm", "");
     action.reduction = readReduction(members.optional("reduction"));
     bool isMix = action.name == "mix";
@@ -722,6 +710,7 @@ private:
   }
 
   Certificate certificate;
+  std::int64_t version = 1;
 };
 
 } // namespace

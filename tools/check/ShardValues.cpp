@@ -71,12 +71,10 @@ void ValueCheck::checkGathered(int index,
   if (home == shardedValues.end())
     return refuseUse(" lies in no shard");
   auto [shard, bytes] = home->second;
-  std::int64_t covered = buffer.bytes.begin;
+  std::int64_t covered = values.firstGap(buffer.bytes);
   for (const Values::Piece &piece : found) {
     const Value &value = *piece.value;
     const Buffer &writer = phase.buffers[value.buffer];
-    if (piece.bytes.begin == covered)
-      covered = piece.bytes.end;
     if (value.shard < 0 || value.spoiled >= 0)
       return refuse("a parameter is overwritten or not gathered where it is "
                     "used",

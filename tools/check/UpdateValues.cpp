@@ -19,7 +19,7 @@ void ValueCheck::checkUses() {
   for (const ParameterUse &use : in.parameters)
     if (use.value.size() > 0)
       byValue[use.value.end] = &use;
-  if (!isStep)
+  if (!phase.isStep())
     return;
   for (const ParameterUse &use : in.parameters) {
     if (use.update >= 0)
@@ -27,8 +27,8 @@ void ValueCheck::checkUses() {
     at = use.update;
     if (use.update >= 0 && phase.actions[use.update].kind != ActionKind::launch)
       refuse("a parameter is updated by something that is no launch",
-             "action " + std::to_string(use.update), "a launch",
-             "compile again", ", parameter " + nameOf(use));
+             "action " + std::to_string(phase.actions[use.update].number),
+             "a launch", "compile again", ", parameter " + nameOf(use));
   }
 }
 
@@ -78,7 +78,7 @@ void ValueCheck::checkUpdate(const Action &launch, const ParameterUse &use) {
   checkGradient(launch, use, gradient, where);
   if (isGood)
     checkShardedStates(launch, use, valueAt);
-  if (isGood && certificate.gossip.axes)
+  if (isGood)
     advance(use, MixStage::updated);
 }
 
@@ -95,11 +95,9 @@ void ValueCheck::checkGradient(const Action &launch, const ParameterUse &use,
                                int bucket, const std::string &where) {
   const Parameter &parameter = certificate.parameters[use.parameter];
   AxisSet partial = certificate.inReplica(parameter.partial);
-  std::int64_t covered = use.gradient.begin;
+  std::int64_t covered = values.firstGap(use.gradient);
   for (const Values::Piece &piece : values.in(use.gradient)) {
     const Value &value = *piece.value;
-    if (piece.bytes.begin == covered)
-      covered = piece.bytes.end;
     if (value.spoiled >= 0)
       return refuse(spoils[value.spoiled]);
     if (value.partial)
@@ -151,37 +149,6 @@ std::string ValueCheck::callsText(const std::vector<int> &calls) {
   return text.empty() ? "no call" : text;
 }
 
-void ValueCheck::checkPushed(const Action &call, const ParameterUse &use,
-                             std::int64_t valueAt, const std::string &where) {
-  if (call.servers == 0 || in.isServers)
-    return;
-  const Parameter &parameter = certificate.parameters[use.parameter];
-  std::int64_t covered = use.gradient.begin;
-  for (const Values::Piece &piece : values.in(use.gradient)) {
-    if (piece.bytes.begin == covered)
-      covered = piece.bytes.end;
-    if (piece.value->spoiled >= 0)
-      return refuse(spoils[piece.value->spoiled]);
-    if (!piece.value->isGone ||
-        piece.value->combined != certificate.significant(parameter.partial))
-      return refuse(
-          "a parameter is fetched from servers that have not got "
-          "its gradient",
-          piece.value->isGone ? "pushed over " + axesText(piece.value->combined)
-                              : std::string("a gradient that was not pushed"),
-          "a push over " + axesText(parameter.partial) + " before the fetch",
-          "every fetch of a step has its push", where);
-    std::int64_t gradientAt = use.gradient.begin - piece.value->base;
-    if (gradientAt != valueAt)
-      return refusePair(valueAt, gradientAt, where);
-  }
-  if (covered < use.gradient.end)
-    refuse("a gradient is pushed to servers that was not computed",
-           "nothing at byte " + std::to_string(covered),
-           "a gradient that this step computes",
-           "look for a launch that one class lacks", where);
-}
-
 void ValueCheck::checkEnd() {
   at = -1;
   for (std::size_t b = 0; b < phase.buffers.size() && isGood; ++b)
@@ -192,7 +159,7 @@ void ValueCheck::checkEnd() {
                  "'" + phase.buffers[b].name + "' is partial over " +
                      axesText(piece.value->partial),
                  "a reduction before the end", "look for a dropped reduction");
-  if (!isStep)
+  if (!phase.isStep())
     return;
   for (std::size_t p = 0; p < in.parameters.size() && isGood; ++p) {
     const ParameterUse &use = in.parameters[p];

@@ -47,10 +47,9 @@ public:
   /// Without a report it only tells `sent` what it sends, and goes on after a
   /// contradiction.
   ValueCheck(const Certificate &certificate, const RankClass &in,
-             const Phase &phase, SentValues &sent, AccumulatedTerms &terms,
-             Report *report)
+             const Phase &phase, SentValues &sent, Report *report)
       : certificate(certificate), in(in), phase(phase), sent(sent),
-        terms(terms), report(report), isStep(phase.name == "step") {}
+        report(report) {}
 
   void run();
 
@@ -63,9 +62,8 @@ private:
               const std::string &expected, const std::string &advice,
               const std::string &where = "");
   std::string axesText(AxisSet axes) const;
-  /// What lies in the arena before the first step (variables), and what comes
-  /// before each (inputs). A bucket is what its parameters are.
-  void fillByHost(Purpose purpose);
+  /// Variables lie in the arena before the first step.
+  void fillVariables();
   /// Entries of the account against the phase.
   void checkUses();
   const std::string &nameOf(const ParameterUse &use) const;
@@ -86,8 +84,7 @@ private:
   /// Adds what an operand says of the result.
   void combineOperand(const Action &launch, int index, const Value &value,
                       Value &result, bool &isFirst, bool &allNeutral);
-  /// All micro-steps add terms of one kind to an accumulator, so that the sum
-  /// is what each of them is.
+  /// All terms of an accumulator must be partial alike, and then so is the sum.
   void checkTerm(const std::string &name, const Bytes &sum, Value &term);
 
   void finishResult(const Action &launch, Value &result, bool isNeutral);
@@ -164,9 +161,7 @@ private:
   const RankClass &in;
   const Phase &phase;
   SentValues &sent;
-  AccumulatedTerms &terms;
   Report *report;
-  bool isStep;
   bool isGood = true;
   int step = 0;
   /// Calls so far in this step, by communicator.
@@ -175,6 +170,8 @@ private:
   /// The action being looked at.
   int at = -1;
   Values values;
+  /// The axes over which the terms of each accumulator are partial, by offset.
+  std::map<std::int64_t, AxisSet> terms;
   /// Launches and the parameters they update.
   std::map<int, std::vector<const ParameterUse *>> updatedBy;
   /// Parameters with elements, by the end of their value.

@@ -58,15 +58,15 @@ struct Value {
   bool isSilent() const { return isUnknown || neutral != Reduction::none; }
 };
 
-/// The values of an arena, by the bytes they lie in.
-class Values {
+/// What is known of the bytes of an arena.
+template <typename T> class ByteMap {
 public:
   struct Piece {
     Bytes bytes;
-    const Value *value;
+    const T *value;
   };
 
-  void write(const Bytes &bytes, const Value &value) {
+  void write(const Bytes &bytes, const T &value) {
     if (bytes.size() == 0)
       return;
     cutAt(bytes.begin);
@@ -89,6 +89,15 @@ public:
     return found;
   }
 
+  /// Returns the first of `bytes` that was never written, or their end.
+  std::int64_t firstGap(const Bytes &bytes) const {
+    std::int64_t covered = bytes.begin;
+    for (const Piece &piece : in(bytes))
+      if (piece.bytes.begin == covered)
+        covered = piece.bytes.end;
+    return covered;
+  }
+
   /// Calls change(bytes, value) for every value in `bytes`.
   template <typename Change> void update(const Bytes &bytes, Change change) {
     cutAt(bytes.begin);
@@ -101,7 +110,7 @@ public:
 private:
   struct Entry {
     std::int64_t end = 0;
-    Value value;
+    T value;
   };
 
   void cutAt(std::int64_t at) {
@@ -118,6 +127,8 @@ private:
 
   std::map<std::int64_t, Entry> pieces;
 };
+
+using Values = ByteMap<Value>;
 
 } // namespace partita::check
 

@@ -8,7 +8,7 @@
 
 While a certificate is edited, calls and actions are named by the dictionaries
 themselves, not by numbers: what is moved or removed is numbered when the text
-is written.
+is written. Each fragment stands among the actions, in front of its own.
 """
 
 import json
@@ -38,7 +38,38 @@ def load(path):
             use["fetches"] = [calls[c] for c in use.get("fetches", [])]
             if "update" in use:
                 use["update"] = step["actions"][use["update"]]
+        for fragment in reversed(step.pop("fragments", [])):
+            step["actions"].insert(fragment.pop("actions")[0], fragment)
     return cert
+
+
+def fragments_of(phase):
+    """The actions of each fragment, by its name."""
+    found, actions = {}, []
+    for action in phase["actions"]:
+        if "fragment" not in action:
+            actions.append(action)
+            continue
+        # What was put in front of the first fragment belongs to that.
+        actions = [] if found else actions
+        found[action["fragment"]] = actions
+    return found
+
+
+def number_fragments(phase):
+    actions = fragments_of(phase)
+    phase["fragments"] = [a for a in phase["actions"] if "fragment" in a]
+    phase["actions"] = []
+    for fragment in phase["fragments"]:
+        begin = len(phase["actions"])
+        phase["actions"] += actions[fragment["fragment"]]
+        fragment["actions"] = [begin, len(phase["actions"])]
+
+
+def loop_of(cls):
+    """The loop over micro-batches in the schedule of a class, or None."""
+    schedule = step_of(cls).get("schedule", [])
+    return next((entry for entry in schedule if entry.get("repeat")), None)
 
 
 def text_of(cert):
@@ -46,6 +77,8 @@ def text_of(cert):
     cert = copy_of(cert)
     for cls in cert["classes"]:
         for phase in cls["phases"]:
+            if "schedule" in phase:
+                number_fragments(phase)
             numbers = {id(c): i for i, c in enumerate(calls_of(phase))}
             actions = {id(a): i for i, a in enumerate(phase["actions"])}
             if phase["phase"] == "step":
@@ -405,6 +438,20 @@ def uses_of(phase, action):
              for b in action.get("writes", [])])
 
 
+def issued(phase):
+    """The actions of one step with a single slot, loops cut to three trips."""
+    load = {"host": "input", "stream": "compute"}
+    if "schedule" not in phase:
+        return [load, *phase["actions"]]
+    fragments, actions = fragments_of(phase), []
+    for entry in phase["schedule"]:
+        trips = min(entry.get("repeat", 1), 3)
+        for call in entry.get("schedule", [entry]) * trips:
+            actions += [load] * call["run"].endswith("forward")
+            actions += fragments[call["run"]]
+    return actions
+
+
 def has_race(phase):
     """Whether two uses of the same bytes on two streams are not ordered, by
     reachability over two steps."""
@@ -412,28 +459,23 @@ def has_race(phase):
     before = []
     last = {}
     events = {}
-    previous = {}
     ended = 0
     for step in range(2):
-        start = {"host": "input", "stream": "compute"}
         end = {"host": "result", "stream": "compute"}
-        for action in [start, *phase["actions"], end]:
+        for action in [*issued(phase), end]:
             # The host issues a step when compute has ended the one before.
             known = ended
             if action["stream"] in last:
                 known |= before[last[action["stream"]]] | (
                     1 << last[action["stream"]])
-            if "wait" in action:
-                marks = previous if action.get("previous") else events
-                if action["wait"] in marks:
-                    mark = marks[action["wait"]]
-                    known |= before[mark] | (1 << mark)
+            if action.get("wait") in events:
+                mark = events[action["wait"]]
+                known |= before[mark] | (1 << mark)
             last[action["stream"]] = len(nodes)
             if "record" in action:
                 events[action["record"]] = len(nodes)
             nodes.append(action)
             before.append(known)
-        previous, events = events, {}
         ended = before[last["compute"]] | (1 << last["compute"])
     uses = {"compute": [], "comm": []}
     for i, action in enumerate(nodes):

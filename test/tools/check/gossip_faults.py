@@ -22,8 +22,8 @@ from certificates import (
     index_of,
     insert_after,
     insert_before,
+    loop_of,
     one_class_per_rank,
-    phase_of,
     ranks_of,
     remove,
     significant,
@@ -368,7 +368,7 @@ def copied_at_the_end_of_the_step(cert: Json, rng: Random) -> object:
 def gradients_are_mixed(cert: Json, rng: Random) -> object:
     for mix in one_bucket(cert, rng):
         mix.copy["reads"] = [mix.update["reads"][1]]
-    return not any(phase_of(cls, "accumulate") for cls in cert["classes"])
+    return not any(loop_of(cls) for cls in cert["classes"])
 
 
 @fault("a bucket gets the mix of another one")
@@ -410,11 +410,11 @@ def mean_before_the_forward_pass(cert: Json, rng: Random) -> object:
 @fault("replicas are mixed outside the step")
 def mixed_in_every_micro_step(cert: Json, rng: Random) -> object:
     for mix in one_bucket(cert, rng):
-        loop = phase_of(mix.cls, "accumulate")
-        if not loop:
+        if not loop_of(mix.cls):
             return False
-        buffer = add_buffer(loop, buffer_of(mix.step, mix.call))
-        loop["actions"].append(dict(mix.call, buffer=buffer))
+        for fragment in list(mix.step["actions"]):
+            if fragment.get("fragment") == "backward":
+                insert_after(mix.step, fragment, dict(mix.call))
     return True
 
 

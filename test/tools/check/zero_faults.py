@@ -21,10 +21,12 @@ from certificates import (
     bytes_of,
     calls_of,
     copy_of,
+    fragments_of,
     has_race,
     index_of,
     insert_after,
     insert_before,
+    loop_of,
     one_class_per_rank,
     overlap,
     phase_of,
@@ -48,10 +50,13 @@ def on_one_stream(cert: Json) -> Json:
     for cls in cert["classes"]:
         for phase in cls["phases"]:
             phase["actions"] = [
-                a for a in phase["actions"] if "launch" in a or "call" in a
+                a
+                for a in phase["actions"]
+                if "record" not in a and "wait" not in a
             ]
             for action in phase["actions"]:
-                action["stream"] = "compute"
+                if "stream" in action:
+                    action["stream"] = "compute"
     return cert
 
 
@@ -92,19 +97,18 @@ def one(
 def one_call(
     cert: Json, rng: Random, wanted: Callable[[Json, Json], object]
 ) -> list[Place]:
-    """The first call of one label in one phase, in every class."""
+    """One call, and that with the same label and place in every other class."""
+
+    def alike(phase: Json, label: str) -> list[Json]:
+        return [c for c in calls_of(phase) if c["label"] == label]
+
     for _, chosen, call in one(
         cert, rng, lambda p, a: "call" in a and wanted(p, a)
     ):
+        label = call["label"]
+        place = index_of({"actions": alike(chosen, label)}, call)
         phases = [(c, phase_of(c, chosen["phase"])) for c in cert["classes"]]
-        return [
-            (
-                cls,
-                p,
-                next(c for c in calls_of(p) if c["label"] == call["label"]),
-            )
-            for cls, p in phases
-        ]
+        return [(cls, p, alike(p, label)[place]) for cls, p in phases]
     return []
 
 
@@ -506,7 +510,7 @@ def micro_step_not_added(cert: Json, rng: Random) -> object:
 def micro_step_added_twice(cert: Json, rng: Random) -> object:
     for cls, phase, add in one(cert, rng, is_sum):
         insert_after(phase, add, dict(add))
-        return phase_of(cls, "accumulate")
+        return loop_of(cls)
     return False
 
 
@@ -521,7 +525,7 @@ def micro_steps_overwrite(cert: Json, rng: Random) -> object:
                     and shard_in(each, action, "writes") == shard
                 ):
                     action["launch"] = "copy"
-        return phase_of(cls, "accumulate")
+        return loop_of(cls)
     return False
 
 
@@ -554,32 +558,39 @@ def gaps_not_zeroed(cert: Json, rng: Random) -> object:
 def unequal_trip_counts(cert: Json, rng: Random) -> object:
     """One rank makes a trip of another one, so the samples still add up."""
     cert.update(one_class_per_rank(cert))
-    loops = [phase_of(cls, "accumulate") for cls in cert["classes"]]
-    if (
-        not all(loop and calls_of(loop) for loop in loops)
-        or len(cert["grid"]) > 1
-    ):
+    if not all(map(loop_of, cert["classes"])) or len(cert["grid"]) > 1:
         return False
-    more, fewer = rng.sample(loops, 2)
-    more["trips"] += 1
-    fewer["trips"] -= 1
-    return more["inputs"] == fewer["inputs"]
+    inputs = []
+    for cls, change in zip(rng.sample(cert["classes"], 2), (1, -1)):
+        step = step_of(cls)
+        if not any("call" in a for a in fragments_of(step)["backward"]):
+            return False
+        loop_of(cls)["repeat"] += change
+        for call in step["schedule"]:
+            if "batch" in call:
+                call["batch"] += change
+        inputs.append([a["inputs"] for a in step["actions"] if "inputs" in a])
+    return inputs[0] == inputs[1]
 
 
 @fault("a mean gives its terms wrong weights")
 def ranks_weighted_equally(cert: Json, rng: Random) -> object:
     """The mean of the ranks' means, though their shares differ."""
     cls = rng.choice(cert["classes"])
-    phases = [p for p in (phase_of(cls, "accumulate"), step_of(cls)) if p]
-    means = [[a["mean"] for a in p["actions"] if "mean" in a] for p in phases]
-    if not all(means) or len({len(each) for each in means}) > 1:
+    means = [a["mean"] for a in step_of(cls)["actions"] if "mean" in a]
+    if not means:
         return False
-    number = rng.randrange(len(means[0]))
+    # Each mean has a launch in the loop, and one for the last micro-batch.
+    trips = [loop_of(cls)["repeat"], 1] if loop_of(cls) else [1]
+    count, rest = divmod(len(means), len(trips))
+    if rest:
+        return False
+    launches = means[rng.randrange(count) :: count]
     terms = sum(
-        p.get("trips", 1) * each[number]["terms"]
-        for p, each in zip(phases, means, strict=True)
+        times * each["terms"]
+        for times, each in zip(trips, launches, strict=True)
     )
-    mean = rng.choice(means)[number]
+    mean = rng.choice(launches)
     ranks = math.prod(
         size for axis, size in cert["grid"] if axis in mean["over"]
     )
