@@ -78,8 +78,8 @@ private:
     size_t servers = 0;
     for (spmd::ClassOp classOp : classes)
       servers += classOp.getServers() ? classOp.getRanks().size() : 0;
-    os << "{\n\"format\": \"partita-certificate\",\n\"version\": 1,\n"
-       << "\"program\": " << quoted(module.getName().value_or("model"))
+    os << "{\n\"format\": \"partita-certificate\",\n\"version\": " << version
+       << ",\n\"program\": " << quoted(module.getName().value_or("model"))
        << ",\n\"model\": " << nameOf("nn.model")
        << ",\n\"loss\": " << nameOf("partita.loss")
        << ",\n\"optimizer\": " << nameOf("partita.optimizer")
@@ -183,12 +183,7 @@ private:
     for (auto [d, cut] : llvm::enumerate(layout.dims)) {
       os << (d ? ",{" : "{");
       if (!cut.axes.empty()) {
-        os << "\"axes\":[";
-        llvm::interleave(
-            cut.axes, os,
-            [&](int axis) { os << quoted(grid.getAxes()[axis].getValue()); },
-            ",");
-        os << "],\"ranges\":[";
+        os << "\"axes\":" << axesText(grid, cut.axes) << ",\"ranges\":[";
         llvm::interleave(
             dist::rangesOf(sizes, cut, type.getDimSize(d)), os,
             [&](dist::Range range) {
@@ -213,17 +208,17 @@ private:
     shards.print(trained, to);
     to << ",\n\"phases\":[";
     std::optional<PhaseText> step;
-    bool isFirst = true;
+    llvm::ListSeparator phaseComma(","), useComma(",");
     for (func::FuncOp function : classOp.getFunctions()) {
       PhaseText phase(symbols, grid, function, shards, tables);
-      to << (isFirst ? "\n" : ",\n");
+      to << phaseComma << "\n";
       phase.print(to);
-      isFirst = false;
+      if (phase.needsSchedule())
+        version = 2;
       if (spmd::phaseOf(function) == spmd::Phase::step)
         step.emplace(std::move(phase));
     }
     to << "],\n\"parameters\":[";
-    isFirst = true;
     for (auto [i, parameter] : llvm::enumerate(parameters)) {
       StringRef name = parameter.getSymName();
       int64_t groups = step ? step->numGroupsOf(name) : 1;
@@ -234,8 +229,7 @@ private:
         llvm::append_range(partial[name], facts.partial);
         if (!facts.calls.empty())
           reduced.insert(name);
-        to << (isFirst ? "\n" : ",\n");
-        isFirst = false;
+        to << useComma << "\n";
         printUse(i, group, facts, to);
       }
     }
@@ -274,6 +268,8 @@ private:
   SymbolTable symbols;
   dist::GridAttr grid;
   MoveTables tables;
+  /// Older checkers can read a certificate that has no schedule.
+  int version = 1;
   std::string text;
   llvm::raw_string_ostream os;
   std::vector<spmd::ClassOp> classes;

@@ -11,11 +11,12 @@
 
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
-#include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/PhaseName.h"
+#include "dialects/SPMD/IR/StepOrder.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Format.h"
 #include "llvm/Support/JSON.h"
 
@@ -41,6 +42,11 @@ std::string axesText(ArrayAttr axes) {
   return axesText(llvm::to_vector(axes.getAsRange<StringAttr>()));
 }
 
+std::string axesText(dist::GridAttr grid, ArrayRef<int> axes) {
+  return axesText(llvm::map_to_vector(
+      axes, [&](int axis) { return grid.getAxes()[axis]; }));
+}
+
 std::string typeText(Type element) {
   std::string text;
   llvm::raw_string_ostream(text) << element;
@@ -61,8 +67,7 @@ static void printConstant(nn::VariableOp variable, llvm::raw_ostream &os) {
   if (StringRef neutral = neutralOf(number); !neutral.empty())
     os << ",\"neutral\":\"" << neutral << "\"";
   if (auto real = dyn_cast<FloatAttr>(number);
-      real && real.getValue().isFinite() &&
-      variable.getSymName() == dist::kReplicasVariable)
+      real && real.getValue().isFinite() && value.getNumElements() == 1)
     os << ",\"number\":" << llvm::format("%.17g", real.getValueAsDouble());
 }
 
@@ -74,27 +79,46 @@ PhaseText::PhaseText(const SymbolTable &symbols, dist::GridAttr grid,
   name = spmd::phaseNameOf(function);
   if (name.empty())
     name = function.getName();
-  for (Operation &op : function.front().without_terminator()) {
-    if (auto buffer = dyn_cast<spmd::BufferOp>(op)) {
-      indices[buffer.getBuffer()] = static_cast<int64_t>(buffers.size());
-      buffers.push_back(buffer);
-      bytes.push_back(shards.bytesOf(buffer));
-      named.insert(
-          {{buffer.getPurpose(), buffer.getName(), buffer.getGroup()}, buffer});
-      continue;
-    }
-    auto action = static_cast<int64_t>(actions.size());
-    if (auto call = dyn_cast<spmd::CommunicateOp>(op)) {
-      int64_t number = static_cast<int64_t>(callNumbers.size());
-      callNumbers[&op] = number;
-      writes.push_back({action, bytesOf(call.getBuffer())});
-    } else if (auto launch = dyn_cast<spmd::LaunchOp>(op)) {
-      for (Value output : launch.getOutputs())
-        writes.push_back({action, bytesOf(output)});
-    }
-    actions.push_back(&op);
+  for (auto buffer : function.getOps<spmd::BufferOp>()) {
+    indices[buffer.getBuffer()] = static_cast<int64_t>(buffers.size());
+    buffers.push_back(buffer);
+    bytes.push_back(shards.bytesOf(buffer));
+    named.insert(
+        {{buffer.getPurpose(), buffer.getName(), buffer.getGroup()}, buffer});
   }
+  actions = spmd::actionsOf(function);
+  for (auto call : spmd::actionsOf<spmd::CommunicateOp>(function))
+    callNumbers.insert({call, callNumbers.size()});
+  collectWrites();
   matchMoves();
+}
+
+void PhaseText::collectWrites() {
+  bool hasLast = llvm::any_of(function.getOps<spmd::FragmentOp>(),
+                              [](spmd::FragmentOp f) { return f.getLast(); });
+  for (auto [i, op] : llvm::enumerate(actions)) {
+    // The last micro-batch shows the whole way of a gradient.
+    auto fragment = dyn_cast<spmd::FragmentOp>(op->getParentOp());
+    if (hasLast && !fragment.getLast() &&
+        fragment.getKind() != spmd::FragmentKind::update)
+      continue;
+    if (auto call = dyn_cast<spmd::CommunicateOp>(op))
+      writes.push_back({int64_t(i), bytesOf(call.getBuffer())});
+    else if (auto launch = dyn_cast<spmd::LaunchOp>(op))
+      for (Value output : launch.getOutputs())
+        writes.push_back({int64_t(i), bytesOf(output)});
+  }
+}
+
+bool PhaseText::needsSchedule() const {
+  std::vector<spmd::FragmentRun> runs = spmd::unroll(function, /*mostTrips=*/2);
+  SmallVector<Operation *> issued;
+  for (spmd::FragmentRun &run : runs) {
+    if (run.microBatch > 0 || run.slot > 0 || (run.call && run.call.getLast()))
+      return true;
+    llvm::append_range(issued, run.actions);
+  }
+  return issued != actions;
 }
 
 void PhaseText::matchMoves() {
@@ -125,12 +149,32 @@ void PhaseText::matchMoves() {
 // Text
 //===----------------------------------------------------------------------===//
 
+static void printSchedule(Block &calls, llvm::raw_ostream &os) {
+  os << ",\n\"schedule\":[";
+  llvm::ListSeparator comma(",");
+  for (Operation &op : calls) {
+    os << comma << "\n {";
+    if (auto repeat = dyn_cast<spmd::RepeatOp>(op)) {
+      os << "\"repeat\":" << repeat.getTrips();
+      printSchedule(*repeat.getBody(), os);
+    } else {
+      auto call = cast<spmd::CallOp>(op);
+      os << "\"run\":\"" << spmd::fragmentName(call.getKind(), call.getLast())
+         << "\"";
+      if (std::optional<uint64_t> batch = call.getBatch())
+        os << ",\"batch\":" << *batch << ",\"slot\":" << call.getSlot();
+    }
+    os << "}";
+  }
+  os << "]";
+}
+
 void PhaseText::print(llvm::raw_ostream &os) {
   os << "{\"phase\":" << quoted(name);
-  if (auto trips = function->getAttrOfType<IntegerAttr>(spmd::kTripsAttr))
-    os << ",\"trips\":" << trips.getInt();
+  bool hasSchedule = needsSchedule();
   os << ",\n\"inputs\":[";
-  printInputs(os);
+  if (!hasSchedule)
+    printInputs(spmd::phaseOf(function) == spmd::Phase::step, os);
   os << "],\n\"buffers\":[";
   for (auto [i, buffer] : llvm::enumerate(buffers)) {
     os << (i ? ",\n " : "\n ");
@@ -151,16 +195,41 @@ void PhaseText::print(llvm::raw_ostream &os) {
          << stringifyStream(wait.getStream()) << "\""
          << (wait.getPrevious() ? ",\"previous\":true}" : "}");
   }
-  os << "]}";
+  os << "]";
+  if (hasSchedule) {
+    printFragments(os);
+    printSchedule(*spmd::scheduleOf(function).getBody(), os);
+  }
+  os << "}";
 }
 
-void PhaseText::printInputs(llvm::raw_ostream &os) const {
+void PhaseText::printFragments(llvm::raw_ostream &os) {
+  os << ",\n\"fragments\":[";
+  size_t end = 0;
+  llvm::ListSeparator comma(",");
+  for (auto fragment : function.getOps<spmd::FragmentOp>()) {
+    size_t begin = end;
+    end += fragment.getBody()->getOperations().size();
+    os << comma << "\n {\"fragment\":\""
+       << spmd::fragmentName(fragment.getKind(), fragment.getLast())
+       << "\",\"actions\":[" << begin << "," << end << "]";
+    if (fragment.getKind() == spmd::FragmentKind::forward) {
+      os << ",\"inputs\":[";
+      printInputs(fragment.getLast(), os);
+      os << "]";
+    }
+    os << "}";
+  }
+  os << "]";
+}
+
+void PhaseText::printInputs(bool isLast, llvm::raw_ostream &os) const {
   auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
   int64_t samples = batch ? batch.getInt() : -1;
   if (auto steps = dist::MicroStepsAttr::of(module))
-    samples = steps.getSamples(spmd::phaseOf(function) == spmd::Phase::step);
+    samples = steps.getSamples(isLast);
   int64_t rank = spmd::classOf(function).getRanks().front();
-  bool isFirst = true;
+  llvm::ListSeparator comma(",");
   llvm::DenseSet<StringRef> stated;
   for (spmd::BufferOp buffer : buffers) {
     RankedTensorType whole = buffer.getGlobal().value_or(nullptr);
@@ -172,19 +241,14 @@ void PhaseText::printInputs(llvm::raw_ostream &os) const {
     // Later buffers of an input are reshaped views of it.
     if (!stated.insert(buffer.getName()).second)
       continue;
-    SmallVector<StringAttr> axes;
-    dist::Layout parts = dist::toLayout(grid, layout);
-    for (int axis : parts.dims[0].axes)
-      axes.push_back(grid.getAxes()[axis]);
     // A buffer may be a reshaped view of the input's shard.
     auto type = cast<ShapedType>(buffer.getBuffer().getType());
     RankedTensorType shard = dist::localType(grid, layout, whole, rank);
     if (type.getNumElements() == shard.getNumElements() || type.getRank() == 0)
       type = shard;
-    os << (isFirst ? "\n " : ",\n ") << "{\"name\":" << quoted(buffer.getName())
-       << ",\"samples\":" << type.getDimSize(0)
-       << ",\"axes\":" << axesText(axes) << "}";
-    isFirst = false;
+    os << comma << "\n {\"name\":" << quoted(buffer.getName())
+       << ",\"samples\":" << type.getDimSize(0) << ",\"axes\":"
+       << axesText(grid, dist::toLayout(grid, layout).dims[0].axes) << "}";
   }
 }
 
@@ -195,6 +259,8 @@ void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
      << "\",\"type\":" << typeText(type.getElementType())
      << ",\"count\":" << type.getNumElements()
      << ",\"at\":" << buffer.getOffset();
+  if (buffer.getStride() > 0)
+    os << ",\"stride\":" << buffer.getStride();
   if (buffer.getPurpose() == spmd::Purpose::variable)
     if (auto variable = symbols.lookup<nn::VariableOp>(buffer.getName()))
       printConstant(variable, os);
@@ -222,9 +288,8 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
     os << "]";
   };
   auto loss = module->getAttrOfType<StringAttr>("partita.loss");
-  bool trains = spmd::phaseOf(function) == spmd::Phase::step ||
-                spmd::phaseOf(function) == spmd::Phase::accumulate;
-  bool isMeanStep = trains && loss && !loss.getValue().starts_with("output:");
+  bool isMeanStep = spmd::phaseOf(function) == spmd::Phase::step && loss &&
+                    !loss.getValue().starts_with("output:");
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);
   os << "{\"launch\":" << quoted(launch.getKernel()) << layerText(launch)
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";
@@ -268,6 +333,7 @@ void PhaseText::printCall(spmd::CommunicateOp call, llvm::raw_ostream &os) {
   os << "{\"call\":" << callNumbers.lookup(call)
      << ",\"kind\":" << quoted(stringifyEnum(call.getKind()))
      << ",\"label\":" << quoted(call.getLabel()) << layerText(call)
+     << ",\"purpose\":" << quoted(stringifyEnum(call.getPurpose()))
      << ",\"stream\":\"" << stringifyStream(call.getStream())
      << "\",\"axes\":" << axesText(call.getAxes());
   if (auto algorithm = call.getAlgorithm())

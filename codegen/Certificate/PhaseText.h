@@ -26,6 +26,7 @@ std::string quoted(llvm::StringRef text);
 /// ["pr","pc"]
 std::string axesText(llvm::ArrayRef<mlir::StringAttr> axes);
 std::string axesText(mlir::ArrayAttr axes);
+std::string axesText(dist::GridAttr grid, llvm::ArrayRef<int> axes);
 /// "f32"
 std::string typeText(mlir::Type element);
 
@@ -47,6 +48,8 @@ public:
             mlir::func::FuncOp function, const ShardTable &shards,
             MoveTables &tables);
 
+  /// Returns false if the actions run once, from top to bottom.
+  bool needsSchedule() const;
   void print(llvm::raw_ostream &os);
   /// Of a server for one of the groups that it serves.
   ParameterFacts factsOf(llvm::StringRef parameter,
@@ -63,10 +66,12 @@ private:
   ByteRange find(spmd::Purpose purpose, llvm::StringRef name,
                  int64_t group) const;
   int64_t indexOf(mlir::Value value) const { return indices.lookup(value); }
+  void collectWrites();
   void matchMoves();
   void collectCalls(ParameterFacts &facts) const;
 
-  void printInputs(llvm::raw_ostream &os) const;
+  void printFragments(llvm::raw_ostream &os);
+  void printInputs(bool isLast, llvm::raw_ostream &os) const;
   void printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os);
   void printLaunch(spmd::LaunchOp launch, llvm::raw_ostream &os) const;
   void printCall(spmd::CommunicateOp call, llvm::raw_ostream &os);
@@ -84,7 +89,7 @@ private:
   /// The first buffer of each purpose, name and group.
   std::map<std::tuple<spmd::Purpose, llvm::StringRef, int64_t>, spmd::BufferOp>
       named;
-  std::vector<mlir::Operation *> actions;
+  llvm::SmallVector<mlir::Operation *> actions;
   /// What launches write and what calls work on, in the order of `actions`.
   struct Write {
     int64_t action;

@@ -77,15 +77,14 @@ void ShardTable::print(const llvm::StringSet<> &trained,
     ByteRange bytes = bytesOf(buffer);
     if (trained.contains(name) || bytes.shard < 0 || bytes.end == bytes.begin)
       continue;
-    SmallVector<StringAttr> cut;
+    SmallVector<int> cut;
     for (const dist::DimCut &dim :
          dist::toLayout(grid, buffer.getLayoutAttr()).dims)
-      for (int axis : dim.axes)
-        cut.push_back(grid.getAxes()[axis]);
+      llvm::append_range(cut, dim.axes);
     std::string &list = frozen[bytes.shard];
     list += (list.empty() ? "{\"name\":" : ",{\"name\":") + quoted(name) +
             ",\"value\":" + bytesText({bytes.begin, bytes.end}) +
-            ",\"cut\":" + axesText(cut) + "}";
+            ",\"cut\":" + axesText(grid, cut) + "}";
   }
   DenseMap<Attribute, dist::ShardOwners> owners;
   os << ",\n\"shards\":[";

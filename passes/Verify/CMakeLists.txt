@@ -8,4 +8,6 @@ partita_add_passes(Verify
   PartCheck.cpp
   WholeOperation.cpp
   VerifySchedule.cpp
+  ArenaUse.cpp
+  MatchCollectives.cpp
   LINK PartitaNNKernels PartitaNN PartitaSPMD PartitaLayouts)

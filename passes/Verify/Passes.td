@@ -44,7 +44,9 @@ def VerifyTrain : Pass<"partita-verify-train", "::mlir::ModuleOp"> {
     `@step`, `@eval`, `@predict` (a module whose `partita.loss` is an output of
     the model may lack `@eval`); exactly one update per parameter in `@step`
     and none elsewhere; no optimizer state shared by two parameters; no
-    nn.batch_norm or nn.dropout left; `@eval` and `@predict` write nothing.
+    nn.batch_norm or nn.dropout left; `@eval` and `@predict` write nothing; no
+    operation uses a result of a later `nn.pass`, and the update pass consists
+    of the updates.
 
     Needs: a module after partita-build-gradients.
 
@@ -151,8 +153,9 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     is shared; of two accesses to the same bytes on different streams, one of
     them a write, an event orders them; only element-wise kernels work in
     place; a move's staging buffer is packed, sent and unpacked for that move,
-    and nobody else writes into it meanwhile; all classes communicate in the
-    same order, and ranks that combine values hold as many of them. With
+    and nobody else writes into it meanwhile; the members of each
+    communicator issue the same collectives, equally often and on as many
+    values. Loops of the schedule are followed for two trips. With
     `partita.clip_norm`, each bucket is added to the norm once before any update.
 
     Needs: a module after partita-schedule-program.
@@ -176,7 +179,8 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     ```
 
     Refuses: a race, named by both operations and the buffers; a move without
-    one of its parts; communication that differs between classes.
+    one of its parts; a saved value of another micro-batch; collectives that
+    differ inside a communicator.
   }];
 }
 

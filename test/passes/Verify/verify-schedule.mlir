@@ -99,3 +99,25 @@ module attributes {dist.grid = #dist.grid<model = 2, data = 2>} {
     return
   }
 }
+
+// -----
+
+// Classes that share no communicator may run different programs.
+module attributes {dist.grid = #dist.grid<stage = 2, data = 2>} {
+  spmd.class @c0 ranks [0, 1] {arena_bytes = 128 : i64}
+  spmd.class @c1 ranks [2, 3] {arena_bytes = 128 : i64}
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+    %b = spmd.buffer temporary "b" at 0 : memref<4xf32>
+    spmd.launch "nn.fill" on comm() -> (%b) : () -> (memref<4xf32>)
+    spmd.communicate all_reduce sum %b on comm over ["data"] label "b" : memref<4xf32>
+    return
+  }
+  func.func @step_c1() attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
+    %x = spmd.buffer bucket "x" at 0 : memref<8xf32>
+    %y = spmd.buffer bucket "y" at 64 : memref<8xf32>
+    spmd.communicate all_reduce max %x on comm over ["data"] label "x" : memref<8xf32>
+    spmd.launch "nn.relu" on comm(%x) -> (%y) : (memref<8xf32>) -> (memref<8xf32>)
+    spmd.communicate all_reduce sum %y on comm over ["data"] label "y" : memref<8xf32> for gradients
+    return
+  }
+}

@@ -1,0 +1,35 @@
+//===- ScheduleChecks.h - Parts of partita-verify-schedule ------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_VERIFY_SCHEDULECHECKS_H
+#define PARTITA_PASSES_VERIFY_SCHEDULECHECKS_H
+
+#include "dialects/SPMD/IR/StepOrder.h"
+
+namespace partita {
+
+/// The trips of a loop that the checks follow. What one trip leaves behind
+/// meets the next one in the same way each time.
+constexpr int64_t kVerifiedTrips = 2;
+
+inline mlir::InFlightDiagnostic emitScheduleError(mlir::Operation *op) {
+  return op->emitError("contract of the schedule phase: ");
+}
+
+/// Checks that streams do not race, and that each buffer still holds what was
+/// written to it when it is read.
+mlir::LogicalResult verifyArenaUse(mlir::func::FuncOp function,
+                                   int64_t arenaBytes);
+
+/// Checks that the members of each communicator issue the same collectives.
+/// `functions` are those of one phase.
+mlir::LogicalResult
+verifyCollectivesMatch(llvm::ArrayRef<mlir::func::FuncOp> functions);
+
+} // namespace partita
+
+#endif // PARTITA_PASSES_VERIFY_SCHEDULECHECKS_H
