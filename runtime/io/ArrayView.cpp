@@ -194,6 +194,22 @@ std::int64_t ArrayView::read(std::int64_t first, std::int64_t count,
   return count;
 }
 
+void ArrayView::stream(
+    DType target,
+    const std::function<void(const std::byte *, std::size_t)> &take) const {
+  // Digests depend on this size.
+  constexpr std::int64_t kElements = 1 << 18;
+  std::int64_t elements = elementsOf(dims);
+  std::vector<std::byte> piece(std::min(kElements, elements) * sizeOf(target));
+  for (std::int64_t at = 0; at < elements; at += kElements) {
+    std::int64_t count = std::min(kElements, elements - at);
+    if (std::int64_t good = read(at, count, target, piece.data()); good < count)
+      throw Error("a weights file has the value " + textAt(at + good) +
+                  ", which " + nameOf(target) + " cannot hold");
+    take(piece.data(), count * sizeOf(target));
+  }
+}
+
 std::string ArrayView::textAt(std::int64_t index) const {
   std::int64_t integer = 0;
   if (read(index, 1, DType::i64, reinterpret_cast<std::byte *>(&integer)))

@@ -41,6 +41,12 @@ struct ArrayView {
   std::int64_t read(std::int64_t first, std::int64_t count, DType target,
                     std::byte *out) const;
 
+  /// Converts all elements to `target` and hands them to `take` piece by piece.
+  /// Throws `Error` for a value that would be lost.
+  void
+  stream(DType target,
+         const std::function<void(const std::byte *, std::size_t)> &take) const;
+
   /// An element for messages.
   std::string textAt(std::int64_t index) const;
 };

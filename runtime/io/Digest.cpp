@@ -7,7 +7,7 @@
 
 #include "io/Digest.h"
 
-#include "io/WeightsFile.h"
+#include "io/Safetensors.h"
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -29,7 +29,12 @@ void Digest::add(const void *data, std::size_t bytes) {
 std::string partita::digestOfElements(const safetensors::Tensor &tensor) {
   try {
     ArrayView array = arrayOf(tensor, "");
-    return StoredValue{array, nullptr}.digest(isFloating(array.type));
+    Digest digest;
+    array.stream(isFloating(array.type) ? DType::f32 : DType::i64,
+                 [&](const std::byte *data, std::size_t bytes) {
+                   digest.add(data, bytes);
+                 });
+    return digest.str();
   } catch (const Error &) {
     // No program can have loaded such a tensor, so this matches no digest of
     // one.

@@ -174,3 +174,7 @@ std::optional<std::int64_t> partita::integerOf(const Json &value) {
     return std::nullopt;
   return value.get<std::int64_t>();
 }
+
+std::string partita::stringOrEmpty(const Json &value) {
+  return value.is_string() ? value.get<std::string>() : "";
+}

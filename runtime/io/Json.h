@@ -55,6 +55,9 @@ const Json &memberOf(const Json &object, std::string_view name);
 /// The value, if it was written as an integer and fits.
 std::optional<std::int64_t> integerOf(const Json &value);
 
+/// Returns the value if it is a string, and "" otherwise.
+std::string stringOrEmpty(const Json &value);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_IO_JSON_H

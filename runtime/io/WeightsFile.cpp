@@ -20,20 +20,15 @@ using namespace partita;
 void StoredValue::stream(
     DType type,
     const std::function<void(const std::byte *, std::size_t)> &take) const {
-  // Digests depend on this size.
-  constexpr std::int64_t kElements = 1 << 18;
-  std::int64_t elements = elementsOf(array.dims);
-  std::vector<std::byte> piece(std::min(kElements, elements) * sizeOf(type));
-  for (std::int64_t at = 0; at < elements; at += kElements) {
-    std::int64_t count = std::min(kElements, elements - at);
-    if (std::int64_t good = array.read(at, count, type, piece.data());
-        good < count)
-      throw Error("a weights file has the value " + array.textAt(at + good) +
-                  ", which " + nameOf(type) + " cannot hold");
-    take(piece.data(), count * sizeOf(type));
-    if (file && (at / kElements % 16 == 15 || at + count == elements))
+  constexpr int kPiecesPerEviction = 16;
+  int pieces = 0;
+  array.stream(type, [&](const std::byte *data, std::size_t bytes) {
+    take(data, bytes);
+    if (file && ++pieces % kPiecesPerEviction == 0)
       file->evict();
-  }
+  });
+  if (file)
+    file->evict();
 }
 
 std::string StoredValue::digest(bool isFloat) const {
@@ -78,10 +73,6 @@ static Json parseObject(std::string_view text, const std::string &what) {
   return object;
 }
 
-static std::string textOrNothing(const Json &value) {
-  return value.is_string() ? value.get<std::string>() : "";
-}
-
 void WeightsFile::readFile() {
   const Safetensors &file = files.try_emplace(name, name).first->second;
   arrays = file.all();
@@ -92,16 +83,16 @@ void WeightsFile::readFile() {
   };
   const Json omitted = entry(kOmittedKey), linked = entry(kLinkedKey);
   for (const auto &each : omitted.items())
-    digests[each.key()] = textOrNothing(each.value());
+    digests[each.key()] = stringOrEmpty(each.value());
   for (const auto &each : linked.items())
     if (const Json &place = each.value(); place.is_array() && place.size() == 2)
-      link(each.key(), textOrNothing(place[0]), textOrNothing(place[1]));
+      link(each.key(), stringOrEmpty(place[0]), stringOrEmpty(place[1]));
 }
 
 void WeightsFile::readIndex() {
   const Json index = parseObject(MappedFile(name).text(), name);
   for (const auto &each : memberOf(index, "weight_map").items())
-    link(each.key(), textOrNothing(each.value()), each.key());
+    link(each.key(), stringOrEmpty(each.value()), each.key());
 }
 
 void WeightsFile::link(const std::string &as, const std::string &file,

@@ -9,7 +9,9 @@
 #include "text/Spelling.h"
 
 #include <algorithm>
+#include <array>
 #include <cctype>
+#include <charconv>
 #include <cmath>
 #include <cstdio>
 #include <cstdlib>
@@ -281,6 +283,11 @@ std::string partita::formatDecimals(double value, int decimals) {
     for (char needless : {'0', '.'})
       text.erase(text.find_last_not_of(needless) + 1);
   return text == "-0" ? "0" : text;
+}
+
+std::string partita::formatShortest(double value) {
+  std::array<char, 32> text{};
+  return {text.data(), std::to_chars(text.begin(), text.end(), value).ptr};
 }
 
 std::string partita::formatValue(double value, Unit unit) {

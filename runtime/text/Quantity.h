@@ -73,6 +73,9 @@ ScaledUnit scaledUnitFor(double value, Unit unit);
 /// At most `decimals` decimals, without trailing zeros.
 std::string formatDecimals(double value, int decimals);
 
+/// Returns the shortest text that reads back as the same number.
+std::string formatShortest(double value);
+
 /// Three significant digits and a unit that suits them: "3.1 ms". Infinite and
 /// undefined values are "-".
 std::string formatValue(double value, Unit unit = Unit::none);

@@ -20,26 +20,22 @@ using namespace llvm;
 
 namespace partita::nn::importer {
 
-static std::string textOfJson(const Json &value) {
-  return value.is_string() ? value.get<std::string>() : "";
-}
-
 std::optional<HubSource> HubSource::of(const ModelFile &file) {
   Json json;
   if (parseJson(metadataOf(file.getModel(), "partita.source"), json) ||
       !memberOf(json, "config").is_object())
     return std::nullopt;
-  HubSource source{textOfJson(memberOf(json, "name")),
-                   textOfJson(memberOf(json, "folder")),
+  HubSource source{stringOrEmpty(memberOf(json, "name")),
+                   stringOrEmpty(memberOf(json, "folder")),
                    dumpJson(memberOf(json, "config")),
-                   textOfJson(memberOf(json, "dtype")),
+                   stringOrEmpty(memberOf(json, "dtype")),
                    {}};
   for (const Json &name : memberOf(json, "fresh"))
-    source.fresh.push_back(textOfJson(name));
+    source.fresh.push_back(stringOrEmpty(name));
   // The model and its source may have been moved together.
   if (const Json &beside = memberOf(json, "beside"); beside.is_string()) {
     SmallString<128> moved(sys::path::parent_path(file.getPath()));
-    sys::path::append(moved, textOfJson(beside));
+    sys::path::append(moved, stringOrEmpty(beside));
     if (sys::fs::exists(moved + "/config.json") &&
         !sys::fs::make_absolute(moved))
       source.folder = moved.str();
@@ -64,10 +60,10 @@ public:
                const Json &place, onnx::TensorProto &tensor) {
     if (!place.is_array() || place.size() != 2)
       return refuse("the place of " + quote(input.name()) + " is malformed");
-    Expected<const HubShard *> shard = open(textOfJson(place[0]));
+    Expected<const HubShard *> shard = open(stringOrEmpty(place[0]));
     if (!shard)
       return shard.takeError();
-    std::string key = textOfJson(place[1]);
+    std::string key = stringOrEmpty(place[1]);
     auto found = (*shard)->tensors.find(key);
     if (found == (*shard)->tensors.end())
       return refuse(quote((*shard)->path) + " has no tensor " + quote(key));
