@@ -8,12 +8,15 @@
 partita_add_runtime_library(PartitaRuntimeBase
   CommandLine.cpp
   Failure.cpp
+  Grid.cpp
   Host.cpp
   HostShare.cpp
   Launch.cpp
   Replicas.cpp
   ServerGroups.cpp
   Signals.cpp
+  StepBatches.cpp
+  TableCheck.cpp
   Tables.cpp
   Tile.cpp
   Types.cpp

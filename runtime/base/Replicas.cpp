@@ -55,6 +55,32 @@ std::int64_t partita::mixingPeriod(const Program &program) {
                         : 1;
 }
 
+std::vector<MixingGroup> partita::mixingGroupsOf(const Program &program,
+                                                 int rank) {
+  if (!program.gossip)
+    return {};
+  const std::vector<std::vector<int>> &rounds = program.gossip->rounds;
+  int own = replicaOf(program, rank);
+  std::vector<MixingGroup> groups;
+  for (const std::vector<int> &round : rounds) {
+    MixingGroup &group = groups.emplace_back();
+    group.firstEqualRound =
+        std::find(rounds.begin(), rounds.end(), round) - rounds.begin();
+    for (int replica = 0; replica < int(round.size()); ++replica)
+      if (round[replica] == round[own])
+        group.members.push_back(counterpartOf(program, rank, replica));
+  }
+  return groups;
+}
+
+std::optional<std::size_t>
+partita::mixingRoundOf(const Program &program, std::int64_t step, int phase) {
+  std::int64_t done = step - 1, every = program.gossip->every;
+  if (done % every != phase)
+    return std::nullopt;
+  return static_cast<std::size_t>(done / every) % program.gossip->rounds.size();
+}
+
 bool partita::isChanging(const Variable &variable) {
   return variable.role == Role::parameter || variable.role == Role::state ||
          variable.role == Role::optimizer;

@@ -31,6 +31,20 @@ bool ownsTileOfReplica(const Program &program, const Tensor &tensor, int rank);
 /// The number of steps after which the same ranks mix again.
 std::int64_t mixingPeriod(const Program &program);
 
+/// The ranks with which a rank averages its parameters in one round.
+struct MixingGroup {
+  std::vector<int> members;
+  /// The first round of the period in which all ranks are grouped as in this.
+  std::size_t firstEqualRound;
+};
+/// Returns the group of each round of a period; there is none without gossip.
+std::vector<MixingGroup> mixingGroupsOf(const Program &program, int rank);
+
+/// Returns the round in which the parameters of `phase` mix in `step`, which
+/// counts from 1, or nothing if they do not mix in that step.
+std::optional<std::size_t> mixingRoundOf(const Program &program,
+                                         std::int64_t step, int phase);
+
 /// Whether the average of the replicas has the mean of a variable. Of counters,
 /// frozen parameters and the loss scale it has the first replica's.
 bool isAveraged(const Variable &variable);

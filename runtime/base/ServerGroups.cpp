@@ -12,7 +12,7 @@
 
 #include "base/ServerGroups.h"
 
-#include "base/Tile.h"
+#include "base/Grid.h"
 
 #include <algorithm>
 
@@ -25,6 +25,32 @@ std::string partita::rankName(int rank, int server) {
 
 std::string Program::nameOf(int rank) const {
   return rankName(rank, rank < workers() ? -1 : rank - workers());
+}
+
+std::string partita::rolesForGreeting(const Program &program) {
+  if (program.servers == 0)
+    return "";
+  return " (" + std::to_string(program.workers()) + " that train, " +
+         std::to_string(program.servers) +
+         (program.servers == 1 ? " server)" : " servers)");
+}
+
+std::string partita::rolesForHelp(const Program &program) {
+  if (program.servers == 0)
+    return "";
+  return ", " + std::to_string(program.servers) + " of them servers,";
+}
+
+std::string partita::expectedRanks(const Program &program, int found,
+                                   const std::string &remedy) {
+  std::string text = "expected " + std::to_string(program.ranks()) +
+                     ", which this program was compiled for";
+  if (program.servers > 0)
+    text += ", " + std::to_string(program.workers()) + " that train and " +
+            std::to_string(program.servers) + " servers";
+  return text + "; " + remedy +
+         "compile it again with 'partita compile ... --ranks " +
+         (program.servers > 0 ? "N --servers M" : std::to_string(found)) + "'";
 }
 
 ServerGroups::ServerGroups(const Program &program, std::vector<int> axes)

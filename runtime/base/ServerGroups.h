@@ -21,6 +21,17 @@ namespace partita {
 /// servers, -1 for others.
 std::string rankName(int rank, int server);
 
+/// Returns what follows the number of ranks in a run's first line, such as
+/// " (4 that train, 1 server)". It is empty without servers, as is the next.
+std::string rolesForGreeting(const Program &program);
+/// Returns what follows it in --help, such as ", 1 of them servers,".
+std::string rolesForHelp(const Program &program);
+
+/// Returns the end of the error for a program that was started with `found`
+/// ranks. `remedy` is offered before compiling again.
+std::string expectedRanks(const Program &program, int found,
+                          const std::string &remedy = "");
+
 /// The groups of workers over some axes, and their servers.
 class ServerGroups {
 public:

@@ -14,11 +14,10 @@
 #ifndef PARTITA_BASE_TILE_H
 #define PARTITA_BASE_TILE_H
 
-#include "partita/program.h"
+#include "base/Grid.h"
 
 #include <algorithm>
 #include <functional>
-#include <initializer_list>
 
 namespace partita {
 
@@ -39,22 +38,6 @@ struct Range {
     return {std::max(begin, other.begin), std::min(end, other.end)};
   }
 };
-
-/// The index of a rank on each axis of the grid.
-std::vector<int> coordinatesOf(const std::vector<GridAxis> &grid, int rank);
-
-/// The places of the named axes in the grid, ascending. Throws `Error` for an
-/// axis that it does not have.
-std::vector<int> axisIndices(const std::vector<GridAxis> &grid,
-                             std::initializer_list<const char *> axes);
-
-/// The ranks, this one among them, that differ from `rank` on the named axes
-/// only, ascending. Throws `Error` for an axis that the grid does not have.
-std::vector<int> groupOf(const std::vector<GridAxis> &grid, int rank,
-                         std::initializer_list<const char *> axes);
-/// The same for the ascending places of axes.
-std::vector<int> groupAlong(const std::vector<GridAxis> &grid, int rank,
-                            const std::vector<int> &axes);
 
 /// Whether a rank has a part of a tensor, if only an empty one: a worker, where
 /// the tensor lies in its arena.
@@ -103,11 +86,6 @@ void forRuns(
     const std::function<void(std::int64_t, std::int64_t, std::int64_t)> &visit,
     std::int64_t begin = 0, std::int64_t end = INT64_MAX);
 
-/// Copies the tile out of a whole row-major tensor into a dense buffer. Neither
-/// needs to be aligned.
-void copyTile(void *dense, const void *whole, const Dims &dims,
-              const Tile &tile, std::size_t elementBytes);
-
 /// What is wrong with the splits of a tensor that messages call `name`; empty
 /// when nothing is. Unless `mayOverlap`, the tiles have to cover the tensor,
 /// and only ranks that agree on the axes of all splits hold an element
@@ -115,9 +93,6 @@ void copyTile(void *dense, const void *whole, const Dims &dims,
 std::string faultOfSplits(const std::vector<GridAxis> &grid,
                           const std::string &name, const Dims &dims,
                           const std::vector<Split> &splits, bool mayOverlap);
-
-/// Throws `Error` when the tables of a program contradict each other.
-void checkTables(const Program &program);
 
 } // namespace partita
 

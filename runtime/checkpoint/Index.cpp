@@ -39,7 +39,7 @@ FileChecksum partita::checksumOfFile(const std::string &path) {
 
 std::vector<std::string> CheckpointIndex::tensorFiles() const {
   std::vector<std::string> names(kTensorFiles.begin(), kTensorFiles.end());
-  if (!gossipPlan.empty())
+  if (hasReplicas())
     names.emplace_back(kReplicasFile);
   return names;
 }
@@ -75,7 +75,7 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                         {"start_weights", identity.startWeights},
                         {"data", identity.data},
                         {"evaluation", identity.evaluation}};
-  if (!index.gossipPlan.empty())
+  if (index.hasReplicas())
     root["gossip"] = {{"plan", index.gossipPlan},
                       {"updates", state.updatesOfReplicas}};
   for (const auto &[name, file] : index.files)

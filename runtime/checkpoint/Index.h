@@ -86,6 +86,8 @@ struct CheckpointIndex {
   std::string gossipPlan = {};
   RunIdentity identity = {};
 
+  /// Returns true if the checkpoint has kReplicasFile.
+  bool hasReplicas() const { return !gossipPlan.empty(); }
   std::vector<std::string> tensorFiles() const;
 };
 

@@ -8,26 +8,42 @@
 #include "checkpoint/ReplicaFile.h"
 
 #include "base/Replicas.h"
-#include "checkpoint/TensorFiles.h"
 
 #include <cstring>
 
 using namespace partita;
 
 std::vector<const Tensor *> partita::changingVariables(const Program &program) {
-  return variablesOf(program, {Role::parameter, Role::state, Role::optimizer});
+  std::vector<const Tensor *> tensors;
+  for (const Variable &variable : program.variables)
+    if (isChanging(variable))
+      tensors.push_back(&variable.tensor);
+  return tensors;
 }
 
-std::string partita::gossipPlanOf(const Program &program) {
+static std::string gossipPlanOf(const Program &program) {
   if (!program.gossip)
     return "";
   return program.scheduleHash + "/" + std::to_string(countReplicas(program));
 }
 
+void partita::describeReplicas(const Program &program, CheckpointIndex &index) {
+  index.gossipPlan = gossipPlanOf(program);
+}
+
 bool partita::hasReplicasOf(const CheckpointIndex &index,
                             const Program &program) {
-  return program.gossip && index.gossipPlan == gossipPlanOf(program) &&
+  return index.hasReplicas() && index.gossipPlan == gossipPlanOf(program) &&
          int(index.state.updatesOfReplicas.size()) == countReplicas(program);
+}
+
+std::string partita::noteOnReplicas(const CheckpointIndex &before,
+                                    const CheckpointIndex &now) {
+  if (!before.hasReplicas() || before.gossipPlan == now.gossipPlan)
+    return "";
+  return "the plan has changed, so the run continues from the average of the "
+         "checkpoint's " +
+         std::to_string(before.state.updatesOfReplicas.size()) + " replicas";
 }
 
 void partita::readAverage(const Program &program, const ReplicaReader &read,

@@ -27,10 +27,14 @@ using ReplicaReader =
 /// What each replica has of its own: the variables that steps change.
 std::vector<const Tensor *> changingVariables(const Program &program);
 
-/// For CheckpointIndex::gossipPlan.
-std::string gossipPlanOf(const Program &program);
-/// Whether a checkpoint holds the replicas of this very plan.
+/// Records in `index` whose replicas the program's checkpoints hold, if any.
+void describeReplicas(const Program &program, CheckpointIndex &index);
+/// Returns true if a checkpoint holds the replicas of this very plan.
 bool hasReplicasOf(const CheckpointIndex &index, const Program &program);
+/// Returns a note for the user if a run cannot use the replicas of the
+/// checkpoint that it resumes, and "" otherwise.
+std::string noteOnReplicas(const CheckpointIndex &before,
+                           const CheckpointIndex &now);
 
 /// Writes a chunk of the average of a variable to `out`.
 void readAverage(const Program &program, const ReplicaReader &read,

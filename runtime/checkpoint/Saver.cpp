@@ -66,14 +66,7 @@ void Saver::restore(const Rank &rank) {
     std::lock_guard<std::mutex> lock(mutex);
     read(replica, tensor, chunk, out);
   };
-  if (program.gossip)
-    return scatterReplicas(program, readLocked, rank, world);
-  scatterVariables(
-      program, changingVariables(program),
-      [&](const Tensor &tensor, Range chunk, std::byte *out) {
-        readLocked(/*replica=*/0, tensor, chunk, out);
-      },
-      rank, world);
+  scatterReplicas(program, readLocked, rank, world);
 }
 
 void Saver::startCheckpoint(const RunState &now) {
@@ -216,7 +209,7 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
   try {
     targets.store->add(index, isUrgent, [&](const std::string &folder) {
       std::optional<ReplicaFile> replicas;
-      if (program.gossip) {
+      if (index.hasReplicas()) {
         std::string path = joinPath(folder, kReplicasFile);
         ReplicaFile::write(
             program,

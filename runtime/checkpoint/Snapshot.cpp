@@ -155,6 +155,13 @@ void partita::scatterVariables(const Program &program,
 
 void partita::scatterReplicas(const Program &program, const ReplicaReader &read,
                               const Rank &rank, World &world) {
+  if (countReplicas(program) == 1)
+    return scatterVariables(
+        program, changingVariables(program),
+        [&](const Tensor &tensor, Range chunk, std::byte *out) {
+          read(/*replica=*/0, tensor, chunk, out);
+        },
+        rank, world);
   AtOnceStream stream(rank.device);
   for (int replica = 0; replica < countReplicas(program); ++replica) {
     std::vector<int> members = {0};

@@ -5,9 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Each rank copies the shards that it owns, so that the job holds the state
-// once. What is replicated belongs to the lowest rank: in a data parallel job,
-// rank 0 can save without the others. Under gossip it holds each replica once.
+// Each rank copies the shards that it owns, so that the job holds the state of
+// each replica once. What is replicated belongs to the lowest rank: in a data
+// parallel job, rank 0 can save without the others.
 //
 //===----------------------------------------------------------------------===//
 

@@ -61,9 +61,6 @@ void addDataOptions(CommandLine &line, DataOptions &options);
 ImageOptions withModelDefaults(const Program &program, ImageOptions given,
                                std::vector<std::string> &notes);
 
-/// What --help says about the program's files.
-std::string dataHelp(const Program &program);
-
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_DATA_DATAOPTIONS_H

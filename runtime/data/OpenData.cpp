@@ -8,7 +8,9 @@
 #include "data/OpenData.h"
 
 #include "data/ArrayData.h"
+#include "data/ArraySource.h"
 #include "data/ImageData.h"
+#include "data/Tokens.h"
 #include "io/File.h"
 
 using namespace partita;
@@ -62,4 +64,39 @@ DataSet partita::openEvaluationData(const Program &program,
                                     bool predicts) {
   return openData(
       {program, options, seed, /*trains=*/false, withLabels, predicts});
+}
+
+std::string partita::dataHelp(const Program &program) {
+  std::string text = "Files in DIR, one row per sample:\n";
+  for (const Input &input : program.inputs) {
+    if (isNextTokens(program, input))
+      continue;
+    text += "  " + arrayNameOf(program, input) + ".npy  " +
+            describeSamples(input.tensor);
+    if (scalesBytes(program, input))
+      text += " (u8 is divided by 255)";
+    if (input.limit > 0)
+      text += ", values 0 to " + std::to_string(input.limit - 1);
+    if (input.ignoreIndex)
+      text += ", " + std::to_string(*input.ignoreIndex) + " is ignored";
+    text += "\n";
+  }
+  if (!program.tokenInput.empty())
+    text +=
+        "An optional labels.npy, shaped as the tokens, leaves positions out "
+        "of the loss.\n";
+  text += "Other numeric types are converted. The arrays may also be members "
+          "of .npz or\n"
+          ".safetensors files, and in numbered shards (NAME-0.npy, NAME-1.npy, "
+          "...).\n";
+  if (tokenInputOf(program))
+    text += "Or: a flat file of tokens (.npy or raw .bin), which is cut into "
+            "windows.\n";
+  if (imageInputOf(program))
+    text +=
+        "Or: JPEG and PNG files in a directory per class (DIR/cat/1.jpg).\n";
+  if (!program.imageOptions.empty())
+    text +=
+        "For these, the model's defaults are " + program.imageOptions + "\n";
+  return text;
 }

@@ -26,6 +26,9 @@ DataSet openTrainingData(const Program &program, const DataOptions &options,
 DataSet openEvaluationData(const Program &program, const DataOptions &options,
                            std::uint64_t seed, bool withLabels, bool predicts);
 
+/// What --help says about the program's files.
+std::string dataHelp(const Program &program);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_DATA_OPENDATA_H

@@ -7,9 +7,11 @@
 
 #include "train/Balance.h"
 
+#include "base/Clock.h"
 #include "base/HostShare.h"
-#include "data/MicroSteps.h"
+#include "base/StepBatches.h"
 #include "text/Quantity.h"
+#include "train/Callback.h"
 
 #include <algorithm>
 #include <cmath>
@@ -43,10 +45,7 @@ std::vector<RankLoad> partita::plannedLoads(const Program &program) {
   for (int rank = 0; rank < program.workers(); ++rank) {
     Tile each = tileOf(program, input->tensor, rank);
     Tile rest = tileOf(program, last, rank);
-    std::int64_t trips =
-        program.accumulation
-            ? program.accumulation->trips[program.classOfRank[rank]]
-            : 0;
+    std::int64_t trips = batchesPerStep(program, rank) - 1;
     RankLoad &load = loads[rank];
     load.device = std::size_t(rank) < program.devices.size()
                       ? program.devices[rank]
@@ -118,27 +117,51 @@ std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
          formatDecimals(100 * lost / stepSeconds, 0) + " % of the time";
 }
 
-void BalanceMeter::addStep(double seconds, double computeSeconds) {
-  // Libraries prepare their kernels in the first step.
-  if (steps == 1 && !std::exchange(isWarm, true)) {
-    steps = 0;
-    wall = computing = 0;
-  }
-  ++steps;
-  wall += seconds;
-  computing += std::max(computeSeconds, 0.0);
-}
+namespace {
 
-std::vector<RankLoad> BalanceMeter::gather(const Program &program,
-                                           World &world) {
-  gathered = steps;
+class Balance final : public Callback {
+public:
+  using Callback::Callback;
+
+  void onStepEnd(StepResult &result) override {
+    // Libraries prepare their kernels in the first step.
+    if (steps == 1 && !std::exchange(isWarm, true)) {
+      steps = 0;
+      wall = computing = 0;
+    }
+    ++steps;
+    wall += secondsSince(result.start);
+    computing += std::max(result.computeSeconds, 0.0);
+  }
+
+  void onPause(const StepControl &) override {
+    if (steps >= 2 * checkedSteps)
+      check();
+  }
+
+  void onTrainEnd() override { check(); }
+
+private:
+  /// Gathers the ranks' loads, and warns once if they are out of balance.
+  void check();
+
+  std::int64_t steps = 0, checkedSteps = 4;
+  bool isWarm = false, hasWarned = false;
+  double wall = 0, computing = 0;
+};
+
+} // namespace
+
+void Balance::check() {
+  RankLog::Doing doing(run.log, Activity::ranks);
+  checkedSteps = steps;
   std::string mine(reinterpret_cast<const char *>(&computing),
                    sizeof(computing));
   mine += hostName();
-  auto all = world.gather(mine.data(), mine.size());
+  auto all = run.world.gather(mine.data(), mine.size());
   if (all.empty() || steps == 0)
-    return {};
-  std::vector<RankLoad> loads = plannedLoads(program);
+    return;
+  std::vector<RankLoad> &loads = run.closing.loads = plannedLoads(program);
   for (std::size_t rank = 0; rank < loads.size(); ++rank) {
     const auto *bytes = reinterpret_cast<const char *>(all[rank].data());
     std::memcpy(&loads[rank].computeSeconds, bytes, sizeof(computing));
@@ -146,9 +169,22 @@ std::vector<RankLoad> BalanceMeter::gather(const Program &program,
     loads[rank].host.assign(bytes + sizeof(computing),
                             bytes + all[rank].size());
   }
-  return loads;
+  std::string verdict = describeImbalance(loads, wall / double(steps), steps);
+  if (verdict.empty() || !run.isLoggingRank() || std::exchange(hasWarned, true))
+    return;
+  run.progress->finish();
+  std::string advice =
+      options.metrics.empty()
+          ? "run with --metrics FILE, and give partita train or compile "
+            "--speeds FILE"
+          : "once this run has ended or was stopped, give partita train or "
+            "compile --speeds " +
+                options.metrics;
+  std::fprintf(stderr,
+               "warning: %s. To plan for them, %s; checkpoints stay valid\n",
+               verdict.c_str(), advice.c_str());
 }
 
-std::string BalanceMeter::verdict(const std::vector<RankLoad> &loads) const {
-  return steps ? describeImbalance(loads, wall / double(steps), steps) : "";
+std::unique_ptr<Callback> partita::makeBalance(RankContext &run) {
+  return std::make_unique<Balance>(run);
 }

@@ -6,26 +6,34 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeTrain
-  Agreement.cpp
-  BackgroundVote.cpp
   Balance.cpp
+  Checkpointing.cpp
   Evaluation.cpp
   GradientGuard.cpp
+  GradientInspection.cpp
   Identity.cpp
+  Job.cpp
+  Logging.cpp
   LrSchedule.cpp
   ModelValues.cpp
   Options.cpp
   Outputs.cpp
   Rank.cpp
+  RankContext.cpp
   RankRun.cpp
-  ReplicaAverage.cpp
+  ReleasedProgram.cpp
+  ReplicaChecks.cpp
   Report.cpp
   Resumption.cpp
   RunProgram.cpp
   SelfCheck.cpp
   StepPlan.cpp
+  StepRunner.cpp
+  Supervisor.cpp
+  SyncMethod.cpp
   TensorBoard.cpp
   TraceFile.cpp
   TrainingLoop.cpp
   Variables.cpp
+  Vote.cpp
   LINK PartitaRuntimeCheckpoint PartitaRuntimeData PartitaRuntimeTrace)

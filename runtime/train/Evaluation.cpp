@@ -4,13 +4,10 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// The parts of RankRun that run the model without training it.
-//
-//===----------------------------------------------------------------------===//
 
 #include "io/NpyFile.h"
-#include "train/RankRun.h"
+#include "train/Callback.h"
+#include "train/Variables.h"
 
 #include <algorithm>
 #include <cmath>
@@ -18,22 +15,63 @@
 
 using namespace partita;
 
-void RankRun::forEvaluationBatches(
-    const std::function<void(std::int64_t)> &issueBatch,
-    const std::function<void(std::int64_t, std::int64_t)> &visit) {
-  std::int64_t samples = job.evaluation.samples, batch = program.inputBatch();
+namespace {
+
+class Evaluation final : public Callback {
+public:
+  using Callback::Callback;
+
+  void control(std::int64_t step, StepControl &due) const override {
+    // The last checkpoint has to know whether its parameters are the best.
+    due.evaluates = isDue(step, options.evalEvery) ||
+                    (step == plan->last && !options.keepBest.empty());
+  }
+
+  void onPause(const StepControl &due) override {
+    if (!due.evaluates || run.signal)
+      return;
+    run.steps->dropLoader();
+    run.progress->finish();
+    run.sync->withModel([this] { evaluate(); });
+  }
+
+  void onRunEnd() override {
+    if (options.evaluates() && !run.signal && evaluatedStep != state.step)
+      run.sync->withModel([this] { evaluate(); });
+    if (!options.predict.empty() && !run.signal)
+      run.sync->withModel([this] { predict(); });
+  }
+
+private:
+  /// Runs `work` on each batch of the evaluation data, and then gives `visit`
+  /// the number of its samples that count. Ends early after a signal.
+  void forEachBatch(const char *phase, void (RankProgram::*work)(),
+                    const std::function<void(std::int64_t)> &visit);
+  /// Also saves the parameters if they are the best so far.
+  void evaluate();
+  void report(const Metrics::Evaluation &result);
+  void predict();
+
+  std::int64_t evaluatedStep = -1;
+};
+
+} // namespace
+
+void Evaluation::forEachBatch(const char *phase, void (RankProgram::*work)(),
+                              const std::function<void(std::int64_t)> &visit) {
+  Rank &rank = run.rank;
+  std::int64_t samples = run.job.evaluation.samples,
+               batch = program.inputBatch();
   std::int64_t batches = (samples + batch - 1) / batch;
   // The last batch is filled up with samples from the beginning.
   auto idOf = [=](std::int64_t index, std::int64_t place) {
     return (index * batch + place) % samples;
   };
-  std::optional<Loader> loader;
-  if (!serves())
-    loader.emplace(program, job.evaluation, world.rank, batches, idOf,
-                   prefetch.get(), readingOf(job.evaluation));
-  for (std::int64_t index = 0; index < batches && !signal; ++index) {
+  std::unique_ptr<Loader> loader =
+      run.steps->makeLoader(run.job.evaluation, batches, idOf);
+  for (std::int64_t index = 0; index < batches && !run.signal; ++index) {
     if (loader)
-      takeInputs(*loader);
+      run.steps->takeInputs(*loader);
     // Random numbers depend on the place in the data only: each global batch
     // is a step of its own, of a number that training does not use.
     std::int64_t sample = index * batch;
@@ -41,21 +79,16 @@ void RankRun::forEvaluationBatches(
         program.globalBatch % batch == 0 ? program.globalBatch : batch;
     std::int64_t step = std::exchange(rank.stepIndex, -1 - sample / period);
     rank.firstSample = sample % period;
-    issueBatch(index + 1);
+    run.steps->issue(phase, index + 1, work);
     rank.stepIndex = step;
     rank.firstSample = 0;
-    finishStreams();
-    visit(index, std::min(batch, samples - index * batch));
-    signal = agreeOnSignal();
+    run.steps->finishStreams();
+    visit(std::min(batch, samples - index * batch));
+    run.agree();
   }
 }
 
-void RankRun::evaluate() {
-  measureConsensus();
-  withModel([this] { evaluateModel(); });
-}
-
-void RankRun::evaluateModel() {
+void Evaluation::evaluate() {
   enum Sum {
     losses,
     positions,
@@ -67,84 +100,83 @@ void RankRun::evaluateModel() {
     count
   };
   double sums[count] = {};
-  forEvaluationBatches(
-      [&](std::int64_t number) { issue("eval", number, &RankProgram::eval); },
-      [&](std::int64_t, std::int64_t counting) {
-        // Each element once, without the samples that fill the last batch up.
-        auto valuesOf = [&](const std::optional<Tensor> &tensor) {
-          if (!tensor || !ownsTile(program, *tensor, world.rank))
-            return std::vector<float>();
-          std::vector<float> values = tileValues(*tensor);
-          Tile tile = tileOf(program, *tensor, world.rank);
-          tile.size[0] = std::clamp<std::int64_t>(counting - tile.start[0], 0,
-                                                  tile.size[0]);
-          values.resize(tile.elements());
-          return values;
-        };
-        for (float loss : valuesOf(program.evalLoss)) {
-          sums[losses] += loss;
-          ++sums[positions];
-        }
-        for (float weight : valuesOf(program.evalWeights))
-          sums[weights] += weight;
-        for (float hit : valuesOf(program.evalCorrect))
-          sums[hits] += hit;
-        for (float entropy : valuesOf(program.evalCrossEntropy))
-          sums[entropies] += entropy;
-        for (float place : valuesOf(program.evalLabelRank)) {
-          sums[ranked] += place > 0;
-          sums[topKHits] += place > 0 && place <= float(job.options.topK);
-        }
-      });
-  if (signal)
+  forEachBatch("eval", &RankProgram::eval, [&](std::int64_t counting) {
+    // Each element once, without the samples that fill the last batch up.
+    auto valuesOf = [&](const std::optional<Tensor> &tensor) {
+      if (!tensor || !ownsTile(program, *tensor, run.world.rank))
+        return std::vector<float>();
+      std::vector<float> values = run.valuesOf(*tensor);
+      Tile tile = tileOf(program, *tensor, run.world.rank);
+      tile.size[0] =
+          std::clamp<std::int64_t>(counting - tile.start[0], 0, tile.size[0]);
+      values.resize(tile.elements());
+      return values;
+    };
+    for (float loss : valuesOf(program.evalLoss)) {
+      sums[losses] += loss;
+      ++sums[positions];
+    }
+    for (float weight : valuesOf(program.evalWeights))
+      sums[weights] += weight;
+    for (float hit : valuesOf(program.evalCorrect))
+      sums[hits] += hit;
+    for (float entropy : valuesOf(program.evalCrossEntropy))
+      sums[entropies] += entropy;
+    for (float place : valuesOf(program.evalLabelRank)) {
+      sums[ranked] += place > 0;
+      sums[topKHits] += place > 0 && place <= float(options.topK);
+    }
+  });
+  if (run.signal)
     return;
-  RankLog::Doing doing(log, Activity::ranks);
-  world.sum(sums, count);
-  double weight = program.evalWeights
-                      ? sums[weights]
-                      : sums[positions] - double(evaluationLabels.ignored());
+  RankLog::Doing doing(run.log, Activity::ranks);
+  run.world.sum(sums, count);
+  double weight =
+      program.evalWeights
+          ? sums[weights]
+          : sums[positions] - double(run.evaluationLabels.ignored());
   double labels = program.evalLabelRank ? sums[ranked] : weight;
-  if (weight == 0 && first())
+  if (weight == 0 && run.isFirst())
     std::fprintf(stderr,
                  "warning: all labels of %s are ignored; it has no mean loss\n",
-                 job.evaluation.name.c_str());
+                 run.job.evaluation.name.c_str());
   Metrics::Evaluation result;
   result.step = evaluatedStep = state.step;
-  result.samples = job.evaluation.samples;
+  result.samples = run.job.evaluation.samples;
   result.loss = sums[losses] / weight;
   if (program.evalCorrect)
     result.accuracy = sums[hits] / labels;
   if (program.evalCrossEntropy)
     result.perplexity = std::exp(sums[entropies] / labels);
-  if (job.options.topK > 0)
+  if (options.topK > 0)
     result.topKAccuracy = sums[topKHits] / labels;
-  if (first())
-    reportEvaluation(result);
+  if (run.isFirst())
+    report(result);
 
-  const std::string &best = job.options.keepBest;
+  const std::string &best = options.keepBest;
   if (best.empty() || !(result.loss < state.bestEvalLoss.value_or(INFINITY)))
     return;
-  saveParameters(best);
+  run.saveParameters(best);
   state.bestEvalLoss = result.loss;
-  if (talks())
+  if (run.isLoggingRank())
     std::printf("best so far         step %lld, written to '%s'\n",
                 static_cast<long long>(state.step),
                 joinPath(best, kParametersFile).c_str());
 }
 
-void RankRun::reportEvaluation(const Metrics::Evaluation &result) {
-  metrics->evaluation(result);
-  if (!talks())
+void Evaluation::report(const Metrics::Evaluation &result) {
+  run.metrics->evaluation(result);
+  if (!run.isLoggingRank())
     return;
   std::printf("evaluation          loss %.6g", result.loss);
   if (result.accuracy)
     std::printf(", accuracy %.2f %%", 100 * *result.accuracy);
   if (result.topKAccuracy)
-    std::printf(", top-%lld %.2f %%", static_cast<long long>(job.options.topK),
+    std::printf(", top-%lld %.2f %%", static_cast<long long>(options.topK),
                 100 * *result.topKAccuracy);
   std::printf(" on %lld samples of %s", static_cast<long long>(result.samples),
-              job.evaluation.name.c_str());
-  if (job.options.evalEvery > 0)
+              run.job.evaluation.name.c_str());
+  if (options.evalEvery > 0)
     std::printf(" after step %lld", static_cast<long long>(result.step));
   // It is a figure of sequences; of one label per sample, people do not ask it.
   if (result.perplexity && program.evalLoss &&
@@ -154,38 +186,40 @@ void RankRun::reportEvaluation(const Metrics::Evaluation &result) {
   std::fflush(stdout);
 }
 
-void RankRun::predict() {
-  const std::string &target = job.options.predict;
+void Evaluation::predict() {
+  const std::string &target = options.predict;
   std::vector<std::unique_ptr<NpyWriter>> writers;
-  if (first()) {
-    bool oneFile = job.options.predictsToFile();
+  if (run.isFirst()) {
+    bool oneFile = options.predictsToFile();
     for (const Tensor &tensor : program.predictions) {
       Dims dims = tensor.dims;
-      dims[0] = job.evaluation.samples;
+      dims[0] = run.job.evaluation.samples;
       writers.push_back(std::make_unique<NpyWriter>(
           oneFile ? target : joinPath(target, fileNameOf(tensor.name) + ".npy"),
           tensor.type, dims));
     }
   }
-  forEvaluationBatches(
-      [&](std::int64_t number) {
-        issue("predict", number, &RankProgram::predict);
-      },
-      [&](std::int64_t, std::int64_t counting) {
-        for (std::size_t i = 0; i < program.predictions.size(); ++i) {
-          RankLog::Doing doing(log, Activity::ranks);
-          std::vector<std::byte> whole = gatherTensor(
-              program, program.predictions[i], world, *device, arena.data());
-          if (first())
-            writers[i]->append(whole.data(),
-                               whole.size() / program.inputBatch() * counting);
-        }
-      });
-  if (signal || !first())
+  forEachBatch("predict", &RankProgram::predict, [&](std::int64_t counting) {
+    for (std::size_t i = 0; i < program.predictions.size(); ++i) {
+      RankLog::Doing doing(run.log, Activity::ranks);
+      std::vector<std::byte> whole =
+          gatherTensor(program, program.predictions[i], run.world, *run.device,
+                       run.arena.data());
+      if (run.isFirst())
+        writers[i]->append(whole.data(),
+                           whole.size() / program.inputBatch() * counting);
+    }
+  });
+  if (run.signal || !run.isFirst())
     return;
   for (auto &writer : writers)
     writer->commit();
-  if (talks())
+  if (run.isLoggingRank())
     std::printf("predictions         %lld samples written to '%s'\n",
-                static_cast<long long>(job.evaluation.samples), target.c_str());
+                static_cast<long long>(run.job.evaluation.samples),
+                target.c_str());
+}
+
+std::unique_ptr<Callback> partita::makeEvaluation(RankContext &run) {
+  return std::make_unique<Evaluation>(run);
 }

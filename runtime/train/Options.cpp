@@ -13,6 +13,8 @@
 #include "train/Options.h"
 
 #include "base/CommandLine.h"
+#include "base/ServerGroups.h"
+#include "data/OpenData.h"
 
 #include <cctype>
 #include <set>
@@ -194,10 +196,7 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
 static std::string summaryOf(const Program &program) {
   return "Trains the model '" + program.name + "' on " +
          std::to_string(program.ranks()) +
-         (program.ranks() == 1 ? " rank" : " ranks") +
-         (program.servers > 0
-              ? ", " + std::to_string(program.servers) + " of them servers,"
-              : "") +
+         (program.ranks() == 1 ? " rank" : " ranks") + rolesForHelp(program) +
          " (" + program.target + "), " + std::to_string(program.globalBatch) +
          " samples per step, with " + program.hyper.optimizer +
          ". Compiled by Partita.";
@@ -259,19 +258,9 @@ static void checkAgainstProgram(const Options &options,
   if (options.channel == "nccl" && program.target != "cuda")
     throw UsageError("--channel: found 'nccl', expected mpi or threads; this "
                      "program was compiled for CPUs");
-  int compiled = program.ranks();
-  if (options.ranks && options.ranks != compiled)
-    throw UsageError(
-        "--ranks: found " + std::to_string(options.ranks) + ", expected " +
-        std::to_string(compiled) + ", which this program was compiled for" +
-        (program.servers > 0
-             ? ", " + std::to_string(program.workers()) + " that train and " +
-                   std::to_string(program.servers) +
-                   " servers; compile it again with 'partita "
-                   "compile ... --ranks N --servers M'"
-             : "; compile it again with 'partita compile ... "
-               "--ranks " +
-                   std::to_string(options.ranks) + "'"));
+  if (options.ranks && options.ranks != program.ranks())
+    throw UsageError("--ranks: found " + std::to_string(options.ranks) + ", " +
+                     expectedRanks(program, options.ranks));
   if (options.evaluates() && !program.evalLoss)
     throw UsageError(
         "--eval: this program cannot evaluate, its loss is not one "

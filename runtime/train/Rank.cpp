@@ -10,12 +10,11 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "base/Grid.h"
+#include "base/Replicas.h"
 #include "base/ServerGroups.h"
-#include "base/Tile.h"
 #include "comm/group/SilentCommunicator.h"
 #include "train/RankParts.h"
-
-#include <algorithm>
 
 using namespace partita;
 
@@ -26,39 +25,22 @@ Rank::Rank(Parts &parts)
       rankClass(parts.program.classOfRank[parts.world.rank]),
       device(parts.device), compute(parts.compute), comm(parts.comm),
       arena(parts.arena), observer(parts.observer), parts(parts) {
-  if (parts.program.gossip)
-    connectPeers();
+  connectPeers();
 }
 
 void Rank::connectPeers() {
-  const Gossip &gossip = *parts.program.gossip;
-  // Row-major over the axes, as the replicas are numbered.
-  std::vector<int> counterparts = groupAlong(grid(), index, gossip.axes);
-  auto own = std::find(counterparts.begin(), counterparts.end(), index) -
-             counterparts.begin();
-  for (auto round = gossip.rounds.begin(); round != gossip.rounds.end();
-       ++round) {
-    // All ranks make their groups together, so only equal rounds share one.
-    auto first = std::find(gossip.rounds.begin(), round, *round);
-    if (first != round) {
-      parts.peers.push_back(parts.peers[first - gossip.rounds.begin()]);
-      continue;
-    }
-    std::vector<int> members;
-    for (std::size_t replica = 0; replica < round->size(); ++replica)
-      if ((*round)[replica] == (*round)[own])
-        members.push_back(counterparts[replica]);
-    parts.peers.push_back(&make(members));
-  }
+  // All ranks make their groups together, so only equal rounds share one.
+  for (const MixingGroup &group : mixingGroupsOf(parts.program, index))
+    parts.peers.push_back(group.firstEqualRound < parts.peers.size()
+                              ? parts.peers[group.firstEqualRound]
+                              : &make(group.members));
   parts.resting = &alone();
 }
 
 Communicator &Rank::peers(int phase) const {
-  std::int64_t done = stepIndex - 1, every = parts.program.gossip->every;
-  if (done % every != phase)
-    return *parts.resting;
-  return *parts.peers[static_cast<std::size_t>(done / every) %
-                      parts.peers.size()];
+  std::optional<std::size_t> round =
+      mixingRoundOf(parts.program, stepIndex, phase);
+  return round ? *parts.peers[*round] : *parts.resting;
 }
 
 const std::vector<GridAxis> &Rank::grid() const { return parts.program.grid; }

@@ -37,7 +37,8 @@ struct Rank::Parts {
   CallCheck *checks = nullptr;
   /// By their axes, the groups with servers that this rank is in.
   std::map<std::vector<int>, std::vector<Communicator *>> served = {};
-  /// Under gossip: the group of each round, and one of this rank alone.
+  /// Rank::peers returns one of these: the group of a mixing round, or one of
+  /// this rank alone.
   std::vector<Communicator *> peers = {};
   Communicator *resting = nullptr;
 };

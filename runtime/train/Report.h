@@ -15,7 +15,6 @@
 #define PARTITA_TRAIN_REPORT_H
 
 #include "io/Json.h"
-#include "train/Balance.h"
 #include "train/StepPlan.h"
 #include "train/TensorBoard.h"
 
@@ -25,6 +24,18 @@
 #include <optional>
 
 namespace partita {
+
+/// What a rank that trains does in a step, in the mean.
+struct RankLoad {
+  /// Its device in the machine that the program was planned for.
+  int device = 0;
+  std::string host;
+  /// Ranks that shard layers divide the samples which they have in common.
+  double samples = 0;
+  std::int64_t microSteps = 1;
+  /// Without waits for other ranks and for data.
+  double computeSeconds = 0;
+};
 
 /// The outputs of --metrics and --tensorboard; docs/reference lists the keys.
 class Metrics {
@@ -71,6 +82,8 @@ struct Metrics::Closing {
   std::int64_t steps = 0;
   std::int64_t samples = 0;
   double seconds = 0;
+  /// The reporting rank has waited for this much of that time.
+  double waitedSeconds = 0;
   /// The part of that time in which rank 0 took snapshots, and their number.
   double snapshotSeconds = 0;
   std::int64_t snapshots = 0;

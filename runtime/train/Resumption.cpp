@@ -7,9 +7,10 @@
 
 #include "train/Resumption.h"
 
+#include "checkpoint/ReplicaFile.h"
 #include "io/File.h"
+#include "text/Quantity.h"
 
-#include <charconv>
 #include <set>
 
 using namespace partita;
@@ -17,11 +18,6 @@ using namespace partita;
 namespace {
 
 using Texts = RunIdentity::Texts;
-
-std::string textOfRate(double rate) {
-  std::array<char, 32> text{};
-  return {text.data(), std::to_chars(text.begin(), text.end(), rate).ptr};
-}
 
 std::string valueOf(const Texts &texts, const std::string &name) {
   auto found = texts.find(name);
@@ -41,11 +37,8 @@ public:
       : path(resumed.path), before(resumed.index), now(now), options(options) {}
 
   Resumption run() {
-    if (before.gossipPlan != now.gossipPlan && !before.gossipPlan.empty())
-      result.notes.push_back(
-          "the plan has changed, so the run continues from the average of the "
-          "checkpoint's " +
-          std::to_string(before.state.updatesOfReplicas.size()) + " replicas");
+    if (std::string note = noteOnReplicas(before, now); !note.empty())
+      result.notes.push_back(note);
     compare("the model", before.model, now.model);
     compare("the batch size", std::to_string(before.batch),
             std::to_string(now.batch));
@@ -89,10 +82,10 @@ private:
   }
 
   void compareRates() {
-    std::string rate = textOfRate(options.lr);
+    std::string rate = formatShortest(options.lr);
     bool isFromProgram = now.options.count("--lr") > 0;
     if (before.identity.lr)
-      compare("--lr", textOfRate(*before.identity.lr), rate);
+      compare("--lr", formatShortest(*before.identity.lr), rate);
     else if (!isFromProgram)
       result.notes.push_back("the checkpoint does not tell the --lr that its "
                              "program was compiled with; it is " +

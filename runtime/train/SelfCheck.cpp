@@ -11,13 +11,15 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "train/SelfCheck.h"
+
 #include "base/Clock.h"
 #include "base/HostShare.h"
 #include "io/File.h"
 #include "io/Json.h"
 #include "partita/host.h"
 #include "text/Quantity.h"
-#include "train/RankRun.h"
+#include "train/RankContext.h"
 
 #include <algorithm>
 #include <cmath>
@@ -26,8 +28,6 @@
 #include <nlohmann/json.hpp>
 
 using namespace partita;
-
-using Clock = std::chrono::steady_clock;
 
 /// The files that the dynamic linker has chosen, which need not be those that
 /// the program was built with.
@@ -74,27 +74,27 @@ static std::string concatenate(World &world, const std::string &mine) {
 
 /// A line for the group's first rank to print. A wrong sum goes to `complaint`,
 /// since the other ranks go on to their next groups.
-std::string RankRun::checkGroup(Communicator &group,
-                                const std::vector<std::int64_t> &hosts,
-                                std::string &complaint) {
+static std::string checkGroup(RankContext &run, Communicator &group,
+                              const std::vector<std::int64_t> &hosts,
+                              std::string &complaint) {
   static constexpr CallSite site{"self-check", "(runtime)", -1};
   constexpr std::int64_t kCount = 4 << 20, kPeriod = 61, kRepeats = 3;
   const std::vector<int> &members = group.members();
   std::vector<float> values(kCount);
   for (std::int64_t i = 0; i < kCount; ++i)
     values[i] = float(i % kPeriod + group.rank());
-  Memory buffer(*device, kCount * sizeof(float));
-  device->copyIn(buffer.data(), values.data(), buffer.size());
+  Memory buffer(*run.device, kCount * sizeof(float));
+  run.device->copyIn(buffer.data(), values.data(), buffer.size());
   auto reduce = [&](Reduction reduction) {
-    Clock::time_point start = Clock::now();
+    auto start = std::chrono::steady_clock::now();
     try {
-      group.allReduce(*comm, reinterpret_cast<float *>(buffer.data()), kCount,
-                      reduction, site);
-      finishStreams();
+      group.allReduce(*run.comm, reinterpret_cast<float *>(buffer.data()),
+                      kCount, reduction, site);
+      run.steps->finishStreams();
     } catch (const std::exception &error) {
       // The buffer must outlive the call. Only the first failure is kept.
-      job.failure.raise(world.rank, error.what());
-      stop();
+      run.job.failure.raise(run.world.rank, error.what());
+      run.stop();
       throw;
     }
     return secondsSince(start);
@@ -103,7 +103,7 @@ std::string RankRun::checkGroup(Communicator &group,
   double seconds = INFINITY;
   for (int i = 0; i < kRepeats; ++i)
     seconds = std::min(seconds, reduce(Reduction::max));
-  device->copyOut(values.data(), buffer.data(), buffer.size());
+  run.device->copyOut(values.data(), buffer.data(), buffer.size());
   std::int64_t size = group.size();
   for (std::int64_t i = 0; i < kCount && complaint.empty(); ++i) {
     std::int64_t expected = i % kPeriod * size + size * (size - 1) / 2;
@@ -116,7 +116,7 @@ std::string RankRun::checkGroup(Communicator &group,
   if (group.rank() != 0)
     return "";
   bool isInside = std::all_of(members.begin(), members.end(), [&](int member) {
-    return hosts[member] == hosts[world.rank];
+    return hosts[member] == hosts[run.world.rank];
   });
   // What a ring makes each link carry.
   double carried =
@@ -129,52 +129,52 @@ std::string RankRun::checkGroup(Communicator &group,
                       : "the plan had no machine file\n");
 }
 
-void RankRun::selfCheck() {
+void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
   // Prints the lines of all ranks, or ends them all with the first complaint.
   auto conclude = [&](const std::string &lines,
                       const std::string &complaint = "") {
-    RankLog::Doing doing(log, Activity::ranks);
+    RankLog::Doing doing(run.log, Activity::ranks);
     std::string wrong = agreeOnText(
-        world,
-        complaint.empty() ? "" : program.nameOf(world.rank) + ": " + complaint);
+        run.world, complaint.empty()
+                       ? ""
+                       : run.program.nameOf(run.world.rank) + ": " + complaint);
     if (!wrong.empty())
       throw AgreedError("self-check: " + wrong);
-    std::string all = concatenate(world, lines);
-    if (talks())
+    std::string all = concatenate(run.world, lines);
+    if (run.isLoggingRank())
       std::fputs(all.c_str(), stdout);
     std::fflush(stdout);
   };
-  const TargetChecks &target = *job.targetChecks;
   std::string libraries = std::string("Partita ") + runtimeVersion();
   if (target.libraries)
     libraries += ", " + target.libraries();
-  if (!job.oneProcess)
-    libraries += ", " + job.backend.processes->library();
-  conclude(first() ? "libraries   " + libraries + "\n" + loadedLibraries()
-                   : "");
-  conclude("device      " + program.nameOf(world.rank) + " on " + hostName() +
-           ": " + device->name() + ", arena of " +
-           formatBytes(double(arena.size())) + "\n");
+  if (!run.job.oneProcess)
+    libraries += ", " + run.job.backend.processes->library();
+  conclude(run.isFirst() ? "libraries   " + libraries + "\n" + loadedLibraries()
+                         : "");
+  conclude("device      " + run.program.nameOf(run.world.rank) + " on " +
+           hostName() + ": " + run.device->name() + ", arena of " +
+           formatBytes(double(run.arena.size())) + "\n");
 
-  std::vector<std::int64_t> hosts(world.size, INT64_MIN);
-  hosts[world.rank] =
+  std::vector<std::int64_t> hosts(run.world.size, INT64_MIN);
+  hosts[run.world.rank] =
       static_cast<std::int64_t>(std::hash<std::string>()(hostName()));
-  world.maximum(hosts.data(), world.size);
+  run.world.maximum(hosts.data(), run.world.size);
   std::string lines, complaint;
-  for (const std::unique_ptr<Communicator> &group : parts.communicators)
+  for (const std::unique_ptr<Communicator> &group : run.parts.communicators)
     if (group->size() > 1)
-      lines += checkGroup(*group, hosts, complaint);
+      lines += checkGroup(run, *group, hosts, complaint);
   conclude(lines, complaint);
 
   lines.clear();
   try {
     if (target.kernels)
-      lines = "kernels     " + target.kernels(*compute) + "\n";
+      lines = "kernels     " + target.kernels(*run.compute) + "\n";
   } catch (const JobEnded &) {
     throw;
   } catch (const Error &error) {
     complaint = error.what();
   }
-  conclude(first() ? lines : "", complaint);
-  conclude(first() ? "self-check  passed\n" : "");
+  conclude(run.isFirst() ? lines : "", complaint);
+  conclude(run.isFirst() ? "self-check  passed\n" : "");
 }

@@ -1,4 +1,4 @@
-//===- SelfCheck.h - What a target adds to --self-check ---------*- C++ -*-===//
+//===- SelfCheck.h - Libraries, devices, links and kernels ------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -20,9 +20,10 @@ struct TargetChecks {
   std::function<std::string(Stream &)> kernels;
 };
 
-/// As in partita/backend.h, for a target that has checks of its own.
-int runProgramOn(int argc, char **argv, const Program &program,
-                 const Backend &backend, const TargetChecks &checks);
+struct RankContext;
+
+/// Checks the machine in place of a run. Throws `AgreedError` for a defect.
+void runSelfCheck(RankContext &run, const TargetChecks &target);
 
 } // namespace partita
 

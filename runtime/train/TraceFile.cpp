@@ -1,19 +1,17 @@
-//===- TraceFile.cpp - The trace of all ranks in one file -------*- C++ -*-===//
+//===- TraceFile.cpp - The trace of all ranks in one file -----------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions.
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// The part of RankRun.h that writes --trace: rank 0 collects the spans of all
-// ranks, brings their clocks together, and prints how much of the communication
-// was hidden.
+// For --trace, rank 0 collects the spans of all ranks, brings their clocks
+// together, and prints how much of the communication was hidden.
 //
 //===----------------------------------------------------------------------===//
 
 #include "io/File.h"
-#include "train/RankRun.h"
+#include "train/Callback.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -30,6 +28,14 @@ struct ClockCard {
   /// Machines that have been started at another time have another clock.
   char machine[64] = "";
   double left[kRounds] = {};
+};
+
+class TraceFile final : public Callback {
+public:
+  using Callback::Callback;
+
+  bool needsIdleStreams() const override { return !options.trace.empty(); }
+  void onRunEnd() override;
 };
 
 } // namespace
@@ -57,24 +63,27 @@ static double shiftOf(const ClockCard &first, const ClockCard &rank) {
   return *middle;
 }
 
-void RankRun::writeTrace(std::int64_t steps) {
-  RankLog::Doing doing(log, Activity::files);
+void TraceFile::onRunEnd() {
+  if (options.trace.empty())
+    return;
+  std::int64_t steps = std::min(state.step - plan->first, options.traceSteps);
+  RankLog::Doing doing(run.log, Activity::files);
   ClockCard card;
   readMachine(card.machine);
   for (double &left : card.left) {
-    world.barrier();
+    run.world.barrier();
     left =
         std::chrono::duration<double>(RankLog::Clock::now().time_since_epoch())
             .count();
   }
-  auto cards = world.gather(&card, sizeof(card));
-  Timeline mine = log.timeline();
-  mine.plannedBytes = program.arenaBytes[rank.rankClass];
-  mine.arenaBytes = static_cast<std::int64_t>(arena.size());
-  mine.clockError = device->clockError().count();
+  auto cards = run.world.gather(&card, sizeof(card));
+  Timeline mine = run.log.timeline();
+  mine.plannedBytes = program.arenaBytes[run.rank.rankClass];
+  mine.arenaBytes = static_cast<std::int64_t>(run.arena.size());
+  mine.clockError = run.device->clockError().count();
   std::vector<std::byte> packed = mine.pack();
-  auto all = world.gather(packed.data(), packed.size());
-  if (!first())
+  auto all = run.world.gather(packed.data(), packed.size());
+  if (!run.isFirst())
     return;
   std::vector<Timeline> ranks;
   std::vector<std::vector<LayerOverlap>> overlaps;
@@ -89,22 +98,22 @@ void RankRun::writeTrace(std::int64_t steps) {
     dropped += ranks.back().dropped;
     all[index].clear();
   }
-  bool isGpu = device->kind() == Device::Kind::cuda;
-  std::string text = traceJson(ranks, {program.name, program.scheduleHash,
-                                       isGpu ? "cuda" : "cpu", job.threads,
-                                       job.oneProcess, program.globalBatch});
-  writeFile(job.options.trace, text);
-  if (!talks())
+  bool isGpu = run.device->kind() == Device::Kind::cuda;
+  std::string text = traceJson(
+      ranks, {program.name, program.scheduleHash, isGpu ? "cuda" : "cpu",
+              run.job.threads, run.job.oneProcess, program.globalBatch});
+  writeFile(options.trace, text);
+  if (!run.isLoggingRank())
     return;
   std::fputs(
       overlapTable(sumOverlaps(overlaps), program.workers(), steps).c_str(),
       stdout);
-  if (!isGpu && !job.overlaps && !job.options.commThread && world.size > 1)
+  if (!isGpu && !run.job.overlaps && !options.commThread && run.world.size > 1)
     std::printf("                    all cores are busy, so communication does "
                 "not overlap computation\n"
                 "                    (--comm-thread on makes it overlap)\n");
   std::printf("trace               written to '%s', the last %lld %s%s\n",
-              job.options.trace.c_str(), static_cast<long long>(steps),
+              options.trace.c_str(), static_cast<long long>(steps),
               steps == 1 ? "step" : "steps",
               isGpu ? "; layers and kernels when the host issued them, "
                       "collectives and waits when the GPU did them"
@@ -114,4 +123,8 @@ void RankRun::writeTrace(std::int64_t steps) {
                 "use a smaller --trace-steps\n",
                 static_cast<long long>(dropped));
   std::fflush(stdout);
+}
+
+std::unique_ptr<Callback> partita::makeTraceFile(RankContext &run) {
+  return std::make_unique<TraceFile>(run);
 }

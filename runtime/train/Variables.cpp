@@ -128,47 +128,36 @@ void partita::saveModel(const Program &program, const HostState &host,
     writer.commit();
 }
 
-namespace {
-
-/// FNV-1a, 64 bits: enough to tell copies apart that should be equal.
-std::uint64_t hashOf(const std::vector<std::byte> &bytes) {
-  std::uint64_t hash = 14695981039346656037u;
-  for (std::byte byte : bytes)
-    hash = (hash ^ static_cast<std::uint64_t>(byte)) * 1099511628211u;
-  return hash;
-}
-
-} // namespace
-
-const Tensor *partita::findDifferingCopy(
-    const Program &program, const std::vector<const Tensor *> &tensors,
-    World &world, Device &device, const std::byte *arena) {
+const Tensor *partita::findDifferingCopy(const Program &program, World &world,
+                                         Device &device,
+                                         const std::byte *arena) {
+  const std::vector<Variable> &variables = program.variables;
   // What each tensor's tile hashes to on this rank, then on all of them.
-  std::vector<std::uint64_t> hashes;
-  for (const Tensor *tensor : tensors) {
-    if (!hasTile(program, *tensor, world.rank)) {
-      hashes.push_back(0);
+  std::vector<std::uint64_t> hashes(variables.size());
+  for (std::size_t i = 0; i < variables.size(); ++i) {
+    if (!hasTile(program, variables[i].tensor, world.rank))
       continue;
-    }
-    hashes.push_back(
-        hashOf(copyOfShard(program, *tensor, world.rank, device, arena)));
+    std::vector<std::byte> shard =
+        copyOfShard(program, variables[i].tensor, world.rank, device, arena);
+    hashes[i] = std::hash<std::string_view>()(
+        {reinterpret_cast<const char *>(shard.data()), shard.size()});
   }
   std::vector<std::vector<std::byte>> all =
       world.gather(hashes.data(), hashes.size() * sizeof(std::uint64_t));
   // One more than the index of the first difference; 0 for none.
   std::int64_t differing = 0;
-  for (std::size_t i = 0; i < tensors.size() && !all.empty() && !differing;
+  for (std::size_t i = 0; i < variables.size() && !all.empty() && !differing;
        ++i) {
     std::map<std::tuple<int, Dims, Dims, std::int64_t, std::int64_t>,
              std::uint64_t>
         hashOfTile;
     for (int rank = 0; rank < world.size && !differing; ++rank) {
-      if (!hasTile(program, *tensors[i], rank))
+      if (!hasTile(program, variables[i].tensor, rank))
         continue;
       std::uint64_t hash = 0;
       std::memcpy(&hash, all[rank].data() + i * sizeof(hash), sizeof(hash));
-      Tile tile = tileOf(program, *tensors[i], rank);
-      Range range = shardOf(program, *tensors[i], rank).range;
+      Tile tile = tileOf(program, variables[i].tensor, rank);
+      Range range = shardOf(program, variables[i].tensor, rank).range;
       auto [it, isFirst] =
           hashOfTile.try_emplace({replicaOf(program, rank), tile.start,
                                   tile.size, range.begin, range.end},
@@ -178,5 +167,5 @@ const Tensor *partita::findDifferingCopy(
     }
   }
   world.maximum(&differing, 1);
-  return differing ? tensors[differing - 1] : nullptr;
+  return differing ? &variables[differing - 1].tensor : nullptr;
 }

@@ -45,12 +45,10 @@ void saveModel(const Program &program, const HostState &host, std::int64_t step,
                const std::byte *arena);
 
 /// Compares, bit by bit, what ranks of a replica hold of the same tile.
-/// Returns the first tensor whose copies differ, or null; the same on all
+/// Returns the first variable whose copies differ, or null; the same on all
 /// ranks, which all call it while their streams are idle.
-const Tensor *findDifferingCopy(const Program &program,
-                                const std::vector<const Tensor *> &tensors,
-                                World &world, Device &device,
-                                const std::byte *arena);
+const Tensor *findDifferingCopy(const Program &program, World &world,
+                                Device &device, const std::byte *arena);
 
 } // namespace partita
 

@@ -12,7 +12,7 @@
 
 #include "device/cuda/CudaDevice.h"
 #include "partita/kernels.h"
-#include "train/SelfCheck.h"
+#include "train/RunProgram.h"
 #include "train/check/KernelChecks.h"
 
 using namespace partita;

@@ -26,6 +26,7 @@ partita_add_unit_test(RuntimeTest
   train/BalanceTest.cpp
   train/GridProgramTest.cpp
   train/OptionsTest.cpp
+  train/VoteTest.cpp
   RUNTIME
   LINK PartitaCommThreads PartitaDeviceCpu PartitaMeasureCore
     PartitaRuntimeTrain)

@@ -13,6 +13,7 @@
 
 #include "base/ServerGroups.h"
 
+#include "base/TableCheck.h"
 #include "base/Tile.h"
 
 #include "gtest/gtest.h"

@@ -11,6 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "base/Tile.h"
+#include "base/TableCheck.h"
+#include "io/ArrayView.h"
 
 #include "../TestFolder.h"
 
@@ -39,7 +41,8 @@ void expectRoundTrip(const Program &program, const Tensor &tensor) {
   for (int rank = 0; rank < program.ranks(); ++rank) {
     Tile tile = tileOf(program, tensor, rank);
     std::vector<int> dense(tile.elements(), -2);
-    copyTile(dense.data(), whole.data(), tensor.dims, tile, sizeof(int));
+    readTile(viewOf(whole), tensor.dims, tile, DType::i32,
+             reinterpret_cast<std::byte *>(dense.data()));
     if (!ownsTile(program, tensor, rank))
       continue;
     covered += tile.elements();

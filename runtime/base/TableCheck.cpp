@@ -1,0 +1,159 @@
+//===- TableCheck.cpp - Whether a program's tables agree ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "base/TableCheck.h"
+
+#include "base/ServerGroups.h"
+#include "base/StepBatches.h"
+
+using namespace partita;
+
+namespace {
+
+/// The tables come with the program; a fault here is a fault of whoever wrote
+/// them, and is worth a sentence in place of a crash.
+class TableCheck {
+public:
+  explicit TableCheck(const Program &program) : program(program) {}
+
+  void run() {
+    classes = program.arenaBytes.size();
+    if (static_cast<int>(program.classOfRank.size()) != program.ranks())
+      fail("classOfRank has " + std::to_string(program.classOfRank.size()) +
+           " entries, expected one for each of " +
+           std::to_string(program.ranks()) + " ranks");
+    for (int rankClass : program.classOfRank)
+      if (rankClass < 0 || rankClass >= static_cast<int>(classes))
+        fail("a rank has class " + std::to_string(rankClass) +
+             ", expected less than " + std::to_string(classes));
+    if (program.globalBatch <= 0)
+      fail("the batch has " + std::to_string(program.globalBatch) + " samples");
+    if (std::string fault = findFaultOfBatches(program); !fault.empty())
+      fail(fault);
+    for (const Input &input : program.inputs)
+      checkSamples(input.tensor);
+    for (const Variable &variable : program.variables)
+      check(variable.tensor, isServed(variable));
+    for (const ServedVariable &served : program.served)
+      check(served);
+    for (const Tensor &gradient : program.gradients)
+      check(gradient);
+    check(program.loss);
+    for (const auto &result :
+         {program.evalLoss, program.evalCorrect, program.evalWeights})
+      if (result)
+        checkSamples(*result);
+    for (const Tensor &prediction : program.predictions)
+      checkSamples(prediction);
+  }
+
+private:
+  [[noreturn]] void fail(const std::string &what) const {
+    throw Error("the tables of program '" + program.name +
+                "' contradict each other: " + what);
+  }
+
+  void checkSamples(const Tensor &tensor) const {
+    check(tensor);
+    if (tensor.dims.empty() || tensor.dims[0] != program.inputBatch())
+      fail("'" + tensor.name + "' has shape " + toString(tensor.dims) +
+           ", expected " + std::to_string(program.inputBatch()) +
+           " samples first");
+  }
+
+  /// Whether only servers have a variable.
+  bool isServed(const Variable &variable) const {
+    auto isIt = [&](const ServedVariable &served) {
+      return served.name == variable.tensor.name;
+    };
+    return variable.role == Role::optimizer &&
+           std::any_of(program.served.begin(), program.served.end(), isIt);
+  }
+
+  void check(const ServedVariable &served) const {
+    auto variable = std::find_if(
+        program.variables.begin(), program.variables.end(),
+        [&](const Variable &each) { return each.tensor.name == served.name; });
+    if (variable == program.variables.end())
+      fail("servers have '" + served.name + "', which is no variable");
+    if (program.servers < 1 || served.offsets.size() != classes)
+      fail("'" + served.name + "' has " +
+           std::to_string(served.offsets.size()) +
+           " lists of offsets on servers, expected one for each of " +
+           std::to_string(classes) + " rank classes, and servers");
+    ServerGroups groups(program, served.axes);
+    for (int rank = program.workers(); rank < program.ranks(); ++rank) {
+      int rankClass = program.classOfRank[rank];
+      const std::vector<std::int64_t> &offsets = served.offsets[rankClass];
+      if (static_cast<int>(offsets.size()) != groups.served(rank))
+        fail("'" + served.name + "' has " + std::to_string(offsets.size()) +
+             " places on " + program.nameOf(rank) + ", expected " +
+             std::to_string(groups.served(rank)));
+      for (int place = 0; place < groups.served(rank); ++place) {
+        int worker = groups.leaderOf(groups.servedGroup(rank, place));
+        checkPlace(variable->tensor, offsets[place],
+                   tileOf(program, variable->tensor, worker).elements(), rank);
+      }
+    }
+  }
+
+  void checkBucket(const Tensor &tensor) const {
+    if (tensor.bucket >= static_cast<int>(program.shardedBuckets.size()))
+      fail("'" + tensor.name + "' lies in a bucket that does not exist");
+    const ShardedBucket &bucket = program.shardedBuckets[tensor.bucket];
+    bool fits = tensor.bucketOffsets.size() == classes &&
+                bucket.elements.size() == classes;
+    std::size_t owners = 1;
+    for (int axis : bucket.axes) {
+      fits &= axis >= 0 && axis < static_cast<int>(program.grid.size());
+      owners *= fits ? program.grid[axis].size : 1;
+    }
+    fits &= bucket.weights.empty() || bucket.weights.size() == owners;
+    for (std::int64_t weight : bucket.weights)
+      fits &= weight > 0;
+    if (!fits)
+      fail("the bucket of '" + tensor.name +
+           "' does not fit the grid and the rank classes");
+  }
+
+  void checkPlace(const Tensor &tensor, std::int64_t offset,
+                  std::int64_t elements, int rank) const {
+    std::int64_t bytes =
+        elements * static_cast<std::int64_t>(sizeOf(tensor.type));
+    if (offset < 0 ||
+        offset + bytes > program.arenaBytes[program.classOfRank[rank]])
+      fail("'" + tensor.name + "' lies outside the arena of rank " +
+           std::to_string(rank));
+  }
+
+  void check(const Tensor &tensor, bool isElsewhere = false) const {
+    if (tensor.offsets.size() != classes)
+      fail("'" + tensor.name + "' has " +
+           std::to_string(tensor.offsets.size()) +
+           " offsets, expected one for each of " + std::to_string(classes) +
+           " rank classes");
+    std::string complaint =
+        faultOfSplits(program.grid, tensor.name, tensor.dims, tensor.splits,
+                      /*mayOverlap=*/false);
+    if (!complaint.empty())
+      fail(complaint);
+    if (tensor.bucket >= 0)
+      checkBucket(tensor);
+    for (int rank = 0; rank < program.workers(); ++rank) {
+      LocalShard shard = shardOf(program, tensor, rank);
+      if (shard.offset != -1 || !isElsewhere)
+        checkPlace(tensor, shard.offset, shard.range.size(), rank);
+    }
+  }
+
+  const Program &program;
+  std::size_t classes = 0;
+};
+
+} // namespace
+
+void partita::checkTables(const Program &program) { TableCheck(program).run(); }

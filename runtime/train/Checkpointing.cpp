@@ -1,0 +1,237 @@
+//===- Checkpointing.cpp - Resuming, snapshots and saving -----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Updates overlap the backward pass and the next step, so a bad step is noticed
+// when some of it has been applied. This callback therefore takes snapshots of
+// states that all ranks found good. After a fault it restores the last one and
+// repeats the steps up to the fault, which gives the exact state before it.
+//
+//===----------------------------------------------------------------------===//
+
+#include "base/Clock.h"
+#include "base/HostShare.h"
+#include "base/Replicas.h"
+#include "text/Quantity.h"
+#include "train/Callback.h"
+
+using namespace partita;
+
+namespace {
+
+class Checkpointing final : public Callback {
+public:
+  using Callback::Callback;
+
+  ~Checkpointing() override {
+    if (rescues())
+      run.job.setSaver(nullptr);
+  }
+
+  void onRunBegin() override;
+  void onTrainBegin() override;
+  void control(std::int64_t step, StepControl &due) const override;
+  StopRequest request(double stepSeconds) const override;
+  void onSettled(double seconds) override;
+  void onPause(const StepControl &due) override;
+  std::string onFault(const Fault &fault, const Replay &replay) override;
+  void onSave() override;
+
+private:
+  using Clock = std::chrono::steady_clock;
+
+  /// Returns true if this rank's saver is the one that Job::rescue uses.
+  bool rescues() const { return run.isFirst() || !run.job.oneProcess; }
+  void takeSnapshot();
+  /// Writes --save and the last checkpoint, from the snapshot if there is one.
+  /// Returns what went wrong, which is the same on all ranks, or "".
+  std::string save();
+
+  /// This is null if there is nowhere to save to, or no memory for a snapshot.
+  std::unique_ptr<Saver> saver;
+  RunState snapshotState;
+  Clock::time_point lastSnapshot, lastCheckpoint;
+  /// The last snapshot has cost this many seconds.
+  double snapshotCost = 0;
+};
+
+} // namespace
+
+void Checkpointing::onRunBegin() {
+  Job &job = run.job;
+  if (!job.checkpoints.resumed)
+    return;
+  RankLog::Doing doing(run.log, Activity::files);
+  bool keepsBest = job.resumption.keepsBest;
+  run.world.broadcast(&keepsBest, sizeof(keepsBest), /*root=*/0);
+  if (!keepsBest)
+    state.bestEvalLoss.reset();
+  const CheckpointReader *reader =
+      run.isFirst() ? job.checkpoints.reader.get() : nullptr;
+  bool hasReplicas =
+      run.sync->resumeReplicas(job.checkpoints.resumed->index, reader, state);
+  if (!hasReplicas)
+    state.updatesOfReplicas.clear();
+  std::vector<const Tensor *> tensors;
+  for (const Variable &variable : program.variables) {
+    bool isStored = reader && reader->has(variable.tensor);
+    run.world.broadcast(&isStored, sizeof(isStored), /*root=*/0);
+    // Replicas have all that changes.
+    if (isStored && (!hasReplicas || !isChanging(variable)))
+      tensors.push_back(&variable.tensor);
+  }
+  scatterVariables(
+      program, tensors,
+      [&](const Tensor &tensor, Range chunk, std::byte *out) {
+        reader->read(tensor, chunk, out);
+      },
+      run.rank, run.world);
+  // A mapped file would keep its disk space after --keep has removed it.
+  if (run.isFirst())
+    job.checkpoints.reader.reset();
+}
+
+void Checkpointing::onTrainBegin() {
+  if (!options.takesSnapshots() || !program.isResumable)
+    return;
+  RankLog::Doing doing(run.log, Activity::files);
+  Snapshot snapshot(program, run.rank, run.steps->emitted().ownedShards(),
+                    run.world);
+  Beacon *beacon = run.job.beacons[run.world.rank].get();
+  std::int64_t needed =
+      snapshot.bytes() * (snapshot.isSharded() ? run.job.ranksOnMachine : 1);
+  std::string obstacle;
+  if (!beacon)
+    obstacle =
+        "this MPI library lacks MPI_THREAD_MULTIPLE; use one that has it";
+  else if (needed >
+           kernelBytes("/proc/meminfo", "MemAvailable:").value_or(needed))
+    obstacle = "the host of " + program.nameOf(run.world.rank) + " lacks " +
+               formatBytes(double(needed)) +
+               " of memory for a snapshot; shard the model over more hosts";
+  obstacle = agreeOnText(run.world, obstacle);
+  if (!obstacle.empty()) {
+    if (!options.checkpoint.empty())
+      throw AgreedError("--checkpoint: " + obstacle);
+    if (run.isFirst())
+      std::fprintf(
+          stderr, "warning: nothing will be saved after an error, because %s\n",
+          obstacle.c_str());
+    return;
+  }
+  saver = std::make_unique<Saver>(
+      program, std::move(snapshot), run.world, *beacon,
+      Saver::Targets{run.job.checkpoints.store.get(), run.job.index,
+                     options.save, !run.job.oneProcess, run.job.hostState});
+  if (rescues())
+    run.job.setSaver(saver.get());
+  takeSnapshot();
+  lastCheckpoint = lastSnapshot;
+}
+
+void Checkpointing::control(std::int64_t step, StepControl &due) const {
+  // No vote precedes the first step.
+  due.pauses |= saver && step == plan->first + 1;
+  due.saves = step != plan->last && (due.agreed == StopRequest::checkpoint ||
+                                     isDue(step, options.checkpointSteps));
+}
+
+StopRequest Checkpointing::request(double stepSeconds) const {
+  // Snapshots between checkpoints take at most this share of the time.
+  constexpr double kSnapshotShare = 0.01;
+  if (!run.isFirst() || !saver || saver->isBusy())
+    return StopRequest::none;
+  if (!options.checkpoint.empty() && options.checkpointSteps == 0 &&
+      secondsSince(lastCheckpoint) + stepSeconds >= options.checkpointSeconds)
+    return StopRequest::checkpoint;
+  bool isStale =
+      secondsSince(lastSnapshot) + stepSeconds >=
+      std::max(run.sync->traits.snapshotSeconds, snapshotCost / kSnapshotShare);
+  return isStale ? StopRequest::snapshot : StopRequest::none;
+}
+
+void Checkpointing::takeSnapshot() {
+  Clock::time_point before = Clock::now();
+  run.waitFor(Activity::files, [this] {
+    run.sync->shareCounters(state);
+    snapshotCost = saver->capture(state);
+  });
+  snapshotState = state;
+  lastSnapshot = Clock::now();
+  ++run.closing.snapshots;
+  run.closing.snapshotSeconds += secondsSince(before);
+}
+
+void Checkpointing::onSettled(double seconds) {
+  if (!saver || snapshotState.step == state.step)
+    return;
+  takeSnapshot();
+  // Stopping has cost the overlap between two steps.
+  snapshotCost += seconds;
+}
+
+void Checkpointing::onPause(const StepControl &due) {
+  // An evaluation may have changed the best loss since the snapshot.
+  snapshotState = state;
+  if (!due.saves || run.signal)
+    return;
+  saver->startCheckpoint(state);
+  lastCheckpoint = Clock::now();
+}
+
+std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
+  if (!saver)
+    return "";
+  state = snapshotState;
+  if (state.step != fault.step - 1) {
+    run.steps->dropLoader();
+    run.guard.reset();
+    {
+      RankLog::Doing doing(run.log, Activity::files);
+      saver->restore(run.rank);
+    }
+    replay(fault.step - 1);
+    // The steps can fail this time, for instance if the data has gone.
+    if (run.fault)
+      state = snapshotState;
+    else
+      takeSnapshot();
+  }
+  if (state.step <= plan->first)
+    return "";
+  std::string faults = save();
+  return faults.empty() ? "; the state after step " +
+                              std::to_string(state.step) + " is saved"
+                        : "; " + faults;
+}
+
+void Checkpointing::onSave() {
+  if (std::string faults = save(); !faults.empty())
+    throw AgreedError(faults);
+}
+
+std::string Checkpointing::save() {
+  const std::string &folder = options.save;
+  if (saver) {
+    RankLog::Doing doing(run.log, Activity::files);
+    if (std::string faults = agreeOnText(run.world, saver->finish(state));
+        !faults.empty())
+      return faults;
+  } else if (!folder.empty()) {
+    run.sync->withModel([&] { run.saveParameters(folder); });
+  }
+  if (run.isLoggingRank() && run.job.checkpoints.store)
+    std::printf("checkpoint          written to '%s'\n",
+                run.job.checkpoints.store->pathOf(state.step).c_str());
+  if (run.isLoggingRank() && !folder.empty())
+    std::printf("parameters          written to '%s'\n",
+                joinPath(folder, kParametersFile).c_str());
+  return "";
+}
+
+std::unique_ptr<Callback> partita::makeCheckpointing(RankContext &run) {
+  return std::make_unique<Checkpointing>(run);
+}

@@ -1,0 +1,177 @@
+//===- Job.cpp - What the ranks of a process share ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/Job.h"
+
+#include "base/HostShare.h"
+#include "base/ServerGroups.h"
+#include "data/OpenData.h"
+#include "train/Identity.h"
+#include "train/Vote.h"
+
+#include <algorithm>
+
+using namespace partita;
+
+void Job::openInputs() {
+  if (checkpoints.resumed)
+    continueOptions(options, checkpoints.resumed->index, program);
+  threads = options.threads ? options.threads
+                            : threadsPerRank(ranksOnMachine,
+                                             oneProcess ? ranksOnMachine : 1);
+  bool hasIdleCores = ranksOnMachine * threads <
+                      static_cast<int>(std::thread::hardware_concurrency());
+  overlaps = options.commThread.value_or(ranksOnMachine != program.ranks() ||
+                                         hasIdleCores);
+  values.emplace(program, options.weights);
+  if (options.trains()) {
+    training = openTrainingData(program, options.data, options.seed);
+    plan.emplace(options, training, program.globalBatch, checkpoints.start());
+  }
+  if (options.evaluates() || !options.predict.empty()) {
+    evaluation = openEvaluationData(program, options.data, options.seed,
+                                    /*withLabels=*/options.evaluates(),
+                                    !options.predict.empty());
+    if (evaluation.samples == 0)
+      throw Error(evaluation.name + " has no samples to evaluate");
+  }
+  if (options.debugCollectives) {
+    std::string certificate =
+        options.certificate.empty() ? findCertificate() : options.certificate;
+    if (!certificate.empty())
+      expected = std::make_unique<Expected>(certificate, program);
+  }
+}
+
+void Job::describe() {
+  const std::optional<Checkpoint> &resumed = checkpoints.resumed;
+  ModelValues model(program, *values);
+  if (const WeightsFile *chosen = values->chosenFile())
+    model.check(*chosen);
+  const WeightsFile *stored =
+      resumed ? checkpoints.reader->parameters.get() : nullptr;
+  if (stored)
+    model.check(*stored);
+  if (!options.save.empty() || !options.keepBest.empty() || checkpoints.store)
+    hostState =
+        model.toSave(options.saveFrozen, stored, checkpoints.start().step);
+  index = {checkpoints.start(),
+           program.name,
+           program.hyper.optimizer,
+           program.globalBatch,
+           training.samples,
+           options.recipe,
+           {}};
+  describeReplicas(program, index);
+  if (resumed || checkpoints.store)
+    index.identity = identifyRun(program, options, model, training, evaluation);
+  if (resumed)
+    resumption = compareRuns(*resumed, index, options);
+  for (const std::string &warning : resumption.warnings)
+    std::fprintf(stderr, "warning: %s\n", warning.c_str());
+}
+
+void Job::openForThreads() {
+  ranksOnMachine = program.ranks();
+  checkOutputs(options, program);
+  checkpoints = openCheckpoints(options, program);
+  openInputs();
+  describe();
+  beacons = makeThreadBeacons(program.ranks());
+}
+
+/// Returns an error on rank 0 if a process has other arguments than it, such as
+/// another seed, and "" otherwise.
+static std::string
+differingArguments(World &world, const std::vector<std::string> &arguments) {
+  // Arguments hold no zero byte.
+  std::string mine;
+  for (const std::string &argument : arguments)
+    mine += argument + '\0';
+  auto all = world.gather(mine.data(), mine.size());
+  for (std::size_t rank = 1; rank < all.size(); ++rank) {
+    std::string text(reinterpret_cast<const char *>(all[rank].data()),
+                     all[rank].size());
+    if (text == mine)
+      continue;
+    std::vector<std::string> theirs;
+    for (std::size_t at = 0; at < text.size(); at += theirs.back().size() + 1)
+      theirs.push_back(text.c_str() + at);
+    auto [found, expected] = std::mismatch(theirs.begin(), theirs.end(),
+                                           arguments.begin(), arguments.end());
+    auto nameOf = [](bool isThere, const auto &argument) {
+      return isThere ? "'" + *argument + "'" : std::string("nothing");
+    };
+    return "rank " + std::to_string(rank) +
+           " was started with other options than rank 0: found " +
+           nameOf(found != theirs.end(), found) + ", expected " +
+           nameOf(expected != arguments.end(), expected) +
+           "; give all ranks the same options";
+  }
+  return "";
+}
+
+void Job::openTogether(World &world, const Launch &launch,
+                       const std::vector<std::string> &arguments) {
+  if (std::string obstacle = launch.obstacle(world.size); !obstacle.empty())
+    throw AgreedError(obstacle);
+  if (world.size != program.ranks())
+    throw AgreedError(
+        launch.launcher + " started " + std::to_string(world.size) +
+        " processes, " +
+        expectedRanks(program, world.size,
+                      "use " + launch.command(program.ranks()) + " or "));
+  oneProcess = false;
+  ranksOnMachine = backend.processes->localSize();
+  // The first rank that cannot start says why, and all end in good order.
+  auto together = [&](const std::function<void()> &work) {
+    std::string complaint;
+    try {
+      work();
+    } catch (const std::exception &error) {
+      complaint = (world.size > 1 ? program.nameOf(world.rank) + ": " : "") +
+                  error.what();
+    }
+    complaint = agreeOnText(world, complaint);
+    if (!complaint.empty())
+      throw AgreedError(complaint);
+  };
+  together([&] {
+    if (std::string differing = differingArguments(world, arguments);
+        !differing.empty())
+      throw Error(differing);
+    if (world.rank != 0)
+      return;
+    checkOutputs(options, program);
+    checkpoints = openCheckpoints(options, program);
+  });
+  std::string text =
+      agreeOnText(world, checkpoints.resumed
+                             ? dumpCheckpointIndex(checkpoints.resumed->index)
+                             : "");
+  if (world.rank != 0 && !text.empty())
+    checkpoints.resumed = {"", parseCheckpointIndex(text, kIndexFile)};
+  together([&] {
+    openInputs();
+    if (world.rank == 0)
+      describe();
+  });
+  beacons.resize(world.size);
+  if (options.trains())
+    beacons[world.rank] = backend.processes->makeBeacon();
+}
+
+void Job::setSaver(Saver *to) {
+  std::lock_guard<std::mutex> lock(saverMutex);
+  saver = to;
+}
+
+void Job::rescue() {
+  std::lock_guard<std::mutex> lock(saverMutex);
+  if (saver)
+    saver->rescue();
+}

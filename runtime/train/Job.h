@@ -1,0 +1,80 @@
+//===- Job.h - What the ranks of a process share ----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_JOB_H
+#define PARTITA_RUNTIME_TRAIN_JOB_H
+
+#include "base/Launch.h"
+#include "checkpoint/Saver.h"
+#include "data/StartValues.h"
+#include "trace/Expected.h"
+#include "train/Outputs.h"
+#include "train/Resumption.h"
+#include "train/StepPlan.h"
+
+namespace partita {
+
+/// The options and the open files of a run. It is filled before ranks start.
+class Job {
+public:
+  Job(const Program &program, Options options, const Backend &backend,
+      Failure &failure)
+      : program(program), options(std::move(options)), backend(backend),
+        failure(failure) {}
+
+  /// Opens the files for ranks that are threads of this process.
+  void openForThreads();
+  /// Does the same together with the other processes of `world`, whose command
+  /// lines must be equal. Throws `AgreedError` if any of them cannot start.
+  void openTogether(World &world, const Launch &launch,
+                    const std::vector<std::string> &arguments);
+
+  /// Names the saver that `rescue` uses, or null before that is destroyed.
+  void setSaver(Saver *to);
+  /// Calls Saver::rescue if there is a saver. Any thread may call this.
+  void rescue();
+
+  const Program &program;
+  Options options;
+  const Backend &backend;
+  Failure &failure;
+  /// These are the threads per rank, and whether ranks communicate while they
+  /// compute; see MachineShare.
+  int threads = 1;
+  bool overlaps = true;
+  /// True if the ranks are threads of this process.
+  bool oneProcess = true;
+  int ranksOnMachine = 1;
+  std::optional<StartValues> values;
+  /// A data set is empty if the run does not use it. The second also serves
+  /// predictions.
+  DataSet training, evaluation;
+  /// The plan is absent when nothing is trained.
+  std::optional<StepPlan> plan;
+  /// --debug-collectives compares with these; null without a certificate.
+  std::unique_ptr<Expected> expected;
+  RunCheckpoints checkpoints;
+  /// A rank has no beacon if it cannot talk beside its steps, or does not
+  /// train.
+  std::vector<std::unique_ptr<Beacon>> beacons;
+  /// All checkpoints of the run say what `index` says. These three are filled
+  /// only in the process of rank 0.
+  CheckpointIndex index;
+  Resumption resumption;
+  HostState hostState;
+
+private:
+  void openInputs();
+  void describe();
+
+  std::mutex saverMutex;
+  Saver *saver = nullptr;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_JOB_H

@@ -1,0 +1,222 @@
+//===- Logging.cpp - Progress, metrics and closing figures ----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "base/Clock.h"
+#include "base/HostShare.h"
+#include "base/ServerGroups.h"
+#include "train/Callback.h"
+
+#include <algorithm>
+#include <cstring>
+
+using namespace partita;
+
+namespace {
+
+class Logging final : public Callback {
+public:
+  using Callback::Callback;
+
+  void onRunBegin() override {
+    if (run.isFirst())
+      run.metrics.emplace(options, state.step);
+    if (run.isLoggingRank())
+      greet();
+  }
+
+  void onTrainBegin() override;
+  void onStepEnd(StepResult &result) override;
+  void onLog(const StepFigures &figures) override;
+  void onTrainEnd() override;
+  std::string onFault(const Fault &fault, const Replay &) override;
+
+private:
+  void greet() const;
+  void tellScale(double scale, bool wasSkipped);
+
+  /// These lines wait for the figures of the whole job.
+  std::deque<Metrics::Step> openLines;
+  /// True once a step has been logged in which some rank had a fault.
+  bool isPastFault = false;
+  std::optional<double> lossScale;
+  /// Earlier processes of the run have trained for this long.
+  const double earlierSeconds = state.seconds;
+};
+
+} // namespace
+
+void Logging::greet() const {
+  std::string grid;
+  for (const GridAxis &axis : program.grid)
+    grid += (grid.empty() ? "" : " x ") + axis.name + "=" +
+            std::to_string(axis.size);
+  std::string channel =
+      options.channel.empty() ? "" : ", backend " + options.channel;
+  std::printf("%s: %d %s%s%s%s%s%s, %s each, %lld samples per step%s%s%s\n",
+              program.name.c_str(), run.world.size,
+              run.world.size == 1 ? "rank" : "ranks",
+              run.world.size == 1  ? ""
+              : run.job.oneProcess ? " as threads"
+                                   : " as processes",
+              channel.c_str(), rolesForGreeting(program).c_str(),
+              grid.empty() ? "" : ", grid ", grid.c_str(),
+              run.device->name().c_str(),
+              static_cast<long long>(program.globalBatch),
+              program.semantics.empty() ? "" : ", ", program.semantics.c_str(),
+              run.steps->usesGraphs() ? ", steps are CUDA graphs" : "");
+  if (run.steps->usesGraphs() && program.overlapsSteps)
+    std::printf(
+        "note: communication cannot reach from one graph into the next, "
+        "as the plan assumes; compile with --overlap-steps off\n");
+  if (usesNccl(program, options) && run.job.oneProcess)
+    std::printf("note: NCCL is most reliable with a process for each GPU: "
+                "mpirun -np %d --bind-to none\n",
+                run.world.size);
+  if (run.device->kind() == Device::Kind::cuda && coresOfProcess() == 1)
+    std::printf("note: one core must launch kernels, read data and serve NCCL; "
+                "use mpirun --bind-to none, or srun --cpus-per-task\n");
+  if (run.checks)
+    std::printf("each collective is compared across ranks before it begins%s\n",
+                run.job.expected
+                    ? ", and with the certificate"
+                    : "; there is no certificate beside the program");
+  const std::vector<std::string> &notes = run.job.training.notes;
+  for (const std::string &note : notes)
+    std::printf("note: %s\n", note.c_str());
+  for (const std::string &note : run.job.evaluation.notes)
+    if (std::find(notes.begin(), notes.end(), note) == notes.end())
+      std::printf("note: %s\n", note.c_str());
+  if (const auto &resumed = run.job.checkpoints.resumed)
+    std::printf("resumed '%s' after step %lld\n", resumed->path.c_str(),
+                static_cast<long long>(resumed->index.state.step));
+  for (const std::string &note : run.job.resumption.notes)
+    std::printf("note: %s\n", note.c_str());
+  std::fflush(stdout);
+}
+
+void Logging::onTrainBegin() {
+  run.progress.emplace(!run.isLoggingRank(), /*rewrites=*/run.job.oneProcess,
+                       *plan);
+  if (run.isLoggingRank() && plan->samples % plan->batch != 0)
+    std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
+                "a batch\n",
+                static_cast<long long>(plan->samples % plan->batch),
+                static_cast<long long>(plan->samples));
+  if (run.isLoggingRank() && plan->first > 0 && plan->first == plan->last)
+    std::printf("note: no step is left; --steps and --epochs count from the "
+                "start of the whole run\n");
+}
+
+void Logging::onStepEnd(StepResult &result) {
+  if (!run.isFirst())
+    return;
+  if (program.lossScale && run.fault.step >= state.step)
+    tellScale(run.numberOf(*program.lossScale), result.unscale == 0);
+  openLines.push_back(
+      {state.step, plan->positionAfter(state.step - 1).epoch + 1, /*loss=*/0,
+       options.schedule.rate(options.lr, state.step - 1, plan->last),
+       state.seconds, double(plan->batch) / secondsSince(result.start),
+       result.hostNorm, lossScale});
+}
+
+void Logging::tellScale(double scale, bool wasSkipped) {
+  if (std::exchange(lossScale, scale) == scale || !run.isLoggingRank())
+    return;
+  run.progress->finish();
+  std::fputs(run.sync->traits.ofFirstReplica, stdout);
+  if (wasSkipped)
+    std::printf("step %lld skipped: gradients are too large for fp16; ",
+                static_cast<long long>(state.step));
+  std::printf("loss scale %g from step %lld on\n", scale,
+              static_cast<long long>(state.step) + 1);
+}
+
+void Logging::onLog(const StepFigures &figures) {
+  if (!run.isFirst())
+    return;
+  Metrics::Step line = openLines.front();
+  openLines.pop_front();
+  if (isPastFault || run.fault.step < line.step)
+    return;
+  isPastFault = figures.faults > 0;
+  line.loss = figures.loss;
+  if (program.gradientNorm && !line.gradientNorm)
+    line.gradientNorm = figures.gradientNorm;
+  try {
+    run.metrics->step(line);
+  } catch (const Error &error) {
+    run.fault.note(state.step + 1, Fault::file, error.what());
+  }
+  if (!run.fault && !isPastFault)
+    run.progress->step(line.step, line.loss, line.seconds - earlierSeconds);
+}
+
+std::string Logging::onFault(const Fault &fault, const Replay &) {
+  run.progress->finish();
+  // The line of a step that overflowed shows it; one without data says nothing.
+  if (run.isFirst())
+    run.metrics->rewind(fault.texts[Fault::file].empty() ? fault.step
+                                                         : fault.step - 1);
+  return "";
+}
+
+void Logging::onTrainEnd() {
+  run.progress->finish();
+  if (run.signal && run.isLoggingRank())
+    std::printf("stopped by signal %d after step %lld\n", run.signal,
+                static_cast<long long>(state.step));
+  Metrics::Closing &closing = run.closing;
+  double seconds = closing.seconds;
+  struct Figures {
+    double utilisation, peakRate, bytes;
+    std::int64_t plannedBytes, arenaBytes, residentBytes;
+  };
+  // getrusage would include the memory of this process's parent.
+  std::int64_t peakMemory =
+      kernelBytes("/proc/self/status", "VmHWM:").value_or(0);
+  Figures mine{seconds > 0
+                   ? std::clamp(1 - closing.waitedSeconds / seconds, 0.0, 1.0)
+                   : 0,
+               run.parts.traffic.peakRate(),
+               double(run.parts.traffic.totalBytes()),
+               program.arenaBytes[run.rank.rankClass],
+               static_cast<std::int64_t>(run.arena.size()),
+               peakMemory};
+  RankLog::Doing doing(run.log, Activity::ranks);
+  std::vector<std::vector<std::byte>> all =
+      run.world.gather(&mine, sizeof(mine));
+  if (!run.isFirst())
+    return;
+  closing.steps = state.step - plan->first;
+  closing.samples = closing.steps * program.globalBatch;
+  closing.lowestUtilisation = 2;
+  for (int index = 0; index < run.world.size; ++index) {
+    Figures figures;
+    std::memcpy(&figures, all[index].data(), sizeof(figures));
+    closing.bytesSent += figures.bytes;
+    closing.peakRate = std::max(closing.peakRate, figures.peakRate);
+    closing.plannedBytes = std::max(closing.plannedBytes, figures.plannedBytes);
+    closing.arenaBytes = std::max(closing.arenaBytes, figures.arenaBytes);
+    closing.residentBytes =
+        std::max(closing.residentBytes, figures.residentBytes);
+    // Servers wait for the others, which is what they are for.
+    if (index >= program.workers())
+      continue;
+    closing.utilisation += figures.utilisation / program.workers();
+    if (figures.utilisation < closing.lowestUtilisation) {
+      closing.lowestUtilisation = figures.utilisation;
+      closing.lowestRank = index;
+    }
+  }
+  run.metrics->closing(closing);
+  if (run.isLoggingRank())
+    printClosing(closing, run.job.oneProcess);
+}
+
+std::unique_ptr<Callback> partita::makeLogging(RankContext &run) {
+  return std::make_unique<Logging>(run);
+}

@@ -1,0 +1,85 @@
+//===- RankContext.cpp - What a rank has during a run ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/RankContext.h"
+
+#include "base/Clock.h"
+#include "train/Variables.h"
+
+using namespace partita;
+
+RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
+    : job(job), program(job.program), world(world), log(log),
+      device(job.backend.makeDevice(
+          world.rank, {localRank, job.threads, job.overlaps}, job.failure)),
+      arena(*device, static_cast<std::size_t>(
+                         program.arenaBytes[program.classOfRank[world.rank]])),
+      compute(device->makeCompute()), comm(device->makeComm(*compute)),
+      checks(job.options.debugCollectives
+                 ? std::make_unique<CallCheck>(
+                       world.rank, program.classOfRank[world.rank], *device,
+                       job.expected.get(), program.workers())
+                 : nullptr),
+      parts{program,      job.backend, world, *device, *compute, *comm,
+            arena.data(), job.failure, {},    {},      &log,     checks.get()},
+      rank(parts), guard(program, rank),
+      sync(SyncMethod::make(program, rank, world, log, job.failure)),
+      state(job.checkpoints.start()) {
+  compute->observeBy(&log, StreamRole::compute);
+  comm->observeBy(&log, StreamRole::comm);
+  log.check(checks.get());
+  if (!job.options.trace.empty())
+    log.trace(job.options.traceSteps);
+  rank.seed = job.options.seed;
+  rank.lr = static_cast<float>(job.options.lr);
+  loadVariables(program, *job.values, world.rank, *device, arena.data());
+  steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
+                                       job.overlaps);
+}
+
+void RankContext::stop() noexcept {
+  sync->vote->finish();
+  comm->finish();
+  compute->finish();
+}
+
+void RankContext::waitFor(Activity activity,
+                          const std::function<void()> &work) {
+  RankLog::Doing doing(log, activity);
+  auto start = std::chrono::steady_clock::now();
+  work();
+  waited += secondsSince(start);
+}
+
+void RankContext::agree() {
+  waitFor(Activity::ranks, [this] { signal = sync->vote->agree(fault); });
+}
+
+double RankContext::waitedSeconds() const {
+  return compute->waitedSeconds() + steps->waitedSeconds() + waited;
+}
+
+std::vector<float> RankContext::valuesOf(const Tensor &tensor) const {
+  LocalShard shard = shardOf(program, tensor, world.rank);
+  std::vector<float> values(shard.range.size());
+  device->copyOut(values.data(), rank.arena + shard.offset,
+                  values.size() * sizeof(float));
+  return values;
+}
+
+float RankContext::numberOf(const Tensor &tensor) const {
+  float number = 0;
+  device->copyOut(&number, rank.arena + tensor.offsets[rank.rankClass],
+                  sizeof(number));
+  return number;
+}
+
+void RankContext::saveParameters(const std::string &directory) {
+  RankLog::Doing doing(log, Activity::files);
+  saveModel(program, job.hostState, state.step,
+            joinPath(directory, kParametersFile), world, *device, arena.data());
+}

@@ -1,0 +1,84 @@
+//===- RankContext.h - What a rank has during a run -------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_RANKCONTEXT_H
+#define PARTITA_RUNTIME_TRAIN_RANKCONTEXT_H
+
+#include "data/Labels.h"
+#include "train/GradientGuard.h"
+#include "train/Job.h"
+#include "train/RankParts.h"
+#include "train/Report.h"
+#include "train/StepRunner.h"
+#include "train/SyncMethod.h"
+
+namespace partita {
+
+/// The device, the program and the state on which the training loop and its
+/// callbacks work. It is made and used on the rank's own thread.
+struct RankContext {
+  RankContext(Job &job, World &world, int localRank, RankLog &log);
+  ~RankContext() { log.check(nullptr); }
+
+  /// Returns when no queued work is left, as must be the case before the end of
+  /// this object. After a failure, `job.failure` must have been told, because
+  /// queued work may wait for other ranks until then.
+  void stop() noexcept;
+
+  /// Rank 0 writes all files and warnings.
+  bool isFirst() const { return world.rank == 0; }
+  bool isLoggingRank() const { return isFirst() && !job.options.quiet; }
+
+  /// Calls `work` and counts its time as waiting.
+  void waitFor(Activity activity, const std::function<void()> &work);
+  /// Makes `fault` and `signal` those of all ranks. The streams are idle.
+  void agree();
+  /// Returns the seconds that this rank has waited for others and for data.
+  double waitedSeconds() const;
+
+  /// Returns this rank's shard of an f32 tensor.
+  std::vector<float> valuesOf(const Tensor &tensor) const;
+  /// Returns the one f32 that a tensor holds.
+  float numberOf(const Tensor &tensor) const;
+  /// Writes what the arenas hold to a directory. All ranks call this.
+  void saveParameters(const std::string &directory);
+
+  Job &job;
+  const Program &program;
+  World &world;
+  RankLog &log;
+  const std::unique_ptr<Device> device;
+  Memory arena;
+  const std::unique_ptr<Stream> compute, comm;
+  const std::unique_ptr<CallCheck> checks;
+  Rank::Parts parts;
+  Rank rank;
+  GradientGuard guard;
+  const std::unique_ptr<SyncMethod> sync;
+  std::unique_ptr<StepRunner> steps;
+  /// This is null unless a step may be issued before the last one is done.
+  std::unique_ptr<Readback> readback;
+  LabelCounts trainingLabels, evaluationLabels;
+
+  RunState state;
+  Fault fault;
+  /// The signal that all ranks have agreed to stop for, or 0.
+  int signal = 0;
+
+  /// Only rank 0 has metrics, and only a run that trains has a progress line.
+  std::optional<Metrics> metrics;
+  std::optional<ProgressLine> progress;
+  /// The loop and its callbacks collect the closing figures here.
+  Metrics::Closing closing;
+
+private:
+  double waited = 0;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_RANKCONTEXT_H

@@ -1,0 +1,141 @@
+//===- Supervisor.cpp - How the ranks of a process end --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/Supervisor.h"
+
+#include "train/Vote.h"
+
+#include <new>
+#include <unistd.h>
+
+using namespace partita;
+
+void Supervisor::print(int rank, const std::string &message) const {
+  std::fflush(stdout);
+  std::string who = rank < 0 || job.program.ranks() == 1
+                        ? ""
+                        : job.program.nameOf(rank) + ": ";
+  std::fprintf(stderr, "%s: error: %s%s\n", executable.c_str(), who.c_str(),
+               message.c_str());
+}
+
+void Supervisor::reportBusError() {
+  print(-1, "a file of " + (job.plan ? job.training : job.evaluation).name +
+                " or another input can no longer be read (SIGBUS); do not "
+                "overwrite data during a run, and check the disk");
+  job.rescue();
+}
+
+int Supervisor::conclude(bool isFirst) const {
+  int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
+  if (isFirst && !halted)
+    writeStatus(job.options, code, stepsDone, failure.message());
+  return code;
+}
+
+void Supervisor::noteException(int rank) {
+  try {
+    throw;
+  } catch (const JobEnded &) {
+    // The rank that failed has told `failure`.
+  } catch (const AgreedError &error) {
+    failure.raise(-1, error.what());
+  } catch (const std::bad_alloc &) {
+    failure.raise(rank, "no memory left on the host; compile for more ranks or "
+                        "for a smaller batch");
+  } catch (const std::exception &error) {
+    failure.raise(rank, error.what());
+  }
+}
+
+void Supervisor::endProcess() const {
+  if (!job.oneProcess)
+    job.backend.processes->abort(1);
+  _exit(1);
+}
+
+void Supervisor::limitEnding() {
+  constexpr auto kGrace = std::chrono::seconds(6);
+  std::lock_guard<std::mutex> starting(mutex);
+  if (limiter.joinable())
+    return;
+  limiter = std::thread([this, kGrace] {
+    std::unique_lock<std::mutex> lock(mutex);
+    if (allStopped.wait_for(lock, kGrace, [this] { return isOver; }))
+      return;
+    print(failure.rank(),
+          failure.message() + ". The GPU did not stop after that");
+    endProcess();
+  });
+}
+
+void Supervisor::liftLimit() {
+  {
+    std::lock_guard<std::mutex> lock(mutex);
+    isOver = true;
+  }
+  allStopped.notify_all();
+  if (limiter.joinable())
+    limiter.join();
+}
+
+void Supervisor::awaitOthers() {
+  std::unique_lock<std::mutex> lock(mutex);
+  --running;
+  allStopped.notify_all();
+  allStopped.wait(lock, [this] { return running == 0; });
+}
+
+std::unique_ptr<Watchdog>
+Supervisor::startWatchdog(const std::vector<RankLog *> &logs,
+                          std::unique_ptr<Beacon> beacon) {
+  if (job.options.watchdog == 0)
+    return nullptr;
+  return std::make_unique<Watchdog>(
+      job.options.watchdog, logs, job.program.ranks(), std::move(beacon),
+      /*hasLauncher=*/!job.oneProcess, [this, logs](const std::string &why) {
+        job.rescue();
+        endHalted(why, logs);
+      });
+}
+
+void Supervisor::endHalted(const std::string &why,
+                           const std::vector<RankLog *> &logs) {
+  std::string text =
+      why + ". --watchdog SECONDS changes how long is waited, 0 means for ever";
+  if (usesNccl(job.program, job.options) &&
+      logs.front()->status().stepsDone == 0)
+    text += ". If NCCL cannot connect the ranks, NCCL_DEBUG=INFO shows what it "
+            "tries; NCCL_SOCKET_IFNAME chooses the network interface, and "
+            "NCCL_P2P_DISABLE=1 or NCCL_IB_DISABLE=1 avoids a broken link";
+  if (job.oneProcess) {
+    halted = true;
+    failure.raise(-1, text);
+    // Ranks look at the failure wherever they wait for each other; elsewhere
+    // they have to be left behind.
+    constexpr auto kGrace = std::chrono::seconds(5);
+    std::unique_lock<std::mutex> lock(mutex);
+    if (allStopped.wait_for(lock, kGrace, [this] { return running == 0; }))
+      return;
+  }
+  print(-1, text);
+  leaveCalls(logs);
+  endProcess();
+}
+
+void Supervisor::leaveCalls(const std::vector<RankLog *> &logs) const {
+  std::string names;
+  for (const RankLog *log : logs)
+    if (writeCalls(*log) && names.size() < 200)
+      names += (names.empty() ? "" : ", ") + callFileOf(log->rank);
+  if (!names.empty())
+    std::fprintf(stderr, "%s: the last collectives are listed in %s%s\n",
+                 executable.c_str(), names.c_str(),
+                 !job.oneProcess && job.program.ranks() > 1
+                     ? " and, where there was time, in those of other ranks"
+                     : "");
+}
