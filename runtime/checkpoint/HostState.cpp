@@ -7,6 +7,7 @@
 
 #include "checkpoint/HostState.h"
 
+#include "base/StepBatches.h"
 #include "io/Digest.h"
 #include "io/Json.h"
 
@@ -20,10 +21,8 @@ void HostState::add(const Program &program, const Variable &variable,
   DType type = variable.tensor.type;
   if (holdsFloats(variable) && (!variable.source.empty() || sizeOf(type) == 2))
     type = sizeOf(value.array.type) == 2 ? value.array.type : DType::f32;
-  // As in PyTorch, a batch norm counts each micro-batch.
-  std::int64_t passes = 1;
-  if (program.accumulation)
-    passes += program.accumulation->trips[program.classOfRank.front()];
+  // As in PyTorch, a batch norm counts each forward pass.
+  std::int64_t passes = batchesPerStep(program, /*rank=*/0);
   const std::string &name = nameInFiles(variable);
   entries[name] = {{name, type, savedDims(program, variable.tensor)},
                    std::move(value),

@@ -18,7 +18,6 @@ partita_add_runtime_library(PartitaRuntimeData
   Labels.cpp
   Loader.cpp
   Masking.cpp
-  MicroSteps.cpp
   OpenData.cpp
   SampleOrder.cpp
   Samples.cpp

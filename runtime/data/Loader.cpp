@@ -13,7 +13,7 @@
 #include "data/Loader.h"
 
 #include "base/Clock.h"
-#include "data/MicroSteps.h"
+#include "base/StepBatches.h"
 
 #include <algorithm>
 
@@ -22,9 +22,9 @@ using namespace partita;
 Loader::Loader(const Program &program, const DataSet &data, int rank,
                std::int64_t batches,
                std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
-               Prefetch *prefetch, Reading reading, std::int64_t microSteps)
+               Prefetch *prefetch, Reading reading, BatchGrouping grouping)
     : data(data), batches(batches), idOf(std::move(idOf)), prefetch(prefetch),
-      reading(prefetch ? Reading::ahead : reading), microSteps(microSteps) {
+      reading(prefetch ? Reading::ahead : reading), grouping(grouping) {
   for (std::size_t i = 0; i < program.inputs.size(); ++i) {
     tiles.push_back(tileOf(program, program.inputs[i].tensor, rank));
     lastTiles.push_back(tileOf(program, lastInput(program, i), rank));
@@ -62,7 +62,7 @@ const Batch &Loader::next() {
   }
   if (ready < taken)
     std::rethrow_exception(failure);
-  return slots[(taken - 1) % 2];
+  return slots[slotOf(taken - 1)];
 }
 
 void Loader::takeTo(const std::vector<std::byte *> &places) {
@@ -75,12 +75,18 @@ void Loader::takeTo(const std::vector<std::byte *> &places) {
 
 void Loader::deliver(Stream &compute) {
   next();
-  prefetch->deliver(static_cast<int>((taken - 1) % 2), compute);
+  prefetch->deliver(slotOf(taken - 1), compute);
   {
     std::lock_guard<std::mutex> lock(mutex);
     delivered = taken;
   }
   changed.notify_all();
+}
+
+void Loader::takeStep(Stream &compute) {
+  prefetch->beginStep(slotOf(taken), compute, [this] { next(); });
+  // The stream has measured how much of this wait the device was idle.
+  waited = 0;
 }
 
 bool Loader::await(const std::int64_t &count, std::int64_t least) {
@@ -90,18 +96,20 @@ bool Loader::await(const std::int64_t &count, std::int64_t least) {
 }
 
 void Loader::serve() {
-  for (std::int64_t index = 0; index < batches; ++index) {
-    // Batch `index` goes where batch index - 2 was, which is free once batch
-    // index - 1 has been taken.
+  std::int64_t perSlot = grouping.readsWholeSteps ? grouping.perStep : 1;
+  for (std::int64_t index = 0; index < batches / perSlot; ++index) {
+    // The slot held number index - 2, and is free once number index - 1 has
+    // been taken.
     if (!await(taken, index))
       return;
     std::exception_ptr caught;
     try {
-      int slot = static_cast<int>(index % 2);
+      int slot = slotOf(index);
       if (prefetch)
         prefetch->awaitSlot(slot);
-      read(index, placesIn(slot));
-      if (prefetch) {
+      for (std::int64_t batch = 0; batch < perSlot; ++batch)
+        read(index * perSlot + batch, placesIn(slot, batch));
+      if (prefetch && !grouping.readsWholeSteps) {
         // One batch at a time waits on the device.
         if (!await(delivered, index))
           return;
@@ -122,10 +130,10 @@ void Loader::serve() {
   }
 }
 
-std::vector<std::byte *> Loader::placesIn(int slot) {
+std::vector<std::byte *> Loader::placesIn(int slot, std::int64_t batch) {
   std::vector<std::byte *> places;
   for (std::size_t i = 0; i < tiles.size(); ++i)
-    places.push_back(prefetch ? prefetch->host(slot, i)
+    places.push_back(prefetch ? prefetch->host(slot, i, batch)
                               : slots[slot].inputs[i].data());
   return places;
 }
@@ -137,7 +145,7 @@ void Loader::read(std::int64_t index, const std::vector<std::byte *> &places) {
   for (std::size_t i = 0; i < tiles.size(); ++i) {
     if (!data.sources[i])
       continue;
-    bool endsStep = microSteps > 0 && (index + 1) % microSteps == 0;
+    bool endsStep = grouping.perStep > 0 && (index + 1) % grouping.perStep == 0;
     const Tile &tile = endsStep ? lastTiles[i] : tiles[i];
     std::int64_t first = tile.start[0], last = first + tile.size[0];
     if (first != begin || last != end) {

@@ -35,6 +35,16 @@ struct Batch {
 /// before, or the rank's own thread when it takes it.
 enum class Reading { ahead, whenTaken };
 
+/// Says how the batches of a loader make up training steps.
+struct BatchGrouping {
+  /// The last of so many batches may be smaller. Outside training this is 0.
+  std::int64_t perStep = 0;
+  /// True if a slot of the prefetch holds all batches of a step. They are then
+  /// taken by `takeStep`, and the first step lies in `firstSlot`.
+  bool readsWholeSteps = false;
+  int firstSlot = 0;
+};
+
 /// Reads a rank's parts of a sequence of batches.
 class Loader {
 public:
@@ -42,13 +52,12 @@ public:
   /// called by whoever reads, for k from 0 to `batches` - 1.
   /// Everything given must outlive the loader. Where `prefetch` is given,
   /// batches are read ahead and taken by `deliver` only, else by `takeTo` or,
-  /// where they are read ahead, `next`. In training, `microSteps` batches are
-  /// one step, whose last may be smaller.
+  /// where they are read ahead, `next`.
   Loader(const Program &program, const DataSet &data, int rank,
          std::int64_t batches,
          std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
          Prefetch *prefetch = nullptr, Reading reading = Reading::ahead,
-         std::int64_t microSteps = 0);
+         BatchGrouping grouping = {});
   Loader(const Loader &) = delete;
   Loader &operator=(const Loader &) = delete;
   ~Loader();
@@ -65,7 +74,12 @@ public:
   /// what reading it threw.
   void deliver(Stream &compute);
 
-  /// Seconds spent in either because the batch was not ready.
+  /// Returns when all batches of the next step lie in their slot, from which
+  /// Prefetch::deliverInStep takes them. Throws what reading them threw.
+  void takeStep(Stream &compute);
+
+  /// Seconds spent in `next`, `takeTo` or `deliver` because the batch was not
+  /// ready.
   double waitedSeconds() const { return waited; }
 
 private:
@@ -73,14 +87,17 @@ private:
   /// Waits until `count` has come to `least`; false when the loader ends.
   bool await(const std::int64_t &count, std::int64_t least);
   void read(std::int64_t index, const std::vector<std::byte *> &places);
-  std::vector<std::byte *> placesIn(int slot);
+  std::vector<std::byte *> placesIn(int slot, std::int64_t batch);
+  int slotOf(std::int64_t index) const {
+    return static_cast<int>((grouping.firstSlot + index) % 2);
+  }
 
   const DataSet &data;
   std::int64_t batches;
   std::function<std::int64_t(std::int64_t, std::int64_t)> idOf;
   Prefetch *prefetch;
   Reading reading;
-  std::int64_t microSteps;
+  BatchGrouping grouping;
   std::vector<Tile> tiles, lastTiles;
 
   /// One batch is in use while the other is filled.

@@ -13,8 +13,9 @@
 
 #include "trace/CallCheck.h"
 
+#include "base/Grid.h"
+#include "base/ServerGroups.h"
 #include "device/stream/AtOnceStream.h"
-#include "trace/RankLog.h"
 #include "trace/Timeline.h"
 
 #include <algorithm>
@@ -64,7 +65,7 @@ CallCheck::CallCheck(int rank, int rankClass, Device &device,
 CallCheck::~CallCheck() = default;
 
 std::string CallCheck::rankName(int of) const {
-  return statusOf(of, workers).name();
+  return partita::rankName(of, of < workers ? -1 : of - workers);
 }
 
 void CallCheck::addGroup(const Communicator &group,
@@ -81,6 +82,7 @@ void CallCheck::addGroup(const Communicator &group,
 void CallCheck::beginPhase(const std::string &name, std::int64_t step) {
   phase = name;
   next = 0;
+  trip = 0;
   list = nullptr;
   if (!expected)
     return;
@@ -126,9 +128,18 @@ static std::string describe(const ExpectedCall &call) {
   return text;
 }
 
+void CallCheck::advance() {
+  const ExpectedCall &call = (*list)[next++];
+  if (call.trips == 1)
+    return;
+  trip = (trip + 1) % call.trips;
+  if (trip > 0)
+    next -= call.loopCalls;
+}
+
 void CallCheck::endPhase() {
   while (list && next < list->size() && (*list)[next].isSkipped)
-    ++next;
+    advance();
   if (list && next < list->size())
     throw Error("--debug-collectives: " + rankName(rank) + " has ended '" +
                 phase +
@@ -165,7 +176,7 @@ void CallCheck::checkExpected(const Communicator &group,
   }
   while (next < list->size() && (*list)[next].isSkipped &&
          (*list)[next].index != found.index)
-    ++next;
+    advance();
   auto where = [&] {
     return "--debug-collectives: " + rankName(rank) +
            " differs from the certificate in '" + phase + "': found " +
@@ -173,7 +184,8 @@ void CallCheck::checkExpected(const Communicator &group,
   };
   if (next == list->size())
     throw Error(where() + "no further communication");
-  const ExpectedCall &wanted = (*list)[next++];
+  const ExpectedCall &wanted = (*list)[next];
+  advance();
   if (!wanted.peers.empty())
     found.peers = group.members();
   bool isEqual = found.index == wanted.index && found.kind == wanted.kind &&

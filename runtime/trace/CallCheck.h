@@ -56,6 +56,8 @@ private:
   struct Group;
   struct Card;
 
+  /// Moves on to the call that follows `next` in the schedule.
+  void advance();
   void checkExpected(const Communicator &group, const IssuedCall &call);
   /// "rank 3", of a server "rank 5 (server 1)".
   std::string rankName(int of) const;
@@ -71,6 +73,8 @@ private:
   const std::vector<ExpectedCall> *list = nullptr;
   std::string phase;
   std::size_t next = 0;
+  /// The trips that the current loop of the list has completed.
+  std::int64_t trip = 0;
 
   std::mutex mutex;
   /// In the order in which they were made, which is the same on all ranks.

@@ -68,6 +68,49 @@ std::map<int, std::int64_t> messagesOf(const Json &runs, int rank, int ranks) {
   return messages;
 }
 
+/// Actions that run `trips` times in a row.
+struct Loop {
+  std::int64_t trips = 1;
+  std::vector<const Json *> actions = {};
+
+  void add(const Json &phase, std::size_t begin, std::size_t end) {
+    for (std::size_t i = begin; i < end; ++i)
+      actions.push_back(&phase.at("actions").at(i));
+  }
+  void addFragment(const Json &phase, const Json &call) {
+    for (const Json &each : phase.at("fragments"))
+      if (each.at("fragment") == call.at("run"))
+        add(phase, each.at("actions").at(0), each.at("actions").at(1));
+  }
+};
+
+/// Returns the actions of the phase `name` in the order of its schedule.
+std::vector<Loop> loopsOf(const Json &phases, const std::string &name) {
+  std::vector<Loop> loops;
+  for (const Json &phase : phases) {
+    // Earlier releases wrote the loop of a step as a phase of its own.
+    bool isLoop = name == "step" && phase.at("phase") == "accumulate";
+    if (!isLoop && phase.at("phase") != name)
+      continue;
+    if (!phase.contains("schedule")) {
+      Loop whole{phase.value("trips", std::int64_t(1))};
+      whole.add(phase, 0, phase.at("actions").size());
+      loops.insert(isLoop ? loops.begin() : loops.end(), whole);
+      continue;
+    }
+    for (const Json &entry : phase.at("schedule")) {
+      Loop &loop =
+          loops.emplace_back(Loop{entry.value("repeat", std::int64_t(1))});
+      if (entry.contains("run"))
+        loop.addFragment(phase, entry);
+      else
+        for (const Json &call : entry.at("schedule"))
+          loop.addFragment(phase, call);
+    }
+  }
+  return loops;
+}
+
 } // namespace
 
 void Expected::refuse(const std::string &what) const {
@@ -92,7 +135,8 @@ Expected::Expected(const std::string &path, const Program &program)
   for (const GridAxis &axis : program.grid)
     grid.push_back(Json::array({axis.name, axis.size}));
   expect("format", "partita-certificate", "is no certificate");
-  expect("version", 1, "cannot be read");
+  if (memberOf(*root, "version") != 2)
+    expect("version", 1, "cannot be read");
   expect("grid", grid, "belongs to another program");
   expect("batch", program.globalBatch, "belongs to another program");
   root->emplace("servers", 0);
@@ -168,11 +212,16 @@ std::vector<ExpectedCall> Expected::calls(int rank, const std::string &phase,
       if (!contains(each.at("ranks"), rank))
         continue;
       std::vector<ExpectedCall> calls;
-      for (const Json &candidate : each.at("phases"))
-        if (candidate.at("phase") == phase)
-          for (const Json &action : candidate.at("actions"))
-            if (action.contains("call"))
-              calls.push_back(read(action, rank, step));
+      for (const Loop &loop : loopsOf(each.at("phases"), phase)) {
+        std::size_t before = calls.size();
+        for (const Json *action : loop.actions)
+          if (loop.trips > 0 && action->contains("call"))
+            calls.push_back(read(*action, rank, step));
+        if (calls.size() > before) {
+          calls.back().loopCalls = calls.size() - before;
+          calls.back().trips = loop.trips;
+        }
+      }
       return calls;
     }
   } catch (const Json::exception &error) {

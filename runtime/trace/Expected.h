@@ -41,6 +41,10 @@ struct ExpectedCall {
   std::vector<int> peers;
   /// Not called at all: its group has one rank, or its buffer is empty.
   bool isSkipped = false;
+  /// The last call of a loop says how many calls the loop has, and how often
+  /// they run.
+  std::size_t loopCalls = 1;
+  std::int64_t trips = 1;
 };
 
 /// A certificate that has been read.
@@ -50,9 +54,9 @@ public:
   /// version, or belongs to another program.
   Expected(const std::string &path, const Program &program);
 
-  /// The calls of a rank in a phase ("step", "eval" or "predict"), in order.
-  /// `step`, from 1, decides who mixes with whom. Throws `Error` when the
-  /// certificate is faulty there.
+  /// The calls of a rank in a phase ("step", "eval" or "predict"), in the order
+  /// of the schedule, with loops listed once. `step`, from 1, decides who mixes
+  /// with whom. Throws `Error` when the certificate is faulty there.
   std::vector<ExpectedCall> calls(int rank, const std::string &phase,
                                   std::int64_t step = 1) const;
   /// The number of steps after which the calls repeat.

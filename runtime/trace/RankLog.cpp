@@ -61,25 +61,6 @@ bool partita::mayHang(Activity activity) {
          activity == Activity::connecting;
 }
 
-std::string partita::rankList(const std::vector<int> &ranks, std::size_t most) {
-  std::string text;
-  std::size_t runs = 0;
-  for (std::size_t i = 0; i < ranks.size(); ++runs) {
-    std::size_t end = i + 1;
-    while (end < ranks.size() && ranks[end] == ranks[end - 1] + 1)
-      ++end;
-    if (runs == most) {
-      text += ", ...";
-      break;
-    }
-    text += (text.empty() ? "" : ", ") + std::to_string(ranks[i]);
-    if (end - i > 1)
-      text += "-" + std::to_string(ranks[end - 1]);
-    i = end;
-  }
-  return (ranks.size() == 1 ? "rank " : "ranks ") + text;
-}
-
 /// Copies as much as there is room for; other than printable ASCII, which names
 /// of models may hold, becomes '?'.
 template <std::size_t N> static void copyText(char (&to)[N], const char *from) {
@@ -224,8 +205,8 @@ static std::string peersOf(const Communicator &group, const IssuedCall &call,
 }
 
 RankLog::Record *RankLog::find(std::int64_t number) {
-  Record &record = records[static_cast<std::size_t>(number) % kCalls];
-  return record.number == number ? &record : nullptr;
+  auto age = static_cast<std::size_t>(nextNumber - number);
+  return age - 1 < records.size() ? &records[records.size() - age] : nullptr;
 }
 
 std::int64_t RankLog::issued(const Communicator &group,
@@ -235,9 +216,10 @@ std::int64_t RankLog::issued(const Communicator &group,
   {
     std::lock_guard<std::mutex> lock(mutex);
     number = nextNumber++;
-    Record &record = records[static_cast<std::size_t>(number) % kCalls];
-    record = {};
-    record.number = number;
+    while (records.size() >= kMostSpans ||
+           (records.size() >= kCalls && records.front().state == State::done))
+      records.pop_front();
+    Record &record = records.emplace_back();
     record.site = call.site;
     record.kind = call.kind;
     record.type = call.type;
@@ -485,12 +467,11 @@ RankStatus RankLog::status() {
   std::lock_guard<std::mutex> lock(mutex);
   if (status.activity == Activity::connecting)
     copyText(status.peers, connected.c_str());
-  const Record *current = nullptr;
-  for (const Record &record : records)
-    if (record.number >= 0 && record.state != State::done &&
-        (!current || record.number < current->number))
-      current = &record;
-  if (!current)
+  auto current =
+      std::find_if(records.begin(), records.end(), [](const Record &record) {
+        return record.state != State::done;
+      });
+  if (current == records.end())
     return status;
   status.inCall = 1;
   status.begun = current->state == State::begun;
@@ -532,9 +513,9 @@ std::string RankLog::callList() const {
     else
       std::snprintf(to, sizeof(to), "%8s", "-");
   };
-  std::int64_t first = std::max<std::int64_t>(0, nextNumber - kCalls);
-  for (std::int64_t number = first; number < nextNumber; ++number) {
-    const Record &record = records[static_cast<std::size_t>(number) % kCalls];
+  for (std::size_t i = records.size() - std::min(records.size(), kCalls);
+       i < records.size(); ++i) {
+    const Record &record = records[i];
     char issued[16], begun[16], done[16], line[160];
     ago(issued, true, record.issuedAt);
     ago(begun, record.state != State::issued, record.begunAt);

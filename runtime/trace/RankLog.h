@@ -16,10 +16,9 @@
 #ifndef PARTITA_TRACE_RANKLOG_H
 #define PARTITA_TRACE_RANKLOG_H
 
-#include "partita/communicator.h"
+#include "base/Grid.h"
 #include "trace/Timeline.h"
 
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <deque>
@@ -89,14 +88,12 @@ struct RankStatus {
 /// That of a rank that has not begun. Ranks from `workers` on are servers.
 RankStatus statusOf(int rank, int workers);
 
-/// "rank 1" or "ranks 0-2, 5"; at most `most` runs.
-std::string rankList(const std::vector<int> &ranks, std::size_t most = 6);
-
 class RankLog final : public Observer {
 public:
   using Clock = std::chrono::steady_clock;
 
-  /// Collectives that are kept.
+  /// The number of collectives that a list shows. Those that are not done are
+  /// kept beyond that, because the host may be a whole step ahead.
   static constexpr std::size_t kCalls = 64;
 
   /// Ranks from `workers` on are servers, and are called so.
@@ -183,7 +180,6 @@ private:
   enum class State { issued, begun, done };
 
   struct Record {
-    std::int64_t number = -1;
     State state = State::issued;
     CallSite site;
     const char *kind = "";
@@ -233,7 +229,8 @@ private:
   std::atomic<const char *> phase{""}, layerName{""}, sectionName{""};
 
   mutable std::mutex mutex;
-  std::array<Record, kCalls> records;
+  /// Their numbers are consecutive.
+  std::deque<Record> records;
   std::int64_t nextNumber = 0;
   /// Of the call that was done last, for naming waits.
   const char *lastDone = "";

@@ -18,6 +18,8 @@ import os
 import re
 import sys
 
+import numpy as np
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 for folder in ("cases", "e2e"):
     sys.path.insert(0, os.path.join(HERE, "..", folder))
@@ -146,7 +148,7 @@ def captures(setting, sample=False):
             for graphs in ("on", "off"):
                 metrics = os.path.join(setting.work, graphs + ".metrics")
                 result = setting.run(program, ranks, [
-                    "--synthetic", "--steps", "3" if sample else "6",
+                    "--synthetic", "--steps", "5" if sample else "8",
                     "--graphs", graphs, "--metrics", metrics], mpi)
                 check(result.returncode == 0, result.stderr)
                 check(("steps are CUDA graphs" in result.stdout)
@@ -157,12 +159,12 @@ def captures(setting, sample=False):
                                      if "loss" in line]
             check(found["on"] == found["off"], f"{flags}: {found}")
     if setting.mpirun and not sample:
-        # One rank that does without graphs decides for all.
+        # Ranks that disagree about graphs are refused before they capture.
         each = ["--synthetic", "--steps", "4", "--graphs"]
         result = setting.run(program, 1, [*each, "on", ":", "-np", "1", program,
                                           *each, "off"], mpi=True)
-        check(result.returncode == 0, result.stderr)
-        check("CUDA graphs" not in result.stdout, result.stdout)
+        check(result.returncode == 1, result.stderr)
+        says(result, "other options than rank 0: found 'off', expected 'on'")
 
 
 def failures(setting, sample=False):
@@ -256,6 +258,69 @@ def idleness(setting):
     check(traced >= 2 * 12, f"{traced} idle moments in a traced run")
 
 
+def accumulation(setting, sample=False):
+    """A step of several micro-batches is one graph on every rank. With graphs or
+    without, the host never lets a GPU run out of work, and a sample that cannot
+    be read in the middle of a step ends the run with the state before it."""
+    flags = ["--ranks", "2", "--batch", "14", "--micro-batch", "2", "--zero", "3",
+             "--optimizer", "adamw", "--search", "off"]
+    folder = setting.source("mlp", "mlp", *flags)
+    program = setting.build("mlp", folder)
+
+    def train(name, *options):
+        result = with_environment(
+            setting, {"PARTITA_EMULATION_IDLE": "1"}, program, 2,
+            ["--data", "data", "--no-shuffle", "--metrics", name + ".jsonl",
+             *options])
+        return result, collectives.losses(os.path.join(setting.work, name + ".jsonl"))
+
+    def save_data(bad_sample=None):
+        draw = np.random.default_rng(5)
+        samples = draw.normal(size=(140, 1, 28, 28)).astype(np.float32)
+        if bad_sample:
+            samples[bad_sample] = np.nan
+        data = os.path.join(setting.work, "data")
+        os.makedirs(data, exist_ok=True)
+        np.save(os.path.join(data, "input.npy"), samples)
+        np.save(os.path.join(data, "labels.npy"), draw.integers(0, 10, 140))
+
+    save_data()
+    checked, expected = train("checked", "--steps", "10", "--debug-collectives="
+                              + os.path.join(folder, "certificate.json"))
+    check(checked.returncode == 0 and len(set(expected)) == 10, checked.stderr)
+    for graphs, per_step in [("on", 1)] if sample else [("on", 1), ("off", 0)]:
+        few, _ = train("few", "--steps", "5", "--graphs", graphs)
+        many, found = train("many", "--steps", "10", "--graphs", graphs)
+        check(found == expected, f"graphs {graphs}: {found}, {many.stderr}")
+        for text, more in ((" is idle after ", 0),
+                           ("device 0 launches a graph", 5 * per_step),
+                           ("device 1 launches a graph", 5 * per_step)):
+            counts = few.stderr.count(text), many.stderr.count(text)
+            check(counts[1] - counts[0] == more, f"{graphs}, '{text}': {counts}")
+    if sample:
+        return
+
+    # An evaluation takes over the buffers through which batches travel.
+    result, found = train("paused", "--steps", "10", "--graphs", "on",
+                          "--eval-data", "data", "--eval-every", "3")
+    check([loss for loss in found if loss in expected] == expected, result.stderr)
+
+    # This sample lies in the second micro-batch of step 7, on rank 1.
+    save_data(bad_sample=6 * 14 + 6)
+    for graphs in ("on", "off"):
+        result, found = train("bad", "--steps", "10", "--graphs", graphs,
+                              "--check-data", "off", "--save", "saved-" + graphs)
+        check(result.returncode == 1 and found == expected[:6], result.stderr)
+        says(result, "sample 90 of ", "the state after step 6 is saved")
+
+    save_data()
+    setting.edit(folder, r"(Accumulation\{[^;]*[ \n])\d+\};", r"\g<1>1000000};")
+    setting.build("mlp", folder)
+    result, found = train("long", "--steps", "3", "--graphs", "on")
+    check(found == expected[:3] and "CUDA graphs" not in result.stdout,
+          "a step with too many launches is issued directly: " + result.stdout)
+
+
 def self_check(setting):
     """Passes on a sound machine, and names a kernel that is wrong."""
     machine = os.path.join(setting.work, "machine.yaml")
@@ -318,6 +383,8 @@ CASES = {"self-check": self_check, "library-failures": library_failures,
          "failures": failures, "stalls": stalls, "idleness": idleness,
          "some-failures": lambda setting: failures(setting, sample=True),
          "refusals": refusals, "graphs": graphs, "trace": trace,
+         "accumulation": accumulation,
+         "some-accumulation": lambda setting: accumulation(setting, sample=True),
          "captures": captures,
          "some-captures": lambda setting: captures(setting, sample=True),
          "stop": watch.stop,

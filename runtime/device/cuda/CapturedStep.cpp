@@ -13,15 +13,9 @@
 
 #include "device/cuda/CapturedStep.h"
 
-#include "device/cuda/CudaDevice.h"
-
 #include <cstring>
 
 using namespace partita;
-
-CapturedStep::CapturedStep()
-    : there(std::make_unique<CudaEvent>()),
-      back(std::make_unique<CudaEvent>()) {}
 
 CapturedStep::~CapturedStep() { drop(); }
 
@@ -41,26 +35,27 @@ void CapturedStep::Graph::drop() noexcept {
   collectives.clear();
 }
 
-void CapturedStep::issue(CudaStream &compute, CudaStream &comm,
-                         const std::function<void()> &step) {
-  if (prepared.insert(variant).second)
-    return step();
+bool CapturedStep::issue(Stream &compute, Stream &comm,
+                         const std::function<void()> &step,
+                         const std::function<void()> &forget) {
+  if (prepared.insert(variant).second) {
+    step();
+    return false;
+  }
   graph = &graphs[key()];
-  if (!graph->launched)
-    graph->launched = std::make_unique<CudaEvent>(/*withTime=*/true);
   if (!graph->executable || !repeatAll(step)) {
     if (!graph->collectives.empty())
       throw Error("a step that communicates is not the step of which its CUDA "
                   "graph was made; run with --graphs off");
     graph->drop();
-    comm.forgetCaptured();
-    compute.forgetCaptured();
+    forget();
     capture(compute, comm, step);
   }
   launch(compute, comm);
+  return true;
 }
 
-void CapturedStep::capture(CudaStream &compute, CudaStream &comm,
+void CapturedStep::capture(Stream &compute, Stream &comm,
                            const std::function<void()> &step) {
   cudaStream_t first = cuda::nativeStream(compute);
   cudaStream_t second = cuda::nativeStream(comm);
@@ -70,11 +65,11 @@ void CapturedStep::capture(CudaStream &compute, CudaStream &comm,
   state = State::capturing;
   ++captures;
   try {
-    there->record(first);
-    there->holdUp(second);
+    there.record(first);
+    there.holdUp(second);
     step();
-    back->record(second);
-    back->holdUp(first);
+    back.record(second);
+    back.holdUp(first);
   } catch (...) {
     state = State::direct;
     cudaStreamEndCapture(first, &graph->captured);
@@ -115,21 +110,19 @@ void CapturedStep::noteCollective(const Collective &call) {
            kept.received == call.received && kept.count == call.count;
 }
 
-void CapturedStep::launch(CudaStream &compute, CudaStream &comm) {
+void CapturedStep::launch(Stream &compute, Stream &comm) {
   cudaStream_t first = cuda::nativeStream(compute);
   cudaStream_t second = cuda::nativeStream(comm);
-  back->record(second);
-  back->holdUp(first);
-  graph->launched->record(first);
+  back.record(second);
+  back.holdUp(first);
+  graph->launched.record(first);
   PARTITA_CHECK(cudaGraphLaunch(graph->executable, first));
-  there->record(first);
-  there->holdUp(second);
-  compute.capturedBegins();
-  comm.capturedBegins();
+  there.record(first);
+  there.holdUp(second);
 }
 
 bool CapturedStep::isReached(const CudaEvent &event, Key of) const {
-  const CudaEvent &launched = *graphs.at(of).launched;
+  const CudaEvent &launched = graphs.at(of).launched;
   return state == State::direct && launched.isReached() &&
          event.isReachedAfter(launched);
 }

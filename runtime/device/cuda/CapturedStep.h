@@ -27,22 +27,18 @@
 #ifndef PARTITA_DEVICE_CUDA_CAPTUREDSTEP_H
 #define PARTITA_DEVICE_CUDA_CAPTUREDSTEP_H
 
-#include "partita/cuda.h"
+#include "device/cuda/CudaEvent.h"
 
 #include <functional>
 #include <map>
-#include <memory>
 #include <set>
 #include <vector>
 
 namespace partita {
 
-class CudaEvent;
-class CudaStream;
-
 class CapturedStep {
 public:
-  CapturedStep();
+  CapturedStep() = default;
   CapturedStep(const CapturedStep &) = delete;
   CapturedStep &operator=(const CapturedStep &) = delete;
   ~CapturedStep();
@@ -51,9 +47,10 @@ public:
   /// but for arguments of kernels. When the work is other work, it is
   /// captured anew; throws `Error` if it has collectives. Work issued before
   /// comes before all of the step on both streams, work issued afterwards comes
-  /// after all of it.
-  void issue(CudaStream &compute, CudaStream &comm,
-             const std::function<void()> &step);
+  /// after all of it. `forget` is called before each capture. Returns whether a
+  /// graph was launched.
+  bool issue(Stream &compute, Stream &comm, const std::function<void()> &step,
+             const std::function<void()> &forget);
 
   /// Of the step that is issued next, or was issued last.
   std::int64_t variant = 0;
@@ -116,14 +113,14 @@ private:
     std::vector<Kernel> kernels;
     std::vector<Collective> collectives;
     /// The moment of its last launch.
-    std::unique_ptr<CudaEvent> launched;
+    CudaEvent launched{/*withTime=*/true};
   };
 
-  void capture(CudaStream &compute, CudaStream &comm,
+  void capture(Stream &compute, Stream &comm,
                const std::function<void()> &step);
   /// Whether the graph does what `step` issues.
   bool repeatAll(const std::function<void()> &step);
-  void launch(CudaStream &compute, CudaStream &comm);
+  void launch(Stream &compute, Stream &comm);
 
   State state = State::direct;
   int captures = 0;
@@ -137,7 +134,7 @@ private:
   std::size_t next = 0, nextCollective = 0;
   bool isSame = true;
   /// Ends of ways between the streams.
-  std::unique_ptr<CudaEvent> there, back;
+  CudaEvent there, back;
 };
 
 } // namespace partita

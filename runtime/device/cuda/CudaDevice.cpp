@@ -115,7 +115,14 @@ std::unique_ptr<Event::State> CudaDevice::makeEvent() {
 }
 
 void CudaDevice::repeat(const std::function<void()> &step) {
-  capturedStep->issue(*compute, commFor("a step"), step);
+  auto forget = [this] {
+    comm->forgetCaptured();
+    compute->forgetCaptured();
+  };
+  if (!capturedStep->issue(*compute, commFor("a step"), step, forget))
+    return;
+  compute->capturedBegins();
+  comm->capturedBegins();
 }
 
 CudaStream &CudaDevice::commFor(const char *name) const {

@@ -37,42 +37,6 @@ void await(const std::function<bool()> &isDone,
            const std::function<void()> &look);
 } // namespace cuda
 
-/// A point in a CUDA stream.
-class CudaEvent final : public Event::State {
-public:
-  /// Events with time can be subtracted, at some cost.
-  explicit CudaEvent(bool withTime = false);
-  CudaEvent(const CudaEvent &) = delete;
-  CudaEvent &operator=(const CudaEvent &) = delete;
-  ~CudaEvent() override { cudaEventDestroy(native); }
-
-  void record(cudaStream_t stream) {
-    PARTITA_CHECK(cudaEventRecord(native, stream));
-  }
-  /// While the stream is captured: makes the graph record it.
-  void recordInGraph(cudaStream_t stream) {
-    PARTITA_CHECK(
-        cudaEventRecordWithFlags(native, stream, cudaEventRecordExternal));
-  }
-  /// Later work of the stream waits for the latest record, if there is one.
-  void holdUp(cudaStream_t stream) {
-    PARTITA_CHECK(cudaStreamWaitEvent(stream, native, 0));
-  }
-  /// Whether all work before the latest record is done.
-  bool isReached() const;
-  /// Whether this event has been reached, and after the other one, which has
-  /// been, too. A graph may record it anew at any time.
-  bool isReachedAfter(const CudaEvent &other) const;
-  /// Seconds between two events that have been reached.
-  static double seconds(const CudaEvent &from, const CudaEvent &to);
-
-  /// Where it was recorded last, see CapturedStep::place.
-  int place = 0;
-
-private:
-  cudaEvent_t native = nullptr;
-};
-
 /// Work on a CUDA stream.
 class CudaStream : public Stream {
 public:
@@ -93,6 +57,9 @@ public:
 
   /// Waits for the event and measures how long.
   void waitFor(CudaEvent &event);
+  /// Does `wait()`, after which this stream goes on, and measures for how long
+  /// it has nothing to do before that.
+  void measureWait(const std::function<void()> &wait);
 
   /// How many measured waits have been issued so far.
   std::size_t issuedWaits() const { return countedWaits + waits.size(); }
@@ -117,11 +84,6 @@ public:
   const char *doing() const { return current; }
 
   const Purpose purpose;
-
-protected:
-  /// Does `wait()`, after which this stream goes on, and measures for how long
-  /// it has nothing to do before that.
-  void measureWait(const std::function<void()> &wait);
 
 private:
   /// From the arrival of this stream at a wait to the end of that wait.
@@ -189,8 +151,8 @@ public:
   std::unique_ptr<Stream> makeCompute() override;
   std::unique_ptr<Stream> makeComm(Stream &compute) override;
   std::unique_ptr<Event::State> makeEvent() override;
-  std::unique_ptr<Prefetch>
-  makePrefetch(const std::vector<DeviceRange> &inputs) override;
+  std::unique_ptr<Prefetch> makePrefetch(const std::vector<DeviceRange> &inputs,
+                                         std::int64_t batchesPerSlot) override;
 
   /// Makes this GPU the calling thread's current one.
   void makeCurrent() const { PARTITA_CHECK(cudaSetDevice(index)); }

@@ -11,6 +11,9 @@
 // time, puts the batch into the arena, where the step before may use the inputs
 // up to its end.
 //
+// Copies inside a step become nodes of its graph. Their addresses are fixed, so
+// each of the two slots needs a graph of its own.
+//
 //===----------------------------------------------------------------------===//
 
 #include "device/cuda/CudaDevice.h"
@@ -24,15 +27,20 @@ namespace {
 
 class CudaPrefetch final : public Prefetch, CudaDevice::Watched {
 public:
-  CudaPrefetch(CudaDevice &device, const std::vector<DeviceRange> &inputs);
+  CudaPrefetch(CudaDevice &device, const std::vector<DeviceRange> &inputs,
+               std::int64_t batchesPerSlot);
   ~CudaPrefetch() override;
 
-  std::byte *host(int slot, std::size_t input) override {
-    return slots[slot].pinned.data() + offsets[input];
+  std::byte *host(int slot, std::size_t input, std::int64_t batch) override {
+    return slots[slot].pinned.data() + batch * offsets.back() + offsets[input];
   }
   void awaitSlot(int slot) override;
   void send(int slot) override;
   void deliver(int slot, Stream &compute) override;
+  void awaitDelivery() override;
+  void beginStep(int slot, Stream &compute,
+                 const std::function<void()> &fill) override;
+  void deliverInStep(int slot, std::int64_t batch, Stream &compute) override;
 
 private:
   struct CopyStream {
@@ -57,16 +65,22 @@ private:
 
   /// Tells of the latest batch, once it has arrived.
   void poll() override;
+  void copyToDevice(int slot, std::int64_t batch);
+  void copyToInputs(cudaStream_t compute);
 
   CudaDevice &device;
   const std::vector<DeviceRange> inputs;
-  /// Where each input begins in a slot; the last one is the size of all.
+  const std::int64_t batchesPerSlot;
+  /// Where each input begins in a batch; the last one is the size of all.
   std::vector<std::size_t> offsets;
   Memory arrived;
   Slot slots[2];
   CopyStream copies;
   /// What has arrived last lies in the arena.
   CudaEvent delivered;
+  /// These order the copies inside a step. An event that a graph has captured
+  /// cannot be awaited outside it.
+  CudaEvent arrivedInStep, deliveredInStep;
   /// The slot whose copy the observer has not been told of, and the stream that
   /// has one; -1 for none.
   int untold = -1;
@@ -88,10 +102,12 @@ offsetsOf(const std::vector<DeviceRange> &ranges) {
 }
 
 CudaPrefetch::CudaPrefetch(CudaDevice &device,
-                           const std::vector<DeviceRange> &inputs)
-    : device(device), inputs(inputs), offsets(offsetsOf(inputs)),
-      arrived(device, offsets.back()),
-      slots{Slot(offsets.back()), Slot(offsets.back())} {
+                           const std::vector<DeviceRange> &inputs,
+                           std::int64_t batchesPerSlot)
+    : device(device), inputs(inputs), batchesPerSlot(batchesPerSlot),
+      offsets(offsetsOf(inputs)), arrived(device, offsets.back()),
+      slots{Slot(batchesPerSlot * offsets.back()),
+            Slot(batchesPerSlot * offsets.back())} {
   device.watch(*this);
 }
 
@@ -107,28 +123,67 @@ void CudaPrefetch::awaitSlot(int slot) {
               [this] { device.failure.check(); });
 }
 
-void CudaPrefetch::send(int slot) {
-  Slot &from = slots[slot];
-  delivered.holdUp(copies.native);
-  from.begin.record(copies.native);
-  PARTITA_CHECK(cudaMemcpyAsync(arrived.data(), from.pinned.data(),
+void CudaPrefetch::copyToDevice(int slot, std::int64_t batch) {
+  PARTITA_CHECK(cudaMemcpyAsync(arrived.data(), host(slot, 0, batch),
                                 offsets.back(), cudaMemcpyHostToDevice,
                                 copies.native));
-  from.end.record(copies.native);
+}
+
+void CudaPrefetch::copyToInputs(cudaStream_t compute) {
+  for (std::size_t i = 0; i < inputs.size(); ++i)
+    if (inputs[i].bytes > 0)
+      PARTITA_CHECK(cudaMemcpyAsync(inputs[i].data, arrived.data() + offsets[i],
+                                    inputs[i].bytes, cudaMemcpyDeviceToDevice,
+                                    compute));
+}
+
+void CudaPrefetch::send(int slot) {
+  delivered.holdUp(copies.native);
+  slots[slot].begin.record(copies.native);
+  copyToDevice(slot, 0);
+  slots[slot].end.record(copies.native);
 }
 
 void CudaPrefetch::deliver(int slot, Stream &compute) {
   auto &stream = static_cast<CudaStream &>(compute);
   stream.waitFor(slots[slot].end);
   cudaStream_t native = cuda::nativeStream(compute);
-  for (std::size_t i = 0; i < inputs.size(); ++i)
-    if (inputs[i].bytes > 0)
-      PARTITA_CHECK(cudaMemcpyAsync(inputs[i].data, arrived.data() + offsets[i],
-                                    inputs[i].bytes, cudaMemcpyDeviceToDevice,
-                                    native));
+  copyToInputs(native);
   delivered.record(native);
   untold = slot;
   taker = &stream;
+}
+
+void CudaPrefetch::awaitDelivery() {
+  cuda::await([this] { return delivered.isReached(); },
+              [this] { device.poll(); });
+  device.poll();
+}
+
+void CudaPrefetch::beginStep(int slot, Stream &compute,
+                             const std::function<void()> &fill) {
+  slots[1 - slot].end.record(cuda::nativeStream(compute));
+  // The GPU may still run the step before, so only its idle time counts.
+  static_cast<CudaStream &>(compute).measureWait(fill);
+}
+
+void CudaPrefetch::deliverInStep(int slot, std::int64_t batch,
+                                 Stream &compute) {
+  if (cuda::isRepeated(compute))
+    return;
+  cudaStream_t native = cuda::nativeStream(compute);
+  auto startCopy = [&](std::int64_t next) {
+    deliveredInStep.record(native);
+    deliveredInStep.holdUp(copies.native);
+    copyToDevice(slot, next);
+    arrivedInStep.record(copies.native);
+  };
+  if (batch == 0)
+    startCopy(0);
+  arrivedInStep.holdUp(native);
+  copyToInputs(native);
+  if (batch + 1 < batchesPerSlot)
+    startCopy(batch + 1);
 }
 
 void CudaPrefetch::poll() {
@@ -143,6 +198,7 @@ void CudaPrefetch::poll() {
 }
 
 std::unique_ptr<Prefetch>
-CudaDevice::makePrefetch(const std::vector<DeviceRange> &inputs) {
-  return std::make_unique<CudaPrefetch>(*this, inputs);
+CudaDevice::makePrefetch(const std::vector<DeviceRange> &inputs,
+                         std::int64_t batchesPerSlot) {
+  return std::make_unique<CudaPrefetch>(*this, inputs, batchesPerSlot);
 }

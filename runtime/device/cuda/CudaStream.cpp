@@ -23,45 +23,6 @@ static CudaEvent &stateOf(Event &event) {
   return static_cast<CudaEvent &>(event.state());
 }
 
-//===----------------------------------------------------------------------===//
-// Events
-//===----------------------------------------------------------------------===//
-
-CudaEvent::CudaEvent(bool withTime) {
-  PARTITA_CHECK(cudaEventCreateWithFlags(
-      &native, withTime ? cudaEventDefault : cudaEventDisableTiming));
-}
-
-bool CudaEvent::isReached() const {
-  cudaError_t status = cudaEventQuery(native);
-  if (status != cudaErrorNotReady)
-    cuda::check(status, "cudaEventQuery");
-  return status == cudaSuccess;
-}
-
-bool CudaEvent::isReachedAfter(const CudaEvent &other) const {
-  float milliseconds = 0;
-  cudaError_t status =
-      cudaEventElapsedTime(&milliseconds, other.native, native);
-  // The latter says that a graph which records it has not come to it yet.
-  if (status == cudaErrorNotReady || status == cudaErrorInvalidResourceHandle) {
-    cudaGetLastError();
-    return false;
-  }
-  cuda::check(status, "cudaEventElapsedTime");
-  return milliseconds > 0;
-}
-
-double CudaEvent::seconds(const CudaEvent &from, const CudaEvent &to) {
-  float milliseconds = 0;
-  PARTITA_CHECK(cudaEventElapsedTime(&milliseconds, from.native, to.native));
-  return milliseconds * 1e-3;
-}
-
-//===----------------------------------------------------------------------===//
-// Streams
-//===----------------------------------------------------------------------===//
-
 CudaStream::CudaStream(CudaDevice &device, Purpose purpose)
     : Stream(device), purpose(purpose), owner(device) {
   int lowest = 0, highest = 0;

@@ -21,7 +21,8 @@ Device::~Device() = default;
 Prefetch::~Prefetch() = default;
 
 std::unique_ptr<Prefetch>
-Device::makePrefetch(const std::vector<DeviceRange> & /*inputs*/) {
+Device::makePrefetch(const std::vector<DeviceRange> & /*inputs*/,
+                     std::int64_t /*batchesPerSlot*/) {
   return nullptr;
 }
 

@@ -86,12 +86,16 @@ private:
 /// slots of host memory that the device reads by itself; what has arrived waits
 /// beside the inputs until a step takes it. All inputs travel, also those that
 /// nobody has written since.
+///
+/// A CUDA graph cannot wait for the host, so a slot may instead hold all
+/// batches of a step. These are not sent: the step itself copies them.
 class Prefetch {
 public:
   virtual ~Prefetch();
 
   /// Where input `input` of the program is written in slot 0 or 1.
-  virtual std::byte *host(int slot, std::size_t input) = 0;
+  virtual std::byte *host(int slot, std::size_t input,
+                          std::int64_t batch = 0) = 0;
 
   // By the thread that reads samples.
 
@@ -106,6 +110,15 @@ public:
   /// Makes the batch of this slot, which was sent last, the inputs of what is
   /// issued on `compute` from now on. Nothing is sent meanwhile.
   virtual void deliver(int slot, Stream &compute) = 0;
+  /// Returns when the device has begun the work behind the latest delivery.
+  virtual void awaitDelivery() = 0;
+
+  /// Begins a step whose batches all lie in `slot` once `fill` has returned.
+  /// The other slot becomes free when the work issued so far is done.
+  virtual void beginStep(int slot, Stream &compute,
+                         const std::function<void()> &fill) = 0;
+  /// Makes one batch of that step the inputs, and starts to copy the next.
+  virtual void deliverInStep(int slot, std::int64_t batch, Stream &compute) = 0;
 };
 
 /// Brings a few numbers of each step to the host, so that the next step can be

@@ -193,16 +193,20 @@ struct HyperParameters {
   double lr = 0.01;
 };
 
-/// A step in micro-batches: `accumulate()` some times, then `step()` on the
-/// rest of the batch. Inputs, evaluation and predictions have the size of a
-/// micro-batch of `accumulate()`.
+/// How a step's batch is divided into micro-batches: some of equal size, then a
+/// last one with the remaining samples. Inputs, evaluation and predictions have
+/// the size of the former.
 struct Accumulation {
-  /// Samples in the inputs of `accumulate()` and of `step()`, over all ranks.
+  /// The samples over all ranks in an ordinary micro-batch and in the last.
   std::int64_t microBatch = 0, lastBatch = 0;
-  /// How often `accumulate()` runs in a step, per rank class.
+  /// The number of micro-batches before the last, per rank class.
   std::vector<std::int64_t> trips = {};
-  /// How the samples of `step()` are sharded, per input.
+  /// How the samples of the last micro-batch are sharded, per input.
   std::vector<Split> lastSplits = {};
+  /// The most kernels and collectives that the `step()` of a rank issues. It is
+  /// 0 in programs of earlier releases, whose `step()` runs only the last
+  /// micro-batch and leaves the others to `accumulate()`.
+  std::int64_t launches = 0;
 };
 
 /// Decentralized training. The ranks with the same coordinates on `axes` are a
@@ -231,6 +235,7 @@ struct OwnedShard {
 
 class Rank;
 class RankProgram;
+class StepRunner;
 
 /// Everything the runtime knows about an emitted program.
 struct Program {
@@ -379,7 +384,7 @@ public:
   /// The labels of this step's global batch, divided by those that are not
   /// ignored; 1 where all are.
   float labelWeight = 1;
-  /// How many micro-steps of this step the rank has issued.
+  /// The number of the selected micro-batch within this step, from 0.
   std::int64_t microStep = 0;
   /// Row i of the inputs is sample firstSample + i of this step's global batch.
   std::int64_t firstSample = 0;
@@ -396,6 +401,13 @@ public:
   /// Device memory in which updates note bad gradients, or null; see
   /// partita/guard.h.
   unsigned long long *badGradientNote = nullptr;
+
+  /// Selects a micro-batch of this step and copies its samples into the input
+  /// buffers, in the order of the compute stream. A `step()` with several
+  /// micro-batches loads each of them once, in ascending order.
+  void loadBatch(std::int64_t batch);
+  /// Sets `microStep` and `firstSample` for the kernels that are issued next.
+  void selectBatch(std::int64_t batch);
 
   /// The process grid.
   const std::vector<GridAxis> &grid() const;
@@ -419,6 +431,8 @@ public:
   Communicator &peers(int phase) const;
 
 private:
+  friend class StepRunner;
+
   /// Makes the groups of all rounds of Program::gossip.
   void connectPeers();
   Communicator &alone();
@@ -426,6 +440,7 @@ private:
   Communicator &make(const std::vector<int> &members);
 
   Parts &parts;
+  StepRunner *runner = nullptr;
 };
 
 /// The base of an emitted program: one object per rank. The constructor makes
@@ -440,7 +455,8 @@ public:
         comm(rank.comm) {}
   virtual ~RankProgram();
 
-  /// One training step on the batch that lies in the input buffers.
+  /// Issues one training step. A batch that is not divided already lies in the
+  /// input buffers; otherwise the step calls Rank::loadBatch.
   virtual void step() = 0;
   /// Fills the buffers `evalLoss` and `evalCorrect` without changing variables.
   virtual void eval() {}
@@ -450,7 +466,7 @@ public:
   /// partita/shares.h) to all ranks, which is needed where somebody looks at
   /// them between steps.
   virtual void gather() {}
-  /// A micro-step before `step()`: adds to the gradients; see Accumulation.
+  /// Only programs of earlier releases have this; see Accumulation::launches.
   virtual void accumulate() {}
   /// Outside these shards, the rank's copy of their buffers is out of date.
   virtual std::vector<OwnedShard> ownedShards() { return {}; }

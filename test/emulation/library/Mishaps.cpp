@@ -50,6 +50,9 @@ void emulation::noteCapture() {
 
 void emulation::noteGraphLaunch() {
   histories[currentDevice()].graphs.fetch_add(1, kRelaxed);
+  if (settings().tellsIdleness)
+    std::fprintf(stderr, "emulation: device %d launches a graph\n",
+                 currentDevice());
   noteLaunch();
 }
 

@@ -161,8 +161,9 @@ protected:
     program.globalBatch = 8;
   }
 
-  /// A certificate with these calls in its steps.
-  std::string certificate(const std::string &calls) const {
+  /// A certificate with these calls in its steps; `rest` follows the actions.
+  std::string certificate(const std::string &calls,
+                          const std::string &rest = "") const {
     return write(
         "certificate.json",
         "{\"format\": \"partita-certificate\", \"version\": 1, \"batch\": 8, "
@@ -176,7 +177,7 @@ protected:
         "{\"ranks\": [[1, 3, 2]], \"parts\": [[6, 1], [4, 1]]}]}], "
         "\"classes\": [{\"ranks\": [[0, 3]], \"phases\": [{\"phase\": "
         "\"step\", \"actions\": [{\"record\": 0, \"stream\": \"comm\"}, " +
-            calls + "]}]}]}");
+            calls + "]" + rest + "}]}]}");
   }
 
   Program program;
@@ -236,8 +237,9 @@ TEST_F(ExpectedTest, OtherFilesAreRefused) {
 /// What rank 0 says that makes one call after another of a group of two.
 class AgainstCertificate : public ExpectedTest {
 protected:
-  std::string complaintOf(const std::function<void(CallCheck &)> &calls) {
-    Expected expected(certificate(std::string(kHalo) + kReduce), program);
+  std::string complaintOf(const std::function<void(CallCheck &)> &calls,
+                          const std::string &rest = "") {
+    Expected expected(certificate(std::string(kHalo) + kReduce, rest), program);
     Failure failure;
     auto device = makeCpuDevice(0, {}, failure);
     CallCheck check(0, 0, *device, &expected);
@@ -275,6 +277,25 @@ TEST_F(AgainstCertificate, WhatIsListedPasses) {
               check.issued(2, pair, reduce(8));
             }),
             "");
+}
+
+TEST_F(AgainstCertificate, LoopsOfTheScheduleAreFollowed) {
+  auto complaintAfter = [&](int listed, int trips) {
+    return complaintOf(
+        [&](CallCheck &check) {
+          for (int trip = 0; trip < trips; ++trip)
+            check.issued(trip, pair, halo());
+          check.issued(trips, pair, reduce(8));
+        },
+        R"(, "fragments": [{"fragment": "forward", "actions": [0, 2]},
+                           {"fragment": "update", "actions": [2, 3]}],
+           "schedule": [{"schedule": [{"run": "forward"}], "repeat": )" +
+            std::to_string(listed) + R"(}, {"run": "update"}])");
+  };
+  for (int trips : {0, 1, 3})
+    EXPECT_EQ(complaintAfter(trips, trips), "");
+  EXPECT_TRUE(says(complaintAfter(3, 2), "expected call 0 'conv reads x'"));
+  EXPECT_TRUE(says(complaintAfter(3, 4), "expected call 3 'bucket 0"));
 }
 
 TEST_F(AgainstCertificate, WhatDiffersIsNamed) {

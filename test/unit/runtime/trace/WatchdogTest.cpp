@@ -314,6 +314,19 @@ TEST(CallList, TheLastOnesAreKept) {
   EXPECT_EQ(std::count(list.begin(), list.end(), '\n'), 66);
 }
 
+TEST(CallList, TheOldestOpenCallIsNamedHoweverManyFollow) {
+  RankLog log(3);
+  SilentGroup group{1, {0, 1, 2, 3}};
+  IssuedCall call = bucket();
+  call.site.label = "stuck";
+  std::int64_t number = log.issued(group, call);
+  for (int i = 0; i < 200; ++i)
+    log.issued(group, bucket());
+  EXPECT_STREQ(log.status().label, "stuck");
+  log.finished(number, 40, nullptr);
+  EXPECT_STREQ(log.status().label, bucket().site.label);
+}
+
 /// A group whose host communicates at once, beside a GPU's stream.
 class HostGroup final : public SilentCommunicator {
 public:

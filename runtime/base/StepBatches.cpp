@@ -1,16 +1,30 @@
-//===- MicroSteps.cpp - Which samples a micro-step takes ------------------===//
+//===- StepBatches.cpp - The batches that a step loads --------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
-#include "data/MicroSteps.h"
+#include "base/StepBatches.h"
 
 #include <algorithm>
 #include <set>
 
 using namespace partita;
+
+std::int64_t partita::batchesPerStep(const Program &program, int rank) {
+  if (!program.accumulation || rank >= program.workers())
+    return 1;
+  return program.accumulation->trips[program.classOfRank[rank]] + 1;
+}
+
+std::string partita::findFaultOfBatches(const Program &program) {
+  const std::optional<Accumulation> &plan = program.accumulation;
+  if (plan && (plan->trips.size() != program.arenaBytes.size() ||
+               plan->lastSplits.size() != program.inputs.size()))
+    return "accumulation needs trips for each class and a split for each input";
+  return "";
+}
 
 Tensor partita::lastInput(const Program &program, std::size_t input) {
   Tensor tensor = program.inputs[input].tensor;
@@ -22,7 +36,7 @@ Tensor partita::lastInput(const Program &program, std::size_t input) {
   return tensor;
 }
 
-MicroSteps::MicroSteps(const Program &program, int rank) {
+StepBatches::StepBatches(const Program &program, int rank) {
   if (!program.accumulation || rank >= program.workers())
     return;
   const Accumulation &plan = *program.accumulation;
@@ -47,13 +61,13 @@ MicroSteps::MicroSteps(const Program &program, int rank) {
   }
 }
 
-std::int64_t MicroSteps::firstSample(std::int64_t microStep) const {
-  if (microStep == trips)
+std::int64_t StepBatches::firstSample(std::int64_t batch) const {
+  if (batch == trips)
     return firstOfLast;
   std::int64_t first = 0;
   for (const auto &[theirs, samples] : byTrips) {
-    first += std::min(theirs, microStep) * samples.all;
-    if (theirs <= microStep)
+    first += std::min(theirs, batch) * samples.all;
+    if (theirs <= batch)
       first -= samples.beforeThisRank;
   }
   return first;

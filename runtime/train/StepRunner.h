@@ -1,0 +1,116 @@
+//===- StepRunner.h - Issues the work of an emitted program -----*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Brings batches into the inputs and calls the emitted functions, directly or
+// as a CUDA graph. The order of the work inside a step is the program's
+// business.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_STEPRUNNER_H
+#define PARTITA_RUNTIME_TRAIN_STEPRUNNER_H
+
+#include "base/StepBatches.h"
+#include "data/Loader.h"
+#include "trace/RankLog.h"
+
+namespace partita {
+
+/// Belongs to one rank, and is used on that rank's own thread. It must be
+/// destroyed only when the streams are idle.
+class StepRunner {
+public:
+  /// Returns the sample at `place` in the batch of the step that follows `done`
+  /// steps. The loader's thread calls it.
+  using SampleLookup =
+      std::function<std::int64_t(std::int64_t done, std::int64_t place)>;
+
+  /// Makes the emitted program, together with all other ranks. `checks` may be
+  /// null. `hasSpareCore` is MachineShare::overlaps.
+  StepRunner(const Program &program, Rank &rank, RankLog &log,
+             CallCheck *checks, bool hasSpareCore);
+  StepRunner(const StepRunner &) = delete;
+  StepRunner &operator=(const StepRunner &) = delete;
+  ~StepRunner();
+
+  RankProgram &emitted() { return *rankProgram; }
+
+  /// All ranks call this once before they issue anything. Steps become CUDA
+  /// graphs if all ranks allow it and the program is not too large for that.
+  void prepare(World &world, bool allowsGraphs);
+  bool usesGraphs() const { return graphs > 0; }
+
+  /// Names the samples of the steps up to `lastStep`.
+  void trainOn(const DataSet &data, SampleLookup order, std::int64_t lastStep);
+  /// Issues step Rank::stepIndex, which follows the one issued last unless the
+  /// loader was dropped in between. Returns the error if its samples could not
+  /// be read. The rank then takes part on zeros, because the others wait for
+  /// it, and so it does in later steps until the loader is dropped.
+  std::optional<std::string> issueStep();
+  /// Returns when the loss of the issued steps can be read.
+  void awaitStep();
+  /// Stops reading ahead. Evaluation needs this because it shares the loader's
+  /// buffers, and a rollback because it changes the position in the data.
+  void dropLoader();
+
+  /// Returns a loader for evaluation or prediction, or null on a server.
+  std::unique_ptr<Loader>
+  makeLoader(const DataSet &data, std::int64_t count,
+             std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
+             BatchGrouping grouping = {});
+  /// Makes the loader's next batch the inputs of the work issued from now on.
+  void takeInputs(Loader &from);
+  /// Issues a function of the program. `phase` is a string literal.
+  void issue(const char *phase, std::int64_t number,
+             void (RankProgram::*work)());
+
+  /// Returns when both streams are idle.
+  void finishStreams();
+  /// The seconds that the host has waited for training data and for the comm
+  /// stream.
+  double waitedSeconds() const;
+
+private:
+  friend class Rank;
+
+  void load(std::int64_t batch);
+  /// Calls `take` with the training loader, and falls back to zeros.
+  void takeOrZero(const std::function<void(Loader &)> &take);
+  void finishCompute();
+  /// The slot of the prefetch that holds the whole current step.
+  int slot() const { return static_cast<int>(rank.stepIndex % 2); }
+  bool loadsWholeSteps() const { return usesGraphs() && isDivided; }
+  bool serves() const { return rank.index >= program.workers(); }
+
+  const Program &program;
+  Rank &rank;
+  RankLog &log;
+  CallCheck *const checks;
+  const bool hasSpareCore;
+  const StepBatches batches;
+  /// True if `step()` loads its batches itself, which is alike on all ranks.
+  const bool isDivided;
+  std::unique_ptr<RankProgram> rankProgram;
+  std::vector<DeviceRange> inputs;
+  /// Null where inputs are copied when they are needed, and on servers.
+  std::unique_ptr<Prefetch> prefetch;
+  /// The number of graphs that steps take in turn, or 0.
+  std::int64_t graphs = 0;
+  bool hasIssuedStep = false;
+  double waited = 0;
+
+  const DataSet *training = nullptr;
+  SampleLookup sampleAfter;
+  std::int64_t lastStep = 0;
+  std::unique_ptr<Loader> loader;
+  /// Why the loader has failed, if it has.
+  std::optional<std::string> readError;
+};
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_STEPRUNNER_H
