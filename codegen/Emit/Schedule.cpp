@@ -25,12 +25,28 @@ namespace {
 
 constexpr size_t kNumPhases = spmd::getMaxEnumValForPhase() + 1;
 
-/// The operations of a function without its return.
+/// The operations of a function without its return. Each fragment is followed
+/// by its actions.
 SmallVector<Operation *> operationsOf(func::FuncOp function) {
   SmallVector<Operation *> ops;
-  for (Operation &op : function.getBody().front().without_terminator())
+  for (Operation &op : function.getBody().front().without_terminator()) {
     ops.push_back(&op);
+    if (auto fragment = dyn_cast<spmd::FragmentOp>(op))
+      llvm::append_range(ops, llvm::make_pointer_range(*fragment.getBody()));
+  }
   return ops;
+}
+
+/// The calls and loops of a function's schedule, without their numbers.
+std::string shapeOfSchedule(func::FuncOp function) {
+  std::string shape;
+  if (spmd::ScheduleOp schedule = spmd::scheduleOf(function))
+    schedule.walk([&](Operation *op) {
+      if (auto call = dyn_cast<spmd::CallOp>(op))
+        shape += spmd::fragmentName(call.getKind(), call.getLast());
+      shape += isa<spmd::RepeatOp>(op->getParentOp()) ? "," : ";";
+    });
+  return shape;
 }
 
 /// Compares two functions up to numbers: shapes, offsets, and the values of
@@ -136,7 +152,8 @@ bool matches(const ClassFunctions &a, const ClassFunctions &b) {
     auto [x, y] = pair;
     if (!x || !y)
       return !x && !y;
-    return Comparison().matches(x, y);
+    return shapeOfSchedule(x) == shapeOfSchedule(y) &&
+           Comparison().matches(x, y);
   });
 }
 
@@ -145,12 +162,22 @@ Phase makePhase(spmd::Phase kind, ArrayRef<func::FuncOp> functions) {
   phase.kind = kind;
   phase.name = stringifyEnum(kind).str();
   SmallVector<SmallVector<Operation *>> columns;
-  for (func::FuncOp function : functions)
+  for (func::FuncOp function : functions) {
     columns.push_back(operationsOf(function));
+    if (spmd::ScheduleOp schedule = spmd::scheduleOf(function))
+      phase.schedules.push_back(schedule);
+  }
   for (size_t row = 0; row < columns.front().size(); ++row) {
     SmallVector<Operation *, 2> ops;
     for (const auto &column : columns)
       ops.push_back(column[row]);
+    if (auto fragment = dyn_cast<spmd::FragmentOp>(ops.front())) {
+      size_t begin = phase.actions.size();
+      phase.fragments.push_back(
+          {fragment, begin,
+           begin + fragment.getBody()->getOperations().size()});
+      continue;
+    }
     auto first = dyn_cast<spmd::BufferOp>(ops.front());
     if (!first) {
       phase.actions.push_back({ops});
@@ -164,6 +191,7 @@ Phase makePhase(spmd::Phase kind, ArrayRef<func::FuncOp> functions) {
       auto each = cast<spmd::BufferOp>(op);
       buffer.ops.push_back(each);
       buffer.offset.push_back(each.getOffset());
+      buffer.stride.push_back(each.getStride());
       auto shape = cast<MemRefType>(each.getBuffer().getType()).getShape();
       for (auto [sizes, size] : llvm::zip_equal(buffer.shape, shape))
         sizes.push_back(size);
@@ -171,6 +199,8 @@ Phase makePhase(spmd::Phase kind, ArrayRef<func::FuncOp> functions) {
     phase.bufferOf[first.getBuffer()] = phase.buffers.size();
     phase.buffers.push_back(std::move(buffer));
   }
+  if (phase.schedules.empty())
+    phase.fragments = {{nullptr, 0, phase.actions.size()}};
   for (const Action &action : phase.actions)
     for (Value operand : action.op()->getOperands())
       ++phase.buffers[phase.bufferOf[operand]].uses;
@@ -183,11 +213,14 @@ LogicalResult checkFunction(func::FuncOp function) {
       function.getNumArguments() != 0)
     return function.emitError(
         "is no scheduled function: expected one block without arguments");
-  for (Operation *op : operationsOf(function))
-    if (!isa<spmd::BufferOp, spmd::LaunchOp, spmd::CommunicateOp,
-             spmd::RecordOp, spmd::WaitOp>(op))
+  for (Operation *op : spmd::actionsOf(function))
+    if (!isa<spmd::LaunchOp, spmd::CommunicateOp, spmd::RecordOp, spmd::WaitOp>(
+            op))
       return op->emitError("is not an operation of a scheduled program; "
                            "schedule the module before emitting it");
+  if (spmd::phaseOf(function) == spmd::Phase::accumulate)
+    return function.emitError("is no function of a scheduled program; expected "
+                              "its work in fragments of the step");
   return success();
 }
 

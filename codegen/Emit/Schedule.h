@@ -19,6 +19,7 @@
 #include "codegen/Emit/Numbers.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/SPMD/IR/LayerNames.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "llvm/ADT/DenseMap.h"
@@ -31,6 +32,7 @@ namespace partita::codegen {
 struct Buffer {
   llvm::SmallVector<spmd::BufferOp, 2> ops; ///< One per class.
   Number offset;                            ///< In bytes.
+  Number stride; ///< The bytes from one slot to the next.
   llvm::SmallVector<Number, 4> shape;
   mlir::Type elementType;
   /// How many launches and communications use it; 0 leaves it out of the text.
@@ -40,6 +42,9 @@ struct Buffer {
   spmd::Purpose purpose() const { return op().getPurpose(); }
   llvm::StringRef name() const { return op().getName(); }
   mlir::Location loc() const { return op().getLoc(); }
+  bool hasSlots() const {
+    return llvm::any_of(stride, [](int64_t bytes) { return bytes != 0; });
+  }
   Number elements() const { return product(shape, offset.size()); }
 };
 
@@ -55,12 +60,22 @@ struct Action {
   }
 };
 
+/// The actions [begin, end) of a phase, which become one member function.
+struct Fragment {
+  /// Null if the phase has no schedule, and these are all of its actions.
+  spmd::FragmentOp op;
+  size_t begin = 0, end = 0;
+};
+
 /// A phase's functions.
 struct Phase {
   spmd::Phase kind = spmd::Phase::step;
   std::string name; ///< Of the kind, and of the emitted member function.
   std::vector<Buffer> buffers;
   std::vector<Action> actions;
+  std::vector<Fragment> fragments;
+  /// The schedule of each class; empty if the phase has none.
+  llvm::SmallVector<spmd::ScheduleOp, 2> schedules;
   /// Values of the first class's function.
   llvm::DenseMap<mlir::Value, unsigned> bufferOf;
 

@@ -243,4 +243,28 @@ void printComment(raw_ostream &os, StringRef text, unsigned indent,
   os << StringRef(line).rtrim() << '\n';
 }
 
+void printWithComment(raw_ostream &os, const std::string &code,
+                      const std::string &comment, unsigned indent) {
+  if (indent + code.size() + 4 + comment.size() <= 80) {
+    os.indent(indent) << code << " // " << comment << '\n';
+    return;
+  }
+  printComment(os, comment, indent);
+  // A declaration of long names.
+  size_t value = code.find(" = ");
+  if (indent + code.size() > 80 && value != std::string::npos) {
+    os.indent(indent) << code.substr(0, value + 2) << '\n';
+    os.indent(indent + 4) << code.substr(value + 3) << '\n';
+    return;
+  }
+  os.indent(indent) << code << '\n';
+}
+
+std::string braces(ArrayRef<int64_t> values) {
+  std::string text;
+  for (int64_t value : values)
+    text += (text.empty() ? "" : ", ") + std::to_string(value);
+  return "{" + text + "}";
+}
+
 } // namespace partita::codegen

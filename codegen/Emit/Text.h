@@ -80,6 +80,13 @@ void printList(llvm::raw_ostream &os, llvm::StringRef head,
 void printComment(llvm::raw_ostream &os, llvm::StringRef text, unsigned indent,
                   llvm::StringRef mark = "// ");
 
+/// Prints `code` with `comment` behind it, or above it when there is no room.
+void printWithComment(llvm::raw_ostream &os, const std::string &code,
+                      const std::string &comment, unsigned indent);
+
+/// Returns the numbers as a braced list, such as "{2, 3}".
+std::string braces(llvm::ArrayRef<int64_t> values);
+
 } // namespace partita::codegen
 
 #endif // PARTITA_CODEGEN_EMIT_TEXT_H

@@ -4,9 +4,12 @@ partita_add_library(PartitaCodegenProgram
   EmitProgram.cpp
   MeasuringProgram.cpp
   RankCalls.cpp
+  RankFunctions.cpp
   RankPrinter.cpp
   SourcePrinter.cpp
   StatePrinter.cpp
+  StepPrinter.cpp
+  SyncTables.cpp
   TablePrinter.cpp
   Weights.cpp
   LINK PartitaRuntimeIO PartitaCodegenCpu PartitaCodegenCuda)
@@ -28,9 +31,11 @@ foreach(target IN ITEMS PartitaRuntimeCpu PartitaRuntimeCuda
     PartitaMeasureCpu PartitaMeasureCuda)
   if(TARGET ${target})
     partita_write_link_file(${target})
-    add_dependencies(PartitaCodegenProgram ${libraries})
+    add_custom_target(${target}-libraries)
+    add_dependencies(${target}-libraries ${libraries})
   endif()
 endforeach()
+add_dependencies(PartitaCodegenProgram PartitaRuntimeCpu-libraries)
 set_property(SOURCE BuildProgram.cpp APPEND PROPERTY COMPILE_DEFINITIONS
   "PARTITA_CXX_COMPILER=\"${CMAKE_CXX_COMPILER}\""
   "PARTITA_CUDA_COMPILER=\"${CMAKE_CUDA_COMPILER}\"")

@@ -114,12 +114,8 @@ void RankPrinter::collectCommunicators() {
 
 std::string shardWeights(ModuleOp module, ArrayAttr axes) {
   dist::ShardOwners owners(module, axes);
-  if (llvm::all_equal(owners.getWeights()))
-    return "";
-  std::string text;
-  llvm::raw_string_ostream os(text);
-  llvm::interleaveComma(owners.getWeights(), os);
-  return "{" + text + "}";
+  return llvm::all_equal(owners.getWeights()) ? ""
+                                              : braces(owners.getWeights());
 }
 
 /// The flat buffer that an action with `parts` works on.
@@ -239,7 +235,7 @@ void RankPrinter::printGather(raw_ostream &os) {
     std::string head = "    " +
                        communicatorOf(CommunicatorKey(action.sharded())) + "." +
                        function.str() + "(";
-    std::vector<std::string> args = {"comm", locals[&phase.buffer(value)],
+    std::vector<std::string> args = {"comm", memberNames[&phase.buffer(value)],
                                      sharesOf(phase, action) + ".counts"};
     if (function == "fetch")
       args.push_back(std::to_string(workersOf(action.sharded())));
@@ -261,7 +257,7 @@ void RankPrinter::printGather(raw_ostream &os) {
         continue;
       for (Value state : launch.getOutputs().drop_front())
         if (!spmd::shardOf(state))
-          owned += "        {" + locals[&phase.buffer(state)] + ", " +
+          owned += "        {" + memberNames[&phase.buffer(state)] + ", " +
                    sharesOf(phase, action) + "},\n";
       if (hasServers)
         continue;

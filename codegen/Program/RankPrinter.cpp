@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/RankPrinter.h"
+#include "codegen/Program/StepPrinter.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
@@ -35,23 +36,16 @@ std::string describeRanks(ArrayRef<int64_t> ranks) {
   return (ranks.size() == 1 ? "rank " : "ranks ") + text;
 }
 
-static std::string joinNames(ArrayRef<StringRef> names, StringRef separator,
-                             size_t most = 4) {
-  std::string text;
-  for (auto [i, name] : llvm::enumerate(names)) {
-    if (i == most)
-      return text + " and " + std::to_string(names.size() - most) + " more";
-    text += (i ? separator.str() : "") + commentText(name, 60);
-  }
-  return text;
-}
-
 using spmd::Section;
 
 bool isLong(const Group &group) {
   constexpr size_t kMostActions = 150;
   return llvm::any_of(group.phases, [](const Phase &phase) {
-    return phase.actions.size() > kMostActions;
+    // The last micro-batch has fragments of its own, which repeat the others.
+    bool isDoubled = llvm::any_of(phase.fragments, [](Fragment each) {
+      return each.op && each.op.getLast();
+    });
+    return phase.actions.size() > (isDoubled ? 2 : 1) * kMostActions;
   });
 }
 
@@ -64,6 +58,7 @@ RankPrinter::RankPrinter(const Schedule &schedule, const Group &group,
       moves(schedule.grid, shared.splits, shared.generated.halves) {
   for (const Phase &phase : group.phases)
     shared.names.reserve(callTable(phase));
+  StepPrinter::reserveNames(shared.names);
 }
 
 //===----------------------------------------------------------------------===//
@@ -115,7 +110,7 @@ void RankPrinter::collectMembers() {
   std::map<std::string, std::string> known;
   for (const Phase &phase : group.phases)
     for (const Buffer &buffer : phase.buffers) {
-      if (buffer.purpose() == spmd::Purpose::temporary || buffer.uses == 0)
+      if (isLocal(buffer) || buffer.uses == 0)
         continue;
       // The same buffer in another phase has the same place and shape.
       std::string key;
@@ -133,7 +128,7 @@ void RankPrinter::collectMembers() {
         it->second = names.make(hint, "buffer");
         members.push_back({&buffer, it->second});
       }
-      locals[&buffer] = it->second;
+      memberNames[&buffer] = it->second;
     }
 }
 
@@ -284,99 +279,19 @@ std::string RankPrinter::describe(const Buffer &buffer) {
   return "[" + text + "]";
 }
 
-std::string RankPrinter::declaration(const Buffer &buffer, StringRef name,
-                                     bool isMember) {
+std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
+  bool isMember = !isLocal(buffer);
   std::string type = cType(buffer.elementType, shared.generated.halves);
   // Copies move elements that no kernel computes with.
   if (type.empty())
     type = "std::byte";
   // Temporaries share memory, so that their offsets have no good names.
   std::string hint = isMember ? name.str() + "At" : "t";
+  std::string offset = numbers.offset(buffer.offset, hint);
+  if (buffer.hasSlots())
+    offset += " + slot * " + numbers.count(buffer.stride, "stride");
   return type + " *" + (isMember ? "const " : "") + name.str() + " = at<" +
-         type + ">(" + numbers.offset(buffer.offset, hint) + ");";
-}
-
-/// Prints `code` with `comment` behind it, or above it when there is no room.
-static void printWithComment(raw_ostream &os, const std::string &code,
-                             const std::string &comment, unsigned indent) {
-  if (indent + code.size() + 4 + comment.size() <= 80) {
-    os.indent(indent) << code << " // " << comment << '\n';
-    return;
-  }
-  printComment(os, comment, indent);
-  // A declaration of long names.
-  size_t value = code.find(" = ");
-  if (indent + code.size() > 80 && value != std::string::npos) {
-    os.indent(indent) << code.substr(0, value + 2) << '\n';
-    os.indent(indent + 4) << code.substr(value + 3) << '\n';
-    return;
-  }
-  os.indent(indent) << code << '\n';
-}
-
-/// What tells two places of memory apart.
-static std::string placeOf(const Buffer &buffer) {
-  std::string place;
-  llvm::raw_string_ostream os(place);
-  os << buffer.elementType;
-  for (int64_t offset : buffer.offset)
-    os << "/" << offset;
-  return place;
-}
-
-std::string RankPrinter::readName(raw_ostream &os, const Buffer &buffer) {
-  auto it = locals.find(&buffer);
-  if (it != locals.end())
-    return it->second;
-  // What is read before it was written is a view of what lies there, as a
-  // reshape is.
-  auto view = latestAt.find(placeOf(buffer));
-  if (view == latestAt.end())
-    return declare(os, buffer);
-  return locals[&buffer] = view->second;
-}
-
-std::string RankPrinter::writtenName(raw_ostream &os, const Buffer &buffer,
-                                     spmd::LaunchOp launch) {
-  auto it = locals.find(&buffer);
-  bool isMember = buffer.purpose() != spmd::Purpose::temporary;
-  if (it != locals.end() &&
-      (isMember || declaredIn[it->second] == currentSection))
-    return it->second;
-  auto view = latestAt.find(placeOf(buffer));
-  if (view == latestAt.end() || it == locals.end())
-    return declare(os, buffer);
-  // A gradient takes the place of a value that is not needed any more.
-  std::string old = it->second;
-  SmallVector<StringRef> nodes = nodeNames(launch.getLoc());
-  std::string hint = camelCase(nodes.empty() ? buffer.name() : nodes.back());
-  std::string name = localNames.make(hint + "Grad", "Out", "buffer");
-  std::string type = cType(buffer.elementType, shared.generated.halves);
-  printWithComment(os, type + " *" + name + " = " + old + ";",
-                   describe(buffer) + ", in its place", 4);
-  declaredIn[name] = currentSection;
-  latestAt[placeOf(buffer)] = name;
-  return locals[&buffer] = name;
-}
-
-std::string RankPrinter::declare(raw_ostream &os, const Buffer &buffer) {
-  std::string place = placeOf(buffer);
-  // Under the name it had before it is the same.
-  StringRef section = currentSection ? stringifyEnum(*currentSection) : "";
-  std::string key = (place + "/" + section + "/" + buffer.name()).str();
-  std::string &name = localViews[key];
-  if (name.empty()) {
-    std::string hint = camelCase(buffer.name(), "buffer");
-    if (currentSection == Section::backward &&
-        !StringRef(hint).ends_with("Grad"))
-      hint += "Grad";
-    name = localNames.make(hint, "Out", "buffer");
-    printWithComment(os, declaration(buffer, name, /*isMember=*/false),
-                     describe(buffer), 4);
-    declaredIn[name] = currentSection;
-  }
-  latestAt[place] = name;
-  return locals[&buffer] = name;
+         type + ">(" + offset + ");";
 }
 
 //===----------------------------------------------------------------------===//
@@ -473,8 +388,7 @@ void RankPrinter::printMembers(raw_ostream &os) {
       std::string comment = describe(buffer);
       if (member.name != buffer.name() && purpose != spmd::Purpose::bucket)
         comment = commentText(buffer.name()) + " " + comment;
-      printWithComment(os, declaration(buffer, member.name, /*isMember=*/true),
-                       comment, 2);
+      printWithComment(os, declaration(buffer, member.name), comment, 2);
     }
   if (!communicators.empty()) {
     os << '\n';
@@ -517,206 +431,6 @@ void RankPrinter::printMembers(raw_ostream &os) {
     std::string head = "  " + object.kernel.className + " " + object.name + "{";
     printList(os, head, args, "};", head.size() < 40 ? head.size() : 6);
   }
-}
-
-void RankPrinter::separate(raw_ostream &os) {
-  if (!isFirstLine)
-    os << '\n';
-  isFirstLine = false;
-}
-
-void RankPrinter::printSection(raw_ostream &os, Section section) {
-  if (section == currentSection)
-    return;
-  currentSection = section;
-  currentNodes.clear();
-  separate(os);
-  std::string line = "    // ---- " + stringifyEnum(section).str() + " ";
-  os << line << std::string(80 - line.size(), '-') << '\n';
-}
-
-/// Says which nodes of the model the next launches compute, and how their
-/// layer is split.
-void RankPrinter::printNodes(raw_ostream &os, spmd::LaunchOp launch) {
-  SmallVector<StringRef> nodes = nodeNames(launch.getLoc());
-  if (nodes == currentNodes || nodes.empty())
-    return;
-  currentNodes = nodes;
-  Section section = launch.getSection();
-  // step() has explained the layers that the other phases compute, too.
-  if (!explainsLayers) {
-    isFirstLine = false;
-    return printLayer(os, launch.getLoc(), section);
-  }
-  std::string text = section == Section::backward ? "gradient of " : "";
-  text += section == Section::update ? commentText(nodes[0], 600)
-                                     : joinNames(nodes, " + ");
-  DictionaryAttr params = launch.getParamsAttr();
-  auto split = launch->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
-  if (!split && params)
-    split = dyn_cast_or_null<dist::SplitAttr>(params.get(dist::kSplitAttr));
-  if (split) {
-    std::string cuts;
-    for (auto [dim, axes] : llvm::zip_equal(split.getDims(), split.getAxes()))
-      for (auto axis : axes.getAsRange<StringAttr>())
-        cuts += (cuts.empty() ? "" : ", ") + commentText(dim.getValue()) +
-                " over " + commentText(axis.getValue());
-    text += cuts.empty() ? ", whole on every rank" : ", " + cuts;
-  }
-  separate(os);
-  printComment(os, text, 4);
-  // The compute stream does not get there.
-  if (launch.getStream() == spmd::Stream::compute)
-    printLayer(os, launch.getLoc(), section);
-}
-
-void RankPrinter::printLayer(raw_ostream &os, Location loc, Section section) {
-  std::vector<std::string> args = {stringLiteral(spmd::layerName(loc))};
-  if (section != Section::forward)
-    args.push_back(stringLiteral(stringifyEnum(section)));
-  printList(os, "    layer(", args, ");", 10);
-}
-
-void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
-                           spmd::CommunicateOp op) {
-  const Buffer &buffer = phase.buffer(op.getBuffer());
-  std::string over = " over";
-  for (auto axis : op.getAxes().getAsRange<StringAttr>())
-    over += " " + commentText(axis.getValue());
-  std::string kind = stringifyEnum(op.getKind()).str();
-  std::replace(kind.begin(), kind.end(), '_', ' ');
-  bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
-  if (op.getServers() && op.getKind() == spmd::Collective::all_reduce) {
-    over += " and servers";
-  } else if (op.getServers()) {
-    kind = op.getKind() == spmd::Collective::all_gather
-               ? "from the servers to the ranks"
-               : "from the ranks to the servers";
-    if (op.getKind() == spmd::Collective::reduce_scatter)
-      kind += ", " + stringifyReduction(op.getReduction()).str();
-  }
-  if (op.getKind() == spmd::Collective::mix)
-    kind = "sum with this step's peers";
-  bool isNamed = op.getKind() == spmd::Collective::mix || isPartOfMove(op) ||
-                 isBroadcast || op.getParts().has_value();
-  std::string text = isNamed
-                         ? commentText(op.getLabel(), 600) + ": " + kind + over
-                         : stringifyReduction(op.getReduction()).str() + over +
-                               " of " + commentText(op.getLabel(), 600);
-  Number elements = buffer.elements();
-  if (isSame(ArrayRef<int64_t>(elements)))
-    text += " (" +
-            std::to_string(elements.front() *
-                           (buffer.elementType.getIntOrFloatBitWidth() / 8)) +
-            " bytes)";
-  separate(os);
-  printComment(os, text, 4);
-  currentNodes.clear();
-}
-
-/// The communication that sends what `launch`, at or behind `action`, packs.
-static spmd::CommunicateOp communicationOf(const Phase &phase, size_t action,
-                                           spmd::LaunchOp launch) {
-  if (!launch.isPack())
-    return {};
-  for (size_t k = action; k < phase.actions.size(); ++k)
-    if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[k].op());
-        op && op.getBuffer() == launch.getOutputs()[0])
-      return op;
-  return {};
-}
-
-/// The communication that has brought what `launch`, at or behind `action`,
-/// unpacks.
-static spmd::CommunicateOp arrivalOf(const Phase &phase, size_t action,
-                                     spmd::LaunchOp launch) {
-  if (!launch.isUnpack())
-    return {};
-  for (size_t k = action; k-- > 0;)
-    if (auto op = dyn_cast<spmd::CommunicateOp>(phase.actions[k].op());
-        op && op.getBuffer() == launch.getInputs()[1])
-      return op;
-  return {};
-}
-
-void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
-  // Locals are named after the members, whose names they must not hide.
-  localNames = names;
-  localViews.clear();
-  latestAt.clear();
-  declaredIn.clear();
-  std::map<const Buffer *, std::string> memberNames = locals;
-  printedPreparations.clear();
-  currentSection.reset();
-  currentNodes.clear();
-  isFirstLine = true;
-  explainsLayers = phase.kind == spmd::Phase::step;
-
-  os << "  void " << phase.name << "() override {\n";
-  bool explained = false;
-  // The communication that the latest comment is about.
-  spmd::CommunicateOp shown;
-  for (size_t i = 0; i < phase.actions.size(); ++i) {
-    Operation *op = phase.actions[i].op();
-    // Records and waits belong to the communication or launch they precede,
-    // but a record that marks the end of a communication belongs to that.
-    Operation *next = op;
-    bool marksEnd = isa<spmd::RecordOp>(op) && i > 0 &&
-                    isa<spmd::CommunicateOp>(phase.actions[i - 1].op());
-    for (size_t k = i + 1; k < phase.actions.size() && !marksEnd &&
-                           isa<spmd::RecordOp, spmd::WaitOp>(next);
-         ++k)
-      next = phase.actions[k].op();
-    if (auto communicate = dyn_cast<spmd::CommunicateOp>(next)) {
-      if (!explained)
-        printWhy(os, phase, communicate);
-      explained = next != op;
-      shown = communicate;
-    }
-    if (auto launch = dyn_cast<spmd::LaunchOp>(next);
-        launch && !isa<spmd::RecordOp>(op)) {
-      // Updates on the comm stream stand among the backward pass.
-      if ((phase.kind == spmd::Phase::step ||
-           phase.kind == spmd::Phase::accumulate) &&
-          launch.getStream() == spmd::Stream::compute)
-        printSection(os, launch.getSection());
-      // A pack begins what the communication behind it is for.
-      spmd::CommunicateOp sent = communicationOf(phase, i, launch);
-      if (sent && !explained) {
-        printWhy(os, phase, sent);
-        printLayer(os, launch.getLoc(), launch.getSection());
-        explained = true;
-      } else if (!isPartOfMove(launch) || launch.isSlice()) {
-        printNodes(os, launch);
-        shown = {};
-      }
-      // What was computed meanwhile stands between the two.
-      spmd::CommunicateOp arrived = arrivalOf(phase, i, launch);
-      if (arrived && arrived != shown) {
-        separate(os);
-        printComment(os, commentText(arrived.getLabel(), 600) + ": arrives", 4);
-        printLayer(os, launch.getLoc(), launch.getSection());
-        currentNodes.clear();
-        shown = arrived;
-      }
-    }
-    if (choices[&phase][i].move >= 0) {
-      printMove(os, phase, i);
-      continue;
-    }
-    if (isa<spmd::LaunchOp>(op))
-      printLaunch(os, phase, i);
-    if (isa<spmd::CommunicateOp>(op))
-      printCommunicate(os, phase, i);
-    if (auto record = dyn_cast<spmd::RecordOp>(op))
-      os << "    " << stringifyStream(record.getStream()) << ".record("
-         << eventNames[{&phase, record.getEvent()}] << ");\n";
-    if (auto wait = dyn_cast<spmd::WaitOp>(op))
-      os << "    " << stringifyStream(wait.getStream()) << ".wait("
-         << eventNames[{&phase, wait.getEvent()}] << ");\n";
-  }
-  os << "  }\n";
-  locals = std::move(memberNames);
 }
 
 } // namespace partita::codegen

@@ -5,9 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Prints the class whose step(), eval() and predict() issue a rank's work in
-// the order of the schedule, with the buffers, kernels, communicators and
-// events they use.
+// Prints the class whose step(), eval() and predict() issue a rank's work.
+// RankPrinter.cpp prints its members, RankFunctions.cpp its functions with
+// their locals and comments, and RankCalls.cpp their statements.
 //
 //===----------------------------------------------------------------------===//
 
@@ -60,6 +60,12 @@ struct SharedText {
 /// Whether a program is so long that the time to compile it counts for more
 /// than reading it layer by layer.
 bool isLong(const Group &group);
+
+/// True if a buffer is a local of the functions that use it. Other buffers are
+/// members of the class.
+inline bool isLocal(const Buffer &buffer) {
+  return buffer.purpose() == spmd::Purpose::temporary || buffer.hasSlots();
+}
 
 /// The weights of the shards that the ranks along `axes` own, as a braced list;
 /// empty if they are equal.
@@ -121,6 +127,10 @@ private:
   mlir::LogicalResult chooseKernels(const Phase &phase);
 
   void printPhase(llvm::raw_ostream &os, const Phase &phase);
+  void printBody(llvm::raw_ostream &os, const Phase &phase,
+                 const Fragment &fragment);
+  /// Starts the locals of a phase anew.
+  void forgetLocals();
   void printLaunch(llvm::raw_ostream &os, const Phase &phase, size_t action);
   void printMove(llvm::raw_ostream &os, const Phase &phase, size_t action);
   void printSection(llvm::raw_ostream &os, spmd::Section section);
@@ -142,8 +152,7 @@ private:
                   spmd::Section section);
   void printMembers(llvm::raw_ostream &os);
   std::string communicatorOf(const CommunicatorKey &key) const;
-  std::string declaration(const Buffer &buffer, llvm::StringRef name,
-                          bool isMember);
+  std::string declaration(const Buffer &buffer, llvm::StringRef name);
   std::string describe(const Buffer &buffer);
   /// The variable of a buffer that is read or written now, declared here if it
   /// was not before.
@@ -151,6 +160,9 @@ private:
   std::string writtenName(llvm::raw_ostream &os, const Buffer &buffer,
                           spmd::LaunchOp launch);
   std::string declare(llvm::raw_ostream &os, const Buffer &buffer);
+  /// Declares the local `name` unless the current function already has it.
+  std::string bringIntoScope(llvm::raw_ostream &os, const Buffer &buffer,
+                             const std::string &name);
   /// An empty line between groups of statements.
   void separate(llvm::raw_ostream &os);
 
@@ -172,13 +184,16 @@ private:
   std::vector<std::string> eventList;
   std::map<const Phase *, std::vector<Choice>> choices;
 
+  std::map<const Buffer *, std::string> memberNames;
+
   // While a phase is printed.
   std::map<const Buffer *, std::string> locals;
   Names localNames;
   /// By place, name and section; by place; section by variable.
   std::map<std::string, std::string> localViews, latestAt;
   std::map<std::string, std::optional<spmd::Section>> declaredIn;
-  std::set<std::string> printedPreparations;
+  /// What the current function has declared.
+  std::set<std::string> inScope, printedPreparations;
   std::optional<spmd::Section> currentSection;
   llvm::SmallVector<llvm::StringRef> currentNodes;
   bool isFirstLine = true;

@@ -8,20 +8,13 @@
 #include "codegen/Program/StatePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
-#include "dialects/Dist/IR/Gossip.h"
-#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "codegen/Program/SyncTables.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
 
 namespace partita::codegen {
-
-static std::string joinNumbers(ArrayRef<int64_t> numbers) {
-  return llvm::join(
-      llvm::map_range(numbers, [](int64_t n) { return std::to_string(n); }),
-      ", ");
-}
 
 /// Assigns the strings of the attribute `name` to `member`, if `op` has it.
 static void printNames(raw_ostream &os, const Twine &member, Operation *op,
@@ -41,9 +34,8 @@ static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
   std::string name =
       stringLiteral(row.isInArena ? op.getSymName() : row.name());
   if (auto shape = op->getAttrOfType<DenseI64ArrayAttr>(nn::kSavedShapeAttr))
-    printList(os, "  setSavedShape(",
-              {"p", name, "{" + joinNumbers(shape.asArrayRef()) + "}"}, ");",
-              6);
+    printList(os, "  setSavedShape(", {"p", name, braces(shape.asArrayRef())},
+              ");", 6);
   if (op->hasAttr(nn::kOnnxNamesAttr)) {
     SmallVector<StringRef> names = nn::namesOf(op);
     printList(os, "  setOnnxName(",
@@ -75,7 +67,7 @@ void printStateDict(raw_ostream &os, ModuleOp module,
       printList(os, "  addHostVariable(",
                 {"p", stringLiteral(variable.name()),
                  "DType::" + dtypeName(type.getElementType()).str(),
-                 "{" + joinNumbers(type.getShape()) + "}",
+                 braces(type.getShape()),
                  variable.fill ? doubleLiteral(*variable.fill) : "{}"},
                 ");", 6);
     printStoredForms(os, variable);
@@ -93,15 +85,7 @@ void printSettings(raw_ostream &os, const Schedule &schedule) {
   for (NamedAttribute each : recorded)
     if (auto value = dyn_cast<StringAttr>(each.getValue()))
       settings[each.getName().str()] = value.str();
-  if (module->hasAttr(dist::kDowncastAttr))
-    settings["--comm-precision"] = "bf16";
-  if (auto gossip = dist::GossipAttr::of(module)) {
-    settings["--sync"] =
-        "gossip (" + stringifyEnum(gossip.getTopology()).str() + ") between " +
-        std::to_string(dist::mixingRounds(gossip).front().size()) + " replicas";
-    if (gossip.getEvery() != 1)
-      settings["--mix-every"] = std::to_string(gossip.getEvery());
-  }
+  addSyncSettings(module, settings);
   // Batch norm depends on which samples share their statistics.
   bool hasStatistics =
       llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {

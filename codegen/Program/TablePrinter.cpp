@@ -14,7 +14,8 @@
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/StatePrinter.h"
-#include "dialects/Dist/IR/Gossip.h"
+#include "codegen/Program/StepPrinter.h"
+#include "codegen/Program/SyncTables.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -35,28 +36,6 @@ static bool onlyPredicts(const Schedule &schedule, StringRef input) {
             buffer.name() == input && buffer.uses > 0)
           (phase.kind == spmd::Phase::predict ? predicts : trains) = true;
   return predicts && !trains;
-}
-
-namespace {
-
-std::string braces(ArrayRef<int64_t> values) {
-  std::string text;
-  for (int64_t value : values)
-    text += (text.empty() ? "" : ", ") + std::to_string(value);
-  return "{" + text + "}";
-}
-
-} // namespace
-
-/// Whether a phase waits for what its previous execution has issued.
-static bool overlapsSteps(const Schedule &schedule) {
-  for (const Group &group : schedule.groups)
-    for (const Phase &phase : group.phases)
-      for (const Action &action : phase.actions)
-        if (auto wait = dyn_cast<spmd::WaitOp>(action.op());
-            wait && wait.getPrevious())
-          return true;
-  return false;
 }
 
 static bool hasBuffer(const Schedule &schedule, StringRef name) {
@@ -136,15 +115,9 @@ LogicalResult TablePrinter::collect() {
     return list.emplace_back();
   };
   for (const Group &group : schedule.groups) {
-    bool isServers = schedule.isServers(group);
     for (const Phase &phase : group.phases)
       for (const Buffer &buffer : phase.buffers) {
-        // What servers own has a place for each group that they serve.
-        bool isOwned = buffer.op().getAxes().has_value();
-        if (isServers && isOwned)
-          noteServed(group, buffer);
-        if (isServers &&
-            (isOwned || buffer.purpose() != spmd::Purpose::variable))
+        if (!hasTensorRow(schedule, group, buffer))
           continue;
         Place *place = nullptr;
         switch (buffer.purpose()) {
@@ -152,8 +125,6 @@ LogicalResult TablePrinter::collect() {
           place = &find(inputs, buffer.name());
           if (phase.kind == spmd::Phase::step)
             place->last = buffer.op();
-          else if (place->op && phase.kind == spmd::Phase::accumulate)
-            place->op = buffer.op();
           break;
         case spmd::Purpose::gradient:
           place = &find(gradients, buffer.name());
@@ -219,36 +190,14 @@ LogicalResult TablePrinter::collect() {
     if (auto it = variables.find(op.getSymName()); it != variables.end())
       if (failed(check(it->second)))
         return failure();
-  // What only servers have, the state of what they own.
-  for (auto &[name, served] : servedVariables) {
-    Place &place = variables[name];
-    if (place.op)
-      continue;
-    place.op = served.op;
-    place.offsets.assign(classes, -1);
-  }
+  // The optimizer state of a served variable has a row, but no offsets in it.
+  for (const auto &[name, served] : servedVariables(schedule))
+    variables.try_emplace(
+        name, Place{served.op, std::vector<int64_t>(classes, -1), {}, {}});
   return success();
 }
 
-void TablePrinter::noteServed(const Group &group, const Buffer &buffer) {
-  Served &served = servedVariables[buffer.name().str()];
-  served.op = buffer.op();
-  served.offsets.resize(schedule.classes.size());
-  for (auto [c, offset] : llvm::zip_equal(group.classes, buffer.offset))
-    served.offsets[c].push_back(offset);
-}
-
-void TablePrinter::printAccumulation(raw_ostream &os) {
-  auto steps = dist::MicroStepsAttr::of(schedule.module);
-  if (!steps)
-    return;
-  std::vector<int64_t> trips;
-  for (spmd::ClassOp op : schedule.classes) {
-    func::FuncOp loop = op.getFunction(spmd::Phase::accumulate);
-    auto count = loop ? loop->getAttrOfType<IntegerAttr>(spmd::kTripsAttr)
-                      : IntegerAttr();
-    trips.push_back(count ? count.getInt() : 0);
-  }
+std::string TablePrinter::lastSplits() {
   std::vector<std::string> shards;
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.last ? place.last : place.op;
@@ -258,57 +207,7 @@ void TablePrinter::printAccumulation(raw_ostream &os) {
                          ? "Split()"
                          : splits.name(cuts[0]));
   }
-  os << "\n  // Samples of accumulate() and of step(), trips per rank class, "
-        "shards of the\n  // inputs of step().\n";
-  printList(os, "  p.accumulation = Accumulation{",
-            {std::to_string(steps.getSamples(/*ofStep=*/false)),
-             std::to_string(steps.getSamples(/*ofStep=*/true)), braces(trips),
-             "{" + llvm::join(shards, ", ") + "}"},
-            "};", 6);
-}
-
-static void printGossip(raw_ostream &os, const Schedule &schedule) {
-  auto gossip = dist::GossipAttr::of(schedule.module);
-  if (!gossip)
-    return;
-  std::vector<int64_t> axes;
-  for (auto [i, axis] : llvm::enumerate(schedule.grid.getAxes()))
-    if (gossip.hasAxis(axis))
-      axes.push_back(int64_t(i));
-  os << "\n  // Replicas average in the topology "
-     << stringifyEnum(gossip.getTopology())
-     << ": for each round, the group of each.\n  p.gossip = Gossip{"
-     << braces(axes) << ", {}, " << gossip.getEvery() << "};\n";
-  for (const dist::MixingRound &round : dist::mixingRounds(gossip))
-    printList(os, "  p.gossip->rounds.push_back({",
-              llvm::map_to_vector(
-                  round, [](int64_t first) { return std::to_string(first); }),
-              "});", 6);
-}
-
-void TablePrinter::printServed(raw_ostream &os) const {
-  if (schedule.servers == 0)
-    return;
-  os << "\n  // What servers own: variable, axes of their groups, and where it "
-        "lies for\n  // each group that they serve, per rank class.\n";
-  ModuleOp module = schedule.module;
-  for (auto op : module.getOps<nn::VariableOp>()) {
-    auto it = servedVariables.find(op.getSymName().str());
-    if (it == servedVariables.end())
-      continue;
-    std::vector<int64_t> axes;
-    spmd::BufferOp buffer = it->second.op;
-    if (auto list = buffer.getAxesAttr())
-      for (auto axis : list.getAsRange<StringAttr>())
-        axes.push_back(schedule.grid.findAxis(axis.getValue()));
-    std::string offsets;
-    for (const std::vector<int64_t> &each : it->second.offsets)
-      offsets += (offsets.empty() ? "" : ", ") + braces(each);
-    printList(
-        os, "  p.served.push_back({",
-        {stringLiteral(op.getSymName()), braces(axes), "{" + offsets + "}"},
-        "});", 6);
-  }
+  return "{" + llvm::join(shards, ", ") + "}";
 }
 
 void TablePrinter::printShard(raw_ostream &os, const Place &place,
@@ -406,8 +305,6 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     axes.push_back("{" + stringLiteral(axis.getValue()) + ", " +
                    std::to_string(size) + "}");
   printList(os, "  p.grid = {", axes, "};", 12);
-  if (schedule.servers > 0)
-    os << "  p.servers = " << schedule.servers << ";\n";
   os << "  p.globalBatch = " << batch.getInt() << ";\n";
   std::vector<std::string> numbers;
   for (int c : schedule.classOfRank)
@@ -435,14 +332,15 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
   if (StringRef hash = text("partita.schedule_hash", ""); !hash.empty())
     os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
-  if (overlapsSteps(schedule))
-    os << "  p.overlapsSteps = true;\n";
   os << "  p.semantics = "
      << stringLiteral(text("partita.semantics", "exact up to reduction order"))
      << ";\n  p.hyper.optimizer = "
      << stringLiteral(text("partita.optimizer", "sgd")) << ";\n";
   if (auto lr = module->getAttrOfType<FloatAttr>("partita.lr"))
     os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
+
+  if (failed(printStepTables(os, schedule, [&] { return lastSplits(); })))
+    return failure();
 
   os << "\n  // Inputs: tensor, whether it is a label, limit of values, ignore "
         "index.\n";
@@ -463,8 +361,6 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (onlyPredicts(schedule, op.getName()))
       os << "  p.inputs.back().onlyPredicts = true;\n";
   }
-  printAccumulation(os);
-  printGossip(os, schedule);
   os << "\n  // Parameters start as weights.safetensors says, and so do "
         "variables "
         "without\n  // a start value.\n";
@@ -496,7 +392,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
   os << "  p.isResumable = true;\n";
-  printServed(os);
+  printSyncTables(os, schedule);
   if (!gradients.empty())
     os << "\n  // Gradients, under the names of their parameters.\n";
   ModuleOp top = schedule.module;

@@ -63,21 +63,14 @@ private:
   struct Place {
     spmd::BufferOp op;
     std::vector<int64_t> offsets;
-    /// Of an input: as step() reads it after accumulate().
+    /// An input as the last forward pass of a step reads it.
     spmd::BufferOp last;
     /// Per class, of a tensor in a sharded bucket; else empty.
     std::vector<spmd::ShardAttr> shards;
   };
-  /// Where a variable lies on servers: per class one place for each group that
-  /// a server serves.
-  struct Served {
-    spmd::BufferOp op;
-    std::vector<std::vector<int64_t>> offsets;
-  };
   mlir::LogicalResult collect();
-  void noteServed(const Group &group, const Buffer &buffer);
-  void printAccumulation(llvm::raw_ostream &os);
-  void printServed(llvm::raw_ostream &os) const;
+  /// Returns how the last forward pass shards the samples of each input.
+  std::string lastSplits();
   /// Says where `tensor`, which is code, lies in a sharded bucket, if it does.
   void printShard(llvm::raw_ostream &os, const Place &place,
                   llvm::StringRef tensor);
@@ -95,7 +88,6 @@ private:
   std::vector<Place> inputs, gradients;
   std::vector<std::pair<std::string, Place>> results; ///< Phase and place.
   llvm::StringMap<Place> variables;
-  std::map<std::string, Served> servedVariables;
   /// The numbers of Program::shardedBuckets, by axes and elements.
   std::map<std::pair<std::vector<int64_t>, std::vector<int64_t>>, size_t>
       shardedBuckets;

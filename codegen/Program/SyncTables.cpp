@@ -1,0 +1,104 @@
+//===- SyncTables.cpp - The tables of sync methods ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "codegen/Program/SyncTables.h"
+#include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+
+using namespace mlir;
+
+namespace partita::codegen {
+
+std::map<std::string, ServedVariable>
+servedVariables(const Schedule &schedule) {
+  std::map<std::string, ServedVariable> found;
+  for (const Group &group : schedule.groups)
+    for (const Phase &phase : group.phases)
+      for (const Buffer &buffer : phase.buffers) {
+        if (!schedule.isServers(group) || !buffer.op().getAxes())
+          continue;
+        ServedVariable &served = found[buffer.name().str()];
+        served.op = buffer.op();
+        served.offsets.resize(schedule.classes.size());
+        for (auto [c, offset] : llvm::zip_equal(group.classes, buffer.offset))
+          served.offsets[c].push_back(offset);
+      }
+  return found;
+}
+
+bool hasTensorRow(const Schedule &schedule, const Group &group,
+                  const Buffer &buffer) {
+  return !schedule.isServers(group) ||
+         (buffer.purpose() == spmd::Purpose::variable &&
+          !buffer.op().getAxes());
+}
+
+static void printGossip(raw_ostream &os, const Schedule &schedule) {
+  auto gossip = dist::GossipAttr::of(schedule.module);
+  if (!gossip)
+    return;
+  std::vector<int64_t> axes;
+  for (auto [i, axis] : llvm::enumerate(schedule.grid.getAxes()))
+    if (gossip.hasAxis(axis))
+      axes.push_back(int64_t(i));
+  os << "\n  // Replicas average in the topology "
+     << stringifyEnum(gossip.getTopology())
+     << ": for each round, the group of each.\n  p.gossip = Gossip{"
+     << braces(axes) << ", {}, " << gossip.getEvery() << "};\n";
+  for (const dist::MixingRound &round : dist::mixingRounds(gossip))
+    printList(os, "  p.gossip->rounds.push_back({",
+              llvm::map_to_vector(
+                  round, [](int64_t first) { return std::to_string(first); }),
+              "});", 6);
+}
+
+static void printServers(raw_ostream &os, const Schedule &schedule) {
+  if (schedule.servers == 0)
+    return;
+  os << "\n  p.servers = " << schedule.servers << ";\n";
+  os << "  // What servers own: variable, axes of their groups, and where it "
+        "lies for\n  // each group that they serve, per rank class.\n";
+  ModuleOp module = schedule.module;
+  std::map<std::string, ServedVariable> served = servedVariables(schedule);
+  for (auto op : module.getOps<nn::VariableOp>()) {
+    auto it = served.find(op.getSymName().str());
+    if (it == served.end())
+      continue;
+    std::vector<int64_t> axes;
+    spmd::BufferOp buffer = it->second.op;
+    if (auto list = buffer.getAxesAttr())
+      for (auto axis : list.getAsRange<StringAttr>())
+        axes.push_back(schedule.grid.findAxis(axis.getValue()));
+    std::string offsets;
+    for (const std::vector<int64_t> &each : it->second.offsets)
+      offsets += (offsets.empty() ? "" : ", ") + braces(each);
+    printList(
+        os, "  p.served.push_back({",
+        {stringLiteral(op.getSymName()), braces(axes), "{" + offsets + "}"},
+        "});", 6);
+  }
+}
+
+void printSyncTables(raw_ostream &os, const Schedule &schedule) {
+  printGossip(os, schedule);
+  printServers(os, schedule);
+}
+
+void addSyncSettings(ModuleOp module,
+                     std::map<std::string, std::string> &settings) {
+  if (module->hasAttr(dist::kDowncastAttr))
+    settings["--comm-precision"] = "bf16";
+  if (auto gossip = dist::GossipAttr::of(module)) {
+    settings["--sync"] =
+        "gossip (" + stringifyEnum(gossip.getTopology()).str() + ") between " +
+        std::to_string(dist::mixingRounds(gossip).front().size()) + " replicas";
+    if (gossip.getEvery() != 1)
+      settings["--mix-every"] = std::to_string(gossip.getEvery());
+  }
+}
+
+} // namespace partita::codegen
