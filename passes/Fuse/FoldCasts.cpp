@@ -40,7 +40,7 @@ bool foldIntoConsumer(OpOperand &operand) {
 
 /// The kernel of nn.concat moves words.
 void concatInFloats(ConcatOp concat) {
-  OpBuilder builder(concat);
+  PassBuilder builder(concat);
   auto cast = [&](Value x, Type element) {
     auto made = builder.create<CastOp>(concat.getLoc(),
                                        tensorType(x).clone(element), x);

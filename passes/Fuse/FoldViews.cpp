@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/AttentionSizes.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Utils/IndexingUtils.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Fuse/Passes.h"
@@ -168,8 +169,7 @@ View foldResult(AttentionOp op) {
   if (!view)
     return View::of(y);
   y.setType(transpose.getType());
-  OpBuilder builder(op.getContext());
-  builder.setInsertionPointAfter(op);
+  PassBuilder builder(op->getNextNode(), passOf(y));
   auto back = builder.create<TransposeOp>(
       op.getLoc(), y,
       builder.getDenseI64ArrayAttr(

@@ -11,8 +11,9 @@
 
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "mlir/Transforms/GreedyPatternRewriteDriver.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Fuse/Passes.h"
 
@@ -53,45 +54,57 @@ bool isWriteBetween(Operation *from, Operation *to) {
   return false;
 }
 
-struct FuseEpiloguesPass : partita::impl::FuseEpiloguesBase<FuseEpiloguesPass> {
-  void runOnOperation() override {
-    auto grid = getOperation()->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-    SmallVector<MatmulOp> products;
-    getOperation().walk([&](MatmulOp matmul) { products.push_back(matmul); });
-    for (MatmulOp matmul : products)
-      if (!hasPartialSums(matmul, grid))
-        fuse(matmul);
-  }
+struct FuseBiasAndRelu : OpRewritePattern<MatmulOp> {
+  FuseBiasAndRelu(ModuleOp module, mlir::Pass::Statistic &numFused)
+      : OpRewritePattern(module.getContext()),
+        grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
+        numFused(numFused) {}
 
-private:
-  void fuse(MatmulOp matmul) {
+  LogicalResult matchAndRewrite(MatmulOp matmul,
+                                PatternRewriter &rewriter) const override {
     auto add = onlyUser<AddOp>(matmul.getY());
-    if (!add || matmul.getBias() || matmul.getSumBatch() ||
-        matmul->hasAttr(spmd::kStandsForAttr) || isWriteBetween(matmul, add))
-      return;
-    Value bias = biasOf(add, matmul.getY());
-    if (!bias)
-      return;
+    Value bias = add ? biasOf(add, matmul.getY()) : Value();
+    if (!bias || matmul.getBias() || matmul.getSumBatch() ||
+        matmul->hasAttr(spmd::kStandsForAttr) || hasPartialSums(matmul, grid) ||
+        isWriteBetween(matmul, add))
+      return failure();
     // Gradients of relu read its result, so that nobody else needs the sum.
     auto relu = onlyUser<ReluOp>(add.getY());
     SmallVector<Location> parts = {matmul.getLoc(), add.getLoc()};
     if (relu)
       parts.push_back(relu.getLoc());
-    // At the place of the sum: the bias may be computed behind the product.
-    OpBuilder builder(add);
-    auto fused = builder.create<MatmulOp>(
-        builder.getFusedLoc(parts), matmul.getA(), matmul.getB(), bias,
+    // The bias may be computed after the matmul, but is ready at the sum.
+    rewriter.setInsertionPoint(add);
+    auto fused = rewriter.create<MatmulOp>(
+        rewriter.getFusedLoc(parts), matmul.getA(), matmul.getB(), bias,
         matmul.getTransposeA(), matmul.getTransposeB(),
         /*relu=*/static_cast<bool>(relu), matmul.getAlpha(), matmul.getWide());
     fused.setTf32(matmul.getTf32());
     fused->setDiscardableAttrs(matmul->getDiscardableAttrDictionary());
-    Operation *last = relu ? relu.getOperation() : add.getOperation();
-    last->getResult(0).replaceAllUsesWith(fused.getY());
+    setPass(fused, passOf(add.getY()));
     if (relu)
-      relu.erase();
-    add.erase();
-    matmul.erase();
+      rewriter.replaceOp(relu, fused);
+    rewriter.replaceOp(add, fused);
+    rewriter.eraseOp(matmul);
     ++numFused;
+    return success();
+  }
+
+  dist::GridAttr grid;
+  mlir::Pass::Statistic &numFused;
+};
+
+struct FuseEpiloguesPass : partita::impl::FuseEpiloguesBase<FuseEpiloguesPass> {
+  void runOnOperation() override {
+    RewritePatternSet patterns(&getContext());
+    patterns.add<FuseBiasAndRelu>(getOperation(), numFused);
+    // The driver is kept to the matmuls, so that it moves nothing else.
+    SmallVector<Operation *> matmuls;
+    getOperation().walk([&](MatmulOp matmul) { matmuls.push_back(matmul); });
+    GreedyRewriteConfig config;
+    config.strictMode = GreedyRewriteStrictness::ExistingOps;
+    if (failed(applyOpPatternsAndFold(matmuls, std::move(patterns), config)))
+      signalPassFailure();
   }
 };
 

@@ -51,7 +51,8 @@ public:
   }
 
   void rewrite() {
-    OpBuilder builder(loss);
+    // The gradients become results of the forward pass.
+    PassBuilder builder(loss);
     Location loc = builder.getFusedLoc({linear.getLoc(), loss.getLoc()});
     if (factor && !isReadyAt(factor, loss))
       factor = builder.clone(*factor.getDefiningOp())->getResult(0);

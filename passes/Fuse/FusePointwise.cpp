@@ -49,29 +49,43 @@ Value constantBody(OpBuilder &builder, Location loc, ConstantOp constant) {
       static_cast<double>(elements.getSplatValue<APInt>().getSExtValue()));
 }
 
+/// Creates an nn.fused with the marks of `like`, and moves the builder into its
+/// empty body.
+FusedOp createLoop(OpBuilder &builder, Location loc, TypeRange types,
+                   ValueRange inputs, Operation *like) {
+  auto fused = builder.create<FusedOp>(loc, types, inputs);
+  if (Attribute split = like->getAttr(spmd::kSplitAttr))
+    fused->setAttr(spmd::kSplitAttr, split);
+  inheritRecomputed(like, fused);
+  Block *body = builder.createBlock(&fused.getBody());
+  for (Value input : inputs)
+    body->addArgument(tensorType(input).getElementType(), input.getLoc());
+  return fused;
+}
+
+/// Returns the element of `input` in the body of `fused`.
+Value elementOf(FusedOp fused, Value input) {
+  auto inputs = fused.getInputs();
+  return fused.getBody().getArgument(llvm::find(inputs, input) -
+                                     inputs.begin());
+}
+
 /// Makes an nn.fused of one operation. Splat constants move into the body;
 /// a broadcast passes its operand's element on.
 FusedOp wrap(Operation *op) {
-  OpBuilder builder(op);
+  PassBuilder builder(op);
   SmallVector<Value> inputs;
   for (Value operand : op->getOperands())
     if (!isScalarConstant(operand) && !llvm::is_contained(inputs, operand))
       inputs.push_back(operand);
-  auto fused =
-      builder.create<FusedOp>(op->getLoc(), op->getResultTypes(), inputs);
-  Block *body = builder.createBlock(&fused.getBody());
-  for (Value input : inputs)
-    body->addArgument(tensorType(input).getElementType(), input.getLoc());
+  FusedOp fused =
+      createLoop(builder, op->getLoc(), op->getResultTypes(), inputs, op);
   SmallVector<Value> scalars;
-  for (Value operand : op->getOperands()) {
-    if (isScalarConstant(operand)) {
-      scalars.push_back(constantBody(builder, op->getLoc(),
-                                     operand.getDefiningOp<ConstantOp>()));
-      continue;
-    }
-    auto position = llvm::find(inputs, operand) - inputs.begin();
-    scalars.push_back(body->getArgument(position));
-  }
+  for (Value operand : op->getOperands())
+    scalars.push_back(isScalarConstant(operand)
+                          ? constantBody(builder, op->getLoc(),
+                                         operand.getDefiningOp<ConstantOp>())
+                          : elementOf(fused, operand));
   Value result;
   if (auto constant = dyn_cast<ConstantOp>(op))
     result = constantBody(builder, op->getLoc(), constant);
@@ -80,9 +94,6 @@ FusedOp wrap(Operation *op) {
   else
     result = scalars[0];
   builder.create<YieldOp>(op->getLoc(), result);
-  if (Attribute split = op->getAttr(spmd::kSplitAttr))
-    fused->setAttr(spmd::kSplitAttr, split);
-  inheritRecomputed(op, fused);
   op->getResult(0).replaceAllUsesWith(fused.getResult(0));
   op->erase();
   return fused;
@@ -139,15 +150,11 @@ ArrayRef<int64_t> shapeOfFused(FusedOp op) {
 /// Joins `producer` into `consumer`. Results of the producer that others use
 /// become results of the joined operation.
 FusedOp join(FusedOp producer, FusedOp consumer) {
-  OpBuilder builder(consumer);
+  PassBuilder builder(consumer);
   SmallVector<Value> inputs(producer.getInputs());
-  auto addInput = [&](Value value) {
-    if (!llvm::is_contained(inputs, value))
-      inputs.push_back(value);
-  };
   for (Value input : consumer.getInputs())
-    if (input.getDefiningOp() != producer)
-      addInput(input);
+    if (input.getDefiningOp() != producer && !llvm::is_contained(inputs, input))
+      inputs.push_back(input);
   SmallVector<Type> types(consumer.getResultTypes());
   SmallVector<Value> kept;
   for (Value result : producer.getOutputs())
@@ -157,51 +164,28 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
       types.push_back(result.getType());
     }
   auto loc = builder.getFusedLoc({producer.getLoc(), consumer.getLoc()});
-  auto fused = builder.create<FusedOp>(loc, types, inputs);
-  Block *body = builder.createBlock(&fused.getBody());
-  for (Value input : inputs)
-    body->addArgument(tensorType(input).getElementType(), input.getLoc());
-  auto argumentFor = [&](Value input) {
-    return body->getArgument(llvm::find(inputs, input) - inputs.begin());
-  };
+  FusedOp fused = createLoop(builder, loc, types, inputs, consumer);
+  // Maps the scalars of both bodies, and the producer's results, to scalars.
   IRMapping mapping;
-  auto copyBody = [&](FusedOp from) {
-    for (Operation &op : from.getBody().front().without_terminator())
+  for (FusedOp from : {producer, consumer}) {
+    Block &body = from.getBody().front();
+    for (auto [argument, input] :
+         llvm::zip(body.getArguments(), from.getInputs()))
+      mapping.map(argument, input.getDefiningOp() == producer
+                                ? mapping.lookup(input)
+                                : elementOf(fused, input));
+    for (Operation &op : body.without_terminator())
       builder.clone(op, mapping);
-  };
-  auto yieldOf = [](FusedOp op) {
-    return cast<YieldOp>(op.getBody().front().getTerminator());
-  };
-  for (auto [argument, input] : llvm::zip(
-           producer.getBody().front().getArguments(), producer.getInputs()))
-    mapping.map(argument, argumentFor(input));
-  copyBody(producer);
-  SmallVector<Value> produced;
-  for (Value value : yieldOf(producer).getValues())
-    produced.push_back(mapping.lookupOrDefault(value));
-  for (auto [argument, input] : llvm::zip(
-           consumer.getBody().front().getArguments(), consumer.getInputs())) {
-    if (input.getDefiningOp() == producer)
-      mapping.map(argument, produced[cast<OpResult>(input).getResultNumber()]);
-    else
-      mapping.map(argument, argumentFor(input));
+    for (auto [result, element] :
+         llvm::zip(from.getOutputs(), body.back().getOperands()))
+      mapping.map(result, mapping.lookupOrDefault(element));
   }
-  copyBody(consumer);
-  SmallVector<Value> yielded;
-  for (Value value : yieldOf(consumer).getValues())
-    yielded.push_back(mapping.lookupOrDefault(value));
-  for (Value result : kept)
-    yielded.push_back(produced[cast<OpResult>(result).getResultNumber()]);
-  builder.create<YieldOp>(loc, yielded);
-  if (Attribute split = consumer->getAttr(spmd::kSplitAttr))
-    fused->setAttr(spmd::kSplitAttr, split);
-  inheritRecomputed(consumer, fused);
-
-  unsigned count = consumer->getNumResults();
-  for (auto [old, now] :
-       llvm::zip(consumer.getOutputs(), fused.getOutputs().take_front(count)))
-    old.replaceAllUsesWith(now);
-  for (auto [old, now] : llvm::zip(kept, fused.getOutputs().drop_front(count)))
+  SmallVector<Value> outputs(consumer.getOutputs());
+  outputs.append(kept);
+  builder.create<YieldOp>(loc, llvm::map_to_vector(outputs, [&](Value output) {
+                            return mapping.lookup(output);
+                          }));
+  for (auto [old, now] : llvm::zip(outputs, fused.getOutputs()))
     old.replaceAllUsesExcept(now, consumer);
   consumer.erase();
   producer.erase();
@@ -238,7 +222,6 @@ struct FusePointwisePass : partita::impl::FusePointwiseBase<FusePointwisePass> {
 
 private:
   void run(Block &block) {
-    SmallVector<FusedOp> fusedOps;
     for (Operation &op : llvm::make_early_inc_range(block)) {
       bool isConstantForOthers =
           isa<ConstantOp>(op) && isScalarConstant(op.getResult(0)) &&
@@ -251,12 +234,9 @@ private:
     for (Operation &op : llvm::make_early_inc_range(llvm::reverse(block)))
       if (isOpTriviallyDead(&op))
         op.erase();
-    for (Operation &op : block)
-      if (auto fused = dyn_cast<FusedOp>(op))
-        fusedOps.push_back(fused);
     // Consumers in order; each takes in producers, which stand before it, as
     // long as it can.
-    for (FusedOp consumer : fusedOps) {
+    for (FusedOp consumer : llvm::to_vector(block.getOps<FusedOp>())) {
       bool changed = true;
       while (changed) {
         changed = false;
@@ -264,8 +244,10 @@ private:
           auto producer = input.getDefiningOp<FusedOp>();
           if (!producer || !shouldJoin(producer, consumer))
             continue;
-          if (!canMoveTo(producer, consumer))
+          if (!canMoveTo(producer, consumer)) {
             consumer->moveAfter(producer);
+            setPass(consumer, passOf(input));
+          }
           consumer = join(producer, consumer);
           ++numFused;
           changed = true;
@@ -273,6 +255,8 @@ private:
         }
       }
     }
+    // A gradient's loop may have taken in the operation that computes the loss.
+    hoistIntoUsersPass(block);
   }
 };
 

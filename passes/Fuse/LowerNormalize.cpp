@@ -55,7 +55,7 @@ public:
   }
 
 private:
-  OpBuilder builder;
+  PassBuilder builder;
   Location loc;
   RankedTensorType x;
   int64_t axis;

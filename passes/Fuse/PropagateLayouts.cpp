@@ -217,7 +217,7 @@ private:
   }
 
   Operation *op;
-  OpBuilder builder;
+  PassBuilder builder;
   /// Of the images.
   size_t rank = 0;
 };

@@ -23,12 +23,8 @@ bool isView(Operation *op) {
 }
 
 ForwardPass::ForwardPass(func::FuncOp step) {
-  Operation *exit = step.front().getTerminator();
-  Operation *loss =
-      exit->getNumOperands() ? exit->getOperand(0).getDefiningOp() : nullptr;
-  if (loss)
-    for (Operation &op :
-         llvm::make_range(step.front().begin(), ++loss->getIterator()))
+  for (Operation &op : step.front())
+    if (contains(&op))
       ops.push_back(&op);
   for (Value input : step.getArguments()) {
     activationOf[input] = activations.size();
@@ -67,7 +63,7 @@ void ForwardPass::addLayer(Operation *op, SymbolTable &symbols) {
     }
     // What many layers share, as a table of positions, belongs to none.
     SmallVector<Operation *> users(source.getUsers());
-    llvm::erase_if(users, [&](Operation *user) { return !contains(user); });
+    llvm::erase_if(users, [](Operation *user) { return !contains(user); });
     bool isOwn = llvm::all_equal(users);
     Operation *producer = source.getDefiningOp();
     if (auto read = dyn_cast<nn::ReadOp>(producer)) {

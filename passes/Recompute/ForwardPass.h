@@ -9,6 +9,7 @@
 #define PARTITA_PASSES_RECOMPUTE_FORWARDPASS_H
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include <vector>
 
@@ -17,7 +18,7 @@ namespace partita::recompute {
 /// Whether `op` only gives its operand another shape or fewer bits.
 bool isView(mlir::Operation *op);
 
-/// The operations of a step up to its loss. *Layers* are those that compute
+/// The forward operations of a step. *Layers* are those that compute
 /// activations from the inputs. All others (views, dropout masks, copies of
 /// weights) go with their users. *Cut* i lies before layer i.
 class ForwardPass {
@@ -41,8 +42,8 @@ public:
   llvm::ArrayRef<mlir::Operation *> getOps() const { return ops; }
   llvm::ArrayRef<Layer> getLayers() const { return layers; }
   llvm::ArrayRef<Activation> getActivations() const { return activations; }
-  bool contains(mlir::Operation *op) const {
-    return !ops.empty() && !ops.back()->isBeforeInBlock(op);
+  static bool contains(mlir::Operation *op) {
+    return nn::isForward(op) && !llvm::isa<mlir::func::ReturnOp>(op);
   }
   bool isLayer(mlir::Operation *op) const { return layerOps.contains(op); }
 

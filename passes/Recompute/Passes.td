@@ -29,7 +29,7 @@ def ChooseRecomputation
     func.func @step(%x: tensor<8xf32>) -> tensor<f32> {
       %y = nn.tanh %x : tensor<8xf32> loc("act")
       %loss = nn.reduce sum %y {axes = array<i64: 0>} : tensor<8xf32> loc("loss")
-      %dx = nn.mul %y, %y : tensor<8xf32>, tensor<8xf32> loc("act")
+      %dx = nn.mul %y, %y {nn.pass = #nn.pass<backward>} : tensor<8xf32>, tensor<8xf32> loc("act")
       return %loss : tensor<f32>
     }
     ```
@@ -66,12 +66,12 @@ def Recompute : Pass<"partita-recompute", "::mlir::ModuleOp"> {
       func.func @step(%x: tensor<8xf32>) -> tensor<f32> {
         %y = nn.tanh %x : tensor<8xf32> loc("act")
         %loss = nn.reduce sum %y {axes = array<i64: 0>} : tensor<8xf32> loc("loss")
-        %dx = nn.mul %y, %y : tensor<8xf32>, tensor<8xf32> loc("act")
+        %dx = nn.mul %y, %y {nn.pass = #nn.pass<backward>} : tensor<8xf32>, tensor<8xf32> loc("act")
         return %loss : tensor<f32>
       }
     }
     ```
-    gets a second `nn.tanh` after the loss, which the `nn.mul` reads.
+    gets a second `nn.tanh` in the backward pass, which the `nn.mul` reads.
 
     Refuses: a pattern that matches nothing.
   }];

@@ -23,10 +23,11 @@ static bool mayBeContracted(Operation *op) {
 }
 
 /// Statistics are small, and cost a pass over their operand and often a
-/// collective.
+/// collective. The loss is a result of the forward pass.
 static bool isAlwaysKept(Operation *op) {
   return isa<nn::ConstantOp, nn::ReduceOp, nn::VarianceOp>(op) || !isPure(op) ||
-         mayBeContracted(op);
+         mayBeContracted(op) ||
+         llvm::any_of(op->getUsers(), llvm::IsaPred<func::ReturnOp>);
 }
 
 /// The results that the blocks do not keep.
@@ -39,7 +40,7 @@ static DenseSet<Value> droppedBy(ArrayRef<LayerBlock> blocks,
   auto blocksUsing = [&](auto users) {
     SmallVector<const LayerBlock *> found;
     for (Operation *user : users)
-      if (forward.contains(user))
+      if (ForwardPass::contains(user))
         found.push_back(blockOf.lookup(user));
     return found;
   };
@@ -86,12 +87,11 @@ Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
   }
   Recomputation made;
   made.step = step;
-  made.loss = forward.getOps().empty() ? nullptr : forward.getOps().back();
   made.dropped = droppedBy(blocks, forward);
   // As late as possible, and only what a gradient needs.
   DenseSet<Operation *> replayed;
   for (Operation &user : step.front()) {
-    if (forward.contains(&user))
+    if (nn::isForward(&user))
       continue;
     SmallVector<Operation *> needed = {&user};
     for (size_t i = 0; i < needed.size(); ++i)
@@ -109,17 +109,17 @@ Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
 void Recomputation::apply() const {
   IRMapping copies;
   for (auto [op, before] : replays) {
-    Operation *copy = OpBuilder(before).clone(*op, copies);
+    Operation *copy =
+        nn::PassBuilder(before, nn::Pass::backward).clone(*op, copies);
     copy->setAttr(nn::kRecomputedAttr, UnitAttr::get(op->getContext()));
     for (Value result : op->getResults())
       if (!isDropped(result))
         copies.erase(result);
   }
-  if (replays.empty())
-    return;
-  for (Operation *op = loss->getNextNode(); op; op = op->getNextNode())
-    for (OpOperand &operand : op->getOpOperands())
-      operand.set(copies.lookupOrDefault(operand.get()));
+  for (Operation &op : func::FuncOp(step).front())
+    if (!nn::isForward(&op))
+      for (OpOperand &operand : op.getOpOperands())
+        operand.set(copies.lookupOrDefault(operand.get()));
 }
 
 /// The values that have no batch: weights, what is computed from them alone,
@@ -148,7 +148,7 @@ ActivationBytes Recomputation::activationBytes() const {
   DenseMap<Value, size_t> bufferOf;
   Block &body = func::FuncOp(step).front();
   DenseSet<Value> weights = weightsOf(body);
-  size_t now = 0, afterLoss = 0;
+  size_t now = 0, afterForward = 0;
   auto define = [&](Value value) {
     bufferOf[value] = buffers.size();
     buffers.push_back(
@@ -173,15 +173,15 @@ ActivationBytes Recomputation::activationBytes() const {
          pending = pending.drop_front())
       run(pending.front().op, /*isReplay=*/true);
     run(&op, /*isReplay=*/false);
-    if (&op == loss)
-      afterLoss = now;
+    if (ForwardPass::contains(&op))
+      afterForward = now;
   }
   ActivationBytes bytes;
   std::vector<int64_t> live(now + 1, 0);
   for (const Buffer &buffer : buffers) {
     live[buffer.first] += buffer.bytes;
     live[buffer.last + 1] -= buffer.bytes;
-    if (buffer.first < afterLoss && afterLoss <= buffer.last)
+    if (buffer.first < afterForward && afterForward <= buffer.last)
       bytes.kept += buffer.bytes;
   }
   std::partial_sum(live.begin(), live.end(), live.begin());

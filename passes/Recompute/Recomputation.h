@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Activation checkpointing as an analysis, which the search asks and the pass
-// applies. docs/internals/recomputation.md has the rules.
+// applies. docs/internals/ir.md has the rules.
 //
 //===----------------------------------------------------------------------===//
 
@@ -59,8 +59,6 @@ public:
 
 private:
   mlir::func::FuncOp step;
-  /// The last forward operation, or null.
-  mlir::Operation *loss = nullptr;
   std::vector<Replay> replays;
   llvm::DenseSet<mlir::Value> dropped;
 };

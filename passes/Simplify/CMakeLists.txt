@@ -1,5 +1,6 @@
 partita_add_passes(Simplify
   AttentionPattern.cpp
+  CrossPassCSE.cpp
   DowncastDoubles.cpp
   FoldTransposes.cpp
   FuseLayers.cpp

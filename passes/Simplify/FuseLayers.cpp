@@ -125,7 +125,7 @@ private:
 
 } // namespace
 
-std::unique_ptr<Pass>
+std::unique_ptr<mlir::Pass>
 partita::createFuseLayers(const FuseLayersOptions &options,
                           LayerObserver observer) {
   auto pass = std::make_unique<FuseLayersPass>(options);

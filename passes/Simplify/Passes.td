@@ -167,4 +167,31 @@ def DowncastDoubles : Pass<"partita-downcast-doubles", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def CrossPassCSE : Pass<"partita-cross-pass-cse", "::mlir::ModuleOp"> {
+  let summary = "eliminate common subexpressions, whatever their nn.pass";
+  let description = [{
+    What: MLIR's CSE, except that operations which differ only in `nn.pass` are
+    merged too.
+
+    Needs: nothing.
+
+    Holds afterwards: a merged operation is in the earliest pass that uses it.
+
+    Example:
+
+    ```mlir
+    nn.variable @w parameter : tensor<f32> = dense<1.0> : tensor<f32>
+    func.func @step(%x: tensor<f32>) -> tensor<f32> {
+      %l = nn.exp %x : tensor<f32>
+      %g = nn.exp %x {nn.pass = #nn.pass<backward>} : tensor<f32>
+      nn.sgd @w, %g {nn.pass = #nn.pass<update>} : tensor<f32>
+      return %l : tensor<f32>
+    }
+    ```
+    becomes a step whose update reads `%l`.
+
+    Refuses: nothing.
+  }];
+}
+
 #endif // PARTITA_PASSES_SIMPLIFY_PASSES_TD

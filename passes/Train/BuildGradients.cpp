@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/HyperparameterOptions.h"
@@ -56,16 +57,14 @@ public:
     Value loss = terminator->getOperand(0);
     if (!dependents.contains(loss))
       return refuseConstantLoss();
-    OpBuilder builder(terminator);
+    auto forward = llvm::to_vector(
+        llvm::make_pointer_range(step.front().without_terminator()));
+    PassBuilder builder(terminator, nn::Pass::backward);
     gradients[loss] =
         scale ? builder.create<ReadOp>(loss.getLoc(), loss.getType(), scale)
                     .getValue()
               : scalarConstant(builder, loss.getLoc(),
                                tensorType(loss).getElementType(), 1.0);
-    SmallVector<Operation *> forward;
-    for (Operation &op : step.front().without_terminator())
-      if (&op != gradients[loss].getDefiningOp())
-        forward.push_back(&op);
     bool failedAny = false;
     for (Operation *op : llvm::reverse(forward))
       failedAny |= failed(visit(builder, op));
@@ -237,7 +236,7 @@ struct BuildGradientsPass
     ReverseSweep sweep(step, scale);
     if (failed(sweep.run()))
       return signalPassFailure();
-    OpBuilder builder(step.front().getTerminator());
+    PassBuilder builder(step.front().getTerminator(), nn::Pass::update);
     for (auto [name, gradient] : sweep.getParameterGradients()) {
       auto parameter = module.lookupSymbol<VariableOp>(name);
       const Hyperparameters &own =
@@ -367,7 +366,7 @@ private:
 
 } // namespace
 
-std::unique_ptr<Pass>
+std::unique_ptr<mlir::Pass>
 partita::createBuildGradients(const BuildGradientsOptions &options,
                               const Hyperparameters &hyperparameters) {
   auto pass = std::make_unique<BuildGradientsPass>(options);

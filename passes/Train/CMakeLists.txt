@@ -8,7 +8,7 @@ partita_add_passes(Train
   FreezeParameters.cpp
   JoinPads.cpp
   LinearLayers.cpp
-  NarrowProducts.cpp
+  MixedPrecision.cpp
   Parameters.cpp
   Rematerialize.cpp
   RuleText.cpp

@@ -96,7 +96,7 @@ private:
     return op->getResult(0);
   }
 
-  OpBuilder builder;
+  PassBuilder builder;
   Location loc;
   int64_t number;
 };
@@ -130,7 +130,7 @@ void lookUpIn(GatherOp gather, Value table) {
   gather.getTableMutable().assign(table);
   RankedTensorType wanted = gather.getType();
   gather.getY().setType(wanted.clone(elementOf(table)));
-  OpBuilder builder(gather->getNextNode());
+  PassBuilder builder(gather->getNextNode(), passOf(gather.getY()));
   auto rows = builder.create<CastOp>(gather.getLoc(), wanted, gather);
   gather.getY().replaceAllUsesExcept(rows, rows);
 }
@@ -140,7 +140,7 @@ void storeInHalves(VariableOp weight, ArrayRef<ReadOp> reads,
   weight.setInitialAttr(initialValueIn(weight, storage));
   weight.setType(weight.getTensorType().clone(storage));
   for (ReadOp read : reads) {
-    Value stored = OpBuilder(read).create<ReadOp>(
+    Value stored = PassBuilder(read).create<ReadOp>(
         read.getLoc(), weight.getType(), weight.getSymName());
     for (auto [i, use] : llvm::enumerate(usesOf(read))) {
       Operation *user = use.operand->getOwner();
@@ -176,7 +176,7 @@ public:
   }
 
   void replace(ReadOp read) {
-    OpBuilder builder(read);
+    PassBuilder builder(read);
     auto readOf = [&](VariableOp each) -> Value {
       return builder.create<ReadOp>(read.getLoc(), each.getType(),
                                     each.getSymName());

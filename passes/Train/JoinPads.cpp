@@ -7,6 +7,7 @@
 
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Passes.h"
 
@@ -69,7 +70,7 @@ static void join(AddOp sum) {
   }
   if (end == shapeOf(sum)[*axis])
     sum.replaceAllUsesWith(
-        OpBuilder(sum).create<ConcatOp>(sum.getLoc(), parts, *axis).getY());
+        PassBuilder(sum).create<ConcatOp>(sum.getLoc(), parts, *axis).getY());
 }
 
 namespace {

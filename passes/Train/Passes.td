@@ -371,7 +371,8 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     Needs: `@step` with one scalar result, after partita-expand-training.
 
     Holds afterwards: each parameter has one gradient and one update; integer
-    paths carry none.
+    paths carry none. Gradients have `nn.pass = #nn.pass<backward>` and updates
+    `nn.pass = #nn.pass<update>`; all that was there before is forward.
 
     Example (optimizer=sgd):
 
@@ -386,10 +387,10 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     ```
     gains
     ```mlir
-      %one = nn.constant dense<1.000000e+00> : tensor<f32>
-      %dy = nn.broadcast %one : tensor<f32> -> tensor<3xf32>
-      %g = nn.mul %dy, %x : tensor<3xf32>, tensor<3xf32>
-      nn.sgd @w, %g : tensor<3xf32>
+      %one = nn.constant dense<1.000000e+00> : tensor<f32> {nn.pass = #nn.pass<backward>}
+      %dy = nn.broadcast %one {nn.pass = #nn.pass<backward>} : tensor<f32> -> tensor<3xf32>
+      %g = nn.mul %dy, %x {nn.pass = #nn.pass<backward>} : tensor<3xf32>, tensor<3xf32>
+      nn.sgd @w, %g {nn.pass = #nn.pass<update>} : tensor<3xf32>
     ```
 
     Refuses: an operation on a parameter's path that has no gradient (named
@@ -412,8 +413,8 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
-def NarrowProducts : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
-  let summary = "give products and convolutions of @step half operands";
+def MixedPrecision : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
+  let summary = "run the matmuls and convolutions of @step in mixed precision";
   let description = [{
     What: in `@step`, the factors of nn.matmul, nn.attention, nn.conv and its two
     gradients become copies in a 16-bit type, which tensor cores multiply. Sums
@@ -421,7 +422,7 @@ def NarrowProducts : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
     and resharded in 16 bits. All other values stay f32: master weights,
     gradients of parameters, residual streams, statistics, logits, optimizer
     state. A value has one copy, which the
-    backward pass keeps in place of the value where it can. Products with
+    backward pass keeps in place of the value where it can. Matmuls with
     constants, which interpolate, stay as they are. So do the nodes that the
     module lists in `nn.float32_nodes`, outer products with integers such as
     positions, and the gradients of both. With the type tf32 no value
@@ -458,7 +459,7 @@ def NarrowProducts : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
            "bf16, fp16 or tf32">
   ];
   let statistics = [
-    Statistic<"numProducts", "products", "products with short factors">
+    Statistic<"numMatmuls", "products", "matmuls and convolutions downcast">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
@@ -509,8 +510,8 @@ def Rematerialize : Pass<"partita-rematerialize", "::mlir::ModuleOp"> {
     func.func @step(%x: tensor<4xf32>, %dy: tensor<4xf32>) -> tensor<f32> {
       %s = nn.sigmoid %x : tensor<4xf32>
       %l = nn.reduce sum %s {axes = array<i64: 0>} : tensor<4xf32>
-      %dx = nn.mul %dy, %s : tensor<4xf32>, tensor<4xf32>
-      nn.assign @g, %dx : tensor<4xf32>
+      %dx = nn.mul %dy, %s {nn.pass = #nn.pass<backward>} : tensor<4xf32>, tensor<4xf32>
+      nn.assign @g, %dx {nn.pass = #nn.pass<backward>} : tensor<4xf32>
       return %l : tensor<f32>
     }
     nn.variable @g state : tensor<4xf32> = dense<0.0> : tensor<4xf32>

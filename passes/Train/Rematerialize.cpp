@@ -22,6 +22,7 @@
 #include "llvm/ADT/SetVector.h"
 
 using namespace mlir;
+using namespace partita;
 using namespace partita::nn;
 
 namespace partita {
@@ -43,7 +44,7 @@ void separateCasts(Block &step) {
       continue;
     llvm::SetVector<Operation *> users(cast->user_begin(), cast->user_end());
     for (auto [i, user] : llvm::enumerate(users)) {
-      OpBuilder builder(user);
+      PassBuilder builder(user, std::min(passOf(user), nn::Pass::backward));
       Operation *copy = builder.clone(*cast);
       copy->setLoc(user->getLoc());
       copy->setAttr(kRematerializedAttr, builder.getI64IntegerAttr(i + 1));
@@ -63,7 +64,7 @@ struct Candidate {
 
 class Rematerialization {
 public:
-  Rematerialization(Block &step, Operation *loss) : step(step), loss(loss) {}
+  explicit Rematerialization(Block &step) : step(step) {}
 
   void run() {
     std::vector<Candidate> candidates;
@@ -76,8 +77,6 @@ public:
   }
 
 private:
-  bool isBackward(Operation *op) const { return loss->isBeforeInBlock(op); }
-
   bool isCheap(Value value) const {
     Operation *op = value.getDefiningOp();
     return isa_and_nonnull<PointwiseOpInterface, NormalizeOp>(op) &&
@@ -91,14 +90,14 @@ private:
     return bytes;
   }
 
-  /// The forward values that only loops of the backward pass read, and that
-  /// loops made. Notes all others that it reads.
+  /// Returns the results of point-wise forward operations that only point-wise
+  /// gradients read. The other forward values that gradients read are `kept`.
   SmallVector<Value> findSaved() {
     llvm::SetVector<Value> saved;
-    for (Operation *op = loss->getNextNode(); op; op = op->getNextNode())
-      for (Value operand : op->getOperands()) {
-        Operation *producer = operand.getDefiningOp();
-        if (producer && isBackward(producer))
+    kept.insert(simplify::withoutReshapes(step.getTerminator()->getOperand(0)));
+    for (Operation &op : step)
+      for (Value operand : op.getOperands()) {
+        if (isForward(&op) || passOf(operand) != nn::Pass::forward)
           continue;
         if (isa<PointwiseOpInterface>(op) && isCheap(operand))
           saved.insert(operand);
@@ -154,14 +153,14 @@ private:
     Operation *first = step.getTerminator();
     for (Value value : candidate.values)
       for (OpOperand &use : value.getUses())
-        if (isBackward(use.getOwner())) {
+        if (!isForward(use.getOwner())) {
           uses.push_back(&use);
           if (use.getOwner()->isBeforeInBlock(first))
             first = use.getOwner();
         }
     auto operations = llvm::to_vector(candidate.operations);
     llvm::sort(operations, std::mem_fn(&Operation::isBeforeInBlock));
-    OpBuilder builder(first);
+    PassBuilder builder(first, nn::Pass::backward);
     IRMapping copies;
     for (Operation *op : operations)
       builder.clone(*op, copies)
@@ -171,7 +170,6 @@ private:
   }
 
   Block &step;
-  Operation *loss;
   /// What the backward pass reads in any case.
   DenseSet<Value> kept;
 };
@@ -184,9 +182,7 @@ struct RematerializePass : partita::impl::RematerializeBase<RematerializePass> {
     if (!step || step.getNumResults() != 1)
       return;
     separateCasts(step.front());
-    if (Operation *loss =
-            step.front().getTerminator()->getOperand(0).getDefiningOp())
-      Rematerialization(step.front(), loss).run();
+    Rematerialization(step.front()).run();
     eraseDeadOperations(step);
   }
 };

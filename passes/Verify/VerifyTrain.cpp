@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Verify/Passes.h"
 
@@ -50,7 +51,14 @@ struct VerifyTrainPass : partita::impl::VerifyTrainBase<VerifyTrainPass> {
       if (nn::isScheduledForm(op))
         refuse(op, "this form of '" + op->getName().getStringRef() +
                        "' belongs to the schedule phase");
+      for (Value operand : op->getOperands())
+        if (nn::passOf(operand) > nn::passOf(op))
+          refuse(op, "an operation of the " + stringifyPass(nn::passOf(op)) +
+                         " pass uses a result of the " +
+                         stringifyPass(nn::passOf(operand)) + " pass");
       bool isUpdate = nn::isUpdate(op);
+      if (isUpdate != (nn::passOf(op) == nn::Pass::update))
+        refuse(op, "the update pass must consist of the optimizer's updates");
       if (!isUpdate && !isa<nn::AssignOp>(op))
         return;
       auto function = op->getParentOfType<func::FuncOp>();

@@ -10,15 +10,59 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Upgrade.h"
+#include "mlir/Pass/PassInstrumentation.h"
+#include "mlir/Support/FileUtilities.h"
 #include "mlir/Tools/mlir-opt/MlirOptMain.h"
 #include "passes/Pipelines/Pipelines.h"
 #include "test/lib/Faults/Passes.h"
+#include "llvm/Support/InitLLVM.h"
+#include "llvm/Support/MemoryBuffer.h"
+#include "llvm/Support/ToolOutputFile.h"
+
+using namespace mlir;
+
+namespace {
+
+/// Upgrades stored IR before the first pass runs. A pass could not do that,
+/// since --pass-pipeline replaces the passes that were added before.
+struct UpgradeInput : PassInstrumentation {
+  void runBeforePass(Pass *, Operation *op) override {
+    if (auto module = dyn_cast<ModuleOp>(op);
+        module && !std::exchange(isDone, true))
+      partita::upgradeModule(module);
+  }
+  bool isDone = false;
+};
+
+} // namespace
 
 int main(int argc, char **argv) {
-  mlir::DialectRegistry registry;
+  llvm::InitLLVM init(argc, argv);
+  DialectRegistry registry;
   partita::registerAllPartitaDialects(registry);
   partita::registerAllPartitaPasses();
   partita::registerFaultsPasses();
-  return mlir::asMainReturnCode(
-      mlir::MlirOptMain(argc, argv, "Partita's pass driver\n", registry));
+  auto [inputName, outputName] = registerAndParseCLIOptions(
+      argc, argv, "Partita's pass driver\n", registry);
+  const auto given = MlirOptMainConfig::createFromCLOptions();
+  MlirOptMainConfig config = given;
+  config.setPassPipelineSetupFn([&](PassManager &manager) {
+    manager.addInstrumentation(std::make_unique<UpgradeInput>());
+    return given.setupPassPipeline(manager);
+  });
+  // --show-dialects must not wait for standard input.
+  if (config.shouldShowDialects())
+    inputName = "/dev/null";
+  std::string error;
+  auto input = openInputFile(inputName, &error);
+  auto output = input ? openOutputFile(outputName, &error) : nullptr;
+  if (!output) {
+    llvm::errs() << error << '\n';
+    return EXIT_FAILURE;
+  }
+  if (failed(MlirOptMain(output->os(), std::move(input), registry, config)))
+    return EXIT_FAILURE;
+  output->keep();
+  return EXIT_SUCCESS;
 }

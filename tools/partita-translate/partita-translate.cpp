@@ -18,7 +18,7 @@
 #include "codegen/Program/EmitProgram.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/Upgrade.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Dialect/Math/IR/Math.h"
@@ -89,9 +89,11 @@ static LogicalResult translate(std::unique_ptr<llvm::MemoryBuffer> buffer,
   options.cpuArch = cpuArch;
   OwningOpRef<ModuleOp> module = parseSourceFile<ModuleOp>(sources, &context);
   LogicalResult result = failure();
-  if (module)
+  if (module) {
+    upgradeModule(*module);
     result = printSource ? codegen::printProgram(*module, options, os)
                          : codegen::emitProgram(*module, options, folder);
+  }
   return verifier ? verifier->verify() : result;
 }
 

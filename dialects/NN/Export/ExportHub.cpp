@@ -283,15 +283,12 @@ LogicalResult exportForHub(mlir::MLIRContext &context, StringRef modelPath,
                            HubReport &report) {
   using namespace importer;
   report = HubReport();
-  Reporter reporter(&context, modelPath, report.findings);
-  std::optional<TrainedModel> model =
-      TrainedModel::open(modelPath, weightsPath, reporter);
-  if (!model)
-    return failure();
-  report.fitsOnnx = model->untiedHead().empty();
-  if (Error error = writeForHub(*model, targets, reporter, report))
-    reporter.error(toString(std::move(error)));
-  return failure(reporter.failed());
+  return withTrainedModel(context, modelPath, weightsPath, report.findings,
+                          [&](TrainedModel &model, Reporter &reporter) {
+                            report.fitsOnnx = model.untiedHead().empty();
+                            return writeForHub(model, targets, reporter,
+                                               report);
+                          });
 }
 
 } // namespace partita::nn

@@ -418,49 +418,49 @@ void Exporter::run(StringRef outPath) {
   report.sideFile = *sideFile;
 }
 
+Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
+                Reporter &reporter, ExportReport &report) {
+  if (std::string head = model.untiedHead(); !head.empty())
+    return createStringError(
+        quote(head) +
+        " has an adapter that its tied table lacks, which the ONNX "
+        "graph cannot hold; use --format peft, hf or torch");
+  for (const onnx::TensorProto &tensor :
+       model.file->getModel().graph().initializer())
+    if (model.file->getHubExtent(tensor) && !model.weights->find(tensor.name()))
+      if (std::optional<StoredTensor> value =
+              model.initialValue(tensor, reporter))
+        model.weights->tensors[tensor.name()] = *value;
+  for (const auto &[name, adapter] : model.adapters) {
+    StoredTensor &weight = model.weights->tensors[name];
+    weight.bytes =
+        model.owned.emplace_back(mergeAdapter(reporter.getContext(), adapter));
+    weight.type = "F32";
+  }
+  noteMerge(model, reporter);
+  // Weights go back into the graph that they were trained in.
+  std::unique_ptr<ModelFile> original;
+  if (!model.hasModuleWeights())
+    if (Error error = ModelFile::open(modelPath, reporter.getContext())
+                          .moveInto(original))
+      return error;
+  Exporter(original ? *original : *model.file, *model.weights, reporter, report)
+      .run(outPath);
+  return Error::success();
+}
+
 } // namespace
 } // namespace importer
 
 LogicalResult exportTrained(mlir::MLIRContext &context, StringRef modelPath,
                             StringRef weightsPath, StringRef outPath,
                             ExportReport &report) {
-  using namespace importer;
   report = ExportReport();
-  Reporter reporter(&context, modelPath, report.findings);
-  std::optional<TrainedModel> model =
-      TrainedModel::open(modelPath, weightsPath, reporter);
-  if (!model)
-    return failure();
-  if (std::string head = model->untiedHead(); !head.empty()) {
-    reporter.error(quote(head) +
-                   " has an adapter that its tied table lacks, which the ONNX "
-                   "graph cannot hold; use --format peft, hf or torch");
-    return failure();
-  }
-  for (const onnx::TensorProto &tensor :
-       model->file->getModel().graph().initializer())
-    if (model->file->getHubExtent(tensor) &&
-        !model->weights->find(tensor.name()))
-      if (std::optional<StoredTensor> value =
-              model->initialValue(tensor, reporter))
-        model->weights->tensors[tensor.name()] = *value;
-  for (const auto &[name, adapter] : model->adapters) {
-    StoredTensor &weight = model->weights->tensors[name];
-    weight.bytes = model->owned.emplace_back(mergeAdapter(&context, adapter));
-    weight.type = "F32";
-  }
-  noteMerge(*model, reporter);
-  // Weights go back into the graph that they were trained in.
-  std::unique_ptr<ModelFile> original;
-  if (!model->hasModuleWeights())
-    if (Error error = ModelFile::open(modelPath, &context).moveInto(original)) {
-      reporter.error(toString(std::move(error)));
-      return failure();
-    }
-  Exporter(original ? *original : *model->file, *model->weights, reporter,
-           report)
-      .run(outPath);
-  return failure(reporter.failed());
+  return importer::withTrainedModel(
+      context, modelPath, weightsPath, report.findings,
+      [&](auto &model, auto &reporter) {
+        return importer::writeOnnx(model, modelPath, outPath, reporter, report);
+      });
 }
 
 } // namespace partita::nn

@@ -260,27 +260,25 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
                               StringRef outPath, ExportReport &report) {
   using namespace importer;
   report = ExportReport();
-  Reporter reporter(&context, modelPath, report.findings);
-  std::optional<TrainedModel> model =
-      TrainedModel::open(modelPath, weightsPath, reporter);
   std::unique_ptr<SafetensorsFile> base;
-  if (!model ||
-      (!basePath.empty() &&
-       !(base = openWeights(&context, basePath, "model.safetensors"))))
+  if (!basePath.empty() &&
+      !(base = openWeights(&context, basePath, "model.safetensors")))
     return failure();
-  StateEntries entries = collectStateDict(*model, base.get(), reporter, report);
-  if (reporter.failed())
-    return failure();
-  noteMerge(*model, reporter);
-  if (std::string head = model->untiedHead(); !head.empty())
-    mlir::emitWarning(reporter.getFileLoc())
-        << quote(head)
-        << " has an adapter that its tied table lacks; load the state dict "
-           "into a "
-           "module that does not tie them (tie_word_embeddings=False)";
-  if (Error error = writeStateDict(entries, outPath))
-    reporter.error(toString(std::move(error)));
-  return failure(reporter.failed());
+  auto write = [&](TrainedModel &model, Reporter &reporter) -> Error {
+    StateEntries entries =
+        collectStateDict(model, base.get(), reporter, report);
+    if (reporter.failed())
+      return Error::success();
+    noteMerge(model, reporter);
+    if (std::string head = model.untiedHead(); !head.empty())
+      mlir::emitWarning(reporter.getFileLoc())
+          << quote(head)
+          << " has an adapter that its tied table lacks; load the state dict "
+             "into a module that does not tie them (tie_word_embeddings=False)";
+    return writeStateDict(entries, outPath);
+  };
+  return withTrainedModel(context, modelPath, weightsPath, report.findings,
+                          write);
 }
 
 } // namespace partita::nn

@@ -103,27 +103,28 @@ static void addOmitted(TrainedModel &model, Reporter &reporter) {
   }
 }
 
-std::optional<TrainedModel> TrainedModel::open(StringRef modelPath,
-                                               StringRef weightsPath,
-                                               Reporter &reporter) {
+LogicalResult
+withTrainedModel(mlir::MLIRContext &context, StringRef modelPath,
+                 StringRef weightsPath, std::vector<std::string> &findings,
+                 function_ref<Error(TrainedModel &, Reporter &)> write) {
+  Reporter reporter(&context, modelPath, findings);
+  auto report = [&](Error error) {
+    if (error)
+      reporter.error(toString(std::move(error)));
+    return failure(reporter.failed());
+  };
   TrainedModel model;
-  if (Error error = ModelFile::open(modelPath, reporter.getContext())
-                        .moveInto(model.file)) {
-    reporter.error(toString(std::move(error)));
-    return std::nullopt;
-  }
-  model.weights =
-      openWeights(reporter.getContext(), weightsPath, "parameters.safetensors");
+  if (Error error = ModelFile::open(modelPath, &context).moveInto(model.file))
+    return report(std::move(error));
+  model.weights = openWeights(&context, weightsPath, "parameters.safetensors");
   if (!model.weights)
-    return std::nullopt;
-  reporter.getContext()->loadDialect<NNDialect>();
+    return failure();
+  context.loadDialect<NNDialect>();
   restoreModule(*model.file);
   addOmitted(model, reporter);
   if (!reporter.failed())
     takeAdapters(model, reporter);
-  if (reporter.failed())
-    return std::nullopt;
-  return model;
+  return reporter.failed() ? failure() : report(write(model, reporter));
 }
 
 std::string TrainedModel::untiedHead() const {

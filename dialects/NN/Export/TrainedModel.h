@@ -48,12 +48,6 @@ struct Adapter {
 };
 
 struct TrainedModel {
-  /// Opens both and restores the model. The weights get what their file has
-  /// left to the model, and lose their adapters. Nothing after an error.
-  static std::optional<TrainedModel> open(llvm::StringRef modelPath,
-                                          llvm::StringRef weightsPath,
-                                          Reporter &reporter);
-
   /// Whether the weights are those of the restored graph, rather than the
   /// initializers of the file.
   bool hasModuleWeights() const;
@@ -74,6 +68,14 @@ struct TrainedModel {
   /// Elements that are in no file as they are needed.
   std::list<std::string> owned;
 };
+
+/// Opens both files, restores the model and calls `write`. The weights get what
+/// their file has left to the model, and lose their adapters. Fails if an error
+/// was reported.
+llvm::LogicalResult withTrainedModel(
+    mlir::MLIRContext &context, llvm::StringRef modelPath,
+    llvm::StringRef weightsPath, std::vector<std::string> &findings,
+    llvm::function_ref<llvm::Error(TrainedModel &, Reporter &)> write);
 
 } // namespace partita::nn::importer
 

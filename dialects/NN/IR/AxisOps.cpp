@@ -34,12 +34,10 @@ LogicalResult CumSumOp::verify() { return verifyAxis(*this); }
 
 IterationSpace CumSumOp::getIterationSpace() { return spaceAlongAxis(*this); }
 
-LogicalResult CumSumOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                 ArrayRef<bool> wanted,
+LogicalResult CumSumOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
                                  SmallVectorImpl<Value> &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<CumSumOp>(getLoc(), dy[0], getAxis(), !getReverse());
+  grads.push_back(
+      b.create<CumSumOp>(getLoc(), dy[0], getAxis(), !getReverse()));
   return success();
 }
 

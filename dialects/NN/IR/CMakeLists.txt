@@ -27,6 +27,7 @@ partita_add_library(PartitaNN
   LayerGradients.cpp
   LocalAttributes.cpp
   NamePatterns.cpp
+  Pass.cpp
   PointwiseOps.cpp
   RowOps.cpp
   TensorBytes.cpp

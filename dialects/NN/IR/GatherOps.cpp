@@ -218,7 +218,7 @@ LogicalResult GatherOp::buildVjp(OpBuilder &b, ValueRange dy,
                                  ArrayRef<bool> wanted,
                                  SmallVectorImpl<Value> &grads) {
   grads.append(2, Value());
-  if (dy[0] && wanted[0])
+  if (wanted[0])
     grads[0] = b.create<ScatterAddOp>(
         getLoc(), getTable().getType(), dy[0], getIndices(), getAxisAttr(),
         getLimitAttr(), getStartAttr(), getLayoutAttr(), getBatchDimsAttr());
@@ -247,7 +247,7 @@ LogicalResult ScatterAddOp::buildVjp(OpBuilder &b, ValueRange grad,
                                      ArrayRef<bool> wanted,
                                      SmallVectorImpl<Value> &grads) {
   grads.append(2, Value());
-  if (grad[0] && wanted[0])
+  if (wanted[0])
     grads[0] = gatherBack(b, *this, grad[0]);
   return success();
 }
@@ -268,7 +268,7 @@ LogicalResult ScatterReduceOp::buildVjp(OpBuilder &b, ValueRange dy,
                                         ArrayRef<bool> wanted,
                                         SmallVectorImpl<Value> &grads) {
   grads.append(2, Value());
-  if (!dy[0] || !wanted[0])
+  if (!wanted[0])
     return success();
   grads[0] = gatherBack(b, *this, dy[0]);
   if (getKind() != ReduceKind::sum)

@@ -365,10 +365,14 @@ LogicalResult ConcatOp::inferReturnTypes(MLIRContext *,
 namespace {
 
 /// The logits' shape without the class axis, as fp32 values of each position.
+template <typename Adaptor>
 LogicalResult inferPositions(std::optional<Location> loc, StringRef name,
-                             Value logits, Value labels, int64_t axis,
-                             Types &types) {
-  auto type = tensorType(logits);
+                             Adaptor adaptor, Types &types) {
+  if (!adaptor.getAxisAttr())
+    return needs(loc, name, "an axis");
+  RankedTensorType type = tensorType(adaptor.getLogits());
+  Value labels = adaptor.getLabels();
+  int64_t axis = adaptor.getAxis();
   // C1
   if (axis < 0 || axis >= type.getRank())
     return fail(loc, "'" + name + "' axis " + Twine(axis) +
@@ -388,26 +392,17 @@ LogicalResult inferPositions(std::optional<Location> loc, StringRef name,
 LogicalResult CrossEntropyOp::inferReturnTypes(MLIRContext *,
                                                std::optional<Location> loc,
                                                Adaptor adaptor, Types &types) {
-  if (!adaptor.getAxisAttr())
-    return needs(loc, getOperationName(), "an axis");
-  return inferPositions(loc, getOperationName(), adaptor.getLogits(),
-                        adaptor.getLabels(), adaptor.getAxis(), types);
+  return inferPositions(loc, getOperationName(), adaptor, types);
 }
 
 LogicalResult CorrectOp::inferReturnTypes(MLIRContext *,
                                           std::optional<Location> loc,
                                           Adaptor adaptor, Types &types) {
-  if (!adaptor.getAxisAttr())
-    return needs(loc, getOperationName(), "an axis");
-  return inferPositions(loc, getOperationName(), adaptor.getLogits(),
-                        adaptor.getLabels(), adaptor.getAxis(), types);
+  return inferPositions(loc, getOperationName(), adaptor, types);
 }
 
 LogicalResult LabelRankOp::inferReturnTypes(MLIRContext *,
                                             std::optional<Location> loc,
                                             Adaptor adaptor, Types &types) {
-  if (!adaptor.getAxisAttr())
-    return needs(loc, getOperationName(), "an axis");
-  return inferPositions(loc, getOperationName(), adaptor.getLogits(),
-                        adaptor.getLabels(), adaptor.getAxis(), types);
+  return inferPositions(loc, getOperationName(), adaptor, types);
 }

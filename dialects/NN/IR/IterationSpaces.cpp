@@ -218,20 +218,24 @@ IterationSpace poolSpace(OpT op, Value input, Value output, bool hasX,
   return space;
 }
 
-/// Channel normalisations: everything but `axis` is reduced where `sums`.
-IterationSpace normalizeSpace(ArrayRef<int64_t> shape, int64_t axis, bool sums,
-                              bool local, TensorMap &full, TensorMap &channel) {
+/// A channel normalisation, whose operands are `images` tensors of `shape` and
+/// `vectors` of one number per channel. With `sums` all but `axis` is reduced.
+IterationSpace normalizeSpace(ArrayRef<int64_t> shape, int64_t axis,
+                              unsigned images, unsigned vectors,
+                              bool sums = false) {
   IterationSpace space;
+  TensorMap full;
   for (auto [i, size] : llvm::enumerate(shape)) {
     bool isChannel = static_cast<int64_t>(i) == axis;
-    DimKind kind =
-        sums && !isChannel && !local ? DimKind::reduction : DimKind::parallel;
+    DimKind kind = sums && !isChannel ? DimKind::reduction : DimKind::parallel;
     DimRole role = i == 0      ? DimRole::batch
                    : isChannel ? DimRole::model
                                : DimRole::domain;
     full.push_back(direct(space.addDim(numbered("d", i), size, kind, role)));
   }
-  channel = {full[axis]};
+  space.operands.assign(images, full);
+  space.operands.insert(space.operands.end(), vectors, TensorMap{full[axis]});
+  space.results = {full};
   return space;
 }
 
@@ -408,43 +412,23 @@ IterationSpace AvgPoolGradOp::getIterationSpace() {
 }
 
 IterationSpace BatchNormOp::getIterationSpace() {
-  TensorMap full, channel;
-  IterationSpace space =
-      normalizeSpace(shapeOf(getX()), /*axis=*/1,
-                     /*sums=*/false, /*local=*/false, full, channel);
-  space.operands = {full, channel, channel, channel, channel};
-  space.results = {full};
-  return space;
+  return normalizeSpace(shapeOf(getX()), /*axis=*/1, /*images=*/1,
+                        /*vectors=*/4);
 }
-
 IterationSpace NormalizeOp::getIterationSpace() {
-  TensorMap full, channel;
-  IterationSpace space =
-      normalizeSpace(shapeOf(getX()), getAxis(),
-                     /*sums=*/false, /*local=*/false, full, channel);
-  space.operands = {full, channel, channel, channel, channel};
-  space.results = {full};
-  return space;
+  return normalizeSpace(shapeOf(getX()), getAxis(), /*images=*/1,
+                        /*vectors=*/4);
 }
-
 IterationSpace NormalizeSumsOp::getIterationSpace() {
-  TensorMap full, channel;
   IterationSpace space =
-      normalizeSpace(shapeOf(getX()), getAxis(),
-                     /*sums=*/true, getLocal(), full, channel);
-  space.operands = {full, full, channel, channel};
-  space.results = {channel, channel};
+      normalizeSpace(shapeOf(getX()), getAxis(), /*images=*/2, /*vectors=*/2,
+                     /*sums=*/!getLocal());
+  space.results.assign(2, space.operands.back());
   return space;
 }
-
 IterationSpace NormalizeGradOp::getIterationSpace() {
-  TensorMap full, channel;
-  IterationSpace space =
-      normalizeSpace(shapeOf(getX()), getAxis(),
-                     /*sums=*/false, /*local=*/false, full, channel);
-  space.operands = {full, full, channel, channel, channel, channel, channel};
-  space.results = {full};
-  return space;
+  return normalizeSpace(shapeOf(getX()), getAxis(), /*images=*/2,
+                        /*vectors=*/5);
 }
 
 IterationSpace LrnOp::getIterationSpace() {

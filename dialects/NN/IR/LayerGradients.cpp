@@ -19,8 +19,6 @@ using Grads = SmallVectorImpl<Value>;
 LogicalResult ConvOp::buildVjp(OpBuilder &b, ValueRange dy,
                                ArrayRef<bool> wanted, Grads &grads) {
   grads.append(getNumOperands(), Value());
-  if (!dy[0])
-    return success();
   if (wanted[0])
     grads[0] = b.create<ConvInputGradOp>(getLoc(), getX().getType(), dy[0],
                                          getW(), getStrides(), getDilations(),
@@ -44,8 +42,6 @@ LogicalResult ConvOp::buildVjp(OpBuilder &b, ValueRange dy,
 LogicalResult ConvInputGradOp::buildVjp(OpBuilder &b, ValueRange grad,
                                         ArrayRef<bool> wanted, Grads &grads) {
   grads.append(2, Value());
-  if (!grad[0])
-    return success();
   if (wanted[0])
     grads[0] =
         b.create<ConvOp>(getLoc(), getDy().getType(), grad[0], getW(), Value(),
@@ -60,8 +56,6 @@ LogicalResult ConvInputGradOp::buildVjp(OpBuilder &b, ValueRange grad,
 LogicalResult ConvFilterGradOp::buildVjp(OpBuilder &b, ValueRange grad,
                                          ArrayRef<bool> wanted, Grads &grads) {
   grads.append(2, Value());
-  if (!grad[0])
-    return success();
   if (wanted[0])
     grads[0] = b.create<ConvInputGradOp>(getLoc(), getX().getType(), getDy(),
                                          grad[0], getStrides(), getDilations(),
@@ -76,8 +70,6 @@ LogicalResult ConvFilterGradOp::buildVjp(OpBuilder &b, ValueRange grad,
 LogicalResult MatmulOp::buildVjp(OpBuilder &b, ValueRange dy,
                                  ArrayRef<bool> wanted, Grads &grads) {
   grads.append(getNumOperands(), Value());
-  if (!dy[0])
-    return success();
   Value grad = dy[0];
   if (getRelu()) {
     // Through y, as that of nn.relu.
@@ -114,41 +106,33 @@ LogicalResult MatmulOp::buildVjp(OpBuilder &b, ValueRange dy,
   return success();
 }
 
-LogicalResult MaxPoolOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                  ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<MaxPoolGradOp>(getLoc(), getX().getType(), getX(),
-                                       dy[0], getKernel(), getStrides(),
-                                       getDilations(), getPads());
+LogicalResult MaxPoolOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                  Grads &grads) {
+  grads.push_back(b.create<MaxPoolGradOp>(getLoc(), getX().getType(), getX(),
+                                          dy[0], getKernel(), getStrides(),
+                                          getDilations(), getPads()));
   return success();
 }
 
-LogicalResult AvgPoolOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                  ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<AvgPoolGradOp>(
-        getLoc(), getX().getType(), dy[0], getKernel(), getStrides(),
-        getDilations(), getPads(), getCountIncludePad());
+LogicalResult AvgPoolOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                  Grads &grads) {
+  grads.push_back(b.create<AvgPoolGradOp>(
+      getLoc(), getX().getType(), dy[0], getKernel(), getStrides(),
+      getDilations(), getPads(), getCountIncludePad()));
   return success();
 }
 
 LogicalResult AvgPoolGradOp::buildVjp(OpBuilder &b, ValueRange grad,
-                                      ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (grad[0] && wanted[0])
-    grads[0] = b.create<AvgPoolOp>(getLoc(), getDy().getType(), grad[0],
-                                   getKernel(), getStrides(), getDilations(),
-                                   getPads(), getCountIncludePad());
+                                      ArrayRef<bool>, Grads &grads) {
+  grads.push_back(b.create<AvgPoolOp>(getLoc(), getDy().getType(), grad[0],
+                                      getKernel(), getStrides(), getDilations(),
+                                      getPads(), getCountIncludePad()));
   return success();
 }
 
 LogicalResult NormalizeOp::buildVjp(OpBuilder &b, ValueRange dy,
                                     ArrayRef<bool> wanted, Grads &grads) {
   grads.append(getNumOperands(), Value());
-  if (!dy[0])
-    return success();
   Type vector = getMean().getType();
   auto sums = [&](bool local) {
     return b.create<NormalizeSumsOp>(
@@ -181,12 +165,10 @@ LogicalResult NormalizeOp::buildVjp(OpBuilder &b, ValueRange dy,
   return success();
 }
 
-LogicalResult LrnOp::buildVjp(OpBuilder &b, ValueRange dy,
-                              ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<LrnGradOp>(getLoc(), getX().getType(), getX(), dy[0],
-                                   getSizeAttr(), getAlphaAttr(), getBetaAttr(),
-                                   getBiasAttr());
+LogicalResult LrnOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                              Grads &grads) {
+  grads.push_back(b.create<LrnGradOp>(getLoc(), getX().getType(), getX(), dy[0],
+                                      getSizeAttr(), getAlphaAttr(),
+                                      getBetaAttr(), getBiasAttr()));
   return success();
 }

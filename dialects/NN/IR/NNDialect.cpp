@@ -38,6 +38,32 @@ void NNDialect::initialize() {
       >();
 }
 
+/// Checks that `attribute` is an `AttrT` if it has the name that `HelperT`
+/// declares.
+template <typename HelperT, typename AttrT>
+static LogicalResult verifyKind(Operation *op, NamedAttribute attribute,
+                                StringRef expected) {
+  if (attribute.getName() != HelperT::getNameStr() ||
+      isa<AttrT>(attribute.getValue()))
+    return success();
+  return op->emitOpError() << "attribute " << attribute.getName() << " must be "
+                           << expected << ", found " << attribute.getValue();
+}
+
+LogicalResult NNDialect::verifyOperationAttribute(Operation *op,
+                                                  NamedAttribute attribute) {
+  return failure(failed(verifyKind<PassAttrHelper, PassAttr>(op, attribute,
+                                                             "an #nn.pass")) ||
+                 failed(verifyKind<RecomputedAttrHelper, UnitAttr>(
+                     op, attribute, "a unit")) ||
+                 failed(verifyKind<RematerializedAttrHelper, IntegerAttr>(
+                     op, attribute, "an integer")) ||
+                 failed(verifyKind<DecodedAttrHelper, IntegerAttr>(
+                     op, attribute, "an integer")) ||
+                 failed(verifyKind<UnbiasedAttrHelper, FloatAttr>(op, attribute,
+                                                                  "a float")));
+}
+
 LogicalResult FileAttr::verify(function_ref<InFlightDiagnostic()> emitError,
                                StringRef path, int64_t offset, int64_t length,
                                Type element, bool) {

@@ -19,12 +19,12 @@
 #include "mlir/IR/Dialect.h"
 #include "mlir/IR/OpDefinition.h"
 
-#include "dialects/NN/IR/NNDialect.h.inc"
 #include "dialects/NN/IR/NNEnums.h.inc"
 
 #define GET_ATTRDEF_CLASSES
 #include "dialects/NN/IR/NNAttrs.h.inc"
 
+#include "dialects/NN/IR/NNDialect.h.inc"
 #include "dialects/NN/IR/NNInterfaces.h.inc"
 
 #endif // PARTITA_DIALECTS_NN_IR_NNDIALECT_H

@@ -37,7 +37,26 @@ def NN_Dialect : Dialect {
     Weights never appear in the text: a variable's initial value is a
     reference into the file it came from (`#nn.file`), a splat, or a random
     rule. Gradients are ordinary `nn` operations.
+
+    Operations of a training function may carry these attributes:
+
+    | attribute | meaning |
+    |---|---|
+    | `nn.pass` | the pass that runs the operation; forward where it is absent |
+    | `nn.recomputed` | a copy of a forward operation, for activation checkpointing |
+    | `nn.rematerialized` | a copy of a cheap operation, to be fused with its users |
+    | `nn.decoded` | turns a stored weight into what one user reads |
+    | `nn.unbiased` | the count in the Bessel correction of a running variance |
+
+    The numbers of `nn.rematerialized` and `nn.decoded` keep CSE from merging
+    the copies.
   }];
+  let discardableAttrs = (ins "::partita::nn::PassAttr":$pass,
+                              "::mlir::UnitAttr":$recomputed,
+                              "::mlir::IntegerAttr":$rematerialized,
+                              "::mlir::IntegerAttr":$decoded,
+                              "::mlir::FloatAttr":$unbiased);
+  let hasOperationAttrVerify = 1;
   let useDefaultAttributePrinterParser = 1;
   let dependentDialects = [
     "::mlir::arith::ArithDialect", "::mlir::math::MathDialect"
@@ -86,6 +105,17 @@ def NN_BatchNormMode : I32EnumAttr<"BatchNormMode",
   let genSpecializedAttr = 0;
 }
 def NN_BatchNormModeAttr : EnumAttr<NN_Dialect, NN_BatchNormMode, "bn_mode">;
+
+// The cases are in the order in which the passes run.
+def NN_Pass : I32EnumAttr<"Pass", "a pass of the training step", [
+    I32EnumAttrCase<"forward", 0>, I32EnumAttrCase<"backward", 1>,
+    I32EnumAttrCase<"update", 2>]> {
+  let cppNamespace = "::partita::nn";
+  let genSpecializedAttr = 0;
+}
+def NN_PassAttr : EnumAttr<NN_Dialect, NN_Pass, "pass"> {
+  let assemblyFormat = "`<` $value `>`";
+}
 
 //===----------------------------------------------------------------------===//
 // Attributes

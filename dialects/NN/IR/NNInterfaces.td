@@ -30,6 +30,8 @@ def NN_PointwiseOpInterface : OpInterface<"PointwiseOpInterface"> {
   ];
 }
 
+// Autodiff calls buildVjp only if some result has a gradient and some operand
+// wants one, so a rule need not check its only result or operand.
 def NN_DifferentiableOp : OpInterface<"DifferentiableOp"> {
   let cppNamespace = "::partita::nn";
   let description = [{

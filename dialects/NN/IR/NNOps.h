@@ -190,6 +190,11 @@ inline constexpr llvm::StringLiteral kPerStepAttr = "nn.per_step";
 /// Attribute of a module: the buffers that the exporter has folded away.
 inline constexpr llvm::StringLiteral kLostBuffersAttr = "nn.lost_buffers";
 
+/// Attribute of a module: the names of the nodes that PyTorch runs with
+/// autocast switched off. Operations are found by their locations, because
+/// rewrites and gradient rules keep those, unlike attributes.
+inline constexpr llvm::StringLiteral kFloat32NodesAttr = "nn.float32_nodes";
+
 /// True if a variable of this role is neither trained nor ever written.
 inline bool isConstant(Role role) {
   return role == Role::constant || role == Role::buffer;
@@ -225,7 +230,8 @@ inline constexpr llvm::StringLiteral kIgnoreIndexAttr = "nn.ignore_index";
 inline constexpr llvm::StringLiteral kTokenInputAttr = "partita.token_input";
 /// Marks the nn.mul of a batch variance and a constant that contains Bessel's
 /// correction, which is another one for a micro-batch.
-inline constexpr llvm::StringLiteral kUnbiasedAttr = "nn.unbiased";
+inline constexpr llvm::StringLiteral kUnbiasedAttr =
+    NNDialect::UnbiasedAttrHelper::getNameStr();
 
 /// The number that all elements of a floating-point nn.constant are, if
 /// `value` is one.

@@ -108,7 +108,7 @@ template <typename OpT, typename Slope>
 LogicalResult unaryVjp(OpT op, OpBuilder &builder, ValueRange resultGrads,
                        ArrayRef<bool> wanted, Grads &grads, Slope slope) {
   grads.push_back(Value());
-  if (!wanted[0] || !resultGrads[0] || !isFloat(op.getX()))
+  if (!wanted[0] || !isFloat(op.getX()))
     return success();
   Rule rule(builder, op.getLoc());
   grads[0] = slope(rule, op.getX(), op.getY(), resultGrads[0]);
@@ -122,7 +122,7 @@ LogicalResult binaryVjp(OpT op, OpBuilder &builder, ValueRange resultGrads,
                         ArrayRef<bool> wanted, Grads &grads, Left left,
                         Right right) {
   grads.append(2, Value());
-  if (!resultGrads[0] || !isFloat(op.getA()))
+  if (!isFloat(op.getA()))
     return success();
   Rule rule(builder, op.getLoc());
   if (wanted[0])
@@ -256,14 +256,22 @@ LogicalResult PowOp::buildVjp(OpBuilder &b, ValueRange dy,
 
 namespace {
 
-/// The share of the gradient that the operand `self` of a maximum or minimum
-/// takes: all of it where it wins, half where both are equal.
-Value winnerShare(Rule &rule, Predicate wins, Value self, Value other,
-                  Value grad) {
-  Value half = rule.mul(grad, rule.scalar(grad, 0.5));
-  Value zero = rule.scalar(grad, 0.0);
-  Value tie = rule.select(rule.compare(Predicate::eq, self, other), half, zero);
-  return rule.select(rule.compare(wins, self, other), grad, tie);
+/// The gradients of a maximum or minimum. An operand takes all of the gradient
+/// where it `wins`, and half where both are equal.
+template <typename OpT>
+LogicalResult extremumVjp(OpT op, OpBuilder &builder, ValueRange resultGrads,
+                          ArrayRef<bool> wanted, Grads &grads, Predicate wins) {
+  auto shareOf = [wins](Value self, Value other) {
+    return [=](Rule &r, Value g) {
+      Value half = r.mul(g, r.scalar(g, 0.5));
+      Value zero = r.scalar(g, 0.0);
+      Value tie = r.select(r.compare(Predicate::eq, self, other), half, zero);
+      return r.select(r.compare(wins, self, other), g, tie);
+    };
+  };
+  return binaryVjp(op, builder, resultGrads, wanted, grads,
+                   shareOf(op.getA(), op.getB()),
+                   shareOf(op.getB(), op.getA()));
 }
 
 } // namespace
@@ -273,14 +281,7 @@ Value MaxOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
 }
 LogicalResult MaxOp::buildVjp(OpBuilder &b, ValueRange dy,
                               ArrayRef<bool> wanted, Grads &grads) {
-  return binaryVjp(
-      *this, b, dy, wanted, grads,
-      [&](Rule &r, Value g) {
-        return winnerShare(r, Predicate::gt, getA(), getB(), g);
-      },
-      [&](Rule &r, Value g) {
-        return winnerShare(r, Predicate::gt, getB(), getA(), g);
-      });
+  return extremumVjp(*this, b, dy, wanted, grads, Predicate::gt);
 }
 
 Value MinOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
@@ -288,14 +289,7 @@ Value MinOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
 }
 LogicalResult MinOp::buildVjp(OpBuilder &b, ValueRange dy,
                               ArrayRef<bool> wanted, Grads &grads) {
-  return binaryVjp(
-      *this, b, dy, wanted, grads,
-      [&](Rule &r, Value g) {
-        return winnerShare(r, Predicate::lt, getA(), getB(), g);
-      },
-      [&](Rule &r, Value g) {
-        return winnerShare(r, Predicate::lt, getB(), getA(), g);
-      });
+  return extremumVjp(*this, b, dy, wanted, grads, Predicate::lt);
 }
 
 //===----------------------------------------------------------------------===//
@@ -326,7 +320,7 @@ Value SelectOp::buildScalarBody(OpBuilder &b, Location loc, ValueRange v) {
 LogicalResult SelectOp::buildVjp(OpBuilder &b, ValueRange dy,
                                  ArrayRef<bool> wanted, Grads &grads) {
   grads.append(3, Value());
-  if (!dy[0] || !isFloat(getA()))
+  if (!isFloat(getA()))
     return success();
   Rule rule(b, getLoc());
   Value zero = rule.scalar(dy[0], 0.0);

@@ -33,11 +33,11 @@ Value keepDims(OpBuilder &b, Location loc, Value value, ArrayRef<int64_t> shape,
 
 } // namespace
 
-LogicalResult ReduceOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                 ArrayRef<bool> wanted, Grads &grads) {
+LogicalResult ReduceOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                 Grads &grads) {
   grads.push_back(Value());
   auto type = tensorType(getX());
-  if (!dy[0] || !wanted[0] || !isa<FloatType>(type.getElementType()))
+  if (!isa<FloatType>(type.getElementType()))
     return success();
   Location loc = getLoc();
   // The gradient of a mean over everything is one number everywhere; kept as
@@ -99,40 +99,30 @@ LogicalResult ReduceOp::buildVjp(OpBuilder &b, ValueRange dy,
   llvm_unreachable("unknown reduction");
 }
 
-LogicalResult ReshapeOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                  ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<ReshapeOp>(getLoc(), getX().getType(), dy[0]);
+LogicalResult ReshapeOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                  Grads &grads) {
+  grads.push_back(b.create<ReshapeOp>(getLoc(), getX().getType(), dy[0]));
   return success();
 }
 
-LogicalResult TransposeOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                    ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (!dy[0] || !wanted[0])
-    return success();
+LogicalResult TransposeOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                    Grads &grads) {
   SmallVector<int64_t> inverse(getPermutation().size());
   for (auto [i, dim] : llvm::enumerate(getPermutation()))
     inverse[dim] = i;
-  grads[0] =
-      b.create<TransposeOp>(getLoc(), dy[0], b.getDenseI64ArrayAttr(inverse));
+  grads.push_back(
+      b.create<TransposeOp>(getLoc(), dy[0], b.getDenseI64ArrayAttr(inverse)));
   return success();
 }
 
-LogicalResult BroadcastOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                    ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = sumToShape(b, getLoc(), dy[0], shapeOf(getX()));
+LogicalResult BroadcastOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                    Grads &grads) {
+  grads.push_back(sumToShape(b, getLoc(), dy[0], shapeOf(getX())));
   return success();
 }
 
-LogicalResult SliceOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (!dy[0] || !wanted[0])
-    return success();
+LogicalResult SliceOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                Grads &grads) {
   // A backward walk is first turned around, then the gaps become zeros.
   Value grad = dy[0];
   ArrayRef<int64_t> shape = shapeOf(getX());
@@ -159,18 +149,15 @@ LogicalResult SliceOp::buildVjp(OpBuilder &b, ValueRange dy,
     grad = b.create<SliceOp>(getLoc(), grad, b.getDenseI64ArrayAttr(starts),
                              b.getDenseI64ArrayAttr(sizes),
                              b.getDenseI64ArrayAttr(steps));
-  grads[0] =
-      b.create<PadOp>(getLoc(), grad, b.getDenseI64ArrayAttr(low),
-                      b.getDenseI64ArrayAttr(interior),
-                      b.getDenseI64ArrayAttr(high), b.getF64FloatAttr(0.0));
+  grads.push_back(b.create<PadOp>(getLoc(), grad, b.getDenseI64ArrayAttr(low),
+                                  b.getDenseI64ArrayAttr(interior),
+                                  b.getDenseI64ArrayAttr(high),
+                                  b.getF64FloatAttr(0.0)));
   return success();
 }
 
-LogicalResult PadOp::buildVjp(OpBuilder &b, ValueRange dy,
-                              ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (!dy[0] || !wanted[0])
-    return success();
+LogicalResult PadOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                              Grads &grads) {
   // Undo the outer padding (cropped parts become zeros again), then keep every
   // (interior + 1)-th element.
   SmallVector<int64_t> low, zeros, high, starts, steps;
@@ -185,17 +172,15 @@ LogicalResult PadOp::buildVjp(OpBuilder &b, ValueRange dy,
       b.create<PadOp>(getLoc(), dy[0], b.getDenseI64ArrayAttr(low),
                       b.getDenseI64ArrayAttr(zeros),
                       b.getDenseI64ArrayAttr(high), b.getF64FloatAttr(0.0));
-  grads[0] = b.create<SliceOp>(getLoc(), inner, b.getDenseI64ArrayAttr(starts),
-                               b.getDenseI64ArrayAttr(shapeOf(getX())),
-                               b.getDenseI64ArrayAttr(steps));
+  grads.push_back(b.create<SliceOp>(
+      getLoc(), inner, b.getDenseI64ArrayAttr(starts),
+      b.getDenseI64ArrayAttr(shapeOf(getX())), b.getDenseI64ArrayAttr(steps)));
   return success();
 }
 
 LogicalResult ConcatOp::buildVjp(OpBuilder &b, ValueRange dy,
                                  ArrayRef<bool> wanted, Grads &grads) {
   grads.append(getNumOperands(), Value());
-  if (!dy[0])
-    return success();
   SmallVector<int64_t> starts(shapeOf(getY()).size(), 0);
   SmallVector<int64_t> steps(starts.size(), 1);
   for (auto [i, input] : llvm::enumerate(getInputs())) {
@@ -209,20 +194,17 @@ LogicalResult ConcatOp::buildVjp(OpBuilder &b, ValueRange dy,
   return success();
 }
 
-LogicalResult SoftmaxOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                  ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] = b.create<SoftmaxGradOp>(getLoc(), getY(), dy[0], getAxisAttr());
+LogicalResult SoftmaxOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
+                                  Grads &grads) {
+  grads.push_back(
+      b.create<SoftmaxGradOp>(getLoc(), getY(), dy[0], getAxisAttr()));
   return success();
 }
 
 LogicalResult LogSoftmaxOp::buildVjp(OpBuilder &b, ValueRange dy,
-                                     ArrayRef<bool> wanted, Grads &grads) {
-  grads.push_back(Value());
-  if (dy[0] && wanted[0])
-    grads[0] =
-        b.create<LogSoftmaxGradOp>(getLoc(), getY(), dy[0], getAxisAttr());
+                                     ArrayRef<bool>, Grads &grads) {
+  grads.push_back(
+      b.create<LogSoftmaxGradOp>(getLoc(), getY(), dy[0], getAxisAttr()));
   return success();
 }
 
@@ -252,7 +234,7 @@ static std::optional<double> splitOffMean(Value dy,
 LogicalResult CrossEntropyOp::buildVjp(OpBuilder &b, ValueRange dy,
                                        ArrayRef<bool> wanted, Grads &grads) {
   grads.append(2, Value());
-  if (!dy[0] || !wanted[0])
+  if (!wanted[0])
     return success();
   Value unit = b.create<CrossEntropyGradOp>(
       getLoc(), getLogits().getType(), getLogits(), getLabels(), getAxisAttr(),

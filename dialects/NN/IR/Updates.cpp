@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 
 using namespace mlir;
@@ -85,6 +86,7 @@ DictionaryAttr updateParameters(Operation *update) {
       if (!isa<FlatSymbolRefAttr>(attribute.getValue()))
         parameters.append(attribute);
   }
+  parameters.erase(kPassAttr);
   return parameters.getDictionary(update->getContext());
 }
 

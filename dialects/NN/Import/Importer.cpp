@@ -13,7 +13,7 @@
 
 #include "dialects/NN/Import/Importer.h"
 
-#include "dialects/NN/IR/Float32Nodes.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Import/Fold.h"
 #include "dialects/NN/Import/OperatorTable.h"
 #include "dialects/NN/Import/TorchMetadata.h"

@@ -174,3 +174,24 @@ func.func @predict(%x: tensor<4x4xf32>, %w: tensor<4x4xbf16>) -> (tensor<4x4xbf1
   %b = nn.cast %s : tensor<4x4xf32> -> tensor<4x4xbf16>
   return %y, %b : tensor<4x4xbf16>, tensor<4x4xbf16>
 }
+
+// -----
+
+// A loop that joins both passes is backward, unless it computes the loss.
+// CHECK-LABEL: func.func @joins_passes
+// CHECK-NEXT: nn.fused({{.*}}) {nn.pass = #nn.pass<backward>} ->
+// CHECK-LABEL: func.func @joins_loss
+// CHECK-NEXT: nn.fused({{.*}}) -> tensor<f32>, tensor<f32>
+func.func @joins_passes(%x: tensor<f32>) -> tensor<f32> {
+  %y = nn.exp %x : tensor<f32>
+  %g = nn.neg %y {nn.pass = #nn.pass<backward>} : tensor<f32>
+  nn.sgd @trained, %g {nn.pass = #nn.pass<update>} : tensor<f32>
+  return %x : tensor<f32>
+}
+func.func @joins_loss(%x: tensor<f32>) -> tensor<f32> {
+  %l = nn.exp %x : tensor<f32>
+  %g = nn.neg %l {nn.pass = #nn.pass<backward>} : tensor<f32>
+  nn.sgd @trained, %g {nn.pass = #nn.pass<update>} : tensor<f32>
+  return %l : tensor<f32>
+}
+nn.variable @trained parameter : tensor<f32> = dense<1.0> : tensor<f32>

@@ -11,6 +11,6 @@
 func.func @step(%x: tensor<8xf32>) -> tensor<f32> {
   %y = nn.tanh %x : tensor<8xf32> loc("act")
   %loss = nn.reduce sum %y {axes = array<i64: 0>} : tensor<8xf32> loc("loss")
-  %dx = nn.mul %y, %y : tensor<8xf32>, tensor<8xf32> loc("act")
+  %dx = nn.mul %y, %y {nn.pass = #nn.pass<backward>} : tensor<8xf32>, tensor<8xf32> loc("act")
   return %loss : tensor<f32>
 }

@@ -10,19 +10,19 @@
 
 // MOMENTUM: nn.variable @w parameter
 // MOMENTUM-NEXT: nn.variable @w.momentum_ optimizer : tensor<3xf32> = dense<0.000000e+00>
-// MOMENTUM: nn.sgd @w state @w.momentum_, %{{.*}} {momentum = 5.000000e-01 : f64} : tensor<3xf32>
+// MOMENTUM: nn.sgd @w state @w.momentum_, %{{.*}} {momentum = 5.000000e-01 : f64, nn.pass = #nn.pass<update>} : tensor<3xf32>
 
 // NESTEROV: module attributes {partita.lr = 1.250000e-01 : f64, partita.optimizer = "sgd"}
-// NESTEROV: nn.sgd @w state @w.momentum_, %{{.*}} {momentum = 5.000000e-01 : f64, nesterov, weight_decay = 2.500000e-01 : f64}
+// NESTEROV: nn.sgd @w state @w.momentum_, %{{.*}} {momentum = 5.000000e-01 : f64, nesterov, nn.pass = #nn.pass<update>, weight_decay = 2.500000e-01 : f64}
 
 // ADAM: module attributes {partita.lr = 1.000000e-02 : f64, partita.optimizer = "adam"}
 // ADAM: nn.variable @w parameter
 // ADAM-NEXT: nn.variable @w.exp_avg_ optimizer : tensor<3xf32> = dense<0.000000e+00>
 // ADAM-NEXT: nn.variable @w.exp_avg_sq optimizer : tensor<3xf32> = dense<0.000000e+00>
-// ADAM: nn.adam @w moments @w.exp_avg_, @w.exp_avg_sq, %{{[0-9]+}} : tensor<3xf32>
+// ADAM: nn.adam @w moments @w.exp_avg_, @w.exp_avg_sq, %{{[0-9]+}} {nn.pass = #nn.pass<update>} : tensor<3xf32>
 
 // ADAMW: partita.optimizer = "adamw"
-// ADAMW: nn.adam @w moments @w.exp_avg_, @w.exp_avg_sq, %{{[0-9]+}} {beta1 = 7.500000e-01 : f64, beta2 = 8.750000e-01 : f64, decoupled, eps = 2.500000e-01 : f64, weight_decay = 5.000000e-01 : f64}
+// ADAMW: nn.adam @w moments @w.exp_avg_, @w.exp_avg_sq, %{{[0-9]+}} {beta1 = 7.500000e-01 : f64, beta2 = 8.750000e-01 : f64, decoupled, eps = 2.500000e-01 : f64, nn.pass = #nn.pass<update>, weight_decay = 5.000000e-01 : f64}
 
 // ACCUM: nn.update "accum_adam" {accum_window = 8.000000e+00 : f64, {{.*}}decoupled{{.*}}} @w [@w.exp_avg_, @w.exp_avg_sq, @w.accum_grad]
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>

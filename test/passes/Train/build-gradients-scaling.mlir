@@ -9,7 +9,7 @@
 // CHECK: %[[SCALE:.*]] = nn.read @loss_scale
 // CHECK: nn.cross_entropy_grad {{.*}}scale = 2.500000e-01
 // CHECK: nn.mul
-// CHECK: nn.sgd @w, %{{.*}} {unscale = @loss_scale.unscale}
+// CHECK: nn.sgd @w, %{{.*}} {nn.pass = #nn.pass<update>, unscale = @loss_scale.unscale}
 nn.variable @w parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
 func.func @step(%labels: tensor<4xi64>) -> tensor<f32> {
   %w = nn.read @w : tensor<4x3xf32>

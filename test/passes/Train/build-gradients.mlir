@@ -5,9 +5,9 @@
 // CHECK-SAME: %[[X:[a-z0-9]+]]: tensor<3xf32>
 // CHECK: %[[L:.*]] = nn.reduce sum
 // CHECK-NEXT: %[[ONE:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
-// CHECK-NEXT: %[[DY:.*]] = nn.broadcast %[[ONE]] : tensor<f32> -> tensor<3xf32>
+// CHECK-NEXT: %[[DY:.*]] = nn.broadcast %[[ONE]] {nn.pass = #nn.pass<backward>} : tensor<f32> -> tensor<3xf32>
 // CHECK-NEXT: %[[G:.*]] = nn.mul %[[DY]], %[[X]]
-// CHECK-NEXT: nn.sgd @w, %[[G]] : tensor<3xf32>
+// CHECK-NEXT: nn.sgd @w, %[[G]] {nn.pass = #nn.pass<update>} : tensor<3xf32>
 // CHECK-NEXT: return %[[L]]
 nn.variable @w parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%x: tensor<3xf32>) -> tensor<f32> {
@@ -30,13 +30,13 @@ nn.variable @w2 parameter : tensor<2x5xf32> = #nn.file<"m.onnx", 80, 40>
 // CHECK: %[[H:.*]] = nn.relu
 // CHECK: %[[LOGITS:.*]] = nn.matmul %[[H]], %{{.*}} {transpose_b}
 // CHECK: %[[LOSS:.*]] = nn.reduce sum %{{.*}} {axes = array<i64: 0>, scale = 2.500000e-01 : f64}
-// CHECK: %[[D2:.*]] = nn.cross_entropy_grad %[[LOGITS]], %[[LABELS]] {axis = 1 : i64, scale = 2.500000e-01 : f64}
+// CHECK: %[[D2:.*]] = nn.cross_entropy_grad %[[LOGITS]], %[[LABELS]] {axis = 1 : i64, nn.pass = #nn.pass<backward>, scale = 2.500000e-01 : f64}
 // CHECK: %[[DH:.*]] = nn.matmul %[[D2]], %{{.*}} : tensor<4x2xf32>, tensor<2x5xf32>
-// CHECK: %[[DW2:.*]] = nn.matmul %[[D2]], %[[H]] {transpose_a} : tensor<4x2xf32>, tensor<4x5xf32>
+// CHECK: %[[DW2:.*]] = nn.matmul %[[D2]], %[[H]] {nn.pass = #nn.pass<backward>, transpose_a} : tensor<4x2xf32>, tensor<4x5xf32>
 // CHECK: %[[POSITIVE:.*]] = nn.compare gt, %[[H]]
 // CHECK: %[[D1:.*]] = nn.select %[[POSITIVE]], %[[DH]]
-// CHECK: %[[DB1:.*]] = nn.reduce sum %[[D1]] {axes = array<i64: 0>} : tensor<4x5xf32>
-// CHECK: %[[DW1:.*]] = nn.matmul %[[D1]], %[[X]] {transpose_a} : tensor<4x5xf32>, tensor<4x3xf32>
+// CHECK: %[[DB1:.*]] = nn.reduce sum %[[D1]] {axes = array<i64: 0>, nn.pass = #nn.pass<backward>} : tensor<4x5xf32>
+// CHECK: %[[DW1:.*]] = nn.matmul %[[D1]], %[[X]] {nn.pass = #nn.pass<backward>, transpose_a} : tensor<4x5xf32>, tensor<4x3xf32>
 // CHECK-NOT: nn.matmul
 // CHECK: nn.sgd @w2, %[[DW2]]
 // CHECK-NEXT: nn.sgd @b1, %[[DB1]]
@@ -99,8 +99,8 @@ func.func @step(%x: tensor<3xf32>, %z: tensor<3xf32>) -> tensor<f32> {
 nn.variable @b parameter : tensor<2x1xf32> = dense<1.0> : tensor<2x1xf32>
 // CHECK-LABEL: func.func @step
 // CHECK: %[[DY:.*]] = nn.broadcast %{{.*}} : tensor<f32> -> tensor<4x2x3xf32>
-// CHECK: %[[S:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>} : tensor<4x2x3xf32>
-// CHECK: %[[G:.*]] = nn.reshape %[[S]] : tensor<2xf32> -> tensor<2x1xf32>
+// CHECK: %[[S:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>, nn.pass = #nn.pass<backward>} : tensor<4x2x3xf32>
+// CHECK: %[[G:.*]] = nn.reshape %[[S]] {nn.pass = #nn.pass<backward>} : tensor<2xf32> -> tensor<2x1xf32>
 // CHECK: nn.sgd @b, %[[G]]
 func.func @step(%x: tensor<4x2x3xf32>) -> tensor<f32> {
   %b = nn.read @b : tensor<2x1xf32>
@@ -118,8 +118,8 @@ nn.variable @w parameter : tensor<3x3xf32> = dense<0.5> : tensor<3x3xf32>
 // CHECK-LABEL: func.func @step
 // CHECK: %[[M:.*]] = nn.reduce sum
 // CHECK: %[[V:.*]] = nn.variance
-// CHECK: %[[DBETA:.*]], %[[DGAMMA:.*]] = nn.normalize_sums %[[DY:.*]], %[[X:.*]], %[[M]], %[[V]] {axis = 1 : i64, eps = 1.000000e-05 : f64}
-// CHECK: %[[DX:.*]] = nn.normalize_grad %[[DY]], %[[X]], %[[M]], %[[V]], %{{.*}}, %[[DBETA]], %[[DGAMMA]] {axis = 1 : i64, eps = 1.000000e-05 : f64, scale = 2.500000e-01 : f64}
+// CHECK: %[[DBETA:.*]], %[[DGAMMA:.*]] = nn.normalize_sums %[[DY:.*]], %[[X:.*]], %[[M]], %[[V]] {axis = 1 : i64, eps = 1.000000e-05 : f64, nn.pass = #nn.pass<backward>}
+// CHECK: %[[DX:.*]] = nn.normalize_grad %[[DY]], %[[X]], %[[M]], %[[V]], %{{.*}}, %[[DBETA]], %[[DGAMMA]] {axis = 1 : i64, eps = 1.000000e-05 : f64, nn.pass = #nn.pass<backward>, scale = 2.500000e-01 : f64}
 // CHECK: nn.matmul %{{.*}}, %[[DX]]
 // CHECK: nn.sgd @b, %[[DBETA]]
 // CHECK-NEXT: nn.sgd @g, %[[DGAMMA]]
@@ -142,7 +142,7 @@ func.func @step(%x: tensor<4x3xf32>) -> tensor<f32> {
 nn.variable @s state : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @w parameter : tensor<3x3xf32> = dense<0.5> : tensor<3x3xf32>
 // CHECK-LABEL: func.func @step
-// CHECK: nn.normalize_grad {{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64, scale = 0.000000e+00 : f64}
+// CHECK: nn.normalize_grad {{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64, nn.pass = #nn.pass<backward>, scale = 0.000000e+00 : f64}
 func.func @step(%x: tensor<4x3xf32>) -> tensor<f32> {
   %w = nn.read @w : tensor<3x3xf32>
   %s = nn.read @s : tensor<3xf32>
@@ -160,9 +160,9 @@ nn.variable @g parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 nn.variable @s state : tensor<3xf32> = dense<0.0> : tensor<3xf32>
 nn.variable @w parameter : tensor<3x3xf32> = dense<0.5> : tensor<3x3xf32>
 // CHECK-LABEL: func.func @step
-// CHECK: %{{.*}}, %[[ALL:.*]] = nn.normalize_sums %{{.*}}, %{{.*}}, %{{.*}}, %{{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64} :
-// CHECK: %[[B:.*]], %[[G:.*]] = nn.normalize_sums {{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64, local} :
-// CHECK: nn.normalize_grad {{.*}}, %[[B]], %[[G]] {axis = 1 : i64, eps = 1.000000e-05 : f64, local, scale = 2.500000e-01 : f64}
+// CHECK: %{{.*}}, %[[ALL:.*]] = nn.normalize_sums %{{.*}}, %{{.*}}, %{{.*}}, %{{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64, nn.pass = #nn.pass<backward>} :
+// CHECK: %[[B:.*]], %[[G:.*]] = nn.normalize_sums {{.*}} {axis = 1 : i64, eps = 1.000000e-05 : f64, local, nn.pass = #nn.pass<backward>} :
+// CHECK: nn.normalize_grad {{.*}}, %[[B]], %[[G]] {axis = 1 : i64, eps = 1.000000e-05 : f64, local, nn.pass = #nn.pass<backward>, scale = 2.500000e-01 : f64}
 // CHECK: nn.sgd @g, %[[ALL]]
 func.func @step(%x: tensor<4x3xf32>) -> tensor<f32> {
   %w = nn.read @w : tensor<3x3xf32>
@@ -217,9 +217,9 @@ nn.variable @w parameter : tensor<5x3xf32> = dense<1.0> : tensor<5x3xf32>
 // CHECK-LABEL: func.func @step
 // CHECK: %[[W:.*]] = nn.read @w
 // CHECK: %[[H:.*]] = nn.gather %[[W]]
-// CHECK: %[[OUT:.*]] = nn.matmul %{{.*}}, %[[H]] {transpose_a}
+// CHECK: %[[OUT:.*]] = nn.matmul %{{.*}}, %[[H]] {nn.pass = #nn.pass<backward>, transpose_a}
 // CHECK: %[[IN:.*]] = nn.scatter_add
-// CHECK: %[[G:.*]] = nn.add %[[OUT]], %[[IN]] : tensor<5x3xf32>
+// CHECK: %[[G:.*]] = nn.add %[[OUT]], %[[IN]] {nn.pass = #nn.pass<backward>} : tensor<5x3xf32>
 // CHECK: nn.sgd @w, %[[G]]
 // CHECK-NOT: nn.sgd
 func.func @step(%i: tensor<4xi64>) -> tensor<f32> {

@@ -24,10 +24,10 @@ func.func @step(%x: tensor<4x3xf32>, %w: tensor<3x2xf32>) -> tensor<f32> {
 // CHECK-NEXT: %[[H:.*]] = nn.cast %[[Y]] : tensor<4x3xf32> -> tensor<4x3xbf16>
 // CHECK-NEXT: %[[V:.*]] = nn.cast %[[W]] : tensor<3x2xf32> -> tensor<3x2xbf16>
 // CHECK-NEXT: nn.matmul %[[H]], %[[V]] {wide}
-// CHECK: %[[G:.*]] = nn.cast %{{.*}} : tensor<4x2xf32> -> tensor<4x2xbf16>
-// CHECK: nn.matmul %[[H]], %[[G]] {transpose_a, wide}
-// CHECK: nn.matmul %[[G]], %[[V]] {transpose_b, wide}
-// CHECK: %[[BACK:.*]] = nn.cast %[[H]] : tensor<4x3xbf16> -> tensor<4x3xf32>
+// CHECK: %[[G:.*]] = nn.cast %{{.*}} {nn.pass = #nn.pass<backward>} : tensor<4x2xf32> -> tensor<4x2xbf16>
+// CHECK: nn.matmul %[[H]], %[[G]] {nn.pass = #nn.pass<backward>, transpose_a, wide}
+// CHECK: nn.matmul %[[G]], %[[V]] {nn.pass = #nn.pass<backward>, transpose_b, wide}
+// CHECK: %[[BACK:.*]] = nn.cast %[[H]] {nn.pass = #nn.pass<backward>} : tensor<4x3xbf16> -> tensor<4x3xf32>
 // CHECK: nn.compare gt, %[[BACK]]
 // CHECK-NOT: %[[Y]]{{[^0-9]}}
 // CHECK: return

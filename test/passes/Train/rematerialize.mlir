@@ -2,13 +2,13 @@
 
 // CHECK-LABEL: func.func @step(
 // CHECK: nn.reduce
-// CHECK-NEXT: %[[S:.*]] = nn.sigmoid %arg0 {nn.rematerialized = 0 : i64}
+// CHECK-NEXT: %[[S:.*]] = nn.sigmoid %arg0 {nn.pass = #nn.pass<backward>, nn.rematerialized = 0 : i64}
 // CHECK-NEXT: nn.mul %arg1, %[[S]]
 func.func @step(%x: tensor<4xf32>, %dy: tensor<4xf32>) -> tensor<f32> {
   %s = nn.sigmoid %x : tensor<4xf32>
   %l = nn.reduce sum %s {axes = array<i64: 0>} : tensor<4xf32>
-  %dx = nn.mul %dy, %s : tensor<4xf32>, tensor<4xf32>
-  nn.assign @g, %dx : tensor<4xf32>
+  %dx = nn.mul %dy, %s {nn.pass = #nn.pass<backward>} : tensor<4xf32>, tensor<4xf32>
+  nn.assign @g, %dx {nn.pass = #nn.pass<backward>} : tensor<4xf32>
   return %l : tensor<f32>
 }
 nn.variable @g state : tensor<4xf32> = dense<0.0> : tensor<4xf32>
@@ -23,8 +23,8 @@ func.func @step(%x: tensor<4xf32>, %dy: tensor<4xf32>) -> tensor<f32> {
   %b = nn.softmax %dy {axis = 0 : i64} : tensor<4xf32>
   %s = nn.add %a, %b : tensor<4xf32>, tensor<4xf32>
   %l = nn.reduce sum %s {axes = array<i64: 0>} : tensor<4xf32>
-  %dx = nn.mul %dy, %s : tensor<4xf32>, tensor<4xf32>
-  nn.assign @g, %dx : tensor<4xf32>
+  %dx = nn.mul %dy, %s {nn.pass = #nn.pass<backward>} : tensor<4xf32>, tensor<4xf32>
+  nn.assign @g, %dx {nn.pass = #nn.pass<backward>} : tensor<4xf32>
   return %l : tensor<f32>
 }
 nn.variable @g state : tensor<4xf32> = dense<0.0> : tensor<4xf32>

@@ -94,3 +94,25 @@ func.func @eval(%x: tensor<4x3xf32>, %v: tensor<3xf32>) {
   return
 }
 func.func @predict() { return }
+
+// -----
+
+nn.variable @w parameter : tensor<f32> = dense<1.0> : tensor<f32>
+func.func @step(%x: tensor<f32>) -> tensor<f32> {
+  %g = nn.neg %x {nn.pass = #nn.pass<backward>} : tensor<f32>
+  // expected-error @+1 {{an operation of the forward pass uses a result of the backward pass}}
+  %l = nn.exp %g : tensor<f32>
+  // expected-error @+1 {{the update pass must consist of the optimizer's updates}}
+  nn.sgd @w, %x : tensor<f32>
+  return %l : tensor<f32>
+}
+func.func @eval() { return }
+func.func @predict() { return }
+
+// -----
+
+func.func @step(%x: tensor<f32>) {
+  // expected-error @+1 {{attribute "nn.pass" must be an #nn.pass, found "backward"}}
+  %g = nn.neg %x {nn.pass = "backward"} : tensor<f32>
+  return
+}

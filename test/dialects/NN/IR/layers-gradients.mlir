@@ -5,8 +5,8 @@
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.conv_filter_grad %arg0, %[[DY]] {dilations = array<i64: 1>, pads = array<i64: 1, 0>, strides = array<i64: 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.conv_filter_grad %arg0, %[[DY]] {dilations = array<i64: 1>, nn.pass = #nn.pass<backward>, pads = array<i64: 1, 0>, strides = array<i64: 2>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2x4x3xf32> = dense<1.0> : tensor<2x4x3xf32>
 func.func @step(%k: tensor<1x4x6xf32>, %c: tensor<1x2x3xf32>) -> tensor<f32> {
@@ -22,8 +22,8 @@ func.func @step(%k: tensor<1x4x6xf32>, %c: tensor<1x2x3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.conv_input_grad %[[DY]], %arg0 {dilations = array<i64: 1>, pads = array<i64: 1, 0>, strides = array<i64: 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.conv_input_grad %[[DY]], %arg0 {dilations = array<i64: 1>, nn.pass = #nn.pass<backward>, pads = array<i64: 1, 0>, strides = array<i64: 2>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<1x4x6xf32> = dense<1.0> : tensor<1x4x6xf32>
 func.func @step(%k: tensor<2x4x3xf32>, %c: tensor<1x2x3xf32>) -> tensor<f32> {
@@ -39,8 +39,8 @@ func.func @step(%k: tensor<2x4x3xf32>, %c: tensor<1x2x3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg2 :
-// CHECK-NEXT: %[[V7:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg2 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2xf32> = dense<1.0> : tensor<2xf32>
 func.func @step(%k: tensor<1x4x6xf32>, %w: tensor<2x4x3xf32>, %c: tensor<1x2x4xf32>) -> tensor<f32> {
@@ -57,8 +57,8 @@ func.func @step(%k: tensor<1x4x6xf32>, %w: tensor<2x4x3xf32>, %c: tensor<1x2x4xf
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.conv_filter_grad %[[DY]], %arg0 {dilations = array<i64: 1>, pads = array<i64: 0, 0>, strides = array<i64: 1>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.conv_filter_grad %[[DY]], %arg0 {dilations = array<i64: 1>, nn.pass = #nn.pass<backward>, pads = array<i64: 0, 0>, strides = array<i64: 1>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2x4x3xf32> = dense<1.0> : tensor<2x4x3xf32>
 func.func @step(%k: tensor<1x2x4xf32>, %c: tensor<1x4x6xf32>) -> tensor<f32> {
@@ -74,8 +74,8 @@ func.func @step(%k: tensor<1x2x4xf32>, %c: tensor<1x4x6xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.matmul %[[DY]], %arg0 {transpose_b}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.matmul %[[DY]], %arg0 {nn.pass = #nn.pass<backward>, transpose_b}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
 func.func @step(%k: tensor<3x2xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
@@ -91,7 +91,7 @@ func.func @step(%k: tensor<3x2xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.matmul %arg0, %[[DY]] {alpha = 5.000000e-01
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<3x4xf32> = dense<1.0> : tensor<3x4xf32>
@@ -108,8 +108,8 @@ func.func @step(%k: tensor<3x2xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.matmul %arg0, %[[DY]] {transpose_a}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.matmul %arg0, %[[DY]] {nn.pass = #nn.pass<backward>, transpose_a}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<3x2xf32> = dense<1.0> : tensor<3x2xf32>
 func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
@@ -125,8 +125,8 @@ func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.matmul %[[DY]], %arg0 {transpose_a, transpose_b}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.matmul %[[DY]], %arg0 {nn.pass = #nn.pass<backward>, transpose_a, transpose_b}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2x3xf32> = dense<1.0> : tensor<2x3xf32>
 func.func @step(%k: tensor<3x4xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
@@ -143,8 +143,8 @@ func.func @step(%k: tensor<3x4xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.matmul %arg0, %[[DY]] {sum_batch, transpose_a}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.matmul %arg0, %[[DY]] {nn.pass = #nn.pass<backward>, sum_batch, transpose_a}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<3x2xf32> = dense<1.0> : tensor<3x2xf32>
 func.func @step(%k: tensor<5x4x3xf32>, %c: tensor<5x4x2xf32>) -> tensor<f32> {
@@ -162,10 +162,10 @@ func.func @step(%k: tensor<5x4x3xf32>, %c: tensor<5x4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[Y:.*]] = nn.matmul %arg0, %arg1 bias
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg2 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg2 {nn.pass = #nn.pass<backward>} :
 // CHECK: %[[P:.*]] = nn.compare gt, %[[Y]]
 // CHECK-NEXT: %[[G:.*]] = nn.select %[[P]], %[[DY]]
-// CHECK-NEXT: %[[B:.*]] = nn.reduce sum %[[G]] {axes = array<i64: 0>}
+// CHECK-NEXT: %[[B:.*]] = nn.reduce sum %[[G]] {axes = array<i64: 0>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: nn.sgd @p, %[[B]]
 nn.variable @p parameter : tensor<2xf32> = dense<1.0> : tensor<2xf32>
 func.func @step(%k: tensor<4x3xf32>, %w: tensor<3x2xf32>, %c: tensor<4x2xf32>) -> tensor<f32> {
@@ -181,8 +181,8 @@ func.func @step(%k: tensor<4x3xf32>, %w: tensor<3x2xf32>, %c: tensor<4x2xf32>) -
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.max_pool_grad %[[P]], %[[DY]] {dilations = array<i64: 1>, kernel = array<i64: 2>, pads = array<i64: 0, 0>, strides = array<i64: 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.max_pool_grad %[[P]], %[[DY]] {dilations = array<i64: 1>, kernel = array<i64: 2>, nn.pass = #nn.pass<backward>, pads = array<i64: 0, 0>, strides = array<i64: 2>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<1x2x5xf32> = dense<1.0> : tensor<1x2x5xf32>
 func.func @step(%c: tensor<1x2x2xf32>) -> tensor<f32> {
@@ -198,8 +198,8 @@ func.func @step(%c: tensor<1x2x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.avg_pool_grad %[[DY]] {count_include_pad, dilations = array<i64: 1>, kernel = array<i64: 2>, pads = array<i64: 0, 0>, strides = array<i64: 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.avg_pool_grad %[[DY]] {count_include_pad, dilations = array<i64: 1>, kernel = array<i64: 2>, nn.pass = #nn.pass<backward>, pads = array<i64: 0, 0>, strides = array<i64: 2>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<1x2x5xf32> = dense<1.0> : tensor<1x2x5xf32>
 func.func @step(%c: tensor<1x2x2xf32>) -> tensor<f32> {
@@ -215,7 +215,7 @@ func.func @step(%c: tensor<1x2x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.lrn_grad %[[P]], %[[DY]] {alpha = 1.000000e-04
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<1x4x2xf32> = dense<1.0> : tensor<1x4x2xf32>
@@ -232,7 +232,7 @@ func.func @step(%c: tensor<1x4x2xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.reshape %[[DY]]
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<2.500000e-01> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.mul %[[V7]], %[[V8]]
@@ -254,12 +254,12 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.reduce
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.reshape %[[DY]]
 // CHECK-NEXT: %[[V8:.*]] = nn.reshape %[[Y]]
 // CHECK-NEXT: %[[V9:.*]] = nn.compare eq, %[[P]], %[[V8]]
 // CHECK-NEXT: %[[V10:.*]] = nn.cast %[[V9]]
-// CHECK-NEXT: %[[V11:.*]] = nn.reduce sum %[[V10]] {axes = array<i64: 1>}
+// CHECK-NEXT: %[[V11:.*]] = nn.reduce sum %[[V10]] {axes = array<i64: 1>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: %[[V12:.*]] = nn.reshape %[[V11]]
 // CHECK-NEXT: %[[V13:.*]] = nn.div %[[V7]], %[[V12]]
 // CHECK-NEXT: %[[V14:.*]] = nn.mul %[[V10]], %[[V13]]
@@ -279,15 +279,15 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.reshape %[[DY]]
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V10:.*]] = nn.compare eq, %[[P]], %[[V8]]
 // CHECK-NEXT: %[[V11:.*]] = nn.select %[[V10]], %[[V9]], %[[P]]
-// CHECK-NEXT: %[[V12:.*]] = nn.reduce prod %[[V11]] {axes = array<i64: 1>}
+// CHECK-NEXT: %[[V12:.*]] = nn.reduce prod %[[V11]] {axes = array<i64: 1>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: %[[V13:.*]] = nn.cast %[[V10]]
-// CHECK-NEXT: %[[V14:.*]] = nn.reduce sum %[[V13]] {axes = array<i64: 1>}
+// CHECK-NEXT: %[[V14:.*]] = nn.reduce sum %[[V13]] {axes = array<i64: 1>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: %[[V15:.*]] = nn.reshape %[[V12]]
 // CHECK-NEXT: %[[V16:.*]] = nn.reshape %[[V14]]
 // CHECK-NEXT: %[[V17:.*]] = nn.div %[[V15]], %[[V11]]
@@ -312,7 +312,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.reshape %[[DY]]
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
@@ -329,8 +329,8 @@ func.func @step(%c: tensor<12xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.transpose %[[DY]] {permutation = array<i64: 1, 2, 0>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.transpose %[[DY]] {nn.pass = #nn.pass<backward>, permutation = array<i64: 1, 2, 0>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2x3x4xf32> = dense<1.0> : tensor<2x3x4xf32>
 func.func @step(%c: tensor<4x2x3xf32>) -> tensor<f32> {
@@ -346,8 +346,8 @@ func.func @step(%c: tensor<4x2x3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.reduce sum %[[DY]] {axes = array<i64: 0, 2>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: %[[V8:.*]] = nn.reshape %[[V7]]
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
 nn.variable @p parameter : tensor<3x1xf32> = dense<1.0> : tensor<3x1xf32>
@@ -365,8 +365,8 @@ func.func @step(%c: tensor<2x3x4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.pad %[[DY]] {high = array<i64: 1>, interior = array<i64: 1>, low = array<i64: 1>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.pad %[[DY]] {high = array<i64: 1>, interior = array<i64: 1>, low = array<i64: 1>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<7xf32> = dense<1.0> : tensor<7xf32>
 func.func @step(%c: tensor<3xf32>) -> tensor<f32> {
@@ -383,9 +383,9 @@ func.func @step(%c: tensor<3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.slice %[[DY]] {sizes = array<i64: 3>, starts = array<i64: 2>, steps = array<i64: -1>}
-// CHECK-NEXT: %[[V8:.*]] = nn.pad %[[V7]] {high = array<i64: 1>, interior = array<i64: 1>, low = array<i64: 1>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.slice %[[DY]] {nn.pass = #nn.pass<backward>, sizes = array<i64: 3>, starts = array<i64: 2>, steps = array<i64: -1>}
+// CHECK-NEXT: %[[V8:.*]] = nn.pad %[[V7]] {high = array<i64: 1>, interior = array<i64: 1>, low = array<i64: 1>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
 nn.variable @p parameter : tensor<7xf32> = dense<1.0> : tensor<7xf32>
 func.func @step(%c: tensor<3xf32>) -> tensor<f32> {
@@ -402,9 +402,9 @@ func.func @step(%c: tensor<3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
-// CHECK-NEXT: %[[V7:.*]] = nn.pad %[[DY]] {high = array<i64: 1>, interior = array<i64: 0>, low = array<i64: -1>}
-// CHECK-NEXT: %[[V8:.*]] = nn.slice %[[V7]] {sizes = array<i64: 3>, starts = array<i64: 0>, steps = array<i64: 2>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.pad %[[DY]] {high = array<i64: 1>, interior = array<i64: 0>, low = array<i64: -1>, nn.pass = #nn.pass<backward>}
+// CHECK-NEXT: %[[V8:.*]] = nn.slice %[[V7]] {nn.pass = #nn.pass<backward>, sizes = array<i64: 3>, starts = array<i64: 0>, steps = array<i64: 2>}
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
 nn.variable @p parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%c: tensor<5xf32>) -> tensor<f32> {
@@ -420,8 +420,8 @@ func.func @step(%c: tensor<5xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.slice %[[DY]] {sizes = array<i64: 2>, starts = array<i64: 3>, steps = array<i64: 1>}
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.slice %[[DY]] {nn.pass = #nn.pass<backward>, sizes = array<i64: 2>, starts = array<i64: 3>, steps = array<i64: 1>}
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2xf32> = dense<1.0> : tensor<2xf32>
 func.func @step(%k: tensor<3xf32>, %c: tensor<5xf32>) -> tensor<f32> {
@@ -438,7 +438,7 @@ func.func @step(%k: tensor<3xf32>, %c: tensor<5xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.softmax
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.softmax_grad %[[Y]], %[[DY]] {axis = 1
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
@@ -456,7 +456,7 @@ func.func @step(%c: tensor<4x3xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.log_softmax
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.log_softmax_grad %[[Y]], %[[DY]] {axis = 1
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
@@ -473,8 +473,8 @@ func.func @step(%c: tensor<4x3xf32>) -> tensor<f32> {
 // A gradient that differs from sample to sample multiplies the unscaled one.
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
-// CHECK: %[[V7:.*]] = nn.cross_entropy_grad %[[P]], %arg0 {axis = 1 : i64, scale = 1.000000e+00
-// CHECK-NEXT: %[[V8:.*]] = nn.reshape %arg1 :
+// CHECK: %[[V7:.*]] = nn.cross_entropy_grad %[[P]], %arg0 {axis = 1 : i64, nn.pass = #nn.pass<backward>, scale = 1.000000e+00
+// CHECK-NEXT: %[[V8:.*]] = nn.reshape %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V9:.*]] = nn.mul %[[V7]], %[[V8]]
 // CHECK-NEXT: nn.sgd @p, %[[V9]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
@@ -492,8 +492,8 @@ func.func @step(%k: tensor<4xi64>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.scatter_add %[[DY]], %arg0 {axis = 1 : i64, limit = 9 : i64, start = 2 : i64} : tensor<2x4x3xf32>, tensor<4xi32> -> tensor<2x5x3xf32>
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.scatter_add %[[DY]], %arg0 {axis = 1 : i64, limit = 9 : i64, nn.pass = #nn.pass<backward>, start = 2 : i64} : tensor<2x4x3xf32>, tensor<4xi32> -> tensor<2x5x3xf32>
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<2x5x3xf32> = dense<1.0> : tensor<2x5x3xf32>
 func.func @step(%k: tensor<4xi32>, %c: tensor<2x4x3xf32>) -> tensor<f32> {
@@ -510,8 +510,8 @@ func.func @step(%k: tensor<4xi32>, %c: tensor<2x4x3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
-// CHECK-NEXT: %[[V7:.*]] = nn.gather %[[DY]], %arg0 {axis = 0 : i64, limit = 5 : i64} : tensor<5x3xf32>, tensor<4xi64>
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
+// CHECK-NEXT: %[[V7:.*]] = nn.gather %[[DY]], %arg0 {axis = 0 : i64, limit = 5 : i64, nn.pass = #nn.pass<backward>} : tensor<5x3xf32>, tensor<4xi64>
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
 func.func @step(%k: tensor<4xi64>, %c: tensor<5x3xf32>) -> tensor<f32> {

@@ -6,7 +6,7 @@
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.neg %[[DY]]
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4x3xf32> = dense<1.0> : tensor<4x3xf32>
@@ -25,14 +25,14 @@ func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.div
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.mul %[[DY]], %[[Y]]
 // CHECK-NEXT: %[[V8:.*]] = nn.div %[[V7]], %[[P]]
 // CHECK-NEXT: %[[V9:.*]] = nn.neg %[[V8]]
 // CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
 // CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[DY]], %[[Z]]
 // CHECK-NEXT: %[[G:.*]] = nn.select %[[AT]], %[[Z]], %[[V9]]
-// CHECK-NEXT: %[[V10:.*]] = nn.reduce sum %[[G]] {axes = array<i64: 0>}
+// CHECK-NEXT: %[[V10:.*]] = nn.reduce sum %[[G]] {axes = array<i64: 0>, nn.pass = #nn.pass<backward>}
 // CHECK-NEXT: nn.sgd @p, %[[V10]]
 nn.variable @p parameter : tensor<3xf32> = dense<1.0> : tensor<3xf32>
 func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
@@ -49,7 +49,7 @@ func.func @step(%k: tensor<4x3xf32>, %c: tensor<4x3xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.sub %arg0, %[[V8]]
 // CHECK-NEXT: %[[V10:.*]] = nn.pow %[[P]], %[[V9]]
@@ -80,7 +80,7 @@ func.func @step(%k: tensor<4xf32>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.pow
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.compare eq, %arg0, %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
@@ -104,7 +104,7 @@ func.func @step(%k: tensor<4xf32>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<5.000000e-01> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
@@ -128,7 +128,7 @@ func.func @step(%k: tensor<4xf32>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<5.000000e-01> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
@@ -151,7 +151,7 @@ func.func @step(%k: tensor<4xf32>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg1 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.select %arg0, %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.select %arg0, %[[V7]], %[[DY]]
@@ -171,7 +171,7 @@ func.func @step(%k: tensor<4xi1>, %c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f64>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.cast %[[DY]]
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
@@ -189,7 +189,7 @@ func.func @step(%c: tensor<4xf64>) -> tensor<f64> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.sign %[[P]]
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
@@ -207,7 +207,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.neg %[[DY]]
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
@@ -226,7 +226,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.exp
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.mul %[[DY]], %[[Y]]
 // CHECK-NEXT: nn.sgd @p, %[[V7]]
 nn.variable @p parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
@@ -244,7 +244,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.div %[[DY]], %[[P]]
 // CHECK-NEXT: %[[Z:.*]] = nn.constant dense<0.000000e+00>
 // CHECK-NEXT: %[[AT:.*]] = nn.compare eq, %[[DY]], %[[Z]]
@@ -266,7 +266,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.sqrt
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<5.000000e-01> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.div %[[V8]], %[[Y]]
@@ -289,7 +289,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.mul %[[P]], %[[P]]
 // CHECK-NEXT: %[[V8:.*]] = nn.neg %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.exp %[[V8]]
@@ -313,7 +313,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.tanh
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.mul %[[Y]], %[[Y]]
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.sub %[[V8]], %[[V7]]
@@ -333,7 +333,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.cos %[[P]]
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
@@ -351,7 +351,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.sin %[[P]]
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.neg %[[V8]]
@@ -372,7 +372,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.sigmoid
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<1.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.sub %[[V7]], %[[Y]]
 // CHECK-NEXT: %[[V9:.*]] = nn.mul %[[Y]], %[[V8]]
@@ -393,7 +393,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.sigmoid %[[P]]
 // CHECK-NEXT: %[[V8:.*]] = nn.mul %[[DY]], %[[V7]]
 // CHECK-NEXT: nn.sgd @p, %[[V8]]
@@ -413,7 +413,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.read @p
 // CHECK-NEXT: %[[Y:.*]] = nn.relu
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.compare gt, %[[Y]], %[[V7]]
 // CHECK-NEXT: %[[V9:.*]] = nn.select %[[V8]], %[[DY]], %[[V7]]
@@ -449,7 +449,7 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK-LABEL: func.func @step
 // CHECK: %[[P:.*]] = nn.read @p
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
-// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 :
+// CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V8:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
 // CHECK-NEXT: %[[V9:.*]] = nn.compare ge, %[[P]], %[[V8]]

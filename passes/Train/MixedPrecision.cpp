@@ -1,0 +1,374 @@
+//===- MixedPrecision.cpp - 16-bit operands for matmuls -------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Mixed precision as in Micikevicius et al., "Mixed Precision Training" (2018):
+// what tensor cores multiply is rounded, and so are the activations that they
+// produce, after they have been added up in f32.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Train/Passes.h"
+#include "llvm/ADT/MapVector.h"
+#include "llvm/ADT/StringSet.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::nn;
+
+namespace partita {
+#define GEN_PASS_DEF_MIXEDPRECISION
+#include "passes/Train/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// True if `op` multiplies integers by numbers and adds nothing up, as the
+/// angles of rotary and sinusoidal embeddings are computed. In bf16, positions
+/// above 256 would be rounded.
+bool scalesPositions(Operation &op) {
+  auto matmul = dyn_cast<MatmulOp>(op);
+  if (!matmul || shapeOf(matmul.getA()).size() < 2 ||
+      shapeOf(matmul.getA()).end()[matmul.getTransposeA() ? -2 : -1] != 1)
+    return false;
+  return llvm::any_of(op.getOperands().take_front(2), [](Value factor) {
+    while (isa_and_nonnull<ReshapeOp, TransposeOp, BroadcastOp, SliceOp>(
+        factor.getDefiningOp()))
+      factor = factor.getDefiningOp()->getOperand(0);
+    auto cast = factor.getDefiningOp<CastOp>();
+    return isa_and_nonnull<IotaOp>(factor.getDefiningOp()) ||
+           (cast && tensorType(cast.getX()).getElementType().isIntOrIndex());
+  });
+}
+
+/// Returns the forward and backward operations of the nodes that stay in f32.
+DenseSet<Operation *> float32Operations(func::FuncOp step) {
+  auto nodeAt = [](Operation &op) {
+    auto node = op.getLoc()->findInstanceOf<NameLoc>();
+    return node ? node.getName().getValue() : StringRef();
+  };
+  llvm::StringSet<> nodes;
+  if (auto listed =
+          step->getParentOp()->getAttrOfType<ArrayAttr>(kFloat32NodesAttr))
+    for (Attribute name : listed)
+      if (auto text = dyn_cast<StringAttr>(name))
+        nodes.insert(text.getValue());
+  for (Operation &op : step.front())
+    if (isForward(&op) && scalesPositions(op))
+      nodes.insert(nodeAt(op));
+  DenseSet<Operation *> found;
+  for (Operation &op : step.front())
+    // Adapters and the nodes of subgraphs are called NODE/NAME.
+    for (StringRef name = nodeAt(op); !name.empty();
+         name = name.contains('/') ? name.rsplit('/').first : "")
+      if (nodes.contains(name))
+        found.insert(&op);
+  return found;
+}
+
+bool isF32(Value value) { return tensorType(value).getElementType().isF32(); }
+
+/// True if `op` is as accurate in 16 bits as in f32.
+bool isMovement(Operation *op) {
+  return isa<ReshapeOp, TransposeOp, SliceOp, ConcatOp, RotaryOp>(op);
+}
+
+/// The result of a matmul after what its library call can do on the way.
+Value afterEpilogue(Value y) {
+  auto soleUser = [](Value value) {
+    return value.hasOneUse() ? *value.user_begin() : nullptr;
+  };
+  auto add = dyn_cast_or_null<AddOp>(soleUser(y));
+  if (!add || !y.getDefiningOp<MatmulOp>() ||
+      std::min(shapeOf(add.getA()).size(), shapeOf(add.getB()).size()) != 1)
+    return y;
+  auto relu = dyn_cast_or_null<ReluOp>(soleUser(add));
+  return relu ? relu.getY() : add.getY();
+}
+
+/// Rewrites one step, and keeps the 16-bit copies of its values.
+class Downcaster {
+public:
+  explicit Downcaster(func::FuncOp step)
+      : step(step), inFloat32(float32Operations(step)) {}
+
+  /// Lets tensor cores round f32 operands. Returns how many operations may.
+  unsigned allowTf32() {
+    unsigned count = 0;
+    for (Operation &op : step.front())
+      if (usesTensorCores(&op) && isF32(op.getOperand(0))) {
+        op.setAttr("tf32", UnitAttr::get(op.getContext()));
+        ++count;
+      }
+    return count;
+  }
+
+  /// Returns how many matmuls and convolutions got operands of `half`.
+  unsigned downcastTo(FloatType half) {
+    type = half;
+    unsigned count = 0;
+    DenseSet<Value> rounded = roundedResults();
+    for (Operation *op :
+         llvm::to_vector(llvm::make_pointer_range(step.front()))) {
+      if (staysF32(op))
+        continue;
+      if (usesTensorCores(op))
+        count += downcastFactors(op);
+      else if (isa<AttentionOp, AttentionGradOp>(op))
+        downcastAttention(op);
+      else if (isMovement(op))
+        downcastMovement(op);
+      if (op->getNumResults() == 1 && rounded.contains(op->getResult(0)))
+        round(op->getResult(0));
+    }
+    shareWithBackwardPass();
+    shareWithSums();
+    for (Operation &op :
+         llvm::make_early_inc_range(llvm::reverse(step.front())))
+      if (isa<CastOp, ReshapeOp>(op) && op.use_empty())
+        op.erase();
+    return count;
+  }
+
+private:
+  bool staysF32(Operation *op) const { return inFloat32.contains(op); }
+
+  bool usesTensorCores(Operation *op) const {
+    if (!isa<MatmulOp, ConvOp, ConvInputGradOp, ConvFilterGradOp>(op) ||
+        staysF32(op))
+      return false;
+    // A matmul with a constant interpolates: its factors are weights of a mean,
+    // which would not add up to 1 any more.
+    return llvm::none_of(op->getOperands().take_front(2), [](Value operand) {
+      return isa_and_nonnull<ConstantOp>(operand.getDefiningOp());
+    });
+  }
+
+  /// True if all users of `value` can read 16 bits without a launch that casts.
+  bool isReadInHalves(Value value) const {
+    return llvm::all_of(value.getUses(), [&](OpOperand &use) {
+      Operation *user = use.getOwner();
+      if (staysF32(user))
+        return false;
+      if (isMovement(user))
+        return isReadInHalves(user->getResult(0));
+      if (isa<LayerNormGradOp>(user))
+        return use.getOperandNumber() == 0;
+      return usesTensorCores(user) ||
+             isa<PointwiseOpInterface, AttentionOp, AttentionGradOp, ReduceOp,
+                 VarianceOp, NormalizeOp, NormalizeSumsOp, NormalizeGradOp>(
+                 user);
+    });
+  }
+
+  /// Returns the activations and their gradients that are stored in 16 bits.
+  DenseSet<Value> roundedResults() const {
+    DenseSet<Value> rounded;
+    BatchFactors batches(step);
+    for (Operation &op : func::FuncOp(step).front()) {
+      // Between convolutions no f32 copy is kept for a residual connection or a
+      // batch norm.
+      Value image;
+      if (isa<ConvOp>(op) && op.getOperand(0).getDefiningOp<ReluOp>())
+        image = op.getOperand(0);
+      if (isa<NormalizeGradOp>(op) &&
+          op.getOperand(0).getDefiningOp<PointwiseOpInterface>())
+        image = op.getOperand(0);
+      if (image && isF32(image) && isReadInHalves(image))
+        rounded.insert(image);
+      if (!usesTensorCores(&op) || !batches.of(op.getResult(0)) ||
+          !isF32(op.getOperand(0)))
+        continue;
+      Value y = afterEpilogue(op.getResult(0));
+      // Gradients may be partial sums, which are added before they are reduced.
+      bool isTerm = isa<MatmulOp>(op) && !isForward(&op) &&
+                    llvm::any_of(y.getUsers(), llvm::IsaPred<AddOp>);
+      if (!isTerm && isReadInHalves(y))
+        rounded.insert(y);
+    }
+    return rounded;
+  }
+
+  /// Gives `op` 16-bit factors; its sums and its result stay f32. Returns false
+  /// if a factor has another type than f32 already.
+  bool downcastFactors(Operation *op) {
+    if (!llvm::all_of(op->getOperands().take_front(2), isF32))
+      return false;
+    for (OpOperand &factor : op->getOpOperands().take_front(2))
+      factor.set(copyOf(factor.get(), op));
+    // The gradients of a convolution state their result type themselves.
+    if (auto matmul = dyn_cast<MatmulOp>(op))
+      matmul.setWide(true);
+    else if (auto conv = dyn_cast<ConvOp>(op))
+      conv.setWide(true);
+    return true;
+  }
+
+  /// Stores `value` in 16 bits.
+  void round(Value value) {
+    SmallVector<OpOperand *> uses(llvm::make_pointer_range(value.getUses()));
+    Value back = upcast(copyOf(value, nullptr));
+    copies.erase(value);
+    for (OpOperand *use : uses)
+      use->set(back);
+  }
+
+  /// Gives attention 16-bit tensors, except for its mask and statistics.
+  void downcastAttention(Operation *op) {
+    bool isGrad = isa<AttentionGradOp>(op);
+    for (OpOperand &operand : op->getOpOperands().take_front(isGrad ? 6 : 3))
+      if (!isGrad || operand.getOperandNumber() != 2)
+        operand.set(copyOf(operand.get(), op));
+    for (Value result : op->getResults().drop_back(isGrad ? 0 : 1))
+      downcastResult(result);
+  }
+
+  /// Lets `op` move 16-bit elements if all its operands were upcast from such.
+  void downcastMovement(Operation *op) {
+    auto operands = op->getOpOperands().drop_back(isa<RotaryOp>(op) ? 2 : 0);
+    if (!llvm::all_of(operands, [&](OpOperand &each) {
+          return beforeUpcast(each.get());
+        }))
+      return;
+    for (OpOperand &operand : operands)
+      operand.set(beforeUpcast(operand.get()));
+    downcastResult(op->getResult(0));
+  }
+
+  /// If a backward matmul reads the copy of an activation, point-wise gradients
+  /// such as a ReLU's read it too, so that the f32 tensor need not be saved.
+  void shareWithBackwardPass() {
+    for (auto [value, copy] : copies) {
+      if (!isComputed(value) || !isForward(value.getDefiningOp()))
+        continue;
+      SmallVector<OpOperand *> uses;
+      bool canGo = !llvm::all_of(copy.getUsers(), isForward);
+      for (OpOperand &use : value.getUses()) {
+        if (isForward(use.getOwner()))
+          continue;
+        canGo &= isa<PointwiseOpInterface>(use.getOwner()) &&
+                 !staysF32(use.getOwner());
+        uses.push_back(&use);
+      }
+      if (canGo && !uses.empty())
+        replace(uses, copy, value.getType());
+    }
+  }
+
+  /// The gradient of a bias sums the copy that the other gradients read.
+  void shareWithSums() {
+    for (auto [value, copy] : copies) {
+      // CSE may have made one sum of the biases of layers in f32 and 16 bits.
+      if (passOf(value) == nn::Pass::forward ||
+          llvm::any_of(value.getUsers(),
+                       [&](Operation *user) { return staysF32(user); }))
+        continue;
+      for (OpOperand &use : llvm::make_early_inc_range(value.getUses()))
+        if (isa<ReduceOp>(use.getOwner()))
+          replace(&use, copy, value.getType());
+    }
+  }
+
+  /// Returns the 16-bit value that `value` was upcast from, or null.
+  Value beforeUpcast(Value value) const {
+    auto cast = value.getDefiningOp<CastOp>();
+    return cast && isF32(value) &&
+                   tensorType(cast.getX()).getElementType() == type
+               ? cast.getX()
+               : Value();
+  }
+
+  static bool isComputed(Value value) {
+    return value.getDefiningOp() && !value.getDefiningOp<ReadOp>();
+  }
+
+  static CastOp upcast(Value value) {
+    PassBuilder builder(&value.getParentBlock()->back(), passOf(value));
+    builder.setInsertionPointAfterValue(value);
+    return builder.create<CastOp>(
+        value.getLoc(), tensorType(value).clone(builder.getF32Type()), value);
+  }
+
+  void downcastResult(Value result) {
+    result.setType(tensorType(result).clone(type));
+    CastOp back = upcast(result);
+    result.replaceAllUsesExcept(back, back);
+  }
+
+  /// Returns the copy of `value`. It follows the producer, with which it will
+  /// be fused. Parameters and inputs are copied at their first user, since they
+  /// may still be on their way when the step begins.
+  Value copyOf(Value value, Operation *user) {
+    if (Value known =
+            beforeUpcast(value) ? beforeUpcast(value) : copies.lookup(value))
+      return known;
+    Operation *neighbour = isComputed(value) ? value.getDefiningOp() : user;
+    PassBuilder builder(neighbour);
+    if (isComputed(value))
+      builder.setInsertionPointAfter(neighbour);
+    RankedTensorType copy = tensorType(value).clone(type);
+    Value made;
+    // No loop is fused across a reshape.
+    if (auto reshape = value.getDefiningOp<ReshapeOp>();
+        reshape && isComputed(reshape.getX()))
+      made = builder.create<ReshapeOp>(reshape.getLoc(), copy,
+                                       copyOf(reshape.getX(), user));
+    else
+      made = builder.create<CastOp>(neighbour->getLoc(), copy, value);
+    return copies[value] = made;
+  }
+
+  static void replace(ArrayRef<OpOperand *> uses, Value copy, Type type) {
+    Operation *first = uses.front()->getOwner();
+    for (OpOperand *use : uses)
+      if (use->getOwner()->isBeforeInBlock(first))
+        first = use->getOwner();
+    PassBuilder builder(first);
+    Value back = builder.create<CastOp>(first->getLoc(), type, copy);
+    for (OpOperand *use : uses)
+      use->set(back);
+  }
+
+  func::FuncOp step;
+  DenseSet<Operation *> inFloat32;
+  FloatType type;
+  llvm::MapVector<Value, Value> copies;
+};
+
+struct MixedPrecisionPass
+    : partita::impl::MixedPrecisionBase<MixedPrecisionPass> {
+  using MixedPrecisionBase::MixedPrecisionBase;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    auto step = module.lookupSymbol<func::FuncOp>("step");
+    if (failed(verifyFunctions(module)))
+      return signalPassFailure();
+    const std::string &name = type;
+    FloatType half;
+    if (name == "bf16")
+      half = FloatType::getBF16(&getContext());
+    else if (name == "fp16")
+      half = FloatType::getF16(&getContext());
+    bool isKnown = half || name == "tf32";
+    if (!isKnown || !step || step.getNumResults() != 1) {
+      module.emitError() << (isKnown
+                                 ? "has no function @step with a loss"
+                                 : "unknown type '" + name +
+                                       "' of factors; use bf16, fp16 or tf32");
+      return signalPassFailure();
+    }
+    Downcaster downcaster(step);
+    numMatmuls += half ? downcaster.downcastTo(half) : downcaster.allowTf32();
+    module->setAttr("partita.precision", StringAttr::get(&getContext(), name));
+  }
+};
+
+} // namespace
