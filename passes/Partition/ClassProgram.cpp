@@ -188,10 +188,6 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
     spmd::setPhase(copy, *phase);
   else
     copy->setAttr(spmd::kPhaseAttr, function.getSymNameAttr());
-  if (auto steps = MicroStepsAttr::of(function);
-      steps && spmd::phaseOf(copy) == spmd::Phase::accumulate)
-    copy->setAttr(spmd::kTripsAttr,
-                  builder.getI64IntegerAttr(steps.getTripsOf(grid, rank)));
   Block *body = copy.addEntryBlock();
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
     body->getArgument(i).setLoc(argument.getLoc());
@@ -200,17 +196,21 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
     copy.setArgAttr(i, "spmd.global", TypeAttr::get(argument.getType()));
     copy.setArgAttr(i, kLayoutAttr, layouts.of(argument));
   }
-  OpBuilder inner = OpBuilder::atBlockEnd(body);
+  auto exit =
+      OpBuilder::atBlockEnd(body).create<func::ReturnOp>(terminator->getLoc());
+  nn::PassBuilder inner(exit);
   collectEager();
   for (Value argument : function.getArguments())
     moveEagerly(inner, argument);
-  for (Operation &op : function.front().without_terminator())
+  for (Operation &op : function.front().without_terminator()) {
+    inner.pass = nn::passOf(&op);
     copyOp(inner, &op);
-  SmallVector<Value> returned;
+  }
   for (Value value : terminator->getOperands())
-    returned.push_back(moved(inner, value, withoutPartial(layouts.of(value)),
-                             terminator->getLoc()));
-  inner.create<func::ReturnOp>(terminator->getLoc(), returned);
+    exit.getOperandsMutable().append(moved(
+        inner, value, withoutPartial(layouts.of(value)), terminator->getLoc()));
+  // A later pass may have been the first to need a reshard.
+  nn::hoistIntoUsersPass(*body);
   for (auto [i, value] : llvm::enumerate(terminator->getOperands())) {
     copy.setResultAttrs(i, function.getResultAttrDict(i));
     copy.setResultAttr(i, "spmd.global", TypeAttr::get(value.getType()));

@@ -15,6 +15,7 @@
 #include "passes/Partition/MicroStep.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/IRMapping.h"
 #include <numeric>
 
@@ -74,8 +75,11 @@ public:
                       toAttr(builder.getContext(), grid, layout));
     }
     bool isLast = name != "accumulate";
-    for (Operation &op : function.front().without_terminator())
+    for (Operation &op : function.front().without_terminator()) {
+      builder.pass = nn::passOf(&op);
       visit(&op, isLast);
+    }
+    builder.pass = nn::Pass::forward;
     Operation *exit = function.front().getTerminator();
     SmallVector<Value> results;
     for (Value result : exit->getOperands())
@@ -88,6 +92,7 @@ public:
     copy.setFunctionType(builder.getFunctionType(
         body->getArgumentTypes(), ValueRange(results).getTypes()));
     nn::eraseDeadOperations(copy);
+    nn::hoistIntoUsersPass(*body);
     return copy;
   }
 
@@ -144,6 +149,7 @@ private:
                  builder.create<nn::MulOp>(loc, term, number(loc, shrinkage()));
     auto sum = builder.create<nn::AccumulateOp>(loc, term.getType(),
                                                 totals.size() - 1, term);
+    nn::setPass(sum, nn::passOf(value));
     Layout layout = toLayout(grid, layouts.of(value));
     if (SplitAttr split = makeSplit(builder.getContext(), grid,
                                     sum.getIterationSpace(), layout.dims))
@@ -329,7 +335,7 @@ private:
   const SampleFlow &flow;
   const ValueLayouts &layouts;
   GridAttr grid;
-  OpBuilder builder;
+  nn::PassBuilder builder;
   int64_t batch, samples = 0;
   bool trains;
   /// Of the samples of the micro-batch.

@@ -13,10 +13,11 @@
 #include "dialects/Dist/IR/Redistribution.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Partition/ClassProgram.h"
 #include "passes/Partition/Passes.h"
 #include <map>
@@ -180,6 +181,13 @@ struct PartitionProgramPass
       }
       function.erase();
     }
+    auto steps = MicroStepsAttr::of(module);
+    for (auto classOp : llvm::to_vector(module.getOps<spmd::ClassOp>()))
+      if (classOp.getFunction(spmd::Phase::step))
+        spmd::buildSequentialSchedule(
+            classOp,
+            steps ? std::optional(steps.getTripsOf(grid, classOp.getRanks()[0]))
+                  : std::nullopt);
   }
 
 private:

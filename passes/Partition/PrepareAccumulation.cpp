@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
 
@@ -62,7 +63,7 @@ void deferDivisor(func::FuncOp step) {
         return user->isBeforeInBlock(op) || isa<nn::ReshapeOp>(user);
       }))
     return;
-  OpBuilder builder(op);
+  nn::PassBuilder builder(op);
   RankedTensorType type = nn::tensorType(count);
   count.replaceUsesWithIf(
       builder.create<nn::ConstantOp>(
@@ -72,6 +73,7 @@ void deferDivisor(func::FuncOp step) {
                                         type.clone(ArrayRef<int64_t>()), count);
   auto updates = llvm::make_filter_range(
       step.front(), [](Operation &each) { return nn::isUpdate(&each); });
+  builder.pass = nn::Pass::backward;
   for (Operation &update : updates) {
     builder.setInsertionPoint(&*updates.begin());
     Value gradient = update.getOperand(0);

@@ -58,3 +58,28 @@ int64_t partita::planArena(std::vector<ArenaBuffer> &buffers,
   }
   return total;
 }
+
+std::optional<int64_t> partita::findQuietestOffset(std::vector<ArenaUse> uses,
+                                                   int64_t bytes, int64_t begin,
+                                                   int64_t end) {
+  std::sort(uses.begin(), uses.end(), [](const ArenaUse &a, const ArenaUse &b) {
+    return a.begin < b.begin;
+  });
+  // Returns the lowest offset that has no use within `distance`.
+  auto lowestOffset = [&](int64_t distance) -> std::optional<int64_t> {
+    int64_t offset = begin;
+    for (const ArenaUse &use : uses)
+      if (use.distance <= distance && use.begin < offset + bytes)
+        offset = std::max(offset, use.end);
+    return offset + bytes <= end ? std::optional(offset) : std::nullopt;
+  };
+  std::vector<int64_t> distances = {-1};
+  for (const ArenaUse &use : uses)
+    if (use.distance >= 0)
+      distances.push_back(use.distance);
+  std::sort(distances.begin(), distances.end());
+  auto tooFar = std::partition_point(distances.begin(), distances.end(),
+                                     lowestOffset);
+  return tooFar == distances.begin() ? std::nullopt
+                                     : lowestOffset(*std::prev(tooFar));
+}

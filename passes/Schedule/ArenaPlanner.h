@@ -17,6 +17,7 @@
 #define PARTITA_PASSES_SCHEDULE_ARENAPLANNER_H
 
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 namespace partita {
@@ -34,6 +35,20 @@ struct ArenaBuffer {
 /// of `alignment`. The result depends on the order of `buffers` only through
 /// ties between buffers of equal size.
 int64_t planArena(std::vector<ArenaBuffer> &buffers, int64_t alignment);
+
+/// Bytes of the arena that another buffer uses. The greater the `distance` in
+/// time to that use, the less it is in the way; a negative one forbids them.
+struct ArenaUse {
+  int64_t begin = 0, end = 0;
+  int64_t distance = 0;
+};
+
+/// Returns the offset in [begin, end) for so many `bytes` whose nearest use is
+/// the most distant, or nothing if all offsets are forbidden. The result is
+/// aligned as `begin` and the ends of the uses are.
+std::optional<int64_t> findQuietestOffset(std::vector<ArenaUse> uses,
+                                          int64_t bytes, int64_t begin,
+                                          int64_t end);
 
 } // namespace partita
 

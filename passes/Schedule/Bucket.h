@@ -52,8 +52,8 @@ struct Bucket {
   int64_t parameterBegin = 0;
   int64_t gradientBegin = 0, gradientShardBegin = 0;
   std::vector<int64_t> stateBegins;
-  /// Under gossip: in which steps it mixes, and where the sum of the peers'
-  /// parameters lies, or of the shards that the rank updates.
+  /// For Mixing.h: the steps in which the bucket is mixed, and the begin of the
+  /// sum of the peers' parameters, or of the shards that the rank updates.
   int64_t mixPhase = 0, mixedBegin = 0;
   /// Index of the operation after which all gradients are ready.
   int64_t ready = 0;
@@ -103,7 +103,8 @@ struct UpdateOperands {
 /// What a function does for a bucket, and when. Times are the indices of the
 /// operations after which it happens; -1 is the function's begin.
 struct TimedTask {
-  enum Kind { gather, send, update };
+  /// A prefetch is a gather for the next forward call.
+  enum Kind { gather, send, update, prefetch };
   /// After the last operation, or never.
   static constexpr int64_t kEnd = INT64_MAX;
 
@@ -114,6 +115,10 @@ struct TimedTask {
   int64_t start = 0;
   /// Of a task on a temporary: when the compute stream waits for it.
   std::optional<int64_t> done = {};
+  /// True for a gather that the prologue or a prefetch has issued already.
+  bool isPrefetched = false;
+  /// The temporary bucket, by its number in FunctionMemory; -1 for none.
+  int group = -1;
 };
 
 /// In the order of issue, which is that of all classes.

@@ -10,95 +10,99 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/BucketSchedule.h"
-#include "dialects/Dist/IR/Gossip.h"
-#include "dialects/Dist/IR/ReplicaAxes.h"
 
 using namespace mlir;
 using namespace partita;
 using spmd::Stream;
 
 BucketSchedule::BucketSchedule(ScheduleBuilder &out, const ClassMemory &memory,
-                               const FunctionMemory &temporaries,
-                               const Timeline &timeline,
-                               const CommunicationOrder &order)
-    : out(out), memory(memory), temporaries(temporaries), timeline(timeline),
-      buckets(memory.getBuckets()),
-      isStep(spmd::phaseOf(out.getFunction()) == spmd::Phase::step),
+                               const CommunicationOrder &order, bool isStep)
+    : out(out), memory(memory), buckets(memory.getBuckets()),
       overlap(order.overlap),
-      overlapSteps(isStep && order.updatesInBackground(memory)) {
-  for (auto [i, task] : llvm::enumerate(timeline))
-    if (task.kind == TimedTask::send && task.done)
-      opening.emplace(temporaries.bucketOfTask(i)->first - 1, i);
+      overlapSteps(isStep && order.updatesInBackground(memory)),
+      mixing(out, memory) {
   for (const Bucket &bucket : buckets)
     if (overlapSteps && bucket.communicates)
       arrived[&bucket] = out.newEvent();
-  if (isStep && dist::GossipAttr::of(out.getFunction()))
-    startMixing();
 }
 
-Value BucketSchedule::mixedView(size_t number) {
-  return view(number, "mixed parameters", buckets[number].mixedBegin,
-              buckets[number].placements.shardsState());
-}
-
-/// The parameters of the last step travel during all of this one, in the order
-/// in which the updates need them. So nothing is in flight between steps.
-void BucketSchedule::startMixing() {
+void BucketSchedule::emitPrologue(const FunctionMemory &first) {
   if (!memory.getNormBegin())
-    factor = out.declareScalar(memory.variable(dist::kReplicasVariable));
-  out.release();
-  for (auto [number, bucket] : llvm::enumerate(buckets)) {
-    Value parameters = view(number, "parameters", bucket.parameterBegin,
-                            bucket.placements.shardsValue());
-    lower(number).mix(parameters, mixedView(number));
-    mixed.push_back(out.recordDone());
-    if (!overlap)
-      out.wait(mixed.back());
-  }
+    factor = mixing.declareGradientFactor();
+  for (const TimedTask &task : first.getTimeline())
+    if (task.isPrefetched) {
+      int64_t done = gatherTemporary(task.bucket, first.bucketOf(task));
+      prefetched[task.bucket] = {done, out.newEvent()};
+    }
+  mixing.start(overlap);
+}
+
+void BucketSchedule::begin(const FunctionMemory &function) {
+  temporaries = &function;
+  tasks = function.getTimeline();
+  here = syncedAt = -1;
+  opening.clear();
+  reduced.clear();
+  awaited.clear();
+  for (const TimedTask &task : tasks)
+    if (task.kind == TimedTask::send && task.done)
+      opening.emplace(function.bucketOf(task).first - 1, &task);
 }
 
 void BucketSchedule::await(StringRef variable) {
   const Bucket *bucket = memory.bucketOf(variable);
   if (arrived.contains(bucket) && awaited.insert(bucket).second)
-    out.wait(arrived.lookup(bucket), /*previous=*/true);
+    out.wait(arrived.lookup(bucket));
 }
 
 void BucketSchedule::advance(int64_t index) {
   issueUpTo(index);
   for (; !due.empty() && due.begin()->first <= index; due.erase(due.begin()))
-    out.wait(due.begin()->second);
+    out.wait(due.begin()->second.event);
   for (auto [time, task] : llvm::make_range(opening.equal_range(index)))
-    zeroGaps(task);
+    zeroGaps(*task);
 }
 
 void BucketSchedule::issueUpTo(int64_t index) {
   here = index;
-  for (; next < timeline.size() && timeline[next].start <= index; ++next) {
-    const TimedTask &task = timeline[next];
-    if (task.kind == TimedTask::gather) {
-      gatherTemporary(next);
-    } else if (task.kind == TimedTask::update) {
+  for (; !tasks.empty() && tasks.front().start <= index;
+       tasks = tasks.drop_front()) {
+    const TimedTask &task = tasks.front();
+    const Storage *whole =
+        task.group >= 0 ? &temporaries->bucketOf(task) : nullptr;
+    auto awaitWhenDone = [&](int64_t event) {
+      due.emplace(task.done.value_or(TimedTask::kEnd), InFlight{event, whole});
+    };
+    if (task.kind == TimedTask::update) {
       if (overlapSteps)
         updateInBackground(task.bucket);
       else
         deferred.push_back(task.bucket);
-    } else if (const Storage *whole = temporaries.bucketOfTask(next)) {
-      send(task.bucket, whole->offset);
-      due.emplace(*task.done, reduced.lookup(&buckets[task.bucket]));
-    } else {
+    } else if (!whole) {
       send(task.bucket, buckets[task.bucket].gradientBegin);
+    } else if (task.kind == TimedTask::send) {
+      send(task.bucket, whole->offset);
+      awaitWhenDone(reduced.lookup(&buckets[task.bucket]));
+    } else if (task.kind == TimedTask::prefetch) {
+      gatherTemporary(task.bucket, *whole, prefetched[task.bucket].second);
+    } else if (task.isPrefetched) {
+      awaitWhenDone(prefetched[task.bucket].first);
+      awaitWhenDone(prefetched[task.bucket].second);
+    } else {
+      awaitWhenDone(gatherTemporary(task.bucket, *whole));
     }
   }
 }
 
-SmallVector<int64_t> BucketSchedule::finish() {
-  if (isStep)
-    out.section = spmd::Section::update;
+std::vector<BucketSchedule::InFlight> BucketSchedule::end() {
   issueUpTo(TimedTask::kEnd);
-  // The next run finds its temporaries free.
-  llvm::append_range(gathered, llvm::make_second_range(due));
-  if (!isStep)
-    return gathered;
+  std::vector<InFlight> left;
+  llvm::append_range(left, llvm::make_second_range(due));
+  due.clear();
+  return left;
+}
+
+SmallVector<int64_t> BucketSchedule::emitUpdates() {
   if (memory.getNormBegin()) {
     finishWithNorm();
     return gathered;
@@ -117,18 +121,6 @@ SmallVector<int64_t> BucketSchedule::finish() {
   return gathered;
 }
 
-Value BucketSchedule::view(size_t number, StringRef what, int64_t begin,
-                           bool isShard) {
-  const Bucket &bucket = memory.getAllBuckets()[number];
-  auto buffer = out.declareFlat(
-      spmd::Purpose::bucket,
-      (isShard ? "own " : "") + what + " of bucket " + Twine(number), begin,
-      isShard ? bucket.shardBytes : bucket.bytes, bucket.elementType);
-  if (isShard)
-    buffer.setShardAttr(bucket.shardAttr());
-  return buffer;
-}
-
 UpdateOperands BucketSchedule::operandsOf(size_t number) {
   return {buckets[number], "",
           [&](StringRef what, int64_t begin, bool isShard) {
@@ -138,8 +130,8 @@ UpdateOperands BucketSchedule::operandsOf(size_t number) {
 
 /// The gaps between gradients are reduced and updated like them, so they must
 /// not hold what other temporaries have left.
-void BucketSchedule::zeroGaps(size_t task) {
-  size_t number = timeline[task].bucket;
+void BucketSchedule::zeroGaps(const TimedTask &task) {
+  size_t number = task.bucket;
   const Bucket &bucket = buckets[number];
   int64_t begin = bucket.bytes, end = 0;
   for (size_t i = 1; i < bucket.offsets.size(); ++i)
@@ -150,20 +142,19 @@ void BucketSchedule::zeroGaps(size_t task) {
   if (begin < end)
     lower(number).zero(out.declareFlat(
         spmd::Purpose::bucket, "gaps of bucket " + Twine(number),
-        temporaries.bucketOfTask(task)->offset + begin, end - begin,
+        temporaries->bucketOf(task).offset + begin, end - begin,
         bucket.elementType));
 }
 
-void BucketSchedule::gatherTemporary(size_t task) {
-  size_t number = timeline[task].bucket;
+int64_t BucketSchedule::gatherTemporary(size_t number, const Storage &whole,
+                                        std::optional<int64_t> event) {
   Value own =
       view(number, "parameters", memory.getAllBuckets()[number].parameterBegin,
            /*isShard=*/true);
   out.release();
   syncedAt = here;
-  lower(number).gatherShards(
-      own, view(number, "parameters", temporaries.bucketOfTask(task)->offset));
-  due.emplace(*timeline[task].done, out.recordDone());
+  lower(number).gatherShards(own, view(number, "parameters", whole.offset));
+  return out.recordDone(event);
 }
 
 void BucketSchedule::send(size_t number, int64_t begin) {
@@ -178,7 +169,9 @@ void BucketSchedule::send(size_t number, int64_t begin) {
     Value own =
         view(number, "gradients", bucket.gradientShardBegin, /*isShard=*/true);
     lowering.keepShard(gradients, own);
-    if (isStep && bucket.replicas)
+    // Replicas add their shards once, after the last micro-batch.
+    if (bucket.replicas &&
+        spmd::phaseOf(temporaries->getFunction()) == spmd::Phase::step)
       lowering.reduceReplicas(own);
   }
   if (!overlapSteps || bucket.placements.shardsGradient())
@@ -193,12 +186,7 @@ void BucketSchedule::gather(size_t number) {
 /// Updates what this rank owns of a bucket, if anything.
 void BucketSchedule::update(size_t number, Stream stream) {
   const Bucket &bucket = buckets[number];
-  if (!mixed.empty()) {
-    if (stream == Stream::compute)
-      out.wait(mixed[number]);
-    Value parameters = operandsOf(number).parameters;
-    lower(number).takeMixed(mixedView(number), parameters, stream);
-  }
+  mixing.finish(number, stream);
   if (!bucket.hasServers())
     lower(number).update(operandsOf(number), factor, stream);
   // The members have names of their own, for readers and for the runtime.
@@ -254,7 +242,7 @@ SmallVector<size_t> BucketSchedule::firstServed() const {
 /// All updates wait for all gradients; see GradientNorm.h.
 void BucketSchedule::finishWithNorm() {
   GradientNorm norm(out, *memory.getNormBegin(), Stream::compute);
-  norm.finish(sumSquares(norm), memory);
+  norm.finish(sumSquares(norm), memory, mixing.getGradientFactor());
   factor = norm.factor();
   for (auto [number, bucket] : llvm::enumerate(buckets))
     if (!bucket.placements.gathersValue())
@@ -279,11 +267,14 @@ Value BucketSchedule::sumSquares(GradientNorm &norm) {
   bool hasAll = llvm::all_of(buckets, [](const Bucket &bucket) {
     return bucket.layoutShards == 1 && !bucket.placements.shardsUpdate();
   });
-  dist::GridAttr grid = dist::gridOf(out.getFunction());
-  // Under gossip each replica has a norm of its own.
-  auto gossip = dist::GossipAttr::of(out.getFunction());
-  int64_t workers =
-      hasAll ? 1 : grid.getNumRanks() / (gossip ? gossip.getNumReplicas() : 1);
+  // Each replica has a norm of its own.
+  SmallVector<Attribute> axes;
+  int64_t workers = 1;
+  if (!hasAll)
+    for (StringAttr axis : mixing.getReplicaAxes()) {
+      axes.push_back(axis);
+      workers *= dist::gridOf(out.getFunction()).getAxisSize(axis.getValue());
+    }
   Value sum = norm.startSum();
   for (auto [number, bucket] : llvm::enumerate(buckets)) {
     if (bucket.communicates && !reduced.contains(&bucket))
@@ -303,11 +294,9 @@ Value BucketSchedule::sumSquares(GradientNorm &norm) {
     norm.add(served, sum);
   }
   if (workers > 1) {
-    auto axes = llvm::to_vector_of<Attribute>(
-        dist::insideReplica(gossip, grid.getAxes()));
     out.release();
     out.communicate(GradientNorm::loc(out.getContext()),
-                    spmd::Collective::all_reduce, sum,
+                    spmd::Collective::all_reduce, spmd::Payload::norm, sum,
                     ArrayAttr::get(out.getContext(), axes), "gradient squares");
     out.wait(out.recordDone());
   }

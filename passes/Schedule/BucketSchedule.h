@@ -13,37 +13,54 @@
 #ifndef PARTITA_PASSES_SCHEDULE_BUCKETSCHEDULE_H
 #define PARTITA_PASSES_SCHEDULE_BUCKETSCHEDULE_H
 
-#include "passes/Schedule/SyncLowering.h"
+#include "passes/Schedule/Mixing.h"
 #include "passes/Schedule/Timeline.h"
 
 namespace partita {
 
+/// One object serves all fragments of a scheduled function, because buckets are
+/// in flight between them.
 class BucketSchedule {
 public:
-  BucketSchedule(ScheduleBuilder &out, const ClassMemory &memory,
-                 const FunctionMemory &temporaries, const Timeline &timeline,
-                 const CommunicationOrder &order);
+  /// A temporary bucket that the comm stream uses until `event`.
+  struct InFlight {
+    int64_t event = 0;
+    const Storage *bucket = nullptr;
+  };
 
+  BucketSchedule(ScheduleBuilder &out, const ClassMemory &memory,
+                 const CommunicationOrder &order, bool isStep);
+
+  /// Emits what a step issues before its first forward call. `first` is the
+  /// memory of that call.
+  void emitPrologue(const FunctionMemory &first);
+  /// Follows the timeline of `function` from now on.
+  void begin(const FunctionMemory &function);
   /// Before the first use of a variable or its gradient, waits for what the
   /// previous step has left in flight of its bucket.
   void await(llvm::StringRef variable);
   /// Does what the timeline says after operation `index`.
   void advance(int64_t index);
-  /// Issues the rest. Returns the events that the function's end waits for.
-  llvm::SmallVector<int64_t> finish();
+  /// Issues the rest of the timeline. Returns what nobody has waited for.
+  std::vector<InFlight> end();
+  /// Emits the updates that are left. Returns the events that the end of the
+  /// step must wait for.
+  llvm::SmallVector<int64_t> emitUpdates();
 
 private:
   SyncLowering lower(size_t number) {
     return {out, memory.getAllBuckets()[number], number};
   }
   mlir::Value view(size_t number, llvm::StringRef what, int64_t begin,
-                   bool isShard = false);
+                   bool isShard = false) {
+    return lower(number).view(what, begin, isShard);
+  }
   UpdateOperands operandsOf(size_t number);
-  mlir::Value mixedView(size_t number);
-  void startMixing();
   void issueUpTo(int64_t index);
-  void zeroGaps(size_t task);
-  void gatherTemporary(size_t task);
+  void zeroGaps(const TimedTask &task);
+  /// Returns the event after the gather, which is `event` if that is given.
+  int64_t gatherTemporary(size_t number, const Storage &whole,
+                          std::optional<int64_t> event = {});
   /// Reduces the gradients from byte `begin` of the arena on.
   void send(size_t number, int64_t begin);
   void update(size_t number, spmd::Stream stream);
@@ -57,25 +74,31 @@ private:
 
   ScheduleBuilder &out;
   const ClassMemory &memory;
-  const FunctionMemory &temporaries;
-  const Timeline &timeline;
   llvm::ArrayRef<Bucket> buckets;
-  bool isStep, overlap, overlapSteps;
+  bool overlap, overlapSteps;
+  Mixing mixing;
   /// What updates multiply gradients by, or null.
   mlir::Value factor;
-  /// The first task not yet issued; buckets to update at the end of the step.
-  size_t next = 0;
+  /// The event after each bucket's update in the background.
+  llvm::DenseMap<const Bucket *, int64_t> arrived;
+  /// For each bucket that is prefetched, the events after its gather in the
+  /// prologue and in the backward call.
+  std::map<size_t, std::pair<int64_t, int64_t>> prefetched;
+
+  // The rest is about the function at hand.
+  const FunctionMemory *temporaries = nullptr;
+  /// The tasks that are not issued yet.
+  llvm::ArrayRef<TimedTask> tasks;
+  /// The buckets to update at the end of the step.
   std::vector<size_t> deferred;
-  /// By the time at which it is due: the events of tasks on temporaries, and
-  /// the sends whose bucket comes to life.
-  std::multimap<int64_t, int64_t> due;
-  std::multimap<int64_t, size_t> opening;
-  /// The events after a bucket's reduction, and after its update in the
-  /// background; the buckets for which the latter has been waited for.
-  llvm::DenseMap<const Bucket *, int64_t> reduced, arrived;
+  /// By the time at which it is due: the waits for temporary buckets, and the
+  /// sends whose bucket comes to life.
+  std::multimap<int64_t, InFlight> due;
+  std::multimap<int64_t, const TimedTask *> opening;
+  /// The event after each bucket's reduction.
+  llvm::DenseMap<const Bucket *, int64_t> reduced;
+  /// The buckets whose update of the previous step has been waited for.
   llvm::DenseSet<const Bucket *> awaited;
-  /// Under gossip, the event after each bucket's mix.
-  llvm::SmallVector<int64_t> mixed;
   llvm::SmallVector<int64_t> gathered;
   /// The current operation, and the last one the comm stream has waited for.
   int64_t here = -1, syncedAt = -1;

@@ -12,29 +12,19 @@
 #include "passes/Schedule/BufferAssignment.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "passes/Schedule/ArenaPlanner.h"
-#include "passes/Schedule/ShardedReads.h"
+#include "passes/Schedule/Fragments.h"
 
 using namespace mlir;
 using namespace partita;
 
-ValueRange partita::lossOf(func::FuncOp function) {
-  if (spmd::phaseOf(function) == spmd::Phase::step)
-    return function.front().getTerminator()->getOperands();
-  for (auto sum : function.getOps<nn::AccumulateOp>())
-    if (sum.getId() == 0)
-      return sum->getResults();
-  return {};
-}
-
 FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
-                               const Timeline &timeline, bool overlap)
-    : function(function), memory(memory), timeline(timeline),
+                               Timeline timeline, bool overlap,
+                               bool isSeparated)
+    : function(function), memory(memory), timeline(std::move(timeline)),
+      isSeparated(isSeparated), backwardBegin(findBackwardBegin(function)),
       temporaryGradients(memory.temporaryGradients(function)),
       arrivals(function, overlap) {
   Operation *terminator = function.front().getTerminator();
-  for (Value loss : lossOf(function))
-    if (Operation *producer = loss.getDefiningOp())
-      lossIndex = std::max(lossIndex, indexOf(producer));
   // Values that want a place of their own are not computed over an operand.
   for (Value value : terminator->getOperands())
     targets.insert(value);
@@ -57,15 +47,17 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
   joinCollectives();
   bindTargets();
   computeLifetimes();
-  place();
+  for (auto [id, storage] : llvm::enumerate(storages))
+    if (storage.isFree())
+      temporaries.push_back(int(id));
 }
 
 void FunctionMemory::addTemporaryBuckets() {
   // Gathers that this class only takes part in follow each other on the comm
   // stream, and so can share their bytes.
   int unread = -1;
-  for (const TimedTask &task : timeline) {
-    int &group = groupOfTask.emplace_back(-1);
+  for (TimedTask &task : timeline) {
+    int &group = task.group;
     if (!task.done)
       continue;
     bool isUnread = task.kind == TimedTask::gather && !task.isRead;
@@ -113,8 +105,7 @@ std::string FunctionMemory::nameOf(Operation *op) const {
     name = op->getName().stripDialect().str();
   if (nn::isRecomputed(op))
     return name + ".recomputed";
-  bool isBackward = lossIndex >= 0 && indexOf(op) > lossIndex;
-  return isBackward ? name + ".grad" : name;
+  return nn::isForward(op) ? name : name + ".grad";
 }
 
 std::string FunctionMemory::sourceOf(const MoveView &move) const {
@@ -173,8 +164,8 @@ void FunctionMemory::assignStorages() {
     if (auto read = dyn_cast<nn::ReadOp>(op)) {
       Storage storage = memory.variable(read.getVariable());
       if (storage.shard)
-        storage = member(TimedTask::gather, read.getVariable(),
-                         read->hasAttr(kBackwardAttr));
+        storage =
+            member(TimedTask::gather, read.getVariable(), !nn::isForward(read));
       put(read.getValue(), addStorage(storage));
       continue;
     }
@@ -354,11 +345,14 @@ void FunctionMemory::bindTargets() {
     if (!assign)
       continue;
     Storage target = memory.variable(assign.getVariable());
+    // A copy waits until nobody reads the old value any more, but comes before
+    // the forward pass of the next micro-batch.
+    int64_t end = isSeparated && nn::isForward(assign)
+                      ? backwardBegin
+                      : indexOf(function.front().getTerminator());
     if (!canReplace(assign.getValue(), target) ||
         !bind(assign.getValue(), target))
-      // At the end, when nobody reads the old value any more.
-      copies.push_back({indexOf(function.front().getTerminator()) - 1,
-                        assign.getValue(), addStorage(target)});
+      copies.push_back({end - 1, assign.getValue(), addStorage(target)});
   }
   auto bindGradient = [&](Value gradient, const Storage &target, bool mayBind) {
     if (!mayBind || !bind(gradient, target))
@@ -422,34 +416,64 @@ void FunctionMemory::computeLifetimes() {
       if (storage.purpose != spmd::Purpose::unreduced)
         group.last = std::max(group.last, storage.last);
     }
-  for (auto [task, id] : llvm::zip_equal(timeline, groupOfTask))
-    if (id >= 0) {
-      Storage &group = groups[id];
+  for (const TimedTask &task : timeline)
+    if (task.group >= 0) {
+      Storage &group = bucketOf(task);
       group.first = std::min(group.first, std::max<int64_t>(task.start, 0));
       group.last = std::max(group.last, *task.done);
     }
 }
 
-void FunctionMemory::place() {
+std::vector<Storage *> FunctionMemory::getTemporaries() {
+  std::vector<Storage *> all;
+  all.reserve(temporaries.size() + groups.size());
+  for (int id : temporaries)
+    all.push_back(&storages[id]);
+  llvm::append_range(all, llvm::make_pointer_range(groups));
+  return all;
+}
+
+int64_t FunctionMemory::getSavedBytes() {
+  int64_t bytes = 0;
+  for (const Storage *storage : getTemporaries())
+    if (isSaved(*storage))
+      bytes += spmd::alignUp(storage->bytes);
+  return bytes;
+}
+
+int64_t FunctionMemory::place(const SlotLayout &slots) {
   std::vector<ArenaBuffer> buffers;
   std::vector<Storage *> placed;
-  auto add = [&](Storage &storage) {
-    ArenaBuffer buffer;
-    buffer.bytes = storage.bytes;
-    buffer.first = storage.first;
-    buffer.last = storage.last;
-    buffers.push_back(buffer);
-    placed.push_back(&storage);
-  };
-  for (Storage &storage : storages)
-    if (storage.isFree())
-      add(storage);
-  for (Storage &group : groups)
-    add(group);
-  int64_t base = memory.temporariesBegin(function);
-  arenaBytes = base + planArena(buffers, spmd::kAlignment);
+  int64_t base = memory.temporariesBegin(function), saved = base;
+  for (Storage *storage : getTemporaries())
+    if (isSaved(*storage)) {
+      storage->offset = saved;
+      saved += spmd::alignUp(storage->bytes);
+    } else {
+      buffers.push_back({storage->bytes, storage->first, storage->last});
+      placed.push_back(storage);
+    }
+  base += slots.count * slots.bytes;
+  int64_t end = base + planArena(buffers, spmd::kAlignment);
   for (auto [storage, buffer] : llvm::zip(placed, buffers))
     storage->offset = base + buffer.offset;
+  return end;
+}
+
+void FunctionMemory::takePrefetched(size_t task, int64_t offset) {
+  timeline[task].isPrefetched = true;
+  bucketOf(timeline[task]).offset = offset;
+}
+
+void FunctionMemory::addPrefetch(size_t task, size_t after) {
+  TimedTask prefetch{TimedTask::prefetch, timeline[task].bucket};
+  prefetch.start = timeline[after].start;
+  prefetch.group = int(groups.size());
+  Storage bucket = bucketOf(timeline[task]);
+  bucket.first = prefetch.start;
+  bucket.last = TimedTask::kEnd;
+  groups.push_back(bucket);
+  timeline.insert(timeline.begin() + std::ptrdiff_t(after) + 1, prefetch);
 }
 
 int64_t FunctionMemory::offsetOf(int id) const {

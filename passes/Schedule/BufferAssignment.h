@@ -12,8 +12,13 @@
 //     parameters | gradients | optimizer state   each in bucket order, so that
 //                                                a bucket is one range in all
 //     other variables | accumulators | inputs | results | gradient norm
-//     temporaries                                shared by lifetime; the three
+//     slot 0 | slot 1 | ...                      what a forward call saves for
+//                                                its backward call
+//     temporaries                                shared by lifetime; all
 //                                                functions overlay each other
+//
+// A schedule with one slot has no room set aside for it: saved values are then
+// temporaries, and the backward pass reuses their bytes.
 //
 // Of a sharded bucket the regions hold the rank's shard. The whole bucket is a
 // temporary while it is gathered or its gradients are computed.
@@ -69,7 +74,8 @@ struct Storage {
 /// What all classes know of a parameter's gradient. They form their buckets by
 /// it, because what is sent together must be sent together everywhere.
 struct GradientFacts {
-  /// Its place in the order in which gradients are ready in the first class.
+  /// The latest place that it has in any class, in the order in which gradients
+  /// are ready.
   int64_t order = 0;
   mlir::Operation *variable = nullptr;
   /// The maximum over the classes of its size.
@@ -172,11 +178,31 @@ private:
   int64_t persistentBytes = 0, predictionsEnd = 0;
 };
 
+/// The slots of a step, which lie one after the other. A step that needs no
+/// room for slots has none.
+struct SlotLayout {
+  int64_t count = 0, begin = 0, bytes = 0;
+};
+
 /// Where the values of one function live.
 class FunctionMemory {
 public:
+  /// Decides which values share memory, and for how long. `isSeparated` says
+  /// that other micro-batches run between the function's passes.
   FunctionMemory(mlir::func::FuncOp function, const ClassMemory &memory,
-                 const Timeline &timeline, bool overlap);
+                 Timeline timeline, bool overlap, bool isSeparated);
+
+  /// The bytes that the function needs in each slot.
+  int64_t getSavedBytes();
+  /// Gives the temporaries their offsets. Returns the end of the last.
+  int64_t place(const SlotLayout &slots);
+  /// The ranges that `place` has given out: temporaries, and groups of them.
+  std::vector<Storage *> getTemporaries();
+
+  mlir::func::FuncOp getFunction() const { return function; }
+  /// The index of the first operation of the backward fragment.
+  int64_t getBackwardBegin() const { return backwardBegin; }
+  const Timeline &getTimeline() const { return timeline; }
 
   /// The storage of a value.
   int storageOf(mlir::Value value) const {
@@ -208,10 +234,16 @@ public:
     return stagingOfMove.lookup(move);
   }
 
-  /// The temporary bucket of a task of the timeline; null if it has none.
-  const Storage *bucketOfTask(size_t task) const {
-    return groupOfTask[task] < 0 ? nullptr : &groups[groupOfTask[task]];
+  /// The temporary bucket of a task that has one.
+  const Storage &bucketOf(const TimedTask &task) const {
+    return groups[task.group];
   }
+  Storage &bucketOf(const TimedTask &task) { return groups[task.group]; }
+  /// Notes that the gather `task` of the timeline is issued before the function
+  /// begins, and moves its bucket to `offset`.
+  void takePrefetched(size_t task, int64_t offset);
+  /// Issues the gather `task` for the next call, right behind the task `after`.
+  void addPrefetch(size_t task, size_t after);
   /// Whether `op` is an nn.accumulate whose sum is kept in shards, so that it
   /// only hands its term to a temporary bucket.
   bool isShardedSum(mlir::Operation *op) const {
@@ -225,9 +257,6 @@ public:
 
   /// Index of each operation of the body.
   int64_t indexOf(mlir::Operation *op) const { return arrivals.indexOf(op); }
-
-  /// End of the temporaries.
-  int64_t getArenaBytes() const { return arenaBytes; }
 
 private:
   /// Lets `value` live in `storage`, which then lasts until its last use.
@@ -243,7 +272,10 @@ private:
   void bindTargets();
   bool bind(mlir::Value value, const Storage &target);
   void computeLifetimes();
-  void place();
+  bool isSaved(const Storage &storage) const {
+    return isSeparated && storage.first < backwardBegin &&
+           storage.last >= backwardBegin;
+  }
   int addStorage(const Storage &storage);
   int addTemporary(mlir::Value value, llvm::StringRef name);
   void assignMove(const MoveView &move);
@@ -254,12 +286,13 @@ private:
 
   mlir::func::FuncOp function;
   const ClassMemory &memory;
-  const Timeline &timeline;
+  Timeline timeline;
+  bool isSeparated;
+  int64_t backwardBegin;
   std::vector<Storage> storages;
   /// Sizes and lifetimes of joint collectives and temporary buckets.
   std::vector<Storage> groups;
-  /// By place in the timeline; by kind of task, bucket and pass.
-  std::vector<int> groupOfTask;
+  /// By kind of task, bucket and pass.
   std::map<std::tuple<TimedTask::Kind, const Bucket *, bool>, int>
       groupOfBucket;
   llvm::StringMap<mlir::Value> temporaryGradients;
@@ -271,16 +304,13 @@ private:
   llvm::DenseMap<mlir::Operation *, llvm::SmallVector<mlir::Operation *>> joint;
   std::map<std::string, int> fixedStorages;
   llvm::DenseSet<mlir::Value> targets;
-  int64_t lossIndex = -1;
-  int64_t arenaBytes = 0;
+  /// The storages that have no lasting place and are in no group.
+  std::vector<int> temporaries;
 };
 
 /// The gradient a bucket's update takes before it is combined: the operand of
 /// its all_reduce, or the gradient itself.
 mlir::Value localGradient(mlir::Operation *update);
-
-/// Where the forward pass of a function that trains ends; else nothing.
-mlir::ValueRange lossOf(mlir::func::FuncOp function);
 
 /// Whether `reduce` combines a gradient that only its update uses, so that it
 /// can go into a bucket.

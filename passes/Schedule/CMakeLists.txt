@@ -5,11 +5,13 @@ partita_add_passes(Schedule
   BucketSchedule.cpp
   ChooseAlgorithms.cpp
   ClassMemory.cpp
+  Fragments.cpp
   FunctionSchedule.cpp
   GradientNorm.cpp
   GroupStatistics.cpp
   LocalizeReplicas.cpp
-  LossSection.cpp
+  LoopOverlap.cpp
+  Mixing.cpp
   Moves.cpp
   Overlap.cpp
   BufferAssignment.cpp

@@ -16,6 +16,7 @@
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/GradientNorm.h"
+#include "passes/Schedule/Mixing.h"
 #include "llvm/ADT/StringMap.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -129,7 +130,7 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
         bucketOfVariable[name.str()] = i;
   }
   placeBuckets();
-  if (dist::GossipAttr::of(module))
+  if (Mixing::isUsedBy(module))
     for (Bucket &bucket : MutableArrayRef(buckets).take_front(numTrained))
       bucket.mixedBegin = take(
           bucket.placements.shardsState() ? bucket.shardBytes : bucket.bytes);

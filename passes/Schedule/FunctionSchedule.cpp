@@ -11,68 +11,119 @@
 
 #include "passes/Schedule/FunctionSchedule.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
-#include "passes/Schedule/LossSection.h"
 
 using namespace mlir;
 using namespace partita;
+using spmd::FragmentKind;
 
 namespace {
 
-/// Writes the scheduled form of one function.
+/// Emits the operations of one function on tensors, in their order. The caller
+/// decides into which fragments they go.
 class FunctionSchedule {
 public:
-  FunctionSchedule(func::FuncOp function, const ClassMemory &classMemory,
-                   const Timeline &timeline, const llvm::StringSet<> &lasting,
-                   const CommunicationOrder &order)
-      : function(function), classMemory(classMemory), lasting(lasting),
-        memory(function, classMemory, timeline, order.overlap),
-        overlap(order.overlap),
-        out(OpBuilder(function), function.getLoc(), function.getName()) {
-    for (StringRef name :
-         {spmd::kClassAttr, spmd::kPhaseAttr, spmd::kTripsAttr})
-      if (Attribute value = function->getAttr(name))
-        out.getFunction()->setAttr(name, value);
-    if (std::optional<spmd::Phase> phase = spmd::phaseOf(function))
-      spmd::setPhase(out.getFunction(), *phase);
-    buckets.emplace(out, classMemory, memory, timeline, order);
-    loss = LossSection(function, memory);
+  FunctionSchedule(const ClassContext &context, const FunctionMemory &memory,
+                   ScheduleBuilder &out, BucketSchedule &buckets)
+      : function(memory.getFunction()), context(context), memory(memory),
+        overlap(context.order.overlap), out(out), buckets(&buckets),
+        next(&function.front().front()) {
+    buckets.begin(memory);
   }
 
-  /// Returns the bytes of the arena that the function needs.
-  int64_t build() {
-    buckets->advance(-1);
-    emitCopies(-1);
-    if (function.front().without_terminator().empty())
-      finish();
-    for (Operation &op : function.front().without_terminator()) {
-      int64_t i = memory.indexOf(&op);
-      out.section = loss.of(i);
-      completeFor(&op);
-      emitOp(&op);
-      bool isLast = op.getNextNode() == function.front().getTerminator();
-      if (isLast)
-        finish();
-      emitCopies(i);
-      if (!isLast)
-        buckets->advance(i);
+  /// Emits the operations before the one with the index `end`.
+  void emitUpTo(int64_t end, spmd::Section section) {
+    out.section = section;
+    if (!std::exchange(hasBegun, true)) {
+      buckets->advance(-1);
+      emitCopies(-1);
     }
+    for (; next->getNextNode() && memory.indexOf(next) < end;
+         next = next->getNextNode()) {
+      completeFor(next);
+      emitOp(next);
+      // What follows the last operation is left to `drain` and `finish`.
+      if (!next->getNextNode()->getNextNode())
+        continue;
+      emitCopies(memory.indexOf(next));
+      buckets->advance(memory.indexOf(next));
+    }
+  }
+
+  /// Emits both passes as fragments, which it returns.
+  SmallVector<spmd::FragmentOp, 3> emitPasses(bool isLast) {
+    spmd::FragmentOp forward = out.beginFragment(FragmentKind::forward, isLast);
+    emitUpTo(findLossBegin(), spmd::Section::forward);
+    emitUpTo(memory.getBackwardBegin(), spmd::Section::loss);
+    spmd::FragmentOp backward =
+        out.beginFragment(FragmentKind::backward, isLast);
+    emitUpTo(TimedTask::kEnd, spmd::Section::backward);
+    drain();
+    return {forward, backward};
+  }
+
+  /// Completes the collectives of layers that nobody has waited for.
+  void drain() {
+    for (const InFlight &entry : std::exchange(inFlight, {}))
+      complete(entry);
+  }
+
+  /// Waits for the results and copies them to where they belong.
+  void finish() {
+    if (std::exchange(hasFinished, true))
+      return;
+    for (int64_t event : pending)
+      out.wait(event);
+    if (next->getPrevNode())
+      emitCopies(memory.indexOf(next) - 1);
+  }
+
+  /// A class without elements to compute does not use all inputs and variables
+  /// that others use, but the runtime asks every class where they lie.
+  void declareLasting() {
     // What is only declared waits for no bucket.
-    buckets.reset();
-    declareLasting();
-    return memory.getArenaBytes();
+    buckets = nullptr;
+    auto storageOf = [&](Value value) -> const Storage & {
+      return memory.get(memory.storageOf(value));
+    };
+    for (BlockArgument argument : function.getArguments())
+      if (context.lasting.contains(storageOf(argument).name))
+        bufferOf(argument);
+    if (spmd::phaseOf(function) == spmd::Phase::accumulate)
+      return;
+    for (auto read : function.getOps<nn::ReadOp>())
+      if (const Storage &storage = storageOf(read);
+          context.lasting.contains(storage.name) && !out.isDeclared(storage))
+        bufferOf(read);
+    if (spmd::phaseOf(function) != spmd::Phase::step)
+      return;
+    // The reads of these have gone with what they were for.
+    auto module = function->getParentOfType<ModuleOp>();
+    for (auto variable : module.getOps<nn::VariableOp>()) {
+      if (!context.lasting.contains(variable.getSymName()))
+        continue;
+      Storage storage = context.memory.variable(variable.getSymName());
+      if (!out.isDeclared(storage))
+        out.declare(storage, context.memory.localType(
+                                 storage.layout, variable.getTensorType()));
+    }
   }
 
 private:
-  bool isStep() const { return spmd::phaseOf(function) == spmd::Phase::step; }
-
-  /// Ends what is still in flight after the last operation.
-  void finish() {
-    for (const InFlight &entry : std::exchange(inFlight, {}))
-      complete(entry);
-    pending.append(buckets->finish());
-    for (int64_t event : pending)
-      out.wait(event);
+  /// Traces show the loss as a section of its own: the last uninterrupted run
+  /// of its operations in the forward fragment.
+  int64_t findLossBegin() {
+    int64_t end = memory.getBackwardBegin(), begin = end;
+    for (Operation &op : llvm::reverse(function.front())) {
+      if (memory.indexOf(&op) >= end || isa<nn::ReadOp, nn::ReshapeOp>(op))
+        continue;
+      if (locationName(op.getLoc()) == "loss")
+        begin = memory.indexOf(&op);
+      else if (begin < end)
+        break;
+    }
+    return begin;
   }
 
   //===--------------------------------------------------------------------===//
@@ -96,32 +147,6 @@ private:
 
   Value bufferOf(Value value) {
     return bufferOf(value, memory.storageOf(value));
-  }
-
-  /// A class without elements to compute does not use all inputs and variables
-  /// that others use, but the runtime asks every class where they lie.
-  void declareLasting() {
-    auto declareOnce = [&](Value value) {
-      const Storage &storage = memory.get(memory.storageOf(value));
-      if (lasting.contains(storage.name) && !out.isDeclared(storage))
-        bufferOf(value);
-    };
-    for (BlockArgument argument : function.getArguments())
-      declareOnce(argument);
-    for (auto read : function.getOps<nn::ReadOp>())
-      declareOnce(read.getValue());
-    // Whose reads have gone with what they were for.
-    auto module = function->getParentOfType<ModuleOp>();
-    if (!isStep())
-      return;
-    for (auto variable : module.getOps<nn::VariableOp>()) {
-      if (!lasting.contains(variable.getSymName()))
-        continue;
-      Storage storage = classMemory.variable(variable.getSymName());
-      if (!out.isDeclared(storage))
-        out.declare(storage, classMemory.localType(storage.layout,
-                                                   variable.getTensorType()));
-    }
   }
 
   //===--------------------------------------------------------------------===//
@@ -150,6 +175,7 @@ private:
       outputs.push_back(bufferOf(result));
     NamedAttrList params(op->getAttrDictionary());
     params.erase(nn::kRecomputedAttr);
+    params.erase(nn::kPassAttr);
     Attribute split = params.erase(spmd::kSplitAttr);
     params.erase(spmd::kWholeAttr);
     params.erase(spmd::kStandsForAttr);
@@ -189,10 +215,11 @@ private:
   /// Issues an all-reduce once the compute stream has come this far; returns
   /// the event that marks its end.
   int64_t communicate(spmd::AllReduceOp reduce, Value buffer,
-                      const Twine &label) {
+                      const Twine &label,
+                      spmd::Payload purpose = spmd::Payload::values) {
     out.release();
-    out.communicate(reduce.getLoc(), spmd::Collective::all_reduce, buffer,
-                    reduce.getAxes(), label, reduce.getReduction());
+    out.communicate(reduce.getLoc(), spmd::Collective::all_reduce, purpose,
+                    buffer, reduce.getAxes(), label, reduce.getReduction());
     return out.recordDone();
   }
 
@@ -271,9 +298,9 @@ private:
                         storage.bytes, move.global.getElementType());
     launchReshard(move, spmd::LaunchOp::kPack, x, staging);
     out.release();
-    auto call =
-        out.communicate(move.op->getLoc(), *move.reshard().getKind(), staging,
-                        move.axes, labelOf(move), move.reduction());
+    auto call = out.communicate(move.op->getLoc(), *move.reshard().getKind(),
+                                spmd::Payload::values, staging, move.axes,
+                                labelOf(move), move.reduction());
     call.setReshardAttr(move.reshard());
     start({out.recordDone(), move, staging, {move.y}});
   }
@@ -283,7 +310,8 @@ private:
       return;
     std::string name = locationName(reduce.getLoc());
     if (isReturnedOnly(reduce)) {
-      int64_t done = communicate(reduce, bufferOf(reduce.getX()), name);
+      int64_t done = communicate(reduce, bufferOf(reduce.getX()), name,
+                                 spmd::Payload::result);
       if (overlap)
         pending.push_back(done);
       else
@@ -331,25 +359,101 @@ private:
   }
 
   func::FuncOp function;
-  const ClassMemory &classMemory;
-  /// Inputs and variables that some class uses.
-  const llvm::StringSet<> &lasting;
-  FunctionMemory memory;
+  const ClassContext &context;
+  const FunctionMemory &memory;
   bool overlap;
-  ScheduleBuilder out;
-  std::optional<BucketSchedule> buckets;
+  ScheduleBuilder &out;
+  BucketSchedule *buckets;
+  /// The first operation that is not emitted yet.
+  Operation *next;
+  bool hasBegun = false, hasFinished = false;
   std::vector<InFlight> inFlight;
-  /// Events that the end of the function waits for.
+  /// The events after the reductions of results.
   SmallVector<int64_t> pending;
-  LossSection loss;
 };
+
+ScheduleBuilder buildFunction(func::FuncOp from, const SlotLayout &slots = {}) {
+  ScheduleBuilder out(OpBuilder(from), from.getLoc(), from.getName(), slots);
+  for (StringRef name : {spmd::kClassAttr, spmd::kPhaseAttr})
+    if (Attribute value = from->getAttr(name))
+      out.getFunction()->setAttr(name, value);
+  if (std::optional<spmd::Phase> phase = spmd::phaseOf(from))
+    spmd::setPhase(out.getFunction(), *phase);
+  return out;
+}
+
+/// Emits the prologue and its call, unless there is nothing to do in it.
+void emitPrologue(ScheduleBuilder &out, BucketSchedule &buckets,
+                  const FunctionMemory &first) {
+  spmd::FragmentOp prologue = out.beginFragment(FragmentKind::prologue);
+  buckets.emitPrologue(first);
+  spmd::ScheduleOp schedule = spmd::scheduleOf(out.getFunction());
+  auto call = dyn_cast<spmd::CallOp>(schedule.getBody()->front());
+  if (call && call.getKind() == FragmentKind::prologue)
+    return;
+  if (prologue.getBody()->empty())
+    return prologue.erase();
+  auto builder = OpBuilder::atBlockBegin(schedule.getBody());
+  spmd::buildCall(builder, schedule.getLoc(), FragmentKind::prologue);
+}
 
 } // namespace
 
-int64_t partita::scheduleFunction(func::FuncOp function,
-                                  const ClassMemory &memory,
-                                  const Timeline &timeline,
-                                  const llvm::StringSet<> &lasting,
-                                  const CommunicationOrder &order) {
-  return FunctionSchedule(function, memory, timeline, lasting, order).build();
+void partita::scheduleFunction(const ClassContext &context,
+                               const FunctionMemory &function) {
+  ScheduleBuilder out = buildFunction(function.getFunction());
+  BucketSchedule buckets(out, context.memory, context.order, /*isStep=*/false);
+  FunctionSchedule body(context, function, out, buckets);
+  body.emitUpTo(TimedTask::kEnd, spmd::Section::forward);
+  body.drain();
+  for (const BucketSchedule::InFlight &each : buckets.end())
+    out.wait(each.event);
+  body.finish();
+  body.declareLasting();
+}
+
+void partita::scheduleStep(const ClassContext &context,
+                           const FunctionMemory *loop,
+                           const FunctionMemory &last,
+                           const SlotLayout &slots) {
+  ScheduleBuilder out = buildFunction(last.getFunction(), slots);
+  BucketSchedule buckets(out, context.memory, context.order, /*isStep=*/true);
+  emitPrologue(out, buckets, loop ? *loop : last);
+
+  // These buckets are still in flight when the next forward call begins.
+  std::vector<BucketSchedule::InFlight> carried;
+  if (loop) {
+    FunctionSchedule body(context, *loop, out, buckets);
+    SmallVector<spmd::FragmentOp> fragments = body.emitPasses(/*isLast=*/false);
+    body.finish();
+    carried = buckets.end();
+    // With several slots any fragment may come next, so nothing is carried.
+    if (slots.count > 0 || !context.order.overlap)
+      for (const BucketSchedule::InFlight &each : std::exchange(carried, {}))
+        out.wait(each.event);
+    body.declareLasting();
+    for (auto [event, bucket] : carried)
+      out.waitBeforeReuse(event, *bucket, fragments, /*previous=*/true);
+    out.forgetBuffers(context.memory.getPersistentBytes());
+  }
+
+  FunctionSchedule body(context, last, out, buckets);
+  SmallVector<spmd::FragmentOp> fragments = body.emitPasses(loop != nullptr);
+  // The update has no slot, so it cannot read a result that lies in one.
+  if (slots.count > 0)
+    body.finish();
+  fragments.push_back(out.beginFragment(FragmentKind::update));
+  out.section = spmd::Section::update;
+  std::vector<BucketSchedule::InFlight> left = buckets.end();
+  SmallVector<int64_t> gathered = buckets.emitUpdates();
+  body.finish();
+  // The next step finds its temporaries free and its parameters complete.
+  for (auto [event, bucket] : carried)
+    if (!out.waitBeforeReuse(event, *bucket, fragments, /*previous=*/false))
+      out.wait(event);
+  for (const BucketSchedule::InFlight &each : left)
+    out.wait(each.event);
+  for (int64_t event : gathered)
+    out.wait(event);
+  body.declareLasting();
 }

@@ -18,13 +18,23 @@
 
 namespace partita {
 
-/// Writes the scheduled form of a class's function in front of it and returns
-/// the bytes of the arena that it needs. `lasting` names the inputs and
-/// variables that some class uses.
-int64_t scheduleFunction(mlir::func::FuncOp function, const ClassMemory &memory,
-                         const Timeline &timeline,
-                         const llvm::StringSet<> &lasting,
-                         const CommunicationOrder &order);
+/// What the scheduled functions of a class have in common.
+struct ClassContext {
+  const ClassMemory &memory;
+  const CommunicationOrder &order;
+  /// The names of the inputs and variables that some class uses.
+  const llvm::StringSet<> &lasting;
+};
+
+/// Writes the scheduled form of a function that is no training step in front of
+/// it.
+void scheduleFunction(const ClassContext &context,
+                      const FunctionMemory &function);
+
+/// Writes the fragments of a class's step as one function in front of `last`.
+/// `loop` is null if the step has one micro-batch.
+void scheduleStep(const ClassContext &context, const FunctionMemory *loop,
+                  const FunctionMemory &last, const SlotLayout &slots);
 
 } // namespace partita
 

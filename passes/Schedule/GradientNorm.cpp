@@ -110,7 +110,8 @@ Value GradientNorm::factor() {
   return out.declareScalar(slot(2, "gradient factor"));
 }
 
-void GradientNorm::finish(Value sum, const ClassMemory &memory) {
+void GradientNorm::finish(Value sum, const ClassMemory &memory,
+                          std::optional<int64_t> numReplicas) {
   auto module = out.getFunction()->getParentOfType<ModuleOp>();
   Storage result = slot(3, "gradient_norm");
   result.purpose = spmd::Purpose::result;
@@ -135,8 +136,8 @@ void GradientNorm::finish(Value sum, const ClassMemory &memory) {
   SmallVector<Value> results;
   // A replica's gradient is its part of the global one times the replicas.
   Value replicas;
-  if (auto gossip = dist::GossipAttr::of(module)) {
-    replicas = b.f64(double(gossip.getNumReplicas()));
+  if (numReplicas) {
+    replicas = b.f64(double(*numReplicas));
     norm = b.create<arith::MulFOp>(norm, replicas);
   }
   if (isScaled) {

@@ -6,9 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Gossip.h"
-#include "dialects/Dist/IR/ReplicaAxes.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
+#include "dialects/Dist/Interfaces/Replicas.h"
 #include "passes/Schedule/Moves.h"
 #include "passes/Schedule/Overlap.h"
 #include "passes/Schedule/Passes.h"

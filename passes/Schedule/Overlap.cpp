@@ -135,7 +135,7 @@ SmallVector<StringRef> partita::variablesOf(Operation *update) {
 
 /// Whether `op` makes a small value from small ones: the next running
 /// statistics and the like.
-static bool isSmall(Operation *op) {
+static bool makesSmallValue(Operation *op) {
   constexpr int64_t kMost = 64 << 10;
   return op->getNumResults() > 0 && !isSilent(op) && bytesOf(op) <= kMost;
 }
@@ -171,7 +171,7 @@ static void sinkLate(func::FuncOp function) {
       return user->isBeforeInBlock(end);
     });
     bool isLate = op->hasAttr(dist::kFactorsAttr) ||
-                  (isSmall(op) && !op->use_empty() &&
+                  (makesSmallValue(op) && !op->use_empty() &&
                    llvm::none_of(op->getUsers(), [](Operation *user) {
                      auto reduce = dyn_cast<spmd::AllReduceOp>(user);
                      return nn::isUpdate(user) ||

@@ -217,6 +217,11 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
     added: what these do between the two. With `partita.clip_norm` or a scaled
     loss, all updates wait for the global norm of the reduced gradients.
 
+    The forward and backward passes of `@accumulate` and `@step`, and the update,
+    become the fragments of one function, which the class's `spmd.schedule`
+    calls. Where the schedule has several slots, the values that a forward call
+    saves get a place in each.
+
     Needs: local tensors, after partita-fuse-pointwise.
 
     Holds afterwards: only spmd operations on memrefs; spmd.class carries the
@@ -245,7 +250,8 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
     Refuses: functions that are not one block of operations on tensors of
     known shape; a value of a move or a variable that is not the part that its
     layout gives every rank of the class; ranks of one class that need staging
-    buffers of different sizes.
+    buffers of different sizes; a schedule that does not run the micro-batches
+    of its class.
   }];
   let options = [
     Option<"bucketBytes", "bucket-bytes", "int64_t", "0",

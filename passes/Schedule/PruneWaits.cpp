@@ -5,10 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Follows who uses which bytes over two runs of a function, as one run may
-// leave something under way for the next. That gives, for each stream, the
-// places at which it must have come behind a place of the other stream. Of the
-// waits those stay without which one of these would not hold.
+// Follows who uses which bytes over two steps and two trips of each loop, as
+// one may leave something under way for the next. That gives, for each stream,
+// the places at which it must have come behind a place of the other stream. Of
+// the waits those stay without which one of these would not hold.
 //
 // With two streams order is one number for each of them: how far it knows the
 // other one to have come. That number never falls, so that a wait which is
@@ -17,7 +17,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Schedule/Passes.h"
 #include "llvm/ADT/MapVector.h"
@@ -33,7 +33,7 @@ namespace partita {
 
 namespace {
 
-constexpr unsigned kStreams = 2, kRuns = 2;
+constexpr unsigned kStreams = 2, kSteps = 2, kTrips = 2;
 constexpr unsigned kCompute = unsigned(spmd::Stream::compute);
 
 /// Before everything else.
@@ -44,12 +44,13 @@ class Uses {
 public:
   /// Notes a use at `place`, later than all before. Returns the last place on
   /// the other stream that it must come behind.
-  int64_t add(Value buffer, bool isWrite, unsigned stream, int64_t place) {
+  int64_t add(Value buffer, const spmd::FragmentRun &run, bool isWrite,
+              unsigned stream, int64_t place) {
     auto declared = buffer.getDefiningOp<spmd::BufferOp>();
     int64_t bytes = spmd::bufferBytes(buffer);
     if (!declared || bytes == 0)
       return kStart;
-    int64_t begin = declared.getOffset(), end = begin + bytes;
+    int64_t begin = run.offsetOf(declared), end = begin + bytes;
     cutAt(begin);
     cutAt(end);
     int64_t behind = kStart;
@@ -96,128 +97,103 @@ private:
   std::map<int64_t, Segment> segments;
 };
 
-/// Functions of several classes that issue the same: their waits are the same
-/// lines of the program and stay or go together.
-class Lines {
+/// The order that the streams need, in functions of several classes that issue
+/// the same actions in the same runs. Waits are named by their operation in the
+/// first function.
+class StreamOrder {
 public:
-  explicit Lines(ArrayRef<func::FuncOp> functions) {
+  explicit StreamOrder(ArrayRef<func::FuncOp> functions) {
     for (func::FuncOp function : functions)
-      columns.push_back(llvm::to_vector(
-          llvm::make_pointer_range(function.front().without_terminator())));
-    order();
+      columns.push_back({function, spmd::unroll(function, kTrips), {}});
+    ArrayRef<spmd::FragmentRun> runs = columns.front().runs;
+    for (unsigned step = 0; step < kSteps; ++step) {
+      told.clear();
+      for (auto [i, run] : llvm::enumerate(runs)) {
+        if (run.kind == spmd::FragmentKind::forward)
+          useAll(spmd::Purpose::input, /*isWrite=*/true, run);
+        for (size_t line = 0; line < run.actions.size(); ++line)
+          add(i, line);
+      }
+      // The host reads the results once the compute stream has done the step,
+      // and only then issues the next one.
+      useAll(spmd::Purpose::result, /*isWrite=*/false, runs.back());
+      tell(1 - kCompute, place, /*wait=*/nullptr);
+    }
   }
 
-  /// Removes waits that nothing needs, and records that nobody waits for;
-  /// returns how many waits.
-  int64_t prune() {
-    SmallVector<size_t> waits;
-    for (auto [i, op] : llvm::enumerate(columns.front()))
-      if (isa<spmd::WaitOp>(op))
-        waits.push_back(i);
-    // Who can do with an early event does not wait for a late one; of waits for
-    // the same event the last ones stay, which leave more time.
-    llvm::stable_sort(waits, [&](size_t a, size_t b) {
-      return toldBy(a, /*run=*/1) > toldBy(b, /*run=*/1);
-    });
-    llvm::DenseSet<int64_t> awaited;
-    for (size_t wait : waits) {
-      if (isNeeded(wait))
-        awaited.insert(cast<spmd::WaitOp>(columns.front()[wait]).getEvent());
-      else
-        removed.insert(wait);
+  /// The place that a wait first waits for in a step that follows another.
+  int64_t toldBy(Operation *wait) const { return told.lookup(wait); }
+
+  /// Whether a stream would know too little without `wait` and those `removed`.
+  bool needs(spmd::WaitOp wait,
+             const llvm::DenseSet<Operation *> &removed) const {
+    int64_t reached = kStart;
+    for (const Mark &mark : marks[unsigned(wait.getStream())]) {
+      if (mark.isRequired && mark.place > reached)
+        return true;
+      if (!mark.isRequired && mark.wait != wait && !removed.contains(mark.wait))
+        reached = std::max(reached, mark.place);
     }
-    for (auto [i, op] : llvm::enumerate(columns.front()))
-      if (auto record = dyn_cast<spmd::RecordOp>(op);
-          removed.contains(i) ||
-          (record && !awaited.contains(record.getEvent())))
-        for (ArrayRef<Operation *> column : columns)
-          column[i]->erase();
-    return int64_t(removed.size());
+    return false;
   }
 
 private:
-  /// A point of a stream at which it gets to know, or has to know, how far the
-  /// other one has come.
+  /// A point at which a stream has to know, or gets to know, how far the other
+  /// one has come.
   struct Mark {
     int64_t place = kStart;
-    /// The line that tells it; none where it has to be known.
-    std::optional<size_t> wait;
+    bool isRequired = false;
+    /// The wait that tells it; null for the host, which always does.
+    Operation *wait = nullptr;
   };
-
-  /// Places count the lines of all runs, and the host's part before and after
-  /// each.
-  int64_t placeOf(size_t line, unsigned run) const {
-    return int64_t(run * (columns.front().size() + 2) + 1 + line);
-  }
-  int64_t beginOf(unsigned run) const { return placeOf(0, run) - 1; }
-  int64_t endOf(unsigned run) const { return beginOf(run + 1) - 1; }
-
-  /// The place behind which a wait is in a run.
-  int64_t toldBy(size_t line, unsigned run) const {
-    auto wait = cast<spmd::WaitOp>(columns.front()[line]);
-    auto record = recorded.find(wait.getEvent());
-    if (record == recorded.end())
-      return kStart;
-    if (!wait.getPrevious())
-      return placeOf(record->second, run);
-    // The first run has no previous one.
-    return run == 0 ? kStart : placeOf(record->second, run - 1);
-  }
+  struct Column {
+    func::FuncOp function;
+    std::vector<spmd::FragmentRun> runs;
+    Uses uses;
+  };
 
   /// Notes that a stream has to be behind a place, unless it is or cannot be:
   /// the latter is for partita-verify-schedule to tell.
-  void require(unsigned stream, int64_t place) {
-    if (place <= required[stream] || place > known[stream])
+  void require(unsigned stream, int64_t behind) {
+    if (behind <= required[stream] || behind > known[stream])
       return;
-    required[stream] = place;
-    marks[stream].push_back({place, std::nullopt});
+    required[stream] = behind;
+    marks[stream].push_back({behind, /*isRequired=*/true});
   }
-  void tell(unsigned stream, int64_t place, std::optional<size_t> wait) {
-    known[stream] = std::max(known[stream], place);
-    marks[stream].push_back({place, wait});
+  void tell(unsigned stream, int64_t reached, Operation *wait) {
+    known[stream] = std::max(known[stream], reached);
+    marks[stream].push_back({reached, /*isRequired=*/false, wait});
   }
 
-  /// Collects the marks of all runs.
-  void order() {
-    for (auto [i, op] : llvm::enumerate(columns.front()))
-      if (auto record = dyn_cast<spmd::RecordOp>(op))
-        recorded[record.getEvent()] = i;
-    std::vector<Uses> uses(columns.size());
-    for (unsigned run = 0; run < kRuns; ++run) {
-      // The inputs are filled.
-      useAll(uses, spmd::Purpose::input, /*isWrite=*/true, beginOf(run));
-      for (size_t line = 0; line < columns.front().size(); ++line)
-        add(uses, line, run);
-      // What was computed is read.
-      useAll(uses, spmd::Purpose::result, /*isWrite=*/false, endOf(run));
-      // The next run is issued when the compute stream has done this one.
-      tell(1 - kCompute, endOf(run), lineOfHost());
+  void add(size_t run, size_t line) {
+    ++place;
+    Operation *first = columns.front().runs[run].actions[line];
+    if (auto record = dyn_cast<spmd::RecordOp>(first)) {
+      recorded[record.getEvent()] = {record.getStream(), place};
+      return;
     }
-  }
-
-  void add(std::vector<Uses> &uses, size_t line, unsigned run) {
-    Operation *first = columns.front()[line];
     if (auto wait = dyn_cast<spmd::WaitOp>(first)) {
       auto record = recorded.find(wait.getEvent());
-      if (record != recorded.end() &&
-          cast<spmd::RecordOp>(columns.front()[record->second]).getStream() !=
-              wait.getStream())
-        tell(unsigned(wait.getStream()), toldBy(line, run), line);
-      return;
+      if (record == recorded.end() || record->second.first == wait.getStream())
+        return;
+      told.try_emplace(wait, record->second.second);
+      return tell(unsigned(wait.getStream()), record->second.second, wait);
     }
-    int64_t place = placeOf(line, run), behind = kStart;
+    int64_t behind = kStart;
     unsigned stream = kCompute;
-    for (auto [column, used] : llvm::zip_equal(columns, uses)) {
-      auto use = [&, &used = used](Value buffer, bool isWrite) {
-        behind = std::max(behind, used.add(buffer, isWrite, stream, place));
+    for (Column &column : columns) {
+      auto use = [&](Value buffer, bool isWrite) {
+        behind = std::max(behind, column.uses.add(buffer, column.runs[run],
+                                                  isWrite, stream, place));
       };
-      if (auto launch = dyn_cast<spmd::LaunchOp>(column[line])) {
+      Operation *op = column.runs[run].actions[line];
+      if (auto launch = dyn_cast<spmd::LaunchOp>(op)) {
         stream = unsigned(launch.getStream());
         for (Value input : launch.getInputs())
           use(input, /*isWrite=*/false);
         for (Value output : launch.getOutputs())
           use(output, /*isWrite=*/true);
-      } else if (auto call = dyn_cast<spmd::CommunicateOp>(column[line])) {
+      } else if (auto call = dyn_cast<spmd::CommunicateOp>(op)) {
         stream = unsigned(call.getStream());
         use(call.getBuffer(), /*isWrite=*/true);
       }
@@ -225,54 +201,39 @@ private:
     require(stream, behind);
   }
 
-  /// A use by the host, which comes in the order of the compute stream.
-  void useAll(std::vector<Uses> &uses, spmd::Purpose purpose, bool isWrite,
-              int64_t place) {
+  /// Adds a use by the host, which comes in the order of the compute stream.
+  void useAll(spmd::Purpose purpose, bool isWrite,
+              const spmd::FragmentRun &run) {
+    ++place;
     int64_t behind = kStart;
-    for (auto [column, used] : llvm::zip_equal(columns, uses))
-      for (Operation *op : column)
-        if (auto buffer = dyn_cast<spmd::BufferOp>(op);
-            buffer && buffer.getPurpose() == purpose)
+    for (Column &column : columns)
+      for (auto buffer : column.function.getOps<spmd::BufferOp>())
+        if (buffer.getPurpose() == purpose)
           behind = std::max(
-              behind, used.add(buffer.getBuffer(), isWrite, kCompute, place));
+              behind, column.uses.add(buffer, run, isWrite, kCompute, place));
     require(kCompute, behind);
   }
 
-  /// Whether some stream would know too little without a wait.
-  bool isNeeded(size_t wait) const {
-    auto stream =
-        unsigned(cast<spmd::WaitOp>(columns.front()[wait]).getStream());
-    int64_t known = kStart;
-    for (const Mark &mark : marks[stream]) {
-      if (!mark.wait && mark.place > known)
-        return true;
-      if (mark.wait && *mark.wait != wait && !removed.contains(*mark.wait))
-        known = std::max(known, mark.place);
-    }
-    return false;
-  }
-
-  /// Stands for what the host waits for, which always stays.
-  size_t lineOfHost() const { return columns.front().size(); }
-
-  /// The operations of each function.
-  std::vector<SmallVector<Operation *>> columns;
-  /// Lines that record events.
-  llvm::DenseMap<int64_t, size_t> recorded;
+  std::vector<Column> columns;
+  /// Counts the actions of all runs, and the uses by the host between them.
+  int64_t place = kStart;
+  /// The stream and the place of each event's latest record.
+  llvm::DenseMap<uint64_t, std::pair<spmd::Stream, int64_t>> recorded;
+  llvm::DenseMap<Operation *, int64_t> told;
   std::array<std::vector<Mark>, kStreams> marks;
   /// What each stream knows with all waits, and has had to know so far.
   std::array<int64_t, kStreams> known = {kStart, kStart},
                                 required = {kStart, kStart};
-  llvm::DenseSet<size_t> removed;
 };
 
-/// Equal for functions that are one text in the emitted program.
+/// Returns a text that is equal for functions that are one text in the emitted
+/// program.
 std::string issuesOf(func::FuncOp function) {
   std::string text;
   llvm::raw_string_ostream os(text);
   os << spmd::phaseOf(function);
-  for (Operation &op : function.front()) {
-    os << '\n' << op.getName() << ' ' << op.getNumOperands() << ' ';
+  function.getBody().walk<WalkOrder::PreOrder>([&](Operation *op) {
+    os << '\n' << op->getName() << ' ' << op->getNumOperands() << ' ';
     if (auto buffer = dyn_cast<spmd::BufferOp>(op))
       os << stringifyPurpose(buffer.getPurpose()) << ' ' << buffer.getName();
     else if (auto launch = dyn_cast<spmd::LaunchOp>(op))
@@ -280,9 +241,63 @@ std::string issuesOf(func::FuncOp function) {
     else if (auto call = dyn_cast<spmd::CommunicateOp>(op))
       os << call.getKind() << ' ' << stringifyStream(call.getStream());
     else
-      os << op.getAttrDictionary();
-  }
+      os << op->getAttrDictionary();
+    return isa<spmd::FragmentOp>(op) ? WalkResult::advance()
+                                     : WalkResult::skip();
+  });
   return text;
+}
+
+/// Removes the waits that none of `functions` needs, and the records that
+/// nobody waits for. The functions share one text, so their waits stay or go
+/// together. Returns the number of waits removed from each.
+int64_t prune(ArrayRef<func::FuncOp> functions) {
+  using Runs = std::vector<std::tuple<spmd::FragmentKind, bool, int64_t>>;
+  llvm::MapVector<Runs, SmallVector<func::FuncOp>, std::map<Runs, unsigned>>
+      byRuns;
+  for (func::FuncOp function : functions) {
+    Runs runs;
+    if (spmd::ScheduleOp schedule = spmd::scheduleOf(function))
+      for (spmd::FragmentRun &run : spmd::unroll(schedule, kTrips))
+        runs.emplace_back(run.kind, run.call.getLast(), run.slot);
+    byRuns[runs].push_back(function);
+  }
+  std::vector<StreamOrder> orders;
+  std::vector<SmallVector<spmd::WaitOp>> waits;
+  for (const auto &[runs, alike] : byRuns) {
+    orders.emplace_back(alike);
+    waits.push_back(spmd::actionsOf<spmd::WaitOp>(alike.front()));
+  }
+  // Who can do with an early event does not wait for a late one; of waits for
+  // the same event the last ones stay, which leave more time.
+  auto lines = llvm::to_vector(llvm::seq<size_t>(waits.front().size()));
+  llvm::stable_sort(lines, [&](size_t a, size_t b) {
+    return orders.front().toldBy(waits.front()[a]) >
+           orders.front().toldBy(waits.front()[b]);
+  });
+  llvm::DenseSet<Operation *> removed;
+  llvm::DenseSet<uint64_t> awaited;
+  SmallVector<size_t> unneeded;
+  for (size_t line : lines) {
+    if (llvm::any_of(llvm::seq<size_t>(orders.size()), [&](size_t i) {
+          return orders[i].needs(waits[i][line], removed);
+        })) {
+      awaited.insert(waits.front()[line].getEvent());
+      continue;
+    }
+    unneeded.push_back(line);
+    for (ArrayRef<spmd::WaitOp> own : waits)
+      removed.insert(own[line]);
+  }
+  for (func::FuncOp function : functions) {
+    SmallVector<spmd::WaitOp> own = spmd::actionsOf<spmd::WaitOp>(function);
+    for (size_t line : unneeded)
+      own[line].erase();
+    for (spmd::RecordOp record : spmd::actionsOf<spmd::RecordOp>(function))
+      if (!awaited.contains(record.getEvent()))
+        record.erase();
+  }
+  return int64_t(unneeded.size());
 }
 
 struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
@@ -295,7 +310,7 @@ struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
           function.getBody().hasOneBlock())
         texts[issuesOf(function)].push_back(function);
     for (auto &[text, functions] : texts)
-      numPruned += Lines(functions).prune();
+      numPruned += prune(functions);
   }
 };
 

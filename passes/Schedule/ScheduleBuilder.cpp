@@ -16,11 +16,30 @@ using namespace mlir;
 using namespace partita;
 using spmd::Stream;
 
-ScheduleBuilder::ScheduleBuilder(OpBuilder outer, Location loc, StringRef name)
+ScheduleBuilder::ScheduleBuilder(OpBuilder outer, Location loc, StringRef name,
+                                 const SlotLayout &slots)
     : function(
           outer.create<func::FuncOp>(loc, name, outer.getFunctionType({}, {}))),
-      builder(OpBuilder::atBlockEnd(function.addEntryBlock())) {
+      builder(OpBuilder::atBlockEnd(function.addEntryBlock())), slots(slots) {
   builder.setInsertionPoint(builder.create<func::ReturnOp>(loc));
+}
+
+spmd::FragmentOp ScheduleBuilder::beginFragment(spmd::FragmentKind kind,
+                                                bool isLast) {
+  builder.setInsertionPoint(function.front().getTerminator());
+  auto fragment =
+      builder.create<spmd::FragmentOp>(function.getLoc(), kind, isLast);
+  builder.createBlock(&fragment.getActions());
+  return fragment;
+}
+
+void ScheduleBuilder::forgetBuffers(int64_t temporariesBegin) {
+  for (auto it = buffers.begin(); it != buffers.end();) {
+    spmd::BufferOp buffer = it->second;
+    bool lasts = buffer.getPurpose() != spmd::Purpose::input &&
+                 int64_t(buffer.getOffset()) < temporariesBegin;
+    it = lasts ? std::next(it) : buffers.erase(it);
+  }
 }
 
 spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
@@ -46,6 +65,10 @@ spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
     buffer.setShardAttr(storage.shard);
   if (group > 0)
     buffer.setGroup(group);
+  if (storage.offset >= slots.begin &&
+      storage.offset < slots.begin + slots.bytes &&
+      spmd::bufferBytes(buffer) > 0)
+    buffer.setStride(slots.bytes);
   for (NamedAttribute each : NamedAttrList(storage.inputAttributes))
     buffer->setAttr(each.getName(), each.getValue());
   names.insert({storage.purpose, storage.name});
@@ -88,13 +111,14 @@ spmd::LaunchOp ScheduleBuilder::zero(Location loc, Value buffer) {
   return op;
 }
 
-spmd::CommunicateOp ScheduleBuilder::communicate(Location loc,
-                                                 spmd::Collective kind,
-                                                 Value buffer, ArrayAttr axes,
-                                                 const Twine &label,
-                                                 spmd::Reduction reduction) {
-  return builder.create<spmd::CommunicateOp>(loc, kind, reduction, buffer,
-                                             Stream::comm, axes, label);
+spmd::CommunicateOp ScheduleBuilder::communicate(
+    Location loc, spmd::Collective kind, spmd::Payload purpose, Value buffer,
+    ArrayAttr axes, const Twine &label, spmd::Reduction reduction) {
+  auto op = builder.create<spmd::CommunicateOp>(loc, kind, reduction, buffer,
+                                                Stream::comm, axes, label);
+  if (purpose != spmd::Payload::values)
+    op.setPurpose(purpose);
+  return op;
 }
 
 void ScheduleBuilder::release() {
@@ -106,10 +130,37 @@ void ScheduleBuilder::release() {
 int64_t ScheduleBuilder::recordDone(std::optional<int64_t> event) {
   int64_t done = event ? *event : newEvent();
   builder.create<spmd::RecordOp>(function.getLoc(), done, Stream::comm);
+  recorded.insert(done);
   return done;
 }
 
-void ScheduleBuilder::wait(int64_t event, bool previous) {
+void ScheduleBuilder::wait(int64_t event) {
   builder.create<spmd::WaitOp>(function.getLoc(), event, Stream::compute,
-                               previous);
+                               /*previous=*/!recorded.contains(event));
+}
+
+bool ScheduleBuilder::waitBeforeReuse(int64_t event, const Storage &storage,
+                                      ArrayRef<spmd::FragmentOp> fragments,
+                                      bool previous) {
+  auto overlaps = [&](Value buffer) {
+    auto begin = int64_t(buffer.getDefiningOp<spmd::BufferOp>().getOffset());
+    return std::max(begin, storage.offset) <
+           std::min(begin + spmd::bufferBytes(buffer),
+                    storage.offset + storage.bytes);
+  };
+  for (spmd::FragmentOp fragment : fragments)
+    for (Operation &op : *fragment.getBody()) {
+      // Beyond its record, the event is that of this call.
+      if (auto record = dyn_cast<spmd::RecordOp>(op);
+          record && int64_t(record.getEvent()) == event)
+        return false;
+      auto launch = dyn_cast<spmd::LaunchOp>(op);
+      if (!launch || launch.getStream() != Stream::compute ||
+          llvm::none_of(launch.getOperands(), overlaps))
+        continue;
+      OpBuilder(launch).create<spmd::WaitOp>(function.getLoc(), event,
+                                             Stream::compute, previous);
+      return true;
+    }
+  return false;
 }

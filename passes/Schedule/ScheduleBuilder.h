@@ -21,7 +21,14 @@ class ScheduleBuilder {
 public:
   /// Creates a function without arguments at the insertion point of `outer`.
   ScheduleBuilder(mlir::OpBuilder outer, mlir::Location loc,
-                  llvm::StringRef name);
+                  llvm::StringRef name, const SlotLayout &slots = {});
+
+  /// Appends a fragment, which takes all further launches, collectives and
+  /// events.
+  spmd::FragmentOp beginFragment(spmd::FragmentKind kind, bool isLast = false);
+  /// Declares inputs and temporaries anew from now on. Classes then have the
+  /// same buffers whether or not their last micro-batch is a smaller one.
+  void forgetBuffers(int64_t temporariesBegin);
 
   mlir::func::FuncOp getFunction() const { return function; }
   mlir::MLIRContext *getContext() const { return builder.getContext(); }
@@ -52,8 +59,9 @@ public:
   spmd::LaunchOp zero(mlir::Location loc, mlir::Value buffer);
   /// On the comm stream.
   spmd::CommunicateOp
-  communicate(mlir::Location loc, spmd::Collective kind, mlir::Value buffer,
-              mlir::ArrayAttr axes, const llvm::Twine &label,
+  communicate(mlir::Location loc, spmd::Collective kind, spmd::Payload purpose,
+              mlir::Value buffer, mlir::ArrayAttr axes,
+              const llvm::Twine &label,
               spmd::Reduction reduction = spmd::Reduction::sum);
 
   int64_t newEvent() { return nextEvent++; }
@@ -61,8 +69,15 @@ public:
   void release();
   /// Records an event on the comm stream, by default a new one, and returns it.
   int64_t recordDone(std::optional<int64_t> event = {});
-  /// Makes the compute stream wait for an event of this or the previous run.
-  void wait(int64_t event, bool previous = false);
+  /// Makes the compute stream wait for an event of the comm stream. One that is
+  /// not recorded yet is that of an earlier call or step.
+  void wait(int64_t event);
+  /// Inserts such a wait before the first launch of the compute stream in
+  /// `fragments` that touches the bytes of `storage`. Returns false if none
+  /// does.
+  bool waitBeforeReuse(int64_t event, const Storage &storage,
+                       llvm::ArrayRef<spmd::FragmentOp> fragments,
+                       bool previous);
 
   /// Of the launches that follow.
   spmd::Section section = spmd::Section::forward;
@@ -70,6 +85,7 @@ public:
 private:
   mlir::func::FuncOp function;
   mlir::OpBuilder builder;
+  SlotLayout slots;
   spmd::BufferOp lastBuffer;
   /// By purpose, name, offset, type and group.
   std::map<
@@ -78,6 +94,7 @@ private:
       buffers;
   std::set<std::pair<spmd::Purpose, std::string>> names;
   int64_t nextEvent = 0;
+  llvm::DenseSet<int64_t> recorded;
 };
 
 } // namespace partita

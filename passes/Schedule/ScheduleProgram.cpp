@@ -5,20 +5,25 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Replaces every class function by its scheduled form: what all classes must
-// agree on is decided here, memory by ClassMemory and FunctionMemory, order and
-// streams by FunctionSchedule.
+// Replaces every class function by its scheduled form. What the classes of a
+// stage must agree on is decided here, memory by ClassMemory and
+// FunctionMemory, and order and streams by FunctionSchedule.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/SPMD/IR/PhaseName.h"
+#include "dialects/SPMD/IR/StepOrder.h"
+#include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "passes/Schedule/ChooseAlgorithms.h"
+#include "passes/Schedule/Fragments.h"
 #include "passes/Schedule/FunctionSchedule.h"
+#include "passes/Schedule/LoopOverlap.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Schedule/ServerSchedule.h"
 #include "passes/Schedule/ShardedReads.h"
@@ -49,59 +54,52 @@ struct ScheduleProgramPass
       module.emitError("has dist.gossip; run partita-localize-replicas first");
       return signalPassFailure();
     }
+    spmd::upgradeSchedules(module);
     promoteTables(module);
-    std::vector<Scheduled> classes;
-    StagingTables tables;
     llvm::StringSet<> sharded;
     for (auto variable : module.getOps<nn::VariableOp>())
       if (hasShardedValue(variable))
         sharded.insert(variable.getSymName());
-    for (auto classOp : module.getOps<spmd::ClassOp>()) {
-      Scheduled entry = collect(module, classOp);
-      FailureOr<StagingSizes> staging =
-          checkParts(classOp, entry.functions, tables);
-      if (failed(staging))
-        return signalPassFailure();
-      entry.facts.staging = std::move(*staging);
-      if (overlap)
-        for (func::FuncOp function : entry.functions) {
-          if (!overlapHalos)
-            completeAtOnce(function);
-          orderForOverlap(function, speedsOf(module, entry.facts.rank));
-        }
-      if (!sharded.empty())
-        for (func::FuncOp function : entry.functions)
-          separateShardedReads(function, sharded);
-      classes.push_back(std::move(entry));
+    std::vector<std::vector<Scheduled>> stages;
+    StagingTables tables;
+    for (const dist::Stage &stage : dist::stagesOf(module)) {
+      stages.emplace_back();
+      for (spmd::ClassOp classOp : stage)
+        if (failed(prepare(classOp, sharded, tables,
+                           stages.back().emplace_back())))
+          return signalPassFailure();
     }
-    markEverywhere(classes, kImmediateAttr,
-                   [](Scheduled &, func::FuncOp function) {
-                     SmallVector<bool> marks;
-                     for (auto reduce : function.getOps<spmd::AllReduceOp>())
-                       marks.push_back(!isBucketed(reduce));
-                     return marks;
-                   });
-    llvm::StringSet<> lasting = shareFacts(classes);
-    std::vector<Workers> workers;
-    for (Scheduled &entry : classes) {
-      entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
-                           bucketSizesOf(entry));
-      workers.push_back({entry.classOp, &*entry.memory});
+    if (stages.size() > 1 && dist::serversOf(module) > 0) {
+      module.emitError("has servers, which need classes that all update the "
+                       "same parameters");
+      return signalPassFailure();
     }
-    if (classes.empty())
-      return;
-    CommunicationOrder order{overlap, overlapSteps, tasksOf(classes.front())};
-    placeAllTasks(classes, order);
-    if (classes.size() > 1)
-      separateCollectives(classes);
-    if (dist::serversOf(module) > 0)
-      scheduleServers(module, workers, order);
-    for (Scheduled &entry : classes)
-      scheduleClass(entry, lasting, order);
+    SmallVector<Scheduled *> all;
+    for (std::vector<Scheduled> &stage : stages)
+      llvm::append_range(all, llvm::make_pointer_range(stage));
+    markEverywhere(all, kImmediateAttr, [](Scheduled &, func::FuncOp function) {
+      return reductionsOf(function, std::not_fn(isBucketed));
+    });
+    llvm::StringSet<> lasting;
+    std::vector<CommunicationOrder> orders;
+    for (std::vector<Scheduled> &stage : stages) {
+      shareFacts(stage, lasting);
+      for (Scheduled &entry : stage)
+        entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
+                             bucketSizesOf(entry));
+      orders.push_back({overlap, overlapSteps, tasksOf(slowestOf(stage))});
+      placeAllTasks(stage, orders.back());
+    }
+    if (all.size() > 1)
+      separateCollectives(all);
+    for (auto [stage, order] : llvm::zip_equal(stages, orders))
+      scheduleStage(stage, order, lasting);
     if (failed(chooseAlgorithms(module)))
       return signalPassFailure();
-    numBuckets = classes.front().memory->getBuckets().size();
-    arenaBytes = *classes.front().classOp.getArenaBytes();
+    if (all.empty())
+      return;
+    numBuckets = all.front()->memory->getBuckets().size();
+    arenaBytes = *all.front()->classOp.getArenaBytes();
   }
 
 private:
@@ -170,42 +168,101 @@ private:
     });
   }
 
-  /// A class on its way.
+  /// A class while it is being scheduled.
   struct Scheduled {
     spmd::ClassOp classOp;
     SmallVector<func::FuncOp> functions;
-    func::FuncOp step;
+    /// The functions of the repeated and of the last calls; null if there are
+    /// none.
+    func::FuncOp loop, step;
+    int64_t slots = 1;
     ClassFacts facts;
     std::optional<ClassMemory> memory;
     std::map<Operation *, Timeline> timelines;
+    std::map<Operation *, FunctionMemory> placed;
+
+    /// Whether other micro-batches run between the passes of `function`.
+    bool isSeparated(func::FuncOp function) const {
+      return slots > 1 && (function == loop || function == step);
+    }
   };
 
-  static Scheduled collect(ModuleOp module, spmd::ClassOp classOp) {
-    Scheduled entry;
+  /// A schedule must run the micro-batches that the class has functions for.
+  static LogicalResult verifySchedule(spmd::ScheduleOp schedule,
+                                      const Scheduled &entry) {
+    int64_t found = schedule.getNumMicroBatches(), expected = 1;
+    if (entry.loop) {
+      auto steps = dist::MicroStepsAttr::of(schedule);
+      expected = steps
+                     ? steps.getTripsOf(entry.facts.grid, entry.facts.rank) + 1
+                     : found;
+    }
+    if (found != expected)
+      return schedule.emitOpError()
+             << "runs " << found << " micro-batches, but the class has "
+             << expected;
+    bool hasLast = llvm::any_of(schedule.getOps<spmd::CallOp>(),
+                                std::mem_fn(&spmd::CallOp::getLast));
+    if (hasLast != static_cast<bool>(entry.loop))
+      return schedule.emitOpError(
+          "must have 'last' calls exactly if the class has a function of phase "
+          "'accumulate'");
+    return success();
+  }
+
+  /// Collects the functions of a class, and orders their operations.
+  LogicalResult prepare(spmd::ClassOp classOp, const llvm::StringSet<> &sharded,
+                        StagingTables &tables, Scheduled &entry) {
+    ModuleOp module = getOperation();
     entry.classOp = classOp;
-    entry.facts.grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
+    entry.facts.grid = dist::gridOf(module);
     entry.facts.servers = dist::serversOf(module);
     if (!classOp.getRanks().empty())
       entry.facts.rank = classOp.getRanks().front();
     entry.functions = classOp.getFunctions();
     entry.step = classOp.getFunction(spmd::Phase::step);
-    return entry;
+    if (entry.step) {
+      if (!classOp.getSchedule())
+        return classOp.emitOpError("has an arena, so it is scheduled already");
+      entry.loop = classOp.getFunction(spmd::Phase::accumulate);
+      entry.slots = classOp.getSchedule().getNumSlots();
+      if (failed(verifySchedule(classOp.getSchedule(), entry)))
+        return failure();
+    }
+    FailureOr<StagingSizes> staging =
+        checkParts(classOp, entry.functions, tables);
+    if (failed(staging))
+      return failure();
+    entry.facts.staging = std::move(*staging);
+    Speeds speeds = speedsOf(module, entry.facts.rank);
+    for (func::FuncOp function : entry.functions) {
+      propagatePasses(function);
+      if (overlap && !overlapHalos)
+        completeAtOnce(function);
+      if (overlap)
+        orderForOverlap(function, speeds);
+      if (entry.isSeparated(function))
+        separatePasses(function);
+      if (!sharded.empty())
+        separateShardedReads(function, sharded);
+    }
+    return success();
   }
 
-  /// What all classes have to agree on. Returns the names of the inputs and
-  /// variables that some class uses.
-  llvm::StringSet<> shareFacts(std::vector<Scheduled> &classes) {
+  /// Tells the classes of a stage what they must agree on, and adds the names
+  /// of the inputs and variables that they use to `lasting`.
+  void shareFacts(std::vector<Scheduled> &classes, llvm::StringSet<> &lasting) {
     SymbolTable symbols(getOperation());
     llvm::SetVector<nn::VariableOp> frozen;
     llvm::StringMap<GradientFacts> gradients;
-    llvm::StringSet<> lasting;
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
         if (function == entry.step)
           noteGradients(function, symbols, gradients);
         for (auto read : function.getOps<nn::ReadOp>()) {
-          if (read->use_empty() || !lasting.insert(read.getVariable()).second)
+          if (read->use_empty())
             continue;
+          lasting.insert(read.getVariable());
           auto variable = symbols.lookup<nn::VariableOp>(read.getVariable());
           if (variable.getRole() == nn::Role::frozen &&
               hasShardedValue(variable))
@@ -220,7 +277,6 @@ private:
       entry.facts.gradients = gradients;
       entry.facts.frozen.assign(frozen.begin(), frozen.end());
     }
-    return lasting;
   }
 
   /// Merges what the step of one class says into `gradients`.
@@ -233,11 +289,11 @@ private:
         updates.push_back(
             {arrivals.readyAt(localGradient(&op).getDefiningOp()), &op});
     llvm::stable_sort(updates, llvm::less_first());
-    for (auto [ready, update] : updates) {
-      GradientFacts next{int64_t(gradients.size()),
-                         symbols.lookup(nn::updatedVariable(update))};
-      GradientFacts &facts =
-          gradients.insert({nn::updatedVariable(update), next}).first->second;
+    for (auto [place, update] :
+         llvm::enumerate(llvm::make_second_range(updates))) {
+      GradientFacts &facts = gradients[nn::updatedVariable(update)];
+      facts.variable = symbols.lookup(nn::updatedVariable(update));
+      facts.order = std::max(facts.order, int64_t(place));
       facts.bytes = std::max(
           facts.bytes, nn::byteSize(nn::tensorType(update->getOperand(0))));
       if (auto sum = localGradient(update).getDefiningOp<nn::AccumulateOp>())
@@ -261,12 +317,26 @@ private:
         *to = std::move(timeline);
   }
 
-  /// The order of the buckets' tasks, which ranks of all classes follow.
-  std::vector<BucketTask> tasksOf(const Scheduled &first) {
-    if (!first.step)
+  /// The class whose step computes longest. The others wait for its gradients.
+  const Scheduled &slowestOf(const std::vector<Scheduled> &classes) {
+    if (classes.size() == 1)
+      return classes.front();
+    std::vector<double> seconds(classes.size());
+    for (auto [entry, sum] : llvm::zip_equal(classes, seconds)) {
+      Speeds speeds = speedsOf(getOperation(), entry.facts.rank);
+      if (func::FuncOp step = entry.step)
+        for (Operation &op : step.front())
+          sum += speeds.computeSeconds(&op);
+    }
+    return classes[llvm::max_element(seconds) - seconds.begin()];
+  }
+
+  /// The order of the buckets' tasks that suits a class.
+  std::vector<BucketTask> tasksOf(const Scheduled &entry) {
+    if (!entry.step)
       return {};
     std::vector<TaskFacts> facts;
-    for (const Bucket &bucket : first.memory->getBuckets()) {
+    for (const Bucket &bucket : entry.memory->getBuckets()) {
       TaskFacts fact;
       fact.ready = bucket.ready;
       fact.lastRead = bucket.lastRead;
@@ -288,51 +358,68 @@ private:
       facts.push_back(fact);
     }
     // No bucket is urgent where all updates wait for the last one.
-    return orderTasks(first.step, facts,
-                      speedsOf(getOperation(), first.facts.rank),
-                      priorities && !first.memory->getNormBegin());
+    return orderTasks(entry.step, facts,
+                      speedsOf(getOperation(), entry.facts.rank),
+                      priorities && !entry.memory->getNormBegin());
   }
 
-  /// Sets `name` on every all_reduce that `marksOf` marks in some class, in all
-  /// classes: ranks must treat it alike. `marksOf(entry, function)` gives one
-  /// mark per all_reduce of a function, in order.
-  template <typename MarksOf>
-  static void markEverywhere(std::vector<Scheduled> &classes, StringRef name,
-                             MarksOf marksOf) {
-    std::map<StringRef, SmallVector<bool>> marked;
-    for (Scheduled &entry : classes)
-      for (func::FuncOp function : entry.functions) {
-        SmallVector<bool> &all = marked[spmd::phaseNameOf(function)];
-        for (auto [i, mark] : llvm::enumerate(marksOf(entry, function))) {
-          if (i == all.size())
-            all.push_back(false);
-          all[i] = all[i] || mark;
+  using Reductions = llvm::DenseSet<Operation *>;
+
+  static Reductions
+  reductionsOf(func::FuncOp function,
+               function_ref<bool(spmd::AllReduceOp)> isWanted) {
+    Reductions found;
+    for (auto reduce : function.getOps<spmd::AllReduceOp>())
+      if (isWanted(reduce))
+        found.insert(reduce);
+    return found;
+  }
+
+  /// Sets `name` on the all-reduces that `select` returns for some class, and
+  /// on their counterparts in all others, so that a communicator's members
+  /// treat them alike. Counterparts have the same place among those over their
+  /// axes.
+  static void
+  markEverywhere(ArrayRef<Scheduled *> classes, StringRef name,
+                 function_ref<Reductions(Scheduled &, func::FuncOp)> select) {
+    struct Counterparts {
+      SmallVector<Operation *> ops;
+      bool isSelected = false;
+    };
+    llvm::DenseMap<std::tuple<StringRef, Attribute, int64_t>, Counterparts> all;
+    for (Scheduled *entry : classes)
+      for (func::FuncOp function : entry->functions) {
+        Reductions selected = select(*entry, function);
+        llvm::DenseMap<Attribute, int64_t> issued;
+        for (auto reduce : function.getOps<spmd::AllReduceOp>()) {
+          Counterparts &same =
+              all[{spmd::phaseNameOf(function), reduce.getAxes(),
+                   issued[reduce.getAxes()]++}];
+          same.ops.push_back(reduce);
+          same.isSelected |= selected.contains(reduce);
         }
       }
-    for (Scheduled &entry : classes)
-      for (func::FuncOp function : entry.functions)
-        for (auto [reduce, mark] :
-             llvm::zip(function.getOps<spmd::AllReduceOp>(),
-                       marked[spmd::phaseNameOf(function)]))
-          if (mark)
-            reduce->setAttr(name, UnitAttr::get(function.getContext()));
+    for (const Counterparts &same : llvm::make_second_range(all))
+      if (same.isSelected)
+        for (Operation *op : same.ops)
+          op->setAttr(name, UnitAttr::get(op->getContext()));
   }
 
   /// Collectives that one class cannot issue in one call are issued one by one
   /// in all.
-  void separateCollectives(std::vector<Scheduled> &classes) {
-    markEverywhere(classes, kAloneAttr,
-                   [&](Scheduled &entry, func::FuncOp function) {
-                     FunctionMemory layout(function, *entry.memory,
-                                           entry.timelines[function], overlap);
-                     llvm::DenseSet<Operation *> follows;
-                     for (const auto &[first, members] : layout.getJoint())
-                       follows.insert(members.begin() + 1, members.end());
-                     SmallVector<bool> marks;
-                     for (auto reduce : function.getOps<spmd::AllReduceOp>())
-                       marks.push_back(!follows.contains(reduce));
-                     return marks;
-                   });
+  void separateCollectives(ArrayRef<Scheduled *> classes) {
+    markEverywhere(
+        classes, kAloneAttr, [&](Scheduled &entry, func::FuncOp function) {
+          FunctionMemory layout(function, *entry.memory,
+                                entry.timelines[function], overlap,
+                                entry.isSeparated(function));
+          Reductions follows;
+          for (const auto &[first, members] : layout.getJoint())
+            follows.insert(members.begin() + 1, members.end());
+          return reductionsOf(function, [&](spmd::AllReduceOp reduce) {
+            return !follows.contains(reduce);
+          });
+        });
   }
 
   /// The size from which a bucket is closed: as it was given, else as it was
@@ -349,17 +436,58 @@ private:
     return {dist::usualBucketBytes(all), overlap};
   }
 
-  static void scheduleClass(Scheduled &entry, const llvm::StringSet<> &lasting,
-                            const CommunicationOrder &order) {
-    int64_t bytes = entry.memory->getPersistentBytes();
-    entry.classOp.setPersistentBytes(bytes);
+  /// Gives the temporaries of a class their offsets, and returns its slots.
+  SlotLayout placeTemporaries(Scheduled &entry) {
+    SlotLayout slots;
+    slots.begin = entry.memory->getPersistentBytes();
+    slots.count = entry.slots > 1 ? entry.slots : 0;
+    for (func::FuncOp function : entry.functions) {
+      auto made =
+          entry.placed.try_emplace(function, function, *entry.memory,
+                                   std::move(entry.timelines[function]),
+                                   overlap, entry.isSeparated(function));
+      slots.bytes = std::max(slots.bytes, made.first->second.getSavedBytes());
+    }
+    int64_t end = slots.begin;
     for (func::FuncOp function : entry.functions)
-      bytes = std::max(bytes, scheduleFunction(function, *entry.memory,
-                                               entry.timelines[function],
-                                               lasting, order));
-    entry.classOp.setArenaBytes(bytes);
-    for (func::FuncOp function : entry.functions)
-      function.erase();
+      end = std::max(end,
+                     entry.placed.at(function).place(
+                         entry.isSeparated(function) ? slots : SlotLayout()));
+    entry.classOp.setPersistentBytes(slots.begin);
+    entry.classOp.setArenaBytes(end);
+    return slots;
+  }
+
+  void scheduleStage(std::vector<Scheduled> &classes,
+                     const CommunicationOrder &order,
+                     const llvm::StringSet<> &lasting) {
+    std::vector<Workers> workers;
+    std::vector<SlotLayout> slots;
+    std::vector<LoopMemory> loops;
+    for (Scheduled &entry : classes) {
+      workers.push_back({entry.classOp, &*entry.memory});
+      slots.push_back(placeTemporaries(entry));
+      if (entry.loop && entry.slots == 1)
+        loops.push_back({&entry.placed.at(entry.loop),
+                         &entry.placed.at(entry.step), slots.back().begin,
+                         int64_t(*entry.classOp.getArenaBytes())});
+    }
+    if (overlap && loops.size() == classes.size())
+      overlapCalls(loops);
+    if (dist::serversOf(getOperation()) > 0)
+      scheduleServers(getOperation(), workers, order);
+    for (auto [entry, layout] : llvm::zip_equal(classes, slots)) {
+      ClassContext context{*entry.memory, order, lasting};
+      for (func::FuncOp function : entry.functions)
+        if (function == entry.step)
+          scheduleStep(context,
+                       entry.loop ? &entry.placed.at(entry.loop) : nullptr,
+                       entry.placed.at(function), layout);
+        else if (function != entry.loop)
+          scheduleFunction(context, entry.placed.at(function));
+      for (func::FuncOp function : entry.functions)
+        function.erase();
+    }
   }
 };
 

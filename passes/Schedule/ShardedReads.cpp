@@ -6,8 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/ShardedReads.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/IRMapping.h"
-#include "passes/Schedule/BufferAssignment.h"
+#include "passes/Schedule/Fragments.h"
 #include "llvm/ADT/SetVector.h"
 
 using namespace mlir;
@@ -42,11 +44,15 @@ derivedOperations(func::FuncOp function, const llvm::StringSet<> &sharded) {
 void partita::separateShardedReads(func::FuncOp function,
                                    const llvm::StringSet<> &sharded) {
   llvm::SetVector<Operation *> derived = derivedOperations(function, sharded);
-  ValueRange losses = lossOf(function);
-  Operation *loss = losses.empty() ? nullptr : losses.front().getDefiningOp();
-  bool isBackward = false;
+  Operation *backwardBegin =
+      &*std::next(function.front().begin(), findBackwardBegin(function));
+  nn::Pass pass = nn::Pass::forward;
   IRMapping copies;
   for (Operation &user : function.front()) {
+    if (&user == backwardBegin && user.getNextNode()) {
+      pass = nn::Pass::backward;
+      copies.clear();
+    }
     if (derived.contains(&user))
       continue;
     llvm::SetVector<Operation *> missing;
@@ -63,15 +69,9 @@ void partita::separateShardedReads(func::FuncOp function,
     llvm::sort(ordered, std::mem_fn(&Operation::isBeforeInBlock));
     OpBuilder builder(&user);
     for (Operation *op : ordered)
-      if (Operation *copy = builder.clone(*op, copies);
-          isBackward && isa<nn::ReadOp>(copy))
-        copy->setAttr(kBackwardAttr, builder.getUnitAttr());
+      nn::setPass(builder.clone(*op, copies), pass);
     for (OpOperand &operand : user.getOpOperands())
       operand.set(copies.lookupOrDefault(operand.get()));
-    if (&user == loss) {
-      isBackward = true;
-      copies.clear();
-    }
   }
   for (Operation *op : llvm::reverse(derived))
     op->erase();

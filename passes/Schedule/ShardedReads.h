@@ -20,14 +20,12 @@
 
 namespace partita {
 
-/// Set on the nn.read of a sharded parameter that serves the backward pass.
-constexpr llvm::StringLiteral kBackwardAttr = "spmd.backward";
-
 /// Whether the sync method of a variable shards its value.
 bool hasShardedValue(nn::VariableOp variable);
 
 /// Gives each pass its own reads of the parameters named `sharded`, and its own
-/// copy of what depends on parameters alone, right before the first use.
+/// copy of what depends on parameters alone, right before the first use. The
+/// mark of each read says which pass it serves.
 void separateShardedReads(mlir::func::FuncOp function,
                           const llvm::StringSet<> &sharded);
 

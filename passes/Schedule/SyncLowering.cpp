@@ -14,7 +14,7 @@
 
 using namespace mlir;
 using namespace partita;
-using spmd::Collective;
+using spmd::Collective, spmd::Payload;
 
 template <typename OpT> void SyncLowering::addServers(OpT op) {
   if (bucket.hasServers())
@@ -29,14 +29,30 @@ template <typename OpT> void SyncLowering::addShards(OpT op) {
   addServers(op);
 }
 
+Value SyncLowering::view(StringRef what, int64_t begin, bool isShard) {
+  auto buffer = out.declareFlat(
+      spmd::Purpose::bucket,
+      (isShard ? "own " : "") + what + " of bucket " + Twine(number), begin,
+      isShard ? bucket.shardBytes : bucket.bytes, bucket.elementType);
+  if (isShard)
+    buffer.setShardAttr(bucket.shardAttr());
+  return buffer;
+}
+
+spmd::CommunicateOp SyncLowering::communicate(Collective kind, Payload purpose,
+                                              Value buffer, ArrayAttr axes,
+                                              StringRef verb) {
+  return out.communicate(loc, kind, purpose, buffer, axes, verb + " " + label);
+}
+
 void SyncLowering::reduceGradients(Value gradients) {
   auto reduce =
       bucket.updates.front()->getOperand(0).getDefiningOp<spmd::AllReduceOp>();
   Collective kind = bucket.placements.reduction();
   bool scatters = kind == Collective::reduce_scatter;
-  auto call =
-      out.communicate(reduce.getLoc(), kind, gradients, bucket.axes,
-                      (scatters ? "push " : "") + label, reduce.getReduction());
+  auto call = out.communicate(
+      reduce.getLoc(), kind, Payload::gradients, gradients, bucket.axes,
+      (scatters ? "push " : "") + label, reduce.getReduction());
   if (scatters)
     addShards(call);
   if (call->getParentOfType<ModuleOp>()->hasAttr(dist::kDowncastAttr) &&
@@ -59,23 +75,6 @@ void SyncLowering::launchOnOwn(StringRef kernel, ValueRange from, ValueRange to,
     addShards(launch);
 }
 
-void SyncLowering::mix(Value parameters, Value mixed) {
-  launchOnOwn("copy", parameters, mixed);
-  auto call = out.communicate(loc, Collective::mix, mixed,
-                              dist::GossipAttr::of(out.getFunction()).getAxes(),
-                              "mix " + label);
-  if (bucket.mixPhase > 0)
-    call.setMixPhase(bucket.mixPhase);
-}
-
-void SyncLowering::takeMixed(Value mixed, Value parameters,
-                             spmd::Stream stream) {
-  Builder b(out.getContext());
-  launchOnOwn("scale_mixed", mixed, parameters, stream,
-              b.getDictionaryAttr(b.getNamedAttr(
-                  "mix_phase", b.getI64IntegerAttr(bucket.mixPhase))));
-}
-
 void SyncLowering::keepShard(Value gradients, Value own) {
   launchOnOwn(bucket.placements.shardsGradient()
                   ? nn::AccumulateOp::getOperationName()
@@ -84,8 +83,8 @@ void SyncLowering::keepShard(Value gradients, Value own) {
 }
 
 void SyncLowering::reduceReplicas(Value own) {
-  out.communicate(loc, Collective::all_reduce, own, bucket.replicas,
-                  "shard of " + label);
+  communicate(Collective::all_reduce, Payload::gradients, own, bucket.replicas,
+              "shard of");
 }
 
 void SyncLowering::update(UpdateOperands operands, Value factor,
@@ -98,8 +97,8 @@ void SyncLowering::update(UpdateOperands operands, Value factor,
 }
 
 void SyncLowering::gatherValues(Value parameters, StringRef verb) {
-  addShards(out.communicate(loc, Collective::all_gather, parameters,
-                            bucket.axes, verb + " " + label));
+  addShards(communicate(Collective::all_gather, Payload::parameters, parameters,
+                        bucket.axes, verb));
 }
 
 void SyncLowering::gatherShards(Value own, Value parameters) {
@@ -124,12 +123,13 @@ void SyncLowering::addSquares(Value gradients, Value sum, int64_t workers,
 
 void SyncLowering::reduceServedSquares(Value sum) {
   addServers(out.communicate(GradientNorm::loc(out.getContext()),
-                             Collective::all_reduce, sum, bucket.axes,
-                             "served gradient squares"));
+                             Collective::all_reduce, Payload::norm, sum,
+                             bucket.axes, "served gradient squares"));
 }
 
 void SyncLowering::broadcastFactor(Value factor) {
   addServers(out.communicate(GradientNorm::loc(out.getContext()),
-                             Collective::broadcast, factor, bucket.axes,
+                             Collective::broadcast, Payload::factor, factor,
+                             bucket.axes,
                              "whether to update, and the scale of gradients"));
 }

@@ -29,9 +29,23 @@ public:
   /// `group`: which of its groups a server works for.
   SyncLowering(ScheduleBuilder &out, const Bucket &bucket, size_t number,
                int64_t group = 0)
-      : out(out), bucket(bucket), group(group), label(bucket.label(number)),
+      : out(out), bucket(bucket), number(number), group(group),
+        label(bucket.label(number)),
         loc(mlir::NameLoc::get(
             mlir::StringAttr::get(out.getContext(), label))) {}
+
+  /// Declares the bucket's elements from byte `begin` of the arena on as one
+  /// flat buffer: all of them, or the rank's shard.
+  mlir::Value view(llvm::StringRef what, int64_t begin, bool isShard = false);
+  /// Launches a kernel on the elements that the rank updates.
+  void launchOnOwn(llvm::StringRef kernel, mlir::ValueRange from,
+                   mlir::ValueRange to,
+                   spmd::Stream stream = spmd::Stream::comm,
+                   mlir::DictionaryAttr params = {});
+  /// Issues a collective whose label is `verb` and the bucket's.
+  spmd::CommunicateOp communicate(spmd::Collective kind, spmd::Payload purpose,
+                                  mlir::Value buffer, mlir::ArrayAttr axes,
+                                  llvm::StringRef verb);
 
   void reduceGradients(mlir::Value gradients);
   /// Takes the rank's shard of reduce-scattered gradients to its own buffer,
@@ -45,12 +59,6 @@ public:
   void gatherValues(mlir::Value parameters, llvm::StringRef verb = "fetch");
   void gatherShards(mlir::Value own, mlir::Value parameters);
 
-  /// Under gossip: sums the peers' parameters in `mixed`; replaces the rank's
-  /// by their mean.
-  void mix(mlir::Value parameters, mlir::Value mixed);
-  void takeMixed(mlir::Value mixed, mlir::Value parameters,
-                 spmd::Stream stream);
-
   /// Adds the squares of the reduced gradients that this rank owns to `sum`, so
   /// that each counts once when the sums of `workers` ranks are added.
   void addSquares(mlir::Value gradients, mlir::Value sum, int64_t workers,
@@ -63,14 +71,10 @@ public:
 private:
   template <typename OpT> void addServers(OpT op);
   template <typename OpT> void addShards(OpT op);
-  /// Launches a kernel on the elements that the rank updates.
-  void launchOnOwn(llvm::StringRef kernel, mlir::ValueRange from,
-                   mlir::ValueRange to,
-                   spmd::Stream stream = spmd::Stream::comm,
-                   mlir::DictionaryAttr params = {});
 
   ScheduleBuilder &out;
   const Bucket &bucket;
+  size_t number;
   int64_t group;
   std::string label;
   mlir::Location loc;

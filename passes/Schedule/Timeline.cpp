@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/Timeline.h"
-#include "passes/Schedule/ShardedReads.h"
+#include "dialects/NN/IR/Pass.h"
 
 using namespace mlir;
 using namespace partita;
@@ -18,12 +18,19 @@ bool partita::isIssuedAlone(Operation *op) {
 
 namespace {
 
-/// Temporary buckets that travel while another is computed with. With one, a
-/// small bucket would leave no time for the large one behind it.
-constexpr size_t kInFlight = 2;
-
 /// A bucket, and whether it is for the backward pass.
 using Gather = std::pair<size_t, bool>;
+
+/// A collective outside the buckets.
+struct LayerCollective {
+  /// The index of the operation.
+  int64_t time = 0;
+  /// The axes, and how many collectives over them come before. This is equal on
+  /// all members of the communicator.
+  std::pair<Attribute, int64_t> identity;
+  /// The place in one order that extends those of all classes, from 1.
+  size_t place = 0;
+};
 
 /// The times of one class's function.
 struct ClassTimes {
@@ -31,17 +38,19 @@ struct ClassTimes {
       : buckets(of.memory->getAllBuckets()), arrivals(of.function, true),
         gradients(of.memory->temporaryGradients(of.function)),
         updatesInBackground(updatesInBackground) {
+    llvm::DenseMap<Attribute, int64_t> issued;
     for (Operation &op : func::FuncOp(of.function).front()) {
       end = arrivals.indexOf(&op);
-      if (isIssuedAlone(&op))
-        collectives.push_back(end);
+      if (isIssuedAlone(&op)) {
+        Attribute axes = op.getAttr("axes");
+        collectives.push_back({end, {axes, issued[axes]++}});
+      }
       auto read = dyn_cast<nn::ReadOp>(op);
       const Bucket *bucket =
           read ? of.memory->bucketOf(read.getVariable()) : nullptr;
       if (!bucket || !bucket->placements.shardsValue())
         continue;
-      VariableUse &use =
-          reads[{bucket - buckets.data(), read->hasAttr(kBackwardAttr)}];
+      VariableUse &use = reads[{bucket - buckets.data(), !nn::isForward(read)}];
       use.first = std::min(use.first, end);
       use.last = std::max(use.last, arrivals.lastUseOf(read.getValue()));
     }
@@ -85,16 +94,26 @@ struct ClassTimes {
       latest[i - 1] = std::min(latest[i - 1], latest[i]);
   }
 
-  /// The collectives up to an operation, itself included.
-  size_t collectivesUpTo(int64_t index) const {
-    return llvm::upper_bound(collectives, index) - collectives.begin();
+  /// The first collective after an operation.
+  const LayerCollective *firstAfter(int64_t time) const {
+    return llvm::partition_point(collectives, [&](const LayerCollective &each) {
+      return each.time <= time;
+    });
+  }
+  /// The first collective whose place is greater than `place`.
+  const LayerCollective *firstBeyond(size_t place) const {
+    return llvm::partition_point(collectives, [&](const LayerCollective &each) {
+      return each.place <= place;
+    });
   }
 
-  /// Appends a task behind so many collectives, and no earlier than `time`.
+  /// Appends a task behind the collectives up to the place `behind`, and no
+  /// earlier than `time`.
   TimedTask &append(TimedTask task, size_t behind, int64_t time) {
     task.start = std::max(time, timeline.empty() ? -1 : timeline.back().start);
-    if (behind > 0)
-      task.start = std::max(task.start, collectives[behind - 1]);
+    if (const LayerCollective *next = firstBeyond(behind);
+        next != collectives.begin())
+      task.start = std::max(task.start, std::prev(next)->time);
     return timeline.emplace_back(task);
   }
 
@@ -102,8 +121,9 @@ struct ClassTimes {
     auto use = reads.find(gather);
     bool isRead = use != reads.end();
     int64_t time = isRead ? latest[number] : -1;
-    if (behind < collectives.size())
-      time = std::min(time, collectives[behind] - 1);
+    if (const LayerCollective *next = firstBeyond(behind);
+        next != collectives.end())
+      time = std::min(time, next->time - 1);
     append({TimedTask::gather, gather.first, gather.second, isRead}, behind,
            time)
         .done = isRead ? use->second.first - 1 : TimedTask::kEnd;
@@ -125,14 +145,32 @@ struct ClassTimes {
   Arrivals arrivals;
   llvm::StringMap<Value> gradients;
   bool updatesInBackground;
-  /// The index of the terminator, and those of the collectives outside buckets.
+  /// The index of the terminator.
   int64_t end = 0;
-  SmallVector<int64_t> collectives;
+  SmallVector<LayerCollective> collectives;
   std::map<Gather, VariableUse> reads;
   /// By the number of the gather.
   std::vector<int64_t> latest;
   Timeline timeline;
 };
+
+/// Gives each collective the least place that is greater than that of its
+/// predecessor in any class. Orders that contradict each other have no such
+/// places; partita-verify-schedule and the checker report them.
+void placeCollectives(MutableArrayRef<ClassTimes> classes) {
+  llvm::DenseMap<std::pair<Attribute, int64_t>, size_t> places;
+  for (bool isSettled = false; !std::exchange(isSettled, true);)
+    for (ClassTimes &each : classes) {
+      size_t previous = 0;
+      for (LayerCollective &collective : each.collectives) {
+        size_t &place = places[collective.identity];
+        previous = place = std::max(place, previous + 1);
+        if (std::exchange(collective.place, place) != place &&
+            place <= places.size())
+          isSettled = false;
+      }
+    }
+}
 
 /// What any class reads, by how far into its function it first does.
 std::vector<Gather> gathersOf(ArrayRef<ClassTimes> classes) {
@@ -171,7 +209,8 @@ std::vector<Timeline> partita::placeTasks(ArrayRef<ClassFunction> functions,
   std::vector<ClassTimes> classes;
   for (const ClassFunction &each : functions)
     classes.emplace_back(each, order.updatesInBackground(*each.memory));
-  size_t inFlight = order.overlap ? kInFlight : 0;
+  placeCollectives(classes);
+  size_t inFlight = order.overlap ? kBucketsInFlight : 0;
   std::vector<Gather> gathers = gathersOf(classes);
   for (ClassTimes &each : classes)
     each.prefetch(gathers, inFlight);
@@ -181,7 +220,9 @@ std::vector<Timeline> partita::placeTasks(ArrayRef<ClassFunction> functions,
   auto placeOfGather = [&] {
     size_t behind = SIZE_MAX;
     for (const ClassTimes &each : classes)
-      behind = std::min(behind, each.collectivesUpTo(each.latest[next]));
+      if (const LayerCollective *after = each.firstAfter(each.latest[next]);
+          after != each.collectives.end())
+        behind = std::min(behind, after->place - 1);
     return behind;
   };
   auto appendGather = [&] {
@@ -194,7 +235,9 @@ std::vector<Timeline> partita::placeTasks(ArrayRef<ClassFunction> functions,
     // Other tasks follow those that precede them in any class.
     size_t behind = 0;
     for (const ClassTimes &each : classes)
-      behind = std::max(behind, each.collectivesUpTo(each.readyAt(task)));
+      if (const LayerCollective *after = each.firstAfter(each.readyAt(task));
+          after != each.collectives.begin())
+        behind = std::max(behind, std::prev(after)->place);
     auto cannotWait = [&](const ClassTimes &each) {
       return each.latest[next] <= std::max<int64_t>(each.readyAt(task), 0);
     };

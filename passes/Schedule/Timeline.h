@@ -5,10 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Rank classes leave out different operations, but issue the same collectives
-// in the same order. So a task has the same place in all of them among the
-// other tasks and among the collectives outside buckets, and within these
-// bounds the time that suits each class.
+// Rank classes run different operations, but the members of a communicator must
+// issue its collectives in the same order. So a task has the same place in all
+// classes of a stage among the other tasks and among the collectives outside
+// buckets, and within these bounds the time that suits each class.
 //
 //     compute:       f1      f2  f3      b3      b2      b1
 //     comm:    g1 g2 g3          g3  g2  g1  s3      s2      s1
@@ -25,7 +25,11 @@
 
 namespace partita {
 
-/// The order of communication, on which all ranks agree.
+/// The number of temporary buckets that travel while the rank computes with
+/// another. With one, a small bucket would leave no time for a large one.
+constexpr size_t kBucketsInFlight = 2;
+
+/// The order of communication, on which all ranks of a stage agree.
 struct CommunicationOrder {
   /// Collectives are waited for where their result is used, not at once.
   bool overlap = true;

@@ -9,9 +9,12 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Verify/Passes.h"
 #include "passes/Verify/Placement.h"
+#include "llvm/ADT/SetVector.h"
+#include "llvm/Support/FormatVariadic.h"
 #include <map>
 #include <memory>
 #include <set>
@@ -54,6 +57,9 @@ struct VerifyPartitionPass
       phases[spmd::phaseNameOf(function).str()].push_back(
           {function, ranks, std::move(check), isGood});
     }
+    for (auto [i, stage] : llvm::enumerate(dist::stagesOf(module)))
+      for (spmd::ClassOp classOp : stage)
+        stageOf[classOp] = i;
     for (auto &[name, functions] : phases)
       verifyAgreement(name, functions);
     if (failedAny)
@@ -172,46 +178,83 @@ private:
     return text;
   }
 
-  /// All classes run parts of the same operations and send the same, in the
-  /// same order. A rank that waits for a call that others do not make waits for
-  /// ever.
+  /// The classes of a stage run shards of the same operations, and the members
+  /// of a communicator issue the same collectives in the same order.
   void verifyAgreement(StringRef phase, MutableArrayRef<Checked> functions) {
     if (functions.size() != ranksOf.size())
       refuse(functions.front().function,
              "phase '" + phase + "' has " + Twine(functions.size()) +
                  " functions for " + Twine(ranksOf.size()) +
                  " classes; expected one for each");
-    Checked &first = functions.front();
-    for (Checked &other : functions.drop_front()) {
-      StringRef name = first.function.getName();
+    // What follows after a fault is not known.
+    bool areGood = llvm::all_of(functions, std::mem_fn(&Checked::isGood));
+    bool doMatch = areGood && verifyCollectives(functions);
+    llvm::DenseMap<size_t, Checked *> firstOfStage;
+    for (Checked &other : functions) {
+      size_t stage = stageOf.lookup(spmd::classOf(other.function));
+      Checked &first = *firstOfStage.try_emplace(stage, &other).first->second;
+      if (&first == &other)
+        continue;
       if (signatureOf(first.function) != signatureOf(other.function))
         refuse(other.function, "arguments and results are parts of others than "
                                "those of @" +
-                                   name);
-      // What follows after a fault is not known.
-      if (!first.isGood || !other.isGood)
-        continue;
-      verifyCollectives(first, other);
-      verifySteps(first, other);
+                                   first.function.getName());
+      if (doMatch)
+        verifySteps(first, other);
     }
   }
 
-  void verifyCollectives(Checked &first, Checked &other) {
-    auto left = first.check->getCollectives();
-    auto right = other.check->getCollectives();
-    StringRef name = first.function.getName();
-    for (auto [i, pair] : llvm::enumerate(llvm::zip(left, right))) {
-      auto [expected, found] = pair;
-      if (expected.second == found.second)
-        continue;
-      return refuse(found.first, "call " + Twine(i) + " of the class is " +
-                                     found.second + ", but @" + name +
-                                     " calls " + expected.second);
+  /// Compares each class with the first one that it meets in a communicator.
+  bool verifyCollectives(MutableArrayRef<Checked> functions) {
+    llvm::SetVector<Attribute> allAxes;
+    for (Checked &each : functions)
+      for (const auto &[op, text] : each.check->getCollectives())
+        allAxes.insert(op->getAttr("axes"));
+    dist::Grid sizes = dist::toGrid(grid);
+    llvm::DenseSet<Checked *> refused;
+    for (Attribute axes : allAxes) {
+      std::vector<int> others;
+      for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
+        if (!llvm::is_contained(cast<ArrayAttr>(axes), axis))
+          others.push_back(int(i));
+      llvm::DenseMap<int64_t, Checked *> firstOfGroup;
+      for (Checked &other : functions) {
+        llvm::SmallSetVector<Checked *, 2> met;
+        for (int64_t rank : other.ranks)
+          met.insert(
+              firstOfGroup.try_emplace(sizes.partOf(rank, others), &other)
+                  .first->second);
+        for (Checked *first : met)
+          if (first != &other && !refused.contains(&other) &&
+              !verifyCollectives(*first, other, axes))
+            refused.insert(&other);
+      }
     }
+    return refused.empty();
+  }
+
+  bool verifyCollectives(Checked &first, Checked &other, Attribute axes) {
+    auto over = [&](Checked &each) {
+      return llvm::to_vector(llvm::make_filter_range(
+          each.check->getCollectives(), [&](const auto &collective) {
+            return collective.first->getAttr("axes") == axes;
+          }));
+    };
+    auto left = over(first), right = over(other);
+    StringRef name = first.function.getName();
+    for (auto [expected, found] : llvm::zip(left, right))
+      if (expected.second != found.second) {
+        refuse(found.first, "the class issues " + found.second + ", but @" +
+                                name + " issues " + expected.second);
+        return false;
+      }
     if (left.size() != right.size())
-      refuse(other.function, "the class makes " + Twine(right.size()) +
-                                 " calls, but @" + name + " makes " +
-                                 Twine(left.size()));
+      refuse(
+          other.function,
+          llvm::formatv("the class issues {0} collectives over {1}, but @{2} "
+                        "issues {3}",
+                        right.size(), axes, name, left.size()));
+    return left.size() == right.size();
   }
 
   void verifySteps(Checked &first, Checked &other) {
@@ -253,6 +296,7 @@ private:
   ModuleOp module;
   dist::GridAttr grid;
   llvm::StringMap<SmallVector<int64_t>> ranksOf;
+  llvm::DenseMap<Operation *, size_t> stageOf;
   bool failedAny = false;
 };
 

@@ -14,6 +14,8 @@ add_public_tablegen_target(PartitaSPMDIncGen)
 partita_add_library(PartitaSPMD
   LayerNames.cpp
   SPMDDialect.cpp
+  ScheduleVerifiers.cpp
+  StepOrder.cpp
   Upgrade.cpp
   Verifiers.cpp
   LINK PartitaDist

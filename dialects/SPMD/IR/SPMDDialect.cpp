@@ -65,7 +65,8 @@ static ParseResult parseCommunicateAttributes(OpAsmParser &parser,
 static void printCommunicateAttributes(OpAsmPrinter &printer, Operation *,
                                        DictionaryAttr attributes) {
   printer.printOptionalAttrDict(
-      attributes.getValue(), {"kind", "reduction", "stream", "axes", "label"});
+      attributes.getValue(),
+      {"kind", "reduction", "stream", "axes", "label", "purpose"});
 }
 
 /// params? (`attributes` attr-dict)?
@@ -167,6 +168,13 @@ func::FuncOp ClassOp::getFunction(Phase phase) {
   for (func::FuncOp function : getFunctions())
     if (phaseOf(function) == phase)
       return function;
+  return {};
+}
+
+ScheduleOp ClassOp::getSchedule() {
+  for (auto schedule : (*this)->getBlock()->getOps<ScheduleOp>())
+    if (schedule.getRankClass() == getSymName())
+      return schedule;
   return {};
 }
 

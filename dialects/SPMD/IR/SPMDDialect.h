@@ -16,6 +16,7 @@
 #include "mlir/Bytecode/BytecodeOpInterface.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/Builders.h"
+#include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/BuiltinTypes.h"
 #include "mlir/IR/Dialect.h"
 #include "mlir/IR/OpDefinition.h"
@@ -41,9 +42,6 @@ namespace partita::spmd {
 /// phase (a PhaseAttr).
 constexpr llvm::StringLiteral kClassAttr = "spmd.class";
 constexpr llvm::StringLiteral kPhaseAttr = "spmd.phase";
-/// Discardable attribute of a function of Phase::accumulate: how often it runs
-/// before the step, an i64.
-constexpr llvm::StringLiteral kTripsAttr = "spmd.trips";
 
 /// Discardable attribute of a local operation: the split it is a part of, for
 /// readers of the emitted program.

@@ -27,7 +27,8 @@ def SPMD_Dialect : Dialect {
     Single program, multiple data. Ranks with the same local shapes form a
     class (`spmd.class`), each class has one static function per phase
     (`@step_c0`, `@eval_c0`, `@predict_c0`), attributes `spmd.class` and
-    `spmd.phase`.
+    `spmd.phase`. A training step consists of fragments, and the class's
+    `spmd.schedule` says in which order they run.
 
     Place in the lowering: `partition` produces nn operations on local shapes
     with collectives on tensors (entry state); `schedule` replaces tensors by
@@ -67,7 +68,14 @@ def SPMD_Section : SPMD_Enum<"Section", "a section of a training step",
     ["forward", "loss", "backward", "update"]>;
 def SPMD_Phase : SPMD_Enum<"Phase", "what a function of a class does",
     ["step", "eval", "predict", "accumulate"]>;
+def SPMD_FragmentKind : SPMD_Enum<"FragmentKind", "what a fragment does",
+    ["prologue", "forward", "backward", "update"]>;
+def SPMD_Payload : SPMD_Enum<"Payload", "the purpose of a collective",
+    ["values", "result", "gradients", "parameters", "norm", "factor"]>;
 
+def SPMD_FragmentKindAttr
+    : EnumAttr<SPMD_Dialect, SPMD_FragmentKind, "fragment_kind">;
+def SPMD_PayloadAttr : EnumAttr<SPMD_Dialect, SPMD_Payload, "payload">;
 def SPMD_ReductionAttr : EnumAttr<SPMD_Dialect, SPMD_Reduction, "reduction">;
 def SPMD_StreamAttr : EnumAttr<SPMD_Dialect, SPMD_Stream, "stream">;
 def SPMD_PurposeAttr : EnumAttr<SPMD_Dialect, SPMD_Purpose, "purpose">;
@@ -179,8 +187,121 @@ def SPMD_ClassOp : SPMD_Op<"class", [Symbol]> {
     /// The functions of this class; that of one phase, or null.
     ::llvm::SmallVector<::mlir::func::FuncOp> getFunctions();
     ::mlir::func::FuncOp getFunction(Phase phase);
+    /// The schedule of this class's step, or null.
+    ScheduleOp getSchedule();
   }];
   let assemblyFormat = "$sym_name `ranks` $ranks attr-dict";
+  let hasVerifier = 1;
+}
+
+//===----------------------------------------------------------------------===//
+// The structure of a step
+//===----------------------------------------------------------------------===//
+
+def SPMD_ScheduleOp : SPMD_Op<"schedule", [NoTerminator, SingleBlock,
+                                           HasParent<"::mlir::ModuleOp">]> {
+  let summary = "the order in which a class runs the fragments of a step";
+  let description = [{
+    This schedule accumulates gradients over four micro-batches:
+
+        spmd.schedule @c0 {
+          spmd.repeat 3 {
+            spmd.call forward batch 0
+            spmd.call backward batch 0
+          }
+          spmd.call last forward batch 3
+          spmd.call last backward batch 3
+          spmd.call update
+        }
+
+    Until the module is scheduled, a fragment is the set of operations of one
+    pass in `@accumulate` or, for `last` and `update`, in `@step`. A class
+    without `@accumulate` has one micro-batch and no `last` calls. Scheduling
+    outlines each fragment into an `spmd.fragment` of `@step`, and adds the
+    call of a `prologue` if there is one.
+
+    Streams do not wait for each other between calls. A function without a
+    schedule runs once from top to bottom.
+
+    Constraints: (C1) the class exists and has no other schedule; (C2) forward
+    calls take the micro-batches 0, 1, 2, ... in this order, and so do backward
+    calls; (C3) a slot holds a micro-batch from its forward call to its backward
+    call, and no other meanwhile; (C4) `last` calls are the final ones of their
+    kind; (C5) a `prologue` is the first call, and the one `update` is the final
+    call; (C6) once the class is scheduled, each called fragment exists.
+  }];
+  let arguments = (ins FlatSymbolRefAttr:$rank_class);
+  let regions = (region SizedRegion<1>:$calls);
+  let assemblyFormat = "$rank_class attr-dict-with-keyword $calls";
+  let extraClassDeclaration = [{
+    /// The number of slots that the calls use, at least 1.
+    int64_t getNumSlots();
+    /// The number of micro-batches in a step.
+    int64_t getNumMicroBatches();
+  }];
+  let hasRegionVerifier = 1;
+}
+
+def SPMD_RepeatOp : SPMD_Op<"repeat", [NoTerminator, SingleBlock,
+                                       HasParent<"ScheduleOp">]> {
+  let summary = "a group of calls that runs several times";
+  let description = [{
+    The calls name the micro-batches of the first trip. Each further trip adds
+    the number of forward calls in the group to them. Slots stay the same.
+
+    Constraints: (C1) `trips` lies in [0, 2^31]; (C2) the group has forward and
+    backward calls only, equally many of each, and no `last` call.
+  }];
+  let arguments = (ins I64Attr:$trips);
+  let regions = (region SizedRegion<1>:$calls);
+  let assemblyFormat = "$trips attr-dict-with-keyword $calls";
+  let extraClassDeclaration = [{
+    /// What each trip adds to the micro-batch of a call.
+    int64_t getStride();
+  }];
+  let hasRegionVerifier = 1;
+}
+
+def SPMD_CallOp : SPMD_Op<"call", [ParentOneOf<["ScheduleOp", "RepeatOp"]>]> {
+  let summary = "run a fragment on a micro-batch";
+  let description = [{
+    A forward call begins by loading the inputs of micro-batch `batch`, in the
+    order of the compute stream. It leaves the values that the backward pass
+    needs in `slot`, where the backward call of that micro-batch finds them.
+
+        spmd.call forward batch 1 slot 1
+
+    Constraints: (C1) forward and backward calls have a `batch`, and only they
+    have `batch`, `slot` or `last`; (C2) the slot lies in [0, 4096).
+  }];
+  let arguments = (ins SPMD_FragmentKindAttr:$kind, UnitAttr:$last,
+                       OptionalAttr<I64Attr>:$batch, SPMD_Count:$slot);
+  let assemblyFormat = [{
+    (`last` $last^)? `` $kind (`batch` $batch^)? (`slot` $slot^)? attr-dict
+  }];
+  let hasVerifier = 1;
+}
+
+def SPMD_FragmentOp : SPMD_Op<"fragment", [NoTerminator, SingleBlock,
+                                           HasParent<"::mlir::func::FuncOp">]> {
+  let summary = "a part of a scheduled step that the schedule calls";
+  let description = [{
+    The fragments of a step share its buffers and events. The `prologue` starts
+    communication that precedes all micro-batches. With several micro-batches,
+    the `last` fragments are those of the final one, which may be smaller and
+    also reduces the gradients.
+
+        spmd.fragment last backward {
+          spmd.launch ...
+        }
+
+    Constraints: (C1) a function has each fragment at most once, and beside
+    fragments only buffers.
+  }];
+  let arguments = (ins SPMD_FragmentKindAttr:$kind, UnitAttr:$last);
+  let regions = (region SizedRegion<1>:$actions);
+  let assemblyFormat =
+      "(`last` $last^)? `` $kind attr-dict-with-keyword $actions";
   let hasVerifier = 1;
 }
 
@@ -335,7 +456,11 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     temporaries: a `gathered` parameter while layers read it, and an `unreduced`
     gradient until it is reduce-scattered.
 
-    Constraints: (C1) the offset is a multiple of 64 and not negative;
+    With `stride` the buffer exists once in each slot of the schedule: a call on
+    slot k uses the bytes from offset + k * stride on. Where a schedule has one
+    slot, no buffer has a stride.
+
+    Constraints: (C1) offset and stride are multiples of 64 and not negative;
     (C2) the type is a static memref with identity layout; (C3) inputs,
     variables and results have `global` and `layout`; (C4) with `shard` it is a
     flat bucket, or an empty variable or gradient.
@@ -344,7 +469,8 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     I64Attr:$offset, OptionalAttr<TypeAttrOf<AnyRankedTensor>>:$global,
     OptionalAttr<SPMD_Layout>:$layout, OptionalAttr<StrArrayAttr>:$axes,
     SPMD_Count:$group, UnitAttr:$label, SPMD_Count:$limit,
-    OptionalAttr<I64Attr>:$ignore_index, OptionalAttr<SPMD_ShardAttr>:$shard);
+    OptionalAttr<I64Attr>:$ignore_index, OptionalAttr<SPMD_ShardAttr>:$shard,
+    SPMD_Count:$stride);
   let results = (outs AnyMemRef:$buffer);
   let builders = [OpBuilder<(ins "::mlir::Type":$type, "Purpose":$purpose,
     "::llvm::StringRef":$name, "int64_t":$offset)>];
@@ -414,10 +540,13 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
   let summary = "a collective in place on a buffer";
   let description = [{
     Every rank of the communicator over `axes` issues the same communications
-    in the same order. `label` says what is sent and why now.
+    in the same order. `label` is for readers only. The purpose after `for` is
+    for tools: `gradients` or `parameters` of a bucket, a `result` that is only
+    returned, the squares of the gradient `norm`, or the `factor` made from it.
+    Without it, the collective carries the `values` of a layer.
 
         spmd.communicate all_reduce sum %b on comm over ["data"]
-            label "bucket 0: fc3.weight" : memref<850xf32>
+            label "bucket 0: fc3.weight" : memref<850xf32> for gradients
 
     The buffer of a move is its staging buffer, which launches of "spmd.pack"
     fill and "spmd.unpack" empty. These three carry the same `reshard`.
@@ -472,14 +601,15 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     StrAttr:$label, OptionalAttr<SPMD_ReshardAttr>:$reshard,
     OptionalAttr<SPMD_AlgorithmAttr>:$algorithm,
     OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
-    SPMD_Count:$group, SPMD_Count:$mix_phase);
+    SPMD_Count:$group, SPMD_Count:$mix_phase,
+    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$purpose);
   let builders = [OpBuilder<(ins "Collective":$kind, "Reduction":$reduction,
     "::mlir::Value":$buffer, "Stream":$stream, "::mlir::ArrayAttr":$axes,
     "const ::llvm::Twine &":$label)>];
   let assemblyFormat = [{
     custom<Collective>($kind) `` $reduction $buffer `on` $stream `over` $axes
     `label` $label `` custom<CommunicateAttributes>(attr-dict)
-    `:` type($buffer)
+    `:` type($buffer) (`for` `` $purpose^)?
   }];
   let hasVerifier = 1;
 }
@@ -498,13 +628,14 @@ def SPMD_RecordOp : SPMD_Op<"record", []> {
 def SPMD_WaitOp : SPMD_Op<"wait", []> {
   let summary = "let a stream wait until an event has been reached";
   let description = [{
-    With `previous` it is the mark of the previous run of the function that is
-    waited for, so that what one step has sent may arrive while the next one
-    computes; the first run does not wait. Between runs of different functions
+    The stream waits for the latest record of the event that was issued before
+    the wait, and for nothing if there is none. With `previous` that record
+    belongs to an earlier call or an earlier step, so that what one has sent may
+    arrive while the next one computes. Between runs of different functions
     everything ends.
 
-    Constraints: (C1) the event was recorded earlier in the function; (C2) with
-    `previous` it is recorded later.
+    Constraints: (C1) the record stands earlier in the function; (C2) with
+    `previous` it stands later.
   }];
   let arguments = (ins I64Attr:$event, SPMD_StreamAttr:$stream,
                        UnitAttr:$previous);

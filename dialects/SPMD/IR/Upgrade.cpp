@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/SPMD/IR/Upgrade.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 
 using namespace mlir;
 
@@ -61,6 +62,67 @@ void upgradeAttributes(NamedAttrList &attributes) {
   for (NamedAttribute each : llvm::to_vector(attributes))
     attributes.set(each.getName(),
                    upgradeAttribute(each.getName(), each.getValue()));
+}
+
+/// Joins the two scheduled functions of a stored step. Each becomes a forward
+/// fragment, since its passes cannot be told apart any more.
+static void mergeIntoStep(func::FuncOp loop, func::FuncOp step) {
+  Location loc = step.getLoc();
+  Block &body = step.front();
+  Operation *front = &body.front();
+  for (BufferOp buffer : llvm::to_vector(loop.getOps<BufferOp>()))
+    buffer->moveBefore(front);
+  SmallVector<Operation *> actions[] = {actionsOf(loop), actionsOf(step)};
+  OpBuilder builder(step.getContext());
+  auto addFragment = [&](FragmentKind kind, bool isLast) {
+    builder.setInsertionPoint(body.getTerminator());
+    return builder.createBlock(
+        &builder.create<FragmentOp>(loc, kind, isLast).getActions());
+  };
+  uint64_t events = 0;
+  for (bool isLast : {false, true}) {
+    Block *forward = addFragment(FragmentKind::forward, isLast);
+    // The host used to wait for both streams before each of the functions.
+    for (auto [from, to] : {std::pair(Stream::comm, Stream::compute),
+                            std::pair(Stream::compute, Stream::comm)}) {
+      builder.create<RecordOp>(loc, events, from);
+      builder.create<WaitOp>(loc, events++, to, /*previous=*/false);
+    }
+    uint64_t first = events;
+    for (Operation *op : actions[isLast]) {
+      op->moveBefore(forward, forward->end());
+      if (auto wait = dyn_cast<WaitOp>(op))
+        wait.setEvent(first + wait.getEvent());
+      if (auto record = dyn_cast<RecordOp>(op)) {
+        record.setEvent(first + record.getEvent());
+        events = std::max(events, record.getEvent() + 1);
+      }
+    }
+    addFragment(FragmentKind::backward, isLast);
+  }
+  addFragment(FragmentKind::update, /*isLast=*/false);
+  loop.erase();
+}
+
+void upgradeSchedules(ModuleOp module) {
+  for (ClassOp rankClass : llvm::to_vector(module.getOps<ClassOp>())) {
+    func::FuncOp step = rankClass.getFunction(Phase::step);
+    if (!step || !step.getBody().hasOneBlock() || rankClass.getSchedule())
+      continue;
+    func::FuncOp loop = rankClass.getFunction(Phase::accumulate);
+    std::optional<int64_t> trips;
+    if (loop) {
+      auto given = dyn_cast_or_null<IntegerAttr>(loop->removeAttr(kTripsAttr));
+      trips = given ? given.getInt() : 1;
+    }
+    // A scheduled step of one micro-batch is right as it stands.
+    if (rankClass.getArenaBytes()) {
+      if (!loop || !loop.getBody().hasOneBlock() || loop.getNumArguments() > 0)
+        continue;
+      mergeIntoStep(loop, step);
+    }
+    buildSequentialSchedule(rankClass, trips);
+  }
 }
 
 } // namespace partita::spmd

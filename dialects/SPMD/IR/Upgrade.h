@@ -17,6 +17,13 @@
 
 namespace partita::spmd {
 
+/// Stored IR says by this attribute of @accumulate, an i64, how often it runs.
+constexpr llvm::StringLiteral kTripsAttr = "spmd.trips";
+
+/// Gives the classes of stored IR their schedules. A scheduled @accumulate
+/// becomes a fragment of @step.
+void upgradeSchedules(mlir::ModuleOp module);
+
 /// The current form of the attribute `name`. Anything else is returned
 /// unchanged, for the verifier to judge.
 mlir::Attribute upgradeAttribute(llvm::StringRef name, mlir::Attribute value);

@@ -9,11 +9,10 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
-#include <set>
 
 using namespace mlir;
 using namespace partita;
@@ -37,16 +36,6 @@ LogicalResult verifyAxes(Operation *op, ArrayAttr axes) {
                                << "' is not one of the grid " << grid;
   }
   return success();
-}
-
-/// Whether `event` is recorded by an operation before `op` in its block.
-bool isRecordedBefore(Operation *op, int64_t event) {
-  for (Operation *before = op->getPrevNode(); before;
-       before = before->getPrevNode())
-    if (auto record = dyn_cast<RecordOp>(before);
-        record && static_cast<int64_t>(record.getEvent()) == event)
-      return true;
-  return false;
 }
 
 /// The number of servers beside `parts`; none is no attribute. A broadcast and
@@ -323,6 +312,9 @@ LogicalResult BufferOp::verify() {
   if (offset < 0 || offset % kAlignment != 0)
     return emitOpError() << "offset " << offset << " is not a multiple of "
                          << kAlignment;
+  if (getStride() < 0 || getStride() % kAlignment != 0)
+    return emitOpError() << "stride " << getStride() << " is not a multiple of "
+                         << kAlignment;
   // C2
   auto type = dyn_cast<MemRefType>(getBuffer().getType());
   if (!type || !type.hasStaticShape() || !type.getLayout().isIdentity())
@@ -409,43 +401,5 @@ LogicalResult CommunicateOp::verify() {
   if (!isWhole && !getReshard())
     return emitOpError() << "kind '" << stringifyEnum(kind)
                          << "' needs a reshard";
-  return success();
-}
-
-LogicalResult RecordOp::verify() {
-  int64_t event = getEvent();
-  // C1
-  if (event < 0)
-    return emitOpError("event must not be negative");
-  // C2: the first record checks all, as a large step has thousands.
-  for (Operation *op = (*this)->getPrevNode(); op; op = op->getPrevNode())
-    if (isa<RecordOp>(op))
-      return success();
-  std::set<int64_t> recorded;
-  for (Operation *op = *this; op; op = op->getNextNode())
-    if (auto record = dyn_cast<RecordOp>(op);
-        record && !recorded.insert(int64_t(record.getEvent())).second)
-      return record.emitOpError()
-             << "event " << record.getEvent() << " is recorded twice";
-  return success();
-}
-
-LogicalResult WaitOp::verify() {
-  int64_t event = getEvent();
-  // C2
-  if (getPrevious()) {
-    for (Operation *after = (*this)->getNextNode(); after;
-         after = after->getNextNode())
-      if (auto record = dyn_cast<RecordOp>(after);
-          record && static_cast<int64_t>(record.getEvent()) == event)
-        return success();
-    return emitOpError() << "event " << event
-                         << " of the previous run is not recorded behind this "
-                            "wait";
-  }
-  // C1
-  if (!isRecordedBefore(*this, event))
-    return emitOpError() << "event " << event
-                         << " is not recorded before this wait";
   return success();
 }

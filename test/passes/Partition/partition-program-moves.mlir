@@ -136,7 +136,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: spmd.all_reduce sum %{{.*}} over ["data"] : tensor<f32>
 // CHECK-NEXT: nn.reduce max
 // CHECK-NEXT: spmd.all_reduce max %{{.*}} over ["data"] : tensor<f32>
-// CHECK: spmd.all_reduce sum %{{.*}} over ["data"] : tensor<3x4xf32>
+// CHECK: spmd.all_reduce sum %{{.*}} over ["data"] {nn.pass = #nn.pass<update>} : tensor<3x4xf32>
 // CHECK-LABEL: func.func @step_c1(%arg0: tensor<0x4xf32>
 // CHECK-NOT: = nn.matmul
 // CHECK: %[[L:.*]] = nn.constant dense<0.000000e+00> : tensor<f32>
@@ -144,7 +144,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-NEXT: %[[M:.*]] = nn.constant dense<0xFF800000> : tensor<f32>
 // CHECK-NEXT: spmd.all_reduce max %[[M]]
 // CHECK-NEXT: %[[G:.*]] = nn.constant dense<0.000000e+00> : tensor<3x4xf32>
-// CHECK-NEXT: %[[S:.*]] = spmd.all_reduce sum %[[G]] over ["data"] : tensor<3x4xf32>
+// CHECK-NEXT: %[[S:.*]] = spmd.all_reduce sum %[[G]] over ["data"] {nn.pass = #nn.pass<update>} : tensor<3x4xf32>
 // CHECK-NEXT: nn.sgd @w, %[[S]]
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 4>} {
@@ -267,7 +267,7 @@ module attributes {dist.grid = #dist.grid<row = 4>} {
 // CHECK-NEXT: %[[C:.*]] = nn.matmul
 // CHECK-NEXT: %[[S:.*]] = nn.add %[[A]], %[[B]]
 // CHECK-NEXT: %[[T:.*]] = nn.sub %[[S]], %[[C]]
-// CHECK-NEXT: %[[G:.*]] = spmd.all_reduce sum %[[T]] over ["data"] : tensor<3x3xf32>
+// CHECK-NEXT: %[[G:.*]] = spmd.all_reduce sum %[[T]] over ["data"] {nn.pass = #nn.pass<update>} : tensor<3x3xf32>
 // CHECK-NEXT: nn.sgd @w, %[[G]]
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 2>} {

@@ -76,7 +76,7 @@ module attributes {dist.grid = #dist.grid<data = 4>} {
 // CHECK: %[[A:.*]] = nn.matmul %{{.*}}, %{{.*}} {{{.*}}transpose_a} : tensor<2x3xf32>, tensor<2x3xf32>
 // CHECK: %[[B:.*]] = nn.matmul
 // CHECK-NEXT: %[[S:.*]] = nn.add %[[A]], %[[B]]
-// CHECK-NEXT: %[[G:.*]] = spmd.all_reduce sum %[[S]] over ["data"] : tensor<3x3xf32>
+// CHECK-NEXT: %[[G:.*]] = spmd.all_reduce sum %[[S]] over ["data"] {nn.pass = #nn.pass<update>} : tensor<3x3xf32>
 // CHECK-NEXT: nn.sgd @w, %[[G]]
 // CHECK-NOT: spmd.all_reduce
 // CHECK: return

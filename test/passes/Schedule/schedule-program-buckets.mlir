@@ -27,6 +27,8 @@
 // ONE-NEXT: spmd.wait [[R]] on comm
 // ONE-NEXT: spmd.communicate all_reduce sum %[[LOSS]] on comm over ["data"] label "loss"
 // ONE-NEXT: spmd.record [[L:.*]] on comm
+// ONE-NEXT: {{^ *}}}
+// ONE-NEXT: spmd.fragment backward
 // ONE-NEXT: spmd.wait [[U:.*]] on compute {previous}
 // ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GA]]) {{.*}}section = #spmd.section<backward>
 // ONE-NEXT: spmd.launch "nn.reduce" on compute(%{{.*}}) -> (%[[GB]])
@@ -36,7 +38,10 @@
 // ONE-NEXT: spmd.communicate all_reduce sum %[[G]] on comm over ["data"] label "bucket 0: a, b, c" : memref<48xf32>
 // ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]]) -> (%[[P]]) {{.*}}section = #spmd.section<update>
 // ONE-NEXT: spmd.record [[U]] on comm
+// ONE-NEXT: {{^ *}}}
+// ONE-NEXT: spmd.fragment update
 // ONE-NEXT: spmd.wait [[L]] on compute
+// ONE-NEXT: {{^ *}}}
 // ONE-NEXT: return
 
 // A bucket closes when it has reached its size: 64 + 16 bytes.
@@ -62,7 +67,10 @@
 // EACH-NEXT: spmd.record [[B]] on comm
 // EACH-NEXT: spmd.launch "nn.sgd" on comm
 // EACH-NEXT: spmd.record [[C]] on comm
+// EACH-NEXT: {{^ *}}}
+// EACH-NEXT: spmd.fragment update
 // EACH-NEXT: spmd.wait {{.*}} on compute
+// EACH-NEXT: {{^ *}}}
 // EACH-NEXT: return
 
 // Within the step, updates stand at its end, in the order of arrival.
@@ -72,6 +80,8 @@
 // STEP-NEXT: spmd.record [[B:.*]] on comm
 // STEP: label "bucket 2: c"
 // STEP-NEXT: spmd.record [[C:.*]] on comm
+// STEP-NEXT: {{^ *}}}
+// STEP-NEXT: spmd.fragment update
 // STEP-NEXT: spmd.wait [[A]] on compute
 // STEP-NEXT: spmd.launch "nn.sgd" on compute
 // STEP-NEXT: spmd.wait [[B]] on compute
@@ -79,6 +89,7 @@
 // STEP-NEXT: spmd.wait [[C]] on compute
 // STEP-NEXT: spmd.launch "nn.sgd" on compute
 // STEP-NEXT: spmd.wait {{.*}} on compute
+// STEP-NEXT: {{^ *}}}
 // STEP-NEXT: return
 
 // Without overlap nothing is sent before the backward pass has ended, and
@@ -86,6 +97,8 @@
 // AFTER: label "loss"
 // AFTER-NEXT: spmd.record 1 on comm
 // AFTER-NEXT: spmd.wait 1 on compute
+// AFTER-NEXT: {{^ *}}}
+// AFTER-NEXT: spmd.fragment backward
 // AFTER-NEXT: spmd.launch "nn.reduce"
 // AFTER-NEXT: spmd.launch "nn.reduce"
 // AFTER-NEXT: spmd.launch "nn.reduce"
@@ -97,6 +110,7 @@
 // AFTER-NEXT: spmd.record 5 on comm
 // AFTER-NEXT: spmd.wait 5 on compute
 // AFTER-NEXT: spmd.launch "nn.sgd"
+// AFTER-NEXT: {{^ *}}}
 // AFTER-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]

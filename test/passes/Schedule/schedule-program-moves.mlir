@@ -53,7 +53,7 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK-DAG: %[[M:.*]] = spmd.buffer variable "m" {{.*}} : memref<4xf32>
 // CHECK-DAG: %[[N:.*]] = spmd.buffer variable "n" {{.*}} : memref<4xf32>
 // CHECK-DAG: %[[Y:.*]] = spmd.buffer result "y"
-// CHECK-DAG: %[[T:.*]] = spmd.buffer temporary "m for next.grad"
+// CHECK-DAG: %[[T:.*]] = spmd.buffer temporary "m for next"
 // CHECK-DAG: %[[C:.*]] = spmd.buffer temporary "a for part" {{.*}} : memref<2xf32>
 // CHECK: spmd.launch "spmd.slice" on compute(%{{.*}}) -> (%[[C]]) attributes {reshard = #spmd.reshard<from = {{.*}}, to = {{.*}}, global = tensor<4xf32>>
 // CHECK-NEXT: spmd.launch "spmd.pack" on compute(%[[X]])
@@ -63,9 +63,14 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK: spmd.launch "spmd.pack" on compute(%[[M]])
 // CHECK: spmd.launch "spmd.unpack" on compute(%[[C]], %{{.*}}) -> (%[[N]])
 // CHECK: spmd.launch "spmd.unpack" on compute(%[[M]], %{{.*}}) -> (%[[T]])
+// CHECK-NEXT: {{^ *}}}
+// CHECK-NEXT: spmd.fragment backward
 // CHECK-NEXT: spmd.wait [[D]] on compute
 // CHECK-NEXT: spmd.launch "spmd.unpack" on compute(%[[X]], %{{.*}}) -> (%[[Y]])
+// CHECK-NEXT: {{^ *}}}
+// CHECK-NEXT: spmd.fragment update
 // CHECK-NEXT: spmd.launch "copy" on compute(%[[T]]) -> (%[[M]])
+// CHECK-NEXT: {{^ *}}}
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0, 1]

@@ -47,6 +47,8 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 // CHECK: spmd.wait [[F]] on compute
 // CHECK-NEXT: spmd.launch "spmd.unpack"
 // CHECK-NEXT: spmd.launch "nn.matmul" {{.*}}transpose_a{{.*}} : (memref<4x3xf32>, memref<4x2xf32>) -> memref<3x2xf32>
+// CHECK-NEXT: {{^ *}}}
+// CHECK-NEXT: spmd.fragment update
 // CHECK-NEXT: spmd.launch "nn.sgd" on compute({{.*}} : (memref<6xf32>, memref<6xf32>)
 // CHECK-NOT: spmd.communicate
 // CHECK: return

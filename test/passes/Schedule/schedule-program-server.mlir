@@ -22,7 +22,10 @@
 // ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 16, 32>, section = #spmd.section<update>}
 // ONE-NEXT: spmd.communicate all_gather sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
 // ONE-NEXT: spmd.record [[U]] on comm
+// ONE-NEXT: {{^ *}}}
+// ONE-NEXT: spmd.fragment update
 // ONE-NEXT: spmd.wait {{.*}} on compute
+// ONE-NEXT: {{^ *}}}
 // ONE-NEXT: return
 
 // The next step needs a first: its fetch goes before the gradients of b, which
@@ -55,6 +58,8 @@
 // STEP-NEXT: spmd.record [[A:.*]] on comm
 // STEP: label "push bucket 1: b"
 // STEP-NEXT: spmd.record [[B:.*]] on comm
+// STEP-NEXT: {{^ *}}}
+// STEP-NEXT: spmd.fragment update
 // STEP-NEXT: spmd.wait [[A]] on compute
 // STEP-NEXT: spmd.launch "nn.sgd" on compute({{.*}} attributes {axes = ["data"], parts = array<i64: 16, 4>
 // STEP-NEXT: spmd.record [[UA:.*]] on compute
@@ -70,6 +75,7 @@
 // STEP-NEXT: spmd.wait {{.*}} on compute
 // STEP-NEXT: spmd.wait [[FA]] on compute
 // STEP-NEXT: spmd.wait [[FB]] on compute
+// STEP-NEXT: {{^ *}}}
 // STEP-NEXT: return
 
 // One after the other.
@@ -84,6 +90,7 @@
 // OFF: label "fetch bucket 1: b"
 // OFF-NEXT: spmd.record [[G:.*]] on comm
 // OFF-NEXT: spmd.wait [[G]] on compute
+// OFF-NEXT: {{^ *}}}
 // OFF-NEXT: return
 module attributes {dist.grid = #dist.grid<data = 2>} {
   spmd.class @c0 ranks [0, 1]

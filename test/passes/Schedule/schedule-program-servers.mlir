@@ -14,7 +14,10 @@
 // CHECK: spmd.communicate reduce_scatter sum %[[G:.*]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
 // CHECK-NEXT: spmd.communicate all_gather sum %[[P:.*]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 0, 0, 16, 16, 16>, servers = 3 : i64} : memref<48xf32>
 // CHECK-NEXT: spmd.record [[U]] on comm
+// CHECK-NEXT: {{^ *}}}
+// CHECK-NEXT: spmd.fragment update
 // CHECK-NEXT: spmd.wait {{.*}} on compute
+// CHECK-NEXT: {{^ *}}}
 // CHECK-NEXT: return
 
 // CHECK-LABEL: func.func @step_s0() attributes {spmd.class = @s0, spmd.phase = #spmd.phase<step>}
@@ -34,6 +37,7 @@
 // STEP: label "fetch bucket 0: a, b"
 // STEP-NEXT: spmd.record [[F:.*]] on comm
 // STEP: spmd.wait [[F]] on compute
+// STEP-NEXT: {{^ *}}}
 // STEP-NEXT: return
 
 // The servers keep the order of the ranks.

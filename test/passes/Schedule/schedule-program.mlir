@@ -132,6 +132,8 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK: spmd.launch "nn.fused" on compute(%[[M]], %{{.*}}) -> (%[[M]])
 // CHECK: spmd.launch "nn.fused" on compute(%[[N]], %{{.*}}) -> (%[[NEXT]])
 // CHECK: spmd.launch "nn.softmax" on compute(%[[N]])
+// CHECK-NOT: spmd.launch
+// CHECK: spmd.fragment update
 // CHECK-NEXT: spmd.launch "copy" on compute(%[[NEXT]]) -> (%[[N]])
 module attributes {dist.grid = #dist.grid<data = 1>} {
   spmd.class @c0 ranks [0]

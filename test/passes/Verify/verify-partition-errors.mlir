@@ -166,7 +166,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     %0 = spmd.all_reduce sum %s over ["data"] : tensor<f32>
     return
   }
-  // expected-error @+1 {{contract of the partition phase: the class makes 0 calls, but @step_c0 makes 1}}
+  // expected-error @+1 {{contract of the partition phase: the class issues 0 collectives over ["data"], but @step_c0 issues 1}}
   func.func @step_c1(%x: tensor<1xf32> {dist.layout = #dist.layout<[[data]]>, spmd.global = tensor<3xf32>})
       attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
@@ -192,7 +192,7 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
       attributes {spmd.class = @c1, spmd.phase = #spmd.phase<step>} {
     %s = nn.reduce sum %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
     %m = nn.reduce max %x {axes = array<i64: 0>, spmd.split = #dist.split<d0 = [data]>} : tensor<1xf32>
-    // expected-error @+1 {{contract of the partition phase: call 0 of the class is spmd.all_reduce max ["data"] of tensor<f32> #dist.layout<[], partial max [data]>, but @step_c0 calls spmd.all_reduce sum}}
+    // expected-error @+1 {{contract of the partition phase: the class issues spmd.all_reduce max ["data"] of tensor<f32> #dist.layout<[], partial max [data]>, but @step_c0 issues spmd.all_reduce sum}}
     %1 = spmd.all_reduce max %m over ["data"] : tensor<f32>
     %0 = spmd.all_reduce sum %s over ["data"] : tensor<f32>
     return

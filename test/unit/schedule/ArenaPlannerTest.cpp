@@ -148,4 +148,14 @@ TEST(ArenaPlanner, SamePlanEveryTime) {
     EXPECT_EQ(once[i].offset, again[i].offset);
 }
 
+TEST(ArenaPlanner, QuietestOffsetAvoidsTheNearestUses) {
+  std::vector<ArenaUse> uses = {
+      {0, 128, 2}, {128, 192, -1}, {192, 256, 9}, {256, 320, 5}};
+  EXPECT_EQ(findQuietestOffset(uses, 64, 0, 384), 320);
+  EXPECT_EQ(findQuietestOffset(uses, 64, 0, 320), 192);
+  EXPECT_EQ(findQuietestOffset(uses, 128, 0, 320), 192);
+  EXPECT_EQ(findQuietestOffset(uses, 128, 0, 256), 0);
+  EXPECT_EQ(findQuietestOffset(uses, 192, 0, 320), std::nullopt);
+}
+
 } // namespace
