@@ -45,8 +45,7 @@ public:
   FunctionSplits(func::FuncOp function, GridAttr grid, SharedLayouts &shared,
                  ArrayRef<int> batchAxes)
       : function(function), context(function.getContext()), gridAttr(grid),
-        grid(toGrid(grid)), shared(shared), batchAxes(batchAxes),
-        gradients(function) {}
+        grid(toGrid(grid)), shared(shared), batchAxes(batchAxes) {}
 
   LogicalResult run() {
     for (unsigned i = 0; i < function.getNumArguments(); ++i)
@@ -185,11 +184,12 @@ private:
       op->setAttr(kSplitAttr, split);
       gradients.note(op, split);
     }
-    OpLayouts derived =
-        deriveLayouts(op, space, gridAttr, split, operandLayouts(op));
+    SmallVector<LayoutAttr> before = operandLayouts(op);
+    OpLayouts derived = deriveLayouts(op, space, gridAttr, split, before);
     for (auto [i, want] : llvm::enumerate(derived.operands))
       demand(op, i, want);
-    derived = deriveLayouts(op, space, gridAttr, split, operandLayouts(op));
+    if (SmallVector<LayoutAttr> after = operandLayouts(op); after != before)
+      derived = deriveLayouts(op, space, gridAttr, split, after);
     // Partial values are combined where they are first needed whole.
     for (auto [result, layout] : llvm::zip(op->getResults(), derived.results))
       layouts[result] = withoutPartial(layout);
@@ -205,71 +205,17 @@ private:
 
   /// The split that keeps operands where they are.
   SplitAttr follow(Operation *op, const nn::IterationSpace &space) {
-    SmallVector<unsigned> order;
-    for (unsigned i = 0; i < op->getNumOperands(); ++i)
-      if (!isOpen(op->getOperand(i)))
-        order.push_back(i);
-    llvm::stable_sort(order, [&](unsigned a, unsigned b) {
-      return nn::byteSize(nn::tensorType(op->getOperand(a))) >
-             nn::byteSize(nn::tensorType(op->getOperand(b)));
-    });
-    SmallVector<DimCut> cuts(space.dims.size());
-    llvm::SmallDenseSet<int> used;
-    for (unsigned i : order) {
-      Layout have = toLayout(gridAttr, layouts.lookup(op->getOperand(i)));
-      ArrayRef<int64_t> shape = nn::shapeOf(op->getOperand(i));
-      for (auto [d, map] : llvm::enumerate(space.operands[i])) {
-        const DimCut &cut = have.dims[d];
-        if (map.dim < 0 || cut.axes.empty())
-          continue;
-        const nn::IterationDim &dim = space.dims[map.dim];
-        bool canSplit = dim.kind == nn::DimKind::parallel ||
-                        dim.kind == nn::DimKind::reduction;
-        bool isFree = llvm::none_of(
-            cut.axes, [&](int axis) { return used.contains(axis); });
-        if (!canSplit || !isFree || !cuts[map.dim].axes.empty())
-          continue;
-        // A dimension that has become too small for all its parts is gathered.
-        int64_t parts = grid.partsOf(cut.axes);
-        if (dim.size < parts && shape[d] / cut.block >= parts)
-          continue;
-        std::optional<DimCut> followed = followCut(map, cut, dim.size);
-        if (!followed)
-          continue;
-        cuts[map.dim] = *followed;
-        used.insert(cut.axes.begin(), cut.axes.end());
-      }
+    SmallVector<Layout, 4> have(op->getNumOperands());
+    SmallVector<PlacedOperand, 4> placed;
+    for (auto [i, operand] : llvm::enumerate(op->getOperands())) {
+      if (isOpen(operand))
+        continue;
+      have[i] = toLayout(gridAttr, layouts.lookup(operand));
+      placed.push_back({unsigned(i), have[i].dims, nn::shapeOf(operand),
+                        double(nn::byteSize(nn::tensorType(operand)))});
     }
-    return makeSplit(context, gridAttr, space, cuts);
-  }
-
-  /// The cut of an iteration dimension of `size` indices, given the cut of a
-  /// tensor dimension that it indexes by `map`.
-  static std::optional<DimCut> followCut(const nn::DimMap &map,
-                                         const DimCut &cut, int64_t size) {
-    DimCut result;
-    result.axes = cut.axes;
-    // Rows beyond a window come from the neighbours: parts are made anew.
-    if (map.kind != nn::DimMap::direct)
-      return result;
-    if (cut.ranges.empty()) {
-      if (cut.block % map.block != 0) {
-        // Elements are dealt out one by one, but belong together in blocks.
-        if (map.block % cut.block != 0)
-          return std::nullopt;
-        return result;
-      }
-      result.block = cut.block / map.block;
-      if (result.block <= 0 || size % result.block != 0)
-        return std::nullopt;
-      return result;
-    }
-    for (Range range : cut.ranges) {
-      if (range.begin % map.block != 0 || range.end % map.block != 0)
-        return std::nullopt;
-      result.ranges.push_back({range.begin / map.block, range.end / map.block});
-    }
-    return result;
+    return makeSplit(context, gridAttr, space,
+                     splitFollowing(grid, space, placed));
   }
 
   //===--------------------------------------------------------------------===//
@@ -323,17 +269,7 @@ private:
     }
     nn::IterationSpace space =
         cast<nn::PartitionableOp>(producer).getIterationSpace();
-    Layout layout = toLayout(gridAttr, want);
-    SmallVector<DimCut> cuts(space.dims.size());
-    for (auto [d, map] : llvm::enumerate(space.results[0])) {
-      const DimCut &cut = layout.dims[d];
-      if (map.dim < 0 || cut.axes.empty() ||
-          space.dims[map.dim].kind != nn::DimKind::parallel)
-        continue;
-      if (std::optional<DimCut> followed =
-              followCut(map, cut, space.dims[map.dim].size))
-        cuts[map.dim] = *followed;
-    }
+    Cuts cuts = splitProducing(space, toLayout(gridAttr, want).dims);
     (void)apply(producer, space, makeSplit(context, gridAttr, space, cuts));
   }
 

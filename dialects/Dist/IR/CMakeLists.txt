@@ -13,7 +13,6 @@ partita_add_library(PartitaDist
   Layout.cpp
   MachineAttributes.cpp
   MicroSteps.cpp
-  Partition.cpp
   Redistribution.cpp
   Servers.cpp
   Shards.cpp

@@ -10,7 +10,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Layout.h"
-#include "dialects/Dist/IR/Partition.h"
 #include <algorithm>
 #include <numeric>
 
@@ -94,12 +93,32 @@ int64_t Grid::partOf(int64_t rank, const std::vector<int> &axes) const {
 // Cuts and layouts
 //===----------------------------------------------------------------------===//
 
+/// Deals out whole blocks. The first `blocks mod parts` shards hold one block
+/// more than the others, and shards may be empty.
+///
+///     size 64, parts 3:  [0, 22) [22, 43) [43, 64)
+///     size 2, parts 4:   [0, 1)  [1, 2)   [2, 2)   [2, 2)
+static auto balancedShards(int64_t size, int64_t parts, int64_t block) {
+  int64_t least = size / block / parts, larger = size / block % parts;
+  return [=](int64_t part) {
+    int64_t begin = part * least + std::min(part, larger);
+    return Range{block * begin, block * (begin + least + (part < larger))};
+  };
+}
+
+static std::vector<Range> balanced(int64_t size, int64_t parts, int64_t block) {
+  auto shardOf = balancedShards(size, parts, block);
+  std::vector<Range> ranges(parts);
+  for (int64_t part = 0; part < parts; ++part)
+    ranges[part] = shardOf(part);
+  return ranges;
+}
+
 Range DimCut::rangeOf(int64_t size, int64_t parts, int64_t part) const {
   if (!ranges.empty())
     return part < static_cast<int64_t>(ranges.size()) ? ranges[part]
                                                       : Range{size, size};
-  auto bounds = partBounds(size, parts, part, block);
-  return {bounds.first, bounds.second};
+  return balancedShards(size, parts, block)(part);
 }
 
 bool Layout::isCut() const {
@@ -127,15 +146,10 @@ std::vector<Range> partita::dist::rangesOf(const Grid &grid, const DimCut &cut,
   int64_t parts = grid.partsOf(cut.axes);
   if (cut.axes.empty())
     return {{0, size}};
-  std::vector<Range> ranges(parts);
-  if (!cut.ranges.empty()) {
-    for (int64_t part = 0; part < parts; ++part)
-      ranges[part] = cut.rangeOf(size, parts, part);
-    return ranges;
-  }
-  std::vector<int64_t> bounds = partTable(size, parts, cut.block);
-  for (int64_t part = 0; part < parts; ++part)
-    ranges[part] = {bounds[part], bounds[part + 1]};
+  if (cut.ranges.empty())
+    return balanced(size, parts, cut.block);
+  std::vector<Range> ranges = cut.ranges;
+  ranges.resize(parts, {size, size});
   return ranges;
 }
 
@@ -159,16 +173,6 @@ bool partita::dist::isTiling(const Grid &grid, const Layout &layout,
 }
 
 namespace {
-
-/// The parts of balanced blocks.
-std::vector<Range> balanced(int64_t size, int64_t parts, int64_t block) {
-  DimCut cut;
-  cut.block = block;
-  std::vector<Range> ranges;
-  for (int64_t part = 0; part < parts; ++part)
-    ranges.push_back(cut.rangeOf(size, parts, part));
-  return ranges;
-}
 
 /// Whether ranges hold the same; empty ones may lie anywhere.
 bool sameRange(Range a, Range b) { return (a.empty() && b.empty()) || a == b; }

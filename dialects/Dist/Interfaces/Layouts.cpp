@@ -17,26 +17,12 @@ using namespace mlir;
 using namespace partita;
 using namespace partita::dist;
 
-StringRef partita::dist::combinerName(nn::Combiner combiner) {
-  switch (combiner) {
-  case nn::Combiner::sum:
-    return "sum";
-  case nn::Combiner::max:
-    return "max";
-  case nn::Combiner::min:
-    return "min";
-  case nn::Combiner::prod:
-    return "prod";
-  }
-  llvm_unreachable("unknown combiner");
-}
-
 namespace {
 
 /// In the order of Combine.
 constexpr StringRef kCombineNames[] = {"", "sum", "max", "min", "prod"};
 
-Combine combineOf(StringRef kind) {
+Combine combineNamed(StringRef kind) {
   return Combine(llvm::find(kCombineNames, kind) - kCombineNames);
 }
 
@@ -79,44 +65,15 @@ DenseI64ArrayAttr tableAttr(MLIRContext *context,
   return DenseI64ArrayAttr::get(context, table);
 }
 
-/// The cut of a tensor dimension of `size` elements that `map` indexes, when
-/// its iteration dimension of `count` is cut by `cut`.
-DimCut indexedCut(const Grid &grid, const nn::DimMap &map, const DimCut &cut,
-                  int64_t count, int64_t size) {
-  DimCut result;
-  if (cut.axes.empty() || map.dim < 0)
-    return result;
-  result.axes = cut.axes;
-  // Where one rank computes everything it is given the whole dimension, also
-  // the elements that it does not read, as an operation that is not split.
-  if (grid.partsOf(cut.axes) == 1)
-    return result;
-  if (map.kind == nn::DimMap::direct && cut.ranges.empty()) {
-    result.block = cut.block * map.block;
-    return result;
-  }
-  for (Range part : rangesOf(grid, cut, count))
-    result.ranges.push_back(map.rangeOf(part, size));
-  return result;
-}
-
-/// The layout of a tensor indexed by `map`, without partial or varying axes.
-Layout indexedLayout(const Grid &grid, const nn::IterationSpace &space,
-                     const nn::TensorMap &map, ArrayRef<DimCut> cuts,
-                     RankedTensorType type) {
-  Layout layout = Layout::replicated(map.size());
-  for (auto [i, dim] : llvm::enumerate(map))
-    if (dim.dim >= 0)
-      layout.dims[i] = indexedCut(grid, dim, cuts[dim.dim],
-                                  space.dims[dim.dim].size, type.getDimSize(i));
-  return layout;
-}
-
 RankedTensorType typeOf(Value value) {
   return cast<RankedTensorType>(value.getType());
 }
 
 } // namespace
+
+StringRef partita::dist::combinerName(nn::Combiner combiner) {
+  return kCombineNames[size_t(combineOf(combiner))];
+}
 
 DimCut partita::dist::cutOf(GridAttr grid, SplitAttr split, StringRef dim) {
   int index = split ? split.find(dim) : -1;
@@ -137,9 +94,9 @@ OpLayouts partita::dist::deriveLayouts(Operation *op,
   for (const nn::IterationDim &dim : space.dims)
     cuts.push_back(cutOf(gridAttr, split, dim.name));
   for (auto [operand, map] : llvm::zip(op->getOperands(), space.operands))
-    layouts.operands.push_back(
-        toAttr(context, gridAttr,
-               indexedLayout(grid, space, map, cuts, typeOf(operand))));
+    layouts.operands.push_back(toAttr(
+        context, gridAttr,
+        indexedLayout(grid, space, map, cuts, typeOf(operand).getShape())));
 
   // Axes on which an operand differs from rank to rank reach the results.
   SmallVector<int> inherited;
@@ -149,36 +106,25 @@ OpLayouts partita::dist::deriveLayouts(Operation *op,
         if (!llvm::is_contained(inherited, axis))
           inherited.push_back(axis);
 
-  for (auto [r, map] : llvm::enumerate(space.results)) {
-    RankedTensorType type = typeOf(op->getResult(r));
-    Layout layout = indexedLayout(grid, space, map, cuts, type);
+  for (unsigned r = 0; r < space.results.size(); ++r) {
+    ArrayRef<int64_t> shape = typeOf(op->getResult(r)).getShape();
+    Layout layout = resultLayout(grid, space, r, cuts, shape);
     llvm::SmallVector<int> indexing;
     for (const DimCut &cut : layout.dims)
       llvm::append_range(indexing, cut.axes);
-    for (auto [d, dim] : llvm::enumerate(space.dims)) {
-      bool isIndexed = llvm::any_of(map, [d = d](const nn::DimMap &entry) {
-        return entry.dim == static_cast<int>(d);
-      });
-      if (isIndexed || cuts[d].axes.empty())
-        continue;
-      std::vector<int> &axes =
-          dim.kind == nn::DimKind::reduction ? layout.partial : layout.varying;
-      axes.insert(axes.end(), cuts[d].axes.begin(), cuts[d].axes.end());
-      if (dim.kind == nn::DimKind::reduction)
-        layout.combine = combineOf(combinerName(dim.combiner));
-    }
     for (int axis : inherited)
       if (!llvm::is_contained(indexing, axis) &&
           !llvm::is_contained(layout.partial, axis) &&
           !llvm::is_contained(layout.varying, axis))
         layout.varying.push_back(axis);
-    llvm::sort(layout.partial);
     llvm::sort(layout.varying);
     layouts.results.push_back(toAttr(context, gridAttr, layout));
-    if (!space.computed.empty())
-      layout.dims =
-          indexedLayout(grid, space, space.computed[r], cuts, type).dims;
-    layouts.computed.push_back(toAttr(context, gridAttr, layout));
+    layouts.computed.push_back(layouts.results.back());
+    if (space.computed.empty())
+      continue;
+    layout.dims =
+        indexedLayout(grid, space, space.computed[r], cuts, shape).dims;
+    layouts.computed.back() = toAttr(context, gridAttr, layout);
   }
   return layouts;
 }
@@ -298,7 +244,7 @@ Layout partita::dist::toLayout(GridAttr grid, LayoutAttr layout) {
   result.partial = sortedAxes(grid, layout.getPartial());
   result.varying = sortedAxes(grid, layout.getVarying());
   if (!result.partial.empty())
-    result.combine = combineOf(layout.getPartialKind().getValue());
+    result.combine = combineNamed(layout.getPartialKind().getValue());
   return result;
 }
 
@@ -327,44 +273,10 @@ Sizes partita::dist::sizesOf(RankedTensorType type) {
   return {type.getShape().begin(), type.getShape().end()};
 }
 
-/// The fraction of a dimension of `size` that `rank`'s replica holds.
-static double fractionOfCut(GossipAttr gossip, GridAttr grid, const DimCut &cut,
-                            int64_t size, int64_t rank) {
-  int64_t held = 0;
-  for (auto [part, range] :
-       llvm::enumerate(rangesOf(toGrid(grid), cut, size))) {
-    auto rest = int64_t(part);
-    bool isOwn = true;
-    for (int axis : llvm::reverse(cut.axes)) {
-      isOwn &= !gossip.hasAxis(grid.getAxes()[axis]) ||
-               rest % grid.getSizes()[axis] == grid.getCoordinate(rank, axis);
-      rest /= grid.getSizes()[axis];
-    }
-    held += isOwn ? range.size() : 0;
-  }
-  return size > 0 ? double(held) / double(size) : 0;
-}
-
-double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
-                                        LayoutAttr layout,
-                                        RankedTensorType type, int64_t dim,
-                                        int64_t rank) {
-  return fractionOfCut(gossip, grid, toLayout(grid, layout).dims[dim],
-                       type.getDimSize(dim), rank);
-}
-
-double partita::dist::fractionOfReplica(GossipAttr gossip, GridAttr grid,
-                                        MicroStepsAttr steps, int64_t rank) {
-  DimCut cut;
-  for (StringRef name : steps.getAxes().getAsValueRange<StringAttr>())
-    if (int axis = grid.findAxis(name); axis >= 0)
-      cut.axes.push_back(axis);
-  int64_t samples = 0;
-  for (auto [size, trips, last] :
-       llvm::zip(steps.getSizes().asArrayRef(), steps.getTrips().asArrayRef(),
-                 steps.getLast().asArrayRef())) {
-    cut.ranges.push_back({samples, samples + size * trips + last});
-    samples = cut.ranges.back().end;
-  }
-  return fractionOfCut(gossip, grid, cut, samples, rank);
+std::string partita::dist::describeAxes(GridAttr grid) {
+  std::string text;
+  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
+    text +=
+        (text.empty() ? "" : ", ") + axis.str() + " = " + std::to_string(size);
+  return text.empty() ? "without axes" : text;
 }

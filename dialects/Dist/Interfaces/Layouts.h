@@ -27,7 +27,7 @@
 #define PARTITA_DIALECTS_DIST_INTERFACES_LAYOUTS_H
 
 #include "dialects/Dist/IR/DistDialect.h"
-#include "dialects/Dist/IR/Layout.h"
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "dialects/NN/IR/NNDialect.h"
 
 namespace partita::dist {
@@ -69,16 +69,6 @@ SplitAttr makeSplit(mlir::MLIRContext *context, GridAttr grid,
 Box boxOf(GridAttr grid, LayoutAttr layout, mlir::RankedTensorType type,
           int64_t rank);
 
-/// The fraction of a tensor's dimension `dim` that `rank`'s replica holds.
-double fractionOfReplica(GossipAttr gossip, GridAttr grid, LayoutAttr layout,
-                         mlir::RankedTensorType type, int64_t dim,
-                         int64_t rank);
-
-/// The fraction of a step's samples that `rank`'s replica takes in all its
-/// micro-steps.
-double fractionOfReplica(GossipAttr gossip, GridAttr grid, MicroStepsAttr steps,
-                         int64_t rank);
-
 /// The type of `rank`'s part of a tensor.
 mlir::RankedTensorType localType(GridAttr grid, LayoutAttr layout,
                                  mlir::RankedTensorType type, int64_t rank);
@@ -108,6 +98,9 @@ Grid toGrid(GridAttr grid);
 Layout toLayout(GridAttr grid, LayoutAttr layout);
 LayoutAttr toAttr(mlir::MLIRContext *context, GridAttr grid,
                   const Layout &layout);
+
+/// Returns the axes as users write them, for messages: "pr = 2, pc = 4".
+std::string describeAxes(GridAttr grid);
 
 /// The sizes of a tensor of static shape.
 Sizes sizesOf(mlir::RankedTensorType type);

@@ -13,12 +13,14 @@
 #ifndef PARTITA_DIALECTS_DIST_INTERFACES_PARTIALSUMS_H
 #define PARTITA_DIALECTS_DIST_INTERFACES_PARTIALSUMS_H
 
+#include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"
 
 namespace partita::dist {
 
 /// Marks an operation that works on the partial sums of its operand.
-inline constexpr llvm::StringLiteral kOnPartialsAttr = "dist.on_partials";
+constexpr auto kOnPartialsAttr =
+    DistDialect::OnPartialsAttrHelper::getNameStr();
 
 inline bool canWorkOnPartials(mlir::Operation *op) {
   if (auto reduce = llvm::dyn_cast<nn::ReduceOp>(op))
@@ -29,6 +31,14 @@ inline bool canWorkOnPartials(mlir::Operation *op) {
 
 inline bool worksOnPartials(mlir::Operation *op) {
   return op->hasAttr(kOnPartialsAttr) && canWorkOnPartials(op);
+}
+
+/// True if `op` is linear in all its operands together, so that it can pass
+/// their partial sums on.
+inline bool isLinear(mlir::Operation *op) {
+  return llvm::isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp,
+                   nn::TransposeOp>(op) ||
+         worksOnPartials(op);
 }
 
 } // namespace partita::dist

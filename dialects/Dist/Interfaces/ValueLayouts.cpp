@@ -29,13 +29,6 @@ LayoutAttr partita::dist::layoutOfVariable(Operation *user, StringRef name,
 
 namespace {
 
-/// Whether `op` is linear in all its operands together.
-bool isLinear(Operation *op) {
-  return isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp, nn::TransposeOp>(
-             op) ||
-         worksOnPartials(op);
-}
-
 LayoutAttr withPartial(LayoutAttr layout, LayoutAttr partial) {
   return LayoutAttr::get(layout.getContext(), layout.getDims(),
                          layout.getBlocks(), layout.getRanges(),

@@ -13,4 +13,4 @@ partita_add_library(PartitaPlanner
   StepPlanner.cpp
   Walk.cpp
   LINK PartitaAllocation PartitaSearch PartitaSimulator PartitaPartition
-       PartitaPlan PartitaNN PartitaDist)
+       PartitaPlan PartitaNN PartitaLayouts)

@@ -21,8 +21,8 @@ std::vector<std::vector<double>> fractionsBySpeed(const GridCost &cost) {
   std::vector<std::vector<double>> fractions;
   for (auto [axis, size] : llvm::enumerate(grid.sizes)) {
     std::vector<double> &speeds = fractions.emplace_back(size, HUGE_VAL);
-    for (int64_t rank = 0; rank < grid.ranks(); ++rank) {
-      double &speed = speeds[size_t(grid.coordinateOf(rank, axis))];
+    for (int64_t rank = 0; rank < grid.numRanks(); ++rank) {
+      double &speed = speeds[size_t(grid.coordinate(rank, int(axis)))];
       speed = std::min(speed, cost.devices().of(rank).samplesPerSecond);
     }
     double sum = std::accumulate(speeds.begin(), speeds.end(), 0.0);
@@ -123,11 +123,11 @@ void sortRanks(Footprint &made, llvm::ArrayRef<std::vector<double>> bySpeed) {
   const GridCost &cost = made.grid->costs();
   const GridShape &grid = cost.shape();
   std::vector<std::set<size_t>> kindsOfShard(cost.partsOf(made.batchAxes));
-  for (int64_t rank = 0; rank < grid.ranks(); ++rank) {
+  for (int64_t rank = 0; rank < grid.numRanks(); ++rank) {
     Footprint::RankKind kind{&cost.devices().of(rank), {}};
     for (auto [axis, fractions] : llvm::enumerate(bySpeed))
       kind.fractions.push_back(
-          fractions[size_t(grid.coordinateOf(rank, axis))]);
+          fractions[size_t(grid.coordinate(rank, int(axis)))]);
     made.kindOfRank.push_back(findOrAdd(
         made.kinds,
         [&](const Footprint::RankKind &known) {

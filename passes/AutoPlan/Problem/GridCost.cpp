@@ -14,13 +14,34 @@
 #include "llvm/Support/MathExtras.h"
 #include <algorithm>
 #include <cmath>
-#include <numeric>
 
 namespace partita::planner {
 
 namespace {
 
 int64_t ceilDiv(int64_t a, int64_t b) { return (a + b - 1) / b; }
+
+std::vector<int> listOf(Axes axes) {
+  std::vector<int> list;
+  for (int axis = 0; axes >> axis != 0; ++axis)
+    if (axes >> axis & 1)
+      list.push_back(axis);
+  return list;
+}
+
+Axes bitsOf(llvm::ArrayRef<int> list) {
+  Axes axes = 0;
+  for (int axis : list)
+    axes |= Axes(1u << axis);
+  return axes;
+}
+
+BitLayout encode(llvm::ArrayRef<dist::DimCut> cuts) {
+  BitLayout bits;
+  for (const dist::DimCut &cut : cuts)
+    bits.dims.push_back(bitsOf(cut.axes));
+  return bits;
+}
 
 } // namespace
 
@@ -31,22 +52,11 @@ Axes BitLayout::cutAxes() const {
   return axes;
 }
 
-int64_t GridShape::ranks() const {
-  return std::accumulate(sizes.begin(), sizes.end(), int64_t(1),
-                         std::multiplies<>());
-}
-
-int64_t GridShape::coordinateOf(int64_t rank, size_t axis) const {
-  for (size_t later = axis + 1; later < sizes.size(); ++later)
-    rank /= sizes[later];
-  return rank % sizes[axis];
-}
-
 int64_t GridShape::partOf(int64_t rank, Axes axes) const {
   int64_t part = 0;
   for (auto [axis, size] : llvm::enumerate(sizes))
     if (axes >> axis & 1)
-      part = part * size + coordinateOf(rank, axis);
+      part = part * size + coordinate(rank, int(axis));
   return part;
 }
 
@@ -70,17 +80,15 @@ std::string GridShape::text() const {
 GridCost::GridCost(const StepGraph &graph, const cost::Machine &machine,
                    GridShape shape)
     : graph(graph), where(machine), grid(std::move(shape)),
-      costs(graph, machine, grid.ranks()) {
+      costs(graph, machine, grid.numRanks()) {
   parts.resize(size_t(1) << grid.sizes.size(), 1);
   for (size_t axes = 0; axes < parts.size(); ++axes)
-    for (size_t i = 0; i < grid.sizes.size(); ++i)
-      if (axes >> i & 1)
-        parts[axes] *= grid.sizes[i];
+    parts[axes] = grid.partsOf(listOf(Axes(axes)));
   int64_t stride = 1;
   for (size_t axis = grid.sizes.size(); axis-- > 0; stride *= grid.sizes[axis])
-    for (int64_t rank = 0; rank < grid.ranks() && costs.kinds.size() > 1;
+    for (int64_t rank = 0; rank < grid.numRanks() && costs.kinds.size() > 1;
          ++rank)
-      if (grid.coordinateOf(rank, axis) > 0 &&
+      if (grid.coordinate(rank, int(axis)) > 0 &&
           &costs.of(rank) != &costs.of(rank - stride))
         uneven |= Axes(1u << axis);
 }
@@ -89,8 +97,12 @@ LayoutId GridCost::intern(const BitLayout &layout) {
   std::string key(layout.dims.begin(), layout.dims.end());
   key.push_back(char(layout.partial));
   auto [it, isNew] = layoutIds.try_emplace(key, LayoutId(layouts.size()));
-  if (isNew)
+  if (isNew) {
+    std::vector<dist::DimCut> &cuts = decoded.emplace_back();
+    for (Axes axes : layout.dims)
+      cuts.push_back({listOf(axes)});
     layouts.push_back(layout);
+  }
   return it->second;
 }
 
@@ -122,13 +134,10 @@ double GridCost::localBytes(const cost::TensorShape &shape,
 
 const cost::Placement &GridCost::placement(Axes axes) {
   auto [it, isNew] = placements.try_emplace(axes);
-  if (isNew) {
-    llvm::SmallVector<int64_t> list;
-    for (size_t i = 0; i < grid.sizes.size(); ++i)
-      if (axes >> i & 1)
-        list.push_back(int64_t(i));
-    it->second = cost::placementOf(grid.sizes, list, where.devicesOfNode());
-  }
+  if (isNew)
+    it->second =
+        cost::placementOf(grid.sizes, llvm::to_vector_of<int64_t>(listOf(axes)),
+                          where.devicesOfNode());
   return it->second;
 }
 
@@ -170,42 +179,17 @@ double GridCost::stream(double bytes) const {
 // Operations
 //===----------------------------------------------------------------------===//
 
-/// The split that keeps operands where they are: the largest one's cuts first,
-/// as the pass PropagateSplits does it.
 BitLayout GridCost::follow(const Signature &signature,
                            llvm::ArrayRef<LayoutId> operands) const {
-  const nn::IterationSpace &space = *signature.space;
-  BitLayout split;
-  split.dims.resize(space.dims.size(), 0);
-  llvm::SmallVector<unsigned, 4> order;
-  llvm::SmallVector<double, 4> sizes;
-  for (auto [i, map] : llvm::enumerate(space.operands)) {
-    double size = 1;
-    for (const nn::DimMap &dim : map)
-      size *= dim.dim < 0 ? 1 : double(space.dims[dim.dim].size * dim.block);
-    sizes.push_back(size);
-    if (operands[i] >= 0)
-      order.push_back(unsigned(i));
-  }
-  llvm::stable_sort(
-      order, [&](unsigned a, unsigned b) { return sizes[a] > sizes[b]; });
-  Axes used = 0;
-  for (unsigned i : order) {
-    const BitLayout &have = layouts[operands[i]];
-    for (auto [axes, map] : llvm::zip(have.dims, space.operands[i])) {
-      if (map.dim < 0 || axes == 0 || (axes & used) != 0 ||
-          split.dims[map.dim] != 0)
-        continue;
-      const nn::IterationDim &dim = space.dims[map.dim];
-      if ((dim.kind != nn::DimKind::parallel &&
-           dim.kind != nn::DimKind::reduction) ||
-          dim.size < parts[axes])
-        continue;
-      split.dims[map.dim] = axes;
-      used |= axes;
-    }
-  }
-  return split;
+  llvm::SmallVector<dist::PlacedOperand, 4> placed;
+  for (auto [i, id, shape] : llvm::enumerate(operands, signature.operands))
+    if (id >= 0)
+      placed.push_back({unsigned(i), decoded[id], shape.dims, shape.bytes()});
+  return encode(dist::splitFollowing(grid, *signature.space, placed));
+}
+
+LayoutId GridCost::producing(const nn::IterationSpace &space, LayoutId result) {
+  return intern(encode(dist::splitProducing(space, decoded[result])));
 }
 
 double GridCost::secondsOf(const Signature &signature, const BitLayout &split,
@@ -223,7 +207,7 @@ double GridCost::secondsOf(const Signature &signature, const BitLayout &split,
     speed += double(device.ranks) / seconds;
   }
   bool followsSpeed = uneven != 0 && (uneven & ~split.cutAxes()) == 0;
-  return followsSpeed ? double(grid.ranks()) / speed : slowest;
+  return followsSpeed ? double(grid.numRanks()) / speed : slowest;
 }
 
 const Evaluated &GridCost::evaluate(int number, LayoutId given,
@@ -252,22 +236,18 @@ const Evaluated &GridCost::evaluate(int number, LayoutId given,
   made.split = chosen;
   const nn::IterationSpace &space = *signature.space;
   BitLayout split = layouts[chosen];
-  auto mapped = [&](const nn::TensorMap &map) {
-    BitLayout layout;
-    for (const nn::DimMap &dim : map)
-      layout.dims.push_back(dim.dim < 0 ? Axes(0) : split.dims[dim.dim]);
-    return layout;
-  };
-  for (const nn::TensorMap &map : space.operands) {
-    BitLayout want = mapped(map);
+  llvm::ArrayRef<dist::DimCut> cuts = decoded[chosen];
+  for (auto [map, shape] : llvm::zip(space.operands, signature.operands)) {
+    BitLayout want =
+        encode(dist::indexedLayout(grid, space, map, cuts, shape.dims).dims);
     want.partial = Axes(partial & ~want.cutAxes());
     made.operands.push_back(intern(want));
   }
-  for (auto [r, map] : llvm::enumerate(space.results)) {
-    BitLayout result = mapped(map);
-    for (auto [d, axes] : llvm::enumerate(split.dims))
-      if (axes != 0 && space.isPartial(int(d), unsigned(r)))
-        result.partial |= axes;
+  for (auto [r, shape] : llvm::enumerate(signature.results)) {
+    dist::Layout layout =
+        dist::resultLayout(grid, space, unsigned(r), cuts, shape.dims);
+    BitLayout result = encode(layout.dims);
+    result.partial = bitsOf(layout.partial);
     result.partial |= Axes(partial & ~result.cutAxes());
     made.results.push_back(intern(result));
   }

@@ -6,10 +6,11 @@
 //===----------------------------------------------------------------------===//
 //
 // What an operation costs under a split, and what it costs to bring a tensor
-// from one layout to another: the rules of dist/Layouts.h and Redistribution.h
-// with balanced parts only, on bits instead of attributes. Every answer is
-// computed once; a search asks millions of times. The seconds of the resulting
-// launches and collectives come from Analysis/Cost.
+// from one layout to another. Splits and layouts follow from ShardingRules.h;
+// they are kept as bits, with balanced shards only. Every answer is computed
+// once, since a search asks millions of times. Reshards are priced in closed
+// form, as the path search of Redistribution.h visits every rank. The seconds
+// of launches and collectives come from Analysis/Cost.
 //
 // On unequal devices the shards will follow their speeds, so that a sharded
 // operation runs at the sum of these. Any other waits for the slowest.
@@ -19,6 +20,7 @@
 #ifndef PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDCOST_H
 #define PARTITA_PASSES_AUTOPLAN_PROBLEM_GRIDCOST_H
 
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "passes/Analysis/Cost/CallCost.h"
 #include "passes/AutoPlan/Problem/DeviceCost.h"
 #include "llvm/ADT/DenseMap.h"
@@ -46,14 +48,15 @@ struct BitLayout {
   Axes cutAxes() const;
 };
 
-/// A grid: sizes of its axes, row-major, the last one fastest (neighbouring
-/// ranks, which share a node).
-struct GridShape {
-  std::vector<std::string> names;
-  std::vector<int64_t> sizes;
+/// A grid with the names of its axes. Ranks that are neighbours along the last
+/// axis share a node.
+struct GridShape : dist::Grid {
+  GridShape() = default;
+  GridShape(std::vector<std::string> names, std::vector<int64_t> sizes)
+      : Grid{std::move(sizes)}, names(std::move(names)) {}
 
-  int64_t ranks() const;
-  int64_t coordinateOf(int64_t rank, size_t axis) const;
+  std::vector<std::string> names;
+
   /// The shard that a rank has of a dimension that `axes` split.
   int64_t partOf(int64_t rank, Axes axes) const;
   /// The last axes, if they have `ranks` ranks together; else 0.
@@ -144,6 +147,9 @@ public:
   /// The split of a gradient operation, from that of its forward operation.
   LayoutId pinned(const Operation &operation, LayoutId forwardSplit);
 
+  /// The split under which an operation makes its first result in a layout.
+  LayoutId producing(const nn::IterationSpace &space, LayoutId result);
+
 private:
   BitLayout follow(const Signature &signature,
                    llvm::ArrayRef<LayoutId> operands) const;
@@ -161,6 +167,8 @@ private:
   Axes uneven = 0;
   std::vector<int64_t> parts;
   std::vector<BitLayout> layouts;
+  /// The same as the sharding rules take them, without partial axes.
+  std::vector<std::vector<dist::DimCut>> decoded;
   llvm::StringMap<LayoutId> layoutIds;
   /// The split of a follower, by signature and layouts of operands.
   std::unordered_map<Numbers, LayoutId, NumbersHash> followed;

@@ -34,20 +34,13 @@ size_t Walk::combinationsOf(llvm::ArrayRef<int> decisions) const {
 
 int Walk::project(llvm::ArrayRef<int> decisions, size_t combination,
                   llvm::ArrayRef<int> own) const {
-  size_t index[kMostDecisions] = {0, 0};
+  std::array<size_t, kMostDecisions> index = {0, 0};
   for (size_t i = decisions.size(); i-- > 0;) {
     index[i] = combination % options[decisions[i]].size();
     combination /= options[decisions[i]].size();
   }
-  size_t result = 0;
-  for (int decision : own) {
-    const int *found = llvm::find(decisions, decision);
-    if (found == decisions.end())
-      return -1;
-    result = result * options[decision].size() +
-             index[size_t(found - decisions.begin())];
-  }
-  return int(result);
+  Place place = placeOf(decisions, own);
+  return place.isKnown ? int(place.at(index)) : -1;
 }
 
 Walk::Place Walk::placeOf(llvm::ArrayRef<int> decisions,
@@ -116,13 +109,8 @@ void Walk::settle(int index, TableId wanted) {
   std::vector<Table> needed(operation.operands.size());
   llvm::SmallVector<LayoutId, 4> open(operation.operands.size(), kOpen);
   for (LayoutId id : tables[wanted].values) {
-    BitLayout split;
-    split.dims.resize(space.dims.size(), 0);
-    for (auto [axes, map] : llvm::zip(cost.layout(id).dims, space.results[0]))
-      if (map.dim >= 0 && space.dims[map.dim].kind == nn::DimKind::parallel)
-        split.dims[map.dim] = axes;
     const Evaluated &made =
-        cost.evaluate(operation.signature, cost.intern(split), open, 0);
+        cost.evaluate(operation.signature, cost.producing(space, id), open, 0);
     for (auto [table, layout] : llvm::zip(needed, made.operands))
       table.values.push_back(layout);
   }

@@ -10,7 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/Dist/IR/Partition.h"
+#include "dialects/Dist/IR/Layout.h"
 
 #include "gtest/gtest.h"
 #include <algorithm>
@@ -20,6 +20,20 @@ using namespace partita::dist;
 namespace {
 
 using Table = std::vector<int64_t>;
+
+std::pair<int64_t, int64_t> partBounds(int64_t size, int64_t parts,
+                                       int64_t part, int64_t block = 1) {
+  Range range = DimCut{{0}, block}.rangeOf(size, parts, part);
+  return {range.begin, range.end};
+}
+
+/// Returns 0 and the end of every shard.
+Table partTable(int64_t size, int64_t parts, int64_t block = 1) {
+  Table table = {0};
+  for (Range range : rangesOf(Grid{{parts}}, DimCut{{0}, block}, size))
+    table.push_back(range.end);
+  return table;
+}
 
 // 64 = 3 * 21 + 1: one part has 22.
 TEST(Partition, FirstPartsHoldOneMore) {

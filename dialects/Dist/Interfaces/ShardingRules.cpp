@@ -1,0 +1,155 @@
+//===- ShardingRules.cpp - From layouts to splits and back ----------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Interfaces/ShardingRules.h"
+#include "llvm/ADT/STLExtras.h"
+#include <optional>
+
+using llvm::ArrayRef;
+
+namespace partita::dist {
+
+/// The cut of an iteration dimension of `size` indices, given the cut of a
+/// tensor dimension that it indexes by `map`.
+static std::optional<DimCut> followCut(const nn::DimMap &map, const DimCut &cut,
+                                       int64_t size) {
+  DimCut result;
+  result.axes = cut.axes;
+  // Rows beyond a window come from the neighbours: parts are made anew.
+  if (map.kind != nn::DimMap::direct)
+    return result;
+  if (cut.ranges.empty()) {
+    if (cut.block % map.block != 0) {
+      // Elements are dealt out one by one, but belong together in blocks.
+      if (map.block % cut.block != 0)
+        return std::nullopt;
+      return result;
+    }
+    result.block = cut.block / map.block;
+    if (result.block <= 0 || size % result.block != 0)
+      return std::nullopt;
+    return result;
+  }
+  for (Range range : cut.ranges) {
+    if (range.begin % map.block != 0 || range.end % map.block != 0)
+      return std::nullopt;
+    result.ranges.push_back({range.begin / map.block, range.end / map.block});
+  }
+  return result;
+}
+
+Cuts splitFollowing(const Grid &grid, const nn::IterationSpace &space,
+                    llvm::MutableArrayRef<PlacedOperand> operands) {
+  llvm::stable_sort(operands,
+                    [](const PlacedOperand &a, const PlacedOperand &b) {
+                      return a.bytes > b.bytes;
+                    });
+  Cuts cuts(space.dims.size());
+  llvm::SmallVector<int> used;
+  auto isUsed = [&](int axis) { return llvm::is_contained(used, axis); };
+  for (const PlacedOperand &operand : operands)
+    for (auto [map, cut, size] : llvm::zip(space.operands[operand.index],
+                                           operand.cuts, operand.shape)) {
+      if (map.dim < 0 || cut.axes.empty())
+        continue;
+      const nn::IterationDim &dim = space.dims[map.dim];
+      bool canSplit = dim.kind == nn::DimKind::parallel ||
+                      dim.kind == nn::DimKind::reduction;
+      if (!canSplit || llvm::any_of(cut.axes, isUsed) ||
+          !cuts[map.dim].axes.empty())
+        continue;
+      // A dimension that has become too small for all its shards is gathered.
+      int64_t shards = grid.partsOf(cut.axes);
+      if (dim.size < shards && size / cut.block >= shards)
+        continue;
+      if (std::optional<DimCut> followed = followCut(map, cut, dim.size)) {
+        cuts[map.dim] = std::move(*followed);
+        llvm::append_range(used, cut.axes);
+      }
+    }
+  return cuts;
+}
+
+Cuts splitProducing(const nn::IterationSpace &space, ArrayRef<DimCut> wanted) {
+  Cuts cuts(space.dims.size());
+  for (auto [map, cut] : llvm::zip(space.results[0], wanted))
+    if (map.dim >= 0 && !cut.axes.empty() &&
+        space.dims[map.dim].kind == nn::DimKind::parallel)
+      if (auto followed = followCut(map, cut, space.dims[map.dim].size))
+        cuts[map.dim] = std::move(*followed);
+  return cuts;
+}
+
+/// The cut of a tensor dimension of `size` elements that `map` indexes, when
+/// its iteration dimension of `count` is cut by `cut`.
+static DimCut indexedCut(const Grid &grid, const nn::DimMap &map,
+                         const DimCut &cut, int64_t count, int64_t size) {
+  DimCut result;
+  if (cut.axes.empty() || map.dim < 0)
+    return result;
+  result.axes = cut.axes;
+  // Where one rank computes everything it is given the whole dimension, also
+  // the elements that it does not read, as an operation that is not split.
+  if (grid.partsOf(cut.axes) == 1)
+    return result;
+  if (map.kind == nn::DimMap::direct && cut.ranges.empty()) {
+    result.block = cut.block * map.block;
+    return result;
+  }
+  for (Range part : rangesOf(grid, cut, count))
+    result.ranges.push_back(map.rangeOf(part, size));
+  return result;
+}
+
+Layout indexedLayout(const Grid &grid, const nn::IterationSpace &space,
+                     const nn::TensorMap &map, ArrayRef<DimCut> cuts,
+                     ArrayRef<int64_t> shape) {
+  Layout layout = Layout::replicated(map.size());
+  for (auto [cut, dim, size] : llvm::zip(layout.dims, map, shape))
+    if (dim.dim >= 0)
+      cut =
+          indexedCut(grid, dim, cuts[dim.dim], space.dims[dim.dim].size, size);
+  return layout;
+}
+
+Combine combineOf(nn::Combiner combiner) {
+  switch (combiner) {
+  case nn::Combiner::sum:
+    return Combine::sum;
+  case nn::Combiner::max:
+    return Combine::max;
+  case nn::Combiner::min:
+    return Combine::min;
+  case nn::Combiner::prod:
+    return Combine::prod;
+  }
+  llvm_unreachable("unknown combiner");
+}
+
+Layout resultLayout(const Grid &grid, const nn::IterationSpace &space,
+                    unsigned result, ArrayRef<DimCut> cuts,
+                    ArrayRef<int64_t> shape) {
+  const nn::TensorMap &map = space.results[result];
+  Layout layout = indexedLayout(grid, space, map, cuts, shape);
+  for (auto [d, dim] : llvm::enumerate(space.dims)) {
+    auto indexes = [d = int(d)](const nn::DimMap &each) {
+      return each.dim == d;
+    };
+    if (cuts[d].axes.empty() || llvm::any_of(map, indexes))
+      continue;
+    bool isReduced = dim.kind == nn::DimKind::reduction;
+    llvm::append_range(isReduced ? layout.partial : layout.varying,
+                       cuts[d].axes);
+    if (isReduced)
+      layout.combine = combineOf(dim.combiner);
+  }
+  llvm::sort(layout.partial);
+  llvm::sort(layout.varying);
+  return layout;
+}
+
+} // namespace partita::dist
