@@ -15,7 +15,6 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
-#include "passes/Plan/PlanReader.h"
 #include "passes/Plan/TensorParallel.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Path.h"
@@ -101,28 +100,24 @@ public:
           modelLoops.insert(loop);
   }
 
-  void addRule(StringRef text, const SplitRule &rule) {
-    choices.push_back({"--split " + quoted(text), rule.pattern, rule.items,
+  void addRule(const SplitRule &rule) {
+    choices.push_back({"--split " + quoted(rule.text), rule.pattern, rule.items,
                        UnknownLoc::get(module.getContext()),
                        !isWildcard(rule.pattern)});
     choices.back().matches = layersMatching(layers, rule.pattern);
   }
 
-  void addPlan(const PlanText &plan, StringRef path) {
-    StringRef file = llvm::sys::path::filename(path);
+  void addPlan(const Plan &plan, const PlanOptions &options) {
+    StringRef file = llvm::sys::path::filename(options.planFile);
     for (const PlanLayer &layer : plan.layers)
       planChoices.insert(
           {layer.name,
            {file.str() + ":" + std::to_string(layer.position.line), layer.name,
-            layer.items, locate(path, layer.position),
+            layer.items, options.locate(module.getContext(), layer.position),
             /*exact=*/true}});
     for (const PlanParameter &parameter : plan.parameters)
-      checkParameter(parameter, locate(path, parameter.position));
-  }
-
-  Location locate(StringRef path, PlanPosition position) {
-    return FileLineColLoc::get(module.getContext(), path, position.line,
-                               position.column);
+      checkParameter(parameter,
+                     options.locate(module.getContext(), parameter.position));
   }
 
   /// `shorthand` is what --grid says, for messages.
@@ -551,7 +546,7 @@ private:
     auto step = module.lookupSymbol<func::FuncOp>("step");
     if (!step)
       return 0;
-    GradientSplits gradients(step);
+    GradientSplits gradients;
     unsigned count = 0;
     for (Operation &op : step.front()) {
       if (auto split = splits.find(&op); split != splits.end())
@@ -580,112 +575,70 @@ private:
 
 struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
   using AssignSplitsBase::AssignSplitsBase;
-  std::optional<PlanText> decisions;
+  std::optional<PlanOptions> given;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(verifyFunctions(module)))
       return signalPassFailure();
-    bool sound = true;
-    auto error = [&](const std::string &text) {
-      emitError(UnknownLoc::get(&getContext())) << text;
+    PlanOptions options = given.value_or(PlanOptions());
+    if (!given) {
+      options.ranks = ranks;
+      options.grid = grid;
+      options.planFile = plan;
+      options.planText = planText;
+    }
+    FailureOr<Plan> planned = options.merged(&getContext());
+    bool sound = succeeded(planned);
+    auto error = [&](const Twine &text) {
+      emitError(UnknownLoc::get(&getContext()), text);
       sound = false;
     };
-    std::optional<PlanText> planned;
-    auto report = [&](PlanPosition at, const std::string &text) {
-      emitError(FileLineColLoc::get(&getContext(), plan, at.line, at.column))
-          << text;
-    };
-    if (decisions) {
-      planned = *decisions;
-    } else if (!planText.empty() || !plan.empty()) {
-      planned = planText.empty() ? readPlanFile(plan, report)
-                                 : parsePlan(planText, report);
-      sound = planned.has_value();
-      if (sound)
-        warnOfGrid(&getContext(), plan, *planned);
-    }
-    std::vector<SplitRule> rules;
-    SmallVector<StringRef> texts = splitRules(splits);
-    for (StringRef text : texts) {
-      std::string found;
-      if (std::optional<SplitRule> rule = parseSplitRule(text, found))
-        rules.push_back(*rule);
-      else
-        error("--split " + quoted(text) + ": " + found);
-    }
-    GridText gridText;
-    std::string shorthand;
-    std::string found = chooseGrid(planned, gridText, shorthand);
+    for (StringRef text : splitRules(splits))
+      if (llvm::Error fault = options.addSplit(text))
+        error("--split " + quoted(text) + ": " + toString(std::move(fault)));
     // A plan that cannot be read may have a grid.
-    if (!found.empty() && (sound || !grid.empty()))
-      error(found);
-    if (sound && planned && !planned->devices.empty())
-      if (found = noteDevices(*planned, gridText); !found.empty())
-        error(found);
+    if (!sound && options.grid.empty())
+      return signalPassFailure();
+    llvm::Expected<GridText> chosen =
+        chooseGrid(options, sound ? *planned : Plan());
+    if (!chosen)
+      error(toString(chosen.takeError()));
     if (!sound)
       return signalPassFailure();
-    Assignment assignment(module, gridText);
-    for (auto [text, rule] : llvm::zip(texts, rules))
-      assignment.addRule(text, rule);
-    if (planned)
-      assignment.addPlan(*planned, plan);
+    Assignment assignment(module, *chosen);
+    for (const SplitRule &rule : options.splits)
+      assignment.addRule(rule);
+    assignment.addPlan(*planned, options);
     unsigned count = 0;
-    if (failed(assignment.run(shorthand, count)))
+    if (failed(assignment.run(options.grid.empty()
+                                  ? "--ranks " + std::to_string(options.ranks)
+                                  : "--grid " + options.grid,
+                              count)))
       return signalPassFailure();
     numSplit += count;
   }
 
-private:
-  /// Returns "" or what is wrong.
-  std::string noteDevices(const PlanText &planned, const GridText &chosen) {
-    ArrayRef<int64_t> devices = planned.devices;
-    int64_t count = chosen.numRanks() + planned.servers;
-    if (int64_t(devices.size()) != count || !llvm::is_sorted(devices) ||
-        std::adjacent_find(devices.begin(), devices.end()) != devices.end())
-      return "\"devices\" of the plan: expected a device for each of the " +
-             std::to_string(count) +
-             " ranks, in ascending order; without the key, ranks take the "
-             "first devices";
-    getOperation()->setAttr(dist::kDevicesAttr,
-                            DenseI64ArrayAttr::get(&getContext(), devices));
-    return "";
-  }
-
-  /// The grid of --grid, of the plan file, or all ranks on one axis;
-  /// `shorthand` says it for messages. Returns "" or what is wrong.
-  std::string chooseGrid(const std::optional<PlanText> &planned,
-                         GridText &chosen, std::string &shorthand) const {
-    std::string found;
-    if (!grid.empty()) {
-      shorthand = "--grid " + grid;
-      if (std::optional<GridText> parsed = parseGrid(grid, ranks, found))
-        chosen = *parsed;
-      else
-        found = shorthand + ": " + found;
-      return found;
-    }
-    if (planned && !planned->grid.axes.empty()) {
-      chosen = planned->grid;
-      return checkGrid(chosen, ranks);
-    }
-    if (ranks > 0) {
-      shorthand = "--ranks " + std::to_string(ranks);
-      chosen.axes = {{"data", ranks}};
-      chosen.style = GridStyle::batch;
-      return checkGrid(chosen, ranks);
-    }
-    return "there is no grid to split over; give --grid such as pr=2,pc=2, or "
-           "--ranks";
+  /// Returns the grid of --grid or of the plan, else all ranks on one axis.
+  static llvm::Expected<GridText> chooseGrid(const PlanOptions &options,
+                                             const Plan &planned) {
+    llvm::Expected<GridText> named = options.gridOver(planned);
+    if (!named || !named->axes.empty())
+      return named;
+    if (options.ranks <= 0)
+      return llvm::createStringError("there is no grid to split over; give "
+                                     "--grid such as pr=2,pc=2, or --ranks");
+    GridText line{{{"data", options.ranks}}, GridStyle::batch};
+    if (llvm::Error error = checkGrid(line, options.ranks))
+      return error;
+    return line;
   }
 };
 
 } // namespace
 
-std::unique_ptr<Pass>
-partita::createAssignSplits(const AssignSplitsOptions &options,
-                            PlanText decisions) {
-  auto pass = std::make_unique<AssignSplitsPass>(options);
-  pass->decisions = std::move(decisions);
+std::unique_ptr<mlir::Pass> partita::createAssignSplits(PlanOptions options) {
+  auto pass = std::make_unique<AssignSplitsPass>();
+  pass->given = std::move(options);
   return pass;
 }

@@ -7,7 +7,6 @@ partita_add_passes(Plan
   PlanReader.cpp
   PlanWriter.cpp
   PropagateSplits.cpp
-  Replicas.cpp
   SplitText.cpp
   Splits.cpp
   SyncText.cpp

@@ -5,8 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Sets the method of every `dist.sync`. Three sources speak of a parameter: the
-// last --sync option that matches it, else --zero, else the plan file.
+// Records the settings of the plan, and sets the method of every `dist.sync`. A
+// parameter gets that of the last --sync option that matches it, else that of
+// its entry in the plan, else the default of the settings.
 //
 //===----------------------------------------------------------------------===//
 
@@ -17,10 +18,6 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
-#include "passes/Plan/PlanReader.h"
-#include "passes/Plan/Replicas.h"
-#include "passes/Plan/Splits.h"
-#include "passes/Plan/SyncText.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/StringMap.h"
 
@@ -48,12 +45,8 @@ struct Parameter {
 
 class Choices {
 public:
-  /// `zero`: the stage that was asked for, or -1; `otherwise`: that of the
-  /// parameters of which nobody speaks.
-  Choices(ModuleOp module, GridAttr grid, int64_t servers, int zero,
-          int otherwise)
-      : module(module), grid(grid), servers(servers), zero(zero),
-        plannedZero(otherwise) {
+  Choices(ModuleOp module, std::optional<SyncMethod> otherwise)
+      : module(module), grid(gridOf(module)), otherwise(otherwise) {
     for (auto variable : module.getOps<nn::VariableOp>())
       if (variable.getRole() == nn::Role::parameter ||
           variable.getRole() == nn::Role::frozen)
@@ -75,13 +68,13 @@ public:
         if (auto read = dyn_cast<nn::ReadOp>(op)) {
           auto it = parameters.find(read.getVariable());
           if (it != parameters.end())
-            noteNodes(it->second, read.getValue(), lossOf(function));
+            noteNodes(it->second, read.getValue());
         }
       }
   }
 
-  void addRule(StringRef text, const SyncRule &rule) {
-    rules.push_back({"--sync " + quoted(text), rule, false});
+  void addRule(const SyncRule &rule) {
+    rules.push_back({"--sync " + quoted(rule.text), rule, false});
     std::string why = definitionOf(rule.choice.method).whyIllegalIn(module);
     if (why.empty())
       return;
@@ -90,15 +83,12 @@ public:
     rules.pop_back();
   }
 
-  void addPlan(const PlanText &plan, StringRef path) {
-    plannedZero = std::max(plannedZero, plan.zero);
+  void addPlan(const Plan &plan, const PlanOptions &options) {
     for (const PlanParameter &parameter : plan.parameters)
       if (parameter.sync)
         planned.insert({parameter.name,
-                        {*parameter.sync,
-                         FileLineColLoc::get(module.getContext(), path,
-                                             parameter.position.line,
-                                             parameter.position.column)}});
+                        {*parameter.sync, options.locate(module.getContext(),
+                                                         parameter.position)}});
   }
 
   LogicalResult run() {
@@ -121,14 +111,13 @@ private:
     std::vector<std::string> refusals = {};
   };
 
-  static void noteNodes(Parameter &parameter, Value value, Operation *loss) {
+  static void noteNodes(Parameter &parameter, Value value) {
     for (Operation *user : value.getUsers()) {
-      // Gradients stand behind the loss and carry the names of their nodes.
-      if (loss && loss->getBlock() == user->getBlock() &&
-          loss->isBeforeInBlock(user))
+      // Gradients carry the names of their nodes, too.
+      if (!nn::isForward(user))
         continue;
       if (isa<nn::ReshapeOp, nn::TransposeOp>(user))
-        noteNodes(parameter, user->getResult(0), loss);
+        noteNodes(parameter, user->getResult(0));
       std::string name = layerName(user->getLoc());
       if (!name.empty() && !llvm::is_contained(parameter.nodes, name))
         parameter.nodes.push_back(name);
@@ -153,7 +142,7 @@ private:
   bool isWholeAnyway(Parameter &parameter) const {
     auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
     return sync && sync.getAxes().empty() &&
-           zeroStageOf(sync.getMethod()) == 0 &&
+           !definitionOf(sync.getMethod()).shardsReplicas() &&
            llvm::any_of(grid.getSizes(), [](int64_t size) { return size > 1; });
   }
 
@@ -162,7 +151,7 @@ private:
     for (Rule &rule : rules)
       if (matches(rule.rule, parameter)) {
         rule.matches |=
-            parameter.update || rule.rule.choice.method == SyncMethod::zero3;
+            parameter.update || suitsFrozen(rule.rule.choice.method);
         chosen = &rule;
       }
     SyncChoice choice;
@@ -170,18 +159,19 @@ private:
     for (StringRef each : parameter.names)
       if (plan == planned.end())
         plan = planned.find(each.str());
-    if (plan != planned.end())
-      choice = plan->second.first;
-    else
-      choice.method = methodOfZeroStage(plannedZero);
     if (chosen)
       choice = chosen->rule.choice;
-    else if (zero > 0 || (zero == 0 && zeroStageOf(choice.method) > 0))
-      choice = {methodOfZeroStage(zero)};
-    else if (plan == planned.end() && plannedZero == 0)
+    else if (plan != planned.end())
+      choice = plan->second.first;
+    else if (otherwise)
+      choice.method = *otherwise;
+    else
       return;
-    if (!parameter.update)
-      return shardFrozen(parameter.variable, choice.method);
+    if (!parameter.update) {
+      if (suitsFrozen(choice.method))
+        shardReplicas(parameter.variable, choice.method);
+      return;
+    }
     std::string why = apply(parameter, choice);
     if (why.empty()) {
       if (!chosen)
@@ -212,13 +202,11 @@ private:
   }
 
   /// A frozen parameter has a value only.
-  void shardFrozen(nn::VariableOp variable, SyncMethod method) {
-    if (definitionOf(method).placements(false).shardsValue())
-      shardReplicas(variable, method);
+  static bool suitsFrozen(SyncMethod method) {
+    return definitionOf(method).placements(false).shardsValue();
   }
 
-  /// Where there is nothing to reduce, ZeRO still shards what ranks would hold
-  /// alike.
+  /// Shards what ranks would hold alike, although there is nothing to reduce.
   void shardReplicas(nn::VariableOp variable, SyncMethod method) {
     if (!replicatingAxes(variable).empty())
       variable->setAttr(kSyncAttr, SyncAttr::get(module.getContext(), method,
@@ -254,13 +242,14 @@ private:
   /// Sets the method of a parameter; returns "" or why it cannot have it.
   std::string apply(Parameter &parameter, SyncChoice choice) {
     auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
-    if (sync && sync.getAxes().empty() && zeroStageOf(choice.method) > 0)
+    if (sync && sync.getAxes().empty() &&
+        definitionOf(choice.method).shardsReplicas())
       shardReplicas(parameter.variable, choice.method);
     if (!sync || sync.getAxes().empty())
       return "";
     SyncSite site{parameter.update, sync.getAxes()};
     if (choice.poseidon)
-      choice.method = chooseAsPoseidon(site, servers);
+      choice.method = chooseAsPoseidon(site);
     const SyncDefinition &method = definitionOf(choice.method);
     if (std::string why = method.whyIllegal(site); !why.empty())
       return why;
@@ -273,8 +262,8 @@ private:
 
   ModuleOp module;
   GridAttr grid;
-  int64_t servers;
-  int zero, plannedZero;
+  /// The method of the parameters that no rule and no entry names.
+  std::optional<SyncMethod> otherwise;
   llvm::MapVector<StringRef, Parameter, llvm::StringMap<unsigned>> parameters;
   std::vector<Rule> rules;
   std::map<std::string, std::pair<SyncChoice, Location>> planned;
@@ -283,195 +272,58 @@ private:
 
 struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
   using ChooseSyncBase::ChooseSyncBase;
-  std::optional<PlanText> decisions;
+  std::optional<PlanOptions> given;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
-    auto grid = module->getAttrOfType<GridAttr>(kGridAttr);
-    if (!grid) {
+    if (!gridOf(module)) {
       module.emitError("has no dist.grid; propagate splits first");
       return signalPassFailure();
     }
-    std::optional<PlanText> text;
-    // Its findings have been reported when its splits were read.
-    auto silent = [](PlanPosition, const std::string &) {};
-    if (decisions)
-      text = *decisions;
-    else if (!planText.empty())
-      text = parsePlan(planText, silent);
-    else if (!plan.empty())
-      text = readPlanFile(plan, silent);
-    if (text && text->bucketBytes > 0)
-      module->setAttr(
-          kBucketBytesAttr,
-          OpBuilder(&getContext()).getI64IntegerAttr(text->bucketBytes));
-    if (text && !text->microBatch.empty() && !module->hasAttr(kMicroBatchAttr))
-      module->setAttr(kMicroBatchAttr,
-                      DenseI64ArrayAttr::get(&getContext(), text->microBatch));
-    FailureOr<int64_t> number = numberOfServers(grid, text);
-    if (failed(number) || failed(noteShards(grid, text.value_or(PlanText()))))
+    FailureOr<PlanOptions> options = given ? *given : parseOptions();
+    if (failed(options))
       return signalPassFailure();
-    std::optional<GossipChoice> gossip = text ? text->gossip : std::nullopt;
-    std::vector<std::pair<StringRef, SyncRule>> given;
-    bool sound = true;
-    for (StringRef text : splitRules(rules)) {
-      std::string found;
-      std::optional<SyncRule> rule = parseSyncRule(text, found);
-      sound &= rule.has_value();
-      if (!rule)
-        emitError(UnknownLoc::get(&getContext()))
-            << "--sync " << quoted(text) << ": " << found;
-      else if (rule->choice.gossip)
-        gossip = rule->choice.gossip;
-      else
-        given.emplace_back(text, *rule);
-    }
-    if (failed(noteGossip(gossip, text ? text->mixEvery : 0, *number)))
+    // The faults of a file have been reported when its splits were read.
+    Plan planned = options->merged();
+    if (failed(planned.writeTo(module)))
       return signalPassFailure();
-    // The ranks of a replica send its parameters once, a shard each.
-    auto replicas = GossipAttr::of(module);
-    bool areShards = replicas && replicas.getNumReplicas() < grid.getNumRanks();
-    Choices choices(module, grid, *number, zero, /*otherwise=*/areShards);
-    for (const auto &[text, rule] : given)
-      choices.addRule(text, rule);
-    if (text)
-      choices.addPlan(*text, plan);
-    if (!sound || failed(choices.run()))
+    Choices choices(module, planned.defaultMethod(module));
+    for (const SyncRule &rule : options->syncs)
+      choices.addRule(rule);
+    choices.addPlan(planned, *options);
+    if (failed(choices.run()) || failed(options->verifyEffect(module)))
       return signalPassFailure();
-    if (*number > 0 && failed(addServers(module, grid, *number)))
-      return signalPassFailure();
-    module.walk([&](Operation *op) {
-      auto sync = op->getAttrOfType<SyncAttr>(kSyncAttr);
-      numServed += placementsOf(sync, *number > 0).shardsUpdate();
+    for (auto variable : module.getOps<nn::VariableOp>()) {
+      auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
+      numServed += placementsOf(sync, /*hasServers=*/false).shardsUpdate();
       numFactored += sync && !definitionOf(sync.getMethod()).reducesGradient();
-    });
-  }
-
-private:
-  /// Notes who shards with whom and in which proportion: as the options say,
-  /// else as the plan does.
-  LogicalResult noteShards(GridAttr grid, const PlanText &text) {
-    Builder builder(&getContext());
-    auto error = [&] { return emitError(builder.getUnknownLoc()); };
-    if (zero < -1 || zero > 3)
-      return error() << "--zero: found " << int(zero)
-                     << ", expected a stage from 0 to 3";
-    if (int64_t group = zeroGroup > 0 ? zeroGroup : text.zeroGroup) {
-      if (group < 2 || firstAxisOfGroup(grid, group) < 0)
-        return error() << "--zero-group: found " << group
-                       << ", expected at least 2 ranks that are the last axes "
-                          "of the grid "
-                       << describeAxes(grid)
-                       << "; choose a divisor of --ranks, or end --grid with "
-                          "the axes inside a node";
-      getOperation()->setAttr(kZeroGroupAttr, builder.getI64IntegerAttr(group));
     }
-    ArrayRef<int64_t> shares = *stateShares;
-    if (shares.empty())
-      shares = text.stateShares;
-    if (shares.empty())
-      return success();
-    if (int64_t(shares.size()) != grid.getNumRanks() ||
-        *llvm::min_element(shares) < 1 ||
-        *llvm::max_element(shares) > kMostStateShare)
-      return error() << "--state-shares: found " << shares
-                     << ", expected a number from 1 to " << kMostStateShare
-                     << " for each of the " << grid.getNumRanks() << " ranks";
-    getOperation()->setAttr(kStateSharesAttr,
-                            builder.getDenseI64ArrayAttr(shares));
-    return success();
   }
 
-  LogicalResult noteGossip(std::optional<GossipChoice> gossip,
-                           int64_t plannedEvery, int64_t numServers) {
-    auto error = [&] { return emitError(UnknownLoc::get(&getContext())); };
-    int64_t every = mixEvery != 0 ? mixEvery : plannedEvery;
-    if (!gossip)
-      return every == 0 ? success()
-                        : error() << "--mix-every needs --sync gossip";
-    if (every < 0 || every > GossipAttr::kMostPhases)
-      return error() << "--mix-every: found " << every << ", expected 1 to "
-                     << GossipAttr::kMostPhases;
-    if (numServers > 0)
-      return error() << "--sync gossip has no parameter servers; leave out "
-                        "--servers";
-    if (failed(
-            formReplicas(getOperation(), *gossip, std::max<int64_t>(every, 1))))
-      return failure();
-    auto replicas = GossipAttr::of(getOperation());
-    if (zero > 0 && replicas &&
-        replicas.getNumReplicas() == gridOf(getOperation()).getNumRanks())
-      return error() << "--zero shards inside a replica, and under this "
-                        "gossip each has one rank; give --zero-group N";
-    return success();
-  }
-
-  /// The servers asked for: by the option, else by the plan file, else none.
-  FailureOr<int64_t> numberOfServers(GridAttr grid,
-                                     const std::optional<PlanText> &text) {
-    int64_t number = servers;
-    Location loc = UnknownLoc::get(&getContext());
-    if (number == 0 && text && text->servers > 0) {
-      number = text->servers;
-      loc = FileLineColLoc::get(&getContext(), plan, text->serversPosition.line,
-                                text->serversPosition.column);
-    }
-    if (number < 0 || number > kMaxRanks - grid.getNumRanks()) {
-      emitError(loc) << "--servers: found " << number
-                     << ", expected a number from 0 to "
-                     << kMaxRanks - grid.getNumRanks() << ", as there are "
-                     << grid.getNumRanks() << " ranks in the grid and at most "
-                     << kMaxRanks << " in all";
-      return failure();
-    }
-    return number;
-  }
-
-  /// Whether partita-prepare-accumulation has deferred the divisor of the loss.
-  static bool dividesAfterMicroSteps(ModuleOp module) {
-    auto step = module.lookupSymbol<func::FuncOp>("step");
-    return step && module->hasAttr(kMicroBatchAttr) &&
-           llvm::all_of(step.front(), [](Operation &op) {
-             return !nn::isUpdate(&op) ||
-                    op.getOperand(0).getDefiningOp<nn::DivOp>();
-           });
-  }
-
-  /// Notes the servers in the module, where they get something to own.
-  LogicalResult addServers(ModuleOp module, GridAttr grid, int64_t number) {
-    bool isUsed = llvm::any_of(
-        module.getOps<nn::VariableOp>(), [](nn::VariableOp variable) {
-          auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-          return sync && !sync.getAxes().empty() &&
-                 placementsOf(sync, /*hasServers=*/true).usesServers();
-        });
-    if (!isUsed && dividesAfterMicroSteps(module))
-      return emitError(UnknownLoc::get(&getContext()))
-             << "--servers: with --micro-batch, a model whose own loss divides "
-                "by a count needs its gradients complete on every rank, which "
-                "leaves nothing to servers; leave out one of the two, or use a "
-                "built-in --loss";
-    if (!isUsed)
-      return emitError(UnknownLoc::get(&getContext()))
-             << "--servers: found " << number
-             << " servers and no parameter for them, expected one at least "
-                "that is combined by parameter_server over several ranks of "
-                "the grid "
-             << describeAxes(grid)
-             << "; try --sync parameter_server with --ranks 2 or more, or "
-                "leave out --servers";
-    module->setAttr(kServersAttr,
-                    OpBuilder(&getContext()).getI64IntegerAttr(number));
-    return success();
+  FailureOr<PlanOptions> parseOptions() {
+    PlanOptions options;
+    options.planFile = plan;
+    options.planText = planText;
+    options.servers = servers;
+    if (zero != -1)
+      options.zero = zero;
+    options.zeroGroup = zeroGroup;
+    options.mixEvery = mixEvery;
+    options.stateShares = *stateShares;
+    LogicalResult sound = success();
+    for (StringRef text : splitRules(rules))
+      if (llvm::Error fault = options.addSync(text))
+        sound = emitError(UnknownLoc::get(&getContext()))
+                << "--sync " << quoted(text) << ": "
+                << toString(std::move(fault));
+    return failed(sound) ? FailureOr<PlanOptions>(failure()) : options;
   }
 };
 
 } // namespace
 
-std::unique_ptr<Pass>
-partita::createChooseSync(const ChooseSyncOptions &options,
-                          PlanText decisions) {
-  auto pass = std::make_unique<ChooseSyncPass>(options);
-  pass->decisions = std::move(decisions);
+std::unique_ptr<mlir::Pass> partita::createChooseSync(PlanOptions options) {
+  auto pass = std::make_unique<ChooseSyncPass>();
+  pass->given = std::move(options);
   return pass;
 }

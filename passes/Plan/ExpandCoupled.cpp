@@ -14,6 +14,7 @@
 
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "passes/Plan/Passes.h"
 
 #include <limits>
@@ -128,7 +129,7 @@ public:
     return positions<nn::MulOp>({x, weight});
   }
 
-  OpBuilder builder;
+  nn::PassBuilder builder;
   Location loc;
 
 private:

@@ -26,17 +26,6 @@ std::string partita::plan::layerName(Location loc) {
   return spmd::locationName(loc);
 }
 
-Operation *partita::plan::lossOf(func::FuncOp function) {
-  if (function.getName() != "step")
-    return nullptr;
-  Operation *last = nullptr;
-  for (Value result : function.front().getTerminator()->getOperands())
-    if (Operation *op = result.getDefiningOp();
-        op && (!last || last->isBeforeInBlock(op)))
-      last = op;
-  return last;
-}
-
 namespace {
 
 template <typename Predicate>
@@ -194,7 +183,6 @@ bool Layer::follows() const {
 Layers partita::plan::layersOf(ModuleOp module) {
   Layers layers;
   for (auto function : module.getOps<func::FuncOp>()) {
-    Operation *loss = lossOf(function);
     BatchFactors batches(function);
     llvm::DenseSet<Operation *> generated;
     for (Operation &op : function.front()) {
@@ -208,7 +196,7 @@ Layers partita::plan::layersOf(ModuleOp module) {
         continue;
       }
       std::string name = layerName(op.getLoc());
-      if (name.empty() || (loss && loss->isBeforeInBlock(&op)))
+      if (name.empty() || !isForward(&op))
         continue;
       Layer &layer = layers[name];
       layer.name = name;
@@ -387,12 +375,9 @@ std::optional<SplitItems> partita::plan::describeLayer(const Layer &layer) {
   return std::nullopt;
 }
 
-GradientForwards::GradientForwards(func::FuncOp function)
-    : loss(lossOf(function)) {}
-
 void GradientForwards::note(Operation *op) {
   StringRef family = familyOf(op);
-  if (!loss || family.empty() || loss->isBeforeInBlock(op))
+  if (family.empty() || !isForward(op))
     return;
   SmallVector<Operation *, 1> &noted =
       forward[{layerName(op->getLoc()), family.str()}];
@@ -402,7 +387,7 @@ void GradientForwards::note(Operation *op) {
 
 std::optional<GradientForwards::Match>
 GradientForwards::find(Operation *op) const {
-  if (!loss || !loss->isBeforeInBlock(op))
+  if (isForward(op))
     return std::nullopt;
   auto found = forward.find({layerName(op->getLoc()), familyOf(op).str()});
   if (found == forward.end())

@@ -25,6 +25,7 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/SplitText.h"
 #include "llvm/ADT/MapVector.h"
@@ -36,10 +37,6 @@ namespace partita::plan {
 /// The ONNX node that a location names, the innermost consumer of a fused one;
 /// "" where there is none.
 std::string layerName(mlir::Location loc);
-
-/// The operation of `@step` that computes the loss: those behind it compute
-/// gradients. Null for any other function, which is forward to its end.
-mlir::Operation *lossOf(mlir::func::FuncOp function);
 
 /// Operations that take the split of their operands or users as it is.
 bool followsOperands(mlir::Operation *op);
@@ -119,8 +116,6 @@ std::optional<SplitItems> describeLayer(const Layer &layer);
 /// dimensions.
 class GradientForwards {
 public:
-  explicit GradientForwards(mlir::func::FuncOp function);
-
   struct Match {
     mlir::Operation *forward = nullptr;
     /// For each dimension of the gradient operation that of the forward one,
@@ -135,7 +130,6 @@ public:
   std::optional<Match> find(mlir::Operation *op) const;
 
 private:
-  mlir::Operation *loss;
   /// By node and kind of layer.
   std::map<std::pair<std::string, std::string>,
            llvm::SmallVector<mlir::Operation *, 1>>
@@ -145,8 +139,6 @@ private:
 /// Splits of gradient operations: those of their forward operations.
 class GradientSplits {
 public:
-  explicit GradientSplits(mlir::func::FuncOp function) : forwards(function) {}
-
   /// Takes the split of a forward operation; other operations are left out.
   void note(mlir::Operation *op, dist::SplitAttr split);
   /// The split of a gradient operation whose forward operation was noted, else

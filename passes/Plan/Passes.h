@@ -13,7 +13,7 @@
 #define PARTITA_PASSES_PLAN_PASSES_H
 
 #include "mlir/Pass/Pass.h"
-#include "passes/Plan/PlanReader.h"
+#include "passes/Plan/PlanOptions.h"
 #include <memory>
 #include <string>
 
@@ -25,12 +25,9 @@ namespace partita {
 #define GEN_PASS_REGISTRATION
 #include "passes/Plan/Passes.h.inc"
 
-/// With a plan in memory, in place of the options `plan` and `plan-text`.
-std::unique_ptr<mlir::Pass>
-createAssignSplits(const AssignSplitsOptions &options,
-                   plan::PlanText decisions);
-std::unique_ptr<mlir::Pass> createChooseSync(const ChooseSyncOptions &options,
-                                             plan::PlanText decisions);
+/// These take options that have been parsed, in place of the textual ones.
+std::unique_ptr<mlir::Pass> createAssignSplits(plan::PlanOptions options);
+std::unique_ptr<mlir::Pass> createChooseSync(plan::PlanOptions options);
 
 } // namespace partita
 

@@ -70,7 +70,7 @@ def AssignSplits : Pass<"partita-assign-splits", "::mlir::ModuleOp"> {
     propagation.
 
     Needs: functions of nn operations that are located at their ONNX nodes;
-    gradients stand behind the loss in `@step`.
+    gradients carry `nn.pass`.
 
     Holds afterwards: `dist.grid` on the module, `dist.split` on every
     operation that was named. A layer that is said to be whole has the empty
@@ -179,7 +179,8 @@ def ChooseSync : Pass<"partita-choose-sync", "::mlir::ModuleOp"> {
     With `servers`, that many ranks beside the grid own the parameters of
     parameter_server, and the module says so in `dist.servers`. Frozen
     parameters get a `dist.sync` only for zero3, without axes. The rule `gossip`
-    sets `dist.gossip`; the methods then hold inside a replica.
+    sets `dist.gossip`; the methods then hold inside a replica. The plan's other
+    settings, such as `bucket_bytes` and `devices`, become module attributes.
 
     Needs: `dist.sync` with the axes over which gradients are partial sums, as
     partita-propagate-splits leaves it.

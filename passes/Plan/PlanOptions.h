@@ -1,4 +1,4 @@
-//===- PlanOptions.h - Decisions, and the passes that apply them -*- C++ -*-===//
+//===- PlanOptions.h - What a user decides about a plan ---------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -9,61 +9,58 @@
 #define PARTITA_PASSES_PLAN_PLANOPTIONS_H
 
 #include "mlir/Pass/PassManager.h"
-#include "passes/Plan/Passes.h"
 #include "passes/Plan/PlanReader.h"
 
 namespace partita::plan {
 
-/// What a user or the search has decided.
-struct PlanOptions {
-  /// Number of ranks; 0: as the grid says, and one without a grid.
+/// What the flags say. They win over the plan that they name.
+struct PlanOptions : dist::PlanSettings {
+  /// The number of ranks; 0: as the grid says, and one without a grid.
   int64_t ranks = 0;
-  /// Axes or a shorthand, PATTERN=SPLIT rules (SplitText.h), and the path of a
-  /// plan file. All empty: data parallel.
+  /// Axes or a shorthand (SplitText.h). This stays text because its meaning
+  /// depends on `ranks`, which a launcher or a sweep may set later.
   std::string grid;
-  std::vector<std::string> splits;
-  std::string planFile;
-  /// PATTERN=METHOD rules (SyncText.h).
-  std::vector<std::string> syncs;
-  /// Ranks beside the grid that own the parameters of parameter_server.
-  int64_t servers = 0;
-  /// The ZeRO stage, 0 to 3, of the parameters that no rule of `syncs` matches;
-  /// none: as the plan says or the search chooses.
-  std::optional<int> zero;
-  /// See dist::kZeroGroupAttr; 0: as the plan says.
-  int64_t zeroGroup = 0;
-  /// See dist::kStateSharesAttr and kRecomputeAttr; empty: as the plan says.
-  std::vector<int64_t> stateShares;
-  std::vector<std::string> recompute;
-  /// Under gossip, the steps in which each parameter mixes once; 0: as the plan
-  /// says, else 1.
-  int64_t mixEvery = 0;
-  /// A plan in memory, in place of the file.
-  std::shared_ptr<const PlanText> decisions;
+  /// Later rules win over earlier ones.
+  std::vector<SplitRule> splits;
+  std::vector<SyncRule> syncs;
+  /// The path of a plan file, and text that stands for its content.
+  std::string planFile, planText;
+  /// A complete plan, which replaces the file.
+  std::shared_ptr<const Plan> decisions;
 
-  /// Whether the user has decided more than the grid.
-  bool hasRules() const {
-    return !splits.empty() || !syncs.empty() || !planFile.empty() ||
-           servers > 0;
-  }
+  /// These take the text of one --split or --sync.
+  llvm::Error addSplit(llvm::StringRef text);
+  llvm::Error addSync(llvm::StringRef text);
 
-  /// Whether ZeRO or gossip is asked for.
-  bool sharesWork() const;
-
-  /// The plan in memory or in the file. The passes report a file's faults.
-  std::optional<PlanText> givenPlan() const {
-    if (decisions)
-      return *decisions;
-    return planFile.empty() ? std::nullopt
-                            : readPlanFile(planFile, [](auto, const auto &) {});
-  }
-
-  /// Takes the plan and its grid. Rules stay, and win over the plan.
-  void usePlan(PlanText plan) {
-    decisions = std::make_shared<const PlanText>(std::move(plan));
+  /// Takes the plan and its grid. The other flags stay, and win over the plan.
+  void usePlan(Plan plan) {
+    decisions = std::make_shared<const Plan>(std::move(plan));
     ranks = 0;
     grid.clear();
   }
+
+  /// Returns the plan in memory or in the file, if there is a sound one.
+  std::optional<Plan> givenPlan(PlanReport report = [](auto, const auto &) {
+  }) const;
+  /// Returns that plan, or an empty one, with the settings of the flags.
+  Plan merged() const;
+  /// Does the same, but fails after diagnostics if the file has faults.
+  mlir::FailureOr<Plan> merged(mlir::MLIRContext *context) const;
+  /// Returns the grid of the flags, else that of `plan`, which may have no
+  /// axes.
+  llvm::Expected<GridText> gridOver(const Plan &plan) const;
+  mlir::Location locate(mlir::MLIRContext *context, PlanPosition at) const {
+    return mlir::FileLineColLoc::get(context, planFile, at.line, at.column);
+  }
+
+  /// True if the user has said how some layer or parameter is treated.
+  bool hasRules() const;
+  /// True if the flags make sense for several ranks only.
+  bool sharesWork() const;
+
+  /// Adapts the flags to a job that is left with `slots` ranks in all. Returns
+  /// those that held for the old number only, and have been dropped.
+  std::vector<std::string> shrinkTo(int64_t slots);
 };
 
 /// Appends the passes that give every operation its split and every parameter

@@ -10,7 +10,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanReader.h"
-#include "mlir/IR/Diagnostics.h"
 #include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
@@ -77,7 +76,7 @@ class Reader {
 public:
   explicit Reader(PlanReport report) : report(report) {}
 
-  std::optional<PlanText> read(const Json &root, ArrayRef<PlanPosition> keys) {
+  std::optional<Plan> read(const Json &root, ArrayRef<PlanPosition> keys) {
     locate(root, keys);
     Entry top{root, "", "", {}};
     if (!expect(top, root.is_object(), "a plan: an object with a \"version\""))
@@ -213,14 +212,15 @@ private:
 
   /// A string in the syntax of a command-line option.
   template <typename T>
-  std::optional<T> parsed(const Entry &entry,
-                          std::optional<T> (*parse)(StringRef, std::string &)) {
-    std::string error;
+  std::optional<T> parsed(const Entry &entry, Expected<T> (*parse)(StringRef)) {
     std::optional<std::string> text = string(entry);
-    std::optional<T> result = text ? parse(*text, error) : std::nullopt;
-    if (text && !result)
-      fail(entry, error);
-    return result;
+    if (!text)
+      return std::nullopt;
+    Expected<T> result = parse(*text);
+    if (result)
+      return std::move(*result);
+    fail(entry, toString(result.takeError()));
+    return std::nullopt;
   }
 
   std::vector<std::string> axisNames(const Entry &list) {
@@ -263,7 +263,6 @@ private:
 
   void readServers(const Entry &entry) {
     plan.servers = integer(entry, "a number of ranks").value_or(0);
-    plan.serversPosition = entry.position;
     if (plan.servers < 0 || plan.servers > kMaxRanks)
       fail(entry, "found " + Twine(plan.servers) +
                       ", expected a number of ranks from 0 to " +
@@ -305,7 +304,7 @@ private:
     for (const Entry &axis : children(entry))
       plan.grid.axes.emplace_back(
           axis.key.str(), integer(axis, "the size of an axis").value_or(1));
-    std::string error = checkGrid(plan.grid, /*ranks=*/0);
+    std::string error = toString(checkGrid(plan.grid, /*ranks=*/0));
     if (plan.grid.axes.empty())
       error = "found no axis, expected one such as {\"data\": 4}";
     if (!error.empty() && findings == before)
@@ -377,7 +376,7 @@ private:
   }
 
   PlanReport report;
-  PlanText plan;
+  Plan plan;
   DenseMap<const Json *, PlanPosition> positions;
   StringMap<std::vector<std::string>> axisSpellings;
   unsigned findings = 0;
@@ -385,8 +384,8 @@ private:
 
 } // namespace
 
-std::optional<PlanText> partita::plan::parsePlan(StringRef bytes,
-                                                 PlanReport report) {
+std::optional<Plan> partita::plan::parsePlan(StringRef bytes,
+                                             PlanReport report) {
   std::string fault;
   std::optional<std::string> decoded = decodeText(bytes, kMostBytes, fault);
   if (!decoded) {
@@ -403,20 +402,12 @@ std::optional<PlanText> partita::plan::parsePlan(StringRef bytes,
   return Reader(report).read(root, keyPositions(text));
 }
 
-std::optional<PlanText> partita::plan::readPlanFile(StringRef path,
-                                                    PlanReport report) {
+std::optional<Plan> partita::plan::readPlanFile(StringRef path,
+                                                PlanReport report) {
   std::string bytes;
   if (std::error_code failure = readUpTo(path.str(), kMostBytes, bytes)) {
     report({}, "cannot read the plan: " + failure.message());
     return std::nullopt;
   }
   return parsePlan(bytes, report);
-}
-
-void partita::plan::warnOfGrid(mlir::MLIRContext *context, StringRef path,
-                               const PlanText &plan) {
-  auto [line, column] = plan.gridPosition;
-  if (!plan.gridWarning.empty())
-    mlir::emitWarning(mlir::FileLineColLoc::get(context, path, line, column),
-                      plan.gridWarning);
 }

@@ -6,9 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanWriter.h"
-#include "dialects/Dist/IR/Servers.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Simplify/Rewrites.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/JSON.h"
 
 using namespace mlir;
@@ -22,9 +22,51 @@ struct Annotations {
   /// By layer.
   SmallVector<StringRef> ops;
 };
+
+struct Setting {
+  StringRef key;
+  llvm::json::Value value;
+  /// False if a plan file leaves the key out.
+  bool isWritten = false;
+};
 } // namespace
 
-static std::string writePlan(const PlanText &plan, const Annotations *notes) {
+static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
+  auto optional = [](StringRef key, bool isDecided, llvm::json::Value value) {
+    return Setting{key, isDecided ? std::move(value) : "", isDecided};
+  };
+  std::optional<dist::Topology> topology =
+      plan.gossip.value_or(GossipChoice()).topology;
+  return {{"servers", plan.servers, plan.servers > 0},
+          optional("bucket_bytes", plan.bucketBytes > 0, plan.bucketBytes),
+          optional("micro_batch", !plan.microBatch.empty(), plan.microBatch),
+          {"zero", plan.zeroStage(), plan.zero > 0},
+          optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
+          optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
+          optional("gossip", plan.gossip.has_value(),
+                   topology ? stringifyEnum(*topology) : "auto"),
+          {"mix_every", std::max<int64_t>(plan.mixEvery, 1), plan.mixEvery > 1},
+          optional("recompute", !plan.recompute.empty(), plan.recompute),
+          optional("devices", !plan.devices.empty(), plan.devices)};
+}
+
+static std::string textOf(const llvm::json::Value &value) {
+  if (const llvm::json::Array *list = value.getAsArray())
+    return llvm::join(llvm::map_range(*list, textOf),
+                      list->front().getAsString() ? " " : ",");
+  std::optional<StringRef> text = value.getAsString();
+  return text ? text->str() : std::to_string(*value.getAsInteger());
+}
+
+SmallVector<std::pair<StringRef, std::string>>
+describeSettings(const dist::PlanSettings &settings) {
+  SmallVector<std::pair<StringRef, std::string>> texts;
+  for (const Setting &setting : listSettings(settings))
+    texts.emplace_back(setting.key, textOf(setting.value));
+  return texts;
+}
+
+static std::string writePlan(const Plan &plan, const Annotations *notes) {
   std::string text;
   llvm::raw_string_ostream os(text);
   llvm::json::OStream json(os, /*IndentSize=*/2);
@@ -38,28 +80,9 @@ static std::string writePlan(const PlanText &plan, const Annotations *notes) {
   if (plan.grid.axes.size() > 1)
     json.attribute("axis_order",
                    llvm::json::Array(llvm::make_first_range(plan.grid.axes)));
-  if (plan.servers > 0)
-    json.attribute("servers", plan.servers);
-  if (plan.bucketBytes > 0)
-    json.attribute("bucket_bytes", plan.bucketBytes);
-  if (!plan.microBatch.empty())
-    json.attribute("micro_batch", plan.microBatch);
-  if (plan.zero > 0)
-    json.attribute("zero", plan.zero);
-  if (plan.zeroGroup > 0)
-    json.attribute("zero_group", plan.zeroGroup);
-  if (!plan.stateShares.empty())
-    json.attribute("state_shares", plan.stateShares);
-  if (plan.gossip)
-    json.attribute("gossip", plan.gossip->topology
-                                 ? stringifyEnum(*plan.gossip->topology)
-                                 : "auto");
-  if (plan.mixEvery > 1)
-    json.attribute("mix_every", plan.mixEvery);
-  if (!plan.recompute.empty())
-    json.attribute("recompute", plan.recompute);
-  if (!plan.devices.empty())
-    json.attribute("devices", plan.devices);
+  for (const Setting &setting : listSettings(plan))
+    if (setting.isWritten)
+      json.attribute(setting.key, setting.value);
   if (notes && notes->semantics)
     json.attribute("semantics", notes->semantics.getValue());
   if (!plan.rewrites.empty())
@@ -85,34 +108,17 @@ static std::string writePlan(const PlanText &plan, const Annotations *notes) {
   return text + "\n";
 }
 
-std::string planAsJson(const PlanText &plan) {
-  return writePlan(plan, nullptr);
-}
+std::string planAsJson(const Plan &plan) { return writePlan(plan, nullptr); }
 
 std::string planAsJson(ModuleOp module) {
-  PlanText plan;
+  Plan plan;
+  plan.overrideWith(dist::PlanSettings::of(module));
+  // Every parameter is listed with its own method.
+  plan.zero.reset();
   Annotations notes{module->getAttrOfType<StringAttr>("partita.semantics"), {}};
   if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
     for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
       plan.grid.axes.emplace_back(axis.str(), size);
-  plan.servers = dist::serversOf(module);
-  if (auto bytes = module->getAttrOfType<IntegerAttr>(dist::kBucketBytesAttr))
-    plan.bucketBytes = bytes.getInt();
-  for (auto [name, numbers] :
-       {std::pair(dist::kMicroBatchAttr, &plan.microBatch),
-        std::pair(dist::kStateSharesAttr, &plan.stateShares),
-        std::pair(dist::kDevicesAttr, &plan.devices)})
-    if (auto list = module->getAttrOfType<DenseI64ArrayAttr>(name))
-      *numbers = list.asArrayRef();
-  if (auto ranks = module->getAttrOfType<IntegerAttr>(dist::kZeroGroupAttr))
-    plan.zeroGroup = ranks.getInt();
-  if (auto gossip = dist::GossipAttr::of(module)) {
-    plan.gossip = GossipChoice{gossip.getTopology()};
-    plan.mixEvery = gossip.getEvery();
-  }
-  if (auto patterns = module->getAttrOfType<ArrayAttr>(dist::kRecomputeAttr))
-    for (StringRef pattern : patterns.getAsValueRange<StringAttr>())
-      plan.recompute.push_back(pattern.str());
   plan.rewrites = simplify::rewritesOf(module);
   for (const auto &[name, layer] : layersOf(module)) {
     std::optional<SplitItems> items = describeLayer(layer);

@@ -13,8 +13,13 @@
 
 namespace partita::plan {
 
+/// Returns every setting under its key in plan files, with its value as people
+/// read it. A value that has not been decided and has no default is "".
+llvm::SmallVector<std::pair<llvm::StringRef, std::string>>
+describeSettings(const dist::PlanSettings &settings);
+
 /// The text that parsePlan reads back.
-std::string planAsJson(const PlanText &plan);
+std::string planAsJson(const Plan &plan);
 
 /// The plan of a module after the plan phase, in program order, with what helps
 /// people: the operation of each layer and the axes of each parameter.

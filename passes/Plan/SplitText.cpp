@@ -42,44 +42,38 @@ bool isWhat(StringRef text) {
   return isIdentifier(head) && (!text.contains('.') || isIdentifier(tail));
 }
 
-std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
+Expected<SplitItem> parseItem(StringRef text) {
   SplitItem item;
-  if (!text.contains(':')) {
-    error = "found " + quoted(text) + ", expected " + kSplitForm.str();
-    return std::nullopt;
-  }
+  if (!text.contains(':'))
+    return createStringError("found " + quoted(text) + ", expected " +
+                             kSplitForm.str());
   auto [what, rest] = text.split(':');
   item.what = what.trim().lower();
-  if (!isWhat(item.what)) {
-    error = "found " + quoted(what) + " before ':' in " + quoted(text) +
-            ", expected the name of a dimension, batch, model, model.in, "
-            "domain or domain.NAME";
-    return std::nullopt;
-  }
+  if (!isWhat(item.what))
+    return createStringError(
+        "found " + quoted(what) + " before ':' in " + quoted(text) +
+        ", expected the name of a dimension, batch, model, model.in, "
+        "domain or domain.NAME");
   StringRef axes = rest.take_until([](char c) { return c == '@' || c == '='; });
   StringRef parts = rest.drop_front(axes.size());
   SmallVector<StringRef> names;
   axes.split(names, '+');
   for (StringRef name : names) {
     name = name.trim();
-    if (!isIdentifier(name)) {
-      error = "found " + quoted(name) + " as an axis in " + quoted(text) +
-              ", expected names of grid axes joined by '+'";
-      return std::nullopt;
-    }
-    if (is_contained(item.axes, name.str())) {
-      error = "axis " + quoted(name) + " is named twice in " + quoted(text) +
-              "; leave one out";
-      return std::nullopt;
-    }
+    if (!isIdentifier(name))
+      return createStringError("found " + quoted(name) + " as an axis in " +
+                               quoted(text) +
+                               ", expected names of grid axes joined by '+'");
+    if (is_contained(item.axes, name.str()))
+      return createStringError("axis " + quoted(name) + " is named twice in " +
+                               quoted(text) + "; leave one out");
     item.axes.push_back(name.str());
   }
   if (parts.consume_front("@")) {
-    if (parts.trim().getAsInteger(10, item.block) || item.block < 1) {
-      error = "found " + quoted(parts) + " behind '@' in " + quoted(text) +
-              ", expected one positive number of elements";
-      return std::nullopt;
-    }
+    if (parts.trim().getAsInteger(10, item.block) || item.block < 1)
+      return createStringError("found " + quoted(parts) + " behind '@' in " +
+                               quoted(text) +
+                               ", expected one positive number of elements");
   } else if (parts.consume_front("=")) {
     SmallVector<StringRef> sizes;
     parts.split(sizes, '/');
@@ -87,11 +81,10 @@ std::optional<SplitItem> parseItem(StringRef text, std::string &error) {
       int64_t parsed = 0;
       // Sums of sizes stay far from the limits of 64 bits.
       if (size.trim().getAsInteger(10, parsed) || parsed < 0 ||
-          parsed > (int64_t(1) << 40)) {
-        error = "found " + quoted(size) + " as the size of a part in " +
-                quoted(text) + ", expected sizes joined by '/'";
-        return std::nullopt;
-      }
+          parsed > (int64_t(1) << 40))
+        return createStringError("found " + quoted(size) +
+                                 " as the size of a part in " + quoted(text) +
+                                 ", expected sizes joined by '/'");
       item.sizes.push_back(parsed);
     }
   }
@@ -118,70 +111,63 @@ bool parseCount(StringRef text, int64_t &count) {
 }
 
 /// AXIS=N(,AXIS=N)*
-bool parseAxes(StringRef text, GridText &grid, std::string &error) {
+Error parseAxes(StringRef text, GridText &grid) {
   SmallVector<StringRef> axes;
   text.split(axes, ',');
   for (StringRef axis : axes) {
     auto [name, size] = axis.split('=');
     int64_t count = 0;
-    if (!isIdentifier(name) || !parseCount(size, count)) {
-      error = "found " + quoted(axis) + ", expected AXIS=N such as pr=2";
-      return false;
-    }
+    if (!isIdentifier(name) || !parseCount(size, count))
+      return createStringError("found " + quoted(axis) +
+                               ", expected AXIS=N such as pr=2");
     grid.axes.emplace_back(name.str(), count);
   }
-  return true;
+  return Error::success();
 }
 
 /// [R x] C with the style, all axes of a shorthand.
-bool parseShorthand(StringRef text, int64_t ranks, GridText &grid,
-                    std::string &error) {
+Error parseShorthand(StringRef text, int64_t ranks, GridText &grid) {
   auto [shape, styleText] = text.split(':');
   bool isTwoDimensional = shape.contains('x');
   std::optional<GridStyle> style =
       parseStyle(text.contains(':') ? styleText
                  : isTwoDimensional ? StringRef("model+batch")
                                     : StringRef("batch"));
-  if (!style) {
-    error = "found style " + quoted(styleText) +
-            ", expected batch, model, domain, model+batch, domain+batch or "
-            "paper";
-    return false;
-  }
+  if (!style)
+    return createStringError(
+        "found style " + quoted(styleText) +
+        ", expected batch, model, domain, model+batch, domain+batch or "
+        "paper");
   grid.style = *style;
   if (isTwoDimensional) {
     auto [rows, columns] = shape.split('x');
     grid.axes = {{"pr", 0}, {"pc", 0}};
     if (parseCount(rows, grid.axes[0].second) &&
         parseCount(columns, grid.axes[1].second))
-      return true;
-    error = "found " + quoted(shape) + ", expected RxC such as 2x2";
-    return false;
+      return Error::success();
+    return createStringError("found " + quoted(shape) +
+                             ", expected RxC such as 2x2");
   }
   if (*style != GridStyle::batch && *style != GridStyle::model &&
-      *style != GridStyle::domain) {
-    error = "style " + quoted(styleText) +
-            " splits two dimensions; expected "
-            "a grid RxC such as 2x2:" +
-            styleText.str();
-    return false;
-  }
+      *style != GridStyle::domain)
+    return createStringError("style " + quoted(styleText) +
+                             " splits two dimensions; expected "
+                             "a grid RxC such as 2x2:" +
+                             styleText.str());
   int64_t count = ranks;
   if (shape == "batch" && !text.contains(':')) {
-    if (ranks == 0) {
-      error = "'batch' takes the number of ranks from --ranks; give --ranks N, "
-              "or N in place of batch";
-      return false;
-    }
-  } else if (!parseCount(shape, count)) {
-    error = "found " + quoted(text) + ", expected " + kGridForm.str();
-    return false;
-  }
+    if (ranks == 0)
+      return createStringError(
+          "'batch' takes the number of ranks from --ranks; give --ranks N, "
+          "or N in place of batch");
+  } else if (!parseCount(shape, count))
+    return createStringError("found " + quoted(text) + ", expected " +
+                             kGridForm.str());
   StringRef axis = *style == GridStyle::model    ? "model"
                    : *style == GridStyle::domain ? "domain"
                                                  : "data";
   grid.axes = {{axis.str(), count}};
-  return true;
+  return Error::success();
 }
 
 } // namespace
@@ -193,83 +179,77 @@ int64_t GridText::numRanks() const {
   return ranks;
 }
 
-std::optional<SplitItems> partita::plan::parseSplit(StringRef text,
-                                                    std::string &error) {
+Expected<SplitItems> partita::plan::parseSplit(StringRef text) {
   SplitItems items;
   if (isKeyword(text, "whole"))
     return items;
-  if (text.empty()) {
-    error = "found nothing, expected " + kSplitForm.str();
-    return std::nullopt;
-  }
+  if (text.empty())
+    return createStringError("found nothing, expected " + kSplitForm.str());
   std::string plain = withoutTypography(text);
   SmallVector<StringRef> parts;
   StringRef(plain).split(parts, ',');
   for (StringRef part : parts) {
-    std::optional<SplitItem> item = parseItem(part, error);
+    Expected<SplitItem> item = parseItem(part);
     if (!item)
-      return std::nullopt;
+      return item.takeError();
     items.push_back(*item);
   }
   return items;
 }
 
-std::optional<SplitRule> partita::plan::parseSplitRule(StringRef text,
-                                                       std::string &error) {
+Expected<SplitRule> partita::plan::parseSplitRule(StringRef text) {
   std::string firstError;
   for (size_t at = text.find('='); at != StringRef::npos;
        at = text.find('=', at + 1)) {
-    std::string partError;
-    std::optional<SplitItems> items =
-        parseSplit(text.drop_front(at + 1), partError);
+    Expected<SplitItems> items = parseSplit(text.drop_front(at + 1));
     if (items && at > 0)
-      return SplitRule{text.take_front(at).str(), *items};
+      return SplitRule{text.take_front(at).str(), *items, text.str()};
+    std::string error = toString(items.takeError());
     if (firstError.empty())
       firstError = at == 0 ? "found no pattern before '=', expected "
                              "PATTERN=SPLIT such as 'conv*=batch:pc'"
-                           : partError;
+                           : error;
   }
-  error = firstError.empty() ? "found no '=', expected PATTERN=SPLIT such as "
-                               "'conv*=batch:pc'"
-                             : firstError;
-  return std::nullopt;
+  if (firstError.empty())
+    firstError =
+        "found no '=', expected PATTERN=SPLIT such as 'conv*=batch:pc'";
+  return createStringError(firstError);
 }
 
-std::string partita::plan::checkGrid(const GridText &grid, int64_t ranks) {
+Error partita::plan::checkGrid(const GridText &grid, int64_t ranks) {
   StringSet<> seen;
   int64_t product = 1;
   for (const auto &[axis, size] : grid.axes) {
     if (!isIdentifier(axis))
-      return "axis " + quoted(axis) +
-             " is no name; expected letters, digits and '_', a letter first";
+      return createStringError(
+          "axis " + quoted(axis) +
+          " is no name; expected letters, digits and '_', a letter first");
     if (!seen.insert(axis).second)
-      return "axis " + quoted(axis) + " is named twice";
+      return createStringError("axis " + quoted(axis) + " is named twice");
     if (size < 1 || size > kMaxRanks || size * product > kMaxRanks)
-      return "axis " + quoted(axis) + " has size " + std::to_string(size) +
-             ", expected a positive one, and at most " +
-             std::to_string(kMaxRanks) + " ranks in all";
+      return createStringError("axis " + quoted(axis) + " has size " +
+                               std::to_string(size) +
+                               ", expected a positive one, and at most " +
+                               std::to_string(kMaxRanks) + " ranks in all");
     product *= size;
   }
   if (ranks > 0 && product != ranks)
-    return "the grid " + describeAxes(grid) + " has " +
-           std::to_string(product) + " ranks, but --ranks says " +
-           std::to_string(ranks) + "; leave --ranks out, or make them agree";
-  return "";
+    return createStringError(
+        "the grid " + describeAxes(grid) + " has " + std::to_string(product) +
+        " ranks, but --ranks says " + std::to_string(ranks) +
+        "; leave --ranks out, or make them agree");
+  return Error::success();
 }
 
-std::optional<GridText> partita::plan::parseGrid(StringRef text, int64_t ranks,
-                                                 std::string &error) {
+Expected<GridText> partita::plan::parseGrid(StringRef text, int64_t ranks) {
   GridText grid;
-  if (text.empty()) {
-    error = "found nothing, expected " + kGridForm.str();
-    return std::nullopt;
-  }
-  if (text.contains('=') ? !parseAxes(text, grid, error)
-                         : !parseShorthand(text, ranks, grid, error))
-    return std::nullopt;
-  error = checkGrid(grid, ranks);
-  if (!error.empty())
-    return std::nullopt;
+  if (text.empty())
+    return createStringError("found nothing, expected " + kGridForm.str());
+  if (Error error = text.contains('=') ? parseAxes(text, grid)
+                                       : parseShorthand(text, ranks, grid))
+    return error;
+  if (Error error = checkGrid(grid, ranks))
+    return error;
   return grid;
 }
 

@@ -27,19 +27,12 @@
 #ifndef PARTITA_PASSES_PLAN_SPLITTEXT_H
 #define PARTITA_PASSES_PLAN_SPLITTEXT_H
 
-#include "llvm/ADT/ArrayRef.h"
-#include "llvm/ADT/SmallVector.h"
-#include "llvm/ADT/StringRef.h"
-#include <cstdint>
-#include <optional>
-#include <string>
-#include <utility>
-#include <vector>
+#include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "llvm/Support/Error.h"
 
 namespace partita::plan {
 
-/// The most ranks a grid may have.
-constexpr int64_t kMaxRanks = int64_t(1) << 20;
+using dist::kMaxRanks;
 
 /// How one dimension is to be dealt out.
 struct SplitItem {
@@ -60,6 +53,8 @@ using SplitItems = std::vector<SplitItem>;
 struct SplitRule {
   std::string pattern;
   SplitItems items;
+  /// The rule as the user wrote it, for messages.
+  std::string text;
 };
 
 /// Which dimensions a grid shorthand splits. `none`: the axes were named, and
@@ -82,22 +77,20 @@ struct GridText {
   int64_t numRanks() const;
 };
 
-/// The parsers return nothing after setting `error` to what was found and
-/// expected: lower case, no full stop.
-std::optional<SplitItems> parseSplit(llvm::StringRef text, std::string &error);
+/// The errors of the parsers say what was found and what was expected, in lower
+/// case and without a full stop.
+llvm::Expected<SplitItems> parseSplit(llvm::StringRef text);
 
 /// A pattern may hold '=': the rule is cut at the first one behind which a
 /// split stands.
-std::optional<SplitRule> parseSplitRule(llvm::StringRef text,
-                                        std::string &error);
+llvm::Expected<SplitRule> parseSplitRule(llvm::StringRef text);
 
 /// `ranks` is the number of ranks where it is known, else 0; a grid of another
 /// size is an error.
-std::optional<GridText> parseGrid(llvm::StringRef text, int64_t ranks,
-                                  std::string &error);
+llvm::Expected<GridText> parseGrid(llvm::StringRef text, int64_t ranks);
 
-/// Checks axes from elsewhere as parseGrid does; "" or what is wrong.
-std::string checkGrid(const GridText &grid, int64_t ranks);
+/// Checks axes from elsewhere as parseGrid does.
+llvm::Error checkGrid(const GridText &grid, int64_t ranks);
 
 /// The rules that an option of a pass holds: several joined by ';', or each
 /// with its line, for names may hold ';' and never a line's end.

@@ -12,21 +12,14 @@
 #include "passes/Plan/Splits.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
-#include "passes/Plan/SplitText.h"
+#include "dialects/NN/IR/Pass.h"
 
 using namespace mlir;
 using namespace partita;
 using namespace partita::dist;
 
-std::string partita::plan::describeAxes(GridAttr grid) {
-  GridText text;
-  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
-    text.axes.emplace_back(axis.str(), size);
-  return describeAxes(text);
-}
-
 Operation *partita::plan::separateBias(nn::ConvOp conv) {
-  OpBuilder builder(conv);
+  nn::PassBuilder builder(conv);
   builder.setInsertionPointAfter(conv);
   SmallVector<int64_t> shape(nn::tensorType(conv.getY()).getRank(), 1);
   shape[1] = nn::tensorType(conv.getY()).getDimSize(1);

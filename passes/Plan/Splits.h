@@ -25,9 +25,6 @@ mlir::Operation *separateBias(nn::ConvOp conv);
 /// partial.
 void setSynchronisation(mlir::ModuleOp module, dist::GridAttr grid);
 
-/// The axes as users write them, for messages: "pr = 2, pc = 4".
-std::string describeAxes(dist::GridAttr grid);
-
 } // namespace partita::plan
 
 #endif // PARTITA_PASSES_PLAN_SPLITS_H

@@ -43,75 +43,65 @@ static std::optional<Enum> spelledEnum(StringRef text, uint32_t last) {
   return std::nullopt;
 }
 
-std::optional<GossipChoice> partita::plan::parseTopology(StringRef text,
-                                                         std::string &error) {
+Expected<GossipChoice> partita::plan::parseTopology(StringRef text) {
   auto topology = spelledEnum<Topology>(text, getMaxEnumValForTopology());
   if (topology || isKeyword(text, "auto"))
     return GossipChoice{topology};
-  error = "found " + quoted(text) +
-          ", expected a topology: complete, ring, exp or aer";
-  return std::nullopt;
+  return createStringError("found " + quoted(text) +
+                           ", expected a topology: complete, ring, exp or aer");
 }
 
-std::optional<SyncChoice> partita::plan::parseSync(StringRef text,
-                                                   std::string &error) {
+Expected<SyncChoice> partita::plan::parseSync(StringRef text) {
   SyncChoice choice;
   auto [name, algorithm] = text.split(':');
   bool hasAlgorithm = text.contains(':');
   if (isKeyword(name, "gossip")) {
-    choice.gossip = parseTopology(hasAlgorithm ? algorithm : "auto", error);
-    return choice.gossip ? std::optional(choice) : std::nullopt;
+    Expected<GossipChoice> gossip =
+        parseTopology(hasAlgorithm ? algorithm : "auto");
+    if (!gossip)
+      return gossip.takeError();
+    choice.gossip = *gossip;
+    return choice;
   }
   choice.poseidon = isKeyword(name, "poseidon");
   if (!choice.poseidon) {
     auto method = spelledEnum<SyncMethod>(name, getMaxEnumValForSyncMethod());
-    if (!method) {
-      error = "found " + quoted(name) + ", expected a method: " + methodNames();
-      return std::nullopt;
-    }
+    if (!method)
+      return createStringError("found " + quoted(name) +
+                               ", expected a method: " + methodNames());
     choice.method = *method;
   }
   if (!hasAlgorithm)
     return choice;
   auto named = spelledEnum<Algorithm>(algorithm, getMaxEnumValForAlgorithm());
-  if (choice.poseidon || !definitionOf(choice.method).takesAlgorithm()) {
-    error = quoted(name) + " has no algorithm, found " + quoted(algorithm) +
-            "; only all_reduce has";
-    return std::nullopt;
-  }
-  if (!named) {
-    error = "found " + quoted(algorithm) +
-            ", expected an algorithm: " + algorithmNames();
-    return std::nullopt;
-  }
+  if (choice.poseidon || !definitionOf(choice.method).takesAlgorithm())
+    return createStringError(quoted(name) + " has no algorithm, found " +
+                             quoted(algorithm) + "; only all_reduce has");
+  if (!named)
+    return createStringError("found " + quoted(algorithm) +
+                             ", expected an algorithm: " + algorithmNames());
   choice.algorithm = *named;
   return choice;
 }
 
-std::optional<SyncRule> partita::plan::parseSyncRule(StringRef text,
-                                                     std::string &error) {
-  SyncRule rule;
+Expected<SyncRule> partita::plan::parseSyncRule(StringRef text) {
   // Names may hold '='; methods never do.
   auto [pattern, method] = text.rsplit('=');
   if (!text.contains('=')) {
     pattern = "*";
     method = text;
   }
-  if (pattern.empty()) {
-    error = "found no pattern before '=', expected PATTERN=METHOD";
-    return std::nullopt;
-  }
-  std::optional<SyncChoice> choice = parseSync(method, error);
+  if (pattern.empty())
+    return createStringError(
+        "found no pattern before '=', expected PATTERN=METHOD");
+  Expected<SyncChoice> choice = parseSync(method);
   if (!choice)
-    return std::nullopt;
-  if (choice->gossip && pattern != "*") {
-    error = "gossip is for the whole model, found the pattern " +
-            quoted(pattern) + "; write --sync " + method.str();
-    return std::nullopt;
-  }
-  rule.pattern = pattern.str();
-  rule.choice = *choice;
-  return rule;
+    return choice.takeError();
+  if (choice->gossip && pattern != "*")
+    return createStringError(
+        "gossip is for the whole model, found the pattern " + quoted(pattern) +
+        "; write --sync " + method.str());
+  return SyncRule{pattern.str(), *choice, text.str()};
 }
 
 std::string partita::plan::syncText(SyncMethod method, Algorithm algorithm) {

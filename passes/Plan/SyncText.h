@@ -19,17 +19,12 @@
 #ifndef PARTITA_PASSES_PLAN_SYNCTEXT_H
 #define PARTITA_PASSES_PLAN_SYNCTEXT_H
 
-#include "dialects/Dist/IR/DistDialect.h"
-#include <optional>
-#include <string>
+#include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "llvm/Support/Error.h"
 
 namespace partita::plan {
 
-/// What --sync gossip says.
-struct GossipChoice {
-  /// None: as suits the machine.
-  std::optional<dist::Topology> topology;
-};
+using dist::GossipChoice;
 
 /// A way to combine a gradient.
 struct SyncChoice {
@@ -45,17 +40,18 @@ struct SyncChoice {
 struct SyncRule {
   std::string pattern;
   SyncChoice choice;
+  /// The rule as the user wrote it, for messages.
+  std::string text;
 };
 
-/// Reads METHOD; nothing and a sentence in `error` when it is none.
-std::optional<SyncChoice> parseSync(llvm::StringRef text, std::string &error);
+/// Reads METHOD.
+llvm::Expected<SyncChoice> parseSync(llvm::StringRef text);
 
 /// Reads a topology, or "auto".
-std::optional<GossipChoice> parseTopology(llvm::StringRef text,
-                                          std::string &error);
+llvm::Expected<GossipChoice> parseTopology(llvm::StringRef text);
 
 /// Reads a rule; METHOD alone has the pattern "*".
-std::optional<SyncRule> parseSyncRule(llvm::StringRef text, std::string &error);
+llvm::Expected<SyncRule> parseSyncRule(llvm::StringRef text);
 
 /// The text that parseSync reads back.
 std::string syncText(dist::SyncMethod method, dist::Algorithm algorithm);

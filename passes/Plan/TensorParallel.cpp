@@ -44,9 +44,8 @@ class Analysis {
 public:
   explicit Analysis(func::FuncOp function) {
     activations.insert(function.args_begin(), function.args_end());
-    Operation *loss = lossOf(function);
     for (auto op : function.getOps<PartitionableOp>())
-      if (!loss || !loss->isBeforeInBlock(op))
+      if (isForward(op))
         add(op);
     classes.resize(count);
     for (const Loops &loops : all)

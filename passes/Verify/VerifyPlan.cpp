@@ -9,7 +9,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -34,21 +33,6 @@ struct VerifyPlanPass : partita::impl::VerifyPlanBase<VerifyPlanPass> {
       return signalPassFailure();
     }
     bool failedAny = false;
-    if (module->hasAttr(dist::kServersAttr) && dist::serversOf(module) < 1) {
-      module.emitError("contract of the plan phase: dist.servers must be a "
-                       "positive number; found ")
-          << module->getAttr(dist::kServersAttr);
-      failedAny = true;
-    }
-    if (Attribute bucket = module->getAttr(dist::kBucketBytesAttr)) {
-      auto bytes = dyn_cast<IntegerAttr>(bucket);
-      if (!bytes || bytes.getInt() < 1) {
-        module.emitError("contract of the plan phase: dist.bucket_bytes must "
-                         "be a positive number; found ")
-            << bucket;
-        failedAny = true;
-      }
-    }
     module.walk([&](Operation *op) {
       if (auto split = op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr))
         failedAny |= failed(verifySplit(op, split));

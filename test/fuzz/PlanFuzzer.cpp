@@ -12,17 +12,17 @@ using namespace partita::plan;
 
 extern "C" int LLVMFuzzerTestOneInput(const char *data, std::size_t size) {
   std::string error;
-  std::optional<PlanText> plan =
+  std::optional<Plan> plan =
       parsePlan({data, size},
                 [&](PlanPosition, const std::string &text) { error = text; });
   assert(plan.has_value() == error.empty());
   if (!plan)
     return 0;
-  assert(checkGrid(plan->grid, /*ranks=*/0).empty());
+  assert(!checkGrid(plan->grid, /*ranks=*/0));
   // What is accepted can be written and read again.
   for (const PlanLayer &layer : plan->layers)
-    assert(parseSplit(printSplit(layer.items), error));
+    assert(parseSplit(printSplit(layer.items)));
   for (const PlanParameter &parameter : plan->parameters)
-    assert(!parameter.sync || parseSync(syncText(*parameter.sync), error));
+    assert(!parameter.sync || parseSync(syncText(*parameter.sync)));
   return 0;
 }

@@ -36,6 +36,25 @@ def Dist_Dialect : Dialect {
   }];
   let useDefaultAttributePrinterParser = 1;
   let hasOperationAttrVerify = 1;
+  // DistDialect.h says what each of these means.
+  let discardableAttrs = (ins
+    "::partita::dist::GridAttr":$grid,
+    "::partita::dist::SplitAttr":$split,
+    "::partita::dist::SyncAttr":$sync,
+    "::partita::dist::LayoutAttr":$layout,
+    "::partita::dist::MachineAttr":$machine,
+    "::mlir::DictionaryAttr":$calibrations,
+    "::mlir::IntegerAttr":$servers,
+    "::mlir::IntegerAttr":$bucket_bytes,
+    "::mlir::DenseI64ArrayAttr":$micro_batch,
+    "::mlir::IntegerAttr":$zero_group,
+    "::mlir::DenseI64ArrayAttr":$state_shares,
+    "::mlir::ArrayAttr":$recompute,
+    "::mlir::DenseI64ArrayAttr":$devices,
+    "::mlir::IntegerAttr":$mix_phase,
+    "::mlir::UnitAttr":$factors,
+    "::mlir::UnitAttr":$on_partials,
+    "::mlir::UnitAttr":$downcast);
 }
 
 class Dist_Attr<string name, string attrMnemonic>
@@ -195,8 +214,8 @@ def Dist_MicroStepsAttr : Dist_Attr<"MicroSteps", "micro_steps"> {
   let summary = "how the shards of the batch fall into micro-batches";
   let description = [{
     The module attribute `dist.micro_steps`. The batch is sharded over `axes`.
-    Shard i runs @accumulate `trips[i]` times on `sizes[i]` samples, then @step
-    on `last[i]` samples. `batchNorm`: statistics are taken per micro-batch.
+    Shard i runs `trips[i]` micro-batches of `sizes[i]` samples, then one of
+    `last[i]` samples. `batchNorm`: statistics are taken per micro-batch.
 
         #dist.micro_steps<axes = ["data"], sizes = [4, 4], trips = [3, 3],
                           last = [2, 1]>

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Shards.h"
 #include "mlir/IR/BuiltinOps.h"
 #include <numeric>
 
@@ -89,6 +90,11 @@ std::vector<MixingRound> mixingRounds(Topology topology,
       add([&](int64_t i) { return i & ~bit; });
   }
   return rounds;
+}
+
+SmallVector<StringAttr> synchronousAxes(Operation *op,
+                                        ArrayRef<StringAttr> axes) {
+  return insideReplica(GossipAttr::of(op), axes);
 }
 
 int64_t replicaOf(GossipAttr gossip, GridAttr grid, int64_t rank) {

@@ -23,7 +23,7 @@ namespace partita::dist {
 
 /// Discardable attribute of a parameter: in which of GossipAttr's `every` steps
 /// it mixes, an i64. Without it that is the first.
-constexpr llvm::StringLiteral kMixPhaseAttr = "dist.mix_phase";
+constexpr auto kMixPhaseAttr = DistDialect::MixPhaseAttrHelper::getNameStr();
 
 /// The constant variable that holds the number of replicas, by which updates
 /// multiply a replica's part of the global gradient.
@@ -41,6 +41,16 @@ inline std::vector<MixingRound> mixingRounds(GossipAttr gossip) {
 
 /// The number of a rank's replica: row-major over the axes, in grid order.
 int64_t replicaOf(GossipAttr gossip, GridAttr grid, int64_t rank);
+
+/// Returns those of `axes` that lie inside a replica, or all of them if
+/// `gossip` is null.
+template <typename Range>
+auto insideReplica(GossipAttr gossip, const Range &axes) {
+  auto inside = llvm::to_vector(axes);
+  if (gossip)
+    llvm::erase_if(inside, [&](auto axis) { return gossip.hasAxis(axis); });
+  return inside;
+}
 
 } // namespace partita::dist
 

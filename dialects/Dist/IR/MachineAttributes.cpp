@@ -466,10 +466,11 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
                   "an array of i64 from 1 to " + Twine(kMostStateShare));
   if (attribute.getName() == kDevicesAttr)
     return expect(liesIn(0, INT64_MAX), "an array of device numbers");
-  if (attribute.getName() == kZeroGroupAttr) {
-    auto ranks = dyn_cast<IntegerAttr>(attribute.getValue());
-    return expect(ranks && ranks.getType().isSignlessInteger(64) &&
-                      ranks.getInt() > 0,
+  if (llvm::is_contained({kZeroGroupAttr, kServersAttr, kBucketBytesAttr},
+                         attribute.getName().getValue())) {
+    auto number = dyn_cast<IntegerAttr>(attribute.getValue());
+    return expect(number && number.getType().isSignlessInteger(64) &&
+                      number.getInt() > 0,
                   "a positive i64");
   }
   if (attribute.getName() == GossipAttr::kKey) {

@@ -6,7 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Shards.h"
-#include "dialects/Dist/IR/ReplicaAxes.h"
 #include "mlir/IR/BuiltinOps.h"
 #include <numeric>
 
@@ -46,13 +45,13 @@ SmallVector<StringAttr> replicatingAxes(Operation *variable) {
     if (size > 1 && !(layout && llvm::any_of(layout.getDims(), shards)))
       axes.push_back(axis);
   }
-  return insideReplica(GossipAttr::of(variable), axes);
+  return synchronousAxes(variable, axes);
 }
 
 SmallVector<StringAttr> ownerAxes(Operation *variable) {
   auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-  SmallVector<StringAttr> axes = insideReplica(
-      GossipAttr::of(variable), sync ? sync.getAxes() : std::nullopt);
+  SmallVector<StringAttr> axes =
+      synchronousAxes(variable, sync ? sync.getAxes() : std::nullopt);
   return axes.empty() ? replicatingAxes(variable) : axes;
 }
 

@@ -31,6 +31,11 @@ struct ShardAxes {
   llvm::SmallVector<mlir::StringAttr> shards, replicas;
 };
 
+/// Returns those of `axes` along which the ranks of the module of `op` hold the
+/// same parameters after every step.
+llvm::SmallVector<mlir::StringAttr>
+synchronousAxes(mlir::Operation *op, llvm::ArrayRef<mlir::StringAttr> axes);
+
 /// The axes of several ranks along which all hold the same of a variable.
 llvm::SmallVector<mlir::StringAttr> replicatingAxes(mlir::Operation *variable);
 

@@ -1,3 +1,10 @@
-partita_add_library(PartitaLayouts Layouts.cpp SyncMethods.cpp ValueLayouts.cpp
-  LINK PartitaNN PartitaDist PartitaSPMD
+partita_add_library(PartitaLayouts
+  Layouts.cpp
+  PlanSettings.cpp
+  Replicas.cpp
+  ShardingRules.cpp
+  Stages.cpp
+  SyncMethods.cpp
+  ValueLayouts.cpp
+  LINK PartitaNN PartitaDist PartitaMachine PartitaSPMD
   DEPENDS PartitaNNIncGen PartitaDistIncGen PartitaSPMDIncGen)

@@ -75,6 +75,7 @@ struct Zero : SyncDefinition {
       : SyncDefinition(methodOfZeroStage(stage), summary), stage(stage) {}
 
   bool isSearched(Operation *) const override { return false; }
+  bool shardsReplicas() const override { return true; }
 
   Placements placements(bool) const override {
     auto from = [&](int first) {
@@ -274,12 +275,15 @@ bool prefersFactors(int64_t m, int64_t n, int64_t samples, int64_t ranks,
   return ranks > 1 && factors <= double(m) * double(n) * copies;
 }
 
-SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers) {
-  std::string why = FactorBroadcast().whyIllegal(site);
-  if (!why.empty())
+Operation *gradientMatmulOf(Operation *update) {
+  std::string why;
+  return findProduct(update, why).value_or(Product()).matmul;
+}
+
+SyncMethod chooseAsPoseidon(const SyncSite &site) {
+  if (!FactorBroadcast().whyIllegal(site).empty())
     return SyncMethod::parameter_server;
-  auto matmul =
-      cast<nn::PartitionableOp>(findProduct(site.update, why)->matmul);
+  auto matmul = cast<nn::PartitionableOp>(gradientMatmulOf(site.update));
   auto split = matmul->getAttrOfType<SplitAttr>(kSplitAttr);
   GridAttr grid = gridOf(matmul);
   nn::IterationSpace space = matmul.getIterationSpace();
@@ -296,6 +300,7 @@ SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers) {
   }
   // The first server has the most groups, and the last group the fewest
   // servers.
+  int64_t servers = serversOf(matmul->getParentOfType<ModuleOp>());
   ServerGroups groups(grid, site.axes, servers);
   double load = servers == 0
                     ? 0

@@ -7,7 +7,7 @@
 //
 // A sync method says how the ranks that hold partial sums of a gradient arrive
 // at the same updated parameter. Each is one subclass of SyncDefinition in
-// SyncMethods.cpp; see docs/internals/adding-a-sync-method.md.
+// SyncMethods.cpp; see docs/internals/extending.md.
 //
 //===----------------------------------------------------------------------===//
 
@@ -78,7 +78,7 @@ struct SyncSizes {
 
 /// Marks a module whose buckets of gradients are reduced in bf16, and then
 /// those collectives.
-inline constexpr llvm::StringLiteral kDowncastAttr = "dist.downcast";
+constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
 
 inline double wireShareOf(mlir::Operation *moduleOrCollective) {
   return moduleOrCollective->hasAttr(kDowncastAttr) ? 0.5 : 1;
@@ -125,6 +125,9 @@ public:
 
   /// `hasServers`: the program has server ranks.
   virtual Placements placements(bool /*hasServers*/) const { return {}; }
+  /// Whether the method also shards a parameter that ranks hold alike without
+  /// having a gradient to reduce.
+  virtual bool shardsReplicas() const { return false; }
   /// Whether partial gradients are reduced, in buckets. If not, `rewrite`
   /// makes every rank compute the complete gradient from its factors.
   virtual bool reducesGradient() const { return true; }
@@ -165,8 +168,12 @@ bool syncsInMicroSteps(mlir::Operation *module);
 bool prefersFactors(int64_t m, int64_t n, int64_t samples, int64_t ranks,
                     double serverLoad = 0);
 
-/// The method that `--sync poseidon` chooses in a program with so many servers.
-SyncMethod chooseAsPoseidon(const SyncSite &site, int64_t servers);
+/// The method that `--sync poseidon` chooses.
+SyncMethod chooseAsPoseidon(const SyncSite &site);
+
+/// Returns the matmul over samples whose result is the gradient of `update`, or
+/// null if the gradient is no such product of two factors.
+mlir::Operation *gradientMatmulOf(mlir::Operation *update);
 
 /// Whether updates depend on the global gradient norm, for clipping or for loss
 /// scaling, and so wait for the last gradient.

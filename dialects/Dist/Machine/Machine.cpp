@@ -251,6 +251,18 @@ Machine nominalMachine(int64_t ranks, DeviceType type) {
   return machine;
 }
 
+bool DeviceGroup::keepUsableMemory(bool forGpus) {
+  // The reserve is nominal: cuDNN's workspace takes 0.5 GB at most. A memory
+  // below kSmallestGpu is a budget for the arena, and a profile has measured
+  // what is free.
+  constexpr double kReserve = 2e9, kSmallestGpu = 8e9;
+  bool isGpu = forGpus || kind.type == DeviceType::cuda;
+  if (!isGpu || kind.memory < kSmallestGpu || !profile.points.empty())
+    return false;
+  kind.memory -= kReserve;
+  return true;
+}
+
 double DeviceGroup::hourly() const {
   return price * double(size()) + nodePrice * double(nodes);
 }

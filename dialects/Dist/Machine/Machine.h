@@ -148,6 +148,11 @@ struct DeviceGroup {
   int64_t threadsOf(int64_t ranks) const;
   /// Of the whole group for an hour; 0: no price is given.
   double hourly() const;
+  /// Turns the memory of a GPU into what an arena may use, and returns whether
+  /// that is less. This is done once, where a device enters the compiler from a
+  /// file or a preset; search, verifiers and IR know the usable figure only.
+  /// With `forGpus`, a device that is given by its figures alone is a GPU.
+  bool keepUsableMemory(bool forGpus = false);
 };
 
 struct Machine {
@@ -170,6 +175,9 @@ struct Machine {
   /// The group with the fewest operations per second.
   const DeviceGroup &slowest() const;
 };
+
+constexpr char kReserveNote[] =
+    "2 GB of each GPU are left to CUDA, NCCL and library workspaces";
 
 /// Devices and links whose figures are published.
 llvm::ArrayRef<DeviceKind> deviceKinds();

@@ -63,7 +63,7 @@ public:
   }
 
   Allocated asGiven() const {
-    Setup setup = baseSetup(given.zero.value_or(0));
+    Setup setup = baseSetup(given.zeroStage());
     return finish(costOf(setup, options.recompute.value_or(Recomputing()),
                          !graph.microBatch.empty()),
                   fixedShares.empty() ? balanced : fixedShares,
@@ -75,7 +75,7 @@ public:
     bool shardsState = llvm::any_of(footprint.sets, [&](const auto &set) {
       return !set.isGiven && footprint.grid->costs().partsOf(set.owners) > 1;
     });
-    int first = given.zero.value_or(0);
+    int first = given.zeroStage();
     int last = given.zero.value_or(shardsState ? 3 : 0);
     for (int stage = first; stage <= last && (stage == first || isShort);
          ++stage) {
@@ -110,10 +110,8 @@ private:
 
   Setup baseSetup(int stage) const {
     Setup setup;
+    setup.overrideWith(given);
     setup.zero = stage;
-    setup.zeroGroup = given.zeroGroup;
-    setup.stateShares = given.stateShares;
-    setup.devices = options.devices;
     setup.batchAxes = footprint.batchAxes;
     setup.fractions = footprint.fractions;
     return setup;
@@ -145,7 +143,7 @@ private:
 
   void tryStage(int stage, const Recomputing &recompute) {
     Setup setup = baseSetup(stage);
-    if (stage == 0 || !given.stateShares.empty() || given.zeroGroup > 0)
+    if (stage == 0 || given.placesShards())
       return trySetup(setup, recompute);
     std::vector<double> memory;
     for (size_t kind : footprint.kindOfRank)

@@ -84,7 +84,7 @@ private:
   std::vector<double> weightsOf(const ShardedLoop &loop) const {
     const GridShape &grid = cost.shape();
     std::vector<double> weights(size_t(cost.partsOf(loop.axes)), 0);
-    for (int64_t rank = 0; rank < grid.ranks(); ++rank) {
+    for (int64_t rank = 0; rank < grid.numRanks(); ++rank) {
       double &weight = weights[size_t(grid.partOf(rank, loop.axes))];
       if (loop.hasSamples) {
         weight += double(
@@ -94,7 +94,7 @@ private:
       weight = 1;
       for (auto [axis, fractions] : llvm::enumerate(setup.fractions))
         if (loop.axes >> axis & 1)
-          weight *= fractions[size_t(grid.coordinateOf(rank, axis))];
+          weight *= fractions[size_t(grid.coordinate(rank, int(axis)))];
     }
     return weights;
   }
@@ -109,21 +109,13 @@ private:
 
 } // namespace
 
-plan::PlanText GridProblem::planOf(const search::Choice &choice,
-                                   const Setup &setup,
-                                   int64_t bucketBytes) const {
-  plan::PlanText made;
+plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
+                               int64_t bucketBytes) const {
+  plan::Plan made;
   for (auto [name, size] : llvm::zip(shape().names, shape().sizes))
     made.grid.axes.emplace_back(name, size);
+  made.overrideWith(setup);
   made.bucketBytes = bucketBytes;
-  made.microBatch = setup.microBatch;
-  made.zero = setup.zero;
-  made.zeroGroup = setup.zeroGroup;
-  made.stateShares = setup.stateShares;
-  made.recompute = setup.recompute;
-  made.devices = setup.devices;
-  made.gossip = setup.gossip;
-  made.mixEvery = setup.mixEvery;
   made.rewrites = graph.rewrites;
   std::set<llvm::StringRef> said;
   for (const Anchor &anchor : graph.anchors)
@@ -133,12 +125,13 @@ plan::PlanText GridProblem::planOf(const search::Choice &choice,
            options[anchor.decision][choice[anchor.decision]].items,
            {}});
   for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
-    // The search's methods are for gradients that cross the batch axes.
-    if (setup.gossip && !isSyncGiven[p])
+    // The search has chosen its methods for an exact step.
+    if (setup.changesAlgorithm() && !isSyncGiven[p])
       continue;
     dist::SyncMethod method = syncOf(choice, int(p));
     if (!isSyncGiven[p])
-      method = methodUnder(method, setup.zero, !setup.microBatch.empty());
+      method =
+          methodUnder(method, setup.zeroStage(), !setup.microBatch.empty());
     made.parameters.push_back(
         {parameter.name, plan::SyncChoice{method}, {}, {}});
   }

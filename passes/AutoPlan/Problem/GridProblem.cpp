@@ -96,7 +96,7 @@ search::Problem GridProblem::leanProblem(MemoryShares shares) {
   lean.memoryLimit = 0;
   for (const DeviceCost &device : cost.devices().kinds)
     lean.memoryLimit += device.group.kind.memory * double(device.ranks) /
-                        double(shape().ranks());
+                        double(shape().numRanks());
   return lean;
 }
 

@@ -27,34 +27,21 @@
 namespace partita::planner {
 
 /// What a user has said already.
-struct Constraints {
+struct Constraints : dist::PlanSettings {
   /// By layer.
   llvm::StringMap<plan::SplitItems> splits;
   /// By parameter.
   llvm::StringMap<dist::SyncMethod> syncs;
-  /// The ZeRO stage of the other parameters.
-  std::optional<int> zero;
-  /// As in PlanText; 0 or empty: not said.
-  int64_t zeroGroup = 0;
-  std::vector<int64_t> stateShares;
 };
 
 /// What is decided beside the splits and sync methods.
-struct Setup {
-  /// As in PlanText.
-  int zero = 0;
-  int64_t zeroGroup = 0;
-  std::vector<int64_t> microBatch, stateShares, devices;
-  std::vector<std::string> recompute;
+struct Setup : dist::PlanSettings {
   /// The samples of each shard over `batchAxes`; empty: balanced.
   Axes batchAxes = 0;
   std::vector<int64_t> batchShares;
   /// By axis and coordinate, the fraction that other shards have; empty:
   /// balanced.
   std::vector<std::vector<double>> fractions;
-  /// As in PlanText.
-  std::optional<plan::GossipChoice> gossip;
-  int64_t mixEvery = 0;
 };
 
 /// The parts of activations and of persistent state that remain when every
@@ -205,8 +192,8 @@ public:
   Inventory inventoryOf(const search::Choice &choice);
 
   /// The decisions that a choice stands for.
-  plan::PlanText planOf(const search::Choice &choice, const Setup &setup,
-                        int64_t bucketBytes = 0) const;
+  plan::Plan planOf(const search::Choice &choice, const Setup &setup,
+                    int64_t bucketBytes = 0) const;
 
 private:
   struct SyncCost {

@@ -208,7 +208,7 @@ void tryUniform(const std::shared_ptr<GridProblem> &problem,
          amounts.seconds() >= uniform.estimate.seconds))
       continue;
     Candidate made = makeCandidate("best uniform grid", problem, choice,
-                                   options.bucketBytes);
+                                   options.constraints.bucketBytes);
     if (pure) {
       *pure = made;
       pure->name = wanted[0] == "batch" ? "data parallel" : "model parallel";
@@ -279,7 +279,7 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
                                             limits);
     });
     Candidate ofGrid = makeCandidate("searched", problem, solution.choice,
-                                     options.bucketBytes);
+                                     options.constraints.bucketBytes);
     if (solution.status != search::Status::doesNotFit) {
       if (solution.lowerBound < solverBound)
         result.how = llvm::formatv("{0}, within {1:F1} % of its optimum",
@@ -288,7 +288,7 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
       // Where even two busy streams are too slow, one is, too.
       if (solution.lowerBound < known) {
         Candidate other = makeCandidate("searched", problem, serial.choice,
-                                        options.bucketBytes);
+                                        options.constraints.bucketBytes);
         if (isBetter(other, ofGrid))
           ofGrid = std::move(other);
       }
@@ -305,7 +305,7 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
         options.polishOperations / std::max<int64_t>(graph.numOperations, 1);
     polish(best, trials);
     // What is best depends on the buckets, and the other way round.
-    if (options.bucketBytes == 0 && chooseBuckets(best))
+    if (options.constraints.bucketBytes == 0 && chooseBuckets(best))
       polish(best, trials);
   }
   // The solver spreads latency over full buckets, and so can miss that a small
@@ -313,9 +313,9 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> problems,
   if (options.triesReplication) {
     std::vector<std::string> unused(problems.front()->shape().sizes.size(),
                                     "-");
-    Candidate replicated =
-        makeCandidate("searched", problems.front(),
-                      problems.front()->uniform(unused), options.bucketBytes);
+    Candidate replicated = makeCandidate("searched", problems.front(),
+                                         problems.front()->uniform(unused),
+                                         options.constraints.bucketBytes);
     if (best.grid && isBetter(replicated, best))
       result.others.push_back(std::exchange(best, replicated));
   }

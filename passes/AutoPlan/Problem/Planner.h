@@ -60,8 +60,6 @@ struct Corrections {
 
 struct PlannerOptions {
   int64_t ranks = 1;
-  /// As in PlanText.
-  std::vector<int64_t> devices;
   /// The grid, where the user has chosen it.
   std::optional<GridShape> grid;
   Constraints constraints;
@@ -71,8 +69,6 @@ struct PlannerOptions {
   std::function<Savings()> findSavings;
   /// Whether micro-batches may be chosen though batch norm would notice.
   bool acceptsBatchStatistics = false;
-  /// The size of buckets, where the user has chosen it; else 0.
-  int64_t bucketBytes = 0;
   /// Samples over all ranks stay the plan unless another one is faster by this
   /// share of the step: predictions are not better than that.
   double worthwhile = 0.01;
@@ -129,9 +125,7 @@ struct Candidate {
 
   /// The best that is known of a step.
   double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
-  plan::PlanText plan() const {
-    return grid->planOf(choice, setup, bucketBytes);
-  }
+  plan::Plan plan() const { return grid->planOf(choice, setup, bucketBytes); }
   std::string planText() const { return plan::planAsJson(plan()); }
 };
 
@@ -177,10 +171,7 @@ struct PlanResult {
   }
 };
 
-PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
-                    const PlannerOptions &options);
-
-/// The search among balanced splits that `planStep` begins with.
+/// The search among balanced splits that StepPlanner begins with.
 struct SplitSearch {
   PlanResult result;
   /// The best plan, even if it is not worth leaving data parallelism for.

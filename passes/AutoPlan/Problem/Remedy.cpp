@@ -28,7 +28,7 @@ std::string optionsOf(const Candidate &candidate, unsigned freedoms,
   const Setup &setup = candidate.setup;
   llvm::SmallVector<std::string> words;
   if (freedoms & ofStage)
-    words.push_back("--zero " + std::to_string(setup.zero));
+    words.push_back("--zero " + std::to_string(setup.zeroStage()));
   if (freedoms & ofMicroBatch) {
     int64_t size = INT64_MAX;
     for (const GroupLoad &group : candidate.groups)
@@ -69,7 +69,7 @@ std::string StepPlanner::whatIsMissing(const Candidate &closest,
     withheld |= ofMicroBatch;
   if (options.recompute && savings.everything)
     withheld |= ofRecomputation;
-  if (given.zeroGroup > 0 || !given.stateShares.empty())
+  if (given.placesShards())
     withheld |= ofShards;
   StepGraph whole = graph;
   whole.microBatch.clear();
@@ -109,7 +109,7 @@ std::string StepPlanner::whatIsMissing(const Candidate &closest,
   constexpr int64_t kMostTimes = 64;
   PlannerOptions more = options;
   more.constraints.stateShares.clear();
-  more.devices.clear();
+  more.constraints.devices.clear();
   for (int64_t times = 2; times <= kMostTimes && !options.grid; times *= 2) {
     more.ranks = options.ranks * times;
     cost::Machine larger = selected;

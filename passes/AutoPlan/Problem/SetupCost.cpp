@@ -64,12 +64,12 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
   for (auto [index, set] : llvm::enumerate(footprint.sets)) {
     dist::SyncMethod method =
         set.isGiven ? set.method
-                    : methodUnder(set.method, setup.zero, accumulates);
+                    : methodUnder(set.method, setup.zeroStage(), accumulates);
     const dist::SyncDefinition &definition = dist::definitionOf(method);
     Axes shardAxes = set.owners & inGroup;
     dist::Placements placements;
     if (cost.partsOf(shardAxes) > 1 &&
-        (set.axes != 0 || dist::zeroStageOf(method) > 0))
+        (set.axes != 0 || definition.shardsReplicas()))
       placements = definition.placements(/*hasServers=*/false);
     if (set.axes == 0 || sumsApart)
       placements.gradient = dist::Holders::replicated;

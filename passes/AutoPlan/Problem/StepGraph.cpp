@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Problem/StepGraph.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -39,8 +40,7 @@ bool isDecision(mlir::Operation *op) {
 
 class StepReader {
 public:
-  explicit StepReader(func::FuncOp step)
-      : step(step), loss(plan::lossOf(step)), batches(step) {}
+  explicit StepReader(func::FuncOp step) : step(step), batches(step) {}
 
   StepGraph read(bool ties) {
     for (BlockArgument argument : step.getArguments()) {
@@ -106,7 +106,7 @@ private:
     }
     Operation made;
     int index = int(graph.operations.size());
-    made.isForward = !loss || !loss->isBeforeInBlock(op);
+    made.isForward = nn::isForward(op);
     made.layer = plan::layerName(op->getLoc());
     made.signature = signatureOf(op, partitionable);
     bool isGenerated = true;
@@ -142,9 +142,12 @@ private:
   }
 
   int signatureOf(mlir::Operation *op, nn::PartitionableOp partitionable) {
-    SmallVector<const void *, 8> key = {
-        op->getName().getAsOpaquePointer(),
-        op->getAttrDictionary().getAsOpaquePointer()};
+    SmallVector<const void *, 8> key = {op->getName().getAsOpaquePointer()};
+    // An operation costs the same in the forward and in the backward pass.
+    for (NamedAttribute each : op->getAttrDictionary())
+      if (each.getName() != nn::kPassAttr)
+        key.append({each.getName().getAsOpaquePointer(),
+                    each.getValue().getAsOpaquePointer()});
     for (Type type : op->getOperandTypes())
       key.push_back(type.getAsOpaquePointer());
     key.push_back(nullptr);
@@ -173,9 +176,7 @@ private:
     made.isPointwise = isa<nn::PointwiseOpInterface>(op);
     made.follows = plan::followsOperands(op);
     made.isSilent = isa<nn::ReshapeOp, nn::ConstantOp, nn::BroadcastOp>(op);
-    made.isLinear =
-        isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp, nn::TransposeOp>(
-            op);
+    made.isLinear = dist::isLinear(op);
     graph.signatures.push_back(std::move(made));
     return it->second;
   }
@@ -198,7 +199,7 @@ private:
   //===--------------------------------------------------------------------===//
 
   void pinGradients() {
-    plan::GradientForwards forwards(step);
+    plan::GradientForwards forwards;
     llvm::DenseMap<mlir::Operation *, int> indices;
     for (auto [i, op] : llvm::enumerate(sources))
       indices[op] = int(i);
@@ -244,7 +245,7 @@ private:
     std::vector<SmallVector<int, 2>> origins(graph.tensors.size());
     for (auto [i, operation] : llvm::enumerate(graph.operations)) {
       if (!operation.isForward)
-        break;
+        continue;
       SmallVector<int, 2> from;
       for (int operand : operation.operands)
         for (int origin : origins[operand])
@@ -277,7 +278,7 @@ private:
     }
     for (const Operation &operation : graph.operations) {
       if (!operation.isForward)
-        break;
+        continue;
       const nn::IterationSpace &space = *graph.spaceOf(operation);
       SmallVector<nn::DimRole> roles;
       for (const nn::IterationDim &dim : space.dims)
@@ -317,7 +318,9 @@ private:
           made.value = int(i);
           break;
         }
-      made.product = productOf(made.gradient);
+      if (mlir::Operation *matmul = dist::gradientMatmulOf(update))
+        made.product =
+            graph.tensors[numbers.lookup(matmul->getResult(0))].producer;
       graph.parameters.push_back(std::move(made));
     }
     for (const Operation &operation : graph.operations) {
@@ -340,22 +343,6 @@ private:
       if (auto it = variables.find(variable.getSymName().str());
           it != variables.end() && variable.getRole() == nn::Role::frozen)
         graph.frozen.push_back({it->first, values[it->second]});
-  }
-
-  /// The product behind reshapes, transposes and sums over the samples.
-  int productOf(int tensor) const {
-    while (true) {
-      const Tensor &value = graph.tensors[tensor];
-      if (value.producer < 0 || value.numUsers != 1)
-        return -1;
-      const Operation &operation = graph.operations[value.producer];
-      mlir::Operation *op = sources[value.producer];
-      if (isa<nn::MatmulOp>(op))
-        return value.producer;
-      if (!isa<nn::ReduceOp, nn::ReshapeOp, nn::TransposeOp>(op))
-        return -1;
-      tensor = operation.operands[0];
-    }
   }
 
   //===--------------------------------------------------------------------===//
@@ -401,7 +388,6 @@ private:
   }
 
   func::FuncOp step;
-  mlir::Operation *loss;
   nn::BatchFactors batches;
   StepGraph graph;
   llvm::DenseMap<Value, int> numbers;

@@ -41,7 +41,7 @@ struct Tensor {
   int batchDim = -1;
   /// Made of constants alone, so that each user makes its own.
   bool isGenerated = false;
-  /// Whether an operation behind the loss reads what one before it made.
+  /// Whether the forward pass makes it and the backward pass reads it.
   bool isSaved = false;
   int numUsers = 0;
   /// The only user, where there is one.

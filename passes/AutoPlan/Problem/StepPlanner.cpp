@@ -77,8 +77,9 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
     layer.memory += layer.persistent;
     if (auto method = dist::symbolizeSyncMethod(layer.sync);
         method && !layer.isSyncGiven)
-      layer.sync = stringifySyncMethod(methodUnder(
-          *method, allocated.setup.zero, !allocated.setup.microBatch.empty()));
+      layer.sync =
+          stringifySyncMethod(methodUnder(*method, allocated.setup.zeroStage(),
+                                          !allocated.setup.microBatch.empty()));
   }
   estimate.seconds = allocated.seconds;
   estimate.compute = compute;
@@ -93,7 +94,7 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
 StepPlanner::StepPlanner(const StepGraph &graph, const cost::Machine &machine,
                          PlannerOptions given)
     : graph(graph), machine(machine), options(std::move(given)),
-      selected(cost::selectDevices(machine, options.devices)) {
+      selected(cost::selectDevices(machine, options.constraints.devices)) {
   for (const GridShape &shape : shapesOf(graph, selected, options))
     grids.push_back(std::make_shared<GridProblem>(graph, selected, shape,
                                                   options.constraints));
@@ -111,7 +112,7 @@ const Footprint &StepPlanner::footprintOf(const Grid &grid,
 void StepPlanner::describe(Candidate &candidate,
                            const Allocated &allocated) const {
   std::vector<int64_t> devices =
-      cost::devicesOfRanks(options.ranks, options.devices);
+      cost::devicesOfRanks(options.ranks, options.constraints.devices);
   candidate.setup = allocated.setup;
   candidate.hourPrice = cost::selectDevices(machine, devices).price();
   double samples = 0, state = 0;
@@ -151,8 +152,8 @@ StepPlanner::candidatesOf(const std::string &name, const Grid &grid,
   base.isAllocated = true;
   base.grid = grid;
   base.choice = choice;
-  base.bucketBytes = options.bucketBytes;
-  base.estimate = grid->estimate(choice, options.bucketBytes);
+  base.bucketBytes = options.constraints.bucketBytes;
+  base.estimate = grid->estimate(choice, options.constraints.bucketBytes);
   bool isRefused = llvm::is_contained(
       corrections.refused,
       std::pair<const GridProblem *, search::Choice>(grid.get(), choice));
@@ -368,15 +369,6 @@ PlanResult StepPlanner::plan(const Corrections &corrections) {
       result.allocations.emplace_back(dataParallel(rule, corrections)).name =
           name;
   return timed(std::move(result));
-}
-
-PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
-                    const PlannerOptions &options) {
-  StepPlanner planner(graph, machine, options);
-  PlanResult result = planner.plan();
-  if (!result.chosen.fits)
-    result.error = planner.whatIsMissing(result.chosen);
-  return result;
 }
 
 } // namespace partita::planner

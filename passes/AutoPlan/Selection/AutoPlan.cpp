@@ -52,8 +52,6 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
     std::string error;
     if (!given.machine)
       given.machine = cost::machineOf(module, error);
-    if (!llvm::is_contained({"auto", "on", "off"}, given.search))
-      error = "search: found '" + given.search + "', expected auto, on or off";
     if (!error.empty()) {
       emitError(module.getLoc(), error);
       return signalPassFailure();

@@ -145,8 +145,8 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
     if (!subset.isFastAlone && !mayWin(subset))
       continue;
     PlannerOptions fewer = problem;
-    fewer.devices = devicesOf(machine, each);
-    fewer.ranks = int64_t(fewer.devices.size());
+    fewer.constraints.devices = devicesOf(machine, each);
+    fewer.ranks = int64_t(fewer.constraints.devices.size());
     subset.planner = std::make_unique<StepPlanner>(graph, machine, fewer);
     subset.plan = subset.planner->dataParallel();
     if (subset.isFastAlone && subset.plan.fits &&

@@ -74,28 +74,14 @@ Candidate withModelOver(size_t axis, Candidate plan) {
 
 } // namespace
 
-GivenGossip takeGossip(SearchOptions &options, const plan::PlanText &file) {
-  GivenGossip given{file.gossip, std::exchange(options.mixEvery, 0)};
-  if (given.mixEvery == 0)
-    given.mixEvery = file.mixEvery;
-  llvm::erase_if(options.syncs, [&](const std::string &text) {
-    std::string error;
-    std::optional<plan::SyncRule> rule = plan::parseSyncRule(text, error);
-    if (!rule || !rule->choice.gossip)
-      return false;
-    given.choice = rule->choice.gossip;
-    return true;
-  });
-  return given;
-}
-
 GossipSearch::GossipSearch(FoundPlan &found, const SearchOptions &options,
                            Trials &trials, const Finalists &finalists)
     : found(found), options(options), trials(trials), finalists(finalists),
       onAllDevices(found.result) {}
 
 /// The plans that may be the fastest once gradients need not be waited for.
-std::vector<Candidate> GossipSearch::simulatedPlans(const GivenGossip &given) {
+std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
+                                                    int64_t mixEvery) {
   std::vector<Candidate> plans;
   if (const Candidate *simple = onAllDevices.dataParallel())
     plans.push_back(*simple);
@@ -106,8 +92,8 @@ std::vector<Candidate> GossipSearch::simulatedPlans(const GivenGossip &given) {
     llvm::append_range(plans, onAllDevices.allocations);
   auto simulate = [&](Candidate &plan) {
     Setup &setup = plan.setup;
-    setup.gossip = given.choice;
-    setup.mixEvery = given.mixEvery;
+    setup.gossip = gossip;
+    setup.mixEvery = mixEvery;
     // State is sharded inside a replica only.
     if (setup.zeroGroup == 0) {
       setup.zero = 0;
@@ -134,9 +120,13 @@ std::string GossipSearch::whyNot(const Candidate &candidate) {
                "--zero-group N, --micro-batch or --recompute";
 }
 
-LogicalResult GossipSearch::impose(const GivenGossip &given,
-                                   MLIRContext *context) {
-  std::vector<Candidate> plans = simulatedPlans(given);
+LogicalResult GossipSearch::run(const dist::PlanSettings &given,
+                                MLIRContext *context) {
+  if (!given.gossip) {
+    weigh(given);
+    return success();
+  }
+  std::vector<Candidate> plans = simulatedPlans(*given.gossip, given.mixEvery);
   Candidate &best = fastestOf(plans);
   if (trials.foundBug())
     return failure();
@@ -150,12 +140,12 @@ LogicalResult GossipSearch::impose(const GivenGossip &given,
   return success();
 }
 
-void GossipSearch::weigh() {
+void GossipSearch::weigh(const dist::PlanSettings &given) {
   if (!options.allowsGossip && !options.weighsGossip)
     return;
   GossipGain &gain = found.gossip.emplace();
   Candidate exact = found.result.chosen;
-  if (options.servers > 0)
+  if (given.extraRanks() > 0)
     gain.reason = "it has no parameter servers";
   else if (!onAllDevices.error.empty())
     gain.reason = "no plan for all devices fits in memory";
@@ -163,7 +153,7 @@ void GossipSearch::weigh() {
     gain.reason = "a step this large is simulated only with --allow gossip";
   if (!gain.reason.empty())
     return;
-  std::vector<Candidate> plans = simulatedPlans({plan::GossipChoice()});
+  std::vector<Candidate> plans = simulatedPlans({}, /*mixEvery=*/0);
   Candidate &best = fastestOf(plans);
   trials.simulate(&exact);
   if (!best.scheduledSeconds)

@@ -18,15 +18,6 @@
 
 namespace partita::planner {
 
-/// What --sync gossip and --mix-every, or the plan file, ask for.
-struct GivenGossip {
-  std::optional<plan::GossipChoice> choice;
-  int64_t mixEvery = 0;
-};
-
-/// Removes that from the options, which then describe an exact step.
-GivenGossip takeGossip(SearchOptions &options, const plan::PlanText &file);
-
 class GossipSearch {
 public:
   /// `found` has the plans for all devices: replicas do not wait for a slow
@@ -34,16 +25,16 @@ public:
   GossipSearch(FoundPlan &found, const SearchOptions &options, Trials &trials,
                const Finalists &finalists);
 
-  /// Chooses the fastest plan with the user's gossip. Fails after diagnostics.
-  mlir::LogicalResult impose(const GivenGossip &given,
-                             mlir::MLIRContext *context);
-
-  /// As far as the options want it: notes what gossip gains over the chosen
-  /// plan, and chooses it if that is worthwhile.
-  void weigh();
+  /// If `given` asks for gossip, chooses the fastest plan with it. Otherwise,
+  /// as far as the options want it, notes what gossip gains over the chosen
+  /// plan, and chooses it if that is worthwhile. Fails after diagnostics.
+  mlir::LogicalResult run(const dist::PlanSettings &given,
+                          mlir::MLIRContext *context);
 
 private:
-  std::vector<Candidate> simulatedPlans(const GivenGossip &given);
+  void weigh(const dist::PlanSettings &given);
+  std::vector<Candidate> simulatedPlans(dist::GossipChoice gossip,
+                                        int64_t mixEvery);
   std::string whyNot(const Candidate &candidate);
   GossipGain compare(Candidate &exact, Candidate &best);
   void choose(Candidate best);

@@ -127,8 +127,8 @@ std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
   bool mayShard = options.machine && !options.zero && ranks > 1;
   bool mayRecompute = options.recompute == std::vector{recompute::kAuto.str()};
   if ((!mayShard && !mayRecompute) || options.decisions ||
-      !options.planFile.empty() || options.servers > 0 || !stepOf(trained) ||
-      ranks > plan::kMaxRanks)
+      !options.planFile.empty() || options.extraRanks() > 0 ||
+      !stepOf(trained) || ranks > plan::kMaxRanks)
     return "";
   cost::Machine machine = options.machine.value_or(cost::nominalMachine(
       ranks, options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu));
@@ -136,19 +136,17 @@ std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
   if (generousBytesOf(trained) <= least)
     return "";
 
-  auto optionsFor = [&](int stage, bool recomputes) {
-    auto given = static_cast<const plan::PlanOptions &>(options);
-    if (stage > 0)
-      given.zero = stage;
-    if (recomputes)
-      given.recompute = {recompute::kEverything.str()};
-    return given;
-  };
   for (bool recomputes : {false, true})
     for (int stage = 0; stage <= (mayShard ? 3 : 0); ++stage) {
       if (recomputes && !mayRecompute)
         break;
-      plan::PlanOptions given = optionsFor(stage, recomputes);
+      dist::PlanSettings savings;
+      if (stage > 0)
+        savings.zero = stage;
+      if (recomputes)
+        savings.recompute = {recompute::kEverything.str()};
+      auto given = static_cast<const plan::PlanOptions &>(options);
+      given.overrideWith(savings);
       Lowered trial{trained.clone()};
       trial.run([&](OpPassManager &manager) { addPlanPasses(manager, given); });
       if (trial.error.empty() && generousBytesOf(*trial.module) > least) {
@@ -161,8 +159,8 @@ std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
       // A nominal machine is no reason to fail.
       if (cost::overflowsOf(*trial.module, machine).empty() ||
           (recomputes && !options.machine)) {
-        static_cast<plan::PlanOptions &>(options) = given;
-        return describeSavings(stage, recomputes);
+        options.overrideWith(savings);
+        return savings.describeSavings();
       }
       // No stage makes activations smaller.
       double transient = 0, most = 0;

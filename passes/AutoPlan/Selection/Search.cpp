@@ -24,56 +24,42 @@ namespace partita::planner {
 /// that are known from data sheets.
 constexpr double kNominalDoubt = 0.25, kPresetDoubt = 0.05;
 
-/// Later rules win over earlier ones, and all over the file. Malformed rules
-/// are left to the passes that apply them.
+/// Later rules win over earlier ones, and all over the plan.
 static Constraints constraintsOf(const SearchOptions &options,
-                                 const plan::PlanText &file, ModuleOp module,
+                                 const plan::Plan &planned, ModuleOp module,
                                  const StepGraph &graph) {
   Constraints given;
-  given.zero = options.zero;
-  if (!given.zero && file.zero > 0)
-    given.zero = file.zero;
-  given.zeroGroup = options.zeroGroup ? options.zeroGroup : file.zeroGroup;
-  given.stateShares =
-      options.stateShares.empty() ? file.stateShares : options.stateShares;
-  for (const plan::PlanLayer &layer : file.layers)
+  given.overrideWith(planned);
+  given.makeExact();
+  for (const plan::PlanLayer &layer : planned.layers)
     given.splits[layer.name] = layer.items;
-  for (const plan::PlanParameter &parameter : file.parameters)
-    if (parameter.sync && !(options.zero > 0))
+  for (const plan::PlanParameter &parameter : planned.parameters)
+    if (parameter.sync)
       given.syncs[parameter.name] = parameter.sync->method;
-  std::string error;
-  for (const std::string &text : options.splits)
-    if (auto rule = plan::parseSplitRule(text, error))
-      for (const std::string &layer :
-           plan::layersMatching(plan::layersOf(module), rule->pattern))
-        given.splits[layer] = rule->items;
-  for (const std::string &text : options.syncs)
-    if (auto rule = plan::parseSyncRule(text, error))
-      for (const Parameter &each : graph.parameters)
-        if (nn::matchesPattern(rule->pattern, each.name) ||
-            (each.anchor >= 0 &&
-             nn::matchesPattern(rule->pattern,
-                                graph.anchors[each.anchor].layer)))
-          given.syncs[each.name] = rule->choice.method;
+  for (const plan::SplitRule &rule : options.splits)
+    for (const std::string &layer :
+         plan::layersMatching(plan::layersOf(module), rule.pattern))
+      given.splits[layer] = rule.items;
+  for (const plan::SyncRule &rule : options.syncs)
+    for (const Parameter &each : graph.parameters)
+      if (nn::matchesPattern(rule.pattern, each.name) ||
+          (each.anchor >= 0 &&
+           nn::matchesPattern(rule.pattern, graph.anchors[each.anchor].layer)))
+        given.syncs[each.name] = rule.choice.method;
   return given;
 }
 
-/// The patterns of the options, else of the file; nothing if the search
-/// decides.
+/// Returns the patterns that hold, or nothing if the search decides.
 static std::optional<std::vector<std::string>>
-patternsOf(const SearchOptions &options, const plan::PlanText &file) {
+patternsOf(ArrayRef<std::string> given) {
   std::optional<std::vector<std::string>> patterns;
-  for (const auto *list : {&options.recompute, &file.recompute}) {
-    for (const std::string &pattern : *list) {
-      if (pattern == recompute::kAuto)
-        continue;
-      if (!patterns || pattern == recompute::kOff)
-        patterns.emplace();
-      if (pattern != recompute::kOff)
-        patterns->push_back(pattern);
-    }
-    if (patterns)
-      break;
+  for (const std::string &pattern : given) {
+    if (pattern == recompute::kAuto)
+      continue;
+    if (!patterns || pattern == recompute::kOff)
+      patterns.emplace();
+    if (pattern != recompute::kOff)
+      patterns->push_back(pattern);
   }
   return patterns;
 }
@@ -81,34 +67,24 @@ patternsOf(const SearchOptions &options, const plan::PlanText &file) {
 /// Whether an option holds for one number of ranks only.
 static bool countsRanks(const PlannerOptions &problem, const StepGraph &graph) {
   const Constraints &given = problem.constraints;
-  return problem.grid || !problem.devices.empty() || !given.splits.empty() ||
-         given.zeroGroup > 0 || !given.stateShares.empty() ||
+  return problem.grid || !given.devices.empty() || !given.splits.empty() ||
+         given.placesShards() || given.extraRanks() > 0 ||
          graph.microBatch.size() > 1;
-}
-
-/// The grid of the options or their plan file, if they name one.
-static std::optional<plan::GridText> gridOf(const SearchOptions &options,
-                                            std::string &error) {
-  if (!options.grid.empty())
-    return plan::parseGrid(options.grid, options.ranks, error);
-  if (auto file = options.givenPlan(); file && !file->grid.axes.empty())
-    return file->grid;
-  return std::nullopt;
 }
 
 int64_t ranksAskedFor(const SearchOptions &options) {
   if (options.ranks > 0)
     return options.ranks;
-  std::string error;
-  if (std::optional<plan::GridText> grid = gridOf(options, error))
+  if (auto grid = llvm::expectedToOptional(options.gridOver(options.merged()));
+      grid && !grid->axes.empty())
     return grid->numRanks();
   return options.machine ? options.machine->devices() : 1;
 }
 
 bool leavesPlanOpen(const SearchOptions &options) {
-  if (options.search == "off" || options.decisions)
+  if (options.search == SearchMode::off || options.decisions)
     return false;
-  return options.search == "on" || options.allowsGossip ||
+  return options.search == SearchMode::on || options.allowsGossip ||
          (options.grid.empty() && !options.hasRules() &&
           (options.zeroGroup == 0 || options.machine));
 }
@@ -133,24 +109,18 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
     options.machine = cost::machineOf(module, error);
   if (!error.empty())
     return fail(error);
-  std::optional<plan::PlanText> file = plan::PlanText();
-  if (!options.planFile.empty())
-    file = plan::readPlanFile(
-        options.planFile, [&](plan::PlanPosition at, const std::string &text) {
-          emitError(FileLineColLoc::get(context, options.planFile, at.line,
-                                        at.column),
-                    text);
-        });
-  if (!file)
+  FailureOr<plan::Plan> given = options.merged(context);
+  if (failed(given) || failed(given->verify(context)))
     return std::nullopt;
-  plan::warnOfGrid(context, options.planFile, *file);
-  GivenGossip gossip = takeGossip(options, *file);
-  if (gossip.mixEvery > 0 && !gossip.choice)
-    return fail("--mix-every needs --sync gossip");
+  // The search is for an exact step; GossipSearch builds on its result.
+  options.makeExact();
 
   PlannerOptions problem;
   problem.ranks = ranksAskedFor(options);
-  if (std::optional<plan::GridText> grid = gridOf(options, error)) {
+  llvm::Expected<plan::GridText> grid = options.gridOver(*given);
+  if (!grid)
+    return fail(toString(grid.takeError()));
+  if (!grid->axes.empty()) {
     if (grid->axes.size() > kMaxAxes)
       return fail("the search takes grids of at most " + Twine(kMaxAxes) +
                   " axes; merge axes, or pass --search off");
@@ -158,13 +128,9 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
     llvm::append_range(shape.names, llvm::make_first_range(grid->axes));
     llvm::append_range(shape.sizes, llvm::make_second_range(grid->axes));
   }
-  if (!error.empty())
-    return fail("--grid " + options.grid + ": " + error);
   if (problem.ranks > plan::kMaxRanks)
     return fail("found " + Twine(problem.ranks) + " ranks, expected at most " +
                 Twine(plan::kMaxRanks));
-  problem.bucketBytes =
-      options.bucketBytes ? options.bucketBytes : file->bucketBytes;
   if (!options.machine) {
     problem.worthwhile = kNominalDoubt;
     // Guessed latencies are no reason to leave the ranks unused.
@@ -185,11 +151,11 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
   found.machine = std::make_shared<cost::Machine>(*options.machine);
   found.graph = std::make_shared<StepGraph>(readStep(module, options.ties));
   found.worthwhile = problem.worthwhile;
-  problem.constraints = constraintsOf(options, *file, module, *found.graph);
-  if (int64_t(file->devices.size()) == problem.ranks)
-    problem.devices = file->devices;
+  problem.constraints = constraintsOf(options, *given, module, *found.graph);
+  if (int64_t(given->devices.size()) != problem.ranks + given->extraRanks())
+    problem.constraints.devices.clear();
   const cost::DeviceKind &device = found.machine->groups.front().kind;
-  if (auto patterns = patternsOf(options, *file)) {
+  if (auto patterns = patternsOf(given->recompute)) {
     problem.recompute = recomputingOf(module, *patterns, device);
     if (!problem.recompute)
       return std::nullopt;
@@ -208,17 +174,15 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
     return std::nullopt;
   found.result = std::move(*result);
   GossipSearch decentralized(found, options, trials, finalists);
-  if (found.machine->groups.size() > 1 && options.servers == 0 &&
-      !gossip.choice && !countsRanks(problem, *found.graph) &&
+  if (found.machine->groups.size() > 1 && !given->changesAlgorithm() &&
+      !countsRanks(problem, *found.graph) &&
       failed(chooseDevices(found, problem,
                            options.ranks == 0 || options.ranksAreLimit,
                            finalists, trials)))
     return std::nullopt;
   if (!found.result.error.empty())
     return fail(found.result.error);
-  if (!gossip.choice)
-    decentralized.weigh();
-  else if (failed(decentralized.impose(gossip, context)))
+  if (failed(decentralized.run(*given, context)))
     return std::nullopt;
   // The pipeline verifies the plan too, but cannot blame the search.
   const Candidate &chosen = found.result.chosen;
@@ -227,15 +191,6 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
   found.simulated = trials.simulated();
   found.simulatedSeconds = trials.seconds();
   return trials.foundBug() ? std::nullopt : std::optional(std::move(found));
-}
-
-std::string describeSavings(int zero, bool recomputes) {
-  SmallVector<std::string> savings;
-  if (zero > 0)
-    savings.push_back("ZeRO stage " + std::to_string(zero));
-  if (recomputes)
-    savings.emplace_back("recomputation");
-  return llvm::join(savings, ", ");
 }
 
 std::string describeLeftOut(const PlanResult &result) {
@@ -262,7 +217,7 @@ std::string describeLeftOut(const PlanResult &result) {
   return llvm::formatv(
       "{0}; the program has {1} rank{2}, and --ranks {3} would "
       "use all devices",
-      text, ranks, ranks == 1 ? "" : "s", all.grid->shape().ranks());
+      text, ranks, ranks == 1 ? "" : "s", all.grid->shape().numRanks());
 }
 
 } // namespace partita::planner

@@ -14,6 +14,7 @@
 #define PARTITA_PASSES_AUTOPLAN_SELECTION_SEARCH_H
 
 #include "passes/AutoPlan/Problem/Planner.h"
+#include "passes/Plan/Choices.h"
 #include "passes/Plan/PlanOptions.h"
 
 namespace partita::planner {
@@ -46,18 +47,19 @@ struct FoundPlan {
   std::optional<GossipGain> gossip;
 };
 
+/// `automatic` searches where nothing but the ranks is given.
+enum class SearchMode { automatic, on, off };
+constexpr llvm::StringLiteral choicesOf(SearchMode) { return "auto|on|off"; }
+
 /// What the user has decided constrains the search.
 struct SearchOptions : plan::PlanOptions {
-  /// auto (where only the ranks are given), on or off.
-  std::string search = "auto";
+  SearchMode search = SearchMode::automatic;
   /// None: that of the module, else a nominal one.
   std::optional<cost::Machine> machine;
   /// Whether the nominal machine has GPUs.
   bool forGpus = false;
   /// Repeated blocks are one decision.
   bool ties = true;
-  /// Bytes from which a gradient bucket is closed; 0: chosen.
-  int64_t bucketBytes = 0;
   /// The most plans that are scheduled and simulated.
   int finalists = 8;
   /// Run the verifiers on every finalist, not just on the winner.
@@ -95,9 +97,6 @@ bool wantsSearch(const SearchOptions &options);
 /// Nothing after diagnostics.
 std::optional<FoundPlan> findPlan(mlir::ModuleOp module, SearchOptions options,
                                   const Lowering &lowering);
-
-/// "ZeRO stage 2, recomputation"; "" for neither.
-std::string describeSavings(int zero, bool recomputes);
 
 /// Which devices the plan leaves out and why; "" if none.
 std::string describeLeftOut(const PlanResult &result);

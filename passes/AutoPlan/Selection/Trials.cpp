@@ -121,9 +121,9 @@ Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
   made.run([&](OpPassManager &manager) {
     addPlanPassesFor(*made.module, manager, given);
   });
-  made.isRefused |= !made.error.empty() &&
-                    (given.hasRules() || candidate.setup.gossip ||
-                     given.zeroGroup > 0 || !given.stateShares.empty());
+  made.isRefused |=
+      !made.error.empty() && (given.hasRules() || given.placesShards() ||
+                              candidate.setup.changesAlgorithm());
   return made;
 }
 
@@ -140,6 +140,10 @@ Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
     module->setAttr(dist::kBucketBytesAttr,
                     Builder(context).getI64IntegerAttr(candidate.bucketBytes));
   made.run(lowering.schedule);
+  // The simulator takes scheduled functions only.
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    if (made.error.empty() && !classOp.getArenaBytes())
+      made.error = "the schedule pipeline has left a class unscheduled";
   return made;
 }
 

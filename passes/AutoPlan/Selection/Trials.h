@@ -59,7 +59,7 @@ private:
     std::map<int64_t, Schedule> schedules;
   };
 
-  static plan::PlanText withoutBuckets(const Candidate &candidate) {
+  static plan::Plan withoutBuckets(const Candidate &candidate) {
     return candidate.grid->planOf(candidate.choice, candidate.setup);
   }
   Trial &trialOf(const Candidate &candidate) {

@@ -15,7 +15,7 @@
 // ROLES: nn.cross_entropy {{.*}} dist.split = #dist.split<d0 = [pc], d1 = [pr]>
 // ROLES: nn.reduce sum {{.*}} dist.split = #dist.split<d0 = [pc]>
 // ROLES: nn.cross_entropy_grad {{.*}} dist.split = #dist.split<d0 = [pc], d1 = [pr]>
-// ROLES: nn.matmul %{{[0-9]+}}, %arg3 {dist.split = #dist.split<n = [pr]>} : tensor
+// ROLES: nn.matmul %{{[0-9]+}}, %arg3 {dist.split = #dist.split<n = [pr]>, nn.pass = #nn.pass<backward>} : tensor
 // ROLES: nn.max_pool_grad {{.*}} dist.split = #dist.split<c = [pr]>
 // ROLES: nn.conv_filter_grad {{.*}} dist.split = #dist.split<n = [pc], h = [pr]>
 // ROLES: nn.conv_input_grad {{.*}} dist.split = #dist.split<n = [pc], h = [pr]>
@@ -40,12 +40,12 @@ func.func @step(%x: tensor<4x3x8x8xf32>, %labels: tensor<4xi64>, %w: tensor<6x3x
   %6 = nn.add %5, %b : tensor<4x8xf32>, tensor<8xf32> loc("fc1")
   %7 = nn.cross_entropy %6, %labels {axis = 1 : i64} : tensor<4x8xf32>, tensor<4xi64> loc("loss")
   %8 = nn.reduce sum %7 {axes = array<i64: 0>, scale = 0.25 : f64} : tensor<4xf32> loc("loss")
-  %9 = nn.cross_entropy_grad %6, %labels {axis = 1 : i64, scale = 0.25 : f64} : tensor<4x8xf32>, tensor<4xi64> loc("loss")
-  %10 = nn.matmul %9, %v : tensor<4x8xf32>, tensor<8x96xf32> loc("fc1")
-  %11 = nn.reshape %10 : tensor<4x96xf32> -> tensor<4x6x4x4xf32> loc("flatten")
-  %12 = nn.max_pool_grad %2, %11 {dilations = array<i64: 1, 1>, kernel = array<i64: 2, 2>, pads = array<i64: 0, 0, 0, 0>, strides = array<i64: 2, 2>} : tensor<4x6x8x8xf32>, tensor<4x6x4x4xf32> loc("pool1")
-  %13 = nn.conv_filter_grad %x, %12 {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 1, 1>} : tensor<4x3x8x8xf32>, tensor<4x6x8x8xf32> -> tensor<6x3x3x3xf32> loc("/conv1")
-  %14 = nn.conv_input_grad %12, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 1, 1>} : tensor<4x6x8x8xf32>, tensor<6x3x3x3xf32> -> tensor<4x3x8x8xf32> loc("/conv1")
+  %9 = nn.cross_entropy_grad %6, %labels {axis = 1 : i64, scale = 0.25 : f64, nn.pass = #nn.pass<backward>} : tensor<4x8xf32>, tensor<4xi64> loc("loss")
+  %10 = nn.matmul %9, %v {nn.pass = #nn.pass<backward>} : tensor<4x8xf32>, tensor<8x96xf32> loc("fc1")
+  %11 = nn.reshape %10 {nn.pass = #nn.pass<backward>} : tensor<4x96xf32> -> tensor<4x6x4x4xf32> loc("flatten")
+  %12 = nn.max_pool_grad %2, %11 {dilations = array<i64: 1, 1>, kernel = array<i64: 2, 2>, pads = array<i64: 0, 0, 0, 0>, strides = array<i64: 2, 2>, nn.pass = #nn.pass<backward>} : tensor<4x6x8x8xf32>, tensor<4x6x4x4xf32> loc("pool1")
+  %13 = nn.conv_filter_grad %x, %12 {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 1, 1>, nn.pass = #nn.pass<backward>} : tensor<4x3x8x8xf32>, tensor<4x6x8x8xf32> -> tensor<6x3x3x3xf32> loc("/conv1")
+  %14 = nn.conv_input_grad %12, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 1, 1>, nn.pass = #nn.pass<backward>} : tensor<4x6x8x8xf32>, tensor<6x3x3x3xf32> -> tensor<4x3x8x8xf32> loc("/conv1")
   return %8, %x : tensor<f32>, tensor<4x3x8x8xf32>
 }
 func.func @predict(%x: tensor<4x3x8x8xf32>, %w: tensor<6x3x3x3xf32>) -> tensor<4x6x8x8xf32> {

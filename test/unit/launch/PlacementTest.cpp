@@ -23,8 +23,8 @@ protected:
     EXPECT_EQ(parseHosts("a,b,c", hosts), "");
   }
 
-  static plan::PlanText planOn(std::vector<int64_t> devices) {
-    plan::PlanText plan;
+  static plan::Plan planOn(std::vector<int64_t> devices) {
+    plan::Plan plan;
     plan.grid.axes = {{"data", int64_t(devices.size())}};
     plan.devices = std::move(devices);
     return plan;

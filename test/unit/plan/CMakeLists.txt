@@ -1,5 +1,6 @@
 if(TARGET PartitaPlan)
   partita_add_unit_test(PartitaPlanTests
+    PlanOptionsTest.cpp
     PlanReaderTest.cpp
     SplitTextTest.cpp
     SyncMethodsTest.cpp

@@ -22,7 +22,7 @@ namespace {
 /// "line:column message" of every finding.
 std::vector<std::string> faultsOf(llvm::StringRef text) {
   std::vector<std::string> faults;
-  std::optional<PlanText> plan =
+  std::optional<Plan> plan =
       parsePlan(text, [&](PlanPosition at, const std::string &message) {
         faults.push_back(std::to_string(at.line) + ":" +
                          std::to_string(at.column) + " " + message);
@@ -34,7 +34,7 @@ std::vector<std::string> faultsOf(llvm::StringRef text) {
 using Faults = std::vector<std::string>;
 
 TEST(PlanReader, AWholePlan) {
-  std::optional<PlanText> plan = parsePlan(
+  std::optional<Plan> plan = parsePlan(
       R"({"version": 1, "grid": {"pr": 2, "pc": 3}, "semantics": "exact",
   "layers": {
     "z \"quoted\"": {"op": "nn.conv", "split": "batch:pc,h:pr"},
@@ -164,9 +164,9 @@ TEST(PlanReader, MicroBatches) {
   EXPECT_EQ(faultsOf(with("\"three\"")).size(), 1U);
 }
 
-PlanText planIn(llvm::StringRef text) {
+Plan planIn(llvm::StringRef text) {
   auto never = [](PlanPosition, const std::string &fault) { FAIL() << fault; };
-  return parsePlan(text, never).value_or(PlanText());
+  return parsePlan(text, never).value_or(Plan());
 }
 
 TEST(PlanReader, AsPeopleTypeIt) {
@@ -185,14 +185,14 @@ TEST(PlanReader, AsPeopleTypeIt) {
 }
 
 TEST(PlanReader, AxesThatDifferInCaseStayApart) {
-  PlanText plan = planIn(R"({"version": 1, "grid": {"p": 2, "P": 3},
+  Plan plan = planIn(R"({"version": 1, "grid": {"p": 2, "P": 3},
                              "layers": {"a": {"split": "n:P,h:p"}}})");
   EXPECT_EQ(printSplit(plan.layers.at(0).items), "n:P,h:p");
 }
 
 TEST(PlanReader, AxesKeepTheirOrderWhenKeysAreSorted) {
   std::string sorted = R"("grid": {"pc": 3, "pr": 2}, "version": 1})";
-  PlanText plan = planIn(R"({"axis_order": ["pr", "pc"], )" + sorted);
+  Plan plan = planIn(R"({"axis_order": ["pr", "pc"], )" + sorted);
   EXPECT_EQ(describeAxes(plan.grid), "pr = 2, pc = 3");
   EXPECT_EQ(plan.gridWarning, "");
   EXPECT_NE(planIn("{" + sorted).gridWarning, "");

@@ -12,7 +12,7 @@
 #include "passes/Plan/SplitText.h"
 #include "dialects/NN/IR/NamePatterns.h"
 
-#include "gtest/gtest.h"
+#include "Accepted.h"
 
 using namespace partita::nn;
 using namespace partita::plan;
@@ -20,26 +20,24 @@ using namespace partita::plan;
 namespace {
 
 std::string splitError(llvm::StringRef text) {
-  std::string error;
-  EXPECT_FALSE(parseSplit(text, error).has_value()) << text.str();
+  std::string error = toString(parseSplit(text).takeError());
+  EXPECT_NE(error, "") << text.str();
   return error;
 }
 
 std::string gridError(llvm::StringRef text, int64_t ranks = 0) {
-  std::string error;
-  EXPECT_FALSE(parseGrid(text, ranks, error).has_value()) << text.str();
+  std::string error = toString(parseGrid(text, ranks).takeError());
+  EXPECT_NE(error, "") << text.str();
   return error;
 }
 
 using Axes = std::vector<std::pair<std::string, int64_t>>;
 
 TEST(SplitText, AnItemHasDimensionAxesAndParts) {
-  std::string error;
-  std::optional<SplitItems> items =
-      parseSplit("batch:pc+pr,m:a@16,domain.h:b=3/0/7", error);
-  ASSERT_TRUE(items.has_value()) << error;
-  ASSERT_EQ(items->size(), 3U);
-  const SplitItem &batch = (*items)[0], &m = (*items)[1], &h = (*items)[2];
+  SplitItems items =
+      accepted(parseSplit("batch:pc+pr,m:a@16,domain.h:b=3/0/7"));
+  ASSERT_EQ(items.size(), 3U);
+  const SplitItem &batch = items[0], &m = items[1], &h = items[2];
   EXPECT_EQ(batch.what, "batch");
   EXPECT_EQ(batch.axes, (std::vector<std::string>{"pc", "pr"}));
   EXPECT_EQ(batch.block, 1);
@@ -50,12 +48,10 @@ TEST(SplitText, AnItemHasDimensionAxesAndParts) {
 }
 
 TEST(SplitText, WhatIsPrintedReadsBack) {
-  std::string error;
   for (llvm::StringRef text : {"whole", "n:pc", "batch:pc,domain.h:pr",
                                "model.in:a+b", "m:pc@16,n:pr=3/3/3/1"}) {
-    std::optional<SplitItems> items = parseSplit(text, error);
-    ASSERT_TRUE(items.has_value()) << error;
-    EXPECT_EQ(printSplit(*items), text.str());
+    SplitItems items = accepted(parseSplit(text));
+    EXPECT_EQ(printSplit(items), text.str());
   }
 }
 
@@ -78,18 +74,18 @@ TEST(SplitText, FaultsNameWhatWasFound) {
 }
 
 TEST(SplitText, ARuleIsCutWhereASplitBegins) {
-  std::string error;
-  std::optional<SplitRule> rule = parseSplitRule("a=b:c=m:pc=1/2", error);
-  ASSERT_TRUE(rule.has_value()) << error;
+  SplitRule rule = accepted(parseSplitRule("a=b:c=m:pc=1/2"));
   // "b:c=m:pc=1/2" is no split: 'm' is no size.
-  EXPECT_EQ(rule->pattern, "a=b:c");
-  EXPECT_EQ(printSplit(rule->items), "m:pc=1/2");
-  EXPECT_FALSE(parseSplitRule("conv*", error).has_value());
-  EXPECT_EQ(error.find("found no '='"), 0U);
-  EXPECT_FALSE(parseSplitRule("=n:pc", error).has_value());
-  EXPECT_EQ(error.find("found no pattern before '='"), 0U);
-  EXPECT_FALSE(parseSplitRule("conv*=n", error).has_value());
-  EXPECT_EQ(error.find("found 'n', expected WHAT:AXES"), 0U);
+  EXPECT_EQ(rule.pattern, "a=b:c");
+  EXPECT_EQ(printSplit(rule.items), "m:pc=1/2");
+  EXPECT_EQ(toString(parseSplitRule("conv*").takeError()).find("found no '='"),
+            0U);
+  EXPECT_EQ(toString(parseSplitRule("=n:pc").takeError())
+                .find("found no pattern before '='"),
+            0U);
+  EXPECT_EQ(toString(parseSplitRule("conv*=n").takeError())
+                .find("found 'n', expected WHAT:AXES"),
+            0U);
 }
 
 TEST(SplitText, PatternsMatchWholeNames) {
@@ -155,11 +151,9 @@ TEST(GridText, AxesAreNamedOrFollowFromTheStyle) {
                 GridStyle::domainAndBatch},
            Case{"2x2:paper", 0, {{"pr", 2}, {"pc", 2}}, GridStyle::paper},
        }) {
-    std::string error;
-    std::optional<GridText> grid = parseGrid(c.text, c.ranks, error);
-    ASSERT_TRUE(grid.has_value()) << c.text << ": " << error;
-    EXPECT_EQ(grid->axes, c.axes) << c.text;
-    EXPECT_EQ(grid->style, c.style) << c.text;
+    GridText grid = accepted(parseGrid(c.text, c.ranks));
+    EXPECT_EQ(grid.axes, c.axes) << c.text;
+    EXPECT_EQ(grid.style, c.style) << c.text;
   }
 }
 

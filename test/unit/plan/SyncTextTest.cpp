@@ -13,23 +13,18 @@
 #include "passes/Plan/SyncText.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 
-#include "gtest/gtest.h"
+#include "Accepted.h"
 
 using namespace partita;
 using namespace partita::plan;
 
 namespace {
 
-SyncChoice choice(llvm::StringRef text) {
-  std::string error;
-  std::optional<SyncChoice> result = parseSync(text, error);
-  EXPECT_TRUE(result.has_value()) << text.str() << ": " << error;
-  return result.value_or(SyncChoice());
-}
+SyncChoice choice(llvm::StringRef text) { return accepted(parseSync(text)); }
 
 std::string ruleError(llvm::StringRef text) {
-  std::string error;
-  EXPECT_FALSE(parseSyncRule(text, error).has_value()) << text.str();
+  std::string error = toString(parseSyncRule(text).takeError());
+  EXPECT_NE(error, "") << text.str();
   return error;
 }
 
@@ -65,20 +60,15 @@ TEST(SyncText, EveryMethodAndAlgorithmReadsBack) {
 }
 
 TEST(SyncText, ARuleHasAPattern) {
-  std::string error;
-  std::optional<SyncRule> rule =
-      parseSyncRule("fc*.weight=all_reduce:hierarchical", error);
-  ASSERT_TRUE(rule.has_value()) << error;
-  EXPECT_EQ(rule->pattern, "fc*.weight");
-  EXPECT_EQ(rule->choice.algorithm, dist::Algorithm::hierarchical);
-  rule = parseSyncRule("poseidon", error);
-  ASSERT_TRUE(rule.has_value()) << error;
-  EXPECT_EQ(rule->pattern, "*");
-  EXPECT_TRUE(rule->choice.poseidon);
+  SyncRule rule = accepted(parseSyncRule("fc*.weight=all_reduce:hierarchical"));
+  EXPECT_EQ(rule.pattern, "fc*.weight");
+  EXPECT_EQ(rule.choice.algorithm, dist::Algorithm::hierarchical);
+  rule = accepted(parseSyncRule("poseidon"));
+  EXPECT_EQ(rule.pattern, "*");
+  EXPECT_TRUE(rule.choice.poseidon);
   // Names may hold '=', methods never do.
-  rule = parseSyncRule("a=b=parameter_server", error);
-  ASSERT_TRUE(rule.has_value()) << error;
-  EXPECT_EQ(rule->pattern, "a=b");
+  rule = accepted(parseSyncRule("a=b=parameter_server"));
+  EXPECT_EQ(rule.pattern, "a=b");
 }
 
 TEST(SyncText, FaultsNameWhatWasFound) {

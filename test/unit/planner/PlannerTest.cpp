@@ -11,10 +11,11 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/AutoPlan/Problem/Planner.h"
+#include "passes/AutoPlan/Problem/StepPlanner.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Parser/Parser.h"
 #include "gtest/gtest.h"
@@ -52,11 +53,21 @@ func.func @step(%x: tensor<8x64xf32> {nn.batch_dim = 0 : i64, nn.name = "x"},
 }
 )mlir";
 
+PlanResult planStep(const StepGraph &graph, const cost::Machine &machine,
+                    const PlannerOptions &options) {
+  StepPlanner planner(graph, machine, options);
+  PlanResult result = planner.plan();
+  if (!result.chosen.fits)
+    result.error = planner.whatIsMissing(result.chosen);
+  return result;
+}
+
 class PlannerTest : public testing::Test {
 protected:
   PlannerTest() {
     context.loadDialect<func::FuncDialect, nn::NNDialect, dist::DistDialect>();
     module = parseSourceString<ModuleOp>(kTwoLayers, &context);
+    nn::upgradePasses(*module);
     cost::DeviceGroup group;
     group.nodes = 4;
     group.kind.name = "round";
@@ -303,7 +314,7 @@ TEST_F(PlannerTest, GridsAreAllFactorisations) {
   // Over several nodes each in both orders.
   EXPECT_EQ(gridsOf(12, 4).size(), 9u);
   for (const GridShape &shape : gridsOf(12, 4))
-    EXPECT_EQ(shape.ranks(), 12);
+    EXPECT_EQ(shape.numRanks(), 12);
 }
 
 } // namespace

@@ -74,7 +74,8 @@ TEST(Papers, GridsCommunicateAsGholamiEtAlSay) {
   for (cost::Grid grid : {cost::Grid{2, 4}, {8, 8}}) {
     PipelineOptions options = dataParallel("all_reduce");
     options.grid = std::to_string(grid.pr) + "x" + std::to_string(grid.pc);
-    options.splits = {"conv*=batch:pc+pr", "MaxPool*=batch:pc+pr"};
+    for (const char *rule : {"conv*=batch:pc+pr", "MaxPool*=batch:pc+pr"})
+      llvm::cantFail(options.addSplit(rule));
     options.overlap = false;
     Step step = experiments.run(alexNet(1), 2048, cori(grid.ranks()), options);
     double seconds =

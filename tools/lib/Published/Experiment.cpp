@@ -32,8 +32,8 @@ cost::DeviceKind scaled(cost::DeviceKind device, double speed) {
 
 PipelineOptions dataParallel(llvm::StringRef sync) {
   PipelineOptions options;
-  options.search = "off";
-  options.syncs = {sync.str()};
+  options.search = planner::SearchMode::off;
+  llvm::cantFail(options.addSync(sync));
   options.priorities = options.overlapSteps = false;
   return options;
 }

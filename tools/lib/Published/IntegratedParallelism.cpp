@@ -27,7 +27,8 @@ PipelineOptions onGrid(const std::string &grid) {
 /// Only the fully connected layers are model parallel.
 PipelineOptions onMixedGrid(const std::string &grid) {
   PipelineOptions options = onGrid(grid);
-  options.splits = {"conv*=batch:pc+pr", "MaxPool*=batch:pc+pr"};
+  for (const char *rule : {"conv*=batch:pc+pr", "MaxPool*=batch:pc+pr"})
+    llvm::cantFail(options.addSplit(rule));
   return options;
 }
 
@@ -103,7 +104,7 @@ public:
                 {"ranks", "data parallel", "grid found", "ms"}};
     table.notes = {"fitted: as above"};
     PipelineOptions unsearched;
-    unsearched.search = "off";
+    unsearched.search = planner::SearchMode::off;
     for (int64_t ranks : {8, 512}) {
       Step found = run(ranks, {});
       table.rows.push_back({std::to_string(ranks),

@@ -6,37 +6,20 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/PlanReport.h"
-#include "llvm/ADT/StringExtras.h"
 #include <map>
 
 namespace partita::sweep {
 
-void printDifferences(const report::Printer &out, const plan::PlanText &before,
-                      const plan::PlanText &after) {
+void printDifferences(const report::Printer &out, const plan::Plan &before,
+                      const plan::Plan &after) {
   llvm::MapVector<std::string, std::array<std::string, 2>,
                   std::map<std::string, unsigned>>
       entries;
   for (size_t side : {0, 1}) {
-    const plan::PlanText &text = side ? after : before;
+    const plan::Plan &text = side ? after : before;
     entries["grid"][side] = plan::describeAxes(text.grid);
-    entries["servers"][side] = std::to_string(text.servers);
-    entries["bucket_bytes"][side] =
-        text.bucketBytes ? std::to_string(text.bucketBytes) : "";
-    for (auto [key, numbers] : {std::pair("micro_batch", &text.microBatch),
-                                std::pair("state_shares", &text.stateShares),
-                                std::pair("devices", &text.devices)})
-      entries[key][side] =
-          llvm::join(llvm::map_range(*numbers, llvm::itostr), ",");
-    entries["zero"][side] = std::to_string(text.zero);
-    entries["zero_group"][side] =
-        text.zeroGroup ? std::to_string(text.zeroGroup) : "";
-    if (text.gossip)
-      entries["gossip"][side] = text.gossip->topology
-                                    ? stringifyEnum(*text.gossip->topology)
-                                    : "auto";
-    entries["mix_every"][side] =
-        std::to_string(std::max<int64_t>(text.mixEvery, 1));
-    entries["recompute"][side] = llvm::join(text.recompute, " ");
+    for (const auto &[key, value] : plan::describeSettings(text))
+      entries[key.str()][side] = value;
     for (const plan::PlanLayer &layer : text.layers)
       entries["layer " + layer.name][side] = plan::printSplit(layer.items);
     for (const plan::PlanParameter &parameter : text.parameters)

@@ -5,22 +5,23 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/Replicas.h"
+#include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "passes/Plan/Splits.h"
 
 using namespace mlir;
 
-namespace partita::plan {
+namespace partita::dist {
 
 static bool shardsBatch(func::FuncOp step, StringAttr axis) {
   return llvm::any_of(llvm::seq(step.getNumArguments()), [&](unsigned i) {
     auto dim = step.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto layout = step.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
+    auto layout = step.getArgAttrOfType<LayoutAttr>(i, kLayoutAttr);
     return dim && layout &&
            llvm::is_contained(layout.getAxesOf(dim.getInt()), axis);
   });
@@ -29,20 +30,13 @@ static bool shardsBatch(func::FuncOp step, StringAttr axis) {
 /// How many consecutive replicas begin on each node of the module's machine.
 static SmallVector<int64_t> replicasOfNodes(ModuleOp module,
                                             ArrayRef<Attribute> axes) {
-  dist::GridAttr grid = dist::gridOf(module);
-  auto machine = module->getAttrOfType<dist::MachineAttr>(dist::kMachineAttr);
-  auto devices = module->getAttrOfType<DenseI64ArrayAttr>(dist::kDevicesAttr);
+  GridAttr grid = gridOf(module);
+  std::optional<cost::Machine> machine = cost::figuresOf(module);
+  std::vector<int64_t> devices =
+      cost::devicesOfRanks(grid.getNumRanks(), cost::devicesOf(module));
   auto nodeOf = [&](int64_t rank) {
-    int64_t device = devices && rank < devices.size() ? devices[rank] : rank;
-    int64_t before = 0;
-    for (dist::DeviceGroupAttr group :
-         machine ? machine.getGroups() : std::nullopt) {
-      if (device < group.getNodes() * group.getDevices())
-        return before + device / group.getDevices();
-      device -= group.getNodes() * group.getDevices();
-      before += group.getNodes();
-    }
-    return before + device;
+    return machine ? cost::placeOf(*machine, devices[rank]).node
+                   : devices[rank];
   };
   SmallVector<int64_t> nodes;
   int64_t last = -1;
@@ -77,23 +71,23 @@ static void assignPhases(ModuleOp module, int64_t phases) {
   for (nn::VariableOp parameter : parameters) {
     int64_t *lightest = llvm::min_element(loads);
     *lightest += sizeOf(parameter);
-    parameter->setAttr(dist::kMixPhaseAttr, Builder(module).getI64IntegerAttr(
-                                                lightest - loads.begin()));
+    parameter->setAttr(kMixPhaseAttr, Builder(module).getI64IntegerAttr(
+                                          lightest - loads.begin()));
   }
 }
 
-LogicalResult formReplicas(ModuleOp module, GossipChoice choice,
+LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
                            int64_t mixEvery) {
-  dist::GridAttr grid = dist::gridOf(module);
+  GridAttr grid = gridOf(module);
   auto step = module.lookupSymbol<func::FuncOp>("step");
-  auto group = module->getAttrOfType<IntegerAttr>(dist::kZeroGroupAttr);
+  auto group = module->getAttrOfType<IntegerAttr>(kZeroGroupAttr);
   Builder builder(module);
   auto refuse = [&]() -> InFlightDiagnostic {
-    return dist::emitRefusal(builder.getUnknownLoc()) << "--sync gossip: ";
+    return emitRefusal(builder.getUnknownLoc()) << "--sync gossip: ";
   };
   ArrayRef<StringAttr> outer = grid.getAxes();
   if (group)
-    outer = outer.take_front(dist::firstAxisOfGroup(grid, group.getInt()));
+    outer = outer.take_front(firstAxisOfGroup(grid, group.getInt()));
   SmallVector<Attribute> axes;
   for (StringAttr axis : outer) {
     if (grid.getAxisSize(axis) == 1 || !step)
@@ -112,8 +106,7 @@ LogicalResult formReplicas(ModuleOp module, GossipChoice choice,
   if (axes.empty())
     return success();
   for (auto variable : module.getOps<nn::VariableOp>())
-    if (auto layout =
-            variable->getAttrOfType<dist::LayoutAttr>(dist::kLayoutAttr))
+    if (auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr))
       for (ArrayAttr dim : layout.getDims())
         for (Attribute axis : dim)
           if (llvm::is_contained(axes, axis))
@@ -124,13 +117,13 @@ LogicalResult formReplicas(ModuleOp module, GossipChoice choice,
 
   SmallVector<int64_t> nodes = replicasOfNodes(module, axes);
   bool hasLevels = nodes.size() > 1 && *llvm::max_element(nodes) > 1;
-  module->setAttr(dist::GossipAttr::kKey,
-                  dist::GossipAttr::get(
-                      module.getContext(),
-                      choice.topology.value_or(hasLevels ? dist::Topology::aer
-                                                         : dist::Topology::exp),
-                      builder.getArrayAttr(axes),
-                      builder.getDenseI64ArrayAttr(nodes), mixEvery));
+  module->setAttr(GossipAttr::kKey,
+                  GossipAttr::get(module.getContext(),
+                                  topology.value_or(hasLevels ? Topology::aer
+                                                              : Topology::exp),
+                                  builder.getArrayAttr(axes),
+                                  builder.getDenseI64ArrayAttr(nodes),
+                                  mixEvery));
   module->setAttr("partita.semantics",
                   builder.getStringAttr("changes the algorithm"));
   if (mixEvery > 1)
@@ -138,4 +131,44 @@ LogicalResult formReplicas(ModuleOp module, GossipChoice choice,
   return success();
 }
 
-} // namespace partita::plan
+/// The fraction of a dimension of `size` that `rank`'s replica holds.
+static double fractionOfCut(GossipAttr gossip, GridAttr grid, const DimCut &cut,
+                            int64_t size, int64_t rank) {
+  int64_t held = 0;
+  for (auto [part, range] :
+       llvm::enumerate(rangesOf(toGrid(grid), cut, size))) {
+    auto rest = int64_t(part);
+    bool isOwn = true;
+    for (int axis : llvm::reverse(cut.axes)) {
+      isOwn &= !gossip.hasAxis(grid.getAxes()[axis]) ||
+               rest % grid.getSizes()[axis] == grid.getCoordinate(rank, axis);
+      rest /= grid.getSizes()[axis];
+    }
+    held += isOwn ? range.size() : 0;
+  }
+  return size > 0 ? double(held) / double(size) : 0;
+}
+
+double fractionOfReplica(GossipAttr gossip, GridAttr grid, LayoutAttr layout,
+                         RankedTensorType type, int64_t dim, int64_t rank) {
+  return fractionOfCut(gossip, grid, toLayout(grid, layout).dims[dim],
+                       type.getDimSize(dim), rank);
+}
+
+double fractionOfReplica(GossipAttr gossip, GridAttr grid, MicroStepsAttr steps,
+                         int64_t rank) {
+  DimCut cut;
+  for (StringRef name : steps.getAxes().getAsValueRange<StringAttr>())
+    if (int axis = grid.findAxis(name); axis >= 0)
+      cut.axes.push_back(axis);
+  int64_t samples = 0;
+  for (auto [size, trips, last] :
+       llvm::zip(steps.getSizes().asArrayRef(), steps.getTrips().asArrayRef(),
+                 steps.getLast().asArrayRef())) {
+    cut.ranges.push_back({samples, samples + size * trips + last});
+    samples = cut.ranges.back().end;
+  }
+  return fractionOfCut(gossip, grid, cut, samples, rank);
+}
+
+} // namespace partita::dist

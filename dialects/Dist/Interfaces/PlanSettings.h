@@ -1,0 +1,93 @@
+//===- PlanSettings.h - Decisions about a whole step ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// What a plan decides beside the splits of layers and the sync methods of
+// single parameters. Flags, plan files, the search and the IR all hold these
+// settings in this one struct. It is also the interface of the ways to
+// synchronize that concern the whole model (dedicated servers, gossip and ZeRO
+// groups): other code asks it what they need and change, and does not test
+// their fields.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_DIST_INTERFACES_PLANSETTINGS_H
+#define PARTITA_DIALECTS_DIST_INTERFACES_PLANSETTINGS_H
+
+#include "dialects/Dist/IR/DistDialect.h"
+#include "mlir/IR/BuiltinOps.h"
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace partita::dist {
+
+/// The most ranks that a program may have.
+constexpr int64_t kMaxRanks = int64_t(1) << 20;
+
+/// What --sync gossip asks for.
+struct GossipChoice {
+  /// Without a topology, the one that suits the machine is taken.
+  std::optional<Topology> topology;
+};
+
+/// A field that is 0, empty or unset has not been decided. DistDialect.h says
+/// what each means, at the attribute of the same name.
+struct PlanSettings {
+  int64_t servers = 0;
+  int64_t bucketBytes = 0;
+  std::vector<int64_t> microBatch;
+  /// The ZeRO stage of the parameters that name no method, frozen ones too.
+  std::optional<int> zero;
+  int64_t zeroGroup = 0;
+  std::vector<int64_t> stateShares;
+  std::optional<GossipChoice> gossip;
+  int64_t mixEvery = 0;
+  std::vector<std::string> recompute;
+  std::vector<int64_t> devices;
+
+  /// Takes every setting that `other` has decided.
+  void overrideWith(const PlanSettings &other);
+
+  /// Returns the settings of a planned module. The stage is the highest that a
+  /// parameter has.
+  static PlanSettings of(mlir::ModuleOp module);
+
+  /// Reports settings that conflict whatever the model and the grid are.
+  mlir::LogicalResult verify(mlir::MLIRContext *context) const;
+  /// Checks the settings against a module whose splits are complete, and
+  /// records them there. The stage and the patterns are left to the passes that
+  /// apply them to parameters and layers.
+  mlir::LogicalResult writeTo(mlir::ModuleOp module) const;
+  /// Returns the method of the parameters that name none, after `writeTo`.
+  /// Nothing means that they stay as they are.
+  std::optional<SyncMethod> defaultMethod(mlir::ModuleOp module) const;
+  /// Reports what was asked for in vain, once all parameters have a method.
+  mlir::LogicalResult verifyEffect(mlir::ModuleOp module) const;
+
+  int zeroStage() const { return zero.value_or(0); }
+  /// Returns the number of ranks that the program has beside its grid.
+  int64_t extraRanks() const { return servers; }
+  /// True if a step differs from that of one rank by more than rounding.
+  bool changesAlgorithm() const { return gossip.has_value(); }
+  /// Removes the settings that change the algorithm.
+  void makeExact() {
+    gossip.reset();
+    mixEvery = 0;
+  }
+  /// True if the settings make sense for several ranks only.
+  bool needsSeveralRanks() const { return zero > 0 || zeroGroup > 0 || gossip; }
+  /// True if they say which ranks shard state together, or in which proportion.
+  /// That holds for one number of ranks only.
+  bool placesShards() const { return zeroGroup > 0 || !stateShares.empty(); }
+
+  /// Returns "ZeRO stage 2, recomputation", or "" for neither.
+  std::string describeSavings() const;
+};
+
+} // namespace partita::dist
+
+#endif // PARTITA_DIALECTS_DIST_INTERFACES_PLANSETTINGS_H
