@@ -1,5 +1,6 @@
 partita_add_passes(Pipelines
   Configure.cpp
+  Inspection.cpp
   Pipelines.cpp
   Registration.cpp
   Settings.cpp

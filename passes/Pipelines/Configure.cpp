@@ -32,6 +32,8 @@ static LogicalResult loadMachine(ModuleOp module, StringRef path) {
   if (machines.size() > 1)
     return emitError(loc) << path << " has " << machines.size()
                           << " machines, expected one";
+  for (cost::DeviceGroup &group : machines.front().groups)
+    group.keepUsableMemory();
   cost::setMachine(module, machines.front());
   return success();
 }

@@ -58,32 +58,28 @@ const PhaseEntry &entryOf(Phase phase) {
 
 /// Whether a --split rule names dimensions, which are those of the graph as it
 /// was exported.
-bool namesDimensions(StringRef text) {
-  std::string error;
-  std::optional<plan::SplitRule> rule = plan::parseSplitRule(text, error);
-  return rule && !llvm::all_of(rule->items, [](const plan::SplitItem &item) {
-           return plan::isRole(item.what) && item.sizes.empty();
-         });
+bool namesDimensions(const plan::SplitRule &rule) {
+  return !llvm::all_of(rule.items, [](const plan::SplitItem &item) {
+    return plan::isRole(item.what) && item.sizes.empty();
+  });
 }
 
 /// Faults of the options are left to the plan phase, which reports them.
 void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
-  std::string error;
-  plan::GridStyle style = plan::parseGrid(options.grid, options.ranks, error)
-                              .value_or(plan::GridText())
-                              .style;
+  plan::GridStyle style =
+      llvm::expectedToOptional(plan::parseGrid(options.grid, options.ranks))
+          .value_or(plan::GridText())
+          .style;
   bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
   // The gradient of a split projection is no single matmul of two factors.
   bool splits =
       mayRewrite &&
       (style == plan::GridStyle::model ||
        style == plan::GridStyle::modelAndBatch) &&
-      llvm::none_of(options.syncs, [&](StringRef text) {
-        auto rule = plan::parseSyncRule(text, error);
-        return rule &&
-               !dist::definitionOf(rule->choice.method).reducesGradient();
+      llvm::all_of(options.syncs, [](const plan::SyncRule &rule) {
+        return dist::definitionOf(rule.choice.method).reducesGradient();
       });
-  std::optional<plan::PlanText> file = options.givenPlan();
+  std::optional<plan::Plan> file = options.givenPlan();
   auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
     if (file ? StringRef(file->rewrites).contains(pass->getArgument())
              : byDefault)
@@ -96,9 +92,8 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createStabilizeNumerics());
   FuseLayersOptions layers;
   std::vector<std::string> named;
-  for (StringRef text : options.splits)
-    if (std::optional<plan::SplitRule> rule = plan::parseSplitRule(text, error))
-      named.push_back(rule->pattern);
+  for (const plan::SplitRule &rule : options.splits)
+    named.push_back(rule.pattern);
   layers.keep = named;
   add(createFuseLayers(layers, options.onLayerFound),
       mayRewrite && options.fuseLayers);
@@ -127,7 +122,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createDowncastDoubles());
   // Before the rewrites, so that variables and masks do not depend on the plan.
   addFineTuning(manager, options);
-  manager.addPass(createChooseStorage({options.frozenType, options.precision}));
+  manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
+                                       spellingOf(options.precision).str()}));
   addRewrites(manager, options);
   // Three functions of one, so that each can differ.
   AppendLossOptions loss;
@@ -147,17 +143,17 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   gradients.groups = options.groups;
   gradients.clipNorm = options.clipNorm.value_or(0);
   // Small gradients are 0 in fp16, which has few exponents.
-  if (options.precision == "fp16")
+  if (options.precision == Precision::fp16)
     gradients.lossScale = options.lossScale;
   manager.addPass(createBuildGradients(gradients, options.hyperparameters));
   // Gradient rules recompute what others have computed.
-  manager.addPass(createCSEPass());
+  manager.addPass(createCrossPassCSE());
   manager.addPass(createJoinPads());
   // When all products are known, those of gradients, too.
-  if (options.precision != "fp32") {
-    NarrowProductsOptions narrow;
-    narrow.type = options.precision;
-    manager.addPass(createNarrowProducts(narrow));
+  if (options.precision != Precision::fp32) {
+    MixedPrecisionOptions mixed;
+    mixed.type = spellingOf(options.precision).str();
+    manager.addPass(createMixedPrecision(mixed));
   }
   // When all users of a weight are known, and the type that each multiplies.
   manager.addPass(createCompressWeights());
@@ -195,7 +191,7 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // On shards, so that plans need not know layouts.
   manager.addPass(createPropagateLayouts());
   // Channel vectors are computed several times until here.
-  manager.addPass(createCSEPass());
+  manager.addPass(createCrossPassCSE());
   // Before loops take in what a product does on the way.
   manager.addPass(createFuseEpilogues());
   // Now that it is known between which operations nothing is resharded.
@@ -225,11 +221,9 @@ void addConfigure(OpPassManager &manager, Phase phase,
   configure.machineFile = options.machineFile;
   std::vector<int64_t> sizes;
   if (phase == Phase::plan)
-    sizes = options.microBatch.empty()
-                ? options.givenPlan().value_or(plan::PlanText()).microBatch
-                : options.microBatch;
+    sizes = options.merged().microBatch;
   configure.microBatch = sizes;
-  configure.downcast = options.commPrecision == "bf16";
+  configure.downcast = options.commPrecision == CommPrecision::bf16;
   std::vector<std::string> settings;
   if (phase == Phase::train)
     settings = trainingSettings(options);
@@ -319,7 +313,9 @@ LogicalResult partita::runPhase(ModuleOp module, Phase phase,
   // The verifier of operations takes as long as some passes.
   manager.enableVerifier(options.checks);
   addPhase(manager, phase, options);
-  return manager.run(module);
+  return options.inspection
+             ? options.inspection->run(manager, module, phaseName(phase))
+             : manager.run(module);
 }
 
 LogicalResult partita::runPhases(ModuleOp module, Phase last,
@@ -350,6 +346,8 @@ partita::searchPlan(ModuleOp trained, const PipelineOptions &options) {
   addConfigure(manager, Phase::plan, options);
   if (failed(manager.run(trained)))
     return std::nullopt;
+  TimingScope timed =
+      options.inspection ? options.inspection->time("search") : TimingScope();
   auto threads = useThreads(trained.getContext(), true);
   return planner::findPlan(trained, options, loweringOf(options));
 }

@@ -16,6 +16,7 @@
 #include "dialects/NN/Optimizers/Optimizer.h"
 #include "mlir/IR/DialectRegistry.h"
 #include "passes/AutoPlan/Selection/Search.h"
+#include "passes/Pipelines/Inspection.h"
 #include <optional>
 #include <string>
 #include <vector>
@@ -29,6 +30,23 @@ enum class Phase { import, train, plan, spmd, schedule, source };
 llvm::StringRef phaseName(Phase phase);
 llvm::StringRef phaseDescription(Phase phase);
 std::optional<Phase> parsePhase(llvm::StringRef name);
+
+/// The type of the factors of matmuls and convolutions in training.
+enum class Precision { fp32, tf32, bf16, fp16 };
+constexpr llvm::StringLiteral choicesOf(Precision) {
+  return "fp32|tf32|bf16|fp16";
+}
+
+/// The type in which gradients are reduced.
+enum class CommPrecision { fp32, bf16 };
+constexpr llvm::StringLiteral choicesOf(CommPrecision) { return "fp32|bf16"; }
+
+/// The type in which frozen weights are stored. `automatic` keeps the 16-bit
+/// type that their file has, if any.
+enum class FrozenType { automatic, fp32, bf16, nf4 };
+constexpr llvm::StringLiteral choicesOf(FrozenType) {
+  return "auto|fp32|bf16|nf4";
+}
 
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
@@ -51,9 +69,7 @@ struct PipelineOptions : planner::SearchOptions {
   std::optional<double> loraAlpha;
   /// The rate at which the inputs of adapters are dropped.
   double loraDropout = 0;
-  /// What frozen weights are stored in: fp32, bf16, nf4, or auto for the 16-bit
-  /// type that their file has, if any.
-  std::string frozenType = "auto";
+  FrozenType frozenType = FrozenType::automatic;
   /// Of the adapters' initial values.
   int64_t seed = 0;
   /// The largest global norm of the gradients; none: they are not clipped.
@@ -65,11 +81,8 @@ struct PipelineOptions : planner::SearchOptions {
   static constexpr double kDefaultLr = 0.01;
   /// Those that the user gave; the optimizer has defaults for the rest.
   nn::Hyperparameters hyperparameters;
-  /// fp32, or what products and convolutions of training multiply: bf16 or
-  /// fp16.
-  std::string precision = "fp32";
-  /// What gradients are reduced in: fp32 or bf16.
-  std::string commPrecision = "fp32";
+  Precision precision = Precision::fp32;
+  CommPrecision commPrecision = CommPrecision::fp32;
   /// Recognise attention, layer norms and rotary embeddings.
   bool fuseLayers = true;
   /// Is told the kind and node of each, and why it is not fused, or "".
@@ -79,9 +92,6 @@ struct PipelineOptions : planner::SearchOptions {
   double lossScale = 65536;
   /// A machine file to read in place of `machine`.
   std::string machineFile;
-  /// Samples per micro-step: one size, or one for each batch shard. Empty:
-  /// gradients are not accumulated.
-  std::vector<int64_t> microBatch;
 
   /// Communicate while the backward pass computes.
   bool overlap = true;
@@ -99,6 +109,8 @@ struct PipelineOptions : planner::SearchOptions {
 
   /// Check the contracts of plan, partition and schedule.
   bool checks = true;
+  /// Prints IR and times passes where the user has asked for it; may be null.
+  std::shared_ptr<Inspection> inspection;
 };
 
 /// Appends the passes of one phase, its contract check last.

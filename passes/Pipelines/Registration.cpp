@@ -56,6 +56,8 @@ public:
   }
 
   PipelineOptions values;
+  /// What is wrong with the values of options.
+  std::vector<std::string> faults;
 
 private:
   template <typename Flag, typename Setter>
@@ -70,6 +72,25 @@ private:
   template <typename T>
   void bind(StringRef name, std::optional<T> &field, StringRef help) {
     add<Option<T>>(name, help, [&field](const T &value) { field = value; });
+  }
+  template <typename Enum> void bindChoice(StringRef name, Enum &field) {
+    add<Option<std::string>>(
+        name, choicesOf(field), [=, &field](StringRef text) {
+          if (!parseChoice(text, field))
+            faults.push_back(
+                (name + ": found '" + text + "', expected " + choicesOf(field))
+                    .str());
+        });
+  }
+  void bindRules(StringRef name,
+                 llvm::Error (plan::PlanOptions::*addRule)(StringRef),
+                 StringRef help) {
+    add<Option<std::string>>(name, help, [=](StringRef text) {
+      if (llvm::Error error = (values.*addRule)(text))
+        faults.push_back(
+            ("--" + name + " '" + text + "': " + toString(std::move(error)))
+                .str());
+    });
   }
   /// Rules contain commas, so they are no list option.
   void bind(StringRef name, std::vector<std::string> &rules, StringRef help) {
@@ -105,7 +126,7 @@ private:
     bind("lora", values.lora, "PATTERN=RANK; may be repeated");
     bind("lora-alpha", values.loraAlpha, "adapters are scaled by alpha / rank");
     bind("lora-dropout", values.loraDropout, "dropout rate of the adapters");
-    bind("frozen-type", values.frozenType, "auto, fp32, bf16 or nf4");
+    bindChoice("frozen-type", values.frozenType);
     bind("seed", values.seed, "seed of the adapters");
     bind("group", values.groups, "PATTERN:NAME=X,...; may be repeated");
     bind("optimizer", values.optimizer, "the optimizer");
@@ -120,8 +141,8 @@ private:
         add<Option<double>>(each.flag, each.help, set);
     }
     bind("clip-norm", values.clipNorm, "largest global norm of the gradients");
-    bind("precision", values.precision, "fp32, tf32, bf16 or fp16");
-    bind("comm-precision", values.commPrecision, "fp32 or bf16");
+    bindChoice("precision", values.precision);
+    bindChoice("comm-precision", values.commPrecision);
     bind("fuse-layers", values.fuseLayers, "recognise attention and norms");
     bind("loss-scale", values.lossScale, "initial loss scale of fp16");
   }
@@ -129,8 +150,10 @@ private:
   void bindDecisions() {
     bind("ranks", values.ranks, "number of ranks");
     bind("grid", values.grid, "axes of the grid, or a shorthand");
-    bind("split", values.splits, "PATTERN=SPLIT; may be repeated");
-    bind("sync", values.syncs, "[PATTERN=]METHOD; may be repeated");
+    bindRules("split", &plan::PlanOptions::addSplit,
+              "PATTERN=SPLIT; may be repeated");
+    bindRules("sync", &plan::PlanOptions::addSync,
+              "[PATTERN=]METHOD; may be repeated");
     bind("plan", values.planFile, "a plan file");
     bind("servers", values.servers, "parameter servers beside the grid");
     bind("zero", values.zero, "the ZeRO stage");
@@ -142,7 +165,7 @@ private:
   }
 
   void bindSearch() {
-    bind("search", values.search, "auto, on or off");
+    bindChoice("search", values.search);
     bind("ties", values.ties, "give repeated blocks one plan");
     bind("gpus", values.forGpus, "assume GPUs where there is no machine");
     bind("finalists", values.finalists, "the most plans to simulate");
@@ -168,10 +191,12 @@ void registerPhase(Phase phase) {
   registerPassPipeline(
       ("partita-" + phaseName(phase) + "-pipeline").str(),
       phaseDescription(phase),
-      [phase](OpPassManager &manager, StringRef text, auto /*onError*/) {
+      [phase](OpPassManager &manager, StringRef text, auto onError) {
         PhaseFlags flags(phase);
         if (failed(flags.parseFromString(text)))
           return failure();
+        if (!flags.faults.empty())
+          return onError(llvm::join(flags.faults, "; "));
         addPhase(manager, phase, flags.values);
         return success();
       },

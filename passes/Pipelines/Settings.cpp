@@ -6,17 +6,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Pipelines/Settings.h"
+#include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/xxhash.h"
-#include <charconv>
 
 namespace partita {
-
-/// Returns the shortest text that reads back as the same number.
-static std::string shortestText(double number) {
-  std::array<char, 32> text{};
-  return {text.data(), std::to_chars(text.begin(), text.end(), number).ptr};
-}
 
 std::vector<std::string> trainingSettings(const PipelineOptions &options) {
   std::vector<std::string> settings;
@@ -32,7 +26,7 @@ std::vector<std::string> trainingSettings(const PipelineOptions &options) {
   auto addNumber = [&](const llvm::Twine &flag, std::optional<double> value,
                        std::optional<double> byDefault = std::nullopt) {
     if (value && value != byDefault)
-      add(flag, shortestText(*value));
+      add(flag, formatShortest(*value));
   };
   const PipelineOptions defaults;
 
@@ -42,7 +36,7 @@ std::vector<std::string> trainingSettings(const PipelineOptions &options) {
   addNumber("--ignore-index", options.ignoreIndex, -100);
   addNumber("--label-smoothing", options.labelSmoothing, 0);
   add("--class-weights",
-      llvm::join(llvm::map_range(options.classWeights, shortestText), ","));
+      llvm::join(llvm::map_range(options.classWeights, formatShortest), ","));
   addNumber("--huber-delta", options.huberDelta, 1);
 
   addNumber("--lr", options.lr);
@@ -62,11 +56,12 @@ std::vector<std::string> trainingSettings(const PipelineOptions &options) {
   addNumber("--lora-alpha", options.loraAlpha, 8);
   addNumber("--lora-dropout", options.loraDropout, 0);
   // The other two types hold the same numbers.
-  if (options.frozenType == "bf16" || options.frozenType == "nf4")
-    add("--frozen-type", options.frozenType);
+  if (options.frozenType == FrozenType::bf16 ||
+      options.frozenType == FrozenType::nf4)
+    add("--frozen-type", spellingOf(options.frozenType).str());
 
   if (options.precision != defaults.precision)
-    add("--precision", options.precision);
+    add("--precision", spellingOf(options.precision).str());
   addNumber("--loss-scale", options.lossScale, defaults.lossScale);
   return settings;
 }

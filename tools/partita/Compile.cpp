@@ -17,13 +17,12 @@
 #include "codegen/Program/EmitProgram.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/PlanWriter.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
-#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/PlanReport.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
@@ -91,8 +90,8 @@ std::string Compilation::fitToGpus(bool builds) {
   std::optional<cost::Machine> &machine = options.pipeline.machine;
   if (machine && !hasArchs)
     build.archs = architecturesOf(*machine, build.archs);
-  if (reserveGpuMemory())
-    say() << "memory    " << frontend::kReserveNote << '\n';
+  if (isReserved)
+    say() << "memory    " << cost::kReserveNote << '\n';
   std::string obstacle =
       checkPrecision(build.archs, options.pipeline.precision);
   if (obstacle.empty() && builds)
@@ -143,10 +142,8 @@ int Compilation::run(const frontend::Model &model) {
     say() << "planned   " << sweep::describePlan(found) << '\n';
     if (std::string idle = sweep::describeIdleRanks(found); !idle.empty())
       say() << "partita: note: " << idle << '\n';
-    const planner::Setup &setup = found.result.chosen.setup;
     if (found.result.isShortOfMemory)
-      saySavings(
-          planner::describeSavings(setup.zero, !setup.recompute.empty()));
+      saySavings(found.result.chosen.setup.describeSavings());
     if (std::string left = planner::describeLeftOut(found.result);
         !left.empty())
       say() << "partita: note: the plan " << left << '\n';
@@ -195,16 +192,14 @@ void Compilation::describeProgram() {
         formatBytes(double(classOp.getPersistentBytes().value_or(0))));
   }
   int64_t collectives = 0, bytes = 0;
-  for (auto function : module.getOps<func::FuncOp>()) {
-    auto trips = function->getAttrOfType<IntegerAttr>(spmd::kTripsAttr);
-    int64_t times =
-        trips ? trips.getInt() : spmd::phaseOf(function) == spmd::Phase::step;
-    if (function.getName().ends_with("_c0"))
-      for (auto op : function.getOps<spmd::CommunicateOp>()) {
-        collectives += times;
-        bytes += times * spmd::bufferBytes(op.getBuffer());
-      }
-  }
+  spmd::ClassOp first = *module.getOps<spmd::ClassOp>().begin();
+  if (func::FuncOp step = first.getFunction(spmd::Phase::step))
+    for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
+      for (Operation *action : run.actions)
+        if (auto op = dyn_cast<spmd::CommunicateOp>(action)) {
+          collectives += run.times;
+          bytes += run.times * spmd::bufferBytes(op.getBuffer());
+        }
   if (collectives)
     say() << formatv("per step  {0} collectives on {1}\n", collectives,
                      formatBytes(double(bytes)));
@@ -381,7 +376,7 @@ int runLint(const Words &words) {
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.quiet = true;
-  if (line.options.pipeline.precision == "fp16") {
+  if (line.options.pipeline.precision == Precision::fp16) {
     line.options.pipeline.forGpus = true;
     line.build.target = codegen::Target::cuda;
   }

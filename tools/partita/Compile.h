@@ -32,7 +32,7 @@ public:
   bool namesOutput = true;
 
 private:
-  /// Adapts architectures and memory to the machine; what stands against a
+  /// Adapts the architectures to the machine; what stands against a
   /// program for its GPUs, or "".
   std::string fitToGpus(bool builds);
   bool advance(Phase phase);

@@ -48,23 +48,23 @@ architecturesOf(const cost::Machine &machine,
 }
 
 std::string checkPrecision(llvm::ArrayRef<std::string> architectures,
-                           llvm::StringRef precision) {
+                           Precision precision) {
   constexpr int kAmpere = 80;
-  if (precision != "bf16" && precision != "tf32")
+  if (precision != Precision::bf16 && precision != Precision::tf32)
     return "";
   for (const std::string &architecture : architectures)
     if (int number = codegen::numberOfArch(architecture);
         number > 0 && number < kAmpere)
-      return "--precision " + precision.str() +
+      return "--precision " + spellingOf(precision).str() +
              " needs sm_80 or newer, but the program is for " + architecture +
              "; use --precision fp16";
   return "";
 }
 
-std::string checkCpuPrecision(llvm::StringRef precision) {
-  if (precision != "fp16" && precision != "tf32")
+std::string checkCpuPrecision(Precision precision) {
+  if (precision != Precision::fp16 && precision != Precision::tf32)
     return "";
-  return "--precision " + precision.str() +
+  return "--precision " + spellingOf(precision).str() +
          " is for GPUs; give --target cuda, or use bf16 or fp32 on cpus";
 }
 

@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_PARTITA_GPUTARGET_H
 #define PARTITA_TOOLS_PARTITA_GPUTARGET_H
 
-#include "dialects/Dist/Machine/Machine.h"
+#include "passes/Pipelines/Pipelines.h"
 
 namespace partita::driver {
 
@@ -19,9 +19,9 @@ std::vector<std::string> architecturesOf(const cost::Machine &machine,
 
 /// Why these architectures cannot compute in this precision, or "".
 std::string checkPrecision(llvm::ArrayRef<std::string> architectures,
-                           llvm::StringRef precision);
+                           Precision precision);
 /// The same for CPUs.
-std::string checkCpuPrecision(llvm::StringRef precision);
+std::string checkCpuPrecision(Precision precision);
 
 } // namespace partita::driver
 

@@ -6,16 +6,17 @@
 //===----------------------------------------------------------------------===//
 
 #include "ModelCommand.h"
+#include "mlir/Pass/PassRegistry.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Plan/SyncText.h"
 #include "passes/Train/RuleText.h"
 #include "runtime/io/NumberList.h"
 #include "runtime/text/Quantity.h"
-#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Frontend/ThisHost.h"
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/MemoryBuffer.h"
+#include <mutex>
 
 using namespace mlir;
 
@@ -111,7 +112,6 @@ std::string addMachines(StringRef path, ModelCommand &line) {
     return "a machine file; " + error;
   frontend::warnOfCalibrations(machines);
   llvm::append_range(line.machines, machines);
-  line.options.pipeline.machine = line.machines.front();
   return "";
 }
 
@@ -129,6 +129,25 @@ void addChoice(Command &line, const char *name, const char *choices,
   line.option(name, choices, help, [=](StringRef given) {
     set(given);
     return llvm::is_contained(llvm::split(choices, '|'), given) ? "" : choices;
+  });
+}
+
+template <typename Enum>
+void addChoice(Command &line, const char *name, const char *help, Enum &value) {
+  addChoice(line, name, choicesOf(value).data(), help,
+            [&value](StringRef given) { parseChoice(given, value); });
+}
+
+/// An option whose rules `add` parses. `check` reports their faults, which are
+/// sentences of their own.
+void addRules(ModelCommand &line, const char *name, const char *value,
+              std::string help,
+              llvm::Error (plan::PlanOptions::*add)(StringRef)) {
+  line.option(name, value, std::move(help), [=, &line](StringRef given) {
+    std::string error = llvm::toString((line.options.pipeline.*add)(given));
+    if (!error.empty() && line.ruleError.empty())
+      line.ruleError = "option " + std::string(name) + ": " + error;
+    return "";
   });
 }
 
@@ -271,16 +290,16 @@ void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
               "'*': everything, between automatic checkpoints; auto: as the "
               "search chooses; off: nothing; may be repeated",
               appendTo(pipeline.recompute));
-  line.choice("--precision", {"fp32", "tf32", "bf16", "fp16"},
-              "mixed precision: the type of matmuls, convolutions, attention "
-              "and their activations; sums and weights stay fp32 (default "
-              "fp32). tf32 only lets tensor cores round the factors of matmuls "
-              "and convolutions. tf32 and fp16 need --target cuda",
-              pipeline.precision);
-  line.choice("--comm-precision", {"fp32", "bf16"},
-              "the type in which gradients are all-reduced or reduce-scattered "
-              "(default fp32)",
-              pipeline.commPrecision);
+  addChoice(line, "--precision",
+            "mixed precision: the type of matmuls, convolutions, attention "
+            "and their activations; sums and weights stay fp32 (default "
+            "fp32). tf32 only lets tensor cores round the factors of matmuls "
+            "and convolutions. tf32 and fp16 need --target cuda",
+            pipeline.precision);
+  addChoice(line, "--comm-precision",
+            "the type in which gradients are all-reduced or reduce-scattered "
+            "(default fp32)",
+            pipeline.commPrecision);
   line.onOff("--fuse-layers",
              "compute attention, layer norms and rotary embeddings with fused "
              "kernels (default on)",
@@ -316,11 +335,11 @@ void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
                 bool isRate = !given.getAsDouble(rate) && rate >= 0 && rate < 1;
                 return isRate ? "" : "a rate from 0 to below 1";
               });
-  line.choice("--frozen-type", {"auto", "fp32", "bf16", "nf4"},
-              "what frozen weights are stored in; auto keeps the 16-bit type "
-              "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
-              "does (default auto)",
-              pipeline.frozenType);
+  addChoice(line, "--frozen-type",
+            "what frozen weights are stored in; auto keeps the 16-bit type "
+            "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
+            "does (default auto)",
+            pipeline.frozenType);
   line.option("--unfreeze", "PATTERN",
               "train these in full despite --freeze and --lora, as a new head; "
               "may be repeated",
@@ -369,21 +388,21 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
             "2x2:model+batch (the default of RxC), 2x2:domain+batch, 2x2:paper "
             "(convolutions as domain+batch, matmuls as model+batch)",
             pipeline.grid);
-  line.option("--split", "PATTERN=SPLIT",
-              "how to shard the layers whose ONNX node or parameter matches "
-              "PATTERN (with * and ?), for example "
-              "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; may be "
-              "repeated, later ones win; partita compile --help has the syntax",
-              appendTo(pipeline.splits));
+  addRules(line, "--split", "PATTERN=SPLIT",
+           "how to shard the layers whose ONNX node or parameter matches "
+           "PATTERN (with * and ?), for example "
+           "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; may be "
+           "repeated, later ones win; partita compile --help has the syntax",
+           &plan::PlanOptions::addSplit);
   line.text("--plan", "FILE",
             "a plan file (JSON, as --emit=plan-file writes it) with the grid "
             "and the split of every layer; --grid and --split win",
             pipeline.planFile);
-  line.option("--sync", "[PATTERN=]METHOD",
-              "how to reduce the gradients of parameters or ONNX nodes (with * "
-              "and ?); may be repeated, later ones win. METHOD: " +
-                  plan::syncHelp(),
-              appendTo(pipeline.syncs));
+  addRules(line, "--sync", "[PATTERN=]METHOD",
+           "how to reduce the gradients of parameters or ONNX nodes (with * "
+           "and ?); may be repeated, later ones win. METHOD: " +
+               plan::syncHelp(),
+           &plan::PlanOptions::addSync);
   addChoice(line, "--zero", "0|1|2|3|auto",
             "ZeRO stage: ranks shard the optimizer state (1), the gradients "
             "too (2), the parameters too (3); auto (default): as the plan says "
@@ -430,11 +449,11 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
               "plan for the speeds that the ranks of an earlier run of this "
               "model had, from its --metrics file",
               [&](StringRef given) { return setSpeeds(given, line.options); });
-  line.choice("--search", {"auto", "on", "off"},
-              "search for the plan with the shortest simulated step; auto "
-              "(default): unless a grid, split, sync method or plan is given; "
-              "on: within what is given; off: data parallel",
-              pipeline.search);
+  addChoice(line, "--search",
+            "search for the plan with the shortest simulated step; auto "
+            "(default): unless a grid, split, sync method or plan is given; "
+            "on: within what is given; off: data parallel",
+            pipeline.search);
   addChoice(line, "--allow", "gossip",
             "search, and choose gossip and its topology where that is faster, "
             "although it changes the algorithm",
@@ -462,6 +481,32 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
              pipeline.overlapHalos);
 }
 
+void addInspectionOptions(Command &line, Inspection &inspection) {
+  auto addPassTo = [](std::vector<std::string> &passes) {
+    return [&passes](StringRef given) {
+      static std::once_flag once;
+      std::call_once(once, registerAllPartitaPasses);
+      passes.push_back(given.str());
+      return PassInfo::lookup(given) ? ""
+                                     : "a pass that partita-opt --help lists, "
+                                       "such as partita-propagate-splits";
+    };
+  };
+  line.heading("Inspecting the compiler (printed to stderr)");
+  line.toggle(
+      "--mlir-print-ir-after-all",
+      "print the IR after every pass, without the values of large tensors",
+      inspection.printsAfterAll);
+  line.option("--mlir-print-ir-after", "PASS",
+              "print the IR after this pass; may be repeated",
+              addPassTo(inspection.printsAfter));
+  line.option("--mlir-print-ir-before", "PASS",
+              "print the IR before this pass; may be repeated",
+              addPassTo(inspection.printsBefore));
+  line.toggle("--mlir-timing", "print how long each phase and pass took",
+              inspection.timesPasses);
+}
+
 } // namespace
 
 void ModelCommand::addModelOptions() {
@@ -469,6 +514,8 @@ void ModelCommand::addModelOptions() {
   addTrainingOptions(*this, options);
   addFineTuningOptions(*this, options.pipeline);
   addPlanOptions(*this, options.pipeline);
+  options.pipeline.inspection = std::make_shared<Inspection>();
+  addInspectionOptions(*this, *options.pipeline.inspection);
 }
 
 void ModelCommand::addTargetOptions() {
@@ -506,9 +553,11 @@ std::string ModelCommand::check() const {
     return llvm::toString(std::move(error));
   if (std::string error = checkTraining(pipeline); !error.empty())
     return error;
-  if (pipeline.allowsGossip && pipeline.search == "off")
+  if (pipeline.allowsGossip && pipeline.search == planner::SearchMode::off)
     return "--allow gossip is for the search; with --search off, give --sync "
            "gossip";
+  if (!ruleError.empty())
+    return ruleError;
   PipelineOptions checked = pipeline;
   if (comparesMachines) {
     checked.grid.clear();
@@ -528,15 +577,18 @@ std::optional<int> ModelCommand::parseWithModel(const Words &words) {
   return std::nullopt;
 }
 
-bool ModelCommand::reserveGpuMemory() {
-  PipelineOptions &pipeline = options.pipeline;
-  if (machines.empty())
-    return false;
-  bool isReserved =
-      frontend::reserveGpuMemory(*pipeline.machine, pipeline.forGpus);
+std::optional<int> ModelCommand::parse(const Words &words) {
+  std::optional<int> code = Command::parse(words);
+  completeMachines();
+  return code;
+}
+
+void ModelCommand::completeMachines() {
   for (cost::Machine &machine : machines)
-    isReserved |= frontend::reserveGpuMemory(machine, pipeline.forGpus);
-  return isReserved;
+    for (cost::DeviceGroup &group : machine.groups)
+      isReserved |= group.keepUsableMemory(options.pipeline.forGpus);
+  if (!machines.empty())
+    options.pipeline.machine = machines.front();
 }
 
 bool ModelCommand::matchProfiles(MLIRContext &context) {

@@ -23,6 +23,11 @@ struct ModelCommand : Command {
   /// Adds --target, --arch and --cpu-arch.
   void addTargetOptions();
 
+  /// Parses the words and calls `completeMachines`.
+  std::optional<int> parse(const Words &words);
+  /// Leaves the devices of --machine the memory that a program for --target can
+  /// use, and gives the first machine to `options`. Call it once after parsing.
+  void completeMachines();
   /// What is wrong with the options taken together, or "".
   std::string check() const;
   /// Parses, expects one model and checks; an exit code if the command ends.
@@ -35,9 +40,6 @@ struct ModelCommand : Command {
   /// models and applies --speeds, as `lower` does for the first. False after
   /// diagnostics.
   bool matchProfiles(mlir::MLIRContext &context);
-  /// Takes from the GPUs of --machine what is not for the arena, and says
-  /// whether there are any. The machine in IR has lost it already.
-  bool reserveGpuMemory();
   std::string modelName() const {
     return llvm::sys::path::stem(operands.front()).str();
   }
@@ -48,6 +50,10 @@ struct ModelCommand : Command {
   bool hasArchs = false;
   /// Of all --machine options; `options` has the first.
   std::vector<cost::Machine> machines;
+  /// Whether some GPU among them has lost memory to cost::kReserveNote.
+  bool isReserved = false;
+  /// What is wrong with the first faulty --split or --sync, or "".
+  std::string ruleError;
   /// Allows several machines, and leaves the grid to be checked for each.
   bool comparesMachines = false;
 };

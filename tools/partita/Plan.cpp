@@ -10,7 +10,6 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/LayerSplits.h"
-#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/OtherMachines.h"
 #include "llvm/ADT/StringExtras.h"
 
@@ -43,12 +42,12 @@ int PlanCommand::search() {
   PipelineOptions &pipeline = options.pipeline;
   if (operands.size() != 1)
     return usageError("expected one model");
-  if (std::exchange(pipeline.search, "on") == "off")
+  if (std::exchange(pipeline.search, planner::SearchMode::on) ==
+      planner::SearchMode::off)
     return usageError("--search off leaves nothing to do; partita compile "
                       "--emit plan-file writes the plan of given options");
   if (std::string error = check(); !error.empty())
     return usageError(error);
-  bool isReserved = reserveGpuMemory();
   trained = lower(context, operands[0], Phase::train);
   if (!trained)
     return kFailure;
@@ -63,7 +62,7 @@ int PlanCommand::search() {
   searched.weighsGossip = weighsGossip;
   found = searchPlan(*trained, searched);
   if (!found && isReserved)
-    llvm::errs() << "partita: note: " << frontend::kReserveNote << '\n';
+    llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
   if (!found)
     return kFailure;
   if (pipeline.microBatch.empty() && pipeline.planFile.empty() &&
@@ -78,7 +77,7 @@ int PlanCommand::search() {
   return kSuccess;
 }
 
-std::optional<plan::PlanText> readPlan(const std::string &path) {
+std::optional<plan::Plan> readPlan(const std::string &path) {
   auto say = [&](plan::PlanPosition at, const std::string &text,
                  const char *severity = "error") {
     llvm::errs() << path;
@@ -86,7 +85,7 @@ std::optional<plan::PlanText> readPlan(const std::string &path) {
       llvm::errs() << ':' << at.line << ':' << at.column;
     llvm::errs() << ": " << severity << ": " << text << '\n';
   };
-  std::optional<plan::PlanText> read = plan::readPlanFile(path, say);
+  std::optional<plan::Plan> read = plan::readPlanFile(path, say);
   if (read && !read->gridWarning.empty())
     say(read->gridPosition, read->gridWarning, "warning");
   return read;

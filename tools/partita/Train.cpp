@@ -43,7 +43,10 @@ public:
     compiler.build = target;
     compiler.output = program;
     compiler.namesOutput = false;
-    return compiler.run(*model) == kSuccess;
+    bool isCompiled = compiler.run(*model) == kSuccess;
+    // This runs in a child process, which ends without destructors.
+    options.inspection->report();
+    return isCompiled;
   }
 
   bool exportModel(const std::string &weights) const override {
@@ -165,6 +168,7 @@ int runTrain(const Words &words) {
     if (flag.name == "--seed" || flag.name == "--quiet")
       compiler.parseSilently({flag.word()});
   compiler.operands = line.operands;
+  compiler.completeMachines();
   training.pipeline = compiler.options.pipeline;
   training.build = compiler.build;
   training.wantsOnnx = !training.trainedModel.empty();

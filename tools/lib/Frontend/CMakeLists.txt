@@ -1,6 +1,5 @@
 partita_add_library(PartitaFrontend
   Diagnostics.cpp
-  GpuReserve.cpp
   Model.cpp
   ThisHost.cpp
   Workload.cpp

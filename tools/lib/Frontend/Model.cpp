@@ -7,10 +7,9 @@
 
 #include "tools/lib/Frontend/Model.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/Upgrade.h"
 #include "mlir/Parser/Parser.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Plan/SplitText.h"
-#include "passes/Plan/SyncText.h"
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/Support/FileSystem.h"
 
@@ -19,16 +18,10 @@ using namespace mlir;
 namespace partita::frontend {
 
 std::string checkPlanOptions(const PipelineOptions &pipeline) {
-  std::string error;
-  if (!pipeline.grid.empty() &&
-      !plan::parseGrid(pipeline.grid, pipeline.ranks, error))
-    return "option --grid: " + error;
-  for (const std::string &split : pipeline.splits)
-    if (!plan::parseSplitRule(split, error))
-      return "option --split: " + error;
-  for (const std::string &sync : pipeline.syncs)
-    if (!plan::parseSyncRule(sync, error))
-      return "option --sync: " + error;
+  if (!pipeline.grid.empty())
+    if (llvm::Error error =
+            plan::parseGrid(pipeline.grid, pipeline.ranks).takeError())
+      return "option --grid: " + toString(std::move(error));
   if (!pipeline.splits.empty() && pipeline.grid.empty() &&
       pipeline.planFile.empty() && pipeline.ranks == 0)
     return "--split needs a grid to split over; give --grid such as pr=2,pc=2, "
@@ -87,10 +80,12 @@ static Model readFile(MLIRContext &context, StringRef path,
     return model;
   }
   model.module = parseSourceFile<ModuleOp>(path, ParserConfig(&context));
-  ArrayRef<int64_t> sizes = options.pipeline.microBatch;
-  if (model.module && !sizes.empty() && phaseOf(*model.module) >= Phase::plan &&
-      (*model.module)->getAttr(dist::kMicroBatchAttr) !=
-          DenseI64ArrayAttr::get(&context, sizes)) {
+  if (!model.module)
+    return model;
+  upgradeModule(*model.module);
+  const std::vector<int64_t> &sizes = options.pipeline.microBatch;
+  if (!sizes.empty() && phaseOf(*model.module) >= Phase::plan &&
+      dist::PlanSettings::of(*model.module).microBatch != sizes) {
     emitError(FileLineColLoc::get(&context, path, 0, 0))
         << "was planned without this --micro-batch; start from the model or "
            "from the IR of --emit=train";

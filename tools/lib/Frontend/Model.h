@@ -24,7 +24,7 @@ struct ModelOptions {
   bool hasLoss = false;
 };
 
-/// What is wrong with the text of the grid and the rules, or "".
+/// What is wrong with the grid, or missing for the rules, or "".
 std::string checkPlanOptions(const PipelineOptions &pipeline);
 
 /// A context with all dialects that prints its diagnostics to stderr.

@@ -35,8 +35,8 @@ std::string describeWorkload(ModuleOp imported, StringRef path,
   if (auto forward = imported.lookupSymbol<func::FuncOp>("forward"))
     for (unsigned input = 0; input < forward.getNumArguments(); ++input)
       text += " " + sampleShape(forward, input);
-  if (options.precision != "fp32")
-    text += ", " + options.precision;
+  if (options.precision != Precision::fp32)
+    text += ", " + spellingOf(options.precision).str();
   for (auto [flag, rules] :
        {std::pair("freeze", &options.freeze), std::pair("lora", &options.lora),
         std::pair("unfreeze", &options.unfreeze)})

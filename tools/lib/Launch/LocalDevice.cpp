@@ -35,7 +35,7 @@ static double memoryOfGpu() {
 }
 
 void planForLocalDevice(PipelineOptions &options) {
-  if (options.machine || options.ranks > 1 || options.servers > 0 ||
+  if (options.machine || options.ranks > 1 || options.extraRanks() > 0 ||
       !options.planFile.empty() || !planner::leavesPlanOpen(options))
     return;
   double memory =

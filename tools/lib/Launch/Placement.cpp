@@ -54,15 +54,9 @@ static int64_t slotsOf(const HostList &hosts) {
   return slots;
 }
 
-static int64_t serversOf(const PipelineOptions &options) {
-  return options.servers
-             ? options.servers
-             : options.givenPlan().value_or(plan::PlanText()).servers;
-}
-
 /// The ranks that train, if the user chose their number; else 0.
 static int64_t fixedWorkers(const PipelineOptions &options) {
-  std::optional<plan::PlanText> plan = options.givenPlan();
+  std::optional<plan::Plan> plan = options.givenPlan();
   bool isFixed = options.ranks || llvm::any_of(options.grid, llvm::isDigit) ||
                  (plan && !plan->grid.axes.empty());
   return isFixed ? planner::ranksAskedFor(options) : 0;
@@ -94,8 +88,9 @@ std::string assignSlots(HostList &hosts, PipelineOptions &options) {
     return llvm::formatv(
         "--hosts names {0} hosts, expected at most the {1} nodes of --machine",
         hosts.size(), machine->nodes());
-  int64_t workers = fixedWorkers(options), servers = serversOf(options);
-  int64_t ranks = std::max<int64_t>(workers, 1) + servers;
+  int64_t workers = fixedWorkers(options),
+          extra = options.merged().extraRanks();
+  int64_t ranks = std::max<int64_t>(workers, 1) + extra;
   int64_t open =
       llvm::count_if(hosts, [](const HostSlots &host) { return !host.slots; });
   int64_t taken = 0;
@@ -121,7 +116,7 @@ std::string assignSlots(HostList &hosts, PipelineOptions &options) {
     return llvm::formatv(
         "the job has {0} ranks, expected at most the {1} of --hosts {2}", ranks,
         slotsOf(hosts), printHosts(hosts));
-  options.ranks = workers ? workers : slotsOf(hosts) - servers;
+  options.ranks = workers ? workers : slotsOf(hosts) - extra;
   options.ranksAreLimit = !workers;
   return "";
 }
@@ -134,34 +129,6 @@ static cost::Machine machineOf(const HostList &hosts,
     llvm::append_range(devices,
                        llvm::ArrayRef(host.devices).take_front(host.slots));
   return cost::selectDevices(machine, devices);
-}
-
-/// Sets aside what holds for one number of ranks only.
-static void shrink(Placement &placement, int64_t slots) {
-  PipelineOptions &options = placement.options;
-  // Accumulation stays, as memory only gets scarcer.
-  if (options.microBatch.empty())
-    options.microBatch =
-        options.givenPlan().value_or(plan::PlanText()).microBatch;
-  if (!options.microBatch.empty())
-    options.microBatch = {*llvm::min_element(options.microBatch)};
-  options.servers = std::min(options.servers, slots / 2);
-  options.ranks = slots - options.servers;
-  auto drop = [&](const char *flag, auto &value) {
-    if (!value.empty())
-      placement.dropped.emplace_back(flag);
-    value.clear();
-  };
-  drop("--grid", options.grid);
-  drop("--split", options.splits);
-  drop("--plan", options.planFile);
-  drop("--state-shares", options.stateShares);
-  if (options.zeroGroup > 0 && options.ranks % options.zeroGroup != 0) {
-    placement.dropped.emplace_back("--zero-group");
-    options.zeroGroup = 0;
-  }
-  if (!placement.dropped.empty() && options.search == "auto")
-    options.search = "on";
 }
 
 /// The hosts with a slot for each of `devices`, which count the devices of
@@ -190,7 +157,7 @@ static std::optional<HostList> hostsOf(llvm::ArrayRef<int64_t> devices,
                                                   : std::nullopt;
 }
 
-HostList hostsFor(const Placement &placement, const plan::PlanText &compiled) {
+HostList hostsFor(const Placement &placement, const plan::Plan &compiled) {
   if (compiled.devices.empty())
     return placement.hosts;
   // The machine of a placement has a device for each slot, and no other.
@@ -203,19 +170,22 @@ Placement placeRanks(const HostList &all, const PipelineOptions &options) {
   if (all.empty())
     return placement;
   std::optional<HostList> hosts = all;
-  std::optional<plan::PlanText> plan = options.givenPlan();
+  std::optional<plan::Plan> plan = options.givenPlan();
   bool choseDevices = plan && !plan->devices.empty();
   if (choseDevices) {
     hosts = hostsOf(std::exchange(plan->devices, {}), all,
                     options.machine ? &*options.machine : nullptr);
     if (hosts)
-      placement.options.decisions = std::make_shared<plan::PlanText>(*plan);
+      placement.options.decisions = std::make_shared<plan::Plan>(*plan);
   }
-  int64_t ranks = options.ranks + serversOf(options);
+  int64_t ranks = options.ranks + options.merged().extraRanks();
   if (!hosts || ranks > slotsOf(*hosts)) {
-    placement.options.decisions = nullptr;
     hosts = all;
-    shrink(placement, ranks = slotsOf(all));
+    ranks = slotsOf(all);
+    placement.dropped = placement.options.shrinkTo(ranks);
+    if (!placement.dropped.empty() &&
+        options.search == planner::SearchMode::automatic)
+      placement.options.search = planner::SearchMode::on;
     // What a plan left out may be too slow; a user's count asks for all.
     placement.options.ranksAreLimit |= choseDevices;
   }

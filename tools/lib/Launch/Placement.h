@@ -47,7 +47,7 @@ Placement placeRanks(const HostList &hosts, const PipelineOptions &options);
 
 /// The hosts of a placement for the program that was compiled from it, whose
 /// plan may leave devices out.
-HostList hostsFor(const Placement &placement, const plan::PlanText &compiled);
+HostList hostsFor(const Placement &placement, const plan::Plan &compiled);
 
 } // namespace partita::launch
 

@@ -74,8 +74,9 @@ void CacheKey::add(const Flags &flags) {
 
 void CacheKey::add(const Placement &placement) {
   const PipelineOptions &options = placement.options;
-  addText(llvm::formatv("{0}+{1} {2} {3}", options.ranks, options.servers,
-                        options.microBatch.size(), placement.dropped.size()));
+  addText(llvm::formatv("{0} {1}", options.ranks, placement.dropped.size()));
+  for (const auto &[key, value] : plan::describeSettings(options))
+    addText(value);
   // Other uses of the seed show in the imported model.
   if (!options.lora.empty())
     addText(llvm::Twine(options.seed));

@@ -45,8 +45,7 @@ std::string outcomeIn(const std::string &status) {
   Json json;
   if (parseJson(MappedFile(status).text(), json))
     return "";
-  const Json &outcome = memberOf(json, "outcome");
-  return outcome.is_string() ? outcome.get<std::string>() : "";
+  return stringOrEmpty(memberOf(json, "outcome"));
 }
 
 class Supervisor {
@@ -100,7 +99,12 @@ void Supervisor::provideProgram(const Placement &placement) {
   CacheKey key = inputs;
   key.add(placement);
   key.add(build);
-  if (cache.has(key) && !training.compileFlags.find("--save-temps"))
+  bool showsCompiler =
+      llvm::any_of(training.compileFlags, [](const Flag &flag) {
+        return flag.name == "--save-temps" ||
+               llvm::StringRef(flag.name).starts_with("--mlir-");
+      });
+  if (cache.has(key) && !showsCompiler)
     training.say("cached", "program " + key.str());
   else
     cache.add(key, [&](const std::string &program) {
