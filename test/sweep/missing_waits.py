@@ -5,7 +5,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 #===----------------------------------------------------------------------===#
-"""Leaves out each wait for an event of three programs for GPUs, one at a time.
+"""Leaves out each wait for an event of some programs for GPUs, one at a time.
 
 usage: missing_waits.py PARTITA WORKDIR [TSAN-BUILD [--sample N]]
 
@@ -36,6 +36,13 @@ PROGRAMS = [
     ("lenet5", 4, ["--grid", "pr=2,pc=2", "--split",
                    "*=batch:pc,domain.h:pr", "--sync", "poseidon",
                    "--bucket-size", "4K"]),
+    # Streams do not drain between the micro-batches of these.
+    ("mlp", 2, ["--ranks", "2", "--search", "off", "--micro-batch", "1",
+                "--zero", "2", "--bucket-size", "16K"]),
+    ("mlp", 2, ["--ranks", "2", "--search", "off", "--micro-batch", "1",
+                "--zero", "3", "--bucket-size", "16K"]),
+    ("mlp", 4, ["--ranks", "4", "--search", "off", "--micro-batch", "1",
+                "--sync", "gossip", "--zero-group", "2", "--zero", "2"]),
 ]
 
 CLASS = re.compile(r"^class (\w+) final : public RankProgram", re.M)
@@ -45,7 +52,7 @@ WAIT = re.compile(r"\b(compute|comm)\.wait\((\w+)\);")
 
 class Wait:
     def __init__(self, owner, phase, place, text, span):
-        # `place` counts the waits of the phase.
+        # `place` counts the waits of the phase, over all its fragments.
         self.owner, self.phase, self.place = owner, phase, place
         self.text, self.span = text, span
 

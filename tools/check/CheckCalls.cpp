@@ -252,12 +252,12 @@ private:
              " collectives in " + std::to_string(microBatchesOf(column)) +
              " micro-batches";
     };
-    report.add(
-        {"ranks that communicate in micro-steps make different numbers of them",
-         placeOf(in(second), phases[second]) + ", " + name(), text(second, own),
-         text(first, expected) + ", in the same loops as class " +
-             in(first).name,
-         "one rank would wait for ever; use one trip count"});
+    report.add({"ranks that communicate in a loop have different trip counts",
+                placeOf(in(second), phases[second]) + ", " + name(),
+                text(second, own),
+                text(first, expected) + ", in the same loops as class " +
+                    in(first).name,
+                "one rank would wait for ever; use one trip count"});
     return false;
   }
 

@@ -104,7 +104,7 @@ private:
       if (sum.additions.size() != listed ||
           std::adjacent_find(sum.additions.begin(), sum.additions.end(),
                              isLater) != sum.additions.end())
-        report.add({"micro-steps add to different accumulators",
+        report.add({"micro-batches add to different accumulators",
                     placeOf(in, &step),
                     "'" + sum.buffer->name +
                         "' misses a micro-batch or takes one early",

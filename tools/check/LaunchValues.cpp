@@ -227,10 +227,10 @@ void ValueCheck::checkTerm(const std::string &name, const Bytes &sum,
     term.partial = earlier->second;
     term.by = term.partial ? Reduction::sum : Reduction::none;
   } else if (term.partial != earlier->second) {
-    refuse("micro-steps add different kinds of terms to '" + name + "'",
+    refuse("micro-batches add different kinds of terms to '" + name + "'",
            "partial over " + axesText(term.partial),
            "partial over " + axesText(earlier->second),
-           "reduce a gradient once, after the last micro-step");
+           "reduce a gradient once, after the last micro-batch");
   }
 }
 

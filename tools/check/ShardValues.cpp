@@ -144,7 +144,7 @@ void ValueCheck::moveGradient(const Action &launch,
                   (writer ? "'" + writer->name + "'" : "nothing") +
                       (found.size() > 1 ? " and more in " : " in ") +
                       in.describe(source),
-                  "the gradient that this micro-step has computed",
+                  "the gradient that this micro-batch has computed",
                   "a bucket keeps its bytes from its first gradient until it "
                   "is added to its own shard",
                   where);
@@ -158,7 +158,7 @@ void ValueCheck::moveGradient(const Action &launch,
                       : "a reduce_scatter into parts " + describe(value.parts),
                   "one over " + axesText(launch.axes) + " into parts " +
                       describe(launch.parts),
-                  "the other ranks' terms would be lost: every micro-step "
+                  "the other ranks' terms would be lost: every micro-batch "
                   "reduces before it adds",
                   where);
   if (launch.name == kAccumulateKernel)

@@ -496,7 +496,7 @@ def micro_step_reduced_twice(cert: Json, rng: Random) -> object:
 
 
 @fault(
-    "micro-steps add to different accumulators",
+    "micro-batches add to different accumulators",
     "a parameter is updated without a gradient",
 )
 def micro_step_not_added(cert: Json, rng: Random) -> object:
@@ -554,14 +554,15 @@ def gaps_not_zeroed(cert: Json, rng: Random) -> object:
     return False
 
 
-@fault("ranks that communicate in micro-steps make different numbers")
+@fault("ranks that communicate in a loop have different trip counts")
 def unequal_trip_counts(cert: Json, rng: Random) -> object:
     """One rank makes a trip of another one, so the samples still add up."""
     cert.update(one_class_per_rank(cert))
     if not all(map(loop_of, cert["classes"])) or len(cert["grid"]) > 1:
         return False
     inputs = []
-    for cls, change in zip(rng.sample(cert["classes"], 2), (1, -1)):
+    more, fewer = rng.sample(cert["classes"], 2)
+    for cls, change in ((more, 1), (fewer, -1)):
         step = step_of(cls)
         if not any("call" in a for a in fragments_of(step)["backward"]):
             return False
