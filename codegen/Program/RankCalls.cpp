@@ -112,6 +112,30 @@ void RankPrinter::collectCommunicators() {
   }
 }
 
+void RankPrinter::printCommunicators(raw_ostream &os) const {
+  if (!communicators.empty()) {
+    os << '\n';
+    printComment(os,
+                 schedule.isServers(group)
+                     ? "All ranks make all groups together; servers are in "
+                       "those that they serve."
+                     : "The ranks that differ from this one along grid axes.",
+                 2);
+  }
+  for (const auto &[key, name] : communicators) {
+    std::string args = "{" + key.axes + "}";
+    if (key.hasServers && schedule.isServers(group))
+      args += ", " + std::to_string(key.group);
+    os << "  Communicator &" << name << " = rank."
+       << (key.hasServers ? "withServers(" : "communicator(") << args << ");\n";
+  }
+  if (!shares.empty())
+    os << "\n  // What this rank owns of buckets, and the others do.\n";
+  for (const SharesMember &each : shares)
+    os << "  const Shares " << each.name << "{" << each.communicator << ", "
+       << each.elements << each.owners << "};\n";
+}
+
 std::string shardWeights(ModuleOp module, ArrayAttr axes) {
   dist::ShardOwners owners(module, axes);
   return llvm::all_equal(owners.getWeights()) ? ""
@@ -309,6 +333,43 @@ void RankPrinter::printCalls(raw_ostream &os) {
     if (!isFirst)
       os << "};\n\n";
   }
+}
+
+void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
+                           spmd::CommunicateOp op) {
+  const Buffer &buffer = phase.buffer(op.getBuffer());
+  std::string over = " over";
+  for (auto axis : op.getAxes().getAsRange<StringAttr>())
+    over += " " + commentText(axis.getValue());
+  std::string kind = stringifyEnum(op.getKind()).str();
+  std::replace(kind.begin(), kind.end(), '_', ' ');
+  bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
+  if (op.getServers() && op.getKind() == spmd::Collective::all_reduce) {
+    over += " and servers";
+  } else if (op.getServers()) {
+    kind = op.getKind() == spmd::Collective::all_gather
+               ? "from the servers to the ranks"
+               : "from the ranks to the servers";
+    if (op.getKind() == spmd::Collective::reduce_scatter)
+      kind += ", " + stringifyReduction(op.getReduction()).str();
+  }
+  if (op.getKind() == spmd::Collective::mix)
+    kind = "sum with this step's peers";
+  bool isNamed = op.getKind() == spmd::Collective::mix || isPartOfMove(op) ||
+                 isBroadcast || op.getParts().has_value();
+  std::string text = isNamed
+                         ? commentText(op.getLabel(), 600) + ": " + kind + over
+                         : stringifyReduction(op.getReduction()).str() + over +
+                               " of " + commentText(op.getLabel(), 600);
+  Number elements = buffer.elements();
+  if (isSame(ArrayRef<int64_t>(elements)))
+    text += " (" +
+            std::to_string(elements.front() *
+                           (buffer.elementType.getIntOrFloatBitWidth() / 8)) +
+            " bytes)";
+  separate(os);
+  printComment(os, text, 4);
+  currentNodes.clear();
 }
 
 void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,

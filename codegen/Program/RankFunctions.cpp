@@ -173,43 +173,6 @@ void RankPrinter::printLayer(raw_ostream &os, Location loc, Section section) {
   printList(os, "    layer(", args, ");", 10);
 }
 
-void RankPrinter::printWhy(raw_ostream &os, const Phase &phase,
-                           spmd::CommunicateOp op) {
-  const Buffer &buffer = phase.buffer(op.getBuffer());
-  std::string over = " over";
-  for (auto axis : op.getAxes().getAsRange<StringAttr>())
-    over += " " + commentText(axis.getValue());
-  std::string kind = stringifyEnum(op.getKind()).str();
-  std::replace(kind.begin(), kind.end(), '_', ' ');
-  bool isBroadcast = op.getKind() == spmd::Collective::broadcast;
-  if (op.getServers() && op.getKind() == spmd::Collective::all_reduce) {
-    over += " and servers";
-  } else if (op.getServers()) {
-    kind = op.getKind() == spmd::Collective::all_gather
-               ? "from the servers to the ranks"
-               : "from the ranks to the servers";
-    if (op.getKind() == spmd::Collective::reduce_scatter)
-      kind += ", " + stringifyReduction(op.getReduction()).str();
-  }
-  if (op.getKind() == spmd::Collective::mix)
-    kind = "sum with this step's peers";
-  bool isNamed = op.getKind() == spmd::Collective::mix || isPartOfMove(op) ||
-                 isBroadcast || op.getParts().has_value();
-  std::string text = isNamed
-                         ? commentText(op.getLabel(), 600) + ": " + kind + over
-                         : stringifyReduction(op.getReduction()).str() + over +
-                               " of " + commentText(op.getLabel(), 600);
-  Number elements = buffer.elements();
-  if (isSame(ArrayRef<int64_t>(elements)))
-    text += " (" +
-            std::to_string(elements.front() *
-                           (buffer.elementType.getIntOrFloatBitWidth() / 8)) +
-            " bytes)";
-  separate(os);
-  printComment(os, text, 4);
-  currentNodes.clear();
-}
-
 /// The communication that sends what `launch`, at or behind `action`, packs.
 static spmd::CommunicateOp communicationOf(const Phase &phase, size_t action,
                                            spmd::LaunchOp launch) {

@@ -390,27 +390,7 @@ void RankPrinter::printMembers(raw_ostream &os) {
         comment = commentText(buffer.name()) + " " + comment;
       printWithComment(os, declaration(buffer, member.name), comment, 2);
     }
-  if (!communicators.empty()) {
-    os << '\n';
-    printComment(os,
-                 schedule.isServers(group)
-                     ? "All ranks make all groups together; servers are in "
-                       "those that they serve."
-                     : "The ranks that differ from this one along grid axes.",
-                 2);
-  }
-  for (const auto &[key, name] : communicators) {
-    std::string args = "{" + key.axes + "}";
-    if (key.hasServers && schedule.isServers(group))
-      args += ", " + std::to_string(key.group);
-    os << "  Communicator &" << name << " = rank."
-       << (key.hasServers ? "withServers(" : "communicator(") << args << ");\n";
-  }
-  if (!shares.empty())
-    os << "\n  // What this rank owns of buckets, and the others do.\n";
-  for (const SharesMember &each : shares)
-    os << "  const Shares " << each.name << "{" << each.communicator << ", "
-       << each.elements << each.owners << "};\n";
+  printCommunicators(os);
   std::vector<std::string> events;
   for (const std::string &event : eventList)
     events.push_back(event + "{device}");

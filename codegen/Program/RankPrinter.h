@@ -121,6 +121,7 @@ private:
   void collectMembers();
   void collectCommunicators();
   void collectShares();
+  void printCommunicators(llvm::raw_ostream &os) const;
   /// The shares that an action with `parts` works by.
   const std::string &sharesOf(const Phase &phase, const Action &action);
   void collectEvents();

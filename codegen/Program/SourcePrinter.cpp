@@ -131,14 +131,20 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     return failure();
 
   printHead(schedule, name, target, os);
-  auto launches = [&](ArrayRef<StringRef> kernels) {
-    return schedule.module
-        ->walk([&](spmd::LaunchOp launch) {
-          return llvm::is_contained(kernels, launch.getKernel())
-                     ? WalkResult::interrupt()
-                     : WalkResult::advance();
-        })
-        .wasInterrupted();
+  llvm::StringSet<> kernels;
+  bool hasHalves = false, sendsSmallTypes = false;
+  schedule.module->walk([&](Operation *op) {
+    if (auto launch = dyn_cast<spmd::LaunchOp>(op))
+      kernels.insert(launch.getKernel());
+    if (auto buffer = dyn_cast<spmd::BufferOp>(op))
+      hasHalves |= cast<ShapedType>(buffer.getType()).getElementType().isF16();
+    if (auto call = dyn_cast<spmd::CommunicateOp>(op))
+      sendsSmallTypes |= cast<ShapedType>(call.getBuffer().getType())
+                             .getElementTypeBitWidth() < 32;
+  });
+  auto launches = [&](ArrayRef<StringRef> some) {
+    return llvm::any_of(some,
+                        [&](StringRef each) { return kernels.contains(each); });
   };
   if (launches({"nn.attention"}))
     os << "#include \"partita/attention.h\"\n";
@@ -149,20 +155,9 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     os << "#include \"partita/nf4.h\"\n";
   if (llvm::any_of(printers, [](const auto &each) { return each->hasMoves(); }))
     os << "#include \"partita/redistribution.h\"\n";
-  WalkResult small = schedule.module->walk([](spmd::CommunicateOp op) {
-    return cast<ShapedType>(op.getBuffer().getType()).getElementTypeBitWidth() <
-                   32
-               ? WalkResult::interrupt()
-               : WalkResult::advance();
-  });
-  WalkResult halves = schedule.module->walk([](spmd::BufferOp op) {
-    return cast<ShapedType>(op.getBuffer().getType()).getElementType().isF16()
-               ? WalkResult::interrupt()
-               : WalkResult::advance();
-  });
-  if (halves.wasInterrupted())
+  if (hasHalves)
     os << "#include \"partita/float16.h\"\n";
-  if (small.wasInterrupted())
+  if (sendsSmallTypes)
     os << "#include \"partita/small_types.h\"\n";
   os << "#include \"partita/tables.h\"\n";
   os << '\n';

@@ -263,3 +263,36 @@ module attributes {dist.grid = #dist.grid<row = 2>, partita.batch = 2 : i64} {
     return
   }
 }
+
+// -----
+
+module attributes {dist.grid = #dist.grid<data = 1>, partita.batch = 2 : i64} {
+  spmd.class @c0 ranks [0] {arena_bytes = 64 : i64}
+  // expected-error @below {{has several micro-batches, but the module does not say which samples they have}}
+  spmd.schedule @c0 {
+    spmd.repeat 2 {
+      spmd.call forward batch 0
+      spmd.call backward batch 0
+    }
+    spmd.call update
+  }
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+    spmd.fragment forward {
+    }
+    spmd.fragment backward {
+    }
+    spmd.fragment update {
+    }
+    return
+  }
+}
+
+// -----
+
+module attributes {dist.grid = #dist.grid<data = 1>, dist.micro_steps = #dist.micro_steps<axes = ["data"], sizes = [1], trips = [1], last = [1]>, partita.batch = 2 : i64} {
+  // expected-error @below {{has no spmd.schedule to load its micro-batches}}
+  spmd.class @c0 ranks [0] {arena_bytes = 64 : i64}
+  func.func @step_c0() attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+    return
+  }
+}
