@@ -23,15 +23,19 @@ namespace {
 struct CrossPassCSEPass : impl::CrossPassCSEBase<CrossPassCSEPass> {
   void runOnOperation() override {
     // CSE compares all attributes, so the marks are taken off while it runs.
-    DenseMap<Operation *, nn::Pass> passes;
+    DenseMap<Operation *, DictionaryAttr> marked;
     getOperation().walk([&](Operation *op) {
-      passes[op] = nn::passOf(op);
-      nn::setPass(op, nn::Pass::forward);
+      DictionaryAttr attributes = op->getRawDictionaryAttrs();
+      if (op->removeDiscardableAttr(nn::kPassAttr))
+        marked[op] = attributes;
     });
     IRRewriter rewriter(&getContext());
     eliminateCommonSubExpressions(rewriter, getAnalysis<DominanceInfo>(),
                                   getOperation());
-    getOperation().walk([&](Operation *op) { nn::setPass(op, passes[op]); });
+    getOperation().walk([&](Operation *op) {
+      if (DictionaryAttr attributes = marked.lookup(op))
+        op->setDiscardableAttrs(attributes);
+    });
     for (auto function : getOperation().getOps<func::FuncOp>())
       llvm::for_each(function, nn::hoistIntoUsersPass);
   }
