@@ -37,7 +37,7 @@ partita_install_completion(fish fish/vendor_completions.d partita.fish)
 set(manual "${CMAKE_INSTALL_DATADIR}/doc/partita")
 install(DIRECTORY "${PROJECT_SOURCE_DIR}/docs" DESTINATION "${manual}")
 install(FILES "${PROJECT_SOURCE_DIR}/README.md" "${PROJECT_SOURCE_DIR}/LICENSE"
-  DESTINATION "${manual}")
+  "${PROJECT_SOURCE_DIR}/CONTRIBUTING.md" DESTINATION "${manual}")
 install(DIRECTORY "${PROJECT_SOURCE_DIR}/tools/python/partita_torch"
   DESTINATION "${CMAKE_INSTALL_DATADIR}/partita/python"
   PATTERN __pycache__ EXCLUDE)

@@ -85,6 +85,22 @@ def tutorial():
     assert abs(in_partita - in_pytorch) < 0.05
 
 
+def worked_example():
+    """Finds the lines of each block, in order, in the file that it names."""
+    page = ROOT / "docs" / "internals" / "architecture.md"
+    (_, command), *excerpts = blocks(page)
+    Path("test").symlink_to(ROOT / "test")
+    shell(command)
+    Path("test").unlink()
+    for _, text in excerpts:
+        name, *lines = text.splitlines()
+        written = Path(name.split()[1]).read_text().splitlines()
+        rest = (" ".join(line.split()) for line in written)
+        for line in lines:
+            pattern = ".*".join(map(re.escape, line.strip().split("...")))
+            assert any(re.match(pattern, each) for each in rest), line
+
+
 def anchors(page):
     text = re.sub(r"```.*?```", "", page.read_text(), flags=re.S)
     titles = re.findall(r"^#+ (.*)", text, re.M)
@@ -94,7 +110,7 @@ def anchors(page):
 def links():
     pages = sorted(ROOT.glob("docs/**/*.md"))
     broken, listed = [], set()
-    for page in [README, *pages]:
+    for page in [README, ROOT / "CONTRIBUTING.md", *pages]:
         if page.name in GENERATED:
             continue
         name = page.relative_to(ROOT)
@@ -135,4 +151,5 @@ def messages():
 
 
 if __name__ == "__main__":
-    {f.__name__: f for f in (example, tutorial, links, messages)}[sys.argv[1]]()
+    checks = (example, tutorial, worked_example, links, messages)
+    {f.__name__: f for f in checks}[sys.argv[1]]()

@@ -34,7 +34,7 @@ LogicalResult verifyCosts(ModuleOp module) {
       if (seen.insert(op.getName()).second && !isFree(&op) &&
           !hasCost(op.getName().getStringRef()))
         return op.emitOpError(
-            "has no cost; docs/internals/adding-an-op.md says where to state "
+            "has no cost; docs/internals/extending.md says where to state "
             "one");
   return success();
 }

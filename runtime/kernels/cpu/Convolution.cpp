@@ -6,7 +6,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Picks the way to compute a pass, see docs/internals/kernels.md. Through
+// Picks the way to compute a pass, see docs/reference/kernels.md. Through
 // oneDNN it is a fixed sequence: reorder the operands that are not in the
 // layout it computes fastest in, compute, reorder the result back.
 //
