@@ -157,6 +157,15 @@ def check_source():
     expect_released_metrics("./train")
 
 
+def check_trace():
+    """Needs the program that check_source has built."""
+    run("./train", "--data", "data", "--steps", "4", "--trace", "trace.json")
+    report = ["report", "trace.json", "train.src", "--machine", "machine.yaml"]
+    run("partita", *report, "--json", "report.json")
+    calls = json.loads(Path("report.json").read_text())["calls"]
+    assert calls and all(call["seconds_measured"] > 0 for call in calls), calls
+
+
 def expect_resumption(program, checkpoint, metrics):
     """The released run wrote its checkpoint after the first of three steps."""
     flags = ["--data", "data", "--epochs", "3", "--steps", "3"]

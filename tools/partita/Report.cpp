@@ -35,6 +35,10 @@ static OwningOpRef<ModuleOp> programOf(const compare::Trace &trace,
   OwningOpRef<ModuleOp> module = line.lower(context, file, Phase::schedule);
   if (!module)
     return nullptr;
+  // The certificate of an earlier release differs from the one made now.
+  if (auto stored = module.get()->getAttrOfType<StringAttr>(kScheduleHashAttr);
+      stored && stored == trace.schedule)
+    return module;
   FailureOr<std::string> certificate = makeCertificate(*module);
   if (failed(certificate))
     return nullptr;
@@ -43,7 +47,7 @@ static OwningOpRef<ModuleOp> programOf(const compare::Trace &trace,
   // It may have been compiled without this machine, and so without its search.
   if (!frontend::isIrFile(file) &&
       planner::wantsSearch(line.options.pipeline)) {
-    line.options.pipeline.search = "off";
+    line.options.pipeline.search = planner::SearchMode::off;
     return programOf(trace, line, context);
   }
   fail(llvm::formatv(

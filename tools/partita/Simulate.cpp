@@ -6,7 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "ModelCommand.h"
-#include "tools/lib/Frontend/GpuReserve.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "tools/lib/Sweep/Sweep.h"
 #include "llvm/Support/FileSystem.h"
@@ -28,7 +27,7 @@ struct SimulateCommand : ModelCommand {
   int runSweep(sweep::StepSimulator &simulator);
 
   sweep::Sweep queries;
-  bool compares = false, timings = false, isReserved = false;
+  bool compares = false, timings = false;
   std::string trace, csv, html;
   report::Printer out{llvm::outs()};
 };
@@ -47,6 +46,7 @@ SimulateCommand::SimulateCommand()
           "comparing plans, not machines.") {
   comparesMachines = true;
   addModelOptions();
+  addTargetOptions();
   heading("Simulation");
   option("--sweep", "KEY=VALUE,...",
          "simulate with each of these values (see below); if repeated, with "
@@ -102,7 +102,7 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
   if (!step.fits()) {
     llvm::errs() << step.errors;
     if (isReserved)
-      llvm::errs() << "partita: note: " << frontend::kReserveNote << '\n';
+      llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
     return kFailure;
   }
   point.result = step;
@@ -146,7 +146,6 @@ int runSimulate(const Words &words) {
     return *code;
   const std::string &path = line.operands.front();
   frontend::Context context;
-  line.isReserved = line.reserveGpuMemory();
   if (line.machines.empty() && frontend::isIrFile(path)) {
     if (!readModel(context, path, line.options).module)
       return kFailure;

@@ -9,7 +9,6 @@
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
-#include "passes/Analysis/Simulator/RankPlaces.h"
 #include <cmath>
 #include <map>
 #include <numeric>
@@ -19,20 +18,16 @@ using namespace mlir;
 
 namespace partita::cost {
 
-std::vector<MixingGroups> mixingGroupsOf(ModuleOp module) {
+std::vector<RankGroups> mixingGroupsOf(ModuleOp module) {
   auto gossip = dist::GossipAttr::of(module);
   if (!gossip)
     return {};
   auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-  SmallVector<int64_t> axes;
-  for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
-    if (gossip.hasAxis(axis))
-      axes.push_back(int64_t(i));
   // Each has the same rank of every replica.
-  MixingGroups counterparts = groupsOver(grid.getSizes(), axes);
-  std::vector<MixingGroups> rounds;
+  RankGroups counterparts = groupsOver(grid, gossip.getAxes());
+  std::vector<RankGroups> rounds;
   for (const dist::MixingRound &round : dist::mixingRounds(gossip)) {
-    MixingGroups &groups = rounds.emplace_back();
+    RankGroups &groups = rounds.emplace_back();
     for (ArrayRef<int64_t> ranks : counterparts) {
       std::map<int64_t, SmallVector<int64_t>> byFirst;
       for (auto [first, rank] : llvm::zip(round, ranks))
@@ -60,7 +55,7 @@ std::vector<size_t> cohortsOf(ModuleOp module, const Machine &machine,
     for (int64_t rank : all)
       traits[size_t(rank)] = {dist::replicaOf(gossip, grid, rank) %
                               kMostReplicas};
-  for (const MixingGroups &groups : mixingGroupsOf(module))
+  for (const RankGroups &groups : mixingGroupsOf(module))
     for (const SmallVector<int64_t> &members : groups) {
       Placement place = places.connect({members}).front().place;
       for (int64_t rank : members)

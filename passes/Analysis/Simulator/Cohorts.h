@@ -14,18 +14,13 @@
 #ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_COHORTS_H
 #define PARTITA_PASSES_ANALYSIS_SIMULATOR_COHORTS_H
 
-#include "dialects/Dist/Machine/Machine.h"
 #include "mlir/IR/BuiltinOps.h"
-#include "llvm/ADT/ArrayRef.h"
-#include "llvm/ADT/SmallVector.h"
+#include "passes/Analysis/Simulator/RankPlaces.h"
 
 namespace partita::cost {
 
-/// The groups of ranks that mix in one round.
-using MixingGroups = std::vector<llvm::SmallVector<int64_t>>;
-
-/// One period; empty without gossip.
-std::vector<MixingGroups> mixingGroupsOf(mlir::ModuleOp module);
+/// The groups that mix in each round of one period; none without gossip.
+std::vector<RankGroups> mixingGroupsOf(mlir::ModuleOp module);
 
 /// By rank a number, equal for those whose groups lie alike on the nodes in
 /// every round. With jitter replicas drift apart and have numbers of their own,

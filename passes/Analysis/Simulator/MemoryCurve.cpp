@@ -9,8 +9,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/LayerNames.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
 #include <map>
 #include <numeric>
 
@@ -32,7 +31,23 @@ struct Placed {
   double from = 0, to = 0;
   std::string firstLayer, lastLayer;
   bool isUsed = false;
+  /// The micro-batch whose value it holds, if a call has said so.
+  std::optional<int64_t> microBatch;
 };
+
+/// An action of a step, in one run of its fragment.
+struct RunAction {
+  Operation *op;
+  const spmd::FragmentRun *run;
+};
+
+std::vector<RunAction> flatten(ArrayRef<spmd::FragmentRun> runs) {
+  std::vector<RunAction> actions;
+  for (const spmd::FragmentRun &run : runs)
+    for (Operation *op : run.actions)
+      actions.push_back({op, &run});
+  return actions;
+}
 
 /// When each action of a class begins and ends. Actions that take no time are
 /// where the stream stands.
@@ -114,9 +129,9 @@ private:
   llvm::DenseMap<uint64_t, StringRef> ofShards;
 };
 
-Placed place(spmd::BufferOp buffer, StringRef purpose) {
+Placed place(spmd::BufferOp buffer, int64_t offset, StringRef purpose) {
   Placed placed;
-  placed.begin = int64_t(buffer.getOffset());
+  placed.begin = offset;
   placed.end = placed.begin + spmd::bufferBytes(buffer.getBuffer());
   placed.name = buffer.getName().str();
   placed.purpose = purpose.str();
@@ -127,9 +142,9 @@ Placed place(spmd::BufferOp buffer, StringRef purpose) {
 /// collectives, as long as it or any tensor in it is used.
 class TemporaryBuckets {
 public:
-  TemporaryBuckets(ArrayRef<Operation *> actions, const Purposes &purposes) {
+  TemporaryBuckets(ArrayRef<RunAction> actions, const Purposes &purposes) {
     for (auto [i, action] : llvm::enumerate(actions)) {
-      auto call = dyn_cast<spmd::CommunicateOp>(action);
+      auto call = dyn_cast<spmd::CommunicateOp>(action.op);
       if (!call || !call.getPartsAttr())
         continue;
       auto buffer = call->getOperand(0).getDefiningOp<spmd::BufferOp>();
@@ -137,22 +152,21 @@ public:
           buffer.getPurpose() != spmd::Purpose::bucket)
         continue;
       bool gathers = call.getKind() == spmd::Collective::all_gather;
-      placed.push_back(
-          place(buffer, gathers ? kGatherBuffer : kGradientBucket));
+      placed.push_back(place(buffer, action.run->offsetOf(buffer),
+                             gathers ? kGatherBuffer : kGradientBucket));
       calls.emplace_back(i, buffer);
     }
   }
 
   /// The one that `buffer` is or lies in at an action, or null. Parameters are
   /// read after their collective, and gradients written before theirs.
-  Placed *holding(spmd::BufferOp buffer, size_t action) {
+  Placed *holding(spmd::BufferOp buffer, int64_t offset, size_t action) {
     spmd::Purpose purpose = buffer.getPurpose();
-    auto offset = int64_t(buffer.getOffset());
     Placed *nearest = nullptr;
     size_t least = SIZE_MAX;
     for (auto [bucket, call] : llvm::zip(placed, calls)) {
       auto [at, whole] = call;
-      bool holds = buffer == whole ||
+      bool holds = (buffer == whole && bucket.begin == offset) ||
                    (bucket.begin <= offset && offset < bucket.end &&
                     (bucket.purpose == kGatherBuffer
                          ? purpose == spmd::Purpose::gathered && at < action
@@ -172,41 +186,48 @@ private:
   std::vector<std::pair<size_t, spmd::BufferOp>> calls;
 };
 
-std::vector<Operation *> actionsOf(func::FuncOp function) {
-  std::vector<Operation *> actions;
-  for (Operation &op : function.front())
-    if (isa<spmd::LaunchOp, spmd::CommunicateOp, spmd::RecordOp, spmd::WaitOp>(
-            op))
-      actions.push_back(&op);
-  return actions;
-}
-
-/// The buffers of a function that begins at action `first`, with their
-/// lifetimes.
-std::vector<Placed> placedOf(func::FuncOp step, size_t first,
+/// The buffers of a step with their lifetimes. A buffer is listed once for each
+/// micro-batch whose value it holds.
+std::vector<Placed> placedOf(func::FuncOp step, ArrayRef<RunAction> actions,
                              const ActionTimes &times,
                              const Purposes &purposes) {
   std::vector<Placed> buffers;
-  llvm::DenseMap<Value, size_t> places;
-  for (auto buffer : step.getOps<spmd::BufferOp>()) {
-    places[buffer.getBuffer()] = buffers.size();
-    buffers.push_back(place(buffer, purposes.of(buffer)));
-  }
-  std::vector<Operation *> actions = actionsOf(step);
-  assert(first + actions.size() <= times.begin.size() &&
+  // By buffer and offset, the entry of its latest value.
+  llvm::DenseMap<std::pair<Operation *, int64_t>, size_t> latest;
+  auto add = [&](spmd::BufferOp buffer, int64_t offset) -> Placed & {
+    latest[{buffer, offset}] = buffers.size();
+    return buffers.emplace_back(place(buffer, offset, purposes.of(buffer)));
+  };
+  for (auto buffer : step.getOps<spmd::BufferOp>())
+    add(buffer, int64_t(buffer.getOffset()));
+  auto valueOf = [&](spmd::BufferOp buffer,
+                     const spmd::FragmentRun &run) -> Placed & {
+    int64_t offset = run.offsetOf(buffer);
+    auto known = latest.find({buffer, offset});
+    Placed *placed =
+        known == latest.end() ? &add(buffer, offset) : &buffers[known->second];
+    if (!run.call || !spmd::CallOp(run.call).getBatch() ||
+        purposes.lasts(buffer))
+      return *placed;
+    if (placed->microBatch.value_or(run.microBatch) != run.microBatch)
+      placed = &add(buffer, offset);
+    placed->microBatch = run.microBatch;
+    return *placed;
+  };
+  assert(actions.size() <= times.begin.size() &&
          "an action for every operation");
   TemporaryBuckets buckets(actions, purposes);
-  for (auto [i, op] : llvm::enumerate(actions)) {
-    size_t action = first + i;
-    std::string layer = spmd::layerName(op->getLoc());
-    for (Value operand : op->getOperands()) {
+  for (auto [action, each] : llvm::enumerate(actions)) {
+    std::string layer = spmd::layerName(each.op->getLoc());
+    for (Value operand : each.op->getOperands()) {
       auto buffer = operand.getDefiningOp<spmd::BufferOp>();
       if (!buffer)
         continue;
-      Placed *bucket = buffer.getPurpose() == spmd::Purpose::temporary
-                           ? nullptr
-                           : buckets.holding(buffer, i);
-      Placed &placed = bucket ? *bucket : buffers[places.lookup(operand)];
+      Placed *bucket =
+          buffer.getPurpose() == spmd::Purpose::temporary
+              ? nullptr
+              : buckets.holding(buffer, each.run->offsetOf(buffer), action);
+      Placed &placed = bucket ? *bucket : valueOf(buffer, *each.run);
       if (!placed.isUsed) {
         placed.isUsed = true;
         placed.from = times.begin[action];
@@ -279,15 +300,10 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
   func::FuncOp step = all[inClass].getFunction(spmd::Phase::step);
   if (!step)
     return curve;
-  const SimClass &program = classes[inClass];
-  ActionTimes times(program, simulation, inClass);
-  Purposes purposes(all[inClass]);
   std::vector<Placed> buffers =
-      placedOf(step, program.tripEnd, times, purposes);
-  if (program.trips > 0)
-    llvm::append_range(
-        buffers, placedOf(all[inClass].getFunction(spmd::Phase::accumulate),
-                          program.tripBegin, times, purposes));
+      placedOf(step, flatten(simulatedRunsOf(step)),
+               ActionTimes(classes[inClass], simulation, inClass),
+               Purposes(all[inClass]));
   // What begins or ends when; ends first, as their places are free then.
   struct Change {
     double at;
@@ -330,7 +346,7 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
       peakTime = change.at;
     }
   }
-  // The later trips are drawn at the peak of the first.
+  // Skipped trips are drawn at the peak of the simulated ones.
   for (const SimSpan &span : simulation.spans)
     if (span.inClass == inClass && span.times == 0) {
       MemoryStep level{span.begin, 0, span.layer};
@@ -346,21 +362,20 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
 MemoryUse memoryUseOf(ModuleOp module, size_t inClass) {
   spmd::ClassOp classOp =
       *std::next(module.getOps<spmd::ClassOp>().begin(), long(inClass));
-  Purposes purposes(classOp);
   MemoryUse use;
   use.arena = double(classOp.getArenaBytes().value_or(0));
+  func::FuncOp step = classOp.getFunction(spmd::Phase::step);
+  if (!step)
+    return use;
+  std::vector<spmd::FragmentRun> runs = spmd::unroll(step, /*mostTrips=*/1);
+  std::vector<RunAction> actions = flatten(runs);
+  std::vector<Placed> buffers =
+      placedOf(step, actions, ActionTimes(actions.size()), Purposes(classOp));
   std::map<std::string, std::multimap<int64_t, int64_t>> intervals;
-  for (spmd::Phase phase : {spmd::Phase::accumulate, spmd::Phase::step}) {
-    func::FuncOp function = classOp.getFunction(phase);
-    if (!function)
-      continue;
-    std::vector<Placed> buffers = placedOf(
-        function, 0, ActionTimes(actionsOf(function).size()), purposes);
-    for (const Placed &placed : buffers)
-      intervals[placed.purpose].emplace(placed.begin, placed.end);
-    use.gathered = std::max(use.gathered, peakOf(buffers, kGatherBuffer));
-    use.unreduced = std::max(use.unreduced, peakOf(buffers, kGradientBucket));
-  }
+  for (const Placed &placed : buffers)
+    intervals[placed.purpose].emplace(placed.begin, placed.end);
+  use.gathered = peakOf(buffers, kGatherBuffer);
+  use.unreduced = peakOf(buffers, kGradientBucket);
   use.parameters = double(unionOf(intervals[kParameter]));
   use.gradients = double(unionOf(intervals[kGradient]));
   use.optimizer = double(unionOf(intervals[kOptimizerState]));

@@ -10,18 +10,14 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Simulator/ProgramCost.h"
-#include "dialects/Dist/IR/DistDialect.h"
-#include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/IR/Shards.h"
-#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/SPMD/IR/LayerNames.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "passes/Analysis/Cost/OpCost.h"
 #include "passes/Analysis/Simulator/Cohorts.h"
-#include "passes/Analysis/Simulator/RankPlaces.h"
+#include "passes/Analysis/Simulator/CollectiveCost.h"
 #include "llvm/ADT/StringMap.h"
 #include <cmath>
 #include <numeric>
@@ -87,21 +83,32 @@ std::vector<ClassPart> divide(ArrayRef<ClassPart> parts,
   return cohorts;
 }
 
-/// Of its matmuls and convolutions; 0 for no function.
-double flopsOf(func::FuncOp function) {
+/// The operations of the matmuls and convolutions among `actions`.
+double flopsOf(ArrayRef<Operation *> actions) {
   double flops = 0;
-  if (function)
-    for (auto launch : function.getOps<spmd::LaunchOp>())
-      if (isContraction(launch.getKernel()))
-        flops += launchShapeOf(launch).operations;
+  for (Operation *op : actions)
+    if (auto launch = dyn_cast<spmd::LaunchOp>(op);
+        launch && isContraction(launch.getKernel()))
+      flops += launchShapeOf(launch).operations;
   return flops;
 }
 
-int64_t tripsOf(func::FuncOp accumulate) {
-  if (!accumulate)
-    return 0;
-  auto trips = accumulate->getAttrOfType<IntegerAttr>(spmd::kTripsAttr);
-  return trips ? trips.getInt() : 1;
+/// Gives each record an event of its own, and each wait that of the latest
+/// record before it, which may belong to the previous step.
+void resolveEvents(MutableArrayRef<SimAction> actions) {
+  llvm::DenseMap<int64_t, size_t> latest;
+  for (auto [i, action] : llvm::enumerate(actions))
+    if (action.kind == SimAction::Kind::record)
+      latest[action.event] = i;
+  for (auto [i, action] : llvm::enumerate(actions))
+    if (action.kind == SimAction::Kind::record) {
+      latest[std::exchange(action.event, int64_t(i))] = i;
+    } else if (action.kind == SimAction::Kind::wait) {
+      // An event that is never recorded gets a number that no record has.
+      auto record = latest.find(action.event);
+      action.event = int64_t(record == latest.end() ? i : record->second);
+      action.isPrevious = action.event > int64_t(i);
+    }
 }
 
 /// What the classes of a program have in common.
@@ -109,16 +116,9 @@ class ProgramCost {
 public:
   ProgramCost(ModuleOp module, const Machine &all, ArrayRef<ClassPart> parts)
       : module(module), machine(selectDevices(all, devicesOf(module))),
-        withoutLatency(machine),
-        grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
-        gossip(dist::GossipAttr::of(module)),
-        places(machine, membersOf(parts)) {
-    for (const MixingGroups &groups : mixingGroupsOf(module))
-      rounds.push_back(places.connect(groups));
-    withoutLatency.inside.cost.alpha = withoutLatency.between.cost.alpha = 0;
-    withoutLatency.inside.curves = withoutLatency.between.curves = nullptr;
-    module.walk(
-        [&](spmd::WaitOp wait) { overlapsSteps |= wait.getPrevious(); });
+        places(machine, membersOf(parts)), collectives(module, machine, places),
+        overlapsSteps(
+            llvm::any_of(module.getOps<func::FuncOp>(), spmd::overlapsSteps)) {
     for (size_t c = 0; c < parts.size(); ++c) {
       SimClass placed;
       places.place(c, placed);
@@ -144,8 +144,8 @@ public:
     return classes;
   }
 
-  /// The samples of the unsharded model that are as much work as a function.
-  double samplesOf(func::FuncOp function) {
+  /// The samples of the unsharded model that are as much work as `actions`.
+  double samplesOf(ArrayRef<Operation *> actions) {
     auto samples = module->getAttrOfType<IntegerAttr>("partita.batch");
     double batch = samples ? double(samples.getInt()) : 1;
     if (auto given = module->getAttrOfType<FloatAttr>(kSampleFlopsAttr))
@@ -154,71 +154,27 @@ public:
     // twice.
     if (!sampleFlops) {
       sampleFlops = 0;
-      for (auto classOp : module.getOps<spmd::ClassOp>()) {
-        func::FuncOp loop = classOp.getFunction(spmd::Phase::accumulate);
-        *sampleFlops += double(classOp.getRanks().size()) / batch *
-                        (double(tripsOf(loop)) * flopsOf(loop) +
-                         flopsOf(classOp.getFunction(spmd::Phase::step)));
-      }
+      for (auto classOp : module.getOps<spmd::ClassOp>())
+        if (func::FuncOp step = classOp.getFunction(spmd::Phase::step)) {
+          double flops = 0;
+          for (const spmd::FragmentRun &run : spmd::unroll(step, 1))
+            flops += double(run.times) * flopsOf(run.actions);
+          *sampleFlops += double(classOp.getRanks().size()) / batch * flops;
+        }
     }
-    return *sampleFlops > 0 ? flopsOf(function) / *sampleFlops
-                            : batch / double(grid.getNumRanks());
-  }
-
-  int64_t ranks() const { return grid.getNumRanks() + dist::serversOf(module); }
-
-  /// Of the groups over some axes those with ranks of a class, and by which
-  /// name they meet.
-  std::pair<std::string, Placement> communicatorOf(ArrayAttr axes, size_t c) {
-    std::string name;
-    SmallVector<int64_t> indices;
-    for (auto axis : axes.getAsRange<StringAttr>()) {
-      name += axis.getValue().str() + " ";
-      for (auto [i, other] : llvm::enumerate(grid.getAxes()))
-        if (other == axis)
-          indices.push_back(int64_t(i));
-    }
-    auto [it, isNew] = communicators.try_emplace(name);
-    if (isNew)
-      it->second = places.connect(groupsOver(grid.getSizes(), indices));
-    return find(it->second, name, c);
-  }
-
-  /// The same of the groups that mix in a round.
-  std::pair<std::string, Placement> peersOf(size_t round, size_t c) const {
-    return find(rounds[round], "round " + std::to_string(round) + ": ", c);
-  }
-
-  /// How all ranks lie, servers too.
-  Placement everybody() const {
-    Placement place;
-    place.ranks = ranks();
-    place.perNode = std::min(place.ranks, machine.devicesOfNode());
-    return place;
+    return *sampleFlops > 0
+               ? flopsOf(actions) / *sampleFlops
+               : batch / double(dist::gridOf(module).getNumRanks());
   }
 
   ModuleOp module;
   /// The devices in use.
-  Machine machine, withoutLatency;
-  dist::GridAttr grid;
-  dist::GossipAttr gossip;
+  Machine machine;
   RankPlaces places;
-  /// Of gossip.
-  std::vector<std::vector<RankPlaces::Communicator>> rounds;
-  /// Whether a step waits for what the previous one has sent.
-  bool overlapsSteps = false;
+  CollectiveCost collectives;
+  bool overlapsSteps;
 
 private:
-  static std::pair<std::string, Placement>
-  find(ArrayRef<RankPlaces::Communicator> list, const std::string &name,
-       size_t c) {
-    for (auto [i, communicator] : llvm::enumerate(list))
-      if (llvm::is_contained(communicator.classes, c))
-        return {name + std::to_string(i), communicator.place};
-    return {name, Placement()};
-  }
-
-  std::map<std::string, std::vector<RankPlaces::Communicator>> communicators;
   /// By machine.
   std::map<int64_t, double> threadsOn;
   std::optional<double> sampleFlops;
@@ -227,30 +183,14 @@ private:
 class ClassCost {
 public:
   ClassCost(ProgramCost &program, ClassPart &part, size_t index)
-      : program(program), machine(program.machine), part(part), index(index),
-        device(part.group->kind), alone(program.places.aloneOf(index)),
-        crowded(program.places.crowdedOf(index)),
-        isServer(part.op.getServers()), name(part.op.getSymName().str()) {}
+      : program(program), part(part), index(index), device(part.group->kind),
+        alone(program.places.aloneOf(index)),
+        crowded(program.places.crowdedOf(index)) {}
 
-  void addTo(SimClass &made, func::FuncOp step, func::FuncOp accumulate) {
+  void addTo(SimClass &made, func::FuncOp step) {
     program.places.place(index, made);
     isHost = !made.hosts.empty();
     turns = program.turnsOf(made);
-    made.trips = tripsOf(accumulate);
-    if (made.trips > 0) {
-      drain(made.step);
-      made.tripBegin = made.step.size();
-      addFunction(accumulate, made.step);
-      drain(made.step);
-      made.tripEnd = made.step.size();
-    }
-    addFunction(step, made.step);
-    double inputBytes = 0;
-    for (auto buffer : step.getOps<spmd::BufferOp>())
-      if (buffer.getPurpose() == spmd::Purpose::input)
-        inputBytes += bytesOf(buffer.getBuffer());
-    nameWaits(made.step);
-    addBorder(made.step);
     if (device.curves) {
       made.handoverSeconds = device.curves->cost("handover");
       made.wakeSeconds = device.curves->cost("event");
@@ -258,10 +198,18 @@ public:
     // Samples are gathered into a batch, which is then copied into the arena.
     if (isHost)
       made.loaderSeconds = made.borderSeconds =
-          2 * inputBytes / device.bandwidth;
+          2 * inputBytesOf(step) / device.bandwidth;
+    addRuns(made, step);
+    resolveEvents(made.step);
+    lastEvent = int64_t(made.step.size());
+    nameWaits(made.step);
+    addBorder(made.step);
   }
 
 private:
+  /// The most actions that addBorder appends.
+  static constexpr size_t kBorderActions = 5;
+
   static SimAction mark(SimAction::Kind kind, SimStream stream, int64_t event) {
     SimAction action;
     action.kind = kind;
@@ -269,6 +217,18 @@ private:
     action.event = event;
     action.name = "wait";
     return action;
+  }
+
+  /// Fragments may declare an input with different shapes; the largest counts.
+  static double inputBytesOf(func::FuncOp step) {
+    std::map<uint64_t, double> atOffset;
+    for (auto buffer : step.getOps<spmd::BufferOp>())
+      if (buffer.getPurpose() == spmd::Purpose::input) {
+        double &bytes = atOffset[buffer.getOffset()];
+        bytes = std::max(bytes, bytesOf(buffer.getBuffer()));
+      }
+    auto sizes = llvm::make_second_range(atOffset);
+    return std::accumulate(sizes.begin(), sizes.end(), 0.0);
   }
 
   /// Seconds beyond those of a launch that was measured by itself.
@@ -287,15 +247,18 @@ private:
     if (!calm || !busy)
       return;
     ReuseStack stack(std::max(calm->farthest(), busy->farthest()));
-    // The second time as in every step from then on.
-    for (int round = 0; round < 2; ++round)
-      for (Operation &op : step.front())
-        if (isa<spmd::LaunchOp, spmd::CommunicateOp>(op))
-          misses[&op] = missesOf(op, *calm, *busy, stack);
+    // A step without its loops fills the caches. Of the next step, the last run
+    // of each action counts.
+    for (int64_t trips : {0, 2})
+      for (const spmd::FragmentRun &run : spmd::unroll(step, trips))
+        for (Operation *op : run.actions)
+          if (isa<spmd::LaunchOp, spmd::CommunicateOp>(op))
+            misses[op] = missesOf(*op, run, *calm, *busy, stack);
   }
 
-  Misses missesOf(Operation &op, const StreamCurve &calm,
-                  const StreamCurve &busy, ReuseStack &stack) const {
+  Misses missesOf(Operation &op, const spmd::FragmentRun &run,
+                  const StreamCurve &calm, const StreamCurve &busy,
+                  ReuseStack &stack) const {
     double own = 0;
     for (Value operand : op.getOperands())
       own += bytesOf(operand);
@@ -304,7 +267,7 @@ private:
       auto buffer = operand.getDefiningOp<spmd::BufferOp>();
       if (!buffer)
         continue;
-      int64_t begin = int64_t(buffer.getOffset());
+      int64_t begin = run.offsetOf(buffer);
       stack.touch(
           begin, begin + int64_t(bytesOf(operand)),
           [&](double bytes, double distance) {
@@ -319,35 +282,71 @@ private:
     return sum;
   }
 
-  void addFunction(func::FuncOp function, std::vector<SimAction> &actions) {
-    findMisses(function);
-    actions.reserve(actions.size() + function.front().getOperations().size());
-    // Every function numbers its collectives and events from 0.
-    calls = 0;
-    size_t firstAction = actions.size();
-    int64_t firstEvent = lastEvent + 1;
-    auto addMark = [&](SimAction::Kind kind, auto op) -> SimAction & {
-      int64_t event = firstEvent + int64_t(op.getEvent());
-      lastEvent = std::max(lastEvent, event);
-      return actions.emplace_back(mark(kind, streamOf(op.getStream()), event));
-    };
-    for (Operation &op : function.front())
-      if (auto launch = dyn_cast<spmd::LaunchOp>(op))
-        actions.push_back(actionOf(launch));
-      else if (auto call = dyn_cast<spmd::CommunicateOp>(op))
-        actions.push_back(actionOf(call));
-      else if (auto record = dyn_cast<spmd::RecordOp>(op))
-        addMark(SimAction::Kind::record, record);
-      else if (auto wait = dyn_cast<spmd::WaitOp>(op))
-        addMark(SimAction::Kind::wait, wait).isPrevious = wait.getPrevious();
-    if (!part.group->profile.points.empty() && !isServer)
-      followProfile(function, MutableArrayRef(actions).drop_front(firstAction));
+  /// Costs each action once, and lists it once for each simulated run.
+  void addRuns(SimClass &made, func::FuncOp step) {
+    findMisses(step);
+    // The final micro-batch has fragments of its own if there are several.
+    bool hasLast =
+        llvm::any_of(step.getOps<spmd::FragmentOp>(),
+                     [](spmd::FragmentOp each) { return each.getLast(); });
+    std::vector<Operation *> earlier, final;
+    SmallVector<Operation *> ops = spmd::actionsOf(step);
+    costs.reserve(ops.size());
+    for (Operation *op : ops) {
+      costs[op] = actionOf(op);
+      auto fragment = dyn_cast<spmd::FragmentOp>(op->getParentOp());
+      bool isEarlier = hasLast && !fragment.getLast() &&
+                       fragment.getKind() != spmd::FragmentKind::update;
+      (isEarlier ? earlier : final).push_back(op);
+    }
+    followProfile(earlier);
+    followProfile(final);
+
+    std::vector<spmd::FragmentRun> runs = simulatedRunsOf(step);
+    size_t size = kBorderActions;
+    for (const spmd::FragmentRun &run : runs)
+      size += run.actions.size();
+    made.step.reserve(size);
+    Operation *repeat = nullptr;
+    for (const spmd::FragmentRun &run : runs) {
+      size_t begin = made.step.size();
+      for (Operation *op : run.actions)
+        made.step.push_back(costs[op]);
+      // The inputs of the first micro-batch are loaded between the steps.
+      if (run.kind == spmd::FragmentKind::forward && run.microBatch > 0 &&
+          !run.actions.empty())
+        made.step[begin].hostSeconds = made.borderSeconds;
+      if (run.times == 1)
+        continue;
+      if (std::exchange(repeat, run.call->getParentOp()) !=
+          run.call->getParentOp())
+        made.loops.push_back({begin, begin, run.times - 1});
+      made.loops.back().end = made.step.size();
+    }
   }
 
-  /// Scales the launches of a micro-step so that its forward and backward pass
+  SimAction actionOf(Operation *op) {
+    if (auto launch = dyn_cast<spmd::LaunchOp>(op))
+      return actionOf(launch);
+    if (auto call = dyn_cast<spmd::CommunicateOp>(op))
+      return program.collectives.of(call, {index, &device, isHost, turns},
+                                    calls++);
+    if (auto record = dyn_cast<spmd::RecordOp>(op))
+      return mark(SimAction::Kind::record, streamOf(record.getStream()),
+                  int64_t(record.getEvent()));
+    auto wait = cast<spmd::WaitOp>(op);
+    return mark(SimAction::Kind::wait, streamOf(wait.getStream()),
+                int64_t(wait.getEvent()));
+  }
+
+  /// Scales the launches of a micro-batch so that its forward and backward pass
   /// take the measured time.
-  void followProfile(func::FuncOp function,
-                     MutableArrayRef<SimAction> actions) const {
+  void followProfile(ArrayRef<Operation *> ops) {
+    if (part.group->profile.points.empty() ||
+        spmd::ClassOp(part.op).getServers())
+      return;
+    auto actions = llvm::map_range(
+        ops, [&](Operation *op) -> SimAction & { return costs[op]; });
     auto isLaunch = [](const SimAction &action) {
       return action.kind == SimAction::Kind::launch;
     };
@@ -356,7 +355,7 @@ private:
       if (action.stream == SimStream::compute && action.section != "update" &&
           action.name != "nn.accumulate")
         modelled += action.seconds;
-    double samples = program.samplesOf(function);
+    double samples = program.samplesOf(ops);
     if (!(modelled > 0 && samples > 0))
       return;
     // The profile was taken while all ranks computed, and took turns.
@@ -405,29 +404,22 @@ private:
   /// What the runtime does between two steps: ranks tell each other signals
   /// and whether the loss is finite, behind the communication of the step, and
   /// look at the answer one step later. Without calls that may go on it waits
-  /// for the comm stream. Under gossip no step waits for such a call.
+  /// for the comm stream.
   void addBorder(std::vector<SimAction> &actions) {
-    if (program.ranks() < 2)
+    if (ranksOf(program.module) < 2)
       return;
     if (!program.overlapsSteps)
       drain(actions);
-    if (program.gossip)
+    std::optional<SimAction> signals =
+        program.collectives.signals({index, &device, isHost, turns});
+    if (!signals)
       return;
     int64_t answered = ++lastEvent;
     actions.push_back(
         mark(SimAction::Kind::wait, SimStream::compute, answered));
     actions.back().isPrevious = true;
-    CallShape shape;
-    shape.bytes = sizeof(int64_t);
-    shape.place = program.everybody();
-    SimAction call;
-    call.kind = SimAction::Kind::call;
-    call.stream = SimStream::comm;
-    call.name = "signals";
-    call.communicator = "everybody";
-    price(call, shape);
-    call.isPostponed = true;
-    actions.push_back(call);
+    actions.push_back(*signals);
+    actions.back().isPostponed = true;
     actions.push_back(mark(SimAction::Kind::record, SimStream::comm, answered));
     actions.back().isPostponed = true;
     for (SimAction &action : llvm::reverse(actions)) {
@@ -453,7 +445,6 @@ private:
     Misses more = misses.lookup(launch);
     action.seconds = share * (calm.seconds + more.calm);
     action.crowdedSeconds = isHost ? share * (busy.seconds + more.busy) : 0;
-    action.relativeError = calm.relativeError;
     action.basis = calm.basis;
     return action;
   }
@@ -507,158 +498,46 @@ private:
     return double(most) / double(sumOf(parts));
   }
 
-  SimAction actionOf(spmd::CommunicateOp call) {
-    SimAction action;
-    action.kind = SimAction::Kind::call;
-    action.stream = streamOf(call.getStream());
-    action.name = call.getLabel().str();
-    action.layer = spmd::layerName(call);
-    action.index = calls++;
-    double bytes = bytesOf(call.getBuffer()) * dist::wireShareOf(call);
-    if (call.getKind() == spmd::Collective::mix) {
-      setMixing(action, bytes, int(call.getMixPhase()));
-      return action;
-    }
-    auto [communicator, place] = program.communicatorOf(call.getAxes(), index);
-    int64_t servers = call.getServers();
-    if (servers > 0) {
-      action.communicator = "servers";
-      // A server's further groups wait for it, not for each other.
-      if (int64_t group = call.getGroup())
-        action.communicator += " " + std::to_string(group) + " of " + name;
-      setServed(action, bytes, call.getAxes(), servers);
-      return action;
-    }
-    action.communicator = communicator;
-    CallShape shape;
-    shape.bytes = bytes;
-    shape.place = place;
-    if (auto algorithm = call.getAlgorithm())
-      shape.algorithm = stringifyEnum(*algorithm).str();
-    // Of the gathers and sums of parts, the buffer is what all parts make up;
-    // in other moves it is what the rank sends and then what it receives.
-    shape.kind = callKindOf(call.getKind());
-    if (shape.kind == CallKind::exchange)
-      shape.bytes = bytes / 2;
-    price(action, shape);
-    return action;
-  }
-
-  /// An all-reduce with the peers of each round; outside its phase with nobody.
-  void setMixing(SimAction &action, double bytes, int phase) const {
-    std::vector<SimAction> rounds(program.rounds.size(), action);
-    action.communicator = "alone: " + std::to_string(index);
-    for (auto [number, round] : llvm::enumerate(rounds)) {
-      CallShape shape;
-      shape.bytes = bytes;
-      std::tie(round.communicator, shape.place) =
-          program.peersOf(number, index);
-      if (shape.place.ranks < 2) {
-        round = action;
-        continue;
-      }
-      price(round, shape);
-      round.networkBytes = allReduceBytesBetweenNodes(shape, machine);
-      action.basis = round.basis;
-    }
-    action.rounds = std::move(rounds);
-    action.every = int(program.gossip.getEvery());
-    action.phase = phase;
-  }
-
-  void price(SimAction &action, const CallShape &shape) const {
-    action.bytes = callBytes(shape);
-    Estimate estimate = estimateCall(shape, machine);
-    action.seconds = estimate.seconds;
-    action.relativeError = estimate.relativeError;
-    action.basis = estimate.basis;
-    double wire =
-        std::min(callSeconds(shape, program.withoutLatency), action.seconds);
-    bool isBetween = shape.place.nodes() > 1;
-    // Ranks of one host have no link but its memory, which its cores copy.
-    if (isBetween || !isHost) {
-      action.wireSeconds = wire;
-      action.link = isBetween ? SimLink::between : SimLink::inside;
-    }
-    const LinkKind &link = isBetween ? machine.between : machine.inside;
-    action.burstSeconds = link.burst * link.cost.beta;
-    if (!isHost)
-      return;
-    if (link.curves)
-      action.cpuSeconds = callCpuSeconds(shape, machine);
-    else if (isBetween)
-      action.cpuSeconds = kCopies * 2 * action.bytes / device.bandwidth;
-    else
-      action.cpuSeconds = wire;
-    if (link.curves)
-      addTurns(action, shape);
-    action.cpuSeconds = std::min(action.cpuSeconds, action.seconds);
-  }
-
-  /// Calls of some ranks are measured while the others sleep. Where ranks take
-  /// turns on a core, the others are in the way: a call changes cores as often
-  /// as one of all ranks, in each round of messages.
-  void addTurns(SimAction &action, CallShape shape) const {
-    constexpr double kSmall = 1024;
-    if (turns <= 1 || shape.place.ranks >= program.everybody().ranks)
-      return;
-    shape.bytes = std::min(shape.bytes, kSmall);
-    CallShape all = shape;
-    all.place = program.everybody();
-    // Ranks that share memory meet once, however many they are.
-    auto rounds = [](const CallShape &call) {
-      return call.place.nodes() == 1 ? 1.0
-                                     : std::ceil(std::log2(call.place.ranks));
-    };
-    double share = rounds(shape) / rounds(all);
-    action.seconds += std::max(0.0, share * callSeconds(all, machine) -
-                                        callSeconds(shape, machine));
-    action.cpuSeconds += std::max(0.0, share * callCpuSeconds(all, machine) -
-                                           callCpuSeconds(shape, machine));
-  }
-
-  void setServed(SimAction &action, double bytes, ArrayAttr axes,
-                 int64_t servers) const {
-    int64_t workers = 1;
-    for (auto axis : axes.getAsRange<StringAttr>())
-      workers *= program.grid.getAxisSize(axis.getValue());
-    double atServer = bytes * double(workers) / double(servers);
-    int64_t all = program.grid.getNumRanks() + servers;
-    LinkKind link = machine.linkOf(all);
-    action.bytes = isServer ? atServer : bytes;
-    action.wireSeconds = std::max(bytes, atServer) * link.cost.beta;
-    action.burstSeconds = link.burst * link.cost.beta;
-    action.seconds = link.cost.alpha + action.wireSeconds;
-    bool isBetween = all > machine.devicesOfNode();
-    action.link = isBetween ? SimLink::between
-                  : isHost  ? SimLink::none
-                            : SimLink::inside;
-    if (isHost)
-      action.cpuSeconds =
-          isBetween ? std::min(action.seconds,
-                               kCopies * action.bytes / device.bandwidth)
-                    : action.wireSeconds;
-  }
-
-  /// Of a byte that is sent or received: between the program's and the
-  /// system's memory, and there into packets. Nominal.
-  static constexpr double kCopies = 2;
-
   ProgramCost &program;
-  const Machine &machine;
   const ClassPart &part;
   size_t index;
   const DeviceKind &device;
   Load alone, crowded;
-  bool isServer, isHost = false;
+  bool isHost = false;
   double turns = 1;
-  std::string name;
   int64_t lastEvent = -1, calls = 0;
   llvm::DenseMap<Operation *, Misses> misses;
+  llvm::DenseMap<Operation *, SimAction> costs;
   llvm::StringMap<std::pair<Estimate, Estimate>> known;
 };
 
+/// The micro-batches at which the loops of a schedule begin, with their trips
+/// and calls. These say where shortening the loops leaves collectives out.
+std::vector<std::array<int64_t, 3>> loopsOf(spmd::ScheduleOp schedule) {
+  std::vector<std::array<int64_t, 3>> loops;
+  for (const spmd::FragmentRun &run : spmd::unroll(schedule, 1))
+    if (run.trip)
+      loops.push_back({run.microBatch, run.times, int64_t(run.kind)});
+  return loops;
+}
+
 } // namespace
+
+std::vector<spmd::FragmentRun> simulatedRunsOf(func::FuncOp step) {
+  // The first trip starts with empty streams, the second fills them, and the
+  // third is timed.
+  constexpr int64_t kFewTrips = 3, kMostTrips = 1024;
+  auto schedules = step->getParentOfType<ModuleOp>().getOps<spmd::ScheduleOp>();
+  if (llvm::all_equal(llvm::to_vector(llvm::map_range(schedules, loopsOf))))
+    return spmd::unroll(step, kFewTrips);
+  // Classes with different loops would leave different collectives out.
+  bool communicates =
+      llvm::any_of(spmd::unroll(step, 1), [](const spmd::FragmentRun &run) {
+        return run.trip &&
+               llvm::any_of(run.actions, llvm::IsaPred<spmd::CommunicateOp>);
+      });
+  return spmd::unroll(step, communicates ? kMostTrips : kFewTrips);
+}
 
 std::vector<SimClass> simulationOf(ModuleOp module, const Machine &machine,
                                    double jitter) {
@@ -667,19 +546,15 @@ std::vector<SimClass> simulationOf(ModuleOp module, const Machine &machine,
       divide(parts, cohortsOf(module, selectDevices(machine, devicesOf(module)),
                               /*hasJitter=*/jitter > 0));
   ProgramCost program(module, machine, cohorts);
-  size_t period =
-      program.gossip ? program.rounds.size() * size_t(program.gossip.getEvery())
-                     : 1;
   std::vector<std::vector<SimClass>> played(parts.size());
   for (auto [i, cohort] : llvm::enumerate(cohorts)) {
     SimClass &made = played[cohort.whole].emplace_back();
     made.name = cohort.name;
     made.ranks = int64_t(cohort.ranks.size());
     made.members.assign(cohort.ranks.begin(), cohort.ranks.end());
-    made.pace = paceOf(cohort.ranks, jitter, period);
+    made.pace = paceOf(cohort.ranks, jitter, program.collectives.period());
     if (func::FuncOp step = cohort.op.getFunction(spmd::Phase::step))
-      ClassCost(program, cohort, i)
-          .addTo(made, step, cohort.op.getFunction(spmd::Phase::accumulate));
+      ClassCost(program, cohort, i).addTo(made, step);
   }
   std::vector<SimClass> classes;
   for (auto [part, own] : llvm::zip(parts, played)) {

@@ -14,7 +14,7 @@
 #define PARTITA_PASSES_ANALYSIS_SIMULATOR_PROGRAMCOST_H
 
 #include "dialects/Dist/Machine/Machine.h"
-#include "mlir/IR/BuiltinOps.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Analysis/Simulator/Simulator.h"
 
 namespace partita::cost {
@@ -26,6 +26,10 @@ namespace partita::cost {
 /// step, as a share of it.
 std::vector<SimClass> simulationOf(mlir::ModuleOp module,
                                    const Machine &machine, double jitter = 0);
+
+/// The runs of a step that are simulated. A class's `SimClass::step` begins
+/// with one action for each of theirs.
+std::vector<spmd::FragmentRun> simulatedRunsOf(mlir::func::FuncOp step);
 
 } // namespace partita::cost
 

@@ -153,18 +153,16 @@ std::vector<RankPlaces::Communicator> RankPlaces::connect(
   return made;
 }
 
-std::vector<llvm::SmallVector<int64_t>>
-groupsOver(llvm::ArrayRef<int64_t> sizes, llvm::ArrayRef<int64_t> axes) {
-  int64_t ranks = 1;
-  for (int64_t size : sizes)
-    ranks *= size;
+RankGroups groupsOver(dist::GridAttr grid, mlir::ArrayAttr axes) {
+  llvm::ArrayRef<int64_t> sizes = grid.getSizes();
+  int64_t ranks = grid.getNumRanks();
   // Ranks with the same coordinates on the other axes are in one group.
   std::map<int64_t, size_t> known;
-  std::vector<llvm::SmallVector<int64_t>> groups;
+  RankGroups groups;
   for (int64_t rank = 0; rank < ranks; ++rank) {
     int64_t others = rank, stride = 1;
     for (size_t d = sizes.size(); d-- > 0; stride *= sizes[d])
-      if (llvm::is_contained(axes, int64_t(d)))
+      if (llvm::is_contained(axes, grid.getAxes()[d]))
         others -= rank / stride % sizes[d] * stride;
     auto [it, isNew] = known.emplace(others, groups.size());
     if (isNew)

@@ -13,6 +13,7 @@
 #ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H
 #define PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H
 
+#include "dialects/Dist/IR/DistDialect.h"
 #include "passes/Analysis/Cost/CallCost.h"
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "llvm/ADT/SmallVector.h"
@@ -64,10 +65,11 @@ private:
   std::vector<std::vector<SimHost>> hosts;
 };
 
-/// The groups over some axes of a grid (sizes row-major, the last axis
-/// fastest): the members of each, ascending.
-std::vector<llvm::SmallVector<int64_t>>
-groupsOver(llvm::ArrayRef<int64_t> sizes, llvm::ArrayRef<int64_t> axes);
+/// Groups of ranks that communicate, with the members of each ascending.
+using RankGroups = std::vector<llvm::SmallVector<int64_t>>;
+
+/// The groups whose ranks differ only in their coordinates on `axes`.
+RankGroups groupsOver(dist::GridAttr grid, mlir::ArrayAttr axes);
 
 } // namespace partita::cost
 

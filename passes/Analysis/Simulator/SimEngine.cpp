@@ -11,6 +11,7 @@
 
 #include "passes/Analysis/Simulator/SimEngine.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/Sequence.h"
 #include <algorithm>
 #include <numeric>
 #include <utility>
@@ -67,6 +68,7 @@ SimEngine::SimEngine(const std::vector<SimClass> &classes, Options options)
     }
   }
   flows.resize(classes.size() * kFlowsOfClass + calls.size());
+  groupLoops();
 }
 
 double SimEngine::beginOf(size_t c) const {
@@ -74,10 +76,13 @@ double SimEngine::beginOf(size_t c) const {
   return std::accumulate(first, first + options.period, 0.0) / options.period;
 }
 
+/// Whether a class has ended everything of the measured steps.
 bool SimEngine::isDone(size_t c) const {
-  const Player &player = players[c];
-  return player.step == options.steps && player.queues[0].isIdle() &&
-         player.queues[1].isIdle();
+  int end = options.measured + options.period;
+  return players[c].step >= end &&
+         llvm::all_of(players[c].queues, [&](const Queue &queue) {
+           return queue.isIdle() || queue.items.front().step >= end;
+         });
 }
 
 std::string SimEngine::run() {
@@ -91,6 +96,9 @@ std::string SimEngine::run() {
       toProgress.pop_back();
       progress(c);
     }
+    if (llvm::all_of(llvm::seq(classes.size()),
+                     [&](size_t c) { return isDone(c); }))
+      return "";
     settle();
     // Entries of flows that have changed their rate since are void.
     while (!agenda.empty() &&
@@ -143,18 +151,6 @@ void SimEngine::beginStep(size_t c) {
     startHost(c, program.borderSeconds);
 }
 
-/// Streams are idle between trips, so all take equally long: only the first is
-/// simulated action by action.
-void SimEngine::repeatTrip(size_t c) {
-  const SimClass &program = classes[c];
-  double seconds = options.laterTrips[c] * program.paceOf(players[c].step);
-  players[c].hasRepeated = players[c].isRepeating = true;
-  startHost(c, seconds);
-  if (isMeasured(players[c].step))
-    options.onDone(
-        {c, program.tripEnd - 1, nullptr, now, now, now + seconds, 0});
-}
-
 void SimEngine::startHost(size_t c, double seconds) {
   players[c].isHostBusy = true;
   start(flowOf(c, hostFlow), seconds);
@@ -165,15 +161,10 @@ void SimEngine::startHost(size_t c, double seconds) {
 bool SimEngine::issue(size_t c) {
   Player &player = players[c];
   const SimClass &program = classes[c];
-  if (player.isHostBusy || player.step == options.steps)
+  if (player.isHostBusy || player.queues[0].isPaused ||
+      player.step == options.steps)
     return false;
   bool isComputeIdle = player.queues[0].items.empty();
-  if (program.trips > 1 && player.next == program.tripEnd &&
-      !player.hasRepeated) {
-    if (isComputeIdle)
-      repeatTrip(c);
-    return false;
-  }
   if (player.next == program.step.size()) {
     // Nothing comes next in the end.
     player.isCommPostponed &= player.step + 1 < options.steps;
@@ -182,7 +173,6 @@ bool SimEngine::issue(size_t c) {
     if (!isComputeIdle || player.isLoading)
       return false;
     player.next = 0;
-    player.hasRepeated = false;
     ++player.step;
     player.begins.push_back(now);
     if (player.step < options.steps)
@@ -246,7 +236,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
   Queue &queue = player.queues[stream];
   bool isMoving = false;
   bool isComm = stream == size_t(SimStream::comm);
-  while (!queue.items.empty() && !queue.isRunning) {
+  while (!queue.items.empty() && !queue.isRunning && !queue.isPaused) {
     if (isComm && (classes[c].overlaps ? player.isCommLeft : !isAwaited(c)))
       return isMoving;
     Issued item = queue.items.front();
@@ -298,11 +288,20 @@ bool SimEngine::pump(size_t c, size_t stream) {
         note(c, stream, now);
       }
     }
-    queue.items.pop_front();
-    queue.since = -1;
+    pop(c, stream);
     isMoving = true;
   }
   return isMoving;
+}
+
+/// Removes the first item of a stream, which has ended.
+void SimEngine::pop(size_t c, size_t stream) {
+  Queue &queue = players[c].queues[stream];
+  size_t action = queue.items.front().action;
+  queue.items.pop_front();
+  queue.isRunning = false;
+  queue.since = -1;
+  timeLaps(c, action);
 }
 
 /// A class has come to a call, which begins with the last one.
@@ -376,7 +375,9 @@ void SimEngine::finish(size_t flow) {
   if (kind == loaderFlow)
     players[c].isLoading = false;
   else if (kind == hostFlow)
-    players[c].isHostBusy = players[c].isRepeating = false;
+    players[c].isHostBusy = false;
+  else if (kind == skipFlow)
+    resume(c);
   else if (Queue &queue = players[c].queues[kind]; queue.isWaking)
     queue.isRunning = queue.isWaking = false;
   else
@@ -385,11 +386,8 @@ void SimEngine::finish(size_t flow) {
 }
 
 void SimEngine::finishAction(size_t c, size_t stream, double met) {
-  Queue &queue = players[c].queues[stream];
   note(c, stream, met);
-  queue.items.pop_front();
-  queue.isRunning = false;
-  queue.since = -1;
+  pop(c, stream);
   touch(c);
 }
 
@@ -430,12 +428,17 @@ void SimEngine::push(size_t flow) {
 }
 
 void SimEngine::setRate(size_t flow, double rate) {
+  if (flows[flow].isActive && flows[flow].rate != rate)
+    reschedule(flow, rate, now);
+}
+
+/// Lets a flow do its remaining work at `rate`, beginning no earlier than
+/// `from`. A paused flow has its `updated` time in the future.
+void SimEngine::reschedule(size_t flow, double rate, double from) {
   Flow &changed = flows[flow];
-  if (!changed.isActive || changed.rate == rate)
-    return;
-  double done = (now - changed.updated) * changed.rate;
-  changed = {true, std::max(0.0, changed.work - done), rate, now,
-             changed.version + 1};
+  double done = std::max(0.0, now - changed.updated) * changed.rate;
+  changed = {true, std::max(0.0, changed.work - done), rate,
+             std::max(from, changed.updated), changed.version + 1};
   push(flow);
 }
 
@@ -502,7 +505,9 @@ void SimEngine::settleMachine(size_t machine) {
   for (auto [c, ranks] : cores.users) {
     double threads = double(classes[c].threads);
     for (size_t kind : {computeFlow, commFlow})
-      if (flows[flowOf(c, kind)].isActive && !players[c].queues[kind].isWaking)
+      if ((flows[flowOf(c, kind)].isActive &&
+           !players[c].queues[kind].isWaking) ||
+          (kind == computeFlow && players[c].queues[kind].isPaused))
         requests.push_back({1, ranks * threads});
     for (size_t kind : {hostFlow, loaderFlow})
       if (flows[flowOf(c, kind)].isActive)
@@ -525,9 +530,8 @@ void SimEngine::settleMachine(size_t machine) {
 double SimEngine::launchRate(size_t c, size_t kind) const {
   double level = 1, crowd = 0;
   bool isLaunch = kind == computeFlow || kind == commFlow;
-  // The seconds of later trips include their contention.
-  if (isLaunch ? players[c].queues[kind].isWaking
-               : kind == hostFlow && players[c].isRepeating)
+  // The seconds of skipped trips include their contention.
+  if (isLaunch ? players[c].queues[kind].isWaking : kind == skipFlow)
     return 1;
   double threads = isLaunch ? double(classes[c].threads) : 1;
   for (size_t machine : players[c].machines) {

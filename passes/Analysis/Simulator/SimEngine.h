@@ -34,7 +34,8 @@ public:
   /// step, even in no time. Times are as the engine counts them.
   struct Done {
     size_t inClass, place;
-    /// Null for the trips after the first.
+    /// Null for the skipped trips of a loop, whose `place` is its number plus
+    /// the size of the step.
     const SimAction *action;
     double begin, met, end;
     /// Its seconds in which the compute stream only waited.
@@ -45,8 +46,6 @@ public:
     /// pipeline, and what goes on beyond their end meets another step.
     int measured = 3, steps = 5, period = 1;
     llvm::function_ref<void(const Done &)> onDone = nullptr;
-    /// By class, the seconds of the trips after its first.
-    llvm::ArrayRef<double> laterTrips = {};
   };
 
   SimEngine(const std::vector<SimClass> &classes, Options options);
@@ -71,6 +70,7 @@ private:
     commFlow,
     hostFlow,
     loaderFlow,
+    skipFlow,
     kFlowsOfClass
   };
 
@@ -82,6 +82,8 @@ private:
   struct Queue {
     std::deque<Issued> items;
     bool isRunning = false;
+    /// Whether it stands still while the skipped trips of a loop go by.
+    bool isPaused = false;
     /// Whether it is about to go on, which takes time after a wait or without
     /// work.
     bool isWaking = false;
@@ -92,6 +94,22 @@ private:
     double waited = 0;
 
     bool isIdle() const { return items.empty(); }
+  };
+  /// Times the last simulated trip of a loop on one stream, from the end of
+  /// action `from` to the end of action `to`.
+  struct Lap {
+    size_t from, to, group;
+    double since = 0;
+  };
+  /// The classes that run a loop in lockstep, because they share collectives.
+  struct LoopGroup {
+    size_t loop = 0;
+    std::vector<size_t> classes;
+    bool usesComm = false;
+    /// The number of laps, and those that have ended in this step.
+    size_t laps = 0, ended = 0;
+    /// The longest of the laps that have ended.
+    double tripSeconds = 0;
   };
   struct Player {
     size_t next = 0;
@@ -105,8 +123,8 @@ private:
     std::array<Queue, 2> queues;
     /// The last step that has recorded an event; -1 before the first.
     llvm::DenseMap<int64_t, int> recorded;
-    /// Whether the later trips of this step have begun, and are under way.
-    bool hasRepeated = false, isRepeating = false;
+    std::vector<Lap> laps;
+    double pauseSeconds = 0;
     std::vector<double> begins = {0};
     /// Seconds of the waits that its compute stream has left behind.
     double waited = 0;
@@ -175,17 +193,24 @@ private:
   bool isReached(size_t c, const SimAction &wait, int step) const;
   bool isAwaited(size_t c) const;
   void beginStep(size_t c);
-  void repeatTrip(size_t c);
+  void pop(size_t c, size_t stream);
   void startHost(size_t c, double seconds);
   void arrive(size_t c, size_t stream);
   void spendSavings(Call &call);
   double waitedBy(size_t c) const;
   void note(size_t c, size_t stream, double met);
 
+  void groupLoops();
+  void addLaps(size_t c, size_t group);
+  void timeLaps(size_t c, size_t action);
+  void pause(size_t c, const LoopGroup &group);
+  void resume(size_t c);
+
   void start(size_t flow, double seconds);
   void finish(size_t flow);
   void finishAction(size_t c, size_t stream, double met);
   void setRate(size_t flow, double rate);
+  void reschedule(size_t flow, double rate, double from);
   void push(size_t flow);
 
   void touch(size_t c);
@@ -204,6 +229,7 @@ private:
   std::vector<Player> players;
   std::vector<Flow> flows;
   std::vector<Call> calls;
+  std::vector<LoopGroup> loopGroups;
   /// Of each call its place in `calls`.
   llvm::DenseMap<const SimAction *, size_t> communicators;
   std::vector<Resource> machines;

@@ -23,26 +23,6 @@ double totalOf(const SimSpan &span) {
   return double(span.times) * (span.end - span.begin);
 }
 
-/// By class, the seconds of its trips after the first.
-std::vector<double> laterTripsOf(const std::vector<SimClass> &classes,
-                                 std::string &error) {
-  if (llvm::all_of(classes, [](const SimClass &c) { return c.trips < 2; }))
-    return {};
-  std::vector<SimClass> micro = classes;
-  for (SimClass &each : micro) {
-    each.step.resize(each.tripEnd);
-    each.trips = 0;
-    each.loaderSeconds = 0;
-    each.pace.clear();
-  }
-  SimEngine engine(micro, {});
-  error = engine.run();
-  std::vector<double> seconds;
-  for (size_t c = 0; c < classes.size() && error.empty(); ++c)
-    seconds.push_back(double(classes[c].trips - 1) * engine.stepSecondsOf(c));
-  return seconds;
-}
-
 /// The runtime's own calls are left out, as in the tables of programs.
 bool isCall(const SimSpan &span) {
   return span.lane == SimSpan::Lane::comm && span.bytes > 0 &&
@@ -94,8 +74,7 @@ public:
     bool hasCohorts = llvm::any_of(
         classes, [](const SimClass &each) { return !each.cohorts.empty(); });
     for (auto [c, each] : llvm::enumerate(classes)) {
-      // The last place is that of the later trips.
-      places.emplace_back(each.step.size() + 1, kNone);
+      places.emplace_back(each.step.size() + each.loops.size(), kNone);
       for (const SimClass &cohort : each.cohorts.empty()
                                         ? llvm::ArrayRef(each)
                                         : llvm::ArrayRef(each.cohorts)) {
@@ -120,7 +99,9 @@ public:
     span.met += weight * done.met;
     span.end += weight * done.end;
     span.exposed += weight * done.exposed;
-    if (!done.action || done.action->bytes <= 0)
+    if (!done.action)
+      return addSkippedSends(player, done);
+    if (done.action->bytes <= 0)
       return;
     span.bytes += weight * done.action->bytes;
     result.mixedBytes += weight * double(classes[player.inClass].ranks) *
@@ -158,8 +139,19 @@ private:
     std::vector<Send> sends = {};
   };
 
+  /// What skipped trips send is spread evenly over them.
+  void addSkippedSends(Player &player, const SimEngine::Done &done) const {
+    const SimClass &program = classes[player.inClass];
+    const SimLoop &loop = program.loops[done.place - program.step.size()];
+    double bytes = 0;
+    for (size_t i = loop.begin; i < loop.end; ++i)
+      bytes += double(loop.skipped) * program.step[i].bytes;
+    if (bytes > 0 && done.end > done.begin)
+      player.sends.push_back({done.begin, done.end, bytes});
+  }
+
   SimSpan &spanOf(size_t c, const SimEngine::Done &done) {
-    size_t &place = done.action ? places[c][done.place] : places[c].back();
+    size_t &place = places[c][done.place];
     if (place != kNone)
       return result.spans[place];
     place = result.spans.size();
@@ -167,7 +159,9 @@ private:
     span.inClass = c;
     span.action = done.place;
     if (!done.action) {
-      span.name = std::to_string(classes[c].trips - 1) + " more micro-steps";
+      size_t loop = done.place - classes[c].step.size();
+      span.name =
+          std::to_string(classes[c].loops[loop].skipped) + " more micro-steps";
       span.layer = "(accumulation)";
       span.times = 0;
       return span;
@@ -248,19 +242,19 @@ Simulation simulate(const std::vector<SimClass> &classes) {
         return result;
       }
   MeanStep mean(classes);
-  std::vector<double> laterTrips = laterTripsOf(mean.played(), result.error);
   auto onDone = [&](const SimEngine::Done &done) { mean.add(done); };
   // A delay goes from peer to peer, one in each step.
   constexpr int kSpreading = 6;
   SimEngine::Options options;
   options.period = mean.period();
   options.measured += std::min(options.period - 1, kSpreading);
+  // A long loop fills the pipeline within its own step.
+  if (llvm::any_of(classes, [](const SimClass &c) { return !c.loops.empty(); }))
+    --options.measured;
   options.steps = options.measured + options.period + 1;
   options.onDone = onDone;
-  options.laterTrips = laterTrips;
   SimEngine engine(mean.played(), options);
-  if (result.error.empty())
-    result.error = engine.run();
+  result.error = engine.run();
   if (!result.error.empty() || classes.empty())
     return result;
   result = mean.finish(engine);

@@ -18,7 +18,8 @@
 // A run begins for a class when its compute stream has ended the one before;
 // what is still on its way on the comm stream goes on. Where steps differ, in
 // who mixes with whom or by jitter, they repeat after a period, and the result
-// is the mean step of one period.
+// is the mean step of one period. Of a long loop only the first trips are
+// simulated, and the others are extrapolated (SteadyState.cpp).
 //
 // Seconds of launches and calls are those of a machine that does nothing else.
 // What goes on at the same time slows each other down. Everything that runs is
@@ -89,8 +90,7 @@ struct SimAction {
   std::string name, layer, section;
   /// Of a call its place in the class's list of calls; -1 for the runtime's.
   int64_t index = -1;
-  /// How sure `seconds` is; see Estimate.
-  double relativeError = 0;
+  /// What `seconds` rests on.
   Basis basis = Basis::preset;
 
   /// Of a mix: the bytes that a rank sends to other nodes.
@@ -114,6 +114,15 @@ struct SimHost {
   int64_t machine = 0;
   double cores = 1;
   double ranks = 1;
+};
+
+/// A loop whose later trips are extrapolated. The step lists at least two of
+/// its trips, of which [begin, end) are the actions of the last one.
+struct SimLoop {
+  size_t begin = 0, end = 0;
+  /// The number of further trips. Classes that share a collective in the loop
+  /// must agree on it.
+  int64_t skipped = 0;
 };
 
 struct SimClass {
@@ -146,10 +155,8 @@ struct SimClass {
   /// does its work itself, at once.
   double handoverSeconds = 0, wakeSeconds = 0;
 
-  /// With gradient accumulation, actions [tripBegin, tripEnd) of the step are a
-  /// micro-step that runs `trips` times and leaves both streams idle.
-  size_t tripBegin = 0, tripEnd = 0;
-  int64_t trips = 0;
+  /// The loops that `step` does not list in full, in order.
+  std::vector<SimLoop> loops = {};
 
   /// Its ranks, if it is of a program.
   std::vector<int64_t> members = {};
@@ -166,7 +173,10 @@ struct SimClass {
   }
   /// How often an action runs in a step.
   int64_t timesOf(size_t action) const {
-    return action >= tripBegin && action < tripEnd ? trips : 1;
+    for (const SimLoop &loop : loops)
+      if (action >= loop.begin && action < loop.end)
+        return 1 + loop.skipped;
+    return 1;
   }
 };
 
@@ -180,12 +190,12 @@ struct SimSpan {
   double begin = 0, end = 0;
   std::string name, layer, section;
   double bytes = 0;
-  /// Its place in the class's step.
+  /// Its place in the class's step; beyond the step for skipped trips.
   size_t action = 0;
   /// Of a call: when all had begun it.
   double met = 0;
-  /// How often it counts in sums. A span of the first trip stands for all
-  /// trips; the one that covers the later trips in a timeline has 0.
+  /// How often it counts in sums. A span of the last simulated trip stands for
+  /// the skipped trips too; the one that covers these in a timeline has 0.
   int64_t times = 1;
   /// Its seconds in which the compute stream only waited.
   double exposed = 0;

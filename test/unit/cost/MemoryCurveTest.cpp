@@ -14,6 +14,7 @@
 #include "mlir/Parser/Parser.h"
 #include "passes/Analysis/Cost/OpCost.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "llvm/Support/FormatVariadic.h"
 #include "gtest/gtest.h"
 
 using namespace mlir;
@@ -96,26 +97,71 @@ TEST_F(MemoryCurveOf, ThePeakCountsAPlaceOnce) {
   EXPECT_EQ(curve.atPeak[2].purpose, "input");
 }
 
-TEST_F(MemoryCurveOf, AccumulationTakesLongerAndNoMoreMemory) {
-  Machine machine = nominalMachine(1, DeviceType::cuda);
-  double once = simulate(simulationOf(*module, machine)).stepSeconds;
-  func::FuncOp micro = module->lookupSymbol<func::FuncOp>("step_c0").clone();
-  micro.setName("accumulate_c0");
-  spmd::setPhase(micro, spmd::Phase::accumulate);
-  micro->setAttr(spmd::kTripsAttr, Builder(&context).getI64IntegerAttr(9));
-  module->push_back(micro);
-  classes = simulationOf(*module, machine);
-  simulation = simulate(classes);
-  EXPECT_NEAR(simulation.stepSeconds / once, 10, 1e-9);
-  std::vector<int> peaks;
-  for (const MemoryStep &step :
-       memoryCurveOf(*module, classes, simulation, 0).steps) {
-    EXPECT_LE(step.bytes, 320);
-    if (step.bytes == 320)
-      peaks.push_back(int(step.at / once + 0.01));
+/// A step with `calls`, whose forward pass saves 128 bytes for the backward
+/// pass.
+std::string stepWith(StringRef calls, int stride) {
+  return llvm::formatv(R"(
+module attributes {{dist.grid = #dist.grid<data = 1>} {{
+  spmd.class @c0 ranks [0] {{arena_bytes = 320 : i64, persistent_bytes = 64 : i64}
+  spmd.schedule @c0 {{
+    {0}
+    spmd.call update
   }
-  // The first trip, the later ones, and the step.
-  EXPECT_EQ(peaks, (std::vector<int>{0, 1, 9}));
+  func.func @step_c0() attributes {{spmd.class = @c0, spmd.phase = "step"} {{
+    %x = spmd.buffer input "x" at 0 of tensor<16xf32> {{layout = #dist.layout<[[]]>} : memref<16xf32>
+    %a = spmd.buffer temporary "a" at 64 {{stride = {1} : i64} : memref<32xf32>
+    spmd.fragment forward {{
+      spmd.launch "nn.relu" on compute(%x) -> (%a) {{} : (memref<16xf32>) -> memref<32xf32>
+    }
+    spmd.fragment backward {{
+      spmd.launch "nn.relu" on compute(%a) -> (%a) {{} : (memref<32xf32>) -> memref<32xf32>
+    }
+    spmd.fragment update {{
+    }
+    return
+  }
+}
+)",
+                       calls, stride);
+}
+
+TEST_F(MemoryCurveOf, TripsTakeTimeAndSlotsTakeMemory) {
+  auto peakOf = [&](const std::string &text) {
+    module = parseSourceString<ModuleOp>(text, &context);
+    if (!module)
+      return 0.0;
+    classes = simulationOf(*module, nominalMachine(1, DeviceType::cuda));
+    simulation = simulate(classes);
+    double peak = 0;
+    for (const MemoryStep &step :
+         memoryCurveOf(*module, classes, simulation, 0).steps)
+      peak = std::max(peak, step.bytes);
+    return peak;
+  };
+  auto pass = [](StringRef kind, int batch, int slot = 0) {
+    return llvm::formatv("spmd.call {0} batch {1} slot {2}\n", kind, batch,
+                         slot)
+        .str();
+  };
+  auto both = [&](int batch) {
+    return pass("forward", batch) + pass("backward", batch);
+  };
+  EXPECT_EQ(peakOf(stepWith(both(0), 0)), 64 + 128);
+  double once = simulation.stepSeconds;
+
+  EXPECT_EQ(peakOf(stepWith("spmd.repeat 9 {" + both(0) +
+                                "} spmd.repeat 1000 {" + both(9) + "}",
+                            0)),
+            64 + 128);
+  EXPECT_NEAR(simulation.stepSeconds / once, 1009, 1e-6);
+  EXPECT_EQ(classes.front().step.size(), 12u);
+
+  EXPECT_EQ(peakOf(stepWith("spmd.repeat 5 {" + pass("forward", 0) +
+                                pass("forward", 1, 1) + pass("backward", 0) +
+                                pass("backward", 1, 1) + "}",
+                            128)),
+            64 + 2 * 128);
+  EXPECT_NEAR(simulation.stepSeconds / once, 10, 1e-9);
 }
 
 TEST_F(MemoryCurveOf, WhatHasNoCostIsAnError) {

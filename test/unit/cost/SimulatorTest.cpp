@@ -107,42 +107,112 @@ TEST(Simulator, AWaitExposesTheCall) {
   EXPECT_DOUBLE_EQ(found.networkPeak, 50);
 }
 
+/// A step with `trips` times `trip` between `before` and `after`, of which at
+/// most `listed` are simulated. Events are renumbered for each trip; a previous
+/// wait in or after the loop refers to the trip before.
+SimClass looped(std::vector<SimAction> before,
+                const std::vector<SimAction> &trip, int64_t trips,
+                const std::vector<SimAction> &after, int64_t listed = 3) {
+  constexpr int64_t kEventsOfTrip = 100;
+  SimClass program{"c0", 2, std::move(before)};
+  listed = std::min(listed, trips);
+  for (int64_t number = 1; number <= listed; ++number)
+    for (SimAction action : trip) {
+      action.event +=
+          kEventsOfTrip * (number - std::exchange(action.isPrevious, false));
+      program.step.push_back(action);
+    }
+  size_t end = program.step.size();
+  if (trips > listed)
+    program.loops = {{end - trip.size(), end, trips - listed}};
+  for (SimAction action : after) {
+    if (std::exchange(action.isPrevious, false))
+      action.event += kEventsOfTrip * listed;
+    program.step.push_back(action);
+  }
+  return program;
+}
+
 TEST(Simulator, TripsCountInTimeAndTraffic) {
-  SimClass program{"c0",
-                   2,
-                   {launch(kCompute, 3), mark(kRecord, kCompute, 0),
-                    mark(kWait, kComm, 0), call("halo", 2, 100),
-                    mark(kRecord, kComm, 1), mark(kWait, kCompute, 1),
-                    launch(kCompute, 4)}};
-  program.tripEnd = 6;
-  for (int64_t trips : {1, 2, 1000000}) {
-    program.trips = trips;
-    Simulation found = simulate({program});
+  for (int64_t trips : {1, 2, 4, 1000000}) {
+    Simulation found =
+        simulate({looped({},
+                         {launch(kCompute, 3), mark(kRecord, kCompute, 0),
+                          mark(kWait, kComm, 0), call("halo", 2, 100),
+                          mark(kRecord, kComm, 1), mark(kWait, kCompute, 1)},
+                         trips, {launch(kCompute, 4)})});
     ASSERT_EQ(found.error, "");
     EXPECT_DOUBLE_EQ(found.stepSeconds, 5.0 * trips + 4);
     EXPECT_DOUBLE_EQ(found.utilisation[0] * found.stepSeconds, 3.0 * trips + 4);
     EXPECT_EQ(found.calls.at(0).calls, trips);
     EXPECT_DOUBLE_EQ(found.calls[0].bytes, 100.0 * trips);
     EXPECT_DOUBLE_EQ(found.exposedSeconds(), 2.0 * trips);
-    EXPECT_LE(found.spans.size(), 5u);
+    EXPECT_LE(found.spans.size(), 11u);
+    EXPECT_GE(found.networkPeak, 100.0 * trips / found.stepSeconds);
   }
 }
 
 TEST(Simulator, ClassesHaveTheirOwnTrips) {
-  SimClass fast{"c0",
-                1,
-                {launch(kCompute, 1), mark(kRecord, kCompute, 0),
-                 mark(kWait, kComm, 0), call("sum", 2, 100),
-                 mark(kRecord, kComm, 1), mark(kWait, kCompute, 1)}};
-  fast.tripEnd = 1;
-  fast.trips = 5;
-  SimClass slow = fast;
-  slow.step[0].seconds = 3;
-  slow.trips = 2;
-  Simulation found = simulate({fast, slow});
+  std::vector<SimAction> sum = {
+      mark(kRecord, kCompute, 0), mark(kWait, kComm, 0), call("sum", 2, 100),
+      mark(kRecord, kComm, 1), mark(kWait, kCompute, 1)};
+  Simulation found = simulate({looped({}, {launch(kCompute, 1)}, 5, sum),
+                               looped({}, {launch(kCompute, 3)}, 2, sum),
+                               looped({}, {launch(kCompute, 3)}, 0, sum)});
   EXPECT_DOUBLE_EQ(found.stepSeconds, 8);
-  EXPECT_EQ(found.utilisation, (std::vector<double>{5.0 / 8, 6.0 / 8}));
+  EXPECT_EQ(found.utilisation, (std::vector<double>{5.0 / 8, 6.0 / 8, 0}));
   EXPECT_EQ(found.calls.at(0).calls, 1);
+}
+
+TEST(Simulator, AMixHidesBehindSkippedTrips) {
+  for (double mix : {2, 70, 130}) {
+    Simulation found = simulate(
+        {looped({call("mix", mix, 100), mark(kRecord, kComm, 0)},
+                {launch(kCompute, 1)}, 100, {mark(kWait, kCompute, 0)})});
+    EXPECT_DOUBLE_EQ(found.stepSeconds, std::max(100.0, mix));
+    EXPECT_DOUBLE_EQ(found.totalSeconds(), mix);
+    EXPECT_DOUBLE_EQ(found.exposedSeconds(), std::max(0.0, mix - 100));
+  }
+}
+
+// A reduce-scatter follows each backward pass and runs into the next forward
+// pass. The next backward pass waits for it, since it reuses the bucket. The
+// seconds in collectives are those of the slower class: a faster one may still
+// be gaining its lead in the timed trip, and then waits less than it does
+// later.
+TEST(Simulator, ExtrapolationAgreesWithSimulatingEveryTrip) {
+  constexpr int64_t kTrips = 40;
+  enum class Host { runsAhead, overlaps, serial };
+  auto classes = [](double scatter, Host host, int64_t listed) {
+    std::vector<SimClass> made;
+    for (double forward : {1.25, 1.0}) {
+      SimClass &program = made.emplace_back(
+          looped({call("mix", 9, 100, "peers")},
+                 {launch(kCompute, forward), mark(kWait, kCompute, 1, true),
+                  launch(kCompute, 2), mark(kRecord, kCompute, 0),
+                  mark(kWait, kComm, 0), call("scatter", scatter, 100),
+                  mark(kRecord, kComm, 1)},
+                 kTrips,
+                 {launch(kCompute, forward), mark(kWait, kCompute, 1, true),
+                  launch(kCompute, 2)},
+                 listed));
+      program.isInline = host != Host::runsAhead;
+      program.overlaps = host != Host::serial;
+    }
+    return made;
+  };
+  for (double scatter : {0.5, 1.125, 4.0})
+    for (Host host : {Host::runsAhead, Host::overlaps, Host::serial}) {
+      SCOPED_TRACE(testing::Message() << scatter << " s, host " << int(host));
+      Simulation few = simulate(classes(scatter, host, 3));
+      Simulation all = simulate(classes(scatter, host, kTrips));
+      ASSERT_EQ(few.error + all.error, "");
+      EXPECT_DOUBLE_EQ(few.stepSeconds, all.stepSeconds);
+      for (size_t c : {0, 1})
+        EXPECT_NEAR(few.utilisation[c], all.utilisation[c], 1e-12);
+      EXPECT_DOUBLE_EQ(few.totalSeconds(), all.totalSeconds());
+      EXPECT_DOUBLE_EQ(few.exposedSeconds(), all.exposedSeconds());
+    }
 }
 
 // A transfer of 3 s follows the last of three operations of 1 s.

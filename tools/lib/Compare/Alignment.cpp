@@ -27,10 +27,13 @@ std::vector<size_t> launchesOf(const cost::SimClass &program,
           program.step[i].stream == stream)
         launches.push_back(i);
   };
-  add(0, program.tripBegin);
-  for (int64_t trip = 0; trip < program.trips; ++trip)
-    add(program.tripBegin, program.tripEnd);
-  add(program.tripEnd, program.step.size());
+  size_t done = 0;
+  for (const cost::SimLoop &loop : program.loops) {
+    add(std::exchange(done, loop.end), loop.end);
+    for (int64_t trip = 0; trip < loop.skipped; ++trip)
+      add(loop.begin, loop.end);
+  }
+  add(done, program.step.size());
   return launches;
 }
 

@@ -22,8 +22,8 @@
 
 namespace partita::compare {
 
-/// The launches of a stream: their places in the class's step, those of a
-/// micro-step once per trip.
+/// The launches of a stream: their places in the class's step, in the order
+/// in which they run, skipped trips included.
 std::vector<size_t> launchesOf(const cost::SimClass &program,
                                cost::SimStream stream);
 

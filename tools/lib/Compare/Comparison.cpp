@@ -11,10 +11,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Compare/Comparison.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
-#include "passes/Analysis/Simulator/Cohorts.h"
-#include "passes/Analysis/Simulator/RankPlaces.h"
+#include "dialects/SPMD/IR/StepOrder.h"
+#include "passes/Analysis/Simulator/CollectiveCost.h"
 #include "tools/lib/Compare/Alignment.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -56,99 +54,60 @@ double meanOf(const std::vector<double> &values) {
          double(values.size());
 }
 
-/// The classes of a module's ranks, and who meets in its calls.
+/// The classes of a module's ranks, and their collectives.
 class Ranks {
 public:
-  explicit Ranks(ModuleOp module)
-      : grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
-        gossip(dist::GossipAttr::of(module)) {
-    for (const MixingGroups &groups : mixingGroupsOf(module)) {
-      std::map<int64_t, int64_t> &firsts = firstPeers.emplace_back();
-      for (const auto &members : groups)
-        for (int64_t member : members)
-          firsts[member] = members.front();
-    }
+  explicit Ranks(ModuleOp module) {
     for (auto [c, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>())) {
       for (int64_t rank : classOp.getRanks())
         classOf[rank] = c;
-      calls.emplace_back();
       scheduledBytes.push_back(classOp.getArenaBytes().value_or(0));
-      for (spmd::Phase phase : {spmd::Phase::accumulate, spmd::Phase::step}) {
-        auto function = classOp.getFunction(phase);
-        if (phase == spmd::Phase::step)
-          microCalls.push_back(int64_t(calls.back().size()));
-        if (function)
-          llvm::append_range(calls.back(),
-                             function.getOps<spmd::CommunicateOp>());
-      }
+      func::FuncOp step = classOp.getFunction(spmd::Phase::step);
+      calls.emplace_back();
+      if (step)
+        calls.back() = spmd::actionsOf<spmd::CommunicateOp>(step);
     }
   }
 
-  /// The calls of a micro-step, which are numbered before those of the step.
-  int64_t microCallsOf(size_t c) const { return microCalls[c]; }
   size_t size() const { return classOf.size(); }
   size_t classOfRank(int64_t rank) const { return classOf.at(rank); }
   int64_t bytesOfRank(int64_t rank) const {
     return scheduledBytes[classOf.at(rank)];
   }
-  size_t callsOfRank(int64_t rank) const {
-    return calls[classOf.at(rank)].size();
-  }
-
-  /// By what name the group of a rank goes in one of its calls.
-  std::string groupOf(int64_t rank, int64_t call, int64_t step) {
-    spmd::CommunicateOp op = calls[classOf.at(rank)][size_t(call)];
-    if (op.getKind() == spmd::Collective::mix) {
-      int64_t done = std::max<int64_t>(step - 1, 0), every = gossip.getEvery();
-      if (done % every != int64_t(op.getMixPhase()))
-        return "alone: " + std::to_string(rank);
-      size_t round = size_t(done / every) % firstPeers.size();
-      return "mix: " + std::to_string(firstPeers[round][rank]);
-    }
-    std::string axes;
-    SmallVector<int64_t> indices;
-    for (auto axis : op.getAxes().getAsRange<StringAttr>()) {
-      axes += axis.getValue().str() + " ";
-      for (auto [i, other] : llvm::enumerate(grid.getAxes()))
-        if (other == axis)
-          indices.push_back(int64_t(i));
-    }
-    // Servers and all that they serve are taken together.
-    if (op.getServers())
-      return axes + "and servers";
-    auto [it, isNew] = leaders.try_emplace(axes);
-    if (isNew)
-      for (const auto &members : groupsOver(grid.getSizes(), indices))
-        for (int64_t member : members)
-          it->second[member] = members.front();
-    return axes + std::to_string(it->second[rank]);
-  }
+  MutableArrayRef<spmd::CommunicateOp> callsOf(size_t c) { return calls[c]; }
 
 private:
-  dist::GridAttr grid;
-  dist::GossipAttr gossip;
-  /// By round and rank, the first rank of its group.
-  std::vector<std::map<int64_t, int64_t>> firstPeers;
   std::map<int64_t, size_t> classOf;
-  std::vector<std::vector<spmd::CommunicateOp>> calls;
-  std::vector<int64_t> scheduledBytes, microCalls;
-  std::map<std::string, std::map<int64_t, int64_t>> leaders;
+  std::vector<SmallVector<spmd::CommunicateOp>> calls;
+  std::vector<int64_t> scheduledBytes;
 };
+
+/// The place of a traced collective in its class's list. Released programs
+/// number those of the `last` fragments from 0 again; their labels tell.
+int64_t numberOf(const TraceSpan &span,
+                 MutableArrayRef<spmd::CommunicateOp> calls) {
+  if (span.call < 0 || calls[size_t(span.call)].getLabel() == span.name)
+    return span.call;
+  auto *firstLast = llvm::find_if(calls, [](spmd::CommunicateOp call) {
+    auto fragment = call->getParentOfType<spmd::FragmentOp>();
+    return fragment && fragment.getLast();
+  });
+  int64_t number = span.call + (firstLast - calls.begin());
+  return number < int64_t(calls.size()) ? number : span.call;
+}
 
 class Comparer {
 public:
   Comparer(ModuleOp module, const std::vector<SimClass> &classes,
            const Simulation &simulation, const Trace &trace, std::string &error)
-      : ranks(module), classes(classes), simulation(simulation), trace(trace),
-        error(error), rowOf(classes.size()) {
+      : ranks(module), peers(module), classes(classes), simulation(simulation),
+        trace(trace), error(error), rowOf(classes.size()) {
     for (auto [c, program] : llvm::enumerate(classes)) {
       rowOf[c].resize(program.step.size(), kNone);
-      int64_t number = program.trips > 0 ? 0 : ranks.microCallsOf(c);
       for (auto [i, action] : llvm::enumerate(program.step))
-        if (action.kind == SimAction::Kind::call && action.index < 0)
-          actionOfCall[{c, -1, action.name}] = i;
-        else if (action.kind == SimAction::Kind::call)
-          actionOfCall[{c, number++, ""}] = i;
+        if (action.kind == SimAction::Kind::call)
+          actionOfCall[{c, action.index, action.index < 0 ? action.name : ""}] =
+              i;
     }
   }
 
@@ -324,22 +283,20 @@ private:
         return false;
       std::map<std::string, int64_t> counts;
       size_t c = ranks.classOfRank(rank);
-      // A trace numbers the calls of each micro-step, and of the step, from 0.
-      int64_t microCallsLeft = classes[c].trips * ranks.microCallsOf(c);
+      MutableArrayRef<spmd::CommunicateOp> ops = ranks.callsOf(c);
       for (const TraceSpan *call :
            trace.select(rank, step, TraceSpan::Kind::call)) {
-        int64_t first =
-            call->call >= 0 && --microCallsLeft < 0 ? ranks.microCallsOf(c) : 0;
-        if (call->call >= int64_t(ranks.callsOfRank(rank)) - first) {
+        if (call->call >= int64_t(ops.size())) {
           reason = "rank " + std::to_string(rank) + " has a collective " +
                    std::to_string(call->call) + " '" + call->name +
-                   "', expected one of " +
-                   std::to_string(ranks.callsOfRank(rank));
+                   "', expected one of " + std::to_string(ops.size());
           return false;
         }
-        int64_t number = first + call->call;
-        std::string group = number < 0 ? "runtime " + call->name
-                                       : ranks.groupOf(rank, number, step);
+        int64_t number = numberOf(*call, ops);
+        std::string group = number < 0
+                                ? "runtime " + call->name
+                                : peers.groupOf(ops[size_t(number)], rank,
+                                                std::max<int64_t>(step - 1, 0));
         auto it = actionOfCall.find({c, number, number < 0 ? call->name : ""});
         size_t row = it == actionOfCall.end() ? kNone : rowOf[c][it->second];
         calls.push_back({call, row, {group, counts[group]++}});
@@ -441,6 +398,7 @@ private:
   }
 
   Ranks ranks;
+  Peers peers;
   const std::vector<SimClass> &classes;
   const Simulation &simulation;
   const Trace &trace;

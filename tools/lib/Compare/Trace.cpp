@@ -18,8 +18,7 @@ using llvm::StringRef;
 namespace partita::compare {
 
 static std::string textOf(const Json &object, const char *key) {
-  const Json &value = memberOf(object, key);
-  return value.is_string() ? value.get<std::string>() : "";
+  return stringOrEmpty(memberOf(object, key));
 }
 
 static double numberOf(const Json &object, const char *key, double otherwise) {

@@ -7,7 +7,7 @@
 
 #include "tools/lib/Profile/ModelPasses.h"
 #include "codegen/Program/MeasuringProgram.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Analysis/Cost/LaunchShape.h"
 
 using namespace mlir;
@@ -29,9 +29,8 @@ std::optional<ModelPasses> ModelPasses::lower(MLIRContext &context,
   // How ranks share the work is what the profile helps to decide.
   static_cast<plan::PlanOptions &>(pipeline) = {};
   pipeline.ranks = 1;
-  pipeline.search = "off";
+  pipeline.search = planner::SearchMode::off;
   pipeline.machine.reset();
-  pipeline.microBatch.clear();
   options.speeds.reset();
 
   ModelPasses passes;
@@ -84,7 +83,7 @@ double ModelPasses::estimate(const cost::DeviceKind &device,
   double seconds = 0;
   for (auto function : sizes.at(samples).module.get().getOps<func::FuncOp>())
     if (spmd::phaseOf(function) == spmd::Phase::step)
-      for (auto launch : function.getOps<spmd::LaunchOp>())
+      for (auto launch : spmd::actionsOf<spmd::LaunchOp>(function))
         if (codegen::isInPass(launch))
           seconds += cost::launchSeconds(cost::launchShapeOf(launch), device);
   return seconds;

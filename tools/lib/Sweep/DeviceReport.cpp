@@ -81,18 +81,18 @@ static Table allocationTable(const DeviceUse &use) {
                                  numberCell(each.hourPrice / 3600 * 1e6 /
                                             each.samplesPerSecond)});
     cells.resize(table.columns.size() - 1);
-    cells.emplace_back(each.fits ? each.savings.text() : "does not fit");
+    cells.emplace_back(each.fits ? listSavings(each.savings) : "does not fit");
     table.add(std::move(cells), table.rows.empty());
   }
   return table;
 }
 
 static Facts deviceFacts(const DeviceUse &use) {
-  const MemorySavings &savings = use.savings;
+  const dist::PlanSettings &savings = use.savings;
   Facts facts;
   facts.add(
       "ZeRO stage",
-      std::to_string(savings.zero) +
+      std::to_string(savings.zeroStage()) +
           (savings.zeroGroup > 0
                ? formatv(", in groups of {0} ranks", savings.zeroGroup).str()
                : ""));

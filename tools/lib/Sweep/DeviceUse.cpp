@@ -11,7 +11,7 @@
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <map>
@@ -21,16 +21,20 @@ using llvm::formatv;
 
 namespace partita::sweep {
 
-std::string MemorySavings::text() const {
+std::string listSavings(const dist::PlanSettings &settings) {
   std::vector<std::string> parts;
-  if (zero > 0)
+  if (settings.zero > 0)
     parts.push_back(
-        "ZeRO-" + std::to_string(zero) +
-        (zeroGroup > 0 ? formatv(" in groups of {0}", zeroGroup).str() : ""));
-  if (!recompute.empty())
-    parts.push_back("recomputes '" + llvm::join(recompute, "', '") + "'");
-  if (microBatch > 0)
-    parts.push_back(formatv("micro-batches of up to {0}", microBatch));
+        "ZeRO-" + std::to_string(*settings.zero) +
+        (settings.zeroGroup > 0
+             ? formatv(" in groups of {0}", settings.zeroGroup).str()
+             : ""));
+  if (!settings.recompute.empty())
+    parts.push_back("recomputes '" + llvm::join(settings.recompute, "', '") +
+                    "'");
+  if (!settings.microBatch.empty())
+    parts.push_back(formatv("micro-batches of up to {0}",
+                            *llvm::max_element(settings.microBatch)));
   return llvm::join(parts, ", ");
 }
 
@@ -38,16 +42,10 @@ std::string MemorySavings::text() const {
 // By the search
 //===----------------------------------------------------------------------===//
 
-static MemorySavings savingsOf(const planner::Candidate &plan) {
-  const planner::Setup &setup = plan.setup;
-  return {setup.zero, setup.zeroGroup, setup.recompute,
-          setup.microBatch.empty() ? 0 : *llvm::max_element(setup.microBatch)};
-}
-
 static Allocation allocationOf(const planner::Candidate &plan, int64_t batch) {
   Allocation made;
   made.name = plan.name;
-  made.savings = savingsOf(plan);
+  made.savings = plan.setup;
   made.fits = plan.fits;
   made.seconds = plan.seconds();
   made.samplesPerSecond = double(batch) / plan.seconds();
@@ -64,7 +62,7 @@ DeviceUse deviceUseOf(const planner::FoundPlan &found) {
   const planner::PlanResult &result = found.result;
   DeviceUse use;
   use.groups = result.chosen.groups;
-  use.savings = savingsOf(result.chosen);
+  use.savings = result.chosen.setup;
   use.leftOut = planner::describeLeftOut(result);
   if (result.allocations.empty())
     return use;
@@ -79,44 +77,47 @@ DeviceUse deviceUseOf(const planner::FoundPlan &found) {
 // By the program
 //===----------------------------------------------------------------------===//
 
-static MemorySavings savingsOf(ModuleOp module) {
-  MemorySavings savings;
-  for (auto variable : module.getOps<nn::VariableOp>())
-    if (auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
-      savings.zero =
-          std::max(savings.zero, dist::zeroStageOf(sync.getMethod()));
-  if (auto ranks = module->getAttrOfType<IntegerAttr>(dist::kZeroGroupAttr))
-    savings.zeroGroup = ranks.getInt();
-  if (auto patterns = module->getAttrOfType<ArrayAttr>(dist::kRecomputeAttr))
-    for (StringRef pattern : patterns.getAsValueRange<StringAttr>())
-      savings.recompute.push_back(pattern.str());
-  if (auto steps = dist::MicroStepsAttr::of(module))
-    savings.microBatch = *llvm::max_element(steps.getSizes().asArrayRef());
-  return savings;
-}
-
-/// The rows of the inputs that a rank of the class has in one run of a phase.
-static int64_t samplesOf(spmd::ClassOp classOp, spmd::Phase phase) {
-  func::FuncOp function = classOp.getFunction(phase);
-  if (!function)
-    return 0;
-  for (auto buffer : function.getOps<spmd::BufferOp>()) {
-    if (buffer.getPurpose() != spmd::Purpose::input || !buffer.getGlobal())
+/// The samples that a rank of the class has in each forward call of a step, and
+/// how often that call runs.
+static std::vector<std::pair<int64_t, int64_t>>
+batchesOf(spmd::ClassOp classOp) {
+  func::FuncOp step = classOp.getFunction(spmd::Phase::step);
+  if (!step)
+    return {};
+  // An input is declared for `forward`, and then again for `last forward`.
+  SmallVector<int64_t, 2> rows;
+  StringRef name;
+  for (auto buffer : step.getOps<spmd::BufferOp>()) {
+    if (buffer.getPurpose() != spmd::Purpose::input || !buffer.getGlobal() ||
+        (!rows.empty() && buffer.getName() != name))
       continue;
     RankedTensorType local = dist::localType(
         dist::gridOf(classOp), buffer.getLayoutAttr(),
         cast<RankedTensorType>(*buffer.getGlobal()), classOp.getRanks()[0]);
+    name = buffer.getName();
     if (local.getRank() > 0)
-      return local.getDimSize(0);
+      rows.push_back(local.getDimSize(0));
   }
-  return 0;
+  rows.resize(std::max<size_t>(rows.size(), 1));
+  std::vector<std::pair<int64_t, int64_t>> batches;
+  for (spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
+    if (run.kind == spmd::FragmentKind::forward)
+      batches.emplace_back(run.call && run.call.getLast() ? rows.back()
+                                                          : rows.front(),
+                           run.times);
+  return batches;
 }
 
 DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
                       ArrayRef<cost::SimClass> classes,
                       const cost::Simulation &simulation) {
   DeviceUse use;
-  use.savings = savingsOf(module);
+  use.savings = dist::PlanSettings::of(module);
+  // Partitioning may have chosen smaller micro-batches than were asked for, or
+  // none.
+  use.savings.microBatch.clear();
+  if (auto planned = dist::MicroStepsAttr::of(module))
+    use.savings.microBatch = planned.getSizes().asArrayRef();
   std::vector<int64_t> devices =
       cost::devicesOfRanks(cost::ranksOf(module), cost::devicesOf(module));
   std::vector<double> idle(devices.size(), 0);
@@ -125,18 +126,17 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
       idle[size_t(rank)] = std::max(0.0, 1 - busy);
   auto weights =
       module->getAttrOfType<DenseI64ArrayAttr>(dist::kStateSharesAttr);
-  auto steps = dist::MicroStepsAttr::of(module);
 
   std::map<size_t, std::pair<planner::GroupLoad, cost::MemoryUse>> groups;
   double allSamples = 0, allWeights = 0;
   for (auto [i, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>())) {
     cost::MemoryUse memory = cost::memoryUseOf(module, i);
-    int64_t last = samplesOf(classOp, spmd::Phase::step);
-    int64_t size = samplesOf(classOp, spmd::Phase::accumulate);
-    bool trains = !classOp.getServers();
-    int64_t loops = steps && trains ? steps.getTripsOf(dist::gridOf(module),
-                                                       classOp.getRanks()[0])
-                                    : 0;
+    int64_t samples = 0, size = 0, trips = 0;
+    for (auto [rows, times] : batchesOf(classOp)) {
+      samples += rows * times;
+      size = std::max(size, rows);
+      trips += times;
+    }
     for (int64_t rank : classOp.getRanks()) {
       auto &[load, largest] =
           groups[cost::placeOf(machine, devices[size_t(rank)]).group];
@@ -144,9 +144,8 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
       load.idle += idle[size_t(rank)];
       if (memory.arena > largest.arena)
         largest = memory;
-      if (!trains)
+      if (classOp.getServers())
         continue;
-      int64_t samples = loops * size + last;
       load.batchShare += double(samples);
       allSamples += double(samples);
       double weight =
@@ -154,8 +153,8 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
       load.stateShare += weight;
       allWeights += weight;
       load.samples = std::max(load.samples, samples);
-      load.microBatch = std::max(load.microBatch, loops > 0 ? size : last);
-      load.trips = std::max(load.trips, loops + 1);
+      load.microBatch = std::max(load.microBatch, size);
+      load.trips = std::max(load.trips, trips);
     }
   }
   std::vector<std::string> unused;

@@ -13,25 +13,16 @@
 
 namespace partita::sweep {
 
-/// What a plan does to save memory.
-struct MemorySavings {
-  /// The highest ZeRO stage of a parameter, and dist::kZeroGroupAttr or 0.
-  int zero = 0;
-  int64_t zeroGroup = 0;
-  std::vector<std::string> recompute;
-  /// Of all batch shards the largest; 0 without gradient accumulation.
-  int64_t microBatch = 0;
-
-  /// "ZeRO-3, recomputes '*', micro-batches of up to 4"; "" for none.
-  std::string text() const;
-};
+/// Returns "ZeRO-3, recomputes '*', micro-batches of up to 4", or "" if the
+/// settings save no memory.
+std::string listSavings(const dist::PlanSettings &settings);
 
 /// One way to use the devices of a machine, as the search found it.
 struct Allocation {
   std::string name;
   /// "4 a100-80 x 48 + 4 t4 x 16": ranks, and the samples of each.
   std::string shares;
-  MemorySavings savings;
+  dist::PlanSettings savings;
   bool fits = true;
   double seconds = 0, samplesPerSecond = 0;
   /// Of the devices in use; 0 if unknown.
@@ -44,7 +35,7 @@ struct DeviceUse {
   std::vector<planner::GroupLoad> groups;
   /// Of each group's largest arena; empty without a scheduled program.
   std::vector<cost::MemoryUse> memory;
-  MemorySavings savings;
+  dist::PlanSettings savings;
   /// "leaves out ...", and why if the search has said so; "" if it uses all.
   std::string leftOut;
   /// If a search has run on unequal devices: its choice, then the others.

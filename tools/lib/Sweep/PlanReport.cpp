@@ -260,7 +260,7 @@ ModelOptions withPlan(ModelOptions options, const FoundPlan &found) {
 
 std::string describeIdleRanks(const FoundPlan &found) {
   const Candidate &chosen = found.result.chosen;
-  int64_t ranks = chosen.grid->shape().ranks();
+  int64_t ranks = chosen.grid->shape().numRanks();
   // Data parallelism duplicates nothing.
   const Candidate *ideal = found.result.dataParallel();
   if (!ideal || ideal->estimate.compute <= 0 || found.graph->batch < ranks)

@@ -27,8 +27,8 @@ void printAlternatives(const report::Printer &out,
                        const planner::FoundPlan &found,
                        const std::string &layer);
 /// One line for each entry in which two plan files differ.
-void printDifferences(const report::Printer &out, const plan::PlanText &before,
-                      const plan::PlanText &after);
+void printDifferences(const report::Printer &out, const plan::Plan &before,
+                      const plan::Plan &after);
 
 /// `step` is that of the chosen plan, or says why there is none.
 report::Report planReport(const std::string &model,

@@ -177,7 +177,7 @@ std::string describePlan(const planner::FoundPlan &found) {
   else if (baseline && baseline->fits)
     text += formatv(", {0:F2} times as fast as data parallel",
                     baseline->seconds() / chosen.seconds());
-  if (chosen.setup.gossip)
+  if (chosen.setup.changesAlgorithm())
     text += "; " + chosen.name;
   DeviceUse use = deviceUseOf(found);
   if (!use.allocations.empty())
@@ -202,7 +202,10 @@ StepSimulator::Keys StepSimulator::keysOf(const ModelOptions &options) {
     room += " " + std::to_string(group.kind.memory);
   std::string plan =
       formatv("{0};{1};{2};{3};{4};{5}", pipeline.grid, pipeline.ranks,
-              llvm::join(pipeline.splits, " "), pipeline.planFile,
+              llvm::join(llvm::map_range(pipeline.splits,
+                                         std::mem_fn(&plan::SplitRule::text)),
+                         " "),
+              pipeline.planFile,
               pipeline.decisions ? plan::planAsJson(*pipeline.decisions) : "",
               planner::wantsSearch(pipeline) ? machine : room);
   return {std::to_string(options.import.batch), plan, machine};

@@ -60,7 +60,7 @@ std::string resolve(PipelineOptions &pipeline) {
     return "the machine has several nodes but no link between them";
   if (machine.devices() > machine.nodes() && machine.inside.name.empty())
     return "the machine has several devices per node but no link inside nodes";
-  int64_t workers = machine.devices() - pipeline.servers;
+  int64_t workers = machine.devices() - pipeline.extraRanks();
   if (workers < 1)
     return "the servers leave no device to train on";
   std::string &grid = pipeline.grid;
@@ -73,11 +73,10 @@ std::string resolve(PipelineOptions &pipeline) {
     pipeline.ranksAreLimit = grid.empty();
   }
   if (star != grid.npos) {
-    std::string error;
     auto rest = plan::parseGrid(std::string(grid).replace(star, 1, "1"),
-                                /*ranks=*/0, error);
+                                /*ranks=*/0);
     if (!rest)
-      return "grid " + grid + ": " + error;
+      return "grid " + grid + ": " + toString(rest.takeError());
     if (pipeline.ranks == 0 || pipeline.ranks % rest->numRanks() != 0)
       return formatv("grid {0}: {1} ranks are not a multiple of {2}", grid,
                      pipeline.ranks, rest->numRanks());
@@ -196,7 +195,7 @@ std::vector<Variant> simulateBaselines(StepSimulator &simulator,
   uniform.pipeline.ranks = 0;
   uniform.pipeline.splits.clear();
   uniform.pipeline.planFile.clear();
-  uniform.pipeline.search = "off";
+  uniform.pipeline.search = planner::SearchMode::off;
   auto simulate = [&](const std::string &grid) {
     uniform.pipeline.grid = grid;
     return resultOf(simulator, SweepPoint(uniform)).as("--grid " + grid);

@@ -8,7 +8,6 @@
 #include "tools/lib/Sweep/SweepKeys.h"
 #include "passes/Plan/SplitText.h"
 #include "runtime/text/Spelling.h"
-#include "tools/lib/Frontend/GpuReserve.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -55,8 +54,12 @@ std::string checkGrid(SweepValue &value, StringRef) {
   std::string error;
   if (llvm::count(value.text, '*') > 1)
     error = "found several '*', expected one at most";
-  else if (plan::parseGrid(llvm::join(llvm::split(value.text, "*"), "1"),
-                           /*ranks=*/0, error))
+  else
+    error =
+        toString(plan::parseGrid(llvm::join(llvm::split(value.text, "*"), "1"),
+                                 /*ranks=*/0)
+                     .takeError());
+  if (error.empty())
     return "";
   return "grids as --grid takes them, with one * for the remaining ranks; '" +
          value.text + "': " + error;
@@ -113,7 +116,7 @@ std::string applyMix(const SweepValue &value, ModelOptions &options) {
                    cost::findDeviceKind(part.kind)) {
       group.devices = machine.groups.front().devices;
       group.kind = *preset;
-      frontend::reserveGpuMemory(group, /*forGpus=*/false);
+      group.keepUsableMemory();
     } else {
       return "'" + part.kind +
              "' is neither in the machine file nor a preset; partita machines "
