@@ -5,4 +5,14 @@ foreach(tool IN ITEMS
   partita_add_room(${tool})
 endforeach()
 
+# What training on this machine needs, without and with a GPU. The compiler
+# brings the runtime and the one level of CPU kernels that suits this machine.
+add_custom_target(partita-cpu)
+add_dependencies(partita-cpu partita partita-opt partita-translate partita-check)
+add_custom_target(partita-gpu)
+add_dependencies(partita-gpu partita-cpu)
+if(TARGET PartitaRuntimeCuda)
+  add_dependencies(partita-gpu PartitaRuntimeCuda-libraries)
+endif()
+
 include(PartitaInstall)

@@ -243,6 +243,10 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
     if (Error error = chooseKernels(compile, *runtime))
       return error;
   }
+  for (StringRef file : runtime->link)
+    if (path::filename(file).starts_with("libPartita") && !fs::exists(file))
+      return fail("this program needs '" + file +
+                  "', which was not built; 'tools/quickstart --all' builds it");
   return Toolchain{*linkFile, *compiler, compile, runtime->link};
 }
 

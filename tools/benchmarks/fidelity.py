@@ -537,7 +537,7 @@ def write_csv(path, results):
 def check_arguments(arguments):
     if not (arguments.build / "bin" / "partita").exists():
         fail(f"{arguments.build / 'bin' / 'partita'} is missing; build it with "
-             "tools/quickstart, or name a build with --build")
+             "tools/quickstart --all, or name a build with --build")
     for name in arguments.environments:
         kind, _, rate = name.partition(":")
         if kind not in ("threads", "processes", "hosts"):

@@ -233,7 +233,7 @@ def run(arguments: argparse.Namespace) -> None:
     if not (arguments.build / "bin" / "partita").exists():
         sys.exit(
             f"bench: error: {arguments.build}/bin/partita is missing; build it "
-            "with tools/quickstart, or name a build with --build"
+            "with tools/quickstart --all, or name a build with --build"
         )
     sections = []
     for threads in arguments.threads:

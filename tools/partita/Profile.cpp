@@ -85,9 +85,9 @@ static int measureMachine(bool isCuda, Words arguments) {
   std::string program = llvm::sys::path::parent_path(self).str() +
                         (isCuda ? "/partita-measure-cuda" : "/partita-measure");
   if (!llvm::sys::fs::can_execute(program))
-    return fail("the program that measures is missing: no '" + program + "'; " +
-                (isCuda ? "build Partita where CUDA is installed"
-                        : "build the target partita-measure"));
+    return fail("the program that measures is missing: no '" + program +
+                "'; 'tools/quickstart --all' builds it" +
+                (isCuda ? " where CUDA is installed" : ""));
   std::vector<char *> argv = {program.data()};
   for (std::string &word : arguments)
     argv.push_back(word.data());
