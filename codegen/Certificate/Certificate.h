@@ -25,7 +25,7 @@ namespace partita {
 /// has no grid, or a class without ranks or arena.
 mlir::FailureOr<std::string> makeCertificate(mlir::ModuleOp module);
 
-/// Names a schedule: 16 hexadecimal digits of its certificate's xxHash.
+/// Names a schedule by 16 hexadecimal digits, a hash of its certificate.
 /// Programs carry it, and so do their traces.
 std::string hashOf(llvm::StringRef certificate);
 

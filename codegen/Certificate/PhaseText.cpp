@@ -11,6 +11,7 @@
 
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
+#include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/SPMD/IR/LayerNames.h"
@@ -67,7 +68,8 @@ static void printConstant(nn::VariableOp variable, llvm::raw_ostream &os) {
   if (StringRef neutral = neutralOf(number); !neutral.empty())
     os << ",\"neutral\":\"" << neutral << "\"";
   if (auto real = dyn_cast<FloatAttr>(number);
-      real && real.getValue().isFinite() && value.getNumElements() == 1)
+      real && real.getValue().isFinite() &&
+      variable.getSymName() == dist::kReplicasVariable)
     os << ",\"number\":" << llvm::format("%.17g", real.getValueAsDouble());
 }
 
