@@ -78,8 +78,8 @@ std::optional<int64_t> partita::findQuietestOffset(std::vector<ArenaUse> uses,
     if (use.distance >= 0)
       distances.push_back(use.distance);
   std::sort(distances.begin(), distances.end());
-  auto tooFar = std::partition_point(distances.begin(), distances.end(),
-                                     lowestOffset);
+  auto tooFar =
+      std::partition_point(distances.begin(), distances.end(), lowestOffset);
   return tooFar == distances.begin() ? std::nullopt
                                      : lowestOffset(*std::prev(tooFar));
 }

@@ -119,6 +119,8 @@ struct TimedTask {
   bool isPrefetched = false;
   /// The temporary bucket, by its number in FunctionMemory; -1 for none.
   int group = -1;
+
+  bool servesForward() const { return kind == gather && !isBackward; }
 };
 
 /// In the order of issue, which is that of all classes.

@@ -63,11 +63,13 @@ void BucketSchedule::advance(int64_t index) {
     zeroGaps(*task);
 }
 
-void BucketSchedule::issueUpTo(int64_t index) {
+void BucketSchedule::issueUpTo(int64_t index, bool onlyForward) {
   here = index;
   for (; !tasks.empty() && tasks.front().start <= index;
        tasks = tasks.drop_front()) {
     const TimedTask &task = tasks.front();
+    if (onlyForward && !task.servesForward())
+      return;
     const Storage *whole =
         task.group >= 0 ? &temporaries->bucketOf(task) : nullptr;
     auto awaitWhenDone = [&](int64_t event) {

@@ -41,6 +41,8 @@ public:
   void await(llvm::StringRef variable);
   /// Does what the timeline says after operation `index`.
   void advance(int64_t index);
+  /// Does only the part of that which belongs in the forward fragment.
+  void advanceForward(int64_t index) { issueUpTo(index, /*onlyForward=*/true); }
   /// Issues the rest of the timeline. Returns what nobody has waited for.
   std::vector<InFlight> end();
   /// Emits the updates that are left. Returns the events that the end of the
@@ -56,7 +58,7 @@ private:
     return lower(number).view(what, begin, isShard);
   }
   UpdateOperands operandsOf(size_t number);
-  void issueUpTo(int64_t index);
+  void issueUpTo(int64_t index, bool onlyForward = false);
   void zeroGaps(const TimedTask &task);
   /// Returns the event after the gather, which is `event` if that is given.
   int64_t gatherTemporary(size_t number, const Storage &whole,

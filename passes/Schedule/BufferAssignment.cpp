@@ -419,7 +419,9 @@ void FunctionMemory::computeLifetimes() {
   for (const TimedTask &task : timeline)
     if (task.group >= 0) {
       Storage &group = bucketOf(task);
-      group.first = std::min(group.first, std::max<int64_t>(task.start, 0));
+      int64_t earliest =
+          isSeparated && !task.servesForward() ? backwardBegin : 0;
+      group.first = std::min(group.first, std::max(task.start, earliest));
       group.last = std::max(group.last, *task.done);
     }
 }

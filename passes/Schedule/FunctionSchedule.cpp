@@ -35,19 +35,17 @@ public:
   /// Emits the operations before the one with the index `end`.
   void emitUpTo(int64_t end, spmd::Section section) {
     out.section = section;
-    if (!std::exchange(hasBegun, true)) {
-      buckets->advance(-1);
-      emitCopies(-1);
-    }
     for (; next->getNextNode() && memory.indexOf(next) < end;
          next = next->getNextNode()) {
+      int64_t i = memory.indexOf(next);
+      buckets->advance(i - 1);
+      if (i == 0)
+        emitCopies(-1);
       completeFor(next);
       emitOp(next);
-      // What follows the last operation is left to `drain` and `finish`.
-      if (!next->getNextNode()->getNextNode())
-        continue;
-      emitCopies(memory.indexOf(next));
-      buckets->advance(memory.indexOf(next));
+      // The copies after the last operation are left to `finish`.
+      if (next->getNextNode()->getNextNode())
+        emitCopies(i);
     }
   }
 
@@ -56,6 +54,7 @@ public:
     spmd::FragmentOp forward = out.beginFragment(FragmentKind::forward, isLast);
     emitUpTo(findLossBegin(), spmd::Section::forward);
     emitUpTo(memory.getBackwardBegin(), spmd::Section::loss);
+    buckets->advanceForward(memory.getBackwardBegin() - 1);
     spmd::FragmentOp backward =
         out.beginFragment(FragmentKind::backward, isLast);
     emitUpTo(TimedTask::kEnd, spmd::Section::backward);
@@ -75,8 +74,7 @@ public:
       return;
     for (int64_t event : pending)
       out.wait(event);
-    if (next->getPrevNode())
-      emitCopies(memory.indexOf(next) - 1);
+    emitCopies(memory.indexOf(next) - 1);
   }
 
   /// A class without elements to compute does not use all inputs and variables
@@ -366,7 +364,7 @@ private:
   BucketSchedule *buckets;
   /// The first operation that is not emitted yet.
   Operation *next;
-  bool hasBegun = false, hasFinished = false;
+  bool hasFinished = false;
   std::vector<InFlight> inFlight;
   /// The events after the reductions of results.
   SmallVector<int64_t> pending;

@@ -226,26 +226,32 @@ private:
                                 required = {kStart, kStart};
 };
 
-/// Returns a text that is equal for functions that are one text in the emitted
+/// Operation names and attributes are unique, so their addresses identify them.
+using Signature = std::vector<const void *>;
+
+/// Returns what is equal for functions that are one text in the emitted
 /// program.
-std::string issuesOf(func::FuncOp function) {
-  std::string text;
-  llvm::raw_string_ostream os(text);
-  os << spmd::phaseOf(function);
+Signature issuesOf(func::FuncOp function) {
+  Signature signature = {
+      function->getAttr(spmd::kPhaseAttr).getAsOpaquePointer()};
+  auto add = [&](auto... parts) {
+    (signature.push_back(parts.getAsOpaquePointer()), ...);
+  };
   function.getBody().walk<WalkOrder::PreOrder>([&](Operation *op) {
-    os << '\n' << op->getName() << ' ' << op->getNumOperands() << ' ';
+    signature.insert(signature.end(), op->getNumOperands(), nullptr);
+    add(op->getName());
     if (auto buffer = dyn_cast<spmd::BufferOp>(op))
-      os << stringifyPurpose(buffer.getPurpose()) << ' ' << buffer.getName();
+      add(buffer.getPurposeAttr(), buffer.getNameAttr());
     else if (auto launch = dyn_cast<spmd::LaunchOp>(op))
-      os << launch.getKernel() << ' ' << stringifyStream(launch.getStream());
+      add(launch.getKernelAttr(), launch.getStreamAttr());
     else if (auto call = dyn_cast<spmd::CommunicateOp>(op))
-      os << call.getKind() << ' ' << stringifyStream(call.getStream());
+      add(call.getKindAttr(), call.getStreamAttr());
     else
-      os << op->getAttrDictionary();
+      add(op->getAttrDictionary());
     return isa<spmd::FragmentOp>(op) ? WalkResult::advance()
                                      : WalkResult::skip();
   });
-  return text;
+  return signature;
 }
 
 /// Removes the waits that none of `functions` needs, and the records that
@@ -302,8 +308,8 @@ int64_t prune(ArrayRef<func::FuncOp> functions) {
 
 struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
   void runOnOperation() override {
-    llvm::MapVector<std::string, SmallVector<func::FuncOp>,
-                    std::map<std::string, unsigned>>
+    llvm::MapVector<Signature, SmallVector<func::FuncOp>,
+                    std::map<Signature, unsigned>>
         texts;
     for (auto function : getOperation().getOps<func::FuncOp>())
       if (function->hasAttr(spmd::kClassAttr) &&

@@ -176,6 +176,7 @@ private:
     /// none.
     func::FuncOp loop, step;
     int64_t slots = 1;
+    Speeds speeds;
     ClassFacts facts;
     std::optional<ClassMemory> memory;
     std::map<Operation *, Timeline> timelines;
@@ -234,13 +235,13 @@ private:
     if (failed(staging))
       return failure();
     entry.facts.staging = std::move(*staging);
-    Speeds speeds = speedsOf(module, entry.facts.rank);
+    entry.speeds = speedsOf(module, entry.facts.rank);
     for (func::FuncOp function : entry.functions) {
       propagatePasses(function);
       if (overlap && !overlapHalos)
         completeAtOnce(function);
       if (overlap)
-        orderForOverlap(function, speeds);
+        orderForOverlap(function, entry.speeds);
       if (entry.isSeparated(function))
         separatePasses(function);
       if (!sharded.empty())
@@ -308,7 +309,8 @@ private:
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
         StringRef phase = spmd::phaseNameOf(function);
-        functions[phase].push_back({function, &*entry.memory});
+        functions[phase].push_back(
+            {function, &*entry.memory, entry.isSeparated(function)});
         timelines[phase].push_back(&entry.timelines[function]);
       }
     for (const auto &[phase, ofPhase] : functions)
@@ -318,16 +320,14 @@ private:
   }
 
   /// The class whose step computes longest. The others wait for its gradients.
-  const Scheduled &slowestOf(const std::vector<Scheduled> &classes) {
+  static const Scheduled &slowestOf(const std::vector<Scheduled> &classes) {
     if (classes.size() == 1)
       return classes.front();
     std::vector<double> seconds(classes.size());
-    for (auto [entry, sum] : llvm::zip_equal(classes, seconds)) {
-      Speeds speeds = speedsOf(getOperation(), entry.facts.rank);
+    for (auto [entry, sum] : llvm::zip_equal(classes, seconds))
       if (func::FuncOp step = entry.step)
         for (Operation &op : step.front())
-          sum += speeds.computeSeconds(&op);
-    }
+          sum += entry.speeds.computeSeconds(&op);
     return classes[llvm::max_element(seconds) - seconds.begin()];
   }
 
@@ -358,8 +358,7 @@ private:
       facts.push_back(fact);
     }
     // No bucket is urgent where all updates wait for the last one.
-    return orderTasks(entry.step, facts,
-                      speedsOf(getOperation(), entry.facts.rank),
+    return orderTasks(entry.step, facts, entry.speeds,
                       priorities && !entry.memory->getNormBegin());
   }
 
@@ -410,12 +409,18 @@ private:
   void separateCollectives(ArrayRef<Scheduled *> classes) {
     markEverywhere(
         classes, kAloneAttr, [&](Scheduled &entry, func::FuncOp function) {
-          FunctionMemory layout(function, *entry.memory,
-                                entry.timelines[function], overlap,
-                                entry.isSeparated(function));
+          auto mayJoin = [](spmd::AllReduceOp reduce) {
+            return !isBucketed(reduce) &&
+                   isa<spmd::AllReduceOp>(reduce->getNextNode());
+          };
           Reductions follows;
-          for (const auto &[first, members] : layout.getJoint())
-            follows.insert(members.begin() + 1, members.end());
+          if (!reductionsOf(function, mayJoin).empty()) {
+            FunctionMemory layout(function, *entry.memory,
+                                  entry.timelines[function], overlap,
+                                  entry.isSeparated(function));
+            for (const auto &[first, members] : layout.getJoint())
+              follows.insert(members.begin() + 1, members.end());
+          }
           return reductionsOf(function, [&](spmd::AllReduceOp reduce) {
             return !follows.contains(reduce);
           });

@@ -7,6 +7,7 @@
 
 #include "passes/Schedule/Timeline.h"
 #include "dialects/NN/IR/Pass.h"
+#include "passes/Schedule/Fragments.h"
 
 using namespace mlir;
 using namespace partita;
@@ -37,7 +38,8 @@ struct ClassTimes {
   ClassTimes(const ClassFunction &of, bool updatesInBackground)
       : buckets(of.memory->getAllBuckets()), arrivals(of.function, true),
         gradients(of.memory->temporaryGradients(of.function)),
-        updatesInBackground(updatesInBackground) {
+        updatesInBackground(updatesInBackground),
+        forwardEnd(of.isSeparated ? findBackwardBegin(of.function) - 1 : -1) {
     llvm::DenseMap<Attribute, int64_t> issued;
     for (Operation &op : func::FuncOp(of.function).front()) {
       end = arrivals.indexOf(&op);
@@ -88,6 +90,8 @@ struct ClassTimes {
       if (auto forward = reads.find({gather.first, false});
           gather.second && forward != reads.end())
         wish = std::max(wish, forward->second.last);
+      if (gather.second)
+        wish = std::max(wish, forwardEnd);
       latest.push_back(std::min(wish, needs.back()));
     }
     for (size_t i = latest.size(); i-- > 1;)
@@ -114,6 +118,8 @@ struct ClassTimes {
     if (const LayerCollective *next = firstBeyond(behind);
         next != collectives.begin())
       task.start = std::max(task.start, std::prev(next)->time);
+    if (!task.servesForward())
+      task.start = std::max(task.start, forwardEnd);
     return timeline.emplace_back(task);
   }
 
@@ -145,6 +151,8 @@ struct ClassTimes {
   Arrivals arrivals;
   llvm::StringMap<Value> gradients;
   bool updatesInBackground;
+  /// The earliest time of a task that serves the backward pass.
+  int64_t forwardEnd;
   /// The index of the terminator.
   int64_t end = 0;
   SmallVector<LayerCollective> collectives;
@@ -235,11 +243,13 @@ std::vector<Timeline> partita::placeTasks(ArrayRef<ClassFunction> functions,
     // Other tasks follow those that precede them in any class.
     size_t behind = 0;
     for (const ClassTimes &each : classes)
-      if (const LayerCollective *after = each.firstAfter(each.readyAt(task));
+      if (const LayerCollective *after =
+              each.firstAfter(std::max(each.readyAt(task), each.forwardEnd));
           after != each.collectives.begin())
         behind = std::max(behind, std::prev(after)->place);
     auto cannotWait = [&](const ClassTimes &each) {
-      return each.latest[next] <= std::max<int64_t>(each.readyAt(task), 0);
+      return each.latest[next] <=
+             std::max({each.readyAt(task), each.forwardEnd, int64_t(0)});
     };
     while (next < gathers.size() &&
            (placeOfGather() < behind || llvm::any_of(classes, cannotWait)))

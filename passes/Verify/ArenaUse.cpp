@@ -282,7 +282,8 @@ private:
       return;
     Access access = accessOf(op, output, /*writes=*/true, 0);
     for (OpenMove &move : openMoves)
-      if (access.begin < move.bytes.end && move.bytes.begin < access.end)
+      if (std::max(access.begin, move.bytes.begin) <
+          std::min(access.end, move.bytes.end))
         refuse(op, "buffer '" + move.staging.getName() +
                        "' is written before its move has been unpacked");
   }

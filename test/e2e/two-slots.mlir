@@ -4,7 +4,7 @@
 // RUN: rm -rf %t && mkdir %t
 // RUN: partita compile %s --emit=schedule -o %t/schedule.mlir
 // RUN: FileCheck %s < %t/schedule.mlir
-// RUN: echo '{nodes: 2, devices: cpu-core, network: ethernet-1}' > %t/machine.yaml
+// RUN: echo '{groups: [{nodes: 2, kind: cpu-core}], links: {between: ethernet-1}}' > %t/machine.yaml
 // RUN: partita simulate %t/schedule.mlir --machine %t/machine.yaml | FileCheck %s --check-prefix=SIMULATED
 // RUN: partita compile %s -o %t/ffbb
 // RUN: partita check %t/ffbb.src/certificate.json
