@@ -178,8 +178,9 @@ private:
     return text;
   }
 
-  /// The classes of a stage run shards of the same operations, and the members
-  /// of a communicator issue the same collectives in the same order.
+  /// The members of a communicator issue the same collectives in the same
+  /// order. The classes of a stage run shards of the same operations, so their
+  /// order is the same across communicators, too.
   void verifyAgreement(StringRef phase, MutableArrayRef<Checked> functions) {
     if (functions.size() != ranksOf.size())
       refuse(functions.front().function,
@@ -199,8 +200,10 @@ private:
         refuse(other.function, "arguments and results are parts of others than "
                                "those of @" +
                                    first.function.getName());
-      if (doMatch)
+      if (doMatch) {
+        verifyCollectives(first, other, /*axes=*/nullptr);
         verifySteps(first, other);
+      }
     }
   }
 
@@ -233,11 +236,12 @@ private:
     return refused.empty();
   }
 
+  /// Compares the collectives over `axes`, or all of them if that is null.
   bool verifyCollectives(Checked &first, Checked &other, Attribute axes) {
     auto over = [&](Checked &each) {
       return llvm::to_vector(llvm::make_filter_range(
           each.check->getCollectives(), [&](const auto &collective) {
-            return collective.first->getAttr("axes") == axes;
+            return !axes || collective.first->getAttr("axes") == axes;
           }));
     };
     auto left = over(first), right = over(other);
@@ -249,11 +253,10 @@ private:
         return false;
       }
     if (left.size() != right.size())
-      refuse(
-          other.function,
-          llvm::formatv("the class issues {0} collectives over {1}, but @{2} "
-                        "issues {3}",
-                        right.size(), axes, name, left.size()));
+      refuse(other.function,
+             "the class issues " + Twine(right.size()) + " collectives" +
+                 (axes ? llvm::formatv(" over {0}", axes).str() : "") +
+                 ", but @" + name + " issues " + Twine(left.size()));
     return left.size() == right.size();
   }
 

@@ -556,15 +556,12 @@ void findRankAverageEverywhere(const Program &program,
 // Calls
 //===----------------------------------------------------------------------===//
 
-/// Returns the next collective of the same communicator, if it differs from
-/// `op` and does not depend on it. The order between communicators is free
-/// unless it closes a circle, which the checker of certificates looks for.
+/// The next collective after `op` that does not depend on it and differs.
 Operation *independentNext(Operation *op) {
   if (!spmd::isCollective(op))
     return nullptr;
   Operation *next = op->getNextNode();
-  while (next && !(spmd::isCollective(next) &&
-                   next->getAttr("axes") == op->getAttr("axes")))
+  while (next && !spmd::isCollective(next))
     next = next->getNextNode();
   if (!next)
     return nullptr;
@@ -577,30 +574,9 @@ Operation *independentNext(Operation *op) {
   return alike ? nullptr : next;
 }
 
-/// A swap is harmless if all members of each communicator make it.
-bool joinsOtherClass(GridAttr gridAttr, Operation *op) {
-  Grid grid = toGrid(gridAttr);
-  std::vector<int> others;
-  int64_t members = 1;
-  for (auto [i, axis] : llvm::enumerate(gridAttr.getAxes()))
-    if (llvm::is_contained(op->getAttrOfType<ArrayAttr>("axes"), axis))
-      members *= gridAttr.getSizes()[i];
-    else
-      others.push_back(int(i));
-  std::map<int64_t, int64_t> ownMembers;
-  for (int64_t rank :
-       spmd::classOf(op->getParentOfType<func::FuncOp>()).getRanks())
-    ++ownMembers[grid.partOf(rank, others)];
-  return llvm::any_of(ownMembers,
-                      [&](auto group) { return group.second < members; });
-}
-
 void findSwapped(const Program &program, std::vector<Place> &places) {
   program.inOne(
-      places,
-      [&](Operation *op) {
-        return independentNext(op) && joinsOtherClass(program.getGrid(), op);
-      },
+      places, [](Operation *op) { return independentNext(op) != nullptr; },
       [](Operation *op) { independentNext(op)->moveBefore(op); });
 }
 
