@@ -290,22 +290,9 @@ FailureOr<std::string> makeCertificate(ModuleOp module) {
 }
 
 std::string hashOf(StringRef certificate) {
-  // Checkpoints store this hash to recognize their plan. The purposes of
-  // collectives are left out, since older programs did not state them.
-  constexpr StringLiteral kKey = ",\"purpose\":\"";
-  std::string kept;
-  for (StringRef line : llvm::split(certificate, '\n')) {
-    auto [before, after] = line.split(kKey);
-    if (line.starts_with(" {\"call\":"))
-      kept += (before + after.split('"').second).str();
-    else
-      kept += line;
-    kept += '\n';
-  }
-  kept.pop_back();
   std::string text;
   llvm::raw_string_ostream(text) << llvm::format_hex_no_prefix(
-      llvm::xxh3_64bits(llvm::arrayRefFromStringRef(kept)), 16);
+      llvm::xxh3_64bits(llvm::arrayRefFromStringRef(certificate)), 16);
   return text;
 }
 

@@ -8,6 +8,7 @@
 #include "checkpoint/ReplicaFile.h"
 
 #include "base/Replicas.h"
+#include "io/Digest.h"
 
 #include <cstring>
 
@@ -21,10 +22,30 @@ std::vector<const Tensor *> partita::changingVariables(const Program &program) {
   return tensors;
 }
 
+static constexpr std::string_view kMixingPrefix = "mixing-";
+
+/// Identifies who mixes with whom, and when. Nothing else that a compiler
+/// decides changes what the state of a replica means.
 static std::string gossipPlanOf(const Program &program) {
   if (!program.gossip)
     return "";
-  return program.scheduleHash + "/" + std::to_string(countReplicas(program));
+  Digest digest;
+  digest.add(std::to_string(program.gossip->every));
+  for (const std::vector<int> &groups : program.gossip->rounds)
+    digest.add(groups.data(), groups.size() * sizeof(int));
+  return std::string(kMixingPrefix) + digest.str() + "/" +
+         std::to_string(countReplicas(program));
+}
+
+/// Released programs stored the hash of their schedule, which a later compiler
+/// does not reproduce. Of such a plan only the number of replicas is compared.
+static bool mixesAlike(const std::string &stored, const std::string &own) {
+  auto replicasOf = [](const std::string &plan) {
+    return plan.substr(plan.rfind('/') + 1);
+  };
+  return stored.rfind(kMixingPrefix, 0) == 0
+             ? stored == own
+             : replicasOf(stored) == replicasOf(own);
 }
 
 void partita::describeReplicas(const Program &program, CheckpointIndex &index) {
@@ -33,13 +54,14 @@ void partita::describeReplicas(const Program &program, CheckpointIndex &index) {
 
 bool partita::hasReplicasOf(const CheckpointIndex &index,
                             const Program &program) {
-  return index.hasReplicas() && index.gossipPlan == gossipPlanOf(program) &&
+  return index.hasReplicas() &&
+         mixesAlike(index.gossipPlan, gossipPlanOf(program)) &&
          int(index.state.updatesOfReplicas.size()) == countReplicas(program);
 }
 
 std::string partita::noteOnReplicas(const CheckpointIndex &before,
                                     const CheckpointIndex &now) {
-  if (!before.hasReplicas() || before.gossipPlan == now.gossipPlan)
+  if (!before.hasReplicas() || mixesAlike(before.gossipPlan, now.gossipPlan))
     return "";
   return "the plan has changed, so the run continues from the average of the "
          "checkpoint's " +

@@ -29,7 +29,7 @@ std::vector<const Tensor *> changingVariables(const Program &program);
 
 /// Records in `index` whose replicas the program's checkpoints hold, if any.
 void describeReplicas(const Program &program, CheckpointIndex &index);
-/// Returns true if a checkpoint holds the replicas of this very plan.
+/// Returns true if a checkpoint holds replicas that mix as the program's do.
 bool hasReplicasOf(const CheckpointIndex &index, const Program &program);
 /// Returns a note for the user if a run cannot use the replicas of the
 /// checkpoint that it resumes, and "" otherwise.
