@@ -83,8 +83,8 @@ void Loader::deliver(Stream &compute) {
   changed.notify_all();
 }
 
-void Loader::takeStep(Stream &compute) {
-  prefetch->beginStep(slotOf(taken), compute, [this] { next(); });
+void Loader::takeStep(StepPrefetch &from, Stream &compute) {
+  from.beginStep(slotOf(taken), compute, [this] { next(); });
   // The stream has measured how much of this wait the device was idle.
   waited = 0;
 }
@@ -133,7 +133,7 @@ void Loader::serve() {
 std::vector<std::byte *> Loader::placesIn(int slot, std::int64_t batch) {
   std::vector<std::byte *> places;
   for (std::size_t i = 0; i < tiles.size(); ++i)
-    places.push_back(prefetch ? prefetch->host(slot, i, batch)
+    places.push_back(prefetch ? prefetch->host(slot, batch * tiles.size() + i)
                               : slots[slot].inputs[i].data());
   return places;
 }

@@ -75,8 +75,8 @@ public:
   void deliver(Stream &compute);
 
   /// Returns when all batches of the next step lie in their slot, from which
-  /// Prefetch::deliverInStep takes them. Throws what reading them threw.
-  void takeStep(Stream &compute);
+  /// StepPrefetch::deliverInStep takes them. Throws what reading them threw.
+  void takeStep(StepPrefetch &from, Stream &compute);
 
   /// Seconds spent in `next`, `takeTo` or `deliver` because the batch was not
   /// ready.

@@ -72,8 +72,9 @@ void StepRunner::prepare(World &world, bool allowsGraphs) {
   for (const Input &input : program.inputs)
     inputs.push_back({rank.arena + input.tensor.offsets[rank.rankClass],
                       bytesOf(program, input, rank.index)});
-  prefetch =
-      rank.device.makePrefetch(inputs, loadsWholeSteps() ? batches.count() : 1);
+  prefetch = rank.device.makePrefetch(inputs);
+  if (loadsWholeSteps())
+    stepPrefetch().reserve(batches.count());
 }
 
 //===----------------------------------------------------------------------===//
@@ -155,8 +156,9 @@ void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
       std::vector<std::byte> zeros(inputs[i].bytes);
       rank.device.copyIn(inputs[i].data, zeros.data(), zeros.size());
       for (std::int64_t k = 0; loadsWholeSteps() && k < 2 * perStep; ++k)
-        std::copy(zeros.begin(), zeros.end(),
-                  prefetch->host(static_cast<int>(k % 2), i, k / 2));
+        std::copy(
+            zeros.begin(), zeros.end(),
+            prefetch->host(static_cast<int>(k % 2), k / 2 * inputs.size() + i));
     }
   }
 }
@@ -167,7 +169,7 @@ void StepRunner::load(std::int64_t batch) {
   // The time until the next kernel belongs to no layer.
   log.layer("", "");
   if (loadsWholeSteps())
-    return prefetch->deliverInStep(slot(), batch, rank.compute);
+    return stepPrefetch().deliverInStep(slot(), batch, rank.compute);
   if (prefetch && isDivided) {
     // The loader has room for two batches, so the host must wait somewhere.
     // Here it notices failures, while the GPU has a batch left to work on.
@@ -188,7 +190,7 @@ std::optional<std::string> StepRunner::issueStep() {
   if (loadsWholeSteps())
     takeOrZero([this](Loader &from) {
       RankLog::Doing doing(log, Activity::data);
-      from.takeStep(rank.compute);
+      from.takeStep(stepPrefetch(), rank.compute);
     });
   auto work = [this] { issue("step", rank.stepIndex, &RankProgram::step); };
   if (usesGraphs()) {

@@ -84,6 +84,10 @@ private:
   /// The slot of the prefetch that holds the whole current step.
   int slot() const { return static_cast<int>(rank.stepIndex % 2); }
   bool loadsWholeSteps() const { return usesGraphs() && isDivided; }
+  /// A device that has graphs makes this kind of prefetch.
+  StepPrefetch &stepPrefetch() {
+    return dynamic_cast<StepPrefetch &>(*prefetch);
+  }
   bool serves() const { return rank.index >= program.workers(); }
 
   const Program &program;

@@ -151,8 +151,8 @@ public:
   std::unique_ptr<Stream> makeCompute() override;
   std::unique_ptr<Stream> makeComm(Stream &compute) override;
   std::unique_ptr<Event::State> makeEvent() override;
-  std::unique_ptr<Prefetch> makePrefetch(const std::vector<DeviceRange> &inputs,
-                                         std::int64_t batchesPerSlot) override;
+  std::unique_ptr<Prefetch>
+  makePrefetch(const std::vector<DeviceRange> &inputs) override;
 
   /// Makes this GPU the calling thread's current one.
   void makeCurrent() const { PARTITA_CHECK(cudaSetDevice(index)); }

@@ -25,15 +25,16 @@ using namespace partita;
 
 namespace {
 
-class CudaPrefetch final : public Prefetch, CudaDevice::Watched {
+class CudaPrefetch final : public StepPrefetch, CudaDevice::Watched {
 public:
-  CudaPrefetch(CudaDevice &device, const std::vector<DeviceRange> &inputs,
-               std::int64_t batchesPerSlot);
+  CudaPrefetch(CudaDevice &device, const std::vector<DeviceRange> &inputs);
   ~CudaPrefetch() override;
 
-  std::byte *host(int slot, std::size_t input, std::int64_t batch) override {
-    return slots[slot].pinned.data() + batch * offsets.back() + offsets[input];
+  std::byte *host(int slot, std::size_t input) override {
+    return batchIn(slot, input / inputs.size()) +
+           offsets[input % inputs.size()];
   }
+  void reserve(std::int64_t batches) override;
   void awaitSlot(int slot) override;
   void send(int slot) override;
   void deliver(int slot, Stream &compute) override;
@@ -54,15 +55,14 @@ private:
   };
 
   struct Slot {
-    explicit Slot(std::size_t bytes) : pinned(bytes) {
-      // Inputs that nobody is asked for travel as zeros.
-      std::memset(pinned.data(), 0, bytes);
-    }
-    PinnedMemory pinned;
+    std::unique_ptr<PinnedMemory> pinned;
     /// Around the slot's latest copy.
     CudaEvent begin{/*withTime=*/true}, end{/*withTime=*/true};
   };
 
+  std::byte *batchIn(int slot, std::size_t batch) const {
+    return slots[slot].pinned->data() + batch * offsets.back();
+  }
   /// Tells of the latest batch, once it has arrived.
   void poll() override;
   void copyToDevice(int slot, std::int64_t batch);
@@ -70,7 +70,7 @@ private:
 
   CudaDevice &device;
   const std::vector<DeviceRange> inputs;
-  const std::int64_t batchesPerSlot;
+  std::int64_t batchesPerSlot = 0;
   /// Where each input begins in a batch; the last one is the size of all.
   std::vector<std::size_t> offsets;
   Memory arrived;
@@ -102,13 +102,21 @@ offsetsOf(const std::vector<DeviceRange> &ranges) {
 }
 
 CudaPrefetch::CudaPrefetch(CudaDevice &device,
-                           const std::vector<DeviceRange> &inputs,
-                           std::int64_t batchesPerSlot)
-    : device(device), inputs(inputs), batchesPerSlot(batchesPerSlot),
-      offsets(offsetsOf(inputs)), arrived(device, offsets.back()),
-      slots{Slot(batchesPerSlot * offsets.back()),
-            Slot(batchesPerSlot * offsets.back())} {
+                           const std::vector<DeviceRange> &inputs)
+    : device(device), inputs(inputs), offsets(offsetsOf(inputs)),
+      arrived(device, offsets.back()) {
+  reserve(1);
   device.watch(*this);
+}
+
+void CudaPrefetch::reserve(std::int64_t batches) {
+  batchesPerSlot = batches;
+  std::size_t bytes = batches * offsets.back();
+  for (Slot &slot : slots) {
+    slot.pinned = std::make_unique<PinnedMemory>(bytes);
+    // Inputs that nobody is asked for travel as zeros.
+    std::memset(slot.pinned->data(), 0, bytes);
+  }
 }
 
 CudaPrefetch::~CudaPrefetch() {
@@ -124,7 +132,7 @@ void CudaPrefetch::awaitSlot(int slot) {
 }
 
 void CudaPrefetch::copyToDevice(int slot, std::int64_t batch) {
-  PARTITA_CHECK(cudaMemcpyAsync(arrived.data(), host(slot, 0, batch),
+  PARTITA_CHECK(cudaMemcpyAsync(arrived.data(), batchIn(slot, batch),
                                 offsets.back(), cudaMemcpyHostToDevice,
                                 copies.native));
 }
@@ -198,7 +206,6 @@ void CudaPrefetch::poll() {
 }
 
 std::unique_ptr<Prefetch>
-CudaDevice::makePrefetch(const std::vector<DeviceRange> &inputs,
-                         std::int64_t batchesPerSlot) {
-  return std::make_unique<CudaPrefetch>(*this, inputs, batchesPerSlot);
+CudaDevice::makePrefetch(const std::vector<DeviceRange> &inputs) {
+  return std::make_unique<CudaPrefetch>(*this, inputs);
 }

@@ -21,8 +21,7 @@ Device::~Device() = default;
 Prefetch::~Prefetch() = default;
 
 std::unique_ptr<Prefetch>
-Device::makePrefetch(const std::vector<DeviceRange> & /*inputs*/,
-                     std::int64_t /*batchesPerSlot*/) {
+Device::makePrefetch(const std::vector<DeviceRange> & /*inputs*/) {
   return nullptr;
 }
 

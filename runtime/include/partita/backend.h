@@ -86,16 +86,12 @@ private:
 /// slots of host memory that the device reads by itself; what has arrived waits
 /// beside the inputs until a step takes it. All inputs travel, also those that
 /// nobody has written since.
-///
-/// A CUDA graph cannot wait for the host, so a slot may instead hold all
-/// batches of a step. These are not sent: the step itself copies them.
 class Prefetch {
 public:
   virtual ~Prefetch();
 
   /// Where input `input` of the program is written in slot 0 or 1.
-  virtual std::byte *host(int slot, std::size_t input,
-                          std::int64_t batch = 0) = 0;
+  virtual std::byte *host(int slot, std::size_t input) = 0;
 
   // By the thread that reads samples.
 
@@ -111,8 +107,16 @@ public:
   /// issued on `compute` from now on. Nothing is sent meanwhile.
   virtual void deliver(int slot, Stream &compute) = 0;
   /// Returns when the device has begun the work behind the latest delivery.
-  virtual void awaitDelivery() = 0;
+  virtual void awaitDelivery() {}
+};
 
+/// A CUDA graph cannot wait for the host, so a slot may instead hold all
+/// batches of a step. These are not sent: the step itself copies them.
+class StepPrefetch : public Prefetch {
+public:
+  /// Enlarges the slots before their first use. With n inputs, those of batch b
+  /// are then `host(slot, b * n + input)`.
+  virtual void reserve(std::int64_t batches) = 0;
   /// Begins a step whose batches all lie in `slot` once `fill` has returned.
   /// The other slot becomes free when the work issued so far is done.
   virtual void beginStep(int slot, Stream &compute,

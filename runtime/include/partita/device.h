@@ -235,8 +235,7 @@ public:
   /// where `copyIn` takes no time worth hiding, as on CPUs. To be destroyed
   /// when the streams are idle.
   virtual std::unique_ptr<Prefetch>
-  makePrefetch(const std::vector<DeviceRange> &inputs,
-               std::int64_t batchesPerSlot = 1);
+  makePrefetch(const std::vector<DeviceRange> &inputs);
 
   /// Calls `step`, which issues the same work each time but for what kernels
   /// are given. A GPU keeps that work as a graph and repeats it, which is
