@@ -86,6 +86,19 @@ PROGRAMS += [
                        "16K"]),
 ]
 
+# Communication that runs on between micro-batches, on both targets.
+PROGRAMS += [
+    (model, 2, target + ["--ranks", "2", "--micro-batch", "1", "--search",
+                         "off", "--bucket-size", "8K"] + options)
+    for target in ([], CUDA)
+    for model, options in [
+        ("gpt_tiny", ["--class-axis=-1", "--zero", "3"]),
+        ("lenet5", ["--zero", "2", "--clip-norm", "1"]),
+        ("mlp", ["--optimizer", "adam"]),
+        ("mlp", ["--sync", "gossip"]),
+    ]
+]
+
 # Programs for GPUs whose ranks share one and communicate through the host.
 SHARED = [
     ("mlp", 5, CUDA + ["--ranks", "3", "--sync", "parameter_server",
