@@ -58,7 +58,8 @@ struct FragmentRun {
 
   /// The first byte of a buffer in this run.
   int64_t offsetOf(BufferOp buffer) const {
-    return int64_t(buffer.getOffset()) + slot * buffer.getStride();
+    mlir::IntegerAttr stride = buffer.getStrideAttr();
+    return int64_t(buffer.getOffset()) + (stride ? slot * stride.getInt() : 0);
   }
 };
 
