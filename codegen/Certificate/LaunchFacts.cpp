@@ -13,6 +13,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/LayerNames.h"
 #include "mlir/IR/Matchers.h"
 #include <cmath>
 
@@ -140,11 +141,13 @@ public:
                     head.getScale().convertToDouble());
     auto reduce = dyn_cast<nn::ReduceOp>(op.getOperation());
     Value result = launch.getOutputs()[0];
+    // Overlap may have moved the sum out of the loss section in some classes.
+    bool isOfLoss = launch.getSection() == spmd::Section::loss ||
+                    spmd::locationName(launch.getLoc()) == "loss";
     // Other sums of the loss, as that over the classes of label smoothing, keep
     // the samples apart.
     if (!reduce || reduce.getKind() != nn::ReduceKind::sum ||
-        tensorOf(result).getRank() > 0 ||
-        launch.getSection() != spmd::Section::loss ||
+        tensorOf(result).getRank() > 0 || !isOfLoss ||
         (!isResult(result) && llvm::none_of(result.getUsers(), takesLoss)))
       return std::nullopt;
     MeanFacts mean = meanOf(space.operands[0], op->getOperand(0),

@@ -173,9 +173,11 @@ def main():
         # evaluate there, once.
         evaluation = [] if "cuda" in options and model == "gpt_tiny" else [
             "--eval"]
+        # A step with micro-batches repeats its graphs from the fifth on.
+        steps = "7" if "--micro-batch" in options else "4"
         for seed in range(1, max(arguments.seeds, 1) + 1):
             result = run(command + ["--ranks", str(ranks), "--threads", "1",
-                                    "--synthetic", "--steps", "4",
+                                    "--synthetic", "--steps", steps,
                                     "--checkpoint", f"{folder}/run{seed}",
                                     "--checkpoint-every", "3",
                                     "--check-replicas", *evaluation],

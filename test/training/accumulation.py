@@ -30,6 +30,10 @@ from torch import nn, randint, randn
 
 TRAINING = torch.onnx.TrainingMode.TRAINING
 UNEVEN = "--grid d=3 --split *=batch:d=2/8/3"
+LOOP, LAST = (
+    ("forward", "backward"),
+    ("last_forward", "last_backward", "update"),
+)
 
 
 def tagger(dropout=0.0):
@@ -164,8 +168,10 @@ def own_loss(h):
     write_data(x=x, labels=labels)
     for formula in h.plans(
         lambda m, x, y: F.cross_entropy(m.fc(x), y),
-        lambda m, x, y: m.fc(x * y.sign()[:, None]).square().mean()
-        + m.fc.weight.square().sum(),
+        lambda m, x, y: (
+            m.fc(x * y.sign()[:, None]).square().mean()
+            + m.fc.weight.square().sum()
+        ),
     ):
         model = Model(formula, fc=nn.Linear(5, 3))
         export(model, {"x": x, "labels": labels}, 7)
@@ -178,7 +184,7 @@ def batch_norm(h):
     """As PyTorch users accumulate: statistics are those of a micro-batch."""
     model, x, labels = classifier(nn.BatchNorm2d(4), batch=11)
     h.compile("--ranks 2 --micro-batch 2 --batch-norm frozen")
-    assert not calls(certificate(), "accumulate")
+    assert not calls(certificate(), LOOP)
     # Tracing has moved the running statistics of the file.
     for start in onnx.load("model.onnx").graph.initializer:
         values = torch.tensor(onnx.numpy_helper.to_array(start))
@@ -212,13 +218,22 @@ def certificate():
     return json.loads(Path("train.src/certificate.json").read_text())
 
 
-def phase(proof, name, rank_class=0):
+def step(proof, rank_class=0):
     phases = proof["classes"][rank_class]["phases"]
-    return next(each for each in phases if each["phase"] == name)
+    return next(each for each in phases if each["phase"] == "step")
 
 
-def calls(proof, name):
-    return [a["count"] for a in phase(proof, name)["actions"] if "call" in a]
+def actions(proof, fragments):
+    return [
+        action
+        for each in step(proof)["fragments"]
+        if each["fragment"] in fragments
+        for action in step(proof)["actions"][slice(*each["actions"])]
+    ]
+
+
+def calls(proof, fragments):
+    return [a["count"] for a in actions(proof, fragments) if "call" in a]
 
 
 def counts(h):
@@ -233,42 +248,53 @@ def counts(h):
     one = lowered("--batch 64")
     few = lowered("--batch 128 --micro-batch 32")
     many = lowered("--batch 64000 --micro-batch 32")
-    assert phase(many, "accumulate")["trips"] == 999
-    assert not calls(many, "accumulate")
-    assert calls(many, "step") == calls(one, "step")
-    for name in ("accumulate", "step"):
-        assert phase(many, name)["buffers"] == phase(few, name)["buffers"]
+    assert step(many)["schedule"][0]["repeat"] == 999
+    assert not calls(many, LOOP)
+    assert calls(many, LAST) == [
+        a["count"] for a in step(one)["actions"] if "call" in a
+    ]
+    assert step(many)["buffers"] == step(few)["buffers"]
     # Beside it, one term of the largest gradient and the sum of the losses.
     extra = many["classes"][0]["arena"] - one["classes"][0]["arena"]
     assert extra <= 96 * 5 * 4 + 128, extra
 
 
 def seeded_faults(h):
-    def sums(proof, name):
-        actions = phase(proof, name)["actions"]
-        return [a for a in actions if a.get("launch") == "nn.accumulate"]
+    def sums(proof, fragments):
+        found = actions(proof, fragments)
+        return [a for a in found if a.get("launch") == "nn.accumulate"]
 
     def one_more_trip(proof):
-        phase(proof, "accumulate", -1)["trips"] += 1
+        loop, *last = step(proof, -1)["schedule"]
+        loop["repeat"] += 1
+        for call in last[:2]:
+            call["batch"] += 1
 
     def term_dropped(proof):
-        sums(proof, "accumulate")[-1]["launch"] = "copy"
+        sums(proof, LOOP)[-1]["launch"] = "copy"
 
     def never_accumulated(proof):
         term_dropped(proof)
-        sums(proof, "step")[-1]["launch"] = "copy"
+        sums(proof, LAST)[-1]["launch"] = "copy"
 
     def added_twice(proof):
-        actions = phase(proof, "accumulate")["actions"]
-        actions.append(sums(proof, "accumulate")[-1])
+        _, backward, *later = step(proof)["fragments"]
+        step(proof)["actions"].insert(
+            backward["actions"][1], sums(proof, LOOP)[-1]
+        )
+        backward["actions"][1] += 1
+        for fragment in later:
+            fragment["actions"] = [end + 1 for end in fragment["actions"]]
+        for parameter in proof["classes"][0]["parameters"]:
+            parameter["update"] += 1
 
     def whole_terms(proof):
-        for action in phase(proof, "accumulate")["actions"]:
+        for action in actions(proof, LOOP):
             action.pop("partial", None)
             action.pop("by", None)
 
     def mean_of_micro_batch(proof):
-        for action in phase(proof, "accumulate")["actions"]:
+        for action in actions(proof, LOOP):
             if "mean" in action:
                 action["mean"]["scale"] = 1 / 4
 
@@ -287,7 +313,7 @@ def seeded_faults(h):
     expect_rejected(whole_terms, "different kinds of terms")
     expect_rejected(mean_of_micro_batch, "wrong weights")
     h.lower("--grid 2x2 --micro-batch 2")
-    expect_rejected(one_more_trip, "different numbers")
+    expect_rejected(one_more_trip, "different trip counts")
 
 
 def refusals(h):

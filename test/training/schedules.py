@@ -61,7 +61,9 @@ def expect_alike(h, plan, orders):
     losses, tensors = train(h, sequential)
     for order in orders:
         text, count = re.subn(
-            r"(?ms)^(  spmd\.schedule @\w+ \{).*?^  \}", rf"\1{order}  }}", sequential
+            r"(?ms)^(  spmd\.schedule @\w+ \{).*?^  \}",
+            rf"\1{order}  }}",
+            sequential,
         )
         assert count > 0
         other_losses, other_tensors = train(h, text)

@@ -82,6 +82,8 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
 // CHECK-LABEL: func.func @step_c0
 // CHECK: label "bucket 0: w"
 // CHECK-NEXT: spmd.launch "nn.mul"
+// CHECK-NEXT: {{^ *}}}
+// CHECK-NEXT: spmd.fragment backward
 // CHECK-NEXT: spmd.record [[R:.*]] on compute
 // CHECK-NEXT: spmd.wait [[R]] on comm
 // CHECK-NEXT: spmd.launch "nn.sgd" on comm
