@@ -14,7 +14,7 @@ from pathlib import Path
 import numpy as np
 import torch
 import torch.nn.functional as F
-from accumulation import UNEVEN, calls, certificate, classifier, tagger
+from accumulation import UNEVEN, certificate, classifier, step, tagger
 from harness import (
     RATE,
     Model,
@@ -186,11 +186,15 @@ def least_scale(h):
 def counts(h):
     """The norm takes one number more, and only where gradients are sharded."""
     classifier()
+
+    def collectives(flags):
+        h.lower(flags)
+        actions = step(certificate())["actions"]
+        return [a["count"] for a in actions if "call" in a]
+
     for plan, more in (("--ranks 2", []), ("--grid 2:model", [1])):
-        h.lower(plan)
-        plain = calls(certificate(), "step")
-        h.lower(f"{plan} --clip-norm 1")
-        assert calls(certificate(), "step") == plain + more
+        plain = collectives(plan)
+        assert collectives(f"{plan} --clip-norm 1") == plain + more
 
 
 def seeded_faults(h):
