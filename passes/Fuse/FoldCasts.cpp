@@ -64,9 +64,9 @@ void foldCasts(Operation *op) {
     foldIntoProducer(head.getDx(), factors());
   } else if (isa<LayerNormOp>(op)) {
     foldIntoProducer(op->getResult(0));
-  } else if (isa<LayerNormGradOp, VarianceOp>(op)) {
+  } else if (isa<LayerNormGradOp, VarianceOp, GroupMeanOp>(op)) {
     foldIntoConsumer(op->getOpOperand(0));
-  } else if (isa<NormalizeSumsOp>(op)) {
+  } else if (isa<NormalizeSumsOp, GroupNormSumsOp>(op)) {
     foldIntoConsumer(op->getOpOperand(0));
     foldIntoConsumer(op->getOpOperand(1));
   } else if (auto reduce = dyn_cast<ReduceOp>(op)) {

@@ -90,6 +90,10 @@ public:
           each.setAxis(moved(each.getAxis()));
           convert(2, /*givesImage=*/false);
         })
+        .Case<GroupMeanOp, GroupNormSumsOp>([&](auto) {
+          op->setAttr("channels_last", builder.getUnitAttr());
+          convert(isa<GroupMeanOp>(op) ? 1 : 2, /*givesImage=*/false);
+        })
         .Case([&](ConcatOp each) {
           each.setAxis(moved(each.getAxis()));
           convert(op->getNumOperands());

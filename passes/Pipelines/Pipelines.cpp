@@ -11,6 +11,7 @@
 
 #include "passes/Pipelines/Pipelines.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Transforms/Passes.h"
@@ -22,6 +23,7 @@
 #include "passes/Recompute/Passes.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Simplify/Passes.h"
+#include "passes/Simplify/Rewrites.h"
 #include "passes/Train/Passes.h"
 #include "passes/Verify/Passes.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -95,6 +97,10 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   for (const plan::SplitRule &rule : options.splits)
     named.push_back(rule.pattern);
   layers.keep = named;
+  layers.attentionTerms =
+      !file || StringRef(file->rewrites).contains(simplify::kAttentionTerms);
+  layers.groupNorms =
+      !file || StringRef(file->rewrites).contains(nn::kGroupNormRewrite);
   add(createFuseLayers(layers, options.onLayerFound),
       mayRewrite && options.fuseLayers);
 }
@@ -146,6 +152,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   if (options.precision == Precision::fp16)
     gradients.lossScale = options.lossScale;
   manager.addPass(createBuildGradients(gradients, options.hyperparameters));
+  // Their gradients are shorter than those of their parts.
+  manager.addPass(createExpandGroupNorms());
   // Gradient rules recompute what others have computed.
   manager.addPass(createCrossPassCSE());
   manager.addPass(createJoinPads());
@@ -153,10 +161,14 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   if (options.precision != Precision::fp32) {
     MixedPrecisionOptions mixed;
     mixed.type = spellingOf(options.precision).str();
+    mixed.evaluation = options.evalPrecision == options.precision;
+    mixed.fastAttention = options.attention == AttentionMode::fast;
     manager.addPass(createMixedPrecision(mixed));
   }
   // When all users of a weight are known, and the type that each multiplies.
-  manager.addPass(createCompressWeights());
+  CompressWeightsOptions compress;
+  compress.followsPrecision = spellingOf(options.frozenType) == "auto";
+  manager.addPass(createCompressWeights(compress));
   // Before planning, which counts the activations that are saved.
   manager.addPass(createRematerialize());
   manager.addPass(createVerifyTrain());
@@ -169,6 +181,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
 void addPartition(OpPassManager &manager) {
   // After planning, so that a copy is split as its original.
   manager.addPass(createRecompute());
+  // When every operation that draws the masks of a dropout exists.
+  manager.addPass(createRestrictFastAttention());
   manager.addPass(createSplitMicroBatches());
   manager.addPass(createPartitionProgram());
 }
@@ -180,6 +194,9 @@ void addPartition(OpPassManager &manager) {
 void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // After the partition has been verified as that of one exact step.
   manager.addPass(createLocalizeReplicas());
+  // While casts are operations of their own, which fusion then takes in.
+  manager.addPass(createHoistWeightCasts());
+  manager.addPass(createDowncastCollectives());
   manager.addPass(createAlignBatchNorms());
   if (options.overlap)
     manager.addPass(createGroupStatistics());
@@ -250,6 +267,12 @@ auto useThreads(MLIRContext *context, bool isWanted) {
 }
 
 } // namespace
+
+bool partita::fusesRecurrentLayers(const PipelineOptions &options) {
+  if (std::optional<plan::Plan> file = options.givenPlan())
+    return StringRef(file->rewrites).contains(nn::kRecurrentRewrite);
+  return options.fuseLayers && llvm::none_of(options.splits, namesDimensions);
+}
 
 StringRef partita::phaseName(Phase phase) { return entryOf(phase).name; }
 

@@ -37,6 +37,13 @@ constexpr llvm::StringLiteral choicesOf(Precision) {
   return "fp32|tf32|bf16|fp16";
 }
 
+/// Whether a GPU's attention may draw other dropout masks than Partita's, and
+/// sum gradients in an order that changes from run to run.
+enum class AttentionMode { reproducible, fast };
+constexpr llvm::StringLiteral choicesOf(AttentionMode) {
+  return "reproducible|fast";
+}
+
 /// The type in which gradients are reduced.
 enum class CommPrecision { fp32, bf16 };
 constexpr llvm::StringLiteral choicesOf(CommPrecision) { return "fp32|bf16"; }
@@ -82,6 +89,9 @@ struct PipelineOptions : planner::SearchOptions {
   /// Those that the user gave; the optimizer has defaults for the rest.
   nn::Hyperparameters hyperparameters;
   Precision precision = Precision::fp32;
+  /// Of evaluation and prediction: fp32, or the same as `precision`.
+  Precision evalPrecision = Precision::fp32;
+  AttentionMode attention = AttentionMode::reproducible;
   CommPrecision commPrecision = CommPrecision::fp32;
   /// Recognise attention, layer norms and rotary embeddings.
   bool fuseLayers = true;
@@ -142,6 +152,10 @@ void registerAllPartitaDialects(mlir::DialectRegistry &registry);
 
 /// All passes, and a pipeline `partita-<phase>-pipeline` for every phase.
 void registerAllPartitaPasses();
+
+/// Whether the plan and the flags are those of a graph whose recurrent layers
+/// the importer has fused.
+bool fusesRecurrentLayers(const PipelineOptions &options);
 
 } // namespace partita
 

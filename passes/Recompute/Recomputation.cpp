@@ -25,8 +25,9 @@ static bool mayBeContracted(Operation *op) {
 /// Statistics are small, and cost a pass over their operand and often a
 /// collective. The loss is a result of the forward pass.
 static bool isAlwaysKept(Operation *op) {
-  return isa<nn::ConstantOp, nn::ReduceOp, nn::VarianceOp>(op) || !isPure(op) ||
-         mayBeContracted(op) ||
+  return isa<nn::ConstantOp, nn::ReduceOp, nn::VarianceOp, nn::GroupMeanOp>(
+             op) ||
+         !isPure(op) || mayBeContracted(op) ||
          llvm::any_of(op->getUsers(), llvm::IsaPred<func::ReturnOp>);
 }
 

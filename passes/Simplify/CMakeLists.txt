@@ -1,5 +1,6 @@
 partita_add_passes(Simplify
   AttentionPattern.cpp
+  AttentionTerms.cpp
   CrossPassCSE.cpp
   DowncastDoubles.cpp
   FoldTransposes.cpp
@@ -10,5 +11,6 @@ partita_add_passes(Simplify
   SplitProjections.cpp
   StaticElements.cpp
   StaticValues.cpp
+  TimeFirstPattern.cpp
   UnmergeBatch.cpp
   LINK PartitaNN PartitaSPMD)

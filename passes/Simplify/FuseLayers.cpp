@@ -80,6 +80,8 @@ struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
     if (llvm::any_of(layers,
                      [](auto &layer) { return layer.obstacle.empty(); }))
       simplify::finishRewrite(module, getArgument());
+    if (!forward.getOps<GroupNormOp>().empty())
+      simplify::finishRewrite(module, kGroupNormRewrite);
     if (observer)
       for (const FoundLayer &layer : layers)
         observer(layer.kind, layer.node, layer.obstacle);
@@ -103,10 +105,24 @@ private:
     BatchFactors batches(forward);
     sweep("attention", forward.getOps<SoftmaxOp>(),
           [&](SoftmaxOp softmax, simplify::StaticValues &values) {
-            return simplify::fuseAttention(softmax, values, batches);
+            return simplify::fuseAttention(softmax, values, batches,
+                                           attentionTerms);
           });
+    if (groupNorms) {
+      BatchFactors remaining(forward);
+      sweep("group norm", forward.getOps<SqrtOp>(),
+            [&](SqrtOp deviation, simplify::StaticValues &values) {
+              return simplify::fuseGroupNorm(deviation, values, remaining);
+            });
+    }
     sweep("layer norm", forward.getOps<SqrtOp>(), simplify::fuseLayerNorm);
     sweep("rotary embedding", forward.getOps<ConcatOp>(), simplify::fuseRotary);
+    // The importer has fused these already.
+    if (!forward.getOps<RecurrentOp>().empty())
+      for (TransposeOp op : llvm::to_vector(forward.getOps<TransposeOp>()))
+        simplify::cancelTimeFirst(op);
+    sweep("recurrent layer", forward.getOps<RecurrentOp>(),
+          [](RecurrentOp op, auto &) { return simplify::Fusion{op}; });
     return layers;
   }
 

@@ -22,10 +22,16 @@ struct Fusion {
   llvm::StringRef obstacle = {};
 };
 
+/// `takesTerms` is the option `attention-terms` of partita-fuse-layers.
 Fusion fuseAttention(nn::SoftmaxOp softmax, StaticValues &values,
+                     const nn::BatchFactors &batches, bool takesTerms);
+Fusion fuseGroupNorm(nn::SqrtOp deviation, StaticValues &values,
                      const nn::BatchFactors &batches);
 Fusion fuseLayerNorm(nn::SqrtOp deviation, StaticValues &values);
 Fusion fuseRotary(nn::ConcatOp pairs, StaticValues &values);
+
+/// Leaves `swap` unused if it brings back the batch that was first before.
+void cancelTimeFirst(nn::TransposeOp swap);
 
 /// The only user of `value`, if it is an `OpT`.
 template <typename OpT> OpT soleUser(mlir::Value value) {

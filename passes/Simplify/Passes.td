@@ -45,12 +45,14 @@ def UnmergeBatch : Pass<"partita-unmerge-batch", "::mlir::ModuleOp"> {
 }
 
 def FuseLayers : Pass<"partita-fuse-layers", "::mlir::ModuleOp"> {
-  let summary = "recognise attention, layer norms and rotary embeddings";
+  let summary = "recognise attention, norms and rotary embeddings";
   let description = [{
     What: the operations that exporters write for these layers become
-    nn.attention, nn.layer_norm and nn.rotary, each named as its last node.
-    Attention takes in constant scales, dropout, repeated key heads and masks.
-    A mask that is causal whatever the input is no tensor any more.
+    nn.attention, nn.group_norm, nn.layer_norm and nn.rotary, each named as its
+    last node.
+    Attention takes in scales, soft-capping, dropout, repeated key heads, masks
+    and a trained bias. The part of a mask that is causal or a sliding window
+    whatever the input is no tensor any more.
 
     Needs: `@forward`, after partita-stabilize-numerics.
 
@@ -69,12 +71,17 @@ def FuseLayers : Pass<"partita-fuse-layers", "::mlir::ModuleOp"> {
     becomes one nn.attention with the scale 0.25.
 
     Refuses: nothing. Left as they are: attention whose probabilities have other
-    readers, or whose mask is trained; norms over several dimensions; trained
-    angles; and everything, if a pattern of `keep` would lose its nodes.
+    readers; layer norms over several dimensions; trained angles; and
+    everything, if a pattern of `keep` would lose its nodes.
   }];
   let options = [
     ListOption<"keep", "keep", "std::string",
-               "patterns of nodes that splits refer to">
+               "patterns of nodes that splits refer to">,
+    Option<"attentionTerms", "attention-terms", "bool", "true",
+           "let attention take in more than scales and masks, and take masks "
+           "apart; off for a plan whose `rewrites` do not name this">,
+    Option<"groupNorms", "group-norms", "bool", "true",
+           "recognise group and instance norms">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }

@@ -17,17 +17,15 @@ using namespace mlir;
 
 namespace partita::simplify {
 
-constexpr StringLiteral kRewritesAttr = "partita.rewrites";
-
 StringRef rewritesOf(ModuleOp module) {
-  auto names = module->getAttrOfType<StringAttr>(kRewritesAttr);
+  auto names = module->getAttrOfType<StringAttr>(nn::kRewritesAttr);
   return names ? names.getValue() : "";
 }
 
 void finishRewrite(ModuleOp module, StringRef name) {
   StringRef earlier = rewritesOf(module);
   module->setAttr(
-      kRewritesAttr,
+      nn::kRewritesAttr,
       StringAttr::get(module.getContext(),
                       earlier + (earlier.empty() ? "" : ",") + name));
   nn::eraseDeadOperations(module);

@@ -4,6 +4,7 @@ partita_add_passes(Train
   BuildGradients.cpp
   ChooseStorage.cpp
   CompressWeights.cpp
+  ExpandGroupNorms.cpp
   ExpandTraining.cpp
   FreezeParameters.cpp
   JoinPads.cpp

@@ -61,7 +61,8 @@ public:
                          layers);
       if (isa<SliceOp>(op))
         return addLayers(op->getResult(0), isTransposed, layers);
-      if (!isa<MatmulOp>(op) || !activations.contains(op->getResult(0)))
+      if (!isa<MatmulOp>(op) || !activations.contains(op->getResult(0)) ||
+          feedsRecurrence(op))
         return false;
       if (contractedDim(use) != int(isTransposed))
         layers.inputDim = 1;
@@ -71,6 +72,15 @@ public:
   }
 
 private:
+  /// The weights of a recurrent layer's inputs are no layer of their own.
+  static bool feedsRecurrence(Operation *op) {
+    return llvm::any_of(op->getUsers(), [](Operation *user) {
+      return isa<RecurrentOp>(user) ||
+             (isa<AddOp>(user) &&
+              llvm::any_of(user->getUsers(), llvm::IsaPred<RecurrentOp>));
+    });
+  }
+
   static bool readsAny(Operation &op, const DenseSet<Value> &values) {
     return llvm::any_of(op.getOperands(),
                         [&](Value x) { return values.contains(x); });

@@ -80,6 +80,12 @@ bool isMovement(Operation *op) {
   return isa<ReshapeOp, TransposeOp, SliceOp, ConcatOp, RotaryOp>(op);
 }
 
+/// True if `op` multiplies by its first operand in each time step. Its states
+/// stay f32.
+bool isRecurrent(Operation *op) {
+  return isa<RecurrentOp, RecurrentGradOp>(op);
+}
+
 /// The result of a matmul after what its library call can do on the way.
 Value afterEpilogue(Value y) {
   auto soleUser = [](Value value) {
@@ -103,7 +109,8 @@ public:
   unsigned allowTf32() {
     unsigned count = 0;
     for (Operation &op : step.front())
-      if (usesTensorCores(&op) && isF32(op.getOperand(0))) {
+      if ((usesTensorCores(&op) || (isRecurrent(&op) && !staysF32(&op))) &&
+          isF32(op.getOperand(0))) {
         op.setAttr("tf32", UnitAttr::get(op.getContext()));
         ++count;
       }
@@ -115,6 +122,7 @@ public:
     type = half;
     unsigned count = 0;
     DenseSet<Value> rounded = roundedResults();
+    DenseSet<Operation *> lookUps = embeddingLookUps();
     for (Operation *op :
          llvm::to_vector(llvm::make_pointer_range(step.front()))) {
       if (staysF32(op))
@@ -123,8 +131,12 @@ public:
         count += downcastFactors(op);
       else if (isa<AttentionOp, AttentionGradOp>(op))
         downcastAttention(op);
+      else if (isRecurrent(op))
+        op->setOperand(0, copyOf(op->getOperand(0), op));
       else if (isMovement(op))
         downcastMovement(op);
+      else if (lookUps.contains(op))
+        downcastLookUp(cast<GatherOp>(op));
       if (op->getNumResults() == 1 && rounded.contains(op->getResult(0)))
         round(op->getResult(0));
     }
@@ -163,8 +175,8 @@ private:
         return use.getOperandNumber() == 0;
       return usesTensorCores(user) ||
              isa<PointwiseOpInterface, AttentionOp, AttentionGradOp, ReduceOp,
-                 VarianceOp, NormalizeOp, NormalizeSumsOp, NormalizeGradOp>(
-                 user);
+                 VarianceOp, NormalizeOp, NormalizeSumsOp, NormalizeGradOp,
+                 GroupMeanOp, GroupNormSumsOp>(user);
     });
   }
 
@@ -178,7 +190,7 @@ private:
       Value image;
       if (isa<ConvOp>(op) && op.getOperand(0).getDefiningOp<ReluOp>())
         image = op.getOperand(0);
-      if (isa<NormalizeGradOp>(op) &&
+      if (isa<NormalizeGradOp, GroupNormSumsOp>(op) &&
           op.getOperand(0).getDefiningOp<PointwiseOpInterface>())
         image = op.getOperand(0);
       if (image && isF32(image) && isReadInHalves(image))
@@ -194,6 +206,29 @@ private:
         rounded.insert(y);
     }
     return rounded;
+  }
+
+  /// Returns the look-ups of samples in trained matrices.
+  DenseSet<Operation *> embeddingLookUps() const {
+    DenseSet<Operation *> found;
+    BatchFactors batches(step);
+    SymbolTable symbols(step->getParentOp());
+    for (auto gather : func::FuncOp(step).getOps<GatherOp>())
+      if (auto read = gather.getTable().getDefiningOp<ReadOp>();
+          read && isF32(read) && shapeOf(read).size() == 2 &&
+          gather.getAxis() == 0 && batches.of(gather) &&
+          symbols.lookup<VariableOp>(read.getVariable()).getRole() ==
+              Role::parameter)
+        found.insert(gather);
+    return found;
+  }
+
+  /// Takes the rows from the table's copy. A step then needs no f32 table,
+  /// which ZeRO would have to gather beside the copy that a tied output layer
+  /// reads.
+  void downcastLookUp(GatherOp gather) {
+    gather.getTableMutable().assign(copyOf(gather.getTable(), gather));
+    downcastResult(gather.getY());
   }
 
   /// Gives `op` 16-bit factors; its sums and its result stay f32. Returns false
@@ -220,13 +255,14 @@ private:
       use->set(back);
   }
 
-  /// Gives attention 16-bit tensors, except for its mask and statistics.
+  /// Gives attention 16-bit tensors, except for its mask, bias and statistics.
   void downcastAttention(Operation *op) {
     bool isGrad = isa<AttentionGradOp>(op);
     for (OpOperand &operand : op->getOpOperands().take_front(isGrad ? 6 : 3))
       if (!isGrad || operand.getOperandNumber() != 2)
         operand.set(copyOf(operand.get(), op));
-    for (Value result : op->getResults().drop_back(isGrad ? 0 : 1))
+    bool endsInF32 = !isGrad || cast<AttentionGradOp>(op).getTrainsBias();
+    for (Value result : op->getResults().drop_back(endsInF32 ? 1 : 0))
       downcastResult(result);
   }
 
@@ -342,6 +378,13 @@ private:
   llvm::MapVector<Value, Value> copies;
 };
 
+/// Only cuDNN gains by the attribute, and it computes no attention in f32.
+void allowFastAttention(func::FuncOp function) {
+  for (Operation &op : function.front())
+    if (isa<AttentionOp, AttentionGradOp>(op) && !isF32(op.getOperand(0)))
+      op.setAttr("fast", UnitAttr::get(op.getContext()));
+}
+
 struct MixedPrecisionPass
     : partita::impl::MixedPrecisionBase<MixedPrecisionPass> {
   using MixedPrecisionBase::MixedPrecisionBase;
@@ -365,8 +408,16 @@ struct MixedPrecisionPass
                                        "' of factors; use bf16, fp16 or tf32");
       return signalPassFailure();
     }
-    Downcaster downcaster(step);
-    numMatmuls += half ? downcaster.downcastTo(half) : downcaster.allowTf32();
+    for (auto function : module.getOps<func::FuncOp>()) {
+      bool evaluates =
+          function.getName() == "eval" || function.getName() == "predict";
+      if (function != step && !(evaluation && evaluates))
+        continue;
+      Downcaster downcaster(function);
+      numMatmuls += half ? downcaster.downcastTo(half) : downcaster.allowTf32();
+      if (fastAttention)
+        allowFastAttention(function);
+    }
     module->setAttr("partita.precision", StringAttr::get(&getContext(), name));
   }
 };

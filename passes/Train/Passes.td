@@ -177,7 +177,9 @@ def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
     scales. Each user gets a copy of its own, decoded right before it to the type
     that it computes in. Look-ups decode only the rows that they return. Under
     mixed precision, evaluation multiplies a weight in 16 bits too if its f32
-    copy would be larger than `max-copy-bytes`.
+    copy would be larger than `max-copy-bytes`. With `follow-precision`, a frozen
+    weight without the mark is stored in the 16-bit type in which training
+    multiplies it.
 
     Needs: a module after partita-narrow-products, if that runs.
 
@@ -204,6 +206,8 @@ def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
     Refuses: marks that are malformed, or are not on a frozen f32 weight.
   }];
   let options = [
+    Option<"followsPrecision", "follow-precision", "bool", "false",
+           "also store the frozen weights that training casts to 16 bits">,
     Option<"maxCopyBytes", "max-copy-bytes", "int64_t", "134217728",
            "the largest f32 copy that evaluation makes under mixed precision">
   ];
@@ -320,6 +324,32 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def ExpandGroupNorms : Pass<"partita-expand-group-norms", "::mlir::ModuleOp"> {
+  let summary = "write group norms as statistics and point-wise operations";
+  let description = [{
+    What: nn.group_norm becomes two nn.group_mean, which can be split along the
+    image, and point-wise operations, which fuse with what follows.
+
+    Needs: partita-build-gradients, which takes the gradient of the whole layer.
+
+    Holds afterwards: no nn.group_norm.
+
+    Example:
+
+    ```mlir
+    func.func @step(%x: tensor<2x8x5xf32>, %g: tensor<8xf32>, %b: tensor<8xf32>) -> tensor<2x8x5xf32> {
+      %y = nn.group_norm %x, %g, %b {eps = 1.000000e-05 : f64, group_size = 4 : i64} : tensor<2x8x5xf32>, tensor<8xf32>
+      return %y : tensor<2x8x5xf32>
+    }
+    ```
+    becomes (x - mean) * (g / sqrt(variance + eps)) + b, with statistics of the
+    shape [2, 8].
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def ExpandTraining : Pass<"partita-expand-training", "::mlir::ModuleOp"> {
   let summary = "expand what behaves differently in training";
   let description = [{
@@ -421,7 +451,7 @@ def MixedPrecision : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
     are f32; those that are activations or their gradients are then stored, moved
     and resharded in 16 bits. All other values stay f32: master weights,
     gradients of parameters, residual streams, statistics, logits, optimizer
-    state. A value has one copy, which the
+    state. Samples look up embeddings in the copy of their table. A value has one copy, which the
     backward pass keeps in place of the value where it can. Matmuls with
     constants, which interpolate, stay as they are. So do the nodes that the
     module lists in `nn.float32_nodes`, outer products with integers such as
@@ -456,7 +486,11 @@ def MixedPrecision : Pass<"partita-narrow-products", "::mlir::ModuleOp"> {
   }];
   let options = [
     Option<"type", "type", "std::string", "\"bf16\"",
-           "bf16, fp16 or tf32">
+           "bf16, fp16 or tf32">,
+    Option<"evaluation", "evaluation", "bool", "false",
+           "treat @eval and @predict alike">,
+    Option<"fastAttention", "fast-attention", "bool", "false",
+           "give attention in 16 bits the attribute `fast`">
   ];
   let statistics = [
     Statistic<"numMatmuls", "products", "matmuls and convolutions downcast">

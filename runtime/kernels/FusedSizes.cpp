@@ -20,6 +20,16 @@ void kernels::checkLayerNorm(const char *kernel, const LayerNormSizes &sizes,
   checkElements(kernel, sizes.branch, hasF16);
 }
 
+void kernels::checkGroupNorm(const char *kernel, const GroupNormSizes &sizes,
+                             bool hasF16) {
+  checkShape(kernel, {sizes.batch, sizes.channels, sizes.positions});
+  checkElements(kernel, sizes.input, hasF16);
+  if (sizes.groupSize < 1 || sizes.channels % sizes.groupSize != 0)
+    refuse(kernel, "found groups of " + std::to_string(sizes.groupSize) +
+                       " channels, expected a divisor of " +
+                       std::to_string(sizes.channels));
+}
+
 RotaryPlan::RotaryPlan(const RotarySizes &sizes, bool hasF16) {
   const Dims &shape = sizes.shape, &angles = sizes.angles;
   checkShape("rotary", shape);
@@ -48,6 +58,7 @@ void kernels::checkLinearCrossEntropy(const LinearCrossEntropySizes &sizes,
                                       bool hasF16) {
   const char *kernel = "linear_cross_entropy";
   checkShape(kernel, {sizes.rows, sizes.depth, sizes.classes, sizes.chunk});
+  checkShape(kernel, {sizes.budget});
   checkElements(kernel, sizes.factors, hasF16);
   if (sizes.inputGrad != DType::f32 && sizes.inputGrad != sizes.factors)
     refuse(kernel, std::string("found an input gradient of ") +

@@ -22,6 +22,9 @@ namespace partita::kernels {
 void checkLayerNorm(const char *kernel, const LayerNormSizes &sizes,
                     bool hasF16);
 
+void checkGroupNorm(const char *kernel, const GroupNormSizes &sizes,
+                    bool hasF16);
+
 /// x as rows along its last axis.
 struct RotaryPlan {
   RotaryPlan(const RotarySizes &sizes, bool hasF16);

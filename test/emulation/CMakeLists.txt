@@ -34,6 +34,7 @@ endfunction()
 
 add_library(PartitaEmulation STATIC
   library/Attention.cpp
+  library/AttentionRules.cpp
   library/Blas.cpp
   library/Blocks.cpp
   library/Convolutions.cpp
@@ -163,10 +164,12 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/CopyBoxesTest.cpp"
   "${kernels}/FusedTest.cpp"
   "${kernels}/GatherTest.cpp"
+  "${kernels}/GroupNormTest.cpp"
   "${kernels}/IndexingTest.cpp"
   "${kernels}/MovementTest.cpp"
   "${kernels}/NormalizeTest.cpp"
   "${kernels}/PoolTest.cpp"
+  "${kernels}/RecurrentTest.cpp"
   "${kernels}/SoftmaxTest.cpp"
   unit/CudnnAttentionTest.cpp
   unit/SettingsForKernels.cpp
@@ -192,11 +195,32 @@ if(TARGET EmulatedKernelTests)
       "${PARTITA_TEST_ENVIRONMENT};PARTITA_EMULATION_CUDNN=nondeterministic")
 endif()
 
+# Other generations of GPUs than the emulation's usual one accept other graphs.
+if(TARGET EmulatedKernelTests)
+  foreach(architecture IN ITEMS 80 100 120)
+    add_test(NAME emulation.attention-sm${architecture}
+      COMMAND EmulatedKernelTests
+        "--gtest_filter=Cudnn*.pa*:Cudnn*.trained_*:Cudnn*.the_emulation_*")
+    set_tests_properties(emulation.attention-sm${architecture} PROPERTIES
+      LABELS unit TIMEOUT 60
+      ENVIRONMENT
+        "${PARTITA_TEST_ENVIRONMENT};PARTITA_EMULATION_ARCH=${architecture}")
+  endforeach()
+endif()
+
+partita_add_unit_test(AttentionTableTest unit/AttentionTableTest.cpp
+  RUNTIME
+  LINK PartitaKernelSizes)
+if(TARGET AttentionTableTest)
+  target_compile_definitions(AttentionTableTest PRIVATE
+    PARTITA_KERNELS_PAGE="${runtime}/../docs/reference/kernels.md")
+endif()
+
 # And the channels by the suite of all channels.
 foreach(channel IN ITEMS Nccl Staged)
   partita_add_unit_test(${channel}ChannelTest unit/${channel}ChannelTest.cpp
     RUNTIME
-    SLOW "LargeBuffersOn[4-8]"
+    SLOW "LargeBuffersOn[4-8]|LargeBuckets"
     LINK PartitaChannelCases PartitaEmulatedRuntime)
 endforeach()
 

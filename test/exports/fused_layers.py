@@ -16,6 +16,8 @@ import os
 import sys
 from pathlib import Path
 
+import attention_models
+import layer_models
 import numpy as np
 import torch
 from families import state_dict
@@ -156,6 +158,8 @@ def export(name):
         "transformer": Transformer,
         "dropout": lambda: Transformer(0.3),
         "convolutional": Convolutional,
+        **attention_models.MODELS,
+        **layer_models.MODELS,
     }[name]()
     with torch.no_grad():
         for tensor in model.parameters():
@@ -164,6 +168,12 @@ def export(name):
     os.makedirs("data", exist_ok=True)
     np.save("data/x.npy", x.numpy())
     np.save("data/labels.npy", labels.numpy())
+    if name in attention_models.MODELS:
+        attention_models.export(model, x)
+        return model.train(), x, labels
+    if name in layer_models.MODELS:
+        layer_models.export(model, x)
+        return model.train(), x, labels
     torch.onnx.export(
         model.train(name == "dropout"),
         (x,),
@@ -190,6 +200,7 @@ def train_in_pytorch(model, x, labels, autocast=False):
     updates = {
         key: (value.detach() - start[key]).numpy()
         for key, value in model.named_parameters()
+        if value.requires_grad
     }
     model.load_state_dict(start)
     return losses, updates
@@ -205,6 +216,7 @@ def train(model, flags, toolchain):
     updates = {
         key: after[key] - value.detach().numpy()
         for key, value in model.named_parameters()
+        if value.requires_grad
     }
     return [row["loss"] for row in rows if "step" in row], updates
 
@@ -231,6 +243,15 @@ def main():
     said = run(["partita", "lint", *flags]).stdout
     assert "not fused" not in said, said
     assert all(f"fused       {each}" in said for each in model.FUSED), said
+    if arguments.model in attention_models.MODELS:
+        ir = run(["partita", "compile", *flags, "--emit=train"]).stdout
+        attention_models.check_fused(model, ir)
+    if arguments.model in layer_models.MODELS:
+        train_ir, schedule = (
+            run(["partita", "compile", *flags, f"--emit={phase}"]).stdout
+            for phase in ("train", "schedule")
+        )
+        layer_models.check_step(model, train_ir, schedule)
     for link in arguments.link:
         is_cuda = "Emulated" in link
         source = "train.cu" if is_cuda else "train.cpp"

@@ -91,7 +91,10 @@ def against_onnxruntime(harness):
             node("Gather", "x buckets", "y", axis=1)],
             distances=np.float32([0, -1, 9]), is_near=[True, True, False]),
         recurrent("LSTM", 4, "h0 p", clip=2.0),
+        recurrent("LSTM", 4, "h0"),
         recurrent("GRU", 3),
+        recurrent("GRU", 3, linear_before_reset=1),
+        recurrent("RNN", 1, activations=["Relu", "Tanh"]),
         recurrent("RNN", 1, activations=["Relu", "Softsign"]),
     ]
     onnxruntime.set_default_logger_severity(3)
@@ -136,7 +139,7 @@ def refusals(harness):
         case("dimension 0 is -1",
              [node("RandomUniform", "", "y", shape=[-1])]),
         case("'dtype' is 8", [node("Bernoulli", "x", "y", dtype=8)]),
-        case("1025 time steps", [node("RNN", "x w w", "y")],
+        case("1025 time steps", [node("RNN", "x w w", "y", clip=1.0)],
              data={"x": randn(1025, 1, 1)}, w=randn(1, 1, 1)),
     ]:
         onnx.save(one.model(), "model.onnx")

@@ -1,10 +1,12 @@
-# ===- fused_cases.py - attention, layer norm, weight gradients ------------===#
+# ===- fused_cases.py - attention, norms, weight gradients -----------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
 """Generators of cases, as in layer_cases.py."""
+
+import math
 
 from layer_cases import between
 from sweep_case import Case, random_grid
@@ -20,6 +22,11 @@ def attention(rng, ranks, name):
     a = {"scale": 0.5, "global_shape": scores}
     if rng.random() < 0.5:
         a["causal"] = between(rng, 0, 2)
+    if rng.random() < 0.4:
+        # Each query keeps a key.
+        a["window_start"] = min(0, keys - queries) - between(rng, 0, 2)
+    if rng.random() < 0.3:
+        a["softcap"] = 1.5
     if rng.random() < 0.5:
         a.update(ratio=0.25, stream=between(rng, 0, 5))
     inputs = [
@@ -33,10 +40,22 @@ def attention(rng, ranks, name):
     operands = [case.real(shape) for shape in shapes]
     if rng.random() < 0.5:
         mask = [size if rng.random() < 0.6 else 1 for size in scores]
+        if rng.random() < 0.4:
+            mask[0], a["mask_repeats"] = between(rng, 1, 3), True
         operands.append(case.argument(mask, "f32"))
     results = [y, statistics] if is_forward else inputs
+    elements = ["f64"] * len(results)
+    if rng.random() < 0.5:
+        shared = [size if rng.random() < 0.5 else 1 for size in scores[:2]]
+        operands.append(case.argument([*shared, queries, keys], "f32"))
+        a["biased"] = True
+        if not is_forward:
+            results, elements = [*results, operands[-1].shape], [*elements, "f32"]
+            a["trains_bias"] = True
     dims = [("b", batch), ("h", key_heads), ("q", queries)]
-    return case.returns(*case.operation_of(name, operands, results, a, dims))
+    return case.returns(
+        *case.operation_of(name, operands, results, a, dims, elements=elements)
+    )
 
 
 def row_layer(rng, ranks, name):
@@ -62,6 +81,25 @@ def row_layer(rng, ranks, name):
     if rng.random() < 0.5:
         a[flag] = True
     operands = [case.real(each) for each in shapes]
+    return case.returns(*case.operation_of(name, operands, results, a, dims))
+
+
+def group_norm(rng, ranks, name):
+    batch, groups, size = (between(rng, 1, most) for most in (4, 4, 3))
+    image = [between(rng, 1, 6) for _ in range(between(rng, 0, 2))]
+    statistic, vector = (batch, groups * size), (groups * size,)
+    case = Case(name, random_grid(rng, ranks), rng, exact=False)
+    dims = [("n", batch), ("c", groups)]
+    dims += [(f"d{d}", each) for d, each in enumerate(image, 2)]
+    a = {"group_size": size, "scale": 1 / (size * math.prod(image))}
+    operands, results = [case.real((*statistic, *image))], [statistic]
+    if name == "group_norm_sums":
+        operands += [case.real(operands[0].shape), case.real(statistic)]
+        operands += [case.real(statistic, low=0.5), case.real(vector)]
+        results += [statistic, vector, vector]
+        a["eps"] = 0.1
+    elif rng.random() < 0.5:
+        operands.append(case.real(statistic))
     return case.returns(*case.operation_of(name, operands, results, a, dims))
 
 

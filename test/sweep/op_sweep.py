@@ -103,6 +103,8 @@ FAMILIES = [
      2000),
     ("row_layers", sampled(fused.row_layer, "rotary", "layer_norm",
                            "layer_norm_grad"), 1500),
+    ("group_norm", sampled(fused.group_norm, "group_mean", "group_norm_sums"),
+     1000),
 ]
 
 

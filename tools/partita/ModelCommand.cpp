@@ -296,13 +296,23 @@ void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
             "fp32). tf32 only lets tensor cores round the factors of matmuls "
             "and convolutions. tf32 and fp16 need --target cuda",
             pipeline.precision);
+  addChoice(line, "--eval-precision",
+            "the same for evaluation and prediction: fp32 (default) or the "
+            "type of --precision",
+            pipeline.evalPrecision);
+  addChoice(line, "--attention",
+            "fast lets cuDNN draw its own dropout masks, skip the tiles "
+            "between packed samples, and take long sequences; results then "
+            "differ between runs and plans. Needs --target cuda and bf16 or "
+            "fp16 (default reproducible)",
+            pipeline.attention);
   addChoice(line, "--comm-precision",
-            "the type in which gradients are all-reduced or reduce-scattered "
-            "(default fp32)",
+            "the type in which gradients and tensor-parallel activations are "
+            "sent (default fp32)",
             pipeline.commPrecision);
   line.onOff("--fuse-layers",
-             "compute attention, layer norms and rotary embeddings with fused "
-             "kernels (default on)",
+             "compute attention, layer and group norms, rotary embeddings and "
+             "recurrent layers with fused kernels (default on)",
              pipeline.fuseLayers);
   line.number("--loss-scale", "X",
               "initial loss scale with --precision fp16; halved when gradients "
@@ -337,7 +347,8 @@ void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
               });
   addChoice(line, "--frozen-type",
             "what frozen weights are stored in; auto keeps the 16-bit type "
-            "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
+            "of their file or else of --precision, nf4 quantises linear layers "
+            "to 4 bits as QLoRA "
             "does (default auto)",
             pipeline.frozenType);
   line.option("--unfreeze", "PATTERN",
@@ -358,6 +369,16 @@ std::string checkTraining(const PipelineOptions &pipeline) {
              pipeline.loss;
   if (pipeline.huberDelta && pipeline.loss != "huber")
     return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
+  if (pipeline.evalPrecision != Precision::fp32 &&
+      pipeline.evalPrecision != pipeline.precision)
+    return ("--eval-precision " + spellingOf(pipeline.evalPrecision) +
+            " needs --precision " + spellingOf(pipeline.evalPrecision))
+        .str();
+  if (pipeline.attention == AttentionMode::fast &&
+      pipeline.precision != Precision::bf16 &&
+      pipeline.precision != Precision::fp16)
+    return "--attention fast needs --precision bf16 or fp16, in which cuDNN "
+           "computes attention";
   if (pipeline.loraAlpha && pipeline.lora.empty())
     return "--lora-alpha needs --lora PATTERN=RANK";
   if (pipeline.loraDropout > 0 && pipeline.lora.empty())

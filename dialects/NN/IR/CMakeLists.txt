@@ -21,6 +21,7 @@ partita_add_library(PartitaNN
   Factors.cpp
   FusedOp.cpp
   GatherOps.cpp
+  GroupNormOps.cpp
   InferTypes.cpp
   IterationSpaces.cpp
   LabelSmoothing.cpp
@@ -29,6 +30,7 @@ partita_add_library(PartitaNN
   NamePatterns.cpp
   Pass.cpp
   PointwiseOps.cpp
+  RecurrentOps.cpp
   RowOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp

@@ -69,6 +69,10 @@ BatchFactors::BatchFactors(FunctionOpInterface function) {
         factor = followFactor(operand, *factor);
       if (factor) {
         factors[op.getResult(0)] = *factor;
+        // Classifiers go on from the last state of a recurrent layer.
+        if (isa<RecurrentOp>(op))
+          for (Value result : op.getResults())
+            factors[result] = *factor;
         break;
       }
     }

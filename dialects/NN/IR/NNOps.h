@@ -206,6 +206,14 @@ inline constexpr llvm::StringLiteral kSettingsAttr = "partita.settings";
 void addSetting(mlir::ModuleOp module, llvm::StringRef name,
                 llvm::StringRef value);
 
+/// Attribute of a module: the rewrites that have changed the form of its graph,
+/// separated by commas. See passes/Simplify/Rewrites.h.
+inline constexpr llvm::StringLiteral kRewritesAttr = "partita.rewrites";
+/// The rewrites that are only a part of the importer or of a pass. A plan that
+/// does not list them fits the graph without them.
+inline constexpr llvm::StringLiteral kRecurrentRewrite = "recurrent-layers";
+inline constexpr llvm::StringLiteral kGroupNormRewrite = "group-norms";
+
 /// The symbol of `variable`, followed by its `nn.onnx_names`.
 llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);
 

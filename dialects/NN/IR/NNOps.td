@@ -16,5 +16,7 @@ include "NNLayerOps.td"
 include "NNTensorOps.td"
 include "NNIndexingOps.td"
 include "NNFusedLayerOps.td"
+include "NNGroupNormOps.td"
+include "NNRecurrentOps.td"
 
 #endif // PARTITA_DIALECTS_NN_IR_NNOPS_TD

@@ -5,28 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/OptionalTensors.h"
 
 using namespace mlir;
 using namespace partita::nn;
-
-/// Values may be null.
-static LogicalResult verifyShapes(Operation *op, ArrayRef<Value> values,
-                                  ArrayRef<int64_t> shape) {
-  for (Value value : values)
-    if (value && shapeOf(value) != shape)
-      return op->emitOpError() << "has a tensor of type " << value.getType()
-                               << ", expected [" << shape << "]";
-  return success();
-}
-
-/// Adds a map for each of `values` that is not null.
-static void addMaps(SmallVectorImpl<TensorMap> &maps, ArrayRef<Value> values,
-                    const TensorMap &map) {
-  for (Value value : values)
-    if (value)
-      maps.push_back(map);
-}
 
 //===----------------------------------------------------------------------===//
 // Layer normalization

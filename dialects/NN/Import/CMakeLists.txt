@@ -21,6 +21,7 @@ partita_add_library(PartitaNNImport
   ExternalData.cpp
   Fold.cpp
   Functions.cpp
+  GateBlocks.cpp
   Graph.cpp
   GraphEditor.cpp
   GridSample.cpp

@@ -65,6 +65,9 @@ struct ImportOptions {
   /// The output that training needs, "" for the default one. Other outputs that
   /// cannot be imported are then left out. Unset: every output is needed.
   std::optional<std::string> trainedOutput;
+  /// LSTM, GRU and RNN nodes become nn.recurrent where it can compute them.
+  /// Otherwise they are unrolled.
+  bool fuseRecurrent = true;
 };
 
 /// What an import did.

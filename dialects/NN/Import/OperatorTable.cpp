@@ -71,9 +71,9 @@ constexpr Operator kOperators[] = {
     {"Attention", 23, kNow, 3, 7, 4, buildAttention,
      "rows without an unmasked key give zeros"},
     {"RotaryEmbedding", 23, kNow, 3, 4, 1, buildRotaryEmbedding},
-    {"LSTM", 7, kNow, 3, 8, 3, buildRecurrent, "unrolled"},
-    {"GRU", 7, kNow, 3, 6, 2, buildRecurrent, "unrolled"},
-    {"RNN", 7, kNow, 3, 6, 2, buildRecurrent, "unrolled"},
+    {"LSTM", 7, kNow, 3, 8, 3, buildRecurrent},
+    {"GRU", 7, kNow, 3, 6, 2, buildRecurrent},
+    {"RNN", 7, kNow, 3, 6, 2, buildRecurrent},
 
     // Normalisation
     {"BatchNormalization", 7, 13, 5, 5, 5, buildBatchNorm},

@@ -5,13 +5,14 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Unrolled over time, batch first. The inputs of all steps are projected by one
-// matmul; each step adds one with the hidden state.
+// Batch first. The inputs of all steps are projected by one matmul; each step
+// adds one with the hidden state. The cells that PyTorch has become one
+// nn.recurrent for each direction, and the others are unrolled over time.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Import/Builders.h"
-#include "dialects/NN/Import/Expr.h"
+#include "dialects/NN/Import/GateBlocks.h"
 
 using namespace llvm;
 using namespace mlir;
@@ -19,7 +20,7 @@ using namespace mlir;
 namespace partita::nn::importer {
 namespace {
 
-/// Every step becomes kernels of the program.
+/// Every step that is unrolled becomes kernels of the program.
 constexpr int64_t kStepLimit = 1024;
 
 enum Input : unsigned {
@@ -89,13 +90,23 @@ public:
 private:
   LogicalResult checkShapes();
   LogicalResult readActivations();
+  /// Whether nn.recurrent has the cell of this node.
+  bool isFusible() const;
+  /// The hidden states of all steps, and the last state.
+  std::pair<Expr, State> fuse(Expr x);
   /// Reads the weights of the current direction; returns the projected inputs.
   Expr project(Expr x);
-  /// The hidden states of all steps, and the last state.
+  /// The same results as `fuse`.
   std::pair<Expr, State> unroll(Expr projected);
   State lstmStep(Expr x, State before) const;
   Expr gruStep(Expr x, Expr before) const;
 
+  int64_t gateCount() const { return isLstm ? 4 : isGru ? 3 : 1; }
+  bool isReversed() const { return current == 1 || direction == "reverse"; }
+  /// The part of a weight that belongs to the current direction.
+  Expr own(unsigned index, Purpose purpose) const {
+    return Expr::input(c, index, purpose).at(0, current);
+  }
   Expr gate(Expr all, int64_t index) const {
     return all.narrow(all.rank() - 1, index * hidden, hidden);
   }
@@ -132,11 +143,7 @@ LogicalResult Recurrence::checkShapes() {
   hidden = c.shape(kR)[2];
   if (c.intAttribute("hidden_size", hidden) != hidden)
     return c.error("attribute 'hidden_size' does not fit " + c.describe(kR));
-  if (steps > kStepLimit)
-    return c.error(c.describe(kX) + " has " + Twine(steps) +
-                   " time steps, expected at most " + Twine(kStepLimit) +
-                   ", because they are unrolled; train on shorter sequences");
-  int64_t width = hidden * (isLstm ? 4 : isGru ? 3 : 1);
+  int64_t width = hidden * gateCount();
   Shape state = {directions, batch, hidden};
   if (batchFirst)
     std::swap(state[0], state[1]);
@@ -184,10 +191,68 @@ LogicalResult Recurrence::readActivations() {
   return success();
 }
 
-Expr Recurrence::project(Expr x) {
-  auto own = [&](unsigned index, Purpose purpose) {
-    return Expr::input(c, index, purpose).at(0, current);
+bool Recurrence::isFusible() const {
+  if (!c.options.fuseRecurrent || clip > 0 || couplesGates ||
+      c.has(kPeepholes) || (isGru && !resetsLate) || !c.elementType(kX).isF32())
+    return false;
+  size_t each = activations.size() / directions;
+  return llvm::all_of(llvm::seq(activations.size()), [&](size_t i) {
+    StringRef name = activations[i].name;
+    if (each == 1)
+      return name == "Tanh" || name == "Relu";
+    return name == (i % each == 0 ? "Sigmoid" : "Tanh");
+  });
+}
+
+/// Whether `state` is made of zeros, as exporters write a missing one.
+static bool isZeroState(Value state) {
+  while (
+      isa_and_nonnull<ReshapeOp, SliceOp, BroadcastOp>(state.getDefiningOp()))
+    state = state.getDefiningOp()->getOperand(0);
+  return splatValue(state) == 0.0;
+}
+
+std::pair<Expr, State> Recurrence::fuse(Expr x) {
+  int64_t gates = gateCount(), width = gates * hidden;
+  GateBlocks inputWeights(own(kW, Purpose::outByIn), gates);
+  GateBlocks weights(own(kR, Purpose::outByIn), gates);
+  ArrayRef<int64_t> order = weights.storedOrder();
+  Expr shift;
+  Value bias;
+  if (c.has(kBias)) {
+    SmallVector<Expr> both =
+        own(kBias, Purpose::shift).split(0, {width, width});
+    for (Expr &each : both)
+      each = GateBlocks(each, gates).inOrder(order);
+    // A GRU's reset gate multiplies the second one.
+    shift = isGru ? both[0] : both[0] + both[1];
+    bias = isGru ? both[1].value() : Value();
+  }
+  x = x.matmul(inputWeights.inOrder(order), /*transposeB=*/true);
+  if (shift)
+    x = x + shift;
+  auto initial = [&](unsigned index) {
+    Value state = c.has(index) ? Expr::input(c, index, Purpose::shift)
+                                     .at(batchFirst, current)
+                                     .value()
+                               : Value();
+    return state && !isZeroState(state) ? state : Value();
   };
+  Value w = weights.inOrder(order).value();
+  Value firstHidden = initial(kHidden), firstCell = initial(kCell);
+  Value lengths =
+      c.has(kLengths) ? Expr::input(c, kLengths).toI64().value() : Value();
+  SmallVector<Type> types =
+      RecurrentOp::resultTypesFor(tensorType(x.value()), gates);
+  auto op = c.builder.create<RecurrentOp>(
+      c.loc, types, w, x.value(), bias, firstHidden, firstCell, lengths, order,
+      gates == 1 && activations[current].name == "Relu", isReversed());
+  Expr last(c, op.getLastHidden());
+  return {Expr(c, op.getY()),
+          {last, isLstm ? Expr(c, op.getLastCell()) : last}};
+}
+
+Expr Recurrence::project(Expr x) {
   Expr projected = x.matmul(own(kW, Purpose::outByIn), /*transposeB=*/true);
   recurrent = own(kR, Purpose::outByIn);
   int64_t width = recurrent.dim(0);
@@ -249,7 +314,7 @@ std::pair<Expr, State> Recurrence::unroll(Expr projected) {
       c.has(kLengths) ? Expr::input(c, kLengths).unsqueeze(1) : Expr();
   SmallVector<Expr> inputs = projected.unstack(1), outputs(steps);
   for (int64_t i = 0; i < steps; ++i) {
-    int64_t t = current == 1 || direction == "reverse" ? steps - 1 - i : i;
+    int64_t t = isReversed() ? steps - 1 - i : i;
     State next = state;
     if (isLstm)
       next = lstmStep(inputs[t], state);
@@ -273,19 +338,29 @@ std::pair<Expr, State> Recurrence::unroll(Expr projected) {
 LogicalResult Recurrence::build() {
   if (failed(checkShapes()) || failed(readActivations()))
     return failure();
+  bool fuses = isFusible();
+  if (!fuses && steps > kStepLimit)
+    return c.error(c.describe(kX) + " has " + Twine(steps) +
+                   " time steps, expected at most " + Twine(kStepLimit) +
+                   ", because they are unrolled; train on shorter sequences");
+  if (fuses)
+    c.builder.getBlock()->getParent()->getParentOfType<ModuleOp>()->setAttr(
+        kRewritesAttr, c.builder.getStringAttr(kRecurrentRewrite));
   Expr x = Expr::input(c, kX);
   if (!batchFirst)
     x = x.transpose({1, 0, 2});
   SmallVector<Expr> outputs, hiddens, cells;
   for (current = 0; current < directions; ++current) {
-    auto [all, last] = unroll(project(x));
+    auto [all, last] = fuses ? fuse(x) : unroll(project(x));
     outputs.push_back(all);
     hiddens.push_back(last.hidden);
     cells.push_back(last.cell);
   }
   (void)Expr::stack(hiddens, batchFirst).setResult(1);
   (void)Expr::stack(cells, batchFirst).setResult(2);
-  return Expr::stack(outputs, batchFirst ? 2 : 1).setResult();
+  // The steps of nn.recurrent have the batch first in either layout.
+  Expr y = Expr::stack(outputs, batchFirst || fuses ? 2 : 1);
+  return (fuses && !batchFirst ? y.transpose({1, 2, 0, 3}) : y).setResult();
 }
 
 } // namespace

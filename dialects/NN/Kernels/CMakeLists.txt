@@ -1,8 +1,11 @@
 partita_add_library(PartitaNNKernels
   FusedLayerKernels.cpp
+  GroupNormKernels.cpp
   Kernel.cpp
   KernelCall.cpp
   LayerKernels.cpp
+  RecurrentKernels.cpp
   TensorKernels.cpp
+  Terms.cpp
   LINK PartitaNN
   DEPENDS PartitaNNIncGen)

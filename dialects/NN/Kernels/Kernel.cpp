@@ -111,7 +111,8 @@ template <typename... Ops> static SmallVector<StringRef> pointwiseNames() {
 static llvm::StringMap<KernelDefinition> allKernels() {
   llvm::StringMap<KernelDefinition> all;
   for (const auto &family :
-       {layerKernels(), fusedLayerKernels(), tensorKernels()})
+       {layerKernels(), fusedLayerKernels(), groupNormKernels(),
+        recurrentKernels(), tensorKernels()})
     for (const KernelDefinition &kernel : family)
       all[kernel.name] = kernel;
   auto add = [&](ArrayRef<StringRef> names, const KernelCost &cost,
@@ -123,6 +124,7 @@ static llvm::StringMap<KernelDefinition> allKernels() {
   };
   // Generated loops.
   add({"nn.fused"}, {memoryBound().flops, fusedFeatures}, /*inPlace=*/true);
+  add({"downcast"}, memoryBound());
   for (const Optimizer &optimizer : optimizers())
     add({"nn." + optimizer.name.str()}, memoryBound(), /*inPlace=*/true);
   // Operations that become generated loops or copies before they are launched.
@@ -132,7 +134,7 @@ static llvm::StringMap<KernelDefinition> allKernels() {
           >(),
       memoryBound());
   add({"nn.assign", "nn.batch_norm", "nn.broadcast", "nn.constant",
-       "nn.dropout", "nn.update"},
+       "nn.dropout", "nn.group_norm", "nn.update"},
       memoryBound());
   // The local copies of a reshard.
   add({"spmd.pack", "spmd.slice", "spmd.unpack"}, memoryBound());

@@ -151,6 +151,8 @@ inline constexpr llvm::StringLiteral kSumOfSquares = "sum_of_squares";
 
 std::vector<KernelDefinition> layerKernels();
 std::vector<KernelDefinition> fusedLayerKernels();
+std::vector<KernelDefinition> groupNormKernels();
+std::vector<KernelDefinition> recurrentKernels();
 std::vector<KernelDefinition> tensorKernels();
 
 /// The definition for an nn operation or a launch; null if there is none.

@@ -1,4 +1,4 @@
-//===- fused.h - Fused layers of transformers -------------------*- C++ -*-===//
+//===- fused.h - Fused layers -----------------------------------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -50,7 +50,98 @@ public:
   void operator()(Stream &stream, const void *dy, const float *s,
                   const float *gamma, const float *dsum, float *dx,
                   void *dbranch, float *dgamma, float *dbeta,
-                  float *dbias = nullptr) const;
+                  float *dbias = nullptr, Store dgammaStore = Store::overwrite,
+                  Store dbetaStore = Store::overwrite,
+                  Store dbiasStore = Store::overwrite) const;
+};
+
+/// Images are [batch, channels, positions], or [batch, positions, channels]
+/// with `channelsLast`. Statistics are [batch, channels], and equal within each
+/// group of `groupSize` neighbouring channels.
+struct GroupNormSizes {
+  std::int64_t batch = 0;
+  std::int64_t channels = 0;
+  std::int64_t positions = 0;
+  std::int64_t groupSize = 1;
+  /// 1 / (the elements of a group on all ranks).
+  float scale = 1.0f;
+  bool channelsLast = false;
+  /// Of x.
+  DType input = DType::f32;
+};
+
+/// y = scale * the sum over the group of x or, unless `mean` is null, of
+/// (x - mean)^2.
+class GroupMean : public Kernel {
+public:
+  GroupMean(Device &device, const GroupNormSizes &sizes);
+  void operator()(Stream &stream, const void *x, const float *mean,
+                  float *y) const;
+};
+
+/// The gradients of (x - mean) * r * gamma + beta with r = 1 / sqrt(variance +
+/// eps): dgamma and dbeta, which are [channels], and the statistics with which
+/// dx = dy * gamma * r + x * tilt + offset.
+class GroupNormSums : public Kernel {
+public:
+  GroupNormSums(Device &device, const GroupNormSizes &sizes, float eps,
+                DType dy = DType::f32);
+  void operator()(Stream &stream, const void *dy, const void *x,
+                  const float *mean, const float *variance, const float *gamma,
+                  float *tilt, float *offset, float *dgamma,
+                  float *dbeta) const;
+};
+
+/// One direction of a recurrent layer with g gates of `hidden` units.
+struct RecurrentSizes {
+  std::int64_t batch = 0;
+  std::int64_t steps = 0;
+  std::int64_t hidden = 0;
+  /// Which block of `hidden` columns each gate is. Four are the input, output,
+  /// forget and new gates of an LSTM. Three are the update, reset and new gates
+  /// of a GRU that resets after its matmul. One is that of a plain RNN.
+  Dims gates;
+  /// The last step comes first.
+  bool reverse = false;
+  /// The plain RNN has a ReLU in place of tanh.
+  bool relu = false;
+  /// Of w. A GPU rounds the other factor of each matmul to it.
+  DType factors = DType::f32;
+  /// As of MatmulSizes.
+  bool tf32 = false;
+};
+
+/// Each step computes the gates from x [batch, steps, g * hidden] and from
+/// (hidden state) w^T + bias, and writes the next hidden state to y [batch,
+/// steps, hidden]. States are [batch, hidden]; null stands for a first state or
+/// a bias of 0, and only an LSTM has cells. From the step lengths[sample] on, a
+/// sample keeps its state and y is 0; `lengths` may be null.
+///
+/// For the gradient, `previous` gets the hidden state before each step, and
+/// `saved` five times as many numbers for an LSTM, four times for a GRU and as
+/// many for an RNN. w and lastHidden are aligned to 16 bytes. For the compute
+/// stream only.
+class Recurrent : public Kernel {
+public:
+  Recurrent(Device &device, const RecurrentSizes &sizes);
+  void operator()(Stream &stream, const void *w, const float *x,
+                  const float *bias, const float *hidden, const float *cell,
+                  const std::int64_t *lengths, float *y, float *previous,
+                  float *saved, float *lastHidden, float *lastCell) const;
+};
+
+/// The gradients of Recurrent by x and by the first state. Null stands for a
+/// dy, dlastHidden or dlastCell of 0. Only a GRU writes `dproduct`, the
+/// gradient by (hidden state) w^T + bias, which is dx for the others. w and
+/// dhidden are aligned to 16 bytes. For the compute stream only.
+class RecurrentGrad : public Kernel {
+public:
+  RecurrentGrad(Device &device, const RecurrentSizes &sizes);
+  void operator()(Stream &stream, const void *w, const float *previous,
+                  const float *saved, const float *dy, const float *dlastHidden,
+                  const float *dlastCell, const std::int64_t *lengths,
+                  float *dx, float *dhidden, float *dcell,
+                  float *dproduct) const;
 };
 
 /// Rotary embedding: y = x * cos + turn(x) * sin, where turn maps each pair
@@ -93,6 +184,9 @@ struct LinearCrossEntropySizes {
   std::int64_t chunk = 0;
   /// As of MatmulSizes.
   bool tf32 = false;
+  /// The bytes of workspace that a GPU may take beside that of its matmuls; 0
+  /// lets the back end choose.
+  std::int64_t budget = 0;
 };
 
 /// CrossEntropy of the logits, and the gradients that their CrossEntropyGrad,
@@ -105,7 +199,9 @@ public:
   void operator()(Stream &stream, const void *x, const void *w,
                   const float *bias, const std::int64_t *labels,
                   const float *factor, float *losses, void *dx, float *dw,
-                  float *dbias, float weight = 1.0f) const;
+                  float *dbias, float weight = 1.0f,
+                  Store dwStore = Store::overwrite,
+                  Store dbiasStore = Store::overwrite) const;
 };
 
 } // namespace partita

@@ -26,6 +26,7 @@ set(sources
   Dequantize.cpp
   DropoutMask.cpp
   Gather.cpp
+  GroupNorm.cpp
   KernelState.cpp
   LayerNorm.cpp
   LinearCrossEntropy.cpp
@@ -39,6 +40,7 @@ set(sources
   Pad.cpp
   PatchGrad.cpp
   Product.cpp
+  Recurrent.cpp
   Reduce.cpp
   Rotary.cpp
   Slice.cpp

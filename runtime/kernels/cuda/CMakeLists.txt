@@ -12,7 +12,6 @@ endif()
 partita_add_runtime_library(PartitaKernelsCuda
   Attention.cu
   AttentionBlocks.cu
-  AttentionSupport.cpp
   AvgPool.cu
   AxisMap.cpp
   ConvDirect.cu
@@ -20,13 +19,18 @@ partita_add_runtime_library(PartitaKernelsCuda
   CopyBoxes.cu
   CudnnAttention.cpp
   CudnnConv.cpp
+  CudnnInPlace.cu
+  CudnnPass.cu
+  CudnnRagged.cu
   CumSum.cu
   Dequantize.cu
   DropoutMask.cu
   Gather.cu
+  GroupNorm.cu
   KernelState.cpp
   LayerNorm.cu
   LinearCrossEntropy.cu
+  LossHeadPlan.cpp
   Lrn.cu
   LtProduct.cpp
   Matmul.cpp
@@ -34,6 +38,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   Movement.cu
   Normalize.cu
   Pad.cu
+  Recurrent.cu
   Reduce.cu
   Reduction.cpp
   Relayout.cu
@@ -56,6 +61,10 @@ if(PARTITA_CUDNN_FRONTEND_FOUND)
   # The file, because CUDA::nvrtc adds the driver, without which a program
   # could not even start and say that there is no GPU.
   target_link_libraries(PartitaKernelsCuda PRIVATE "${CUDA_nvrtc_LIBRARY}")
+  # NVRTC opens its builtins by name, and does not search the program's run path.
+  # It finds them if they are loaded already, although no symbol of them is used.
+  target_link_libraries(PartitaKernelsCuda PRIVATE
+    "-Wl,--push-state,--no-as-needed,${PARTITA_NVRTC_BUILTINS},--pop-state")
 endif()
 # Kernels whose registers do not suffice, or that index arrays at run time, use
 # local memory, which lies in slow global memory.

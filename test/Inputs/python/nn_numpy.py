@@ -391,40 +391,61 @@ def dropout_mask(a, shape):
 # ---- Fused layers ----------------------------------------------------------
 
 
-def attention_weights(q, k, mask, a):
-    """The probabilities, their dropout mask, and the statistics."""
+def attention_mask(a, terms, shape, start):
+    """What the mask and the band add to scores of this shape."""
+    mask = terms[0] if len(terms) > bool(a.get("biased")) else 0.0
+    if a.get("mask_repeats"):
+        mask = mask[(start[0] + np.arange(shape[0])) % len(mask)]
+    diagonal = np.arange(shape[3]) - np.arange(shape[2])[:, None] - start[2]
+    inside = ((diagonal <= a.get("causal", np.inf))
+              & (diagonal >= a.get("window_start", -np.inf)))
+    return np.where(inside, mask, a.get("outside", -np.inf))
+
+
+def attention_weights(q, k, terms, a):
+    """The probabilities, their dropout mask, the statistics, and the
+    derivatives of the capped scores."""
     start = (*a.get("start", (0, 0, 0))[:3], 0)
     keys = k.repeat(q.shape[1] // k.shape[1], 1)
-    scores = a["scale"] * q @ keys.swapaxes(2, 3) + sum(mask)
-    if "causal" in a:
-        visible = np.tri(*scores.shape[2:], a["causal"] + start[2], bool)
-        scores = np.where(visible, scores, -np.inf)
+    scores, slopes = a["scale"] * q @ keys.swapaxes(2, 3), 1.0
+    if "softcap" in a:
+        bent = np.tanh(scores / a["softcap"])
+        scores, slopes = a["softcap"] * bent, 1 - bent**2
+    if a.get("biased"):
+        scores = scores + terms[-1]
+    scores = scores + attention_mask(a, terms, scores.shape, start)
     best = scores.max(3, keepdims=True)
     total = np.exp(scores - best).sum(3, keepdims=True)
     kept = (dropout_mask(dict(a, start=start), scores.shape)
             if "ratio" in a else 1.0)
     return (np.exp(scores - best) / total, kept,
-            np.concatenate([best, np.log(total)], 3))
+            np.concatenate([best, np.log(total)], 3), slopes)
 
 
-def attention(a, q, k, v, *mask):
-    weights, kept, statistics = attention_weights(q, k, mask, a)
+def attention(a, q, k, v, *terms):
+    weights, kept, statistics, _ = attention_weights(q, k, terms, a)
     return [weights * kept @ v.repeat(q.shape[1] // k.shape[1], 1), statistics]
 
 
-def attention_grad(a, dy, y, _, q, k, v, *mask):
-    weights, kept, _ = attention_weights(q, k, mask, a)
+def attention_grad(a, dy, y, _, q, k, v, *terms):
+    weights, kept, statistics, slopes = attention_weights(q, k, terms, a)
     group = q.shape[1] // k.shape[1]
-    dscores = a["scale"] * weights * (
-        kept * (dy @ v.repeat(group, 1).swapaxes(2, 3))
-        - (dy * y).sum(3, keepdims=True))
+    dsum = weights * (kept * (dy @ v.repeat(group, 1).swapaxes(2, 3))
+                      - (dy * y).sum(3, keepdims=True))
+    dscores = a["scale"] * slopes * dsum
 
     def by_key_head(x):
         return x.reshape(*k.shape[:2], group, *x.shape[2:]).sum(2)
 
-    return [dscores @ k.repeat(group, 1),
-            by_key_head(dscores.swapaxes(2, 3) @ q),
-            by_key_head((weights * kept).swapaxes(2, 3) @ dy)]
+    gradients = [dscores @ k.repeat(group, 1),
+                 by_key_head(dscores.swapaxes(2, 3) @ q),
+                 by_key_head((weights * kept).swapaxes(2, 3) @ dy)]
+    if not a.get("trains_bias"):
+        return gradients
+    if a.get("mask_replaces_bias"):
+        dsum = dsum * (statistics[..., :1] > -1e29)
+    shared = tuple(d for d in (0, 1) if terms[-1].shape[d] == 1)
+    return [*gradients, dsum.sum(shared, keepdims=True)]
 
 
 def rotary(a, x, cos, sin):
@@ -455,8 +476,35 @@ def layer_norm_grad(a, dy, x, gamma):
     return [dx / deviation, (dy * unit).sum(rows), dy.sum(rows)]
 
 
+def by_channel(numbers, x):
+    """Numbers for each channel, or sample and channel, broadcast against x."""
+    return numbers.reshape(*numbers.shape, *[1] * (x.ndim - 2))
+
+
+def over_groups(numbers, a):
+    """Gives each channel of [n, c] `scale` times the sum of its group."""
+    n, c, size = *numbers.shape, a["group_size"]
+    sums = numbers.reshape(n, c // size, size).sum(2)
+    return a["scale"] * sums.repeat(size, 1)
+
+
+def group_mean(a, x, mean=None):
+    terms = x if mean is None else (x - by_channel(mean, x)) ** 2
+    return [over_groups(terms.sum(tuple(range(2, x.ndim))), a)]
+
+
+def group_norm_sums(a, dy, x, mean, variance, gamma):
+    image, r = tuple(range(2, x.ndim)), (variance + a["eps"]) ** -0.5
+    plain = dy.sum(image)
+    weighted = (dy * (x - by_channel(mean, x))).sum(image)
+    tilt = -r**3 * over_groups(gamma * weighted, a)
+    return [tilt, -r * over_groups(gamma * plain, a) - mean * tilt,
+            (r * weighted).sum(0), plain.sum(0)]
+
+
 FUSED_LAYERS = {each.__name__: each for each in (
-    attention, attention_grad, rotary, layer_norm, layer_norm_grad)}
+    attention, attention_grad, rotary, layer_norm, layer_norm_grad, group_mean,
+    group_norm_sums)}
 
 
 # ---- Point-wise ------------------------------------------------------------

@@ -11,10 +11,12 @@ partita_add_unit_test(PartitaKernelTests
   CopyBoxesTest.cpp
   FusedTest.cpp
   GatherTest.cpp
+  GroupNormTest.cpp
   IndexingTest.cpp
   MovementTest.cpp
   NormalizeTest.cpp
   PoolTest.cpp
+  RecurrentTest.cpp
   SoftmaxTest.cpp
   ThreadsTest.cpp
   VectorMathTest.cpp

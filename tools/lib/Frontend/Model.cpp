@@ -65,6 +65,7 @@ static Model readFile(MLIRContext &context, StringRef path,
     StringRef loss = options.pipeline.loss;
     options.import.trainedOutput =
         loss.consume_front("output:") ? loss.str() : options.pipeline.output;
+    options.import.fuseRecurrent = fusesRecurrentLayers(options.pipeline);
     model.module = nn::importOnnx(context, path, options.import, model.report);
     if (!model.module)
       return model;
