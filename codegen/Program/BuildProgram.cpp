@@ -239,6 +239,9 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
   } else {
     compile = {*compiler, "-std=c++17", "-march=" + options.cpuArch};
     append_range(compile, cpuFlags());
+#ifdef __x86_64__
+    compile.emplace_back(kWideVectorsFlag);
+#endif
     append_range(compile, runtime->compile);
     if (Error error = chooseKernels(compile, *runtime))
       return error;

@@ -68,7 +68,10 @@ endif()
           "target_compile_options(train PRIVATE\n  -march=${PARTITA_CPU_ARCH}";
   for (const char *flag : cpuFlags())
     text += std::string("\n  ") + flag;
-  text += ")\nfind_package(OpenMP COMPONENTS CXX)\n"
+  text += ")\nif(CMAKE_SYSTEM_PROCESSOR STREQUAL \"x86_64\")\n"
+          "  target_compile_options(train PRIVATE ";
+  text += kWideVectorsFlag;
+  text += ")\nendif()\nfind_package(OpenMP COMPONENTS CXX)\n"
           "if(OpenMP_CXX_FOUND)\n"
           "  target_link_libraries(train PRIVATE OpenMP::OpenMP_CXX)\n"
           "endif()\n";

@@ -24,6 +24,11 @@ std::string cmakeFile(llvm::StringRef name, const EmitOptions &options);
 /// infinity keep their meaning.
 llvm::ArrayRef<const char *> cpuFlags();
 
+/// A further flag for x86-64. For Intel's processors compilers would leave half
+/// of each AVX-512 register unused, to keep a clock rate that the matmuls lower
+/// anyway.
+inline constexpr char kWideVectorsFlag[] = "-mprefer-vector-width=512";
+
 } // namespace partita::codegen
 
 #endif // PARTITA_CODEGEN_PROGRAM_CMAKEFILE_H

@@ -13,6 +13,7 @@
 #include "device/cpu/CpuDevice.h"
 
 #include "base/Clock.h"
+#include "base/HugePages.h"
 
 #include <cstdlib>
 #include <cstring>
@@ -147,6 +148,7 @@ void *CpuDevice::allocate(std::size_t bytes) {
     throw Error("rank " + std::to_string(rank) + " found no memory for " +
                 std::to_string(bytes) +
                 " bytes; compile for more ranks or for a smaller batch");
+  preferHugePages(memory, rounded);
   std::memset(memory, 0, rounded);
   return memory;
 }

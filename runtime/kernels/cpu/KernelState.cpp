@@ -12,6 +12,8 @@
 
 #include "KernelState.h"
 
+#include "base/HugePages.h"
+
 #include <new>
 
 using namespace partita;
@@ -39,6 +41,7 @@ struct ThreadWorkspace {
     size = 0;
     data = ::operator new(bytes, kCacheLine);
     size = bytes;
+    preferHugePages(data, bytes);
   }
   ~ThreadWorkspace() { ::operator delete(data, kCacheLine); }
 };

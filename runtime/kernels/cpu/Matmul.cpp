@@ -134,11 +134,28 @@ static ProductPtr byPrimitive(const MatmulSizes &sizes, Epilogue epilogue,
   return state;
 }
 
+/// Whether this is an Intel processor with AVX-512.
+static bool isIntelServer() {
+#ifdef __AVX512F__
+  return __builtin_cpu_is("intel");
+#else
+  return false;
+#endif
+}
+
 /// The primitive transposes `a` slowly, and cannot share a long sum among
 /// threads. Small products would not repay sgemm's packing.
 static bool suitsSgemm(const MatmulSizes &sizes) {
-  return sizes.batch == 1 && sizes.transA &&
-         sizes.m * sizes.n * sizes.k >= 1 << 24;
+  if (sizes.batch != 1 || sizes.m * sizes.n * sizes.k < 1 << 24)
+    return false;
+  if (!isIntelServer())
+    return sizes.transA;
+  // There the primitive is also slower at a `b` that is not transposed.
+  if (!sizes.transA)
+    return !sizes.transB && sizes.m >= 64;
+  // sgemm is slower for a tall and narrow result if the rows of `a` lie
+  // multiples of 2 KiB apart.
+  return sizes.m % 512 != 0 || sizes.n > 512 || sizes.m < 3 * sizes.n;
 }
 
 ProductPtr kernels::prepareMatmul(const MatmulSizes &given, Epilogue epilogue,
@@ -179,18 +196,38 @@ ProductPtr kernels::prepareMatmul(const MatmulSizes &given, Epilogue epilogue,
               (sizes.batch - 1) * sizes.strideB + sizes.k * sizes.n));
 }
 
+namespace {
+/// A library fixes in advance whether it adds to the result.
+struct StoredProducts final : Kernel::State {
+  /// The second is null unless the sizes accumulate.
+  ProductPtr overwriting, adding;
+
+  Store usual() const { return adding ? Store::add : Store::overwrite; }
+};
+} // namespace
+
 static std::unique_ptr<Kernel::State>
-prepare(const MatmulSizes &sizes, Epilogue epilogue, ProductTypes types) {
+prepare(MatmulSizes sizes, Epilogue epilogue, ProductTypes types) {
   checkMatmul("matmul", sizes);
   libraryCalls().emplace_back(
       MatmulCall{sizes, epilogue, types.factors, types.result});
-  ProductPtr product = prepareMatmul(sizes, epilogue, types);
-  product->workspace = product->bytes();
-  return reserved(std::move(product));
+  auto state = std::make_unique<StoredProducts>();
+  if (sizes.accumulate)
+    state->adding = prepareMatmul(sizes, epilogue, types);
+  sizes.accumulate = false;
+  state->overwriting = prepareMatmul(sizes, epilogue, types);
+  state->workspace = std::max(state->overwriting->bytes(),
+                              state->adding ? state->adding->bytes() : 0);
+  return reserved(std::move(state));
 }
 
-static void run(Stream &stream, const Product &product, const void *a,
-                const void *b, const float *bias, void *y) {
+static void run(Stream &stream, const StoredProducts &products, const void *a,
+                const void *b, const float *bias, void *y,
+                std::optional<Store> given = {}) {
+  Store store = given.value_or(products.usual());
+  checkStore("matmul", store, products.adding != nullptr);
+  const Product &product =
+      store == Store::add ? *products.adding : *products.overwriting;
   stream.run("matmul",
              [&product, a, b, bias, y] { product.run(a, b, bias, y); });
 }
@@ -200,12 +237,17 @@ Matmul::Matmul(Device &, const MatmulSizes &sizes, Epilogue epilogue)
 
 void Matmul::operator()(Stream &stream, const float *a, const float *b,
                         float *y) const {
-  run(stream, as<Product>(state), a, b, /*bias=*/nullptr, y);
+  run(stream, as<StoredProducts>(state), a, b, /*bias=*/nullptr, y);
 }
 
 void Matmul::operator()(Stream &stream, const float *a, const float *b,
                         const float *bias, float *y) const {
-  run(stream, as<Product>(state), a, b, bias, y);
+  run(stream, as<StoredProducts>(state), a, b, bias, y);
+}
+
+void Matmul::operator()(Stream &stream, const float *a, const float *b,
+                        float *y, Store store) const {
+  run(stream, as<StoredProducts>(state), a, b, /*bias=*/nullptr, y, store);
 }
 
 HalfMatmul::HalfMatmul(Device &, const MatmulSizes &sizes, DType factors,
@@ -214,10 +256,15 @@ HalfMatmul::HalfMatmul(Device &, const MatmulSizes &sizes, DType factors,
 
 void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
                             void *y) const {
-  run(stream, as<Product>(state), a, b, /*bias=*/nullptr, y);
+  run(stream, as<StoredProducts>(state), a, b, /*bias=*/nullptr, y);
 }
 
 void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
                             const float *bias, void *y) const {
-  run(stream, as<Product>(state), a, b, bias, y);
+  run(stream, as<StoredProducts>(state), a, b, bias, y);
+}
+
+void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
+                            void *y, Store store) const {
+  run(stream, as<StoredProducts>(state), a, b, /*bias=*/nullptr, y, store);
 }
