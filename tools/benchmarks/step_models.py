@@ -119,6 +119,21 @@ class Gpt(nn.Module):  # type: ignore[misc]
         return self.head(self.norm(x))
 
 
+class WordLstm(nn.Module):  # type: ignore[misc]
+    """The medium language model of Zaremba et al., arXiv:1409.2329."""
+
+    WORDS, WIDTH, LENGTH = 10000, 650, 35
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.tokens = nn.Embedding(self.WORDS, self.WIDTH)
+        self.lstm = nn.LSTM(self.WIDTH, self.WIDTH, 2, batch_first=True)
+        self.head = nn.Linear(self.WIDTH, self.WORDS)
+
+    def forward(self, x: Any) -> Any:
+        return self.head(self.lstm(self.tokens(x))[0])
+
+
 def untied(module: Any) -> Any:
     """Adds noise, because the exporter merges tensors of equal values."""
     for tensor in module.state_dict().values():
@@ -128,7 +143,7 @@ def untied(module: Any) -> Any:
 
 
 def vision(name: str, batch: int, **options: float) -> Job:
-    if name.startswith("vit"):
+    if name.startswith(("vit", "swin")):
         from timm import create_model
     else:
         import torchvision  # type: ignore[import-untyped]
@@ -153,6 +168,11 @@ def gpt2(batch: int) -> Job:
     return job
 
 
+def word_lstm(batch: int) -> Job:
+    tokens, labels = torch.randint(WordLstm.WORDS, (2, batch, WordLstm.LENGTH))
+    return Job(WordLstm(), {"x": tokens}, labels)
+
+
 def pretrained(name: str, batch: int, classes: int | None = None) -> Job:
     from partita_torch import load_pretrained
 
@@ -172,6 +192,10 @@ MODELS: dict[str, Callable[[], Job]] = {
     "convnext_tiny": lambda: vision(
         "convnext_tiny", 4, stochastic_depth_prob=0
     ),
+    "swin_tiny": lambda: vision(
+        "swin_tiny_patch4_window7_224", 4, drop_path_rate=0
+    ),
+    "word_lstm": lambda: word_lstm(20),
     "gpt_32x32": lambda: gpt(32, 32),
     "gpt_2x1024": lambda: gpt(2, 1024),
     "distilbert": lambda: pretrained(

@@ -68,7 +68,8 @@ def export(name: str, folder: Path) -> dict[str, Any]:
     counter = FlopCounterMode(
         display=False, custom_mapping={attention: attention_flops}
     )
-    with torch.no_grad(), counter:
+    # The counter does not know oneDNN's LSTM.
+    with torch.no_grad(), torch.backends.mkldnn.flags(enabled=False), counter:
         job.loss(job.module)
     # The backward pass has two products for each of the forward pass.
     flops = 3 * counter.get_total_flops() * batch // 2
