@@ -40,11 +40,12 @@ def branch(condition, output, then, otherwise):
                 else_branch=graph_of([otherwise], "", otherwise.output[0]))
 
 
-def recurrent(op, gates, more="", **attributes):
+def recurrent(name, gates, more="", **attributes):
+    op = name.removeprefix("fused_")
     outputs = "y h c" if op == "LSTM" else "y h"
     return case(
-        op, [node(op, f"x w r b n h0 {more}", outputs, hidden_size=2,
-                  direction="bidirectional", **attributes)], outputs,
+        name, [node(op, f"x w r b n h0 {more}", outputs, hidden_size=2,
+                    direction="bidirectional", **attributes)], outputs,
         {"x": randn(4, 3, 5), "n": np.int32([4, 1, 3])}, h0=randn(2, 3, 2),
         w=randn(2, 2 * gates, 5), r=randn(2, 2 * gates, 2),
         b=randn(2, 4 * gates), p=randn(2, 6))
@@ -91,10 +92,10 @@ def against_onnxruntime(harness):
             node("Gather", "x buckets", "y", axis=1)],
             distances=np.float32([0, -1, 9]), is_near=[True, True, False]),
         recurrent("LSTM", 4, "h0 p", clip=2.0),
-        recurrent("LSTM", 4, "h0"),
+        recurrent("fused_LSTM", 4, "h0"),
         recurrent("GRU", 3),
-        recurrent("GRU", 3, linear_before_reset=1),
-        recurrent("RNN", 1, activations=["Relu", "Tanh"]),
+        recurrent("fused_GRU", 3, linear_before_reset=1),
+        recurrent("fused_RNN", 1, activations=["Relu", "Tanh"]),
         recurrent("RNN", 1, activations=["Relu", "Softsign"]),
     ]
     onnxruntime.set_default_logger_severity(3)
