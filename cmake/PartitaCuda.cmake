@@ -99,7 +99,12 @@ if(EXISTS "${header}")
   string(REGEX MATCHALL "[0-9]+" version "${lines}")
   list(JOIN version "." version)
 endif()
-if(version VERSION_GREATER_EQUAL 1.35 AND CUDA_nvrtc_LIBRARY)
+get_filename_component(folder "${CUDA_nvrtc_LIBRARY}" DIRECTORY)
+# Wheels have only the file with the version.
+find_library(PARTITA_NVRTC_BUILTINS NAMES nvrtc-builtins
+  "libnvrtc-builtins.so.${CUDAToolkit_VERSION_MAJOR}.${CUDAToolkit_VERSION_MINOR}"
+  PATHS "${folder}" NO_DEFAULT_PATH)
+if(version VERSION_GREATER_EQUAL 1.35 AND PARTITA_NVRTC_BUILTINS)
   message(STATUS
     "cudnn-frontend ${version} in ${PARTITA_CUDNN_FRONTEND_INCLUDE_DIR}")
   set(PARTITA_CUDNN_FRONTEND_FOUND ON)
@@ -108,6 +113,7 @@ else()
     "on GPUs will not use tensor cores; run tools/quickstart or set "
     "PARTITA_CUDNN_FRONTEND_INCLUDE_DIR")
 endif()
+unset(folder)
 unset(header)
 unset(lines)
 unset(version)

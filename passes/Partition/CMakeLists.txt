@@ -4,6 +4,7 @@ partita_add_passes(Partition
   MicroStep.cpp
   PartitionProgram.cpp
   PrepareAccumulation.cpp
+  RestrictFastAttention.cpp
   SampleFlow.cpp
   SplitMicroBatches.cpp
   LINK PartitaNN PartitaSPMD PartitaLayouts)

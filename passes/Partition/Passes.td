@@ -48,6 +48,37 @@ def PrepareAccumulation : Pass<"partita-prepare-accumulation",
   }];
 }
 
+def RestrictFastAttention : Pass<"partita-restrict-fast-attention",
+                                 "::mlir::ModuleOp"> {
+  let summary = "keep attention reproducible where ranks or passes must agree";
+  let description = [{
+    What: removes `fast` from attention in `@step`, with a warning, in two cases.
+    Ranks that repeat one attention must get the same bits, or their copies of
+    the parameters would drift apart. And the masks of fast dropout depend on the
+    shard, so the operations of one `stream` must have the same split.
+
+    Needs: a planned module, after partita-recompute.
+
+    Holds afterwards: fast attention is split along every axis of the grid, and
+    alike in both passes if it has dropout.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 2>} {
+      func.func @step(%x: tensor<2x1x4x8xbf16>) {
+        %y, %s = nn.attention %x, %x, %x {fast, global_shape = array<i64: 2, 1, 4, 4>, scale = 1.0 : f64} : (tensor<2x1x4x8xbf16>, tensor<2x1x4x8xbf16>, tensor<2x1x4x8xbf16>) -> (tensor<2x1x4x8xbf16>, tensor<2x1x4x2xf32>)
+        return
+      }
+    }
+    ```
+
+    Both ranks compute all of it, so it loses `fast`.
+
+    Refuses: nothing.
+  }];
+}
+
 def SplitMicroBatches : Pass<"partita-split-micro-batches",
                              "::mlir::ModuleOp"> {
   let summary = "accumulate gradients over micro-batches, then update";

@@ -142,6 +142,8 @@ private:
     }
     bind("clip-norm", values.clipNorm, "largest global norm of the gradients");
     bindChoice("precision", values.precision);
+    bindChoice("eval-precision", values.evalPrecision);
+    bindChoice("attention", values.attention);
     bindChoice("comm-precision", values.commPrecision);
     bind("fuse-layers", values.fuseLayers, "recognise attention and norms");
     bind("loss-scale", values.lossScale, "initial loss scale of fp16");

@@ -46,6 +46,7 @@ def parse(flags):
         "--batch-norm": "global",
         "--dropout": "file",
         "--precision": "fp32",
+        "--eval-precision": "fp32",
         "--comm-precision": "fp32",
         "--target": "cpu",
     }.items():

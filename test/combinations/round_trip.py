@@ -147,8 +147,9 @@ def round_trip(model, flags, toolchains):
         stored = reference.as_stored(dict(reloaded.named_parameters()))
         with torch.no_grad():
             outputs = torch.func.functional_call(reloaded, stored, (), first)
-    # Evaluation is in fp32, except that tensor cores may round its factors.
-    tolerance = 1e-2 if options.precision == "tf32" else 1e-4
+    tolerance = {"fp32": 1e-4, "tf32": 1e-2}.get(
+        options.eval_precision, ROUNDED
+    )
     expect_near(
         np.load("predicted/logits.npy"), outputs["logits"], tolerance, "logits"
     )

@@ -346,6 +346,7 @@ def test_emulated_gpus():
     for flags, tolerance in (
         ("--ranks 2 --grid 2:domain --micro-batch 2", 1e-4),
         ("--precision fp16 --loss-scale 1", 3e-2),
+        ("--precision fp16 --loss-scale 1 --attention fast", 3e-2),
     ):
         run(
             f"partita compile m.onnx {job.flags} {flags} --target cuda "

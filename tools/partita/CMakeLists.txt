@@ -1,4 +1,5 @@
 partita_add_tool(partita
+  AttentionAdvice.cpp
   Command.cpp
   Compile.cpp
   Completion.cpp

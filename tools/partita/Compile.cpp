@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Compile.h"
+#include "AttentionAdvice.h"
 #include "FrozenReport.h"
 #include "GpuTarget.h"
 #include "codegen/Certificate/Certificate.h"
@@ -83,6 +84,8 @@ void Compilation::addBuildOptions() {
 
 std::string Compilation::checkTarget() const {
   const PipelineOptions &pipeline = options.pipeline;
+  if (!pipeline.forGpus && pipeline.attention == AttentionMode::fast)
+    return "--attention fast is for GPUs; give --target cuda, or leave it out";
   return pipeline.forGpus ? "" : checkCpuPrecision(pipeline.precision);
 }
 
@@ -231,6 +234,12 @@ FailureOr<std::string> Compilation::prove() {
 
 int Compilation::writeProgram() {
   describeProgram();
+  if (options.pipeline.forGpus &&
+      options.pipeline.attention == AttentionMode::reproducible)
+    if (std::string advice =
+            adviseOnAttention(module, options.pipeline.machine, build.archs);
+        !advice.empty())
+      say() << "partita: remark: " << advice << '\n';
   FailureOr<std::string> certificate = prove();
   if (failed(certificate))
     return kFailure;
@@ -376,7 +385,8 @@ int runLint(const Words &words) {
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
   line.quiet = true;
-  if (line.options.pipeline.precision == Precision::fp16) {
+  if (line.options.pipeline.precision == Precision::fp16 ||
+      line.options.pipeline.attention == AttentionMode::fast) {
     line.options.pipeline.forGpus = true;
     line.build.target = codegen::Target::cuda;
   }

@@ -1,20 +1,22 @@
 //===- AttentionSupport.h - Which attention cuDNN computes ------*- C++ -*-===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
 // The support matrix of cuDNN's fused attention, as far as it can be known
-// without a GPU. cuDNN itself has the last word.
+// without a GPU; cuDNN itself has the last word. The runtime chooses by it and
+// the compiler prices by it, so it depends on neither of them.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_KERNELS_CUDA_ATTENTIONSUPPORT_H
 #define PARTITA_KERNELS_CUDA_ATTENTIONSUPPORT_H
 
-#include "../AttentionPlan.h"
-
+#include <algorithm>
+#include <cstdint>
+#include <limits>
 #include <string>
 
 namespace partita::kernels {
@@ -26,38 +28,326 @@ struct CudnnPlatform {
   int architecture = 0;
   /// As cudnnGetVersion gives it; 0 in a build without cudnn-frontend.
   std::size_t version = 0;
+
+  int generation() const { return architecture / 10; }
 };
+
+/// The compiler cannot know which cuDNN a program will find, and assumes this.
+constexpr std::size_t kAssumedCudnnVersion = 91900;
 
 /// Of addresses and strides, in bytes.
 constexpr std::int64_t kCudnnAlignment = 16;
 
-/// cuDNN's deterministic backward pass stores the gradient by the scores. It is
-/// called for as many heads at a time as fit into this many bytes.
-constexpr std::int64_t kMostScoreBytes = std::int64_t(512) << 20;
+/// A pass is cut into calls whose scratch tensors each take at most this much.
+constexpr std::int64_t kMostCallBytes = std::int64_t(512) << 20;
 
-/// The most bytes of the mask that cuDNN gets in place of margins.
-constexpr std::int64_t kMostBiasBytes = std::int64_t(512) << 20;
+/// cuDNN reserves room for each packed sample as if it had the greatest length
+/// that its call allows. So a call takes the samples whose lengths differ by at
+/// most this factor.
+constexpr std::int64_t kLengthRatio = 8;
 
-/// Returns the plan in which margins are spelled out as a mask of [batch or 1,
-/// 1, queries, keys]. cuDNN's own form of them, ragged tensors, has no
-/// deterministic backward pass on compute capabilities 8 and 12.
-AttentionPlan withMarginsAsMask(AttentionPlan plan);
+/// What the choice depends on. No size is 0.
+struct AttentionProblem {
+  enum class Mask {
+    none,
+    /// An added row of keys for each sample.
+    padding,
+    /// Margins that the queries of a sample share.
+    span,
+    /// Margins for each query.
+    packing,
+    /// Any other added mask.
+    dense
+  };
 
-/// Returns the number of floats in the mask of that plan.
-std::int64_t marginMaskElements(const AttentionPlan &plan);
+  std::int64_t batch = 1, heads = 1, keyHeads = 1, queries = 1, keys = 1;
+  std::int64_t depth = 1, valueDepth = 1;
+  bool isHalf = true;
+  /// Query i sees the keys from i + windowStart to i + diagonal.
+  std::int64_t windowStart = std::numeric_limits<std::int32_t>::min();
+  std::int64_t diagonal = std::numeric_limits<std::int32_t>::max();
+  Mask mask = Mask::none;
+  bool biased = false, trainsBias = false;
+  /// Whether samples, or heads, differ in their mask or their bias.
+  bool variesBySample = false, variesByHead = false;
+  bool drops = false, isCapped = false;
+  /// Whether the program was compiled with --attention fast.
+  bool fast = false;
+
+  std::int64_t group() const { return heads / keyHeads; }
+  bool isCausal() const { return diagonal < keys - 1; }
+  bool hasWindow() const { return queries - 1 + windowStart > 0; }
+};
+
+/// How cuDNN learns which keys are hidden.
+enum class MaskForm {
+  none,
+  /// The number of keys that each sample has before its padding.
+  lengths,
+  /// A matrix of queries by keys that is added to the scores.
+  bias,
+  /// Packed samples as sequences of their own, with offsets and lengths.
+  ragged
+};
 
 struct CudnnChoice {
   /// Empty if cuDNN is to be used. Otherwise what was found and is expected.
   std::string obstacle;
-  /// What one call takes. They divide the sizes of the plan, and only a single
-  /// sample is cut by heads.
+  MaskForm form = MaskForm::none;
+  /// Whether cuDNN knows the causal diagonal and the window, and so skips what
+  /// they hide. Otherwise they are part of the bias.
+  bool skipsHidden = true;
+  /// Of an element of the bias: 2 if it only hides keys, and otherwise 4.
+  std::int64_t biasBytes = 0;
+  /// Whether the backward pass writes the gradient by the scores to memory,
+  /// which is how cuDNN makes it deterministic.
+  bool storesScores = false;
+  /// What one call takes. They divide the sizes of the problem, and only a
+  /// single sample is cut by heads.
   std::int64_t batch = 0, keyHeads = 0;
 };
 
-/// For a plan without a size of 0.
-CudnnChoice chooseCudnn(const AttentionPlan &given, AttentionPass pass,
-                        const CudnnPlatform &platform,
-                        std::int64_t mostScoreBytes = kMostScoreBytes);
+namespace support {
+
+using std::to_string;
+
+inline std::string platformObstacle(const CudnnPlatform &platform) {
+  if (platform.version == 0)
+    return "Partita was built without cudnn-frontend; run tools/quickstart, "
+           "which installs it";
+  // Earlier ones are deterministic on Hopper only, and need workarounds.
+  if (platform.version < 91801)
+    return "found cuDNN " + to_string(platform.version / 10000) + "." +
+           to_string(platform.version / 100 % 100) + "." +
+           to_string(platform.version % 100) + ", expected 9.18.1 or newer";
+  if (platform.architecture < 80)
+    return "found a GPU of compute capability " +
+           to_string(platform.architecture / 10) + "." +
+           to_string(platform.architecture % 10) + ", expected 8.0 or newer";
+  return "";
+}
+
+inline std::string optionObstacle(const AttentionProblem &problem) {
+  if (!problem.isHalf)
+    return "found elements of f32, expected bf16 or f16";
+  if (problem.drops && !problem.fast)
+    return "cuDNN would draw other dropout masks than Partita; allow that "
+           "with --attention fast";
+  if (problem.diagonal < 0)
+    return "found the causal diagonal " + to_string(problem.diagonal) +
+           ", expected none below 0";
+  return problem.keys == 1 ? "found 1 key, expected more" : "";
+}
+
+/// Whether these are the heads for which Blackwell has only a deterministic
+/// backward pass.
+inline bool hasLargestHeads(const AttentionProblem &problem,
+                            const CudnnPlatform &platform) {
+  return platform.generation() == 10 && platform.version >= 92300 &&
+         problem.depth == 256 && problem.valueDepth == 256;
+}
+
+inline std::string depthObstacle(const AttentionProblem &problem,
+                                 AttentionPass pass,
+                                 const CudnnPlatform &platform) {
+  const std::int64_t d = problem.depth, e = problem.valueDepth;
+  const int generation = platform.generation();
+  const bool isForward = pass == AttentionPass::forward;
+  std::int64_t most =
+      generation == 9 || (isForward && problem.queries > 1) ? 256 : 128;
+  // NVIDIA/cudnn-frontend, issue 2401: wider values give a wrong result.
+  if (generation == 10 && d <= 128 && platform.version >= 92301 &&
+      platform.version < 92900)
+    most = 128;
+  if (hasLargestHeads(problem, platform) ||
+      (generation == 10 && d == 192 && e == 128) ||
+      (d % 8 == 0 && e % 8 == 0 && std::max(d, e) <= most))
+    return "";
+  return "found heads of " + to_string(d) + " and " + to_string(e) +
+         " features, expected multiples of 8 up to " + to_string(most);
+}
+
+inline CudnnChoice chooseForm(const AttentionProblem &problem,
+                              const CudnnPlatform &platform) {
+  using Mask = AttentionProblem::Mask;
+  const bool isDeterministic =
+      !problem.fast || hasLargestHeads(problem, platform);
+  CudnnChoice choice;
+  choice.storesScores = isDeterministic || problem.trainsBias;
+  // cuDNN takes no bounds beside a soft cap, and no window that begins behind
+  // the query or lies outside the keys.
+  if (problem.isCapped)
+    choice.skipsHidden = !problem.isCausal() && !problem.hasWindow();
+  else if (problem.hasWindow())
+    choice.skipsHidden =
+        problem.windowStart <= 0 && problem.queries <= problem.keys;
+
+  const bool isPlain =
+      choice.skipsHidden && !problem.biased && !problem.isCapped;
+  // A deterministic backward pass of ragged tensors is refused on compute
+  // capabilities 8 and 12. Elsewhere it stores the scores of a whole row for
+  // each sample that the row might hold.
+  const bool mayBeRagged = !isDeterministic &&
+                           problem.queries == problem.keys &&
+                           (problem.diagonal == 0 || !problem.isCausal());
+  if (problem.mask == Mask::none && choice.skipsHidden && !problem.biased)
+    return choice;
+  if (isPlain && (problem.mask == Mask::padding || problem.mask == Mask::span))
+    choice.form = MaskForm::lengths;
+  else if (isPlain && problem.mask == Mask::packing && mayBeRagged)
+    choice.form = MaskForm::ragged;
+  else
+    choice.form = MaskForm::bias;
+  // 16 bits would lose the differences between large terms, such as ALiBi's.
+  const bool hasNumbers = problem.biased || problem.mask == Mask::padding ||
+                          problem.mask == Mask::dense;
+  if (choice.form == MaskForm::bias)
+    choice.biasBytes = hasNumbers ? 4 : 2;
+  return choice;
+}
+
+inline std::string forwardObstacle(const CudnnChoice &choice,
+                                   const CudnnPlatform &platform) {
+  // From sdpa/fwd/backend_guard.py of cudnn-frontend 1.35.
+  if (platform.generation() == 10 && platform.version >= 92800 &&
+      choice.biasBytes == 4)
+    return "cuDNN 9.28 and newer may fault on this GPU with a mask or a bias "
+           "in fp32";
+  return "";
+}
+
+inline std::string backwardObstacle(const AttentionProblem &problem,
+                                    const CudnnChoice &choice,
+                                    const CudnnPlatform &platform) {
+  if (hasLargestHeads(problem, platform) &&
+      (problem.drops || problem.trainsBias))
+    return "cuDNN has neither dropout nor the gradient of a bias for heads of "
+           "256 features on this GPU";
+  if (platform.generation() == 10 && problem.trainsBias && !problem.fast)
+    return "cuDNN's gradient of a bias is not deterministic on this GPU; "
+           "allow that with --attention fast";
+  // NVIDIA/cudnn-frontend, pull request 628 and issue 1072. Ragged tensors are
+  // declared with a multiple of 128 keys.
+  const bool isSpared = choice.form == MaskForm::ragged ||
+                        (choice.form == MaskForm::none && problem.isCausal());
+  if (platform.generation() == 9 &&
+      (problem.queries == 1 || (problem.keys % 128 == 64 && !isSpared)))
+    return "cuDNN's backward pass may give NaN on Hopper for " +
+           to_string(problem.queries) + " queries and " +
+           to_string(problem.keys) +
+           " keys; pad sequences to a multiple of 128";
+  return "";
+}
+
+/// Returns the bytes for one key head of a sample that grow with its length,
+/// and not with the square of it.
+inline std::int64_t linearBytes(const AttentionProblem &problem,
+                                const CudnnChoice &choice, bool isBackward,
+                                const CudnnPlatform &platform) {
+  const std::int64_t features = problem.depth + problem.valueDepth;
+  const std::int64_t rows = std::max(problem.queries, problem.keys);
+  // cuDNN sums dq, and dk and dv of each query head, in floats.
+  std::int64_t bytes =
+      isBackward ? 4 * rows * problem.group() *
+                       (problem.depth + (problem.group() > 1 ? features : 0))
+                 : 0;
+  if (choice.form != MaskForm::ragged)
+    return bytes;
+  // These GPUs ignore the number of tokens, and assume the greatest lengths.
+  if (platform.generation() == 8 || platform.generation() == 12)
+    bytes *= kLengthRatio;
+  return bytes + (isBackward ? 4 : 2) * rows * (problem.group() + 1) * features;
+}
+
+/// Returns the largest divisor of `count` up to `most`, and at least 1.
+inline std::int64_t largestDivisor(std::int64_t count, std::int64_t most) {
+  std::int64_t divisor = std::clamp<std::int64_t>(most, 1, count);
+  while (count % divisor != 0)
+    --divisor;
+  return divisor;
+}
+
+/// Sets the sizes of a call, or else the obstacle.
+inline void cutIntoCalls(const AttentionProblem &problem, bool isBackward,
+                         const CudnnPlatform &platform, std::int64_t mostBytes,
+                         CudnnChoice &choice) {
+  auto padded = [](std::int64_t size) { return (size + 127) / 128 * 128; };
+  auto fitting = [&](std::int64_t bytes) {
+    return mostBytes / std::max<std::int64_t>(bytes, 1);
+  };
+  const std::int64_t scores =
+      isBackward && choice.storesScores
+          ? problem.group() * padded(problem.queries) * padded(problem.keys) * 2
+          : 0;
+  // The gradient of the bias is as large as the bias.
+  const std::int64_t bias = problem.queries * problem.keys * choice.biasBytes *
+                            (isBackward && problem.trainsBias ? 2 : 1) *
+                            (problem.variesByHead ? problem.group() : 1);
+  auto tooLarge = [&](const char *start, std::int64_t bytes, const char *of,
+                      bool fastHelps) {
+    choice.obstacle =
+        start + to_string(bytes >> 20) + " MiB" + of + ", expected at most " +
+        to_string(mostBytes >> 20) +
+        (fastHelps && !problem.fast ? "; --attention fast needs no such memory"
+                                    : "");
+  };
+  if (bias > mostBytes)
+    return tooLarge("cuDNN would need a mask of ", bias, " for one row",
+                    problem.mask == AttentionProblem::Mask::packing &&
+                        !problem.isCapped && problem.queries == problem.keys);
+  if (scores > mostBytes)
+    return tooLarge("the backward pass would store ", scores,
+                    " of scores for one key head", !problem.trainsBias);
+
+  std::int64_t heads = fitting(
+      std::max(scores, linearBytes(problem, choice, isBackward, platform)));
+  std::int64_t samples = heads / problem.keyHeads;
+  if (problem.variesByHead)
+    heads = std::min(heads, fitting(bias));
+  if (problem.variesBySample)
+    samples = std::min(
+        samples, fitting(bias * (problem.variesByHead ? problem.keyHeads : 1)));
+  choice.keyHeads = largestDivisor(problem.keyHeads, heads);
+  choice.batch = largestDivisor(
+      problem.batch, choice.keyHeads < problem.keyHeads ? 1 : samples);
+}
+
+inline CudnnChoice choosePass(const AttentionProblem &problem,
+                              AttentionPass pass, const CudnnPlatform &platform,
+                              std::int64_t mostBytes) {
+  const bool isBackward = pass == AttentionPass::backward;
+  CudnnChoice choice = chooseForm(problem, platform);
+  for (const std::string &obstacle :
+       {platformObstacle(platform), optionObstacle(problem),
+        depthObstacle(problem, pass, platform),
+        isBackward ? backwardObstacle(problem, choice, platform)
+                   : forwardObstacle(choice, platform)})
+    if (!obstacle.empty())
+      return {obstacle};
+  cutIntoCalls(problem, isBackward, platform, mostBytes, choice);
+  return choice;
+}
+
+} // namespace support
+
+inline CudnnChoice chooseCudnn(AttentionProblem problem, AttentionPass pass,
+                               const CudnnPlatform &platform,
+                               std::int64_t mostBytes = kMostCallBytes) {
+  CudnnChoice choice;
+  if (problem.drops) {
+    // The masks of dropout depend on who draws them and in which calls, so both
+    // passes choose alike. The forward pass does not know if a bias is trained.
+    problem.trainsBias = problem.biased;
+    choice = support::choosePass(problem, AttentionPass::forward, platform,
+                                 mostBytes);
+  }
+  if (choice.obstacle.empty())
+    choice = support::choosePass(problem,
+                                 problem.drops ? AttentionPass::backward : pass,
+                                 platform, mostBytes);
+  choice.storesScores &= pass == AttentionPass::backward;
+  return choice;
+}
 
 } // namespace partita::kernels
 

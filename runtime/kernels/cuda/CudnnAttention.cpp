@@ -1,7 +1,7 @@
-//===- CudnnAttention.cpp - One pass of cuDNN's fused attention -----------===//
+//===- CudnnAttention.cpp - A graph of cuDNN's fused attention ------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
@@ -12,10 +12,11 @@ using namespace partita::kernels;
 
 #ifndef PARTITA_HAVE_CUDNN_FRONTEND
 
+CudnnPlatform kernels::cudnnPlatformOf(Device &) { return {}; }
+
 std::unique_ptr<CudnnAttention>
-CudnnAttention::make(Device &, const AttentionPlan &plan, AttentionPass pass,
-                     std::string &obstacle, std::int64_t mostScoreBytes) {
-  obstacle = chooseCudnn(plan, pass, CudnnPlatform(), mostScoreBytes).obstacle;
+CudnnAttention::make(Device &, const CudnnCall &, std::string &obstacle) {
+  obstacle = support::platformObstacle({});
   return nullptr;
 }
 
@@ -35,42 +36,36 @@ namespace {
 
 using TensorPointer = std::shared_ptr<fe::graph::Tensor_attributes>;
 
-/// The identifiers of a graph's tensors.
+/// The identifiers of a graph's tensors. The offsets of q, k, v and y follow
+/// the last.
 enum Uid : std::int64_t {
   kQ = 1,
   kK,
   kV,
   kY,
-  kBias,
-  kLogSums,
-  kDy,
   kDq,
   kDk,
-  kDv
-};
-
-/// A tensor as one call sees it.
-struct Operand {
-  Uid uid;
-  Dims shape;
-  HeadStrides strides;
-  /// Its heads for each key head.
-  std::int64_t group;
-
-  bool hasFloats() const { return uid == kBias || uid == kLogSums; }
+  kDv,
+  kDy,
+  kLogSums,
+  kBias,
+  kDbias,
+  kQueryLengths,
+  kKeyLengths,
+  kSeed,
+  kCounter,
+  kOffsets
 };
 
 class FrontendAttention final : public CudnnAttention {
 public:
-  FrontendAttention(const AttentionPlan &plan, AttentionPass pass,
-                    const CudnnChoice &choice)
-      : plan(withMarginsAsMask(plan)), choice(choice) {
-    graph
-        .set_io_data_type(plan.type == DType::bf16 ? fe::DataType_t::BFLOAT16
-                                                   : fe::DataType_t::HALF)
+  explicit FrontendAttention(const CudnnCall &call) : call(call) {
+    graph.set_io_data_type(halfType())
         .set_intermediate_data_type(fe::DataType_t::FLOAT)
         .set_compute_data_type(fe::DataType_t::FLOAT);
-    if (pass == AttentionPass::forward)
+    for (int i = 0; call.tokens > 0 && i < 4; ++i)
+      offsets[i] = list(kOffsets + i, call.batch + 1, fe::DataType_t::INT32);
+    if (call.pass == AttentionPass::forward)
       describeForward();
     else
       describeBackward();
@@ -91,139 +86,176 @@ public:
   void run(Stream &stream, const CudnnOperands &given,
            void *workspace) const override {
     cuda::queue(stream, [&] {
-      for (std::int64_t b = 0; b < plan.batch; b += choice.batch)
-        for (std::int64_t h = 0; h < plan.keyHeads; h += choice.keyHeads) {
-          auto addresses = addressesOf(given, b, h);
-          auto status = graph.execute(cudnnOf(stream), addresses, workspace);
-          if (status.is_bad())
-            throw Error("cuDNN's attention failed (" + status.get_message() +
-                        "); CUDNN_LOGLEVEL_DBG=1 CUDNN_LOGDEST_DBG=stderr "
-                        "makes the library tell more");
-        }
+      const void *byUid[] = {nullptr,
+                             given.q,
+                             given.k,
+                             given.v,
+                             given.y,
+                             given.dq,
+                             given.dk,
+                             given.dv,
+                             given.dy,
+                             given.logSums,
+                             given.bias,
+                             given.dbias,
+                             given.queryLengths,
+                             given.keyLengths,
+                             given.seed,
+                             given.counter,
+                             given.offsets[0],
+                             given.offsets[1],
+                             given.offsets[2],
+                             given.offsets[3]};
+      std::unordered_map<std::int64_t, void *> addresses;
+      for (std::int64_t uid : uids)
+        addresses[uid] = const_cast<void *>(byUid[uid]);
+      auto status = graph.execute(cudnnOf(stream), addresses, workspace);
+      if (status.is_bad())
+        throw Error("cuDNN's attention failed (" + status.get_message() +
+                    "); CUDNN_LOGLEVEL_DBG=1 CUDNN_LOGDEST_DBG=stderr "
+                    "makes the library tell more");
     });
   }
 
 private:
-  std::unordered_map<std::int64_t, void *>
-  addressesOf(const CudnnOperands &given, std::int64_t batch,
-              std::int64_t keyHead) const {
-    const void *byUid[] = {nullptr,  given.q,    given.k,       given.v,
-                           given.y,  given.bias, given.logSums, given.dy,
-                           given.dq, given.dk,   given.dv};
-    std::unordered_map<std::int64_t, void *> addresses;
-    for (const Operand &operand : operands)
-      addresses[operand.uid] =
-          static_cast<char *>(const_cast<void *>(byUid[operand.uid])) +
-          rowAt(operand.strides, batch, keyHead * operand.group, 0) *
-              (operand.hasFloats() ? 4 : 2);
-    return addresses;
+  fe::DataType_t halfType() const {
+    return call.type == DType::bf16 ? fe::DataType_t::BFLOAT16
+                                    : fe::DataType_t::HALF;
   }
 
-  Operand ofQueries(Uid uid, const HeadStrides &strides,
-                    std::int64_t depth) const {
-    return {uid,
-            {choice.batch, choice.keyHeads * plan.group, plan.queries, depth},
-            strides,
-            plan.group};
-  }
-  Operand ofKeys(Uid uid, const HeadStrides &strides,
-                 std::int64_t depth) const {
-    return {uid, {choice.batch, choice.keyHeads, plan.keys, depth}, strides, 1};
-  }
-  Operand logSums() const {
-    return ofQueries(kLogSums, {0, plan.heads * plan.queries, plan.queries, 1},
-                     1);
-  }
-  Operand bias() const {
-    Operand bias = ofQueries(kBias, plan.mask, plan.keys);
-    Dims strides = {plan.mask.batch, plan.mask.head, plan.mask.row};
-    for (std::size_t i = 0; i < strides.size(); ++i)
-      if (strides[i] == 0)
-        bias.shape[i] = 1;
-    return bias;
+  TensorPointer newTensor() {
+    return graph.tensor(fe::graph::Tensor_attributes());
   }
 
-  void describe(fe::graph::Tensor_attributes &tensor, const Operand &operand) {
-    // An axis of size 1 may have any stride here, but not in cuDNN.
-    Dims strides = {operand.strides.batch, operand.strides.head,
-                    operand.strides.row, 1};
-    std::int64_t extent = 1;
-    for (std::size_t i = strides.size(); i-- > 0;) {
-      if (operand.shape[i] == 1)
-        strides[i] = extent;
-      extent = std::max(extent, operand.shape[i] * strides[i]);
+  TensorPointer describe(TensorPointer tensor, std::int64_t uid,
+                         const Dims &shape, const Dims &strides,
+                         fe::DataType_t type) {
+    tensor->set_uid(uid).set_dim(shape).set_stride(strides).set_data_type(type);
+    uids.push_back(uid);
+    return tensor;
+  }
+
+  TensorPointer dense(TensorPointer tensor, std::int64_t uid, const Dims &shape,
+                      fe::DataType_t type) {
+    return describe(
+        std::move(tensor), uid, shape,
+        {shape[1] * shape[2] * shape[3], shape[2] * shape[3], shape[3], 1},
+        type);
+  }
+
+  TensorPointer list(std::int64_t uid, std::int64_t count,
+                     fe::DataType_t type) {
+    return dense(newTensor(), uid, {count, 1, 1, 1}, type);
+  }
+
+  TensorPointer logSums(TensorPointer tensor) {
+    return dense(std::move(tensor), kLogSums,
+                 {call.batch, call.heads, call.queries, 1},
+                 fe::DataType_t::FLOAT);
+  }
+
+  TensorPointer bias(Uid uid) {
+    return dense(newTensor(), uid, call.bias,
+                 call.hasFloatBias ? fe::DataType_t::FLOAT : halfType());
+  }
+
+  /// Describes q, k, v, y or one of their gradients.
+  TensorPointer heads(Uid uid, TensorPointer tensor) {
+    const AttentionStrides &all = uid < kDq ? call.strides : call.gradients;
+    const HeadStrides byRole[] = {all.q, all.k, all.v, all.y};
+    const std::int64_t role = (uid - kQ) % 4;
+    const bool ofKeys = role == 1 || role == 2;
+    const Dims shape = {call.batch, ofKeys ? call.keyHeads : call.heads,
+                        ofKeys ? call.keys : call.queries,
+                        role < 2 ? call.depth : call.valueDepth};
+    Dims strides = {byRole[role].batch, byRole[role].head, byRole[role].row, 1};
+    if (call.tokens > 0) {
+      tensor->set_ragged_offset(offsets[role]);
+    } else {
+      // An axis of size 1 may have any stride here, but not in cuDNN.
+      std::int64_t extent = 1;
+      for (std::size_t i = strides.size(); i-- > 0;) {
+        if (shape[i] == 1)
+          strides[i] = extent;
+        extent = std::max(extent, shape[i] * strides[i]);
+      }
     }
-    tensor.set_uid(operand.uid).set_dim(operand.shape).set_stride(strides);
-    if (operand.hasFloats())
-      tensor.set_data_type(fe::DataType_t::FLOAT);
-    operands.push_back(operand);
+    return describe(std::move(tensor), uid, shape, strides, halfType());
   }
-  TensorPointer input(const Operand &operand) {
-    fe::graph::Tensor_attributes tensor;
-    describe(tensor, operand);
-    return graph.tensor(tensor);
-  }
-  void output(const TensorPointer &tensor, const Operand &operand) {
-    describe(tensor->set_output(true), operand);
-  }
+  TensorPointer input(Uid uid) { return heads(uid, newTensor()); }
 
   template <typename Attributes> Attributes options() {
     Attributes attributes;
-    attributes.set_attn_scale(plan.scale);
-    if (plan.diagonal < plan.keys - 1)
-      attributes.set_diagonal_alignment(fe::DiagonalAlignment_t::TOP_LEFT)
-          .set_diagonal_band_right_bound(static_cast<int>(plan.diagonal));
-    if (plan.masked)
-      attributes.set_bias(input(bias()));
+    attributes.set_attn_scale(call.scale)
+        .set_diagonal_alignment(fe::DiagonalAlignment_t::TOP_LEFT);
+    if (call.leftBound)
+      attributes.set_diagonal_band_left_bound(*call.leftBound);
+    if (call.rightBound)
+      attributes.set_diagonal_band_right_bound(*call.rightBound);
+    if (!call.bias.empty())
+      attributes.set_bias(bias(kBias));
+    if (call.hasLengths)
+      attributes.set_padding_mask(true)
+          .set_seq_len_q(list(kQueryLengths, call.batch, fe::DataType_t::INT32))
+          .set_seq_len_kv(list(kKeyLengths, call.batch, fe::DataType_t::INT32));
+    if (call.ratio > 0.0f)
+      attributes.set_dropout(call.ratio, list(kSeed, 1, fe::DataType_t::INT64),
+                             list(kCounter, 1, fe::DataType_t::INT64));
+    if (call.softcap > 0.0f) {
+      cap = graph.tensor(call.softcap);
+      attributes.set_score_mod([this](auto within, auto scores) {
+        return capping.forward(within, scores, cap);
+      });
+    }
     return attributes;
   }
 
   void describeForward() {
-    const AttentionStrides &s = plan.strides;
     auto [y, statistics] = graph.sdpa(
-        input(ofQueries(kQ, s.q, plan.depth)),
-        input(ofKeys(kK, s.k, plan.depth)),
-        input(ofKeys(kV, s.v, plan.valueDepth)),
+        input(kQ), input(kK), input(kV),
         options<fe::graph::SDPA_attributes>().set_generate_stats(true));
-    output(y, ofQueries(kY, s.y, plan.valueDepth));
-    output(statistics, logSums());
+    heads(kY, y)->set_output(true);
+    logSums(statistics)->set_output(true);
   }
 
   void describeBackward() {
-    const AttentionStrides &s = plan.strides, &g = plan.gradients;
-    auto [dq, dk, dv] = graph.sdpa_backward(
-        input(ofQueries(kQ, s.q, plan.depth)),
-        input(ofKeys(kK, s.k, plan.depth)),
-        input(ofKeys(kV, s.v, plan.valueDepth)),
-        input(ofQueries(kY, s.y, plan.valueDepth)),
-        input(ofQueries(kDy, g.y, plan.valueDepth)), input(logSums()),
-        options<fe::graph::SDPA_backward_attributes>()
-            .set_deterministic_algorithm(true));
-    output(dq, ofQueries(kDq, g.q, plan.depth));
-    output(dk, ofKeys(kDk, g.k, plan.depth));
-    output(dv, ofKeys(kDv, g.v, plan.valueDepth));
+    auto attributes = options<fe::graph::SDPA_backward_attributes>();
+    attributes.set_deterministic_algorithm(call.isDeterministic);
+    if (call.hasBiasGradient)
+      attributes.set_dbias(bias(kDbias));
+    if (call.tokens > 0)
+      attributes.set_max_total_seq_len_q(call.tokens)
+          .set_max_total_seq_len_kv(call.tokens);
+    if (cap)
+      attributes.set_score_mod_bprop([this](auto within, auto gradient) {
+        return capping.backward(within, gradient, cap);
+      });
+    auto [dq, dk, dv] =
+        graph.sdpa_backward(input(kQ), input(kK), input(kV), input(kY),
+                            input(kDy), logSums(newTensor()), attributes);
+    heads(kDq, dq)->set_output(true);
+    heads(kDk, dk)->set_output(true);
+    heads(kDv, dv)->set_output(true);
   }
 
-  AttentionPlan plan;
-  CudnnChoice choice;
+  CudnnCall call;
   fe::graph::Graph graph;
-  std::vector<Operand> operands;
+  fe::graph::attn::score_modifiers::Softcap capping;
+  TensorPointer cap, offsets[4];
+  std::vector<std::int64_t> uids;
   std::int64_t bytes = 0;
 };
 
 } // namespace
 
-std::unique_ptr<CudnnAttention>
-CudnnAttention::make(Device &device, const AttentionPlan &plan,
-                     AttentionPass pass, std::string &obstacle,
-                     std::int64_t mostScoreBytes) {
-  CudnnPlatform platform = {static_cast<CudaDevice &>(device).architecture(),
-                            cudnnGetVersion()};
-  CudnnChoice choice = chooseCudnn(plan, pass, platform, mostScoreBytes);
-  obstacle = choice.obstacle;
-  if (!obstacle.empty())
-    return nullptr;
-  auto attention = std::make_unique<FrontendAttention>(plan, pass, choice);
+CudnnPlatform kernels::cudnnPlatformOf(Device &device) {
+  return {static_cast<CudaDevice &>(device).architecture(), cudnnGetVersion()};
+}
+
+std::unique_ptr<CudnnAttention> CudnnAttention::make(Device &device,
+                                                     const CudnnCall &call,
+                                                     std::string &obstacle) {
+  auto attention = std::make_unique<FrontendAttention>(call);
   obstacle = attention->build(prepareCudnn(device));
   if (!obstacle.empty())
     return nullptr;

@@ -1,7 +1,7 @@
-//===- CudnnAttention.h - One pass of cuDNN's fused attention ---*- C++ -*-===//
+//===- CudnnAttention.h - A graph of cuDNN's fused attention ----*- C++ -*-===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM
-// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
@@ -14,32 +14,63 @@
 #define PARTITA_KERNELS_CUDA_CUDNNATTENTION_H
 
 #include "AttentionSupport.h"
+#include "partita/attention.h"
 
 #include <memory>
+#include <optional>
 
 namespace partita::kernels {
 
-/// The tensors of a pass, before the offsets of their strides. Those that it
-/// does not have are null.
+CudnnPlatform cudnnPlatformOf(Device &device);
+
+/// One call, in cuDNN's terms.
+struct CudnnCall {
+  AttentionPass pass = AttentionPass::forward;
+  DType type = DType::bf16;
+  std::int64_t batch = 0, heads = 0, keyHeads = 0, queries = 0, keys = 0;
+  std::int64_t depth = 0, valueDepth = 0;
+  /// Their offsets are not used.
+  AttentionStrides strides, gradients;
+  float scale = 1.0f, softcap = 0.0f, ratio = 0.0f;
+  /// Query i sees the keys above i - leftBound and up to i + rightBound.
+  std::optional<int> leftBound, rightBound;
+  /// Empty, or [batch or 1, heads or 1, queries, keys]. The bias is dense, and
+  /// so is its gradient.
+  Dims bias;
+  bool hasFloatBias = false, hasBiasGradient = false;
+  bool hasLengths = false;
+  /// Unless it is 0, the tensors are ragged and have room for this many tokens.
+  /// `batch` then counts sequences, and `queries` and `keys` bound their
+  /// length.
+  std::int64_t tokens = 0;
+  bool isDeterministic = true;
+};
+
+/// The addresses of a call, which are multiples of kCudnnAlignment. Those that
+/// it does not have are ignored.
 struct CudnnOperands {
-  const void *q, *k, *v, *y;
-  /// Shaped as the mask.
-  const float *bias;
+  const void *q = nullptr, *k = nullptr, *v = nullptr, *y = nullptr;
+  const void *dq = nullptr, *dk = nullptr, *dv = nullptr, *dy = nullptr;
   /// [batch, heads, queries]: the logarithms of the sums of exponentials.
-  const float *logSums;
-  const void *dy = nullptr, *dq = nullptr, *dk = nullptr, *dv = nullptr;
+  const float *logSums = nullptr;
+  const void *bias = nullptr, *dbias = nullptr;
+  /// [batch]. cuDNN need not write the rows behind them.
+  const std::int32_t *queryLengths = nullptr, *keyLengths = nullptr;
+  /// [batch + 1]: the elements at which sequences begin in q, k, v and y, and
+  /// in their gradients.
+  const std::int32_t *offsets[4] = {};
+  /// Of the generator of dropout.
+  const std::int64_t *seed = nullptr, *counter = nullptr;
 };
 
 class CudnnAttention {
 public:
-  /// Null if cuDNN does not compute this pass; `obstacle` then says why.
+  /// Null if cuDNN refuses the call; `obstacle` then says why.
   static std::unique_ptr<CudnnAttention>
-  make(Device &device, const AttentionPlan &plan, AttentionPass pass,
-       std::string &obstacle, std::int64_t mostScoreBytes = kMostScoreBytes);
+  make(Device &device, const CudnnCall &call, std::string &obstacle);
 
   virtual ~CudnnAttention() = default;
   virtual std::size_t workspaceBytes() const = 0;
-  /// Queues the pass. All addresses are multiples of kCudnnAlignment.
   virtual void run(Stream &stream, const CudnnOperands &operands,
                    void *workspace) const = 0;
 };

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "kernels/AttentionPlan.h"
 #include "train/check/Trial.h"
 
 #include <algorithm>
@@ -18,83 +19,236 @@ namespace {
 
 using Doubles = std::vector<double>;
 
+/// A padded row, one that is padded in front, and a full one.
+constexpr std::int64_t kSamples = 3;
+
 bool hasMargins(const AttentionSizes &s) { return s.mask.size() == 3; }
 
-/// What the mask adds to a score.
-double biasOf(const AttentionSizes &s, const Operand &mask, std::int64_t head,
-              std::int64_t query, std::int64_t key) {
-  if (s.mask.empty())
-    return 0;
-  if (!hasMargins(s))
-    return mask[(head % s.mask[1] * s.mask[2] + query % s.mask[2]) * s.mask[3] +
-                key % s.mask[3]];
-  std::int64_t at = query % s.mask[1] * 2;
-  return double(key) < mask[at] || double(s.keys - 1 - key) < mask[at + 1]
-             ? -INFINITY
-             : 0;
+/// Returns the position of an index in a tensor whose sizes of 1 repeat.
+std::int64_t broadcastAt(const Dims &shape,
+                         std::initializer_list<std::int64_t> index) {
+  std::int64_t at = 0;
+  const std::int64_t *size = shape.data();
+  for (std::int64_t i : index) {
+    at = at * *size + i % *size;
+    ++size;
+  }
+  return at;
 }
 
-/// One sample's result and gradients, of dense tensors.
-struct AttentionDefinition {
-  AttentionDefinition(const AttentionSizes &s, const Operand &q,
-                      const Operand &k, const Operand &v, const Operand &mask,
-                      const Operand &dy)
-      : y(dy.size()), dq(q.size()), dk(k.size()), dv(v.size()) {
-    for (std::int64_t row = 0; row < s.heads * s.queries; ++row) {
-      std::int64_t head = row / s.queries, query = row % s.queries;
-      std::int64_t firstKey = head / (s.heads / s.keyHeads) * s.keys;
-      std::int64_t seen =
-          s.causal ? std::min(query + s.diagonal + 1, s.keys) : s.keys;
-      Doubles p(seen), dp(seen);
-      double total = 0, mean = 0;
-      for (std::int64_t j = 0; j < seen; ++j) {
-        double score = 0;
-        for (std::int64_t f = 0; f < s.depth; ++f)
-          score += q[row * s.depth + f] * k[(firstKey + j) * s.depth + f];
-        for (std::int64_t f = 0; f < s.valueDepth; ++f)
-          dp[j] +=
-              dy[row * s.valueDepth + f] * v[(firstKey + j) * s.valueDepth + f];
-        p[j] = std::exp(s.scale * score + biasOf(s, mask, head, query, j));
-        total += p[j];
-        mean += p[j] * dp[j];
+/// Returns the keys that padding leaves to a sample.
+std::pair<std::int64_t, std::int64_t> unpadded(std::int64_t b,
+                                               std::int64_t keys) {
+  return {b == 1 ? keys / 4 : 0, b == 0 ? keys - keys / 3 : keys};
+}
+
+/// Returns the keys of the packed sample that holds a token. Each row has a
+/// long sample, a shorter one, and then single tokens, as its padding is.
+std::pair<std::int64_t, std::int64_t>
+packedWith(std::int64_t b, std::int64_t token, std::int64_t keys) {
+  const std::int64_t first = keys * (4 + b) / 8, second = keys - keys / 16;
+  if (token < first)
+    return {0, first};
+  if (token < second)
+    return {first, second};
+  return {token, token + 1};
+}
+
+/// Returns a mask that hides keys as real data does.
+Operand makeMask(Trial &trial, const AttentionSizes &s) {
+  std::vector<float> values;
+  if (hasMargins(s)) {
+    for (std::int64_t b = 0; b < s.mask[0]; ++b)
+      for (std::int64_t query = 0; query < s.mask[1]; ++query) {
+        auto [begin, end] = s.mask[1] == 1
+                                ? unpadded(b, s.keys)
+                                : packedWith(b, query % s.keys, s.keys);
+        values.insert(values.end(), {float(begin), float(s.keys - end)});
       }
-      // A query without keys gives zeros.
-      for (std::int64_t j = 0; total > 0 && j < seen; ++j) {
-        std::int64_t key = firstKey + j;
-        double share = p[j] / total;
-        double dscore = s.scale * share * (dp[j] - mean / total);
-        for (std::int64_t f = 0; f < s.depth; ++f) {
-          dq[row * s.depth + f] += dscore * k[key * s.depth + f];
-          dk[key * s.depth + f] += dscore * q[row * s.depth + f];
-        }
-        for (std::int64_t f = 0; f < s.valueDepth; ++f) {
-          y[row * s.valueDepth + f] += share * v[key * s.valueDepth + f];
-          dv[key * s.valueDepth + f] += share * dy[row * s.valueDepth + f];
-        }
+  } else if (!s.mask.empty()) {
+    const Operand terms = trial.draw(elementsOf(s.mask), DType::f32);
+    const bool isPadding = s.mask[1] * s.mask[2] == 1;
+    for (std::int64_t i = 0; i < terms.size(); ++i) {
+      auto [begin, end] = unpadded(i / (terms.size() / s.mask[0]), s.mask[3]);
+      const bool isShown = i % s.mask[3] >= begin && i % s.mask[3] < end;
+      values.push_back(!isShown ? -INFINITY : isPadding ? 0 : float(terms[i]));
+    }
+  }
+  return values.empty() ? trial.draw(1, DType::f32)
+                        : Operand(trial.device, values, DType::f32);
+}
+
+/// As a projection gives them: [batch, rows, heads, features].
+HeadStrides byToken(std::int64_t heads, std::int64_t rows, std::int64_t depth) {
+  return {0, rows * heads * depth, depth, heads * depth};
+}
+
+/// The tensors of both passes.
+struct AttentionCase {
+  AttentionCase(Trial &trial, const AttentionSizes &sizes)
+      : s(sizes), strides{byToken(s.heads, s.queries, s.depth),
+                          byToken(s.keyHeads, s.keys, s.depth),
+                          byToken(s.keyHeads, s.keys, s.valueDepth),
+                          byToken(s.heads, s.queries, s.valueDepth)},
+        q(draw(trial, strides.q)), k(draw(trial, strides.k)),
+        v(draw(trial, strides.v)), y(draw(trial, strides.y)),
+        dq(draw(trial, strides.q)), dk(draw(trial, strides.k)),
+        dv(draw(trial, strides.v)), dy(draw(trial, strides.y)),
+        mask(makeMask(trial, s)),
+        bias(trial.draw(elementsOf(s.bias), DType::f32)),
+        dbias(trial.draw(bias.size(), DType::f32)),
+        statistics(trial.draw(2 * s.batch * s.heads * s.queries, DType::f32)) {}
+
+  Operand draw(Trial &trial, const HeadStrides &of) const {
+    return trial.draw(s.batch * of.batch, s.type);
+  }
+
+  void run(Trial &trial, bool withGradient,
+           const AttentionDropout &dropout = {}) {
+    const Attention forward(trial.device, s, strides, dropout);
+    forward(trial.stream, q.data(), k.data(), v.data(), mask.data<float>(),
+            y.data(), statistics.data<float>(), {}, bias.data<float>());
+    // Constructors may replace the workspace.
+    trial.stream.sync();
+    if (!withGradient)
+      return;
+    const AttentionGrad backward(trial.device, s, strides, strides, dropout);
+    backward(trial.stream, dy.data(), y.data(), statistics.data<float>(),
+             q.data(), k.data(), v.data(), mask.data<float>(), dq.data(),
+             dk.data(), dv.data(), {}, bias.data<float>(), dbias.data<float>());
+    trial.stream.sync();
+  }
+
+  /// What is added to a score, or -infinity.
+  double termOf(std::int64_t b, std::int64_t head, std::int64_t query,
+                std::int64_t key) const {
+    if ((s.causal && key > query + s.diagonal) ||
+        (s.windowed && key < query + s.windowStart))
+      return -INFINITY;
+    double term =
+        s.bias.empty() ? 0 : bias[broadcastAt(s.bias, {b, head, query, key})];
+    if (s.mask.empty())
+      return term;
+    if (!hasMargins(s))
+      return term + mask[broadcastAt(s.mask, {b, head, query, key})];
+    std::int64_t at = broadcastAt(s.mask, {b, query, 0});
+    return double(key) < mask[at] || double(s.keys - 1 - key) < mask[at + 1]
+               ? -INFINITY
+               : term;
+  }
+
+  AttentionSizes s;
+  AttentionStrides strides;
+  Operand q, k, v, y, dq, dk, dv, dy, mask, bias, dbias, statistics;
+};
+
+/// The result and the gradients without dropout.
+struct AttentionDefinition {
+  explicit AttentionDefinition(const AttentionCase &c)
+      : y(c.y.size()), dq(c.q.size()), dk(c.k.size()), dv(c.v.size()),
+        dbias(c.bias.size()) {
+    for (std::int64_t b = 0; b < c.s.batch; ++b)
+      for (std::int64_t head = 0; head < c.s.heads; ++head)
+        for (std::int64_t query = 0; query < c.s.queries; ++query)
+          addQuery(c, b, head, query);
+  }
+
+  void addQuery(const AttentionCase &c, std::int64_t b, std::int64_t head,
+                std::int64_t query) {
+    const AttentionSizes &s = c.s;
+    const std::int64_t keyHead = head / (s.heads / s.keyHeads);
+    const std::int64_t atQ = rowAt(c.strides.q, b, head, query);
+    const std::int64_t atY = rowAt(c.strides.y, b, head, query);
+    Doubles p(s.keys), dp(s.keys), slope(s.keys, 1);
+    double total = 0, mean = 0;
+    for (std::int64_t j = 0; j < s.keys; ++j) {
+      const double term = c.termOf(b, head, query, j);
+      if (std::isinf(term))
+        continue;
+      const std::int64_t atK = rowAt(c.strides.k, b, keyHead, j);
+      const std::int64_t atV = rowAt(c.strides.v, b, keyHead, j);
+      double score = 0;
+      for (std::int64_t f = 0; f < s.depth; ++f)
+        score += s.scale * c.q[atQ + f] * c.k[atK + f];
+      for (std::int64_t f = 0; f < s.valueDepth; ++f)
+        dp[j] += c.dy[atY + f] * c.v[atV + f];
+      if (s.softcap > 0) {
+        const double ratio = std::tanh(score / s.softcap);
+        score = s.softcap * ratio;
+        slope[j] = 1 - ratio * ratio;
+      }
+      p[j] = std::exp(score + term);
+      total += p[j];
+      mean += p[j] * dp[j];
+    }
+    // A query without keys gives zeros.
+    for (std::int64_t j = 0; j < s.keys; ++j) {
+      if (p[j] == 0)
+        continue;
+      const std::int64_t atK = rowAt(c.strides.k, b, keyHead, j);
+      const std::int64_t atV = rowAt(c.strides.v, b, keyHead, j);
+      const double share = p[j] / total, dterm = share * (dp[j] - mean / total);
+      if (!s.bias.empty())
+        dbias[broadcastAt(s.bias, {b, head, query, j})] += dterm;
+      const double dscore = s.scale * slope[j] * dterm;
+      for (std::int64_t f = 0; f < s.depth; ++f) {
+        dq[atQ + f] += dscore * c.k[atK + f];
+        dk[atK + f] += dscore * c.q[atQ + f];
+      }
+      for (std::int64_t f = 0; f < s.valueDepth; ++f) {
+        y[atY + f] += share * c.v[atV + f];
+        dv[atV + f] += share * c.dy[atY + f];
       }
     }
   }
 
-  Doubles y, dq, dk, dv;
+  Doubles y, dq, dk, dv, dbias;
 };
 
 } // namespace
 
-/// Head sizes, grouping and the kind of mask stay.
+/// Head sizes, grouping and the kinds of mask and bias stay.
 static AttentionSizes withShortSequences(AttentionSizes s) {
-  s.batch = 1;
+  s.batch = s.mask.empty() && s.bias.empty() ? 1 : kSamples;
   std::int64_t group = std::min<std::int64_t>(s.heads / s.keyHeads, 2);
   s.keyHeads = std::min<std::int64_t>(s.keyHeads, 2);
   s.heads = group * s.keyHeads;
   s.queries = shrunk(s.queries, 128);
   s.keys = shrunk(s.keys, 128);
   s.diagonal = std::clamp<std::int64_t>(s.diagonal, 0, s.keys / 2);
+  s.windowStart = std::clamp<std::int64_t>(s.windowStart, -s.keys / 2, 0);
+  s.outside = -INFINITY;
   s.scale = 1 / std::sqrt(float(s.depth));
-  const Dims full = hasMargins(s) ? Dims{1, s.queries, 2}
-                                  : Dims{1, s.heads, s.queries, s.keys};
+  // The usual caps lie far above these scores.
+  s.softcap = std::min(s.softcap, 1.0f);
+  s.maskRepeats = false;
+  s.maskStart = 0;
+  const Dims scores = {s.batch, s.heads, s.queries, s.keys};
+  const Dims full = hasMargins(s) ? Dims{s.batch, s.queries, 2} : scores;
   for (std::size_t i = 0; i < s.mask.size(); ++i)
-    s.mask[i] = s.mask[i] == 1 ? 1 : full[i];
+    s.mask[i] = i > 0 && s.mask[i] == 1 ? 1 : full[i];
+  for (std::size_t i = 0; i < s.bias.size(); ++i)
+    s.bias[i] = s.bias[i] == 1 ? 1 : scores[i];
   return s;
+}
+
+/// A library draws masks that the host does not know. But y is linear in v, so
+/// the sum of dy y equals that of dv v if both passes have drawn the same.
+static void checkDropout(Trial &trial, AttentionCase &c, double tolerance) {
+  const AttentionSizes &s = c.s;
+  c.run(trial, /*withGradient=*/true,
+        {0.5f, 0, {s.batch, s.heads, s.queries, s.keys}, {0, 0, 0, 0}});
+  c.y.fetch(trial.device);
+  c.dv.fetch(trial.device);
+  auto byFeature = [&](const Operand &value, const Operand &gradient) {
+    std::vector<float> sums(s.valueDepth);
+    for (std::int64_t i = 0; i < value.size(); ++i)
+      sums[i % s.valueDepth] += float(value[i] * gradient[i]);
+    return sums;
+  };
+  const std::vector<float> expected = byFeature(c.y, c.dy);
+  Operand found(trial.device, byFeature(c.v, c.dv), DType::f32);
+  trial.expect(found, tolerance, [&](std::int64_t at) { return expected[at]; });
 }
 
 void check::run(Trial &trial, const AttentionCall &call) {
@@ -102,39 +256,21 @@ void check::run(Trial &trial, const AttentionCall &call) {
   if (elementsOf({given.batch, given.heads, given.queries, given.keys,
                   given.depth, given.valueDepth}) == 0)
     return;
-  AttentionSizes s = withShortSequences(given);
-  auto dense = [](std::int64_t heads, std::int64_t rows, std::int64_t depth) {
-    return HeadStrides{0, heads * rows * depth, rows * depth, depth};
-  };
-  const AttentionStrides strides{dense(s.heads, s.queries, s.depth),
-                                 dense(s.keyHeads, s.keys, s.depth),
-                                 dense(s.keyHeads, s.keys, s.valueDepth),
-                                 dense(s.heads, s.queries, s.valueDepth)};
-  auto draw = [&](const HeadStrides &of) {
-    return trial.draw(of.batch, s.type);
-  };
-  Operand q = draw(strides.q), k = draw(strides.k), v = draw(strides.v);
-  Operand y = draw(strides.y), dy = draw(strides.y);
-  Operand mask = trial.draw(elementsOf(s.mask), DType::f32);
-  Operand statistics = trial.draw(2 * s.heads * s.queries, DType::f32);
-  const AttentionDefinition exact(s, q, k, v, mask, dy);
+  AttentionCase c(trial, withShortSequences(given));
+  const AttentionDefinition exact(c);
+  const double tolerance = given.type == DType::f32 ? 1e-4 : 5e-2;
   auto expect = [&](Operand &found, const Doubles &expected) {
-    trial.expect(found, s.type == DType::f32 ? 1e-4 : 5e-2,
+    trial.expect(found, tolerance,
                  [&](std::int64_t at) { return expected[at]; });
   };
-  const Attention forward(trial.device, s, strides);
-  forward(trial.stream, q.data(), k.data(), v.data(), mask.data<float>(),
-          y.data(), statistics.data<float>());
+  c.run(trial, call.isGradient);
   if (!call.isGradient)
-    return expect(y, exact.y);
-  // Constructors may replace the workspace.
-  trial.stream.sync();
-  Operand dq = draw(strides.q), dk = draw(strides.k), dv = draw(strides.v);
-  const AttentionGrad backward(trial.device, s, strides, strides);
-  backward(trial.stream, dy.data(), y.data(), statistics.data<float>(),
-           q.data(), k.data(), v.data(), mask.data<float>(), dq.data(),
-           dk.data(), dv.data());
-  expect(dq, exact.dq);
-  expect(dk, exact.dk);
-  expect(dv, exact.dv);
+    return expect(c.y, exact.y);
+  expect(c.dq, exact.dq);
+  expect(c.dk, exact.dk);
+  expect(c.dv, exact.dv);
+  if (given.trainsBias)
+    expect(c.dbias, exact.dbias);
+  if (given.fast)
+    checkDropout(trial, c, tolerance);
 }

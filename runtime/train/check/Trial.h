@@ -18,7 +18,7 @@ namespace partita::check {
 /// Elements on the device and, as floats, on the host.
 class Operand {
 public:
-  /// Of -1, 0 and 1, which every type holds exactly.
+  /// Of -1, 0 and 1, which every type holds exactly, unless the type is f32.
   Operand(Device &device, std::vector<float> values, DType type);
 
   template <typename T = void> T *data() {

@@ -17,6 +17,7 @@
 
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -26,12 +27,14 @@
 namespace emulation {
 /// How many graphs this process has executed.
 std::int64_t attentionCalls();
+/// How many queries, of all heads, its forward graphs have computed so far.
+std::int64_t attentionQueries();
 } // namespace emulation
 
 // NOLINTBEGIN(readability-identifier-naming)
 namespace cudnn_frontend {
 
-enum class DataType_t { NOT_SET, FLOAT, HALF, BFLOAT16 };
+enum class DataType_t { NOT_SET, FLOAT, HALF, BFLOAT16, INT32, INT64 };
 enum class HeurMode_t { A };
 enum class DiagonalAlignment_t { TOP_LEFT };
 
@@ -55,27 +58,73 @@ struct Tensor_attributes {
   std::vector<std::int64_t> dim, stride;
   DataType_t type = DataType_t::NOT_SET;
   bool isOutput = false;
+  std::shared_ptr<Tensor_attributes> offsets;
+  /// The value of a scalar, or the cap that scores have been given.
+  float number = 0.0f;
 
   PARTITA_SETTER(Tensor_attributes, set_uid, uid)
   PARTITA_SETTER(Tensor_attributes, set_dim, dim)
   PARTITA_SETTER(Tensor_attributes, set_stride, stride)
   PARTITA_SETTER(Tensor_attributes, set_data_type, type)
   PARTITA_SETTER(Tensor_attributes, set_output, isOutput)
+  PARTITA_SETTER(Tensor_attributes, set_ragged_offset, offsets)
 };
 using SharedTensor = std::shared_ptr<Tensor_attributes>;
 
+struct Graph;
+using ScoreModifier =
+    std::function<SharedTensor(std::shared_ptr<Graph>, SharedTensor)>;
+
+namespace attn::score_modifiers {
+/// The only modifier of scores that is emulated. Both parts return their cap.
+struct Softcap {
+  SharedTensor forward(std::shared_ptr<Graph>, SharedTensor, SharedTensor cap) {
+    hasRun = true;
+    return cap;
+  }
+  /// It needs the scores that `forward` has seen in the same graph.
+  SharedTensor backward(std::shared_ptr<Graph>, SharedTensor,
+                        SharedTensor cap) const {
+    return hasRun ? cap : nullptr;
+  }
+
+  bool hasRun = false;
+};
+} // namespace attn::score_modifiers
+
 struct ScoreOptions {
-  float scale = 1.0f;
+  float scale = 1.0f, dropout = 0.0f;
   DiagonalAlignment_t alignment = DiagonalAlignment_t::TOP_LEFT;
-  std::optional<int> rightBound;
-  SharedTensor bias;
+  std::optional<int> leftBound, rightBound;
+  bool hasPaddingMask = false;
+  SharedTensor bias, queryLengths, keyLengths, seed, counter;
+  ScoreModifier modifier;
+
+  /// Of the backward pass.
+  bool isDeterministic = false;
+  SharedTensor dbias;
+  std::optional<std::int64_t> mostQueries, mostKeys;
+  ScoreModifier modifierGradient;
 };
 
 template <typename Self> struct ScoreSetters : ScoreOptions {
   PARTITA_SETTER(Self, set_attn_scale, scale)
   PARTITA_SETTER(Self, set_diagonal_alignment, alignment)
+  PARTITA_SETTER(Self, set_diagonal_band_left_bound, leftBound)
   PARTITA_SETTER(Self, set_diagonal_band_right_bound, rightBound)
   PARTITA_SETTER(Self, set_bias, bias)
+  PARTITA_SETTER(Self, set_padding_mask, hasPaddingMask)
+  PARTITA_SETTER(Self, set_seq_len_q, queryLengths)
+  PARTITA_SETTER(Self, set_seq_len_kv, keyLengths)
+  PARTITA_SETTER(Self, set_score_mod, modifier)
+
+  Self &set_dropout(float probability, SharedTensor ofSeed,
+                    SharedTensor ofOffset) {
+    dropout = probability;
+    seed = std::move(ofSeed);
+    counter = std::move(ofOffset);
+    return static_cast<Self &>(*this);
+  }
 };
 
 struct SDPA_attributes : ScoreSetters<SDPA_attributes> {
@@ -84,9 +133,13 @@ struct SDPA_attributes : ScoreSetters<SDPA_attributes> {
 };
 
 struct SDPA_backward_attributes : ScoreSetters<SDPA_backward_attributes> {
-  bool isDeterministic = false;
   PARTITA_SETTER(SDPA_backward_attributes, set_deterministic_algorithm,
                  isDeterministic)
+  PARTITA_SETTER(SDPA_backward_attributes, set_dbias, dbias)
+  PARTITA_SETTER(SDPA_backward_attributes, set_max_total_seq_len_q, mostQueries)
+  PARTITA_SETTER(SDPA_backward_attributes, set_max_total_seq_len_kv, mostKeys)
+  PARTITA_SETTER(SDPA_backward_attributes, set_score_mod_bprop,
+                 modifierGradient)
 };
 
 struct Graph {
@@ -99,6 +152,11 @@ struct Graph {
 
   static SharedTensor tensor(const Tensor_attributes &attributes) {
     return std::make_shared<Tensor_attributes>(attributes);
+  }
+  static SharedTensor tensor(float scalar) {
+    auto made = std::make_shared<Tensor_attributes>();
+    made->number = scalar;
+    return made;
   }
   /// Returns O and Stats.
   std::array<SharedTensor, 2> sdpa(SharedTensor q, SharedTensor k,
@@ -119,6 +177,8 @@ struct Graph {
   ScoreOptions options;
   /// Q, K, V, O and Stats; in the backward pass also dO, dQ, dK and dV.
   std::vector<SharedTensor> tensors;
+  /// 0 if the scores are not capped.
+  float cap = 0.0f;
   bool isBuilt = false;
 };
 

@@ -136,7 +136,8 @@ cudaError_t cudaGetDeviceProperties(cudaDeviceProp *properties, int device) {
   std::memcpy(properties->uuid.bytes, "emulated", 8);
   std::memcpy(properties->uuid.bytes + 8, &device, sizeof(device));
   properties->totalGlobalMem = settings().memory;
-  properties->major = 9;
+  properties->major = settings().architecture / 10;
+  properties->minor = settings().architecture % 10;
   // One thread does all of a device's work.
   properties->multiProcessorCount = 1;
   properties->l2CacheSize = 1 << 20;

@@ -67,6 +67,8 @@ static Settings read() {
   Settings read;
   read.devices = static_cast<int>(numberOf(
       "PARTITA_EMULATION_DEVICES", read.devices, 0, Settings::kMostDevices));
+  read.architecture = static_cast<int>(
+      numberOf("PARTITA_EMULATION_ARCH", read.architecture, 50, 129));
   read.memory = numberOf("PARTITA_EMULATION_MEMORY", read.memory, 1,
                          std::uint64_t(1) << 46);
   read.seed = numberOf("PARTITA_EMULATION_SEED", read.seed, 0, ~0ull);

@@ -9,6 +9,7 @@
 // Everything that can be set, as environment variables:
 //
 //   PARTITA_EMULATION_DEVICES   number of GPUs (8)
+//   PARTITA_EMULATION_ARCH      their compute capability, as 86 for 8.6 (90)
 //   PARTITA_EMULATION_MEMORY    bytes of memory of each (4294967296)
 //   PARTITA_EMULATION_SEED      shakes order and timing; 0: neither (0)
 //   PARTITA_EMULATION_PATIENCE  milliseconds without any progress after which
@@ -51,6 +52,7 @@ struct Settings {
   static constexpr int kMostDevices = 1024;
 
   int devices = 8;
+  int architecture = 90;
   std::size_t memory = std::size_t(4) << 30;
   std::uint64_t seed = 0;
   std::chrono::milliseconds patience{60000};
