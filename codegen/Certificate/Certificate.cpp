@@ -261,6 +261,9 @@ private:
     list("fetches", facts.fetches);
     if (facts.update >= 0)
       to << ",\"update\":" << facts.update;
+    if (facts.copy.end > facts.copy.begin)
+      to << ",\"copy\":{\"name\":" << quoted(facts.copyName)
+         << ",\"value\":" << bytesText(facts.copy) << "}";
     to << "}";
   }
 

@@ -13,6 +13,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Kernels/Terms.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "mlir/IR/Matchers.h"
 #include <cmath>
@@ -78,7 +79,8 @@ bool isSumOfArguments(spmd::LaunchOp launch) {
   return llvm::all_of(launch.getBody().front(), [](Operation &op) {
     StringRef name = op.getName().getStringRef();
     return name == "arith.addf" || name == "arith.subf" ||
-           name == "arith.negf" || isa<spmd::YieldOp>(op) || isZero(&op);
+           name == "arith.negf" || name == "arith.truncf" ||
+           name == "arith.extf" || isa<spmd::YieldOp>(op) || isZero(&op);
   });
 }
 
@@ -106,6 +108,12 @@ bool takesLoss(Operation *op) {
          (launch.getKernel() == nn::AccumulateOp::getOperationName() ||
           (dist::GossipAttr::of(op) && launch.getInputs().size() == 1 &&
            llvm::any_of(launch.getOutputs(), isResult)));
+}
+
+/// Whether `launch` itself adds all that a micro-batch has for a sum.
+bool isOnlyTerm(spmd::LaunchOp launch) {
+  SmallVector<nn::SumTerm> terms = nn::termsOf(launch.getParamsAttr());
+  return !terms.empty() && terms.front().count == 1;
 }
 
 class Facts {
@@ -148,7 +156,8 @@ public:
     // the samples apart.
     if (!reduce || reduce.getKind() != nn::ReduceKind::sum ||
         tensorOf(result).getRank() > 0 || !isOfLoss ||
-        (!isResult(result) && llvm::none_of(result.getUsers(), takesLoss)))
+        (!isResult(result) && !isOnlyTerm(launch) &&
+         llvm::none_of(result.getUsers(), takesLoss)))
       return std::nullopt;
     MeanFacts mean = meanOf(space.operands[0], op->getOperand(0),
                             reduce.getScale().convertToDouble());

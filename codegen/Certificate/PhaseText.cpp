@@ -14,6 +14,7 @@
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/NN/Kernels/Terms.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
@@ -297,6 +298,17 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";
   list("reads", launch.getInputs());
   list("writes", launch.getOutputs());
+  if (auto terms = nn::termsOf(launch.getParamsAttr()); !terms.empty()) {
+    os << ",\"adds\":[";
+    llvm::interleave(
+        terms, os,
+        [&](const nn::SumTerm &term) {
+          os << '[' << term.output << ',' << term.index << ',' << term.count
+             << ']';
+        },
+        ",");
+    os << "]";
+  }
   if (!facts.by.empty()) {
     os << ",\"partial\":[";
     llvm::interleave(
@@ -385,6 +397,8 @@ ParameterFacts PhaseText::factsOf(StringRef parameter,
   ParameterFacts facts;
   facts.value = find(spmd::Purpose::variable, parameter, group);
   facts.gradient = find(spmd::Purpose::gradient, parameter, group);
+  facts.copyName = spmd::copyNameOf(symbols.lookup(parameter));
+  facts.copy = find(spmd::Purpose::downcast, facts.copyName, group);
   // Where servers update, the ranks of the grid have no state.
   for (StringRef state : states)
     if (findBuffer(spmd::Purpose::variable, state, group))

@@ -33,6 +33,9 @@ std::string typeText(mlir::Type element);
 /// What a step does with a parameter.
 struct ParameterFacts {
   ByteRange value, gradient;
+  /// The 16-bit copy, if there is one.
+  llvm::StringRef copyName;
+  ByteRange copy;
   std::vector<ByteRange> states;
   /// Calls that carry the gradient; calls that fetch the value.
   llvm::SmallVector<int64_t> calls, fetches;

@@ -223,13 +223,13 @@ void CpuPrinter::printKernel(raw_ostream &os,
   loop(inner);
   // GCC keeps the objects of a simd loop's own body in arrays, and then makes
   // no vector loop. Those of a function that it inlines stay in registers.
-  bool hasObjects =
-      !kernel.isGuarded && (mentions(code, "Bf16") ||
-                            any_of(kernel.operands, [](const auto &operand) {
-                              return operand.type == "Bf16";
-                            }));
+  bool hasObjects = mentions(code, "Bf16") ||
+                    any_of(kernel.operands, [](const auto &operand) {
+                      return operand.type == "Bf16";
+                    });
   if (hasObjects) {
-    line("[&]() __attribute__((always_inline)) {");
+    line((kernel.isGuarded ? "const bool isSkipped = " : "") +
+         std::string("[&]() __attribute__((always_inline)) {"));
     depth += 2;
   }
   for (const std::string &statement : inside)
@@ -250,11 +250,14 @@ void CpuPrinter::printKernel(raw_ostream &os,
       }
     }
   if (hasObjects) {
+    if (kernel.isGuarded)
+      line("return isBad;");
     depth -= 2;
     line("}();");
   }
   if (kernel.isGuarded)
-    line("bad = firstBadLine(bad, i, isBad);");
+    line(std::string("bad = firstBadLine(bad, i, ") +
+         (hasObjects ? "isSkipped" : "isBad") + ");");
   while (depth > 4) {
     depth -= 2;
     line("}");

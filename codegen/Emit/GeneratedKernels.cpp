@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Emit/GeneratedKernels.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -94,6 +95,23 @@ LogicalResult checkElements(const Launch &launch, const Buffer &buffer,
          << "kernel '" << launch.kernel() << "' cannot hold elements of "
          << buffer.elementType << " (buffer '" << buffer.name()
          << "'): expected " << (updates ? "f32" : cTypeNames(halves));
+}
+
+bool holdsCopies(const Buffer &buffer) {
+  return isa<BFloat16Type, Float16Type>(buffer.elementType);
+}
+
+/// Makes `kernel` also write its first result rounded to `type`. The copy thus
+/// follows its parameter even where an update leaves that alone.
+void addCopy(GeneratedKernel &kernel, const std::string &type) {
+  kernel.operands.push_back({"copy", type, false, true, {true}});
+  kernel.code = [type, inner = kernel.code](ArrayRef<std::string> names) {
+    ScalarCode code = inner(names);
+    code.statements.push_back("const float kept = " + code.results[0] + ";");
+    code.results[0] = "kept";
+    code.results.push_back("static_cast<" + type + ">(kept)");
+    return code;
+  };
 }
 
 /// The operands' part of a kernel's key.
@@ -288,7 +306,8 @@ ScalarCode GeneratedKernels::used() const {
 }
 
 bool GeneratedKernels::generates(StringRef kernel) {
-  return kernel == "nn.fused" || nn::optimizerOfKernel(kernel);
+  return kernel == "nn.fused" || kernel == spmd::kDowncastKernel ||
+         nn::optimizerOfKernel(kernel);
 }
 
 FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
@@ -299,8 +318,13 @@ FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
                              /*halves=*/true)))
       return failure();
   for (unsigned i = 0; i < launch.numOutputs(); ++i)
-    if (failed(checkElements(launch, launch.output(i), updates, halves)))
+    if (failed(checkElements(launch, launch.output(i),
+                             updates && !(i + 1 == launch.numOutputs() &&
+                                          holdsCopies(launch.output(i))),
+                             halves)))
       return failure();
+  if (launch.kernel() == spmd::kDowncastKernel)
+    return addDowncast(launch, names);
   return updates ? addUpdate(launch, names) : addFused(launch, names);
 }
 
@@ -378,6 +402,31 @@ FailureOr<GeneratedCall> GeneratedKernels::addFused(const Launch &launch,
   return call;
 }
 
+FailureOr<GeneratedCall> GeneratedKernels::addDowncast(const Launch &launch,
+                                                       Names &names) {
+  if (launch.numInputs() != 1 || launch.numOutputs() != 1 ||
+      !holdsCopies(launch.output(0)))
+    return launch.op().emitError() << "kernel '" << launch.kernel()
+                                   << "' takes one input and one 16-bit output";
+  std::string type = cType(launch.output(0).elementType, halves);
+  GeneratedKernel kernel;
+  kernel.purpose = "the 16-bit copies of parameters";
+  kernel.operands = {{"p", "float", true, false, {true}},
+                     {"copy", type, false, true, {true}}};
+  kernel.code = [type](ArrayRef<std::string> values) {
+    ScalarCode code;
+    code.results = {"static_cast<" + type + ">(" + values[0] + ")"};
+    code.reads = {1};
+    return code;
+  };
+  GeneratedCall call;
+  call.sizes = {launch.input(0).elements()};
+  call.buffers = {&launch.input(0), &launch.output(0)};
+  call.kernel = &find(std::move(kernel), launch.kernel(), "downcastParameters",
+                      launch, call.sizes, names);
+  return call;
+}
+
 FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
                                                      Names &names) {
   DictionaryAttr params = launch.op().getParamsAttr();
@@ -393,13 +442,15 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
   nn::UpdateFormula formula(optimizer, values);
   size_t tensors = formula.results.size() + 1;
   bool hasFactor = launch.numInputs() == tensors + 1;
+  const Buffer &last = launch.output(launch.numOutputs() - 1);
+  bool hasCopy = holdsCopies(last);
   if (launch.numInputs() != tensors + hasFactor ||
-      launch.numOutputs() != tensors - 1)
+      launch.numOutputs() != tensors - 1 + hasCopy)
     return launch.op().emitError()
            << "kernel '" << launch.kernel()
            << "' with these hyperparameters takes " << tensors << " inputs and "
-           << tensors - 1 << " outputs, found " << launch.numInputs() << " and "
-           << launch.numOutputs();
+           << tensors - 1 + hasCopy << " outputs, found " << launch.numInputs()
+           << " and " << launch.numOutputs();
   GeneratedKernel kernel = kernelOf(formula, hasFactor);
   kernel.purpose = "the update of " + optimizer.name.str() +
                    (hasFactor ? ", with gradients times k" : "");
@@ -407,21 +458,39 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
   call.sizes = {launch.input(0).elements()};
   for (unsigned i = 0; i < launch.numInputs(); ++i)
     call.buffers.push_back(&launch.input(i));
+  if (hasCopy) {
+    addCopy(kernel, cType(last.elementType, halves));
+    kernel.purpose += ", and the 16-bit copy of its result";
+    call.buffers.push_back(&last);
+  }
   // All buckets with the same per-step scalars share their variables.
-  TermPrinter host{
-      /*isDouble=*/true,
-      {{formula.lr.name, "rank.lr"}, {formula.t.name, "rank.updateIndex"}},
-      {}};
+  // A GPU may get a step before the host knows whether loss scaling has skipped
+  // the last one, and so how many updates there have been.
+  bool isCountOpen =
+      halves &&
+      launch.op()->getParentOfType<ModuleOp>()->hasAttr(nn::kUnscaleAttr);
+  TermPrinter host{/*isDouble=*/true,
+                   {{formula.lr.name, "rank.lr"},
+                    {formula.t.name, isCountOpen ? "t" : "rank.updateIndex"}},
+                   {}};
   SmallVector<std::string> scalars;
-  for (const auto &scalar : formula.scalars)
+  SmallVector<bool> isCounted;
+  for (const auto &scalar : formula.scalars) {
+    host.uses.clear();
     scalars.push_back(host.print(scalar.value));
+    isCounted.push_back(isCountOpen && host.uses.contains(formula.t.name));
+  }
   std::vector<std::string> &variables = scalarNames[llvm::join(scalars, ";")];
   for (auto [i, scalar] : llvm::enumerate(formula.scalars)) {
     if (i == variables.size())
       variables.push_back(names.make(scalar.symbol));
-    kernel.scalars.push_back({scalar.symbol.str(), "float"});
+    kernel.scalars.push_back(
+        {scalar.symbol.str(), isCounted[i] ? "CountedScalar" : "float"});
     call.preparation.push_back("const auto " + variables[i] + " =");
-    call.preparation.push_back("    static_cast<float>(" + scalars[i] + ");");
+    call.preparation.push_back(
+        isCounted[i] ? "    CountedScalar(rank, [&](std::int64_t t) { return " +
+                           scalars[i] + "; });"
+                     : "    static_cast<float>(" + scalars[i] + ");");
   }
   call.scalars = variables;
   TermPrinter body;

@@ -138,6 +138,8 @@ public:
 private:
   mlir::FailureOr<GeneratedCall> addFused(const Launch &launch, Names &names);
   mlir::FailureOr<GeneratedCall> addUpdate(const Launch &launch, Names &names);
+  mlir::FailureOr<GeneratedCall> addDowncast(const Launch &launch,
+                                             Names &names);
   GeneratedKernel &find(GeneratedKernel kernel, llvm::StringRef key,
                         llvm::StringRef title, const Launch &launch,
                         llvm::ArrayRef<Number> sizes, Names &names);

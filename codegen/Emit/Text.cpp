@@ -29,24 +29,28 @@ constexpr size_t kColumns = 80;
 // Words of the language, macros of the standard headers, and what the runtime
 // and emitted programs call by these names.
 constexpr const char *kReserved[] = {
-    "alignas",  "alignof",  "and",      "and_eq",    "asm",        "auto",
-    "bitand",   "bitor",    "bool",     "break",     "case",       "catch",
-    "char",     "class",    "compl",    "concept",   "const",      "constexpr",
-    "continue", "decltype", "default",  "delete",    "do",         "double",
-    "else",     "enum",     "explicit", "export",    "extern",     "false",
-    "final",    "float",    "for",      "friend",    "goto",       "if",
-    "inline",   "int",      "long",     "mutable",   "namespace",  "new",
-    "noexcept", "not",      "not_eq",   "nullptr",   "operator",   "or",
-    "or_eq",    "override", "private",  "protected", "public",     "register",
-    "requires", "return",   "short",    "signed",    "sizeof",     "static",
-    "struct",   "switch",   "template", "this",      "throw",      "true",
-    "try",      "typedef",  "typeid",   "typename",  "union",      "unsigned",
-    "using",    "virtual",  "void",     "volatile",  "while",      "xor",
-    "xor_eq",   "assert",   "errno",    "stdin",     "stdout",     "stderr",
-    "linux",    "unix",     "signbit",  "isnan",     "isinf",      "main",
-    "std",      "partita",  "rank",     "device",    "compute",    "comm",
-    "at",       "step",     "eval",     "predict",   "accumulate", "s",
-    "data_t",   "program",  "stream",   "layer"};
+    "alignas",    "alignof",   "and",       "and_eq",      "asm",
+    "auto",       "bitand",    "bitor",     "bool",        "break",
+    "case",       "catch",     "char",      "class",       "compl",
+    "concept",    "const",     "constexpr", "continue",    "decltype",
+    "default",    "delete",    "do",        "double",      "else",
+    "enum",       "explicit",  "export",    "extern",      "false",
+    "final",      "float",     "for",       "friend",      "goto",
+    "if",         "inline",    "int",       "long",        "mutable",
+    "namespace",  "new",       "noexcept",  "not",         "not_eq",
+    "nullptr",    "operator",  "or",        "or_eq",       "override",
+    "private",    "protected", "public",    "register",    "requires",
+    "return",     "short",     "signed",    "sizeof",      "static",
+    "struct",     "switch",    "template",  "this",        "throw",
+    "true",       "try",       "typedef",   "typeid",      "typename",
+    "union",      "unsigned",  "using",     "virtual",     "void",
+    "volatile",   "while",     "xor",       "xor_eq",      "assert",
+    "errno",      "stdin",     "stdout",    "stderr",      "linux",
+    "unix",       "signbit",   "isnan",     "isinf",       "main",
+    "std",        "partita",   "rank",      "device",      "compute",
+    "comm",       "at",        "step",      "eval",        "predict",
+    "accumulate", "refresh",   "s",         "data_t",      "program",
+    "stream",     "layer",     "storeOf",   "accumulating"};
 
 bool isKept(char c) { return isAlnum(c); }
 

@@ -235,7 +235,7 @@ LogicalResult printMeasuringProgram(ModuleOp module,
   LaunchTable table(target.hasHalves());
   for (const Group &group : schedule->groups)
     for (const Phase &phase : group.phases) {
-      if (phase.kind == spmd::Phase::eval || phase.kind == spmd::Phase::predict)
+      if (phase.kind != spmd::Phase::step)
         continue;
       for (const Action &action : phase.actions)
         if (isa<spmd::LaunchOp>(action.op()) && !isPartOfMove(action.op()) &&

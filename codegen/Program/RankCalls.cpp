@@ -280,7 +280,8 @@ void RankPrinter::printGather(raw_ostream &os) {
       if (!launch)
         continue;
       for (Value state : launch.getOutputs().drop_front())
-        if (!spmd::shardOf(state))
+        if (!spmd::shardOf(state) &&
+            llvm::is_contained(launch.getInputs(), state))
           owned += "        {" + memberNames[&phase.buffer(state)] + ", " +
                    sharesOf(phase, action) + "},\n";
       if (hasServers)

@@ -367,6 +367,8 @@ void RankPrinter::printMembers(raw_ostream &os) {
   constexpr std::pair<spmd::Purpose, StringRef> kTitles[] = {
       {spmd::Purpose::input, "What a step reads."},
       {spmd::Purpose::variable, "What lives from step to step."},
+      {spmd::Purpose::downcast,
+       "16-bit copies of parameters, made by updates."},
       {spmd::Purpose::gradient, "Gradients, kept until the next step."},
       {spmd::Purpose::accumulator, "Sums over the micro-batches of a step."},
       {spmd::Purpose::gathered, "Sharded parameters, while they are gathered."},

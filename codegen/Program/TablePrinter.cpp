@@ -146,6 +146,7 @@ LogicalResult TablePrinter::collect() {
         }
         case spmd::Purpose::accumulator:
         case spmd::Purpose::bucket:
+        case spmd::Purpose::downcast:
         case spmd::Purpose::gathered:
         case spmd::Purpose::unreduced:
         case spmd::Purpose::temporary:
@@ -391,6 +392,8 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
+  if (module->hasAttr(nn::kUnscaleAttr))
+    os << "  p.followsSkippedSteps = true;\n";
   os << "  p.isResumable = true;\n";
   printSyncTables(os, schedule);
   if (!gradients.empty())

@@ -10,6 +10,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Partition/ClassProgram.h"
+#include "dialects/Dist/Interfaces/Downcasts.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -200,6 +202,7 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
       OpBuilder::atBlockEnd(body).create<func::ReturnOp>(terminator->getLoc());
   nn::PassBuilder inner(exit);
   collectEager();
+  sentInBf16 = valuesSentInBf16(function);
   for (Value argument : function.getArguments())
     moveEagerly(inner, argument);
   for (Operation &op : function.front().without_terminator()) {
@@ -227,16 +230,25 @@ Value ClassProgram::moved(OpBuilder &builder, Value value, LayoutAttr want,
                           Location user) {
   LayoutAttr have = layouts.of(value);
   RankedTensorType type = nn::tensorType(value);
+  Value x = mapping.lookup(value);
+  const auto &path = paths.find(type, have, want);
+  if (path.empty())
+    return x;
   // Moves are between layouts in the simplest words.
   LayoutAttr at =
       toAttr(builder.getContext(), grid,
              simplify(toGrid(grid), toLayout(grid, have), sizesOf(type)));
-  Value x = mapping.lookup(value);
-  for (const Move &move : paths.find(type, have, want)) {
+  for (const Move &move : path) {
     LayoutAttr to = toAttr(builder.getContext(), grid, move.to);
     Value &known = moves[{value, to}];
-    if (!known)
+    if (!known) {
       known = makeMove(builder, value, x, move, at, to, user);
+      // A halo is too small to pay for casting the whole shard, and the factors
+      // of a gradient and results stay exact.
+      if (sentInBf16.contains(value) && !eager.count(value) &&
+          move.kind != MoveKind::slice && move.kind != MoveKind::haloExchange)
+        known.getDefiningOp()->setAttr(kDowncastAttr, builder.getUnitAttr());
+    }
     x = known;
     at = to;
   }

@@ -102,6 +102,7 @@ private:
   llvm::DenseMap<mlir::Value,
                  llvm::SmallVector<std::pair<dist::LayoutAttr, mlir::Location>>>
       eager;
+  llvm::DenseSet<mlir::Value> sentInBf16;
   /// How the gradient is combined that is moved now; null for other values.
   dist::SyncAttr sync;
 };

@@ -166,9 +166,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
     manager.addPass(createMixedPrecision(mixed));
   }
   // When all users of a weight are known, and the type that each multiplies.
-  CompressWeightsOptions compress;
-  compress.followsPrecision = spellingOf(options.frozenType) == "auto";
-  manager.addPass(createCompressWeights(compress));
+  manager.addPass(createCompressWeights());
   // Before planning, which counts the activations that are saved.
   manager.addPass(createRematerialize());
   manager.addPass(createVerifyTrain());

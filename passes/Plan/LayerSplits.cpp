@@ -100,9 +100,12 @@ std::optional<SmallVector<int, 6>> alignProduct(MatmulOp gradient,
 bool isTableGradient(Operation *gradient, Operation *forward) {
   auto scatter = dyn_cast<ScatterAddOp>(gradient);
   auto gather = dyn_cast<GatherOp>(forward);
-  return scatter && gather && gather.getTable().getDefiningOp<ReadOp>() &&
-         scatter.getIndices() == gather.getIndices() &&
-         scatter.getType() == gather.getTable().getType();
+  if (!scatter || !gather || scatter.getIndices() != gather.getIndices())
+    return false;
+  Value table = gather.getTable();
+  if (auto copy = table.getDefiningOp<CastOp>())
+    table = copy.getX();
+  return table.getDefiningOp<ReadOp>() && scatter.getType() == table.getType();
 }
 
 SmallVector<int, 6> alignNames(mlir::Operation *gradient,

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Recompute/ForwardPass.h"
+#include "dialects/Dist/Interfaces/Downcasts.h"
 #include <numeric>
 
 using namespace mlir;
@@ -73,7 +74,13 @@ void ForwardPass::addLayer(Operation *op, SymbolTable &symbols) {
           (nn::isConstant(role) && isOwn))
         layer.weights.push_back(weight);
     } else if (isOwn) {
-      if (!isa<nn::ReshapeOp>(producer))
+      // The 16-bit copy of a trained weight is kept in any case.
+      nn::ReadOp weight = dist::weightCastBy(producer);
+      bool isKept =
+          weight &&
+          symbols.lookup<nn::VariableOp>(weight.getVariable()).getRole() ==
+              nn::Role::parameter;
+      if (!isa<nn::ReshapeOp>(producer) && !isKept)
         layer.savedBytes += savedBytesOf(source);
       for (Value operand : producer->getOperands())
         if (!llvm::is_contained(sources, operand))

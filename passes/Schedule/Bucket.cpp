@@ -13,7 +13,7 @@ using namespace partita;
 
 void Bucket::append(StringRef parameter, int64_t size) {
   parameters.push_back(parameter);
-  offsets.push_back(spmd::alignUp(bytes));
+  offsets.push_back(int64_t(llvm::alignTo(bytes, alignment)));
   sizes.push_back(size);
   bytes = offsets.back() + size;
 }

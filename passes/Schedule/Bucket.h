@@ -14,12 +14,12 @@
 
 namespace partita {
 
-/// Parameters whose gradients are reduced and updated together, or frozen ones
-/// that are gathered together.
+/// Parameters whose gradients are reduced and updated together, their 16-bit
+/// copies, or frozen parameters that are gathered together.
 struct Bucket {
   /// In the order in which gradients are ready, or frozen ones are read.
   std::vector<llvm::StringRef> parameters;
-  /// The optimizer operation of each; none if they are frozen.
+  /// The optimizer operation of each; none if they are frozen or copies.
   std::vector<mlir::Operation *> updates;
   mlir::Type elementType;
   /// Whether it has collectives of its own.
@@ -44,7 +44,10 @@ struct Bucket {
   int64_t layoutShards = 1;
   /// Byte offsets, relative to the bucket's begin, of each parameter; sizes.
   std::vector<int64_t> offsets, sizes;
-  /// Bytes from the first parameter's begin to the last one's end, and of a
+  /// Offsets are multiples of this, so that those of the copies are aligned
+  /// too.
+  int64_t alignment = spmd::kAlignment;
+  /// Bytes of the parameters with the padding that makes shards equal, and of a
   /// buffer that holds the rank's shard of them.
   int64_t bytes = 0, shardBytes = 0;
   /// Begin of the bucket, or of the rank's shard of it, in the parameter,
@@ -64,7 +67,17 @@ struct Bucket {
   int64_t lastRead = -1;
   int64_t need = INT64_MAX;
 
+  /// The number of the bucket that has the 16-bit copies, element for element.
+  /// That bucket names this one as its `master`.
+  std::optional<size_t> copy, master;
+  /// Whether the copies are all-gathered after the update, in place of the
+  /// parameters, of which the rank then keeps only its shard.
+  bool gathersCopy = false;
+
   void append(llvm::StringRef parameter, int64_t size);
+  bool gathersAfterUpdate() const {
+    return placements.gathersValue() || gathersCopy;
+  }
   /// Whether the owners are servers, so that this rank updates nothing.
   bool hasServers() const { return placements.usesServers(); }
   /// Whether the rank's shard of the reduced gradients has its own buffer.

@@ -51,6 +51,8 @@ void BucketSchedule::begin(const FunctionMemory &function) {
 
 void BucketSchedule::await(StringRef variable) {
   const Bucket *bucket = memory.bucketOf(variable);
+  if (bucket && bucket->master)
+    bucket = &buckets[*bucket->master];
   if (arrived.contains(bucket) && awaited.insert(bucket).second)
     out.wait(arrived.lookup(bucket));
 }
@@ -123,36 +125,65 @@ SmallVector<int64_t> BucketSchedule::emitUpdates() {
   return gathered;
 }
 
-UpdateOperands BucketSchedule::operandsOf(size_t number) {
-  return {buckets[number], "",
-          [&](StringRef what, int64_t begin, bool isShard) {
-            return view(number, what, begin, isShard);
-          }};
+void BucketSchedule::emitRefresh() {
+  for (auto [number, bucket] : llvm::enumerate(buckets))
+    if (bucket.copy)
+      downcast(number, Stream::compute);
+  if (llvm::none_of(buckets, std::mem_fn(&Bucket::gathersCopy)))
+    return;
+  out.release();
+  for (auto [number, bucket] : llvm::enumerate(buckets))
+    if (bucket.gathersCopy)
+      gather(number);
+  out.wait(out.recordDone());
 }
 
-/// The gaps between gradients are reduced and updated like them, so they must
-/// not hold what other temporaries have left.
+Value BucketSchedule::keptValues(size_t number) {
+  const Bucket &bucket = memory.getAllBuckets()[number];
+  return view(number, "parameters", bucket.parameterBegin,
+              bucket.placements.shardsValue());
+}
+
+UpdateOperands BucketSchedule::operandsOf(size_t number) {
+  const Bucket &bucket = buckets[number];
+  UpdateOperands operands(bucket, "",
+                          [&](StringRef what, int64_t begin, bool isShard) {
+                            return view(number, what, begin, isShard);
+                          });
+  if (bucket.copy && !bucket.placements.gathersValue())
+    operands.outputs.push_back(keptValues(*bucket.copy));
+  return operands;
+}
+
+/// The gaps between gradients and the padding behind them are reduced and
+/// updated like them, so they must not hold what other temporaries have left.
 void BucketSchedule::zeroGaps(const TimedTask &task) {
   size_t number = task.bucket;
   const Bucket &bucket = buckets[number];
-  int64_t begin = bucket.bytes, end = 0;
-  for (size_t i = 1; i < bucket.offsets.size(); ++i)
-    if (bucket.offsets[i - 1] + bucket.sizes[i - 1] < bucket.offsets[i]) {
-      begin = std::min(begin, bucket.offsets[i] - spmd::kAlignment);
-      end = bucket.offsets[i];
-    }
-  if (begin < end)
+  auto zero = [&](StringRef what, int64_t begin, int64_t end) {
+    if (begin >= end)
+      return;
+    begin -= begin % spmd::kAlignment;
     lower(number).zero(out.declareFlat(
-        spmd::Purpose::bucket, "gaps of bucket " + Twine(number),
+        spmd::Purpose::bucket, what + " of bucket " + Twine(number),
         temporaries->bucketOf(task).offset + begin, end - begin,
         bucket.elementType));
+  };
+  int64_t begin = bucket.bytes, end = 0, filled = 0;
+  for (auto [offset, size] : llvm::zip_equal(bucket.offsets, bucket.sizes)) {
+    if (filled < offset) {
+      begin = std::min(begin, filled);
+      end = offset;
+    }
+    filled = offset + size;
+  }
+  zero("gaps", begin, end);
+  zero("padding", filled, bucket.bytes);
 }
 
 int64_t BucketSchedule::gatherTemporary(size_t number, const Storage &whole,
                                         std::optional<int64_t> event) {
-  Value own =
-      view(number, "parameters", memory.getAllBuckets()[number].parameterBegin,
-           /*isShard=*/true);
+  Value own = keptValues(number);
   out.release();
   syncedAt = here;
   lower(number).gatherShards(own, view(number, "parameters", whole.offset));
@@ -181,8 +212,19 @@ void BucketSchedule::send(size_t number, int64_t begin) {
 }
 
 void BucketSchedule::gather(size_t number) {
-  lower(number).gatherValues(
-      view(number, "parameters", buckets[number].parameterBegin));
+  const Bucket &bucket = buckets[number];
+  size_t gathers = bucket.copy && bucket.gathersCopy ? *bucket.copy : number;
+  lower(gathers).gatherValues(keptValues(gathers));
+  if (gathers == number)
+    downcast(number, Stream::comm);
+}
+
+/// Makes the copies of a bucket, if it has any, without an update.
+void BucketSchedule::downcast(size_t number, Stream stream) {
+  if (std::optional<size_t> copy = buckets[number].copy) {
+    Value parameters = keptValues(number);
+    lower(number).downcast(parameters, keptValues(*copy), stream);
+  }
 }
 
 /// Updates what this rank owns of a bucket, if anything.
@@ -211,7 +253,7 @@ void BucketSchedule::updateInBackground(size_t number) {
     syncedAt = here;
   }
   update(number, Stream::comm);
-  if (bucket.placements.gathersValue())
+  if (bucket.gathersAfterUpdate())
     gather(number);
   out.recordDone(arrived.lookup(&bucket));
 }
@@ -222,7 +264,7 @@ void BucketSchedule::updateInStep(size_t number) {
   if (!bucket.hasServers())
     out.wait(reduced.lookup(&bucket));
   update(number, Stream::compute);
-  if (!bucket.placements.gathersValue())
+  if (!bucket.gathersAfterUpdate())
     return;
   out.release();
   gather(number);
@@ -247,7 +289,7 @@ void BucketSchedule::finishWithNorm() {
   norm.finish(sumSquares(norm), memory, mixing.getGradientFactor());
   factor = norm.factor();
   for (auto [number, bucket] : llvm::enumerate(buckets))
-    if (!bucket.placements.gathersValue())
+    if (!bucket.gathersAfterUpdate())
       update(number, Stream::compute);
     else if (!bucket.hasServers())
       updateInStep(number);

@@ -48,6 +48,8 @@ public:
   /// Emits the updates that are left. Returns the events that the end of the
   /// step must wait for.
   llvm::SmallVector<int64_t> emitUpdates();
+  /// Emits what makes all 16-bit copies from their parameters.
+  void emitRefresh();
 
 private:
   SyncLowering lower(size_t number) {
@@ -57,6 +59,8 @@ private:
                    bool isShard = false) {
     return lower(number).view(what, begin, isShard);
   }
+  /// Declares what the rank keeps of the values of any bucket.
+  mlir::Value keptValues(size_t number);
   UpdateOperands operandsOf(size_t number);
   void issueUpTo(int64_t index, bool onlyForward = false);
   void zeroGaps(const TimedTask &task);
@@ -67,6 +71,7 @@ private:
   void send(size_t number, int64_t begin);
   void update(size_t number, spmd::Stream stream);
   void gather(size_t number);
+  void downcast(size_t number, spmd::Stream stream);
   void updateInBackground(size_t number);
   void updateInStep(size_t number);
   void finishWithNorm();

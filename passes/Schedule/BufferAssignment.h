@@ -10,7 +10,8 @@
 // The arena of a class, from offset 0:
 //
 //     parameters | gradients | optimizer state   each in bucket order, so that
-//                                                a bucket is one range in all
+//                                                a bucket is one range in all;
+//                                                16-bit copies are parameters
 //     other variables | accumulators | inputs | results | gradient norm
 //     slot 0 | slot 1 | ...                      what a forward call saves for
 //                                                its backward call
@@ -39,6 +40,7 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Schedule/Bucket.h"
+#include "passes/Schedule/InPlaceSums.h"
 #include "passes/Schedule/Moves.h"
 #include "passes/Schedule/Overlap.h"
 #include <map>
@@ -77,7 +79,8 @@ struct GradientFacts {
   /// The latest place that it has in any class, in the order in which gradients
   /// are ready.
   int64_t order = 0;
-  mlir::Operation *variable = nullptr;
+  /// The parameter, and its 16-bit copy or null.
+  nn::VariableOp variable, copy;
   /// The maximum over the classes of its size.
   int64_t bytes = 0;
   /// The nn.accumulate that it is the result of, if any.
@@ -123,7 +126,8 @@ public:
               llvm::ArrayRef<mlir::func::FuncOp> functions, ClassFacts facts,
               const BucketSizes &bucketSizes);
 
-  /// The buckets of trained parameters; those and, behind them, the frozen.
+  /// The buckets of trained parameters; those and, behind them, the frozen
+  /// ones and the copies.
   llvm::ArrayRef<Bucket> getBuckets() const {
     return getAllBuckets().take_front(numTrained);
   }
@@ -158,6 +162,8 @@ public:
 private:
   void formBuckets(mlir::func::FuncOp step, const BucketSizes &bucketSizes);
   void formFrozenBuckets();
+  /// Adds the bucket of copies for a bucket whose owners are known.
+  void formCopyBucket(size_t number);
   /// Notes who owns the shards of a complete bucket: its ranks or servers.
   void findOwners(Bucket &bucket, mlir::ModuleOp module) const;
   void placeBuckets();
@@ -249,6 +255,7 @@ public:
   bool isShardedSum(mlir::Operation *op) const {
     return shardedSums.contains(op);
   }
+  const InPlaceSums &getInPlaceSums() const { return inPlaceSums; }
 
   /// The node that an operation belongs to, with ".grad" in the backward pass.
   std::string nameOf(mlir::Operation *op) const;
@@ -297,6 +304,7 @@ private:
       groupOfBucket;
   llvm::StringMap<mlir::Value> temporaryGradients;
   llvm::DenseSet<mlir::Operation *> shardedSums;
+  InPlaceSums inPlaceSums;
   std::vector<CopyStep> copies;
   llvm::DenseMap<mlir::Value, int> storageOfValue;
   Arrivals arrivals;

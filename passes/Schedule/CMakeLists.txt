@@ -5,10 +5,13 @@ partita_add_passes(Schedule
   BucketSchedule.cpp
   ChooseAlgorithms.cpp
   ClassMemory.cpp
+  DowncastCollectives.cpp
   Fragments.cpp
   FunctionSchedule.cpp
   GradientNorm.cpp
   GroupStatistics.cpp
+  InPlaceSums.cpp
+  HoistWeightCasts.cpp
   LocalizeReplicas.cpp
   LoopOverlap.cpp
   Mixing.cpp
@@ -23,4 +26,5 @@ partita_add_passes(Schedule
   SplitHalos.cpp
   SyncLowering.cpp
   Timeline.cpp
-  LINK PartitaCalibration PartitaSimulator PartitaNN PartitaSPMD PartitaLayouts)
+  LINK PartitaCalibration PartitaSimulator PartitaNN PartitaNNKernels
+    PartitaSPMD PartitaLayouts)

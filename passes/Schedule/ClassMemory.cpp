@@ -17,6 +17,7 @@
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/GradientNorm.h"
 #include "passes/Schedule/Mixing.h"
+#include "passes/Schedule/ShardedReads.h"
 #include "llvm/ADT/StringMap.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -46,13 +47,17 @@ struct BucketKind {
   int64_t layoutShards = 1;
   Bucket::Reduction left = Bucket::Reduction::none;
   int64_t mixPhase = 0;
+  /// The element type of the 16-bit copies, or null.
+  Type copyElement;
+  bool shardsValue = false;
 
   bool operator==(const BucketKind &other) const {
     return update == other.update && parameters == other.parameters &&
            element == other.element && axes == other.axes &&
            reduction == other.reduction && sync == other.sync &&
            layoutShards == other.layoutShards && left == other.left &&
-           mixPhase == other.mixPhase;
+           mixPhase == other.mixPhase && copyElement == other.copyElement &&
+           shardsValue == other.shardsValue;
   }
 };
 
@@ -63,6 +68,10 @@ ArrayAttr listOf(MLIRContext *context, ArrayRef<StringAttr> axes) {
 BucketKind kindOf(Operation *update, const GradientFacts &facts) {
   BucketKind kind;
   kind.mixPhase = spmd::numberOf(facts.variable, dist::kMixPhaseAttr);
+  if (nn::VariableOp copy = facts.copy) {
+    kind.copyElement = copy.getTensorType().getElementType();
+    kind.shardsValue = hasShardedValue(facts.variable);
+  }
   kind.update = nn::updateKernel(update);
   kind.parameters = nn::updateParameters(update);
   kind.element = nn::tensorType(gradientOf(update)).getElementType();
@@ -120,9 +129,12 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
     formBuckets(step, bucketSizes);
   numTrained = buckets.size();
   formFrozenBuckets();
-  for (auto [i, bucket] : llvm::enumerate(buckets)) {
+  for (Bucket &bucket : buckets)
     if (bucket.axes && this->facts.grid)
       findOwners(bucket, module);
+  for (size_t number = 0; number < numTrained; ++number)
+    formCopyBucket(number);
+  for (auto [i, bucket] : llvm::enumerate(buckets)) {
     for (StringRef name : bucket.parameters)
       bucketOfVariable[name.str()] = i;
     for (Operation *update : bucket.updates)
@@ -229,6 +241,8 @@ void ClassMemory::formBuckets(func::FuncOp step,
       buckets.back().elementType = kind.element;
       buckets.back().reduction = kind.left;
       buckets.back().mixPhase = kind.mixPhase;
+      if (kind.copyElement)
+        buckets.back().alignment *= 2;
       open.push_back({kind, buckets.size() - 1, 0});
       found = open.end() - 1;
     }
@@ -236,7 +250,9 @@ void ClassMemory::formBuckets(func::FuncOp step,
     bucket.updates.push_back(update);
     bucket.ready = std::max(bucket.ready, ready);
     bucket.last = std::max(bucket.last, shared(update).order);
-    for (StringRef name : variablesOf(update))
+    SmallVector<StringRef> written = variablesOf(update);
+    written.push_back(spmd::copyNameOf(shared(update).variable));
+    for (StringRef name : written)
       if (auto use = uses.find(name.str()); use != uses.end()) {
         bucket.need = std::min(bucket.need, use->second.first);
         bucket.lastRead = std::max(bucket.lastRead, use->second.last);
@@ -281,6 +297,29 @@ void ClassMemory::formFrozenBuckets() {
   }
 }
 
+void ClassMemory::formCopyBucket(size_t number) {
+  Bucket &master = buckets[number];
+  GradientFacts first = facts.gradients.lookup(master.parameters.front());
+  if (!first.copy)
+    return;
+  Bucket copy = master;
+  copy.master = number;
+  copy.updates.clear();
+  copy.elementType = first.copy.getTensorType().getElementType();
+  for (StringRef &name : copy.parameters)
+    name = spmd::copyNameOf(facts.gradients.lookup(name).variable);
+  for (int64_t &bytes : llvm::concat<int64_t>(copy.offsets, copy.sizes))
+    bytes /= 2;
+  copy.bytes /= 2;
+  copy.shardBytes /= 2;
+  master.copy = buckets.size();
+  if (master.placements.shardsState() && hasShardedValue(first.variable)) {
+    master.placements.value = dist::Holders::sharded;
+    master.gathersCopy = copy.placements.gathersValue();
+  }
+  buckets.push_back(std::move(copy));
+}
+
 void ClassMemory::findOwners(Bucket &bucket, ModuleOp module) const {
   SmallVector<StringAttr> axes(bucket.axes.getAsRange<StringAttr>());
   dist::ServerGroups groups(facts.grid, axes, facts.servers);
@@ -310,6 +349,7 @@ void ClassMemory::findOwners(Bucket &bucket, ModuleOp module) const {
     bucket.replicas = listOf(module.getContext(), divided.replicas);
   bucket.ranks = bucket.owners.size();
   int64_t width = bucket.elementBytes();
+  bucket.bytes = width * bucket.owners.padded(bucket.bytes / width);
   bucket.shardBytes =
       width * (isWhole || bucket.reduction == Bucket::Reduction::none
                    ? bucket.owners.capacity(bucket.bytes / width, facts.rank)
@@ -336,7 +376,7 @@ void ClassMemory::placeBuckets() {
   for (Bucket &bucket : buckets)
     bucket.parameterBegin =
         place(bucket, bucket.placements.shardsValue(), variables,
-              spmd::Purpose::variable,
+              bucket.master ? spmd::Purpose::downcast : spmd::Purpose::variable,
               [&](size_t i) { return bucket.parameters[i]; });
   MutableArrayRef<Bucket> trained(buckets.data(), numTrained);
   for (Bucket &bucket : trained) {

@@ -132,7 +132,7 @@ private:
     Storage storage = memory.get(id);
     if (buckets && storage.isFixed() &&
         llvm::is_contained({spmd::Purpose::variable, spmd::Purpose::gradient,
-                            spmd::Purpose::unreduced},
+                            spmd::Purpose::unreduced, spmd::Purpose::downcast},
                            storage.purpose))
       buckets->await(storage.name);
     storage.offset = memory.offsetOf(id);
@@ -153,7 +153,7 @@ private:
 
   void emitOp(Operation *op) {
     if (isa<nn::ReadOp, nn::ReshapeOp, nn::AssignOp>(op) || nn::isUpdate(op) ||
-        memory.isShardedSum(op))
+        memory.isShardedSum(op) || memory.getInPlaceSums().isAbsorbed(op))
       return;
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op)) {
       emitAllReduce(reduce);
@@ -177,6 +177,8 @@ private:
     Attribute split = params.erase(spmd::kSplitAttr);
     params.erase(spmd::kWholeAttr);
     params.erase(spmd::kStandsForAttr);
+    if (auto terms = memory.getInPlaceSums().termsOf(op); !terms.empty())
+      params.set(nn::kTermsAttr, nn::termsAttr(op->getContext(), terms));
     auto launched =
         out.launch(op->getLoc(), op->getName().getStringRef(), inputs, outputs,
                    params.getDictionary(op->getContext()));
@@ -408,6 +410,21 @@ void partita::scheduleFunction(const ClassContext &context,
     out.wait(each.event);
   body.finish();
   body.declareLasting();
+}
+
+void partita::scheduleRefresh(const ClassContext &context,
+                              spmd::ClassOp classOp,
+                              ArrayRef<func::FuncOp> functions) {
+  if (llvm::none_of(context.memory.getBuckets(), [](const Bucket &bucket) {
+        return bucket.copy.has_value();
+      }))
+    return;
+  ScheduleBuilder out(OpBuilder(functions.back()), classOp.getLoc(),
+                      ("refresh_" + classOp.getSymName()).str());
+  out.getFunction()->setAttr(spmd::kClassAttr, FlatSymbolRefAttr::get(classOp));
+  spmd::setPhase(out.getFunction(), spmd::Phase::refresh);
+  BucketSchedule(out, context.memory, context.order, /*isStep=*/false)
+      .emitRefresh();
 }
 
 void partita::scheduleStep(const ClassContext &context,

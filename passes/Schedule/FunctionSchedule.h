@@ -36,6 +36,11 @@ void scheduleFunction(const ClassContext &context,
 void scheduleStep(const ClassContext &context, const FunctionMemory *loop,
                   const FunctionMemory &last, const SlotLayout &slots);
 
+/// Inserts the function that makes the 16-bit copies of a class, if it has any,
+/// behind the scheduled forms of its `functions`.
+void scheduleRefresh(const ClassContext &context, spmd::ClassOp classOp,
+                     llvm::ArrayRef<mlir::func::FuncOp> functions);
+
 } // namespace partita
 
 #endif // PARTITA_PASSES_SCHEDULE_FUNCTIONSCHEDULE_H

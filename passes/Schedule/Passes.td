@@ -200,6 +200,81 @@ def GroupStatistics : Pass<"partita-group-statistics", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def HoistWeightCasts : Pass<"partita-hoist-weight-casts", "::mlir::ModuleOp"> {
+  let summary = "read 16-bit copies of parameters instead of casting them";
+  let description = [{
+    What: a parameter that training casts to 16 bits gets a variable for that
+    copy, named by `spmd.copy`, and its casts in all functions become reads of
+    the copy. Reshapes, transposes and slices before a cast then work on 16
+    bits. partita-schedule-program lets the update write the copy. With
+    `spmd.reads_only_copy`, training does not read the parameter itself.
+
+    Needs: a partitioned module, before partita-fuse-pointwise.
+
+    Holds afterwards: no micro-batch casts a trained weight.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 1>} {
+      nn.variable @w parameter : tensor<4x4xf32> = dense<1.0> : tensor<4x4xf32>
+      spmd.class @c0 ranks [0]
+      func.func @step_c0(%x: tensor<4x4xbf16>)
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+        %w = nn.read @w : tensor<4x4xf32>
+        %h = nn.cast %w : tensor<4x4xf32> -> tensor<4x4xbf16>
+        %g = nn.matmul %x, %h {wide} : tensor<4x4xbf16>, tensor<4x4xbf16>
+        nn.sgd @w, %g : tensor<4x4xf32>
+        return
+      }
+    }
+    ```
+    becomes
+    ```mlir
+        %0 = nn.read @w.bf16 : tensor<4x4xbf16>
+        %1 = nn.matmul %arg0, %0 {wide} : tensor<4x4xbf16>, tensor<4x4xbf16>
+    ```
+
+    Refuses: nothing. A parameter that some class does not update keeps its casts.
+  }];
+  let statistics = [Statistic<"numCopies", "copies", "parameters with a copy">];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def DowncastCollectives
+    : Pass<"partita-downcast-collectives", "::mlir::ModuleOp"> {
+  let summary = "send activations in bf16";
+  let description = [{
+    What: an all-reduce or a reshard with the mark `dist.downcast` gets its
+    operand rounded to bf16, and its result is cast back. Later passes fuse both
+    casts with their neighbours. The partition sets the mark on activations and
+    their gradients if the module has it, that is with `--comm-precision bf16`.
+
+    Needs: a partitioned module that has been verified, since a partial sum
+    passes through the casts.
+
+    Holds afterwards: no operation has the mark.
+
+    Example:
+
+    ```mlir
+    func.func @step_c0(%x: tensor<4xf32>) -> tensor<4xf32> {
+      %y = spmd.all_reduce sum %x over ["model"] {dist.downcast} : tensor<4xf32>
+      return %y : tensor<4xf32>
+    }
+    ```
+    becomes
+    ```mlir
+      %0 = nn.cast %arg0 : tensor<4xf32> -> tensor<4xbf16>
+      %1 = spmd.all_reduce sum %0 over ["model"] : tensor<4xbf16>
+      %2 = nn.cast %1 {...} : tensor<4xbf16> -> tensor<4xf32>
+    ```
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
   let summary = "place buffers, launches and communication";
   let description = [{
@@ -216,6 +291,10 @@ def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
     ranks push and fetch the buckets that they own, and classes of servers are
     added: what these do between the two. With `partita.clip_norm` or a scaled
     loss, all updates wait for the global norm of the reduced gradients.
+
+    The update of a parameter with `spmd.copy` also writes that 16-bit copy, and
+    ZeRO gathers the copy. A function of the phase `refresh` makes all copies
+    from their parameters.
 
     The forward and backward passes of `@accumulate` and `@step`, and the update,
     become the fragments of one function, which the class's `spmd.schedule`

@@ -17,7 +17,6 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
-#include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "passes/Schedule/ChooseAlgorithms.h"
@@ -54,7 +53,6 @@ struct ScheduleProgramPass
       module.emitError("has dist.gossip; run partita-localize-replicas first");
       return signalPassFailure();
     }
-    spmd::upgradeSchedules(module);
     promoteTables(module);
     llvm::StringSet<> sharded;
     for (auto variable : module.getOps<nn::VariableOp>())
@@ -293,7 +291,10 @@ private:
     for (auto [place, update] :
          llvm::enumerate(llvm::make_second_range(updates))) {
       GradientFacts &facts = gradients[nn::updatedVariable(update)];
-      facts.variable = symbols.lookup(nn::updatedVariable(update));
+      facts.variable =
+          symbols.lookup<nn::VariableOp>(nn::updatedVariable(update));
+      facts.copy =
+          symbols.lookup<nn::VariableOp>(spmd::copyNameOf(facts.variable));
       facts.order = std::max(facts.order, int64_t(place));
       facts.bytes = std::max(
           facts.bytes, nn::byteSize(nn::tensorType(update->getOperand(0))));
@@ -352,8 +353,8 @@ private:
             1, bucket.placements.reduction() == spmd::Collective::all_reduce
                    ? 2 * share
                    : share);
-      if (bucket.placements.gathersValue())
-        fact.parameterBytes = share;
+      if (bucket.gathersAfterUpdate())
+        fact.parameterBytes = bucket.gathersCopy ? share / 2 : share;
       fact.isUrgent = bucket.placements.shardsGradient();
       facts.push_back(fact);
     }
@@ -490,6 +491,7 @@ private:
                        entry.placed.at(function), layout);
         else if (function != entry.loop)
           scheduleFunction(context, entry.placed.at(function));
+      scheduleRefresh(context, entry.classOp, entry.functions);
       for (func::FuncOp function : entry.functions)
         function.erase();
     }

@@ -17,6 +17,8 @@ using namespace partita;
 
 bool partita::hasShardedValue(nn::VariableOp variable) {
   auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
+  if (sync && variable->hasAttr(spmd::kReadsOnlyCopyAttr))
+    return dist::zeroStageOf(sync.getMethod()) > 0;
   return dist::placementsOf(sync, /*hasServers=*/false).shardsValue();
 }
 

@@ -20,7 +20,9 @@
 
 namespace partita {
 
-/// Whether the sync method of a variable shards its value.
+/// Whether the sync method of a variable shards its value. Every stage of ZeRO
+/// does so if training reads only the 16-bit copy, since then only the owner of
+/// a shard needs its f32 values.
 bool hasShardedValue(nn::VariableOp variable);
 
 /// Gives each pass its own reads of the parameters named `sharded`, and its own

@@ -96,6 +96,17 @@ void SyncLowering::update(UpdateOperands operands, Value factor,
               operands.outputs, stream, nn::updateParameters(update));
 }
 
+void SyncLowering::downcast(Value parameters, Value copies,
+                            spmd::Stream stream) {
+  if (bucket.placements.shardsValue())
+    return launchOnOwn(spmd::kDowncastKernel, parameters, copies, stream);
+  if (auto launch =
+          out.launch(loc, spmd::kDowncastKernel, parameters, copies)) {
+    launch.setSection(spmd::Section::update);
+    launch.setStream(stream);
+  }
+}
+
 void SyncLowering::gatherValues(Value parameters, StringRef verb) {
   addShards(communicate(Collective::all_gather, Payload::parameters, parameters,
                         bucket.axes, verb));

@@ -12,6 +12,8 @@
 //   gradient   sharded: reduce-scatter in every micro-step, add to the shard
 //   value      sharded: all-gather before each pass
 //              placed unlike the state: all-gather after the update
+//   copy       the update writes it, and it is gathered in place of the value;
+//              a value that is gathered after the update is cast after that
 //
 //===----------------------------------------------------------------------===//
 
@@ -55,6 +57,9 @@ public:
   void zero(mlir::Value buffer) { out.zero(loc, buffer); }
   /// `factor` is null unless updates depend on the gradient norm.
   void update(UpdateOperands operands, mlir::Value factor, spmd::Stream stream);
+  /// Rounds all parameters that the rank keeps to their 16-bit copies.
+  void downcast(mlir::Value parameters, mlir::Value copies,
+                spmd::Stream stream);
   /// In place; from the rank's own shard.
   void gatherValues(mlir::Value parameters, llvm::StringRef verb = "fetch");
   void gatherShards(mlir::Value own, mlir::Value parameters);

@@ -177,9 +177,7 @@ def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
     scales. Each user gets a copy of its own, decoded right before it to the type
     that it computes in. Look-ups decode only the rows that they return. Under
     mixed precision, evaluation multiplies a weight in 16 bits too if its f32
-    copy would be larger than `max-copy-bytes`. With `follow-precision`, a frozen
-    weight without the mark is stored in the 16-bit type in which training
-    multiplies it.
+    copy would be larger than `max-copy-bytes`.
 
     Needs: a module after partita-narrow-products, if that runs.
 
@@ -206,8 +204,6 @@ def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
     Refuses: marks that are malformed, or are not on a frozen f32 weight.
   }];
   let options = [
-    Option<"followsPrecision", "follow-precision", "bool", "false",
-           "also store the frozen weights that training casts to 16 bits">,
     Option<"maxCopyBytes", "max-copy-bytes", "int64_t", "134217728",
            "the largest f32 copy that evaluation makes under mixed precision">
   ];

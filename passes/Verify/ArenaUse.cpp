@@ -141,14 +141,20 @@ private:
                          Twine(end) + " of an arena of " + Twine(arenaBytes));
   }
 
-  Access accessOf(Operation *op, Value value, bool writes, unsigned stream) {
+  /// Returns the buffer of `value` and its byte range in the current slot. The
+  /// range is empty for a value that does not lie in the arena.
+  std::tuple<spmd::BufferOp, int64_t, int64_t> rangeOf(Value value) const {
     auto buffer = value.getDefiningOp<spmd::BufferOp>();
+    if (!buffer)
+      return {buffer, 0, 0};
+    int64_t begin = current->offsetOf(buffer);
+    return {buffer, begin, begin + spmd::bufferBytes(value)};
+  }
+
+  Access accessOf(Operation *op, Value value, bool writes, unsigned stream) {
     Access access;
     access.op = op;
-    if (buffer) {
-      access.begin = current->offsetOf(buffer);
-      access.end = access.begin + spmd::bufferBytes(value);
-    }
+    std::tie(std::ignore, access.begin, access.end) = rangeOf(value);
     access.writes = writes;
     access.stream = stream;
     access.time = clocks[stream][stream];
@@ -202,11 +208,9 @@ private:
   }
 
   void addWrite(Value value) {
-    auto buffer = value.getDefiningOp<spmd::BufferOp>();
-    int64_t bytes = buffer ? spmd::bufferBytes(value) : 0;
-    if (bytes == 0)
+    auto [buffer, begin, end] = rangeOf(value);
+    if (begin == end)
       return;
-    int64_t begin = current->offsetOf(buffer), end = begin + bytes;
     cutAt(begin);
     cutAt(end);
     written.erase(written.lower_bound(begin), written.lower_bound(end));
@@ -226,11 +230,9 @@ private:
   /// A buffer still holds what was written into it when it is read: no other
   /// that shares its bytes was written since.
   void checkRead(Operation *op, Value value) {
-    auto buffer = value.getDefiningOp<spmd::BufferOp>();
-    int64_t bytes = buffer ? spmd::bufferBytes(value) : 0;
-    if (bytes == 0)
+    auto [buffer, begin, end] = rangeOf(value);
+    if (begin == end)
       return;
-    int64_t begin = current->offsetOf(buffer), end = begin + bytes;
     cutAt(begin);
     int64_t covered = begin;
     for (auto it = written.lower_bound(begin);
@@ -248,9 +250,9 @@ private:
         covered = writtenEnd;
     }
     spmd::Purpose purpose = buffer.getPurpose();
-    bool isFilledBefore = purpose == spmd::Purpose::input ||
-                          purpose == spmd::Purpose::variable ||
-                          purpose == spmd::Purpose::bucket;
+    bool isFilledBefore =
+        purpose == spmd::Purpose::input || purpose == spmd::Purpose::variable ||
+        purpose == spmd::Purpose::downcast || purpose == spmd::Purpose::bucket;
     if (covered < end && !isFilledBefore)
       refuse(op,
              "buffer '" + buffer.getName() + "' is read before it is written");

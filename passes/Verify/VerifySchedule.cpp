@@ -53,8 +53,11 @@ LogicalResult verifyClipping(func::FuncOp function) {
       writtenSince.clear();
     } else if (nn::optimizerOfKernel(launch.getKernel())) {
       hasUpdated = true;
-      if (inputs.size() != launch.getOutputs().size() + 2 ||
-          !writtenSince.contains(inputs.back()))
+      // It reads the gradient, the factor and all outputs but a 16-bit copy.
+      size_t updated = llvm::count_if(launch.getOutputs(), [&](Value output) {
+        return llvm::is_contained(inputs, output);
+      });
+      if (inputs.size() != updated + 2 || !writtenSince.contains(inputs.back()))
         return emitScheduleError(launch)
                << "the update does not wait for the gradient norm";
       if (int times = summed.lookup(inputs[1]); times != 1)

@@ -18,6 +18,8 @@
 #include "text/Quantity.h"
 #include "train/Callback.h"
 
+#include <algorithm>
+
 using namespace partita;
 
 namespace {
@@ -94,6 +96,16 @@ void Checkpointing::onRunBegin() {
     job.checkpoints.reader.reset();
 }
 
+/// Returns the ranks of this host that are in the control group `group`. All
+/// ranks call this.
+static std::int64_t ranksInGroup(World &world, const std::string &group) {
+  std::vector<std::int64_t> names(std::size_t(world.size), INT64_MIN);
+  names[world.rank] =
+      std::int64_t(std::hash<std::string>()(hostName() + ":" + group));
+  world.maximum(names.data(), world.size);
+  return std::count(names.begin(), names.end(), names[world.rank]);
+}
+
 void Checkpointing::onTrainBegin() {
   if (!options.takesSnapshots() || !program.isResumable)
     return;
@@ -103,6 +115,10 @@ void Checkpointing::onTrainBegin() {
   Beacon *beacon = run.job.beacons[run.world.rank].get();
   std::int64_t needed =
       snapshot.bytes() * (snapshot.isSharded() ? run.job.ranksOnMachine : 1);
+  MemoryLimit room = memoryRoom();
+  std::int64_t sharers = ranksInGroup(run.world, room.group);
+  std::int64_t neededInGroup =
+      snapshot.bytes() * (snapshot.isSharded() ? sharers : 1);
   std::string obstacle;
   if (!beacon)
     obstacle =
@@ -112,6 +128,12 @@ void Checkpointing::onTrainBegin() {
     obstacle = "the host of " + program.nameOf(run.world.rank) + " lacks " +
                formatBytes(double(needed)) +
                " of memory for a snapshot; shard the model over more hosts";
+  else if (neededInGroup > room.bytes)
+    obstacle = "the memory limit of " + program.nameOf(run.world.rank) +
+               " leaves " + formatBytes(double(room.bytes)) +
+               ", and a snapshot needs " + formatBytes(double(neededInGroup)) +
+               "; give the job more (Slurm: --mem), or shard the model over "
+               "more hosts";
   obstacle = agreeOnText(run.world, obstacle);
   if (!obstacle.empty()) {
     if (!options.checkpoint.empty())
@@ -193,6 +215,7 @@ std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
       RankLog::Doing doing(run.log, Activity::files);
       saver->restore(run.rank);
     }
+    run.steps->refresh();
     replay(fault.step - 1);
     // The steps can fail this time, for instance if the data has gone.
     if (run.fault)

@@ -32,17 +32,28 @@ public:
       return;
     run.steps->dropLoader();
     run.progress->finish();
-    run.sync->withModel([this] { evaluate(); });
+    onModel(&Evaluation::evaluate);
   }
 
   void onRunEnd() override {
     if (options.evaluates() && !run.signal && evaluatedStep != state.step)
-      run.sync->withModel([this] { evaluate(); });
+      onModel(&Evaluation::evaluate);
     if (!options.predict.empty() && !run.signal)
-      run.sync->withModel([this] { predict(); });
+      onModel(&Evaluation::predict);
   }
 
 private:
+  /// Under gossip the model is the mean of the replicas, which takes the place
+  /// of the parameters for a while. Their 16-bit copies have to follow.
+  void onModel(void (Evaluation::*work)()) {
+    run.sync->withModel([&] {
+      if (program.gossip)
+        run.steps->refresh();
+      (this->*work)();
+    });
+    if (program.gossip)
+      run.steps->refresh();
+  }
   /// Runs `work` on each batch of the evaluation data, and then gives `visit`
   /// the number of its samples that count. Ends early after a signal.
   void forEachBatch(const char *phase, void (RankProgram::*work)(),

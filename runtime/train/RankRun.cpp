@@ -75,6 +75,7 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
   const Job &job = run.job;
   run.steps->prepare(run.world, allowsGraphs(run));
   notify(callbacks, &Callback::onRunBegin);
+  run.steps->refresh();
   if (job.options.selfCheck)
     return runSelfCheck(run, checks);
   scanLabels(run);

@@ -222,6 +222,11 @@ void StepRunner::issue(const char *phase, std::int64_t number,
     checks->endPhase();
 }
 
+void StepRunner::refresh() {
+  issue("refresh", /*number=*/0, &RankProgram::refresh);
+  finishStreams();
+}
+
 void StepRunner::awaitStep() {
   if (program.overlapsSteps)
     finishCompute();

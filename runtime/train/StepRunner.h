@@ -44,6 +44,10 @@ public:
   void prepare(World &world, bool allowsGraphs);
   bool usesGraphs() const { return graphs > 0; }
 
+  /// Makes the 16-bit copies of the parameters, and waits for them. All ranks
+  /// call this when the host has written parameters.
+  void refresh();
+
   /// Names the samples of the steps up to `lastStep`.
   void trainOn(const DataSet &data, SampleLookup order, std::int64_t lastStep);
   /// Issues step Rank::stepIndex, which follows the one issued last unless the

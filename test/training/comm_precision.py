@@ -43,7 +43,7 @@ def main():
         print(f"{plan}: off by {error:.1e} with {share:.3f} of the bytes")
         assert 1e-4 < error < 2**-7
         # Sharded parameters are still gathered in fp32.
-        assert abs(share - (0.5 if plan.endswith("all_reduce") else 0.75)) < 0.01
+        assert abs(share - (0.75 if "zero" in plan else 0.5)) < 0.01
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ add_library(PartitaCheck STATIC
   CheckStreams.cpp
   CheckValues.cpp
   CheckWeights.cpp
+  CopyValues.cpp
   Json.cpp
   LaunchValues.cpp
   LinkActions.cpp

@@ -219,6 +219,8 @@ void ValueCheck::visitFetch(const Action &call) {
                     "an update of the owner's part first",
                     "a fetch follows the update", where);
     ++fetched[each];
+    if (call.servers > 0)
+      outdateCopy(use);
     if (std::find(use.fetches.begin(), use.fetches.end(), call.index) ==
         use.fetches.end())
       return refuse("a parameter is fetched by another call than stated",

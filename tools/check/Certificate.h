@@ -131,7 +131,8 @@ enum class Purpose {
   temporary,
   accumulator,
   gathered,
-  unreduced
+  unreduced,
+  downcast
 };
 enum class Reduction { none, sum, max, min, prod };
 const char *nameOf(Reduction reduction);
@@ -160,7 +161,7 @@ constexpr std::int64_t kShardSpace = std::int64_t(1) << 52;
 
 /// What lies in a sharded bucket.
 struct ShardedTensor {
-  enum class Role { value, gradient, state };
+  enum class Role { value, gradient, state, copy };
   Role role = Role::value;
   /// Of the parameter, and its number: -1 for a frozen one.
   std::string name;
@@ -195,6 +196,14 @@ constexpr const char *kPayloadNames[] = {"values",     "result", "gradients",
 /// summed among peers, divided by their number on its way back, and updated.
 enum class MixStage { none, copied, summed, scaled, updated };
 
+/// A write that is added to an accumulator. Each micro-batch adds `count`
+/// terms, and only term 0 of micro-batch 0 overwrites.
+struct Addition {
+  /// Its place among the writes of the launch.
+  std::size_t write = 0;
+  std::int64_t term = 0, count = 1;
+};
+
 /// One entry of a stream's queue.
 struct Action {
   ActionKind kind = ActionKind::launch;
@@ -208,6 +217,8 @@ struct Action {
   std::string layer;
   // Launches.
   std::vector<int> reads, writes;
+  /// In ascending order of their writes.
+  std::vector<Addition> additions;
   /// Axes over which each of `writes` is partial; empty: none is.
   std::vector<AxisSet> partial;
   Reduction partialBy = Reduction::none;
@@ -258,6 +269,8 @@ struct Action {
   bool isPrevious = false;
 
   bool isLoad() const { return kind == ActionKind::launch && number < 0; }
+  /// Whether it adds to `writes[write]`.
+  bool addsTo(std::size_t write) const;
   /// Returns the buffers that it reads or writes.
   std::vector<int> operands() const;
 };
@@ -275,6 +288,10 @@ constexpr const char *kAccumulateKernel = "nn.accumulate";
 constexpr const char *kSquaresKernel = "sum_of_squares";
 /// Writes what it reads, divided by the size of the rank's group of peers.
 constexpr const char *kScaleMixedKernel = "scale_mixed";
+/// Rounds a bucket of parameters to their 16-bit copies.
+constexpr const char *kDowncastKernel = "downcast";
+/// Runs whenever the host has written parameters, and makes their copies.
+constexpr const char *kRefreshPhase = "refresh";
 
 enum class FragmentKind { prologue, forward, backward, update };
 
@@ -342,6 +359,9 @@ struct ParameterUse {
   std::int64_t group = 0;
   Bytes value, gradient;
   std::vector<Bytes> states;
+  /// The 16-bit copy that layers read; it has no bytes if there is none.
+  std::string copyName;
+  Bytes copy;
   /// Calls of the step that carry the gradient, then those that fetch the
   /// value.
   std::vector<int> calls, fetches;

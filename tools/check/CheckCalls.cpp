@@ -323,7 +323,7 @@ private:
       // What a server keeps for another group is not this one's.
       if (use.group != placeOfColumn[column])
         continue;
-      for (const Bytes &bytes : {use.gradient, use.value})
+      for (const Bytes &bytes : {use.gradient, use.value, use.copy})
         if (bytes.size() > 0 && bucket.contains(bytes))
           layout.emplace_back(certificate.parameters[use.parameter].name,
                               bytes.begin - bucket.begin, bytes.size());

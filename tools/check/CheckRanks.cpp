@@ -128,6 +128,7 @@ private:
       }
       pieces.push_back({use.value, "the value of " + parameter.name});
       pieces.push_back({use.gradient, "the gradient of " + parameter.name});
+      pieces.push_back({use.copy, "the copy of " + parameter.name});
       for (const Bytes &state : use.states)
         pieces.push_back({state, "a state of " + parameter.name});
       for (const Bytes &state : use.states)

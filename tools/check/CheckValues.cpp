@@ -21,11 +21,13 @@ void ValueCheck::run() {
   fillVariables();
   fillShards();
   checkUses();
+  findCopies();
   for (step = 0; step < 2 && isGood; ++step) {
     fetched.clear();
     updatedShards.clear();
     mixing.clear();
     numCalls.clear();
+    startCopies();
     for (std::size_t i = 0; i < phase.actions.size() && isGood; ++i) {
       at = static_cast<int>(i);
       const Action &action = phase.actions[i];
@@ -36,6 +38,8 @@ void ValueCheck::run() {
     }
     if (isGood)
       checkEnd();
+    if (isGood)
+      checkCopiesAtEnd();
   }
 }
 
@@ -66,7 +70,8 @@ std::string ValueCheck::axesText(AxisSet axes) const {
 void ValueCheck::fillVariables() {
   for (std::size_t b = 0; b < phase.buffers.size(); ++b) {
     const Buffer &buffer = phase.buffers[b];
-    if (buffer.purpose != Purpose::variable)
+    if (buffer.purpose != Purpose::variable &&
+        buffer.purpose != Purpose::downcast)
       continue;
     Value value;
     value.buffer = static_cast<int>(b);

@@ -48,6 +48,7 @@ bool ValueCheck::isSameContent(int written, int read) const {
 std::vector<Values::Piece> ValueCheck::read(int index) {
   const Buffer &buffer = phase.buffers[index];
   checkUnmixed(buffer);
+  checkCopyRead(buffer);
   std::vector<Values::Piece> found = values.in(buffer.bytes);
   if (buffer.purpose == Purpose::gathered) {
     checkGathered(index, found);
@@ -122,6 +123,8 @@ void ValueCheck::visitSquares(const Action &launch) {
 void ValueCheck::visitLaunch(const Action &launch) {
   if (launch.name == kSquaresKernel)
     return visitSquares(launch);
+  if (launch.name == kDowncastKernel)
+    return visitDowncast(launch);
   if (launch.mixStage == MixStage::copied)
     return visitCopyToMix(launch);
   if (launch.mixStage == MixStage::scaled)
@@ -166,7 +169,7 @@ void ValueCheck::visitLaunch(const Action &launch) {
     Value written = result;
     addPartial(launch, w, written);
     const Buffer &buffer = phase.buffers[launch.writes[w]];
-    if (launch.name == kAccumulateKernel)
+    if (launch.addsTo(w))
       checkTerm(buffer.name, buffer.bytes, written);
     if (isGood)
       write(launch, launch.writes[w], written, isUpdate);
@@ -305,7 +308,12 @@ void ValueCheck::write(const Action &launch, int index, Value result,
     return;
   }
   updatedShards.insert(buffer.shard);
-  // What a bucket holds keeps its names: parameters and their states.
+  renewCopies(launch.writes, buffer);
+  overwriteBucket(launch, index);
+}
+
+void ValueCheck::overwriteBucket(const Action &launch, int index) {
+  const Buffer &buffer = phase.buffers[index];
   Value whole;
   whole.parts = launch.parts;
   whole.axes = launch.parts.empty() ? 0 : launch.axes;
@@ -367,6 +375,7 @@ void ValueCheck::checkParameterWrite(
     const Buffer &buffer, const std::vector<const ParameterUse *> *by) {
   if (buffer.shard >= 0)
     return checkShardWrite(in.shards[buffer.shard], by);
+  checkCopyWrite(buffer, by);
   for (const ParameterUse *each : valuesIn(buffer.bytes)) {
     const ParameterUse &use = *each;
     bool isOwn = by && std::find(by->begin(), by->end(), &use) != by->end();

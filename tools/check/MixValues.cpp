@@ -185,7 +185,10 @@ void ValueCheck::checkUnmixed(const Buffer &buffer) {
                         in.describe(piece.bytes),
                     std::string(kScaleMixedKernel) + " as its only reader",
                     "the sum among peers is not yet their mean");
-  for (const ParameterUse *use : valuesIn(buffer.bytes))
+  std::vector<const ParameterUse *> uses = valuesIn(buffer.bytes);
+  for (const ParameterUse *use : copiesIn(buffer.bytes))
+    uses.push_back(use);
+  for (const ParameterUse *use : uses)
     if (MixStage stage = mixing[use].stage;
         stage >= MixStage::scaled && at != use->update)
       return refuse("a gradient is taken at a mixed parameter",

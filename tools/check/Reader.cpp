@@ -383,6 +383,17 @@ private:
         read(members.take("gradient"), "the gradient", Role::gradient);
     for (const Json &state : members.listOr("states"))
       use.states.push_back(read(state, "a state", Role::state));
+    if (const Json *copy = members.optional("copy")) {
+      Members fields(*copy, "the copy of a parameter");
+      use.copyName = fields.string("name");
+      use.copy = readBytes(
+          fields.take("value"), "the copy",
+          {Role::copy, use.copyName, use.parameter, {}, parameter.cutAxes()},
+          to);
+      fields.finish();
+      if (2 * use.copy.size() != use.value.size())
+        refuse(*copy, "a 16-bit copy has half the bytes of its parameter");
+    }
     const Phase *step = to.findPhase("step");
     std::size_t calls = step ? step->calls.size() : 0;
     for (const Json &call : members.listOr("calls"))
@@ -525,9 +536,9 @@ private:
     Members members(value, "a buffer");
     Buffer buffer;
     buffer.name = members.string("name");
-    const char *const names[] = {"input",       "variable", "gradient",
-                                 "bucket",      "result",   "temporary",
-                                 "accumulator", "gathered", "unreduced"};
+    const char *const names[] = {
+        "input",     "variable",    "gradient", "bucket",    "result",
+        "temporary", "accumulator", "gathered", "unreduced", "downcast"};
     buffer.purpose = static_cast<Purpose>(members.choice("purpose", names));
     buffer.type = readType(members, "type");
     buffer.count = members.number("count");
@@ -591,6 +602,7 @@ private:
       action.reads.push_back(readIndex(entry, "buffer", phase.buffers.size()));
     for (const Json &entry : members.list("writes"))
       action.writes.push_back(readIndex(entry, "buffer", phase.buffers.size()));
+    readAdditions(members, action);
     for (const Json &entry : members.listOr("partial"))
       action.partial.push_back(
           readAxes(require(entry, Json::Kind::array, "axes of a partial result")
@@ -609,12 +621,12 @@ private:
       action.copies = members.numberOr("copies", 1, 1);
       certificate.needsNorm = true;
     }
-    if (action.name == kScaleMixedKernel) {
-      if (action.reads.size() != 1 || action.writes.size() != 1)
-        refuse(members.take("launch"),
-               action.name + " reads one buffer and writes one");
+    if ((action.name == kScaleMixedKernel || action.name == kDowncastKernel) &&
+        (action.reads.size() != 1 || action.writes.size() != 1))
+      refuse(members.take("launch"),
+             action.name + " reads one buffer and writes one");
+    if (action.name == kScaleMixedKernel)
       readMix(members, MixStage::scaled, action);
-    }
     action.isLinear = members.flag("linear");
     action.isAskedFinite = members.flag("finite");
     action.neutral = readReduction(members.optional("neutral"));
@@ -632,6 +644,28 @@ private:
     action.axes = readAxes(members.listOr("axes"));
     readServers(members, action);
     action.parts = readParts(members.listOr("parts"));
+  }
+
+  void readAdditions(Members &members, Action &action) {
+    if (action.name == kAccumulateKernel) {
+      for (std::size_t write = 0; write < action.writes.size(); ++write)
+        action.additions.push_back({write});
+      return;
+    }
+    for (const Json &entry : members.listOr("adds")) {
+      const std::vector<Json> &numbers =
+          require(entry, Json::Kind::array, "an addition").elements;
+      if (numbers.size() != 3)
+        refuse(entry, "an addition must be [write, term, terms]");
+      Addition addition;
+      addition.write = readIndex(numbers[0], "write", action.writes.size());
+      addition.count = readNumber(numbers[2], "the number of terms", 1);
+      addition.term = readNumber(numbers[1], "a term", 0, addition.count - 1);
+      if (!action.additions.empty() &&
+          action.additions.back().write >= addition.write)
+        refuse(entry, "\"adds\" must name writes once, in ascending order");
+      action.additions.push_back(addition);
+    }
   }
 
   void readMix(Members &members, MixStage stage, Action &action) {

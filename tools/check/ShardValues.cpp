@@ -29,7 +29,7 @@ void ValueCheck::fillShards() {
       if (tensor.role != Role::gradient)
         values.write(tensor.bytes, value);
       // A frozen parameter does not stand in for a trained one of its name.
-      if (tensor.role == Role::value &&
+      if ((tensor.role == Role::value || tensor.role == Role::copy) &&
           (tensor.parameter >= 0 || !shardedValues.count(tensor.name)))
         shardedValues[tensor.name] = {static_cast<int>(s), tensor.bytes};
     }

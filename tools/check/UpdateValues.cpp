@@ -75,6 +75,7 @@ void ValueCheck::checkUpdate(const Action &launch, const ParameterUse &use) {
       use.gradient.begin - phase.buffers[gradient].bytes.begin;
   if (valueAt != gradientAt)
     return refusePair(valueAt, gradientAt, where);
+  outdateCopy(use);
   checkGradient(launch, use, gradient, where);
   if (isGood)
     checkShardedStates(launch, use, valueAt);

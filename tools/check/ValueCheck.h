@@ -22,6 +22,8 @@
 //   copy from a shard  the bucket remembers the shard, which says what layers
 //                 find in it once it is gathered
 //   copy or add to a shard  each gradient keeps what is known of it
+//   downcast      makes a 16-bit copy current again, as an update that writes
+//                 it does
 //   copy, mix, scale_mixed  take a bucket of parameters from stage to stage
 //
 // A rank that adds nothing to a call (an empty part of a tensor, or zeros to a
@@ -93,6 +95,8 @@ private:
   /// Staging buffers are used by the launches and the call of one move only.
   void checkStaging(const Action &launch, int index, const Value &value);
   void write(const Action &launch, int index, Value result, bool isUpdate);
+  /// What the bucket holds keeps its names: parameters, states or copies.
+  void overwriteBucket(const Action &launch, int index);
   /// Parts of a launch fill its buffer, one part per member.
   void checkDivision(const Action &launch, const Buffer &buffer);
   /// What a rank had and what it has received is what it needs.
@@ -142,6 +146,21 @@ private:
   void checkShardedStates(const Action &launch, const ParameterUse &use,
                           std::int64_t valueAt);
 
+  void findCopies();
+  void startCopies();
+  /// The parameters whose 16-bit copies overlap `bytes`.
+  std::vector<const ParameterUse *> copiesIn(const Bytes &bytes) const;
+  /// Notes that the parameter has got the values of the next step.
+  void outdateCopy(const ParameterUse &use);
+  /// Notes that the copies in `to` are made from a bucket among `sources`.
+  void renewCopies(const std::vector<int> &sources, const Buffer &to);
+  void visitDowncast(const Action &launch);
+  void checkCopyRead(const Buffer &buffer);
+  /// Only the update of the parameters `by` may write their copies.
+  void checkCopyWrite(const Buffer &buffer,
+                      const std::vector<const ParameterUse *> *by);
+  void checkCopiesAtEnd();
+
   void visitCopyToMix(const Action &launch);
   void visitMix(const Action &call);
   void visitScaleMixed(const Action &launch);
@@ -177,6 +196,10 @@ private:
   /// Parameters with elements, by the end of their value.
   std::map<std::int64_t, const ParameterUse *> byValue;
   std::map<const ParameterUse *, std::size_t> fetched;
+  /// Parameters with a 16-bit copy, by its end; those of them that have changed
+  /// in this step, and those whose copy has not followed yet.
+  std::map<std::int64_t, const ParameterUse *> byCopy;
+  std::set<const ParameterUse *> changed, stale;
   /// The shard and the bytes of sharded values, by name.
   std::map<std::string, std::pair<int, Bytes>> shardedValues;
   /// In this step.

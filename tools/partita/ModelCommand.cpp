@@ -347,8 +347,7 @@ void addFineTuningOptions(Command &line, PipelineOptions &pipeline) {
               });
   addChoice(line, "--frozen-type",
             "what frozen weights are stored in; auto keeps the 16-bit type "
-            "of their file or else of --precision, nf4 quantises linear layers "
-            "to 4 bits as QLoRA "
+            "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
             "does (default auto)",
             pipeline.frozenType);
   line.option("--unfreeze", "PATTERN",

@@ -21,8 +21,10 @@ static AttrT moduleAttribute(Operation *op, StringRef name) {
   return module->getAttrOfType<AttrT>(name);
 }
 
+/// The elements of four bytes in a cache line.
+constexpr int64_t kLine = 16;
+
 std::vector<int64_t> divideByWeights(int64_t count, ArrayRef<int64_t> weights) {
-  constexpr int64_t kLine = 16;
   int64_t lines = (count + kLine - 1) / kLine, sum = 0, before = 0;
   int64_t all = std::accumulate(weights.begin(), weights.end(), int64_t(0));
   std::vector<int64_t> parts;
@@ -97,6 +99,12 @@ int64_t ShardOwners::placeOf(int64_t rank) const {
   for (int axis : axes)
     place = place * grid.getSizes()[axis] + grid.getCoordinate(rank, axis);
   return place;
+}
+
+int64_t ShardOwners::padded(int64_t count) const {
+  return llvm::all_equal(weights)
+             ? int64_t(llvm::alignTo(count, kLine * size()))
+             : count;
 }
 
 int64_t ShardOwners::capacity(int64_t count, int64_t rank) const {

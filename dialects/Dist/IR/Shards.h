@@ -64,6 +64,9 @@ public:
   std::vector<int64_t> parts(int64_t count) const {
     return divideByWeights(count, weights);
   }
+  /// Rounds `count` up so that owners of equal weights get equal shards. NCCL
+  /// has an all-gather and a reduce-scatter only for those.
+  int64_t padded(int64_t count) const;
   /// The elements that `rank` allocates: the largest shard of its weight, as
   /// ranks that differ in nothing else share a class.
   int64_t capacity(int64_t count, int64_t rank) const;

@@ -1,4 +1,5 @@
 partita_add_library(PartitaLayouts
+  Downcasts.cpp
   Layouts.cpp
   PlanSettings.cpp
   Replicas.cpp

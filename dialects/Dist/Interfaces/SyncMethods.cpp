@@ -29,12 +29,13 @@ std::optional<SyncWork> SyncDefinition::work(const SyncSizes &sizes) const {
   work.collectives.append(
       placed.shardsGradient() ? sizes.microSteps : 1,
       {placed.reduction(), sizes.gradientBytes * sizes.wireShare});
+  double gathered =
+      sizes.gradientBytes / (sizes.hasCopy && zeroStageOf(method) > 0 ? 2 : 1);
   if (placed.shardsValue())
-    work.collectives.append(2 * sizes.microSteps, {spmd::Collective::all_gather,
-                                                   sizes.gradientBytes});
+    work.collectives.append(2 * sizes.microSteps,
+                            {spmd::Collective::all_gather, gathered});
   if (placed.gathersValue())
-    work.collectives.push_back(
-        {spmd::Collective::all_gather, sizes.gradientBytes});
+    work.collectives.push_back({spmd::Collective::all_gather, gathered});
   if (placed.shardsUpdate())
     work.updateShare = 1 / double(sizes.ranks);
   return work;

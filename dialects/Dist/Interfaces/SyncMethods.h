@@ -74,9 +74,11 @@ struct SyncSizes {
   int64_t microSteps = 1;
   /// The fraction of its bytes with which a gradient is reduced.
   double wireShare = 1;
+  /// Whether layers read a 16-bit copy, which ZeRO gathers instead.
+  bool hasCopy = false;
 };
 
-/// Marks a module whose buckets of gradients are reduced in bf16, and then
+/// Marks a module whose gradients and activations are sent in bf16, and then
 /// those collectives.
 constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
 

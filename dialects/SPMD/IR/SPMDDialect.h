@@ -64,6 +64,20 @@ constexpr llvm::StringLiteral kWholeAttr = "spmd.whole";
 /// Operations that only prepare the value have the name alone.
 constexpr llvm::StringLiteral kStandsForAttr = "spmd.stands_for";
 
+/// Discardable attributes of a parameter: the variable that holds its 16-bit
+/// copy, and a mark if training reads nothing but that copy.
+constexpr llvm::StringLiteral kCopyAttr = "spmd.copy";
+constexpr llvm::StringLiteral kReadsOnlyCopyAttr = "spmd.reads_only_copy";
+
+/// Returns the name of the 16-bit copy of a parameter, or "" if it has none.
+inline llvm::StringRef copyNameOf(mlir::Operation *parameter) {
+  auto copy = parameter->getAttrOfType<mlir::FlatSymbolRefAttr>(kCopyAttr);
+  return copy ? copy.getValue() : "";
+}
+
+/// The kernel that rounds a bucket of parameters to their 16-bit copies.
+constexpr llvm::StringLiteral kDowncastKernel = "downcast";
+
 /// The class and the phase of a function, if it has them.
 ClassOp classOf(mlir::func::FuncOp function);
 std::optional<Phase> phaseOf(mlir::func::FuncOp function);

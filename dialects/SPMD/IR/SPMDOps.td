@@ -28,7 +28,8 @@ def SPMD_Dialect : Dialect {
     class (`spmd.class`), each class has one static function per phase
     (`@step_c0`, `@eval_c0`, `@predict_c0`), attributes `spmd.class` and
     `spmd.phase`. A training step consists of fragments, and the class's
-    `spmd.schedule` says in which order they run.
+    `spmd.schedule` says in which order they run. Under mixed precision the
+    phase `refresh` makes the 16-bit copies of parameters that were loaded.
 
     Place in the lowering: `partition` produces nn operations on local shapes
     with collectives on tensors (entry state); `schedule` replaces tensors by
@@ -60,14 +61,14 @@ def SPMD_Stream : SPMD_Enum<"Stream", "a queue of work in order",
     ["compute", "comm"]>;
 def SPMD_Purpose : SPMD_Enum<"Purpose", "what a buffer holds",
     ["input", "variable", "gradient", "bucket", "result", "temporary",
-     "accumulator", "gathered", "unreduced"]>;
+     "accumulator", "gathered", "unreduced", "downcast"]>;
 def SPMD_Collective : SPMD_Enum<"Collective", "the kind of a collective",
     ["all_reduce", "broadcast", "reduce_scatter", "all_gather", "all_to_all",
      "halo_exchange", "exchange", "mix"]>;
 def SPMD_Section : SPMD_Enum<"Section", "a section of a training step",
     ["forward", "loss", "backward", "update"]>;
 def SPMD_Phase : SPMD_Enum<"Phase", "what a function of a class does",
-    ["step", "eval", "predict", "accumulate"]>;
+    ["step", "eval", "predict", "accumulate", "refresh"]>;
 def SPMD_FragmentKind : SPMD_Enum<"FragmentKind", "what a fragment does",
     ["prologue", "forward", "backward", "update"]>;
 def SPMD_Payload : SPMD_Enum<"Payload", "the purpose of a collective",
@@ -456,6 +457,9 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     temporaries: a `gathered` parameter while layers read it, and an `unreduced`
     gradient until it is reduce-scattered.
 
+    A `downcast` buffer is the 16-bit copy of a parameter. It lasts from step to
+    step like a variable, but is neither loaded nor saved.
+
     With `stride` the buffer exists once in each slot of the schedule: a call on
     slot k uses the bytes from offset + k * stride on. Where a schedule has one
     slot, no buffer has a stride.
@@ -463,7 +467,7 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     Constraints: (C1) offset and stride are multiples of 64 and not negative;
     (C2) the type is a static memref with identity layout; (C3) inputs,
     variables and results have `global` and `layout`; (C4) with `shard` it is a
-    flat bucket, or an empty variable or gradient.
+    flat bucket, or an empty variable, gradient or copy.
   }];
   let arguments = (ins SPMD_PurposeAttr:$purpose, StrAttr:$name,
     I64Attr:$offset, OptionalAttr<TypeAttrOf<AnyRankedTensor>>:$global,
@@ -497,6 +501,9 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     all of which are flat or scalars: the update of what it owns. The comm
     stream runs such updates between the calls that bring gradients and take
     parameters. An operand with `shard` is that part alone.
+
+    An update may have a last output of 16 bits, to which it rounds the new
+    parameters. The kernel "downcast" does only that rounding.
 
     The kernel "sum_of_squares" adds the squares of a bucket's gradients, divided
     by the parameter `copies`, to an f64 scalar.

@@ -330,7 +330,8 @@ LogicalResult BufferOp::verify() {
   // C4
   if (!getShard())
     return success();
-  bool isMember = purpose == Purpose::variable || purpose == Purpose::gradient;
+  bool isMember = purpose == Purpose::variable ||
+                  purpose == Purpose::gradient || purpose == Purpose::downcast;
   if (isMember ? type.getNumElements() != 0
                : purpose != Purpose::bucket || type.getRank() != 1)
     return emitOpError("with a shard must be a flat bucket, or a variable or "

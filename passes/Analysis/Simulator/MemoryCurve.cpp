@@ -110,6 +110,8 @@ public:
     spmd::Purpose purpose = buffer.getPurpose();
     if (purpose == spmd::Purpose::bucket && buffer.getShard())
       return ofShards.lookup(buffer.getOffset());
+    if (purpose == spmd::Purpose::downcast)
+      return kParameter;
     if (purpose == spmd::Purpose::unreduced && lasts(buffer))
       return kGradient;
     if (auto variable = symbols.lookup<nn::VariableOp>(buffer.getName());

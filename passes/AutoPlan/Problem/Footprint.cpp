@@ -167,6 +167,9 @@ void countBytes(Footprint &made, const Inventory &inventory) {
       kind.weights.resize(made.sets.size());
       Footprint::WeightBytes &sum = kind.weights[index];
       sum.values += bytes;
+      sum.filters += weight.tensor->shape.dims.size() > 2 ? bytes : 0;
+      sum.buckets += std::min(bytes / kBucketBytes, 1.0);
+      sum.copied += weight.hasCopy ? bytes : 0;
       sum.state += bytes * weight.stateFactor;
       sum.largest = std::max(sum.largest, bytes);
     }

@@ -30,6 +30,15 @@ struct Footprint {
   /// Of a rank's shards of a set, before ZeRO.
   struct WeightBytes {
     double values = 0, state = 0, largest = 0;
+    /// The part of `values` in the filters of convolutions.
+    double filters = 0;
+    /// A weight that is larger than a bucket has one to itself.
+    double buckets = 0;
+    /// The part of `values` that has 16-bit copies.
+    double copied = 0;
+
+    /// Of the values that layers read.
+    double read() const { return values - copied / 2; }
   };
   /// Ranks with the same device and the same shards, but for the batch.
   struct RankKind {

@@ -297,6 +297,7 @@ MoveCost GridCost::computeMove(const Tensor &tensor, const BitLayout &from,
     return localBytes(tensor.shape, now) / (samples < 0 ? 1 : trips);
   };
   auto add = [&](cost::CallKind kind, double amount, Axes axes) {
+    amount *= tensor.wireShare;
     result.blocking += call(kind, amount, axes);
     cost::CallShape call{kind, "", amount, placement(axes)};
     result.bytes += cost::callBytes(call);

@@ -13,6 +13,7 @@
 #include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/AutoPlan/Problem/GridProblem.h"
 #include "passes/Plan/SyncText.h"
+#include <cmath>
 #include <numeric>
 
 using partita::dist::SyncMethod;
@@ -131,7 +132,46 @@ GridProblem::ChosenStep GridProblem::stepOf(const search::Choice &choice,
       describeGradient(one, known, *layers);
     step.pending.push_back(one);
   }
+  addDecoding(step, layers);
   return step;
+}
+
+Axes GridProblem::batchAxesOf(const ChosenStep &step) const {
+  Axes shared = 0;
+  for (const Pending &one : step.pending)
+    if (cost.partsOf(one.axes) > cost.partsOf(shared))
+      shared = one.axes;
+  return shared;
+}
+
+/// The walk does not visit these operations, since their operands are stored in
+/// whatever layout the layer needs.
+const Evaluated *GridProblem::decodingOf(const Operation &operation) {
+  if (!graph.signatures[operation.signature].decodes ||
+      plans.evaluationsOf(int(&operation - graph.operations.data())))
+    return nullptr;
+  const Table *layouts = plans.layoutsOf(operation.results.front());
+  if (!layouts)
+    return nullptr;
+  llvm::SmallVector<LayoutId, 4> open(operation.operands.size(), kOpen);
+  return &cost.evaluate(
+      operation.signature,
+      cost.producing(*graph.spaceOf(operation), layouts->values.front()), open,
+      operation.fused);
+}
+
+void GridProblem::addDecoding(ChosenStep &step, Layers *layers) {
+  double microSteps = std::ceil(cost.microBatches(batchAxesOf(step)));
+  for (auto [operation, seconds] : llvm::zip(graph.operations, step.seconds)) {
+    const Evaluated *decoding = decodingOf(operation);
+    if (!decoding)
+      continue;
+    seconds += microSteps * decoding->seconds;
+    if (!layers)
+      continue;
+    (*layers)[operation.layer].compute += microSteps * decoding->seconds;
+    layers->made.compute += microSteps * decoding->seconds;
+  }
 }
 
 /// Notes splits, and what stays in memory until the backward pass.
@@ -196,7 +236,8 @@ double GridProblem::bucketSeconds(llvm::ArrayRef<Pending> bucket,
   if (auto work =
           dist::definitionOf(first.method)
               .work({bytes, cost.partsOf(first.axes), /*factorBytes=*/{},
-                     /*microSteps=*/1, graph.wireShare}))
+                     /*microSteps=*/1, graph.wireShare,
+                     graph.parameters[first.parameter].hasCopy}))
     for (auto [collective, size] : work->collectives)
       seconds += cost.call(cost::callKindOf(collective), size, first.axes);
   for (const Pending &member : bucket)
@@ -221,11 +262,7 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
   std::partial_sum(step.seconds.begin(), step.seconds.end(),
                    step.seconds.begin());
   // Accumulated gradients have only the last micro-step to hide behind.
-  Axes shared = 0;
-  for (const Pending &one : pending)
-    if (cost.partsOf(one.axes) > cost.partsOf(shared))
-      shared = one.axes;
-  double microSteps = cost.microBatches(shared);
+  double microSteps = cost.microBatches(batchAxesOf(step));
   if (microSteps > 1)
     for (double &end : step.seconds)
       end = step.seconds.back() - (step.seconds.back() - end) / microSteps;
@@ -285,6 +322,8 @@ Inventory GridProblem::inventoryOf(const search::Choice &choice) {
       ++counts[{operation.signature, operation.fused,
                 each->evaluated.front()->split}];
       made.reshardSeconds += each->costs.front().moves.blocking;
+    } else if (const Evaluated *decoding = decodingOf(operation)) {
+      ++counts[{operation.signature, operation.fused, decoding->split}];
     }
   for (auto [key, count] : counts) {
     auto [signature, fused, split] = key;
@@ -325,7 +364,7 @@ Inventory GridProblem::inventoryOf(const search::Choice &choice) {
     made.weights.push_back({stored(parameter.value), one.axes, one.axes,
                             /*isTrained=*/true, parameter.stateFactor,
                             one.method, isSyncGiven[one.parameter], sync.serial,
-                            sync.overlapped});
+                            sync.overlapped, parameter.hasCopy});
   }
   for (const Parameter &parameter : graph.frozen)
     made.weights.push_back({stored(parameter.value)});

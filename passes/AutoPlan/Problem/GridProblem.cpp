@@ -74,11 +74,15 @@ SyncMethod methodUnder(SyncMethod chosen, int zero, bool accumulates) {
   return chosen;
 }
 
-double stateCopies(dist::Placements placements, double stateFactor,
+double stateCopies(SyncMethod method, const Parameter &parameter,
                    double share) {
-  return (placements.shardsValue() ? share : 1) +
-         (placements.shardsGradient() ? share : 1) +
-         (placements.shardsState() ? share : 1) * stateFactor;
+  dist::Placements placements = dist::definitionOf(method).placements(false);
+  double value = placements.shardsValue() ? share : 1;
+  // Beside a 16-bit copy, every stage of ZeRO shards the f32 values.
+  if (parameter.hasCopy)
+    value = value / 2 + (dist::zeroStageOf(method) > 0 ? share : 1);
+  return value + (placements.shardsGradient() ? share : 1) +
+         (placements.shardsState() ? share : 1) * parameter.stateFactor;
 }
 
 const search::Problem &GridProblem::problem() {
@@ -272,8 +276,7 @@ double GridProblem::copiesOf(int parameter, Axes axes, int zero) const {
   SyncMethod method =
       methodUnder(fixedSync[parameter], isSyncGiven[parameter] ? 0 : zero,
                   /*accumulates=*/false);
-  return stateCopies(dist::definitionOf(method).placements(false),
-                     graph.parameters[parameter].stateFactor,
+  return stateCopies(method, graph.parameters[parameter],
                      1 / double(cost.partsOf(axes)));
 }
 
@@ -292,14 +295,16 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
   Axes axes = cost.layout(gradient).partial;
   double bytes = cost.localBytes(shape, gradient);
   const dist::SyncDefinition &definition = dist::definitionOf(method);
-  std::optional<dist::SyncWork> work = definition.work(
-      {bytes, cost.partsOf(axes), factors.bytes,
-       int64_t(std::ceil(cost.microBatches(axes))), graph.wireShare});
+  std::optional<dist::SyncWork> work =
+      definition.work({bytes, cost.partsOf(axes), factors.bytes,
+                       int64_t(std::ceil(cost.microBatches(axes))),
+                       graph.wireShare, parameter.hasCopy});
   if (!work)
     return {kImpossible};
   // The update reads gradient, parameter and state, and writes the latter two.
   double update =
-      work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor));
+      work->updateShare * cost.stream(bytes * (3 + 2 * parameter.stateFactor +
+                                               (parameter.hasCopy ? 0.5 : 0)));
   SyncCost made{factors.seconds * work->extraMatmuls, update, update};
   // The norm reads the gradient once more, and no update overlaps anything.
   if (graph.needsGradientNorm) {
@@ -329,7 +334,8 @@ std::map<size_t, double> GridProblem::alikeParameters(const Walk &walk) const {
   for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
     if (!walk.layoutsOf(parameter.gradient) || parameter.value < 0)
       continue;
-    std::vector<int64_t> key = {syncOfParameter[p], int64_t(fixedSync[p])};
+    std::vector<int64_t> key = {syncOfParameter[p], int64_t(fixedSync[p]),
+                                parameter.hasCopy};
     auto add = [&](const auto &list) {
       key.push_back(int64_t(list.size()));
       llvm::append_range(key, list);

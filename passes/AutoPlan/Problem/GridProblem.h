@@ -75,6 +75,7 @@ struct Inventory {
     bool isGiven = false;
     /// Of a method that reduces no gradient: its seconds on both streams.
     double serial = 0, overlapped = 0;
+    bool hasCopy = false;
   };
 
   std::vector<Launch> launches;
@@ -144,9 +145,9 @@ struct Estimate {
 dist::SyncMethod methodUnder(dist::SyncMethod chosen, int zero,
                              bool accumulates);
 
-/// The bytes of a parameter, its gradient and its optimizer state for each byte
-/// of the parameter, on a rank that owns `share` of what is sharded.
-double stateCopies(dist::Placements placements, double stateFactor,
+/// The bytes of a parameter, its copy, gradient and optimizer state for each
+/// byte of the parameter, on a rank that owns `share` of what is sharded.
+double stateCopies(dist::SyncMethod method, const Parameter &parameter,
                    double share);
 
 class GridProblem {
@@ -242,6 +243,12 @@ private:
   class Layers;
 
   ChosenStep stepOf(const search::Choice &choice, Layers *layers);
+  /// The split and time of an operation that decodes a weight, under the choice
+  /// of the last `stepOf`; null for other operations.
+  const Evaluated *decodingOf(const Operation &operation);
+  void addDecoding(ChosenStep &step, Layers *layers);
+  /// The axes of the gradient that is summed over the most ranks.
+  Axes batchAxesOf(const ChosenStep &step) const;
   double bucketSeconds(llvm::ArrayRef<Pending> bucket, double bytes);
   double simulate(ChosenStep &step, int64_t bucketBytes, Layers *layers);
   void describeLayers(const search::Choice &choice, Layers &layers) const;

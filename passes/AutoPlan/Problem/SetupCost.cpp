@@ -74,9 +74,11 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
     if (set.axes == 0 || sumsApart)
       placements.gradient = dist::Holders::replicated;
     std::vector<double> shares = ownerShares(shardAxes);
-    addMemory(index, placements, shares);
+    bool gathersCopies =
+        placements.shardsState() && dist::zeroStageOf(method) > 0;
+    addMemory(index, placements, gathersCopies, shares);
     if (definition.reducesGradient()) {
-      addTime(index, placements, shardAxes, shares);
+      addTime(index, placements, gathersCopies, shardAxes, shares);
       continue;
     }
     once += set.overlapped;
@@ -104,13 +106,14 @@ std::vector<double> SetupCost::ownerShares(Axes axes) const {
 }
 
 void SetupCost::addMemory(size_t set, dist::Placements placements,
-                          ArrayRef<double> shares) {
+                          bool gathersCopies, ArrayRef<double> shares) {
   bool isTrained = footprint.sets[set].isTrained;
   for (auto [rank, kind, share] :
        llvm::zip(ranks, footprint.kindOfRank, shares)) {
     const Footprint::WeightBytes &bytes = footprint.kinds[kind].weights[set];
     for (auto [size, isSharded] :
-         {std::pair(bytes.values, placements.shardsValue()),
+         {std::pair(bytes.read(), placements.shardsValue()),
+          std::pair(bytes.copied, gathersCopies),
           std::pair(isTrained ? bytes.values : 0, placements.shardsGradient()),
           std::pair(bytes.state, placements.shardsState())}) {
       if (!isSharded) {
@@ -126,7 +129,9 @@ void SetupCost::addMemory(size_t set, dist::Placements placements,
     const Footprint::WeightBytes &bytes = kind.weights[set];
     double two = std::min(
         bytes.values, 2 * std::max(bytes.largest, usualBucketOf(bytes.values)));
-    double buffers = placements.shardsValue() ? two : 0;
+    double buffers = placements.shardsValue()
+                         ? two * bytes.read() / std::max(bytes.values, 1.0)
+                         : 0;
     if (isTrained && placements.shardsGradient())
       buffers += two;
     else if (isTrained && accumulates)
@@ -136,19 +141,23 @@ void SetupCost::addMemory(size_t set, dist::Placements placements,
 }
 
 void SetupCost::addTime(size_t index, dist::Placements placements,
-                        Axes shardAxes, ArrayRef<double> shares) {
+                        bool gathersCopies, Axes shardAxes,
+                        ArrayRef<double> shares) {
   GridCost &cost = footprint.grid->costs();
   const Footprint::WeightSet &set = footprint.sets[index];
-  double bytes = 0, largest = usualBucketOf(footprint.trainedBytes);
+  double bytes = 0, gathered = 0, buckets = 0,
+         largest = usualBucketOf(footprint.trainedBytes);
   for (const Footprint::RankKind &kind : footprint.kinds) {
     bytes = std::max(bytes, kind.weights[index].values);
+    gathered =
+        std::max(gathered, gathersCopies ? kind.weights[index].read() : bytes);
+    buckets = std::max(buckets, std::ceil(kind.weights[index].buckets));
     largest = std::max(largest, kind.weights[index].largest);
   }
-  double buckets = std::ceil(bytes / kBucketBytes);
   auto call = [&](cost::CallKind kind, double total, Axes axes) {
     return buckets * cost.call(kind, total / std::max(buckets, 1.0), axes);
   };
-  double gather = call(cost::CallKind::all_gather, bytes, shardAxes);
+  double gather = call(cost::CallKind::all_gather, gathered, shardAxes);
   if (placements.shardsValue()) {
     repeated += 2 * gather;
     gathersValues = lockstep = true;
@@ -178,11 +187,13 @@ void SetupCost::addTime(size_t index, dist::Placements placements,
   double beside = 0;
   for (auto [state, kind, share] : llvm::zip(kinds, footprint.kinds, updated)) {
     const Footprint::WeightBytes &own = kind.weights[index];
+    // A kernel reads the sum that it adds to. Only the gradient of a filter is
+    // written out and read again first.
     if (accumulates && !placements.shardsGradient())
-      state.accumulate += kind.device->stream(3 * own.values);
+      state.accumulate += kind.device->stream(own.values + 2 * own.filters);
     // It reads gradient, parameter and state, and writes the latter two.
-    double update =
-        kind.device->stream(share * (3 * own.values + 2 * own.state));
+    double update = kind.device->stream(
+        share * (3 * own.values + 2 * own.state + own.copied / 2));
     if (kind.device->group.isHost() || cost.partsOf(set.axes) == 1)
       state.serial += update;
     else

@@ -55,10 +55,11 @@ private:
     double work = 1;
   };
 
-  void addMemory(size_t set, dist::Placements placements,
+  /// With `gathersCopies`, f32 values that have a 16-bit copy are sharded.
+  void addMemory(size_t set, dist::Placements placements, bool gathersCopies,
                  llvm::ArrayRef<double> shares);
-  void addTime(size_t set, dist::Placements placements, Axes shardAxes,
-               llvm::ArrayRef<double> shares);
+  void addTime(size_t set, dist::Placements placements, bool gathersCopies,
+               Axes shardAxes, llvm::ArrayRef<double> shares);
   /// By rank, the fraction that it owns of what `axes` shard.
   std::vector<double> ownerShares(Axes axes) const;
   double transientBytes(size_t rank, int64_t samples) const;

@@ -10,9 +10,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Problem/StepGraph.h"
+#include "dialects/Dist/Interfaces/Downcasts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Simplify/Rewrites.h"
@@ -20,6 +22,7 @@
 #include "llvm/ADT/Hashing.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/SetVector.h"
+#include "llvm/ADT/StringSet.h"
 #include <map>
 
 using namespace mlir;
@@ -40,7 +43,12 @@ bool isDecision(mlir::Operation *op) {
 
 class StepReader {
 public:
-  explicit StepReader(func::FuncOp step) : step(step), batches(step) {}
+  explicit StepReader(func::FuncOp step)
+      : step(step), batches(step), sentInBf16(dist::valuesSentInBf16(step)) {
+    for (mlir::Operation &op : step.front())
+      if (nn::isUpdate(&op))
+        trained.insert(nn::updatedVariable(&op));
+  }
 
   StepGraph read(bool ties) {
     for (BlockArgument argument : step.getArguments()) {
@@ -70,9 +78,12 @@ private:
     tensor.shape = cost::tensorShapeOf(value);
     if (std::optional<nn::Factor> samples = batches.of(value))
       tensor.batchDim = samples->dim;
+    bool isHalved = sentInBf16.contains(value);
+    tensor.wireShare = isHalved ? 0.5 : 1;
     tensor.shapeNumber =
         shapes
-            .try_emplace({value.getType(), tensor.batchDim}, int(shapes.size()))
+            .try_emplace({value.getType(), tensor.batchDim, isHalved},
+                         int(shapes.size()))
             .first->second;
     numbers[value] = int(graph.tensors.size());
     graph.tensors.push_back(std::move(tensor));
@@ -153,6 +164,12 @@ private:
     key.push_back(nullptr);
     for (Type type : op->getResultTypes())
       key.push_back(type.getAsOpaquePointer());
+    nn::ReadOp weight = dist::weightCastBy(op);
+    bool isHoisted = weight && trained.contains(weight.getVariable());
+    if (isHoisted) {
+      copied.insert(weight.getVariable());
+      key.push_back(nullptr);
+    }
     auto [it, isNew] = signatures.try_emplace(
         std::vector<const void *>(key.begin(), key.end()),
         int(graph.signatures.size()));
@@ -175,7 +192,9 @@ private:
     made.attributes = op->getAttrDictionary();
     made.isPointwise = isa<nn::PointwiseOpInterface>(op);
     made.follows = plan::followsOperands(op);
-    made.isSilent = isa<nn::ReshapeOp, nn::ConstantOp, nn::BroadcastOp>(op);
+    made.isSilent =
+        isHoisted || isa<nn::ReshapeOp, nn::ConstantOp, nn::BroadcastOp>(op);
+    made.decodes = nn::isDecoded(op);
     made.isLinear = dist::isLinear(op);
     graph.signatures.push_back(std::move(made));
     return it->second;
@@ -310,6 +329,7 @@ private:
       made.name = nn::updatedVariable(update).str();
       made.gradient = numbers.lookup(update->getOperand(0));
       made.stateFactor = double(nn::updatedStates(update).size());
+      made.hasCopy = copied.contains(made.name);
       auto variable = variables.find(made.name);
       if (variable == variables.end())
         continue;
@@ -389,9 +409,12 @@ private:
 
   func::FuncOp step;
   nn::BatchFactors batches;
+  llvm::DenseSet<Value> sentInBf16;
+  /// The names of parameters, and of those that have a 16-bit copy.
+  llvm::StringSet<> trained, copied;
   StepGraph graph;
   llvm::DenseMap<Value, int> numbers;
-  llvm::DenseMap<std::pair<Type, int>, int> shapes;
+  llvm::DenseMap<std::tuple<Type, int, int>, int> shapes;
   std::map<std::string, int> variables;
   std::map<std::vector<const void *>, int> signatures;
   std::vector<mlir::Operation *> sources, updates;

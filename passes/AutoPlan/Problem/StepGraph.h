@@ -31,7 +31,10 @@ namespace partita::planner {
 
 struct Tensor {
   cost::TensorShape shape;
-  /// Tensors of equal shapes and batch dimensions have equal numbers.
+  /// The fraction of its bytes with which collectives send it.
+  double wireShare = 1;
+  /// Tensors that are equal in these and in their batch dimensions have equal
+  /// numbers.
   int shapeNumber = 0;
   /// The operation that makes it; -1 for arguments of the step.
   int producer = -1;
@@ -90,8 +93,11 @@ struct Signature {
   bool isPointwise = false;
   /// See plan::followsOperands.
   bool follows = false;
-  /// Costs nothing: reads, reshapes, constants.
+  /// Costs nothing: reads, reshapes, constants, casts that an update does.
   bool isSilent = false;
+  /// Turns a stored frozen weight into what one layer reads, in each
+  /// micro-step.
+  bool decodes = false;
   /// Passes partial values on.
   bool isLinear = false;
   /// Whether some dimension of an operand is read through windows that reach
@@ -115,6 +121,8 @@ struct Parameter {
   /// The product that its gradient is, where factors can be broadcast; -1
   /// elsewhere.
   int product = -1;
+  /// Whether its update also writes a 16-bit copy.
+  bool hasCopy = false;
 };
 
 struct Anchor {

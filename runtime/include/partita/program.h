@@ -350,6 +350,10 @@ struct Program {
   /// the defaults for image files.
   std::string imageOptions;
 
+  /// Whether updates follow Rank::openUnscale, so that a step with loss scaling
+  /// can be issued before the last one is done.
+  bool followsSkippedSteps = false;
+
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
     return accumulation ? accumulation->microBatch : globalBatch;
@@ -401,6 +405,10 @@ public:
   /// Device memory in which updates note bad gradients, or null; see
   /// partita/guard.h.
   unsigned long long *badGradientNote = nullptr;
+  /// Where the host does not know yet whether the last step was skipped, a copy
+  /// of that step's Program::unscale in device memory; else null. `updateIndex`
+  /// counts that step.
+  const float *openUnscale = nullptr;
 
   /// Selects a micro-batch of this step and copies its samples into the input
   /// buffers, in the order of the compute stream. A `step()` with several
@@ -470,6 +478,9 @@ public:
   virtual void accumulate() {}
   /// Outside these shards, the rank's copy of their buffers is out of date.
   virtual std::vector<OwnedShard> ownedShards() { return {}; }
+  /// Makes the 16-bit copies of the parameters, which steps then keep up to
+  /// date. All ranks call this after the host has written parameters.
+  virtual void refresh() {}
 
 protected:
   /// The arena's memory at a byte offset.

@@ -249,10 +249,12 @@ void Redistribution::Plan::gather(const MoveTables &tables, Boxes &pack,
 
 void Redistribution::Plan::reduce(const MoveTables &tables, Boxes &pack,
                                   Boxes &unpack) {
+  bool addsHalves = (type == DType::bf16 || type == DType::f16) &&
+                    reduction == Reduction::sum;
   if (type != DType::f32 && type != DType::f64 && type != DType::i32 &&
-      type != DType::i64)
+      type != DType::i64 && !addsHalves)
     fail("reduces elements of a type that cannot be reduced, expected f32, "
-         "f64, i32 or i64");
+         "f64, i32 or i64, or a sum of bf16 or f16");
   const Tile &whole = tables.mine();
   std::vector<std::int64_t> counts;
   for (std::size_t member = 0; member < tables.ranks(); ++member) {

@@ -11,7 +11,7 @@
 // CHECK: spmd.wait
 // CHECK-NEXT: spmd.launch "sum_of_squares" {{.*}} -> (%[[SUM]]) {copies = 2 : i64}
 // CHECK-NEXT: spmd.wait
-// CHECK-NEXT: spmd.launch "sum_of_squares" {{.*}} {copies = 1 : i64} {{.*}}parts = array<i64: 16, 4>
+// CHECK-NEXT: spmd.launch "sum_of_squares" {{.*}} {copies = 1 : i64} {{.*}}parts = array<i64: 16, 16>
 // CHECK: spmd.communicate all_reduce sum %[[SUM]] on comm over ["data"]
 // CHECK: spmd.launch "nn.fused" on compute(%[[SUM]]) -> (%[[NORM]], %[[K]])
 // CHECK-COUNT-2: spmd.launch "nn.sgd" on compute({{.*}}, %[[K]]) ->

@@ -1,6 +1,6 @@
 // The parameter server: gradients are pushed to the ranks that own shares of a
 // bucket, these update their shares, and the others fetch them. a has 80 bytes,
-// b 64; shares are whole cache lines.
+// b 64; buckets are padded to equal shares of whole cache lines.
 // RUN: partita-opt %s -partita-schedule-program -partita-verify-schedule | FileCheck %s --check-prefix=ONE
 // RUN: partita-opt %s -partita-schedule-program=bucket-bytes=1 -partita-verify-schedule | FileCheck %s --check-prefix=FIRST
 // RUN: partita-opt %s -partita-schedule-program="bucket-bytes=1 priorities=false" -partita-verify-schedule | FileCheck %s --check-prefix=READY
@@ -8,9 +8,9 @@
 // RUN: partita-opt %s -partita-schedule-program="bucket-bytes=1 overlap=false" -partita-verify-schedule | FileCheck %s --check-prefix=OFF --implicit-check-not=previous
 
 // All on the comm stream, and the next step waits before it reads.
-// ONE-DAG: %[[P:.*]] = spmd.buffer bucket "parameters of bucket 0" at 0 : memref<48xf32>
-// ONE-DAG: %[[G:.*]] = spmd.buffer bucket "gradients of bucket 0" at 192 : memref<48xf32>
-// ONE-DAG: %[[M:.*]] = spmd.buffer bucket "own momentum of bucket 0" at 384 {shard = #spmd.shard<axes = ["data"], elements = 48>} : memref<32xf32>
+// ONE-DAG: %[[P:.*]] = spmd.buffer bucket "parameters of bucket 0" at 0 : memref<64xf32>
+// ONE-DAG: %[[G:.*]] = spmd.buffer bucket "gradients of bucket 0" at 256 : memref<64xf32>
+// ONE-DAG: %[[M:.*]] = spmd.buffer bucket "own momentum of bucket 0" at 512 {shard = #spmd.shard<axes = ["data"], elements = 64>} : memref<32xf32>
 // ONE: spmd.wait [[U:.*]] on compute {previous}
 // ONE-NEXT: spmd.launch "nn.mul"
 // ONE-NEXT: spmd.launch "nn.mul"
@@ -18,9 +18,9 @@
 // ONE-NEXT: spmd.launch "nn.reduce" {{.*}}section = #spmd.section<backward>
 // ONE-NEXT: spmd.record [[R:.*]] on compute
 // ONE-NEXT: spmd.wait [[R]] on comm
-// ONE-NEXT: spmd.communicate reduce_scatter sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
-// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 16, 32>, section = #spmd.section<update>}
-// ONE-NEXT: spmd.communicate all_gather sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 16, 32>} : memref<48xf32>
+// ONE-NEXT: spmd.communicate reduce_scatter sum %[[G]] on comm over ["data"] label "push bucket 0: a, b" {parts = array<i64: 32, 32>} : memref<64xf32>
+// ONE-NEXT: spmd.launch "nn.sgd" on comm(%[[P]], %[[G]], %[[M]]) -> (%[[P]], %[[M]]) {momentum = {{.*}}} attributes {axes = ["data"], parts = array<i64: 32, 32>, section = #spmd.section<update>}
+// ONE-NEXT: spmd.communicate all_gather sum %[[P]] on comm over ["data"] label "fetch bucket 0: a, b" {parts = array<i64: 32, 32>} : memref<64xf32>
 // ONE-NEXT: spmd.record [[U]] on comm
 // ONE-NEXT: {{^ *}}}
 // ONE-NEXT: spmd.fragment update
@@ -29,18 +29,18 @@
 // ONE-NEXT: return
 
 // The next step needs a first: its fetch goes before the gradients of b, which
-// are ready by then. Who has no share takes part with none.
+// are ready by then.
 // FIRST: spmd.wait [[A:.*]] on compute {previous}
 // FIRST-NEXT: spmd.launch "nn.mul" {{.*}}memref<20xf32>
 // FIRST-NEXT: spmd.wait [[B:.*]] on compute {previous}
 // FIRST-NEXT: spmd.launch "nn.mul" {{.*}}memref<16xf32>
-// FIRST: label "push bucket 0: a" {parts = array<i64: 16, 4>}
+// FIRST: label "push bucket 0: a" {parts = array<i64: 16, 16>}
 // FIRST-NEXT: spmd.launch "nn.sgd" on comm
-// FIRST-NEXT: spmd.communicate {{.*}} label "fetch bucket 0: a" {parts = array<i64: 16, 4>}
+// FIRST-NEXT: spmd.communicate {{.*}} label "fetch bucket 0: a" {parts = array<i64: 16, 16>}
 // FIRST-NEXT: spmd.record [[A]] on comm
-// FIRST: label "push bucket 1: b" {parts = array<i64: 0, 16>}
+// FIRST: label "push bucket 1: b" {parts = array<i64: 16, 16>}
 // FIRST-NEXT: spmd.launch "nn.sgd" on comm
-// FIRST-NEXT: spmd.communicate {{.*}} label "fetch bucket 1: b" {parts = array<i64: 0, 16>}
+// FIRST-NEXT: spmd.communicate {{.*}} label "fetch bucket 1: b" {parts = array<i64: 16, 16>}
 // FIRST-NEXT: spmd.record [[B]] on comm
 
 // Without priorities what is ready goes first, gradients before parameters.
@@ -61,7 +61,7 @@
 // STEP-NEXT: {{^ *}}}
 // STEP-NEXT: spmd.fragment update
 // STEP-NEXT: spmd.wait [[A]] on compute
-// STEP-NEXT: spmd.launch "nn.sgd" on compute({{.*}} attributes {axes = ["data"], parts = array<i64: 16, 4>
+// STEP-NEXT: spmd.launch "nn.sgd" on compute({{.*}} attributes {axes = ["data"], parts = array<i64: 16, 16>
 // STEP-NEXT: spmd.record [[UA:.*]] on compute
 // STEP-NEXT: spmd.wait [[UA]] on comm
 // STEP-NEXT: spmd.communicate {{.*}} label "fetch bucket 0: a"

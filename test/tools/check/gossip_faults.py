@@ -30,7 +30,16 @@ from certificates import (
     step_of,
 )
 from fault_kinds import choose
-from zero_faults import Fault, Json, add_buffer, fault, fill, one, one_call
+from zero_faults import (
+    Fault,
+    Json,
+    add_buffer,
+    fault,
+    fill,
+    one,
+    one_call,
+    states_of,
+)
 
 FAULTS: dict[str, Fault] = {}
 MESSAGES: dict[str, tuple[str, ...]] = {}
@@ -215,7 +224,8 @@ def replica_shards_in_its_own_way(cert: Json, rng: Random) -> object:
     """All is right inside the replica, and the counts are the peers'."""
     mix = one_rank(cert, rng)[0]
     old = mix.copy.get("parts", [])
-    if len(old) < 2 or old == old[::-1]:
+    # The outer two of three owners have equal shares, and so room for either part.
+    if len(old) != 3 or old == old[::-1]:
         return False
     own = coordinates(cert, ranks_of(mix.cls)[0])
     for cls in cert["classes"]:
@@ -226,12 +236,7 @@ def replica_shards_in_its_own_way(cert: Json, rng: Random) -> object:
         for each in cls["shards"] + actions:
             if each.get("parts") == old:
                 each["parts"] = old[::-1]
-    return buffer_of(mix.step, mix.call)["count"] >= max(old)[0] and all(
-        shard["count"] >= max(old)[0]
-        for cls in cert["classes"]
-        for shard in cls["shards"]
-        if shard["parts"] == old[::-1]
-    )
+    return True
 
 
 @fault("a mix joins other ranks than peers")
@@ -392,7 +397,7 @@ def mixed_bucket_overwritten(cert: Json, rng: Random) -> object:
 @fault("a mix overwrites a variable")
 def mixed_bucket_on_a_state(cert: Json, rng: Random) -> object:
     mix = one_rank(cert, rng)[0]
-    if len(mix.update["writes"]) < 2 or "parts" in mix.update:
+    if not states_of(mix.update) or "parts" in mix.update:
         return False
     state = mix.step["buffers"][mix.update["writes"][1]]
     buffer_of(mix.step, mix.call)["at"] = state["at"]

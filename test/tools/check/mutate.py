@@ -7,14 +7,14 @@
 """Breaks certificates in every known way and counts what the checker rejects.
 
     mutate.py partita-check OUT CERTIFICATE... [--variants N] [--fault NAME]
-              [--zero | --gossip]
+              [--zero | --gossip | --copies]
 
 From the certificates, which must be right, others are made that must be
 right too: updates behind the next step's begin, owners and servers of
 parameters, calls on both streams. Each fault is then made N times or more,
 at places that a seed picks, and the checker must reject every one.
-With --zero the programs have shards, with --gossip replicas that mix, and the
-message must fit the fault.
+With --zero the programs have shards, with --gossip replicas that mix, with
+--copies 16-bit copies of weights, and the message must fit the fault.
 """
 
 import argparse
@@ -25,6 +25,7 @@ import subprocess
 import sys
 
 import certificates
+import copy_faults
 import faults
 import gossip_faults
 import zero_faults
@@ -132,6 +133,9 @@ def main():
     parser.add_argument("--gossip", dest="family", action="store_const",
                         const=gossip_faults,
                         help="the faults of programs with gossip")
+    parser.add_argument("--copies", dest="family", action="store_const",
+                        const=copy_faults,
+                        help="the faults of programs with mixed precision")
     parser.add_argument("--keep", action="store_true",
                         help="keep the broken certificates")
     options = parser.parse_args()

@@ -334,9 +334,15 @@ def layer_reads_the_shard(cert: Json, rng: Random) -> object:
 def is_update(phase: Json, action: Json) -> bool:
     return "parts" in action and action.get("launch", "copy") not in (
         "copy",
+        "downcast",
         "nn.accumulate",
         "sum_of_squares",
     )
+
+
+def states_of(update: Json) -> list[int]:
+    """A 16-bit copy is written too, but not read."""
+    return [b for b in update["writes"][1:] if b in update["reads"]]
 
 
 @fault("a shard is updated twice", "a parameter is written by something else")
@@ -357,17 +363,15 @@ def shard_never_updated(cert: Json, rng: Random) -> object:
 
 @fault("an update does not work on its parameter's state")
 def state_never_updated(cert: Json, rng: Random) -> object:
-    found = one(
-        cert, rng, lambda p, a: is_update(p, a) and len(a["writes"]) > 1
-    )
+    found = one(cert, rng, lambda p, a: is_update(p, a) and states_of(a))
     for _, _, update in found:
-        update["writes"].pop()
+        update["writes"].remove(states_of(update)[-1])
     return found
 
 
 @fault("an update does not read its parameter")
 def update_starts_from_a_state(cert: Json, rng: Random) -> object:
-    found = one(cert, rng, lambda p, a: is_update(p, a) and len(a["writes"]) > 1)
+    found = one(cert, rng, lambda p, a: is_update(p, a) and states_of(a))
     for _, _, update in found:
         update["reads"][0] = update["writes"][1]
     return found

@@ -1,0 +1,74 @@
+//===- Downcasts.cpp - What is kept or sent in 16 bits --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Interfaces/Downcasts.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Factors.h"
+
+using namespace mlir;
+
+namespace partita::dist {
+
+nn::ReadOp weightCastBy(Operation *op) {
+  auto cast = dyn_cast<nn::CastOp>(op);
+  if (!cast || !nn::tensorType(cast.getX()).getElementType().isF32() ||
+      !isa<BFloat16Type, Float16Type>(cast.getType().getElementType()))
+    return {};
+  Value source = cast.getX();
+  while (isa_and_nonnull<nn::ReshapeOp, nn::TransposeOp, nn::SliceOp,
+                         spmd::SliceOp>(source.getDefiningOp()))
+    source = source.getDefiningOp()->getOperand(0);
+  return source.getDefiningOp<nn::ReadOp>();
+}
+
+/// True if `op` is a layer whose result 16 bits are enough for. A matmul that
+/// adds nothing up computes the angles of positions.
+static bool makesActivation(Operation &op) {
+  if (auto matmul = dyn_cast<nn::MatmulOp>(op)) {
+    ArrayRef<int64_t> shape = nn::shapeOf(matmul.getA());
+    return shape.size() < 2 ||
+           shape.end()[matmul.getTransposeA() ? -2 : -1] != 1;
+  }
+  if (auto gather = dyn_cast<nn::GatherOp>(op)) {
+    auto read = gather.getTable().getDefiningOp<nn::ReadOp>();
+    return read && llvm::is_contained(
+                       {nn::Role::parameter, nn::Role::frozen},
+                       SymbolTable::lookupNearestSymbolFrom<nn::VariableOp>(
+                           read, read.getVariableAttr())
+                           .getRole());
+  }
+  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::AttentionOp>(op);
+}
+
+DenseSet<Value> valuesSentInBf16(func::FuncOp function) {
+  DenseSet<Value> activations, sent;
+  if (!function->getParentOp()->hasAttr(kDowncastAttr) ||
+      !llvm::is_contained({"step", "accumulate"}, function.getName()))
+    return sent;
+  nn::BatchFactors batches(function);
+  for (Operation &op : function.front()) {
+    if (op.getNumResults() == 0 || !batches.of(op.getResult(0)))
+      continue;
+    Value result = op.getResult(0);
+    RankedTensorType type = nn::tensorType(result);
+    // What has fewer elements than its operand is a statistic of it.
+    auto carriesOn = [&](Value operand) {
+      return activations.contains(operand) &&
+             (isa<nn::SliceOp>(op) ||
+              nn::tensorType(operand).getNumElements() <=
+                  type.getNumElements());
+    };
+    if (!makesActivation(op) && llvm::none_of(op.getOperands(), carriesOn))
+      continue;
+    activations.insert(result);
+    if (type.getElementType().isF32())
+      sent.insert(result);
+  }
+  return sent;
+}
+
+} // namespace partita::dist

@@ -1,0 +1,85 @@
+//===- DowncastCollectives.cpp - Activations travel in bf16 ---------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
+#include "dialects/NN/IR/Recomputed.h"
+#include "passes/Schedule/Passes.h"
+
+using namespace mlir;
+using namespace partita;
+
+namespace partita {
+#define GEN_PASS_DEF_DOWNCASTCOLLECTIVES
+#include "passes/Schedule/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// Returns the operand of `collective` in bf16. The cast follows the producer,
+/// with which it will be fused.
+Value roundedOperand(Operation *collective) {
+  Value x = collective->getOperand(0);
+  nn::PassBuilder builder(collective, nn::passOf(x));
+  RankedTensorType type = nn::tensorType(x).clone(builder.getBF16Type());
+  if (auto upcast = x.getDefiningOp<nn::CastOp>();
+      upcast && upcast.getX().getType() == type)
+    return upcast.getX();
+  builder.setInsertionPointAfterValue(x);
+  auto cast = builder.create<nn::CastOp>(x.getLoc(), type, x);
+  if (Operation *producer = x.getDefiningOp())
+    nn::inheritRecomputed(producer, cast);
+  return cast;
+}
+
+void sendInBf16(Operation *op) {
+  Type half = BFloat16Type::get(op->getContext());
+  Value y = op->getResult(0);
+  op->setOperand(0, roundedOperand(op));
+  y.setType(nn::tensorType(y).clone(half));
+  if (auto global = op->getAttrOfType<TypeAttr>("global"))
+    op->setAttr(
+        "global",
+        TypeAttr::get(cast<RankedTensorType>(global.getValue()).clone(half)));
+  // Each user casts for itself, so that nothing waits earlier than before and
+  // no f32 copy is saved for the backward pass.
+  int64_t number = 0;
+  for (OpOperand *use :
+       llvm::to_vector(llvm::make_pointer_range(y.getUses()))) {
+    Operation *user = use->getOwner();
+    if (isa<nn::CastOp>(user) && user->getResult(0).getType() == y.getType()) {
+      user->getResult(0).replaceAllUsesWith(y);
+      continue;
+    }
+    nn::PassBuilder builder(user);
+    auto back = builder.create<nn::CastOp>(
+        user->getLoc(), nn::tensorType(y).clone(builder.getF32Type()), y);
+    nn::inheritRecomputed(user, back);
+    back->setAttr(nn::kRematerializedAttr, builder.getI64IntegerAttr(++number));
+    use->set(back);
+  }
+}
+
+struct DowncastCollectivesPass
+    : partita::impl::DowncastCollectivesBase<DowncastCollectivesPass> {
+  void runOnOperation() override {
+    if (failed(nn::verifyFunctions(getOperation())))
+      return signalPassFailure();
+    for (auto function : getOperation().getOps<func::FuncOp>()) {
+      SmallVector<Operation *> marked;
+      for (Operation &op : function.front())
+        if (spmd::isCollective(&op) && op.removeAttr(dist::kDowncastAttr))
+          marked.push_back(&op);
+      llvm::for_each(marked, sendInBf16);
+      if (!marked.empty())
+        nn::eraseDeadOperations(function);
+    }
+  }
+};
+
+} // namespace
