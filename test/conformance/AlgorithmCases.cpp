@@ -219,6 +219,42 @@ void algorithmsCountBytes(ChannelRank &rank) {
     }
 }
 
+/// Shards of several segments, some of them empty. Whatever the nodes, they are
+/// combined as a hierarchical all-reduce does it, and reach each rank once.
+void shardsAcrossNodes(ChannelRank &rank) {
+  std::vector<int> members = everybody(rank.world);
+  Communicator &group = rank.group(members);
+  auto nodes = nodesOf(members);
+  int self = rank.world.rank, ranks = rank.world.size;
+  Counts counts = unevenCounts(ranks, 40'001 / ranks + 10'000);
+  Traffic traffic;
+  group.setTraffic(&traffic);
+  std::vector<float> buffer = bufferOf<float>(self, counts.total());
+  group.reduceScatter(rank.comm, buffer.data(), counts, Reduction::sum);
+  rank.comm.sync();
+  std::vector<float> values(members.size());
+  for (std::int64_t i = counts.offset(self); i < counts.offset(self + 1); ++i) {
+    for (int member : members)
+      values[member] = valueAt<float>(member, i);
+    expectSame(buffer[i],
+               combined(Algorithm::hierarchical, values, i, counts.total(),
+                        nodes, Reduction::sum),
+               "reduceScatter");
+  }
+
+  buffer = bufferOf<float>(self, counts.total());
+  group.allGather(rank.comm, buffer.data(), counts);
+  rank.comm.sync();
+  group.setTraffic(nullptr);
+  for (int owner : members)
+    for (auto i = counts.offset(owner); i < counts.offset(owner + 1); ++i)
+      expectSame(buffer[i], valueAt<float>(owner, i), "allGather");
+  double total = static_cast<double>(traffic.totalBytes());
+  rank.world.sum(&total, 1);
+  expectSame(total, 8.0 * static_cast<double>(counts.total() * (ranks - 1)),
+             "bytes of a reduceScatter and an allGather");
+}
+
 /// Each element reaches each rank once.
 void broadcastsCountBytes(ChannelRank &rank) {
   Communicator &group = rank.group(everybody(rank.world));
@@ -249,6 +285,7 @@ std::vector<ChannelCase> partita::algorithmCases() {
       {"algorithmsInGroups", algorithmsInGroups},
       {"automaticChoice", automaticChoice},
       {"algorithmsCountBytes", algorithmsCountBytes},
+      {"shardsAcrossNodes", shardsAcrossNodes},
       {"broadcastsCountBytes", broadcastsCountBytes},
   };
 }

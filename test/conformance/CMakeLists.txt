@@ -58,11 +58,22 @@ if(TARGET PartitaCommMpi)
     add_test(NAME ${name}
       COMMAND "${MPIEXEC_EXECUTABLE}" -n ${ranks}
         $<TARGET_FILE:MpiChannelTest> algorithms algorithmsOnLargeBuffers
-        algorithmsInGroups automaticChoice algorithmsCountBytes)
+        algorithmsInGroups automaticChoice algorithmsCountBytes
+        shardsAcrossNodes)
     set_tests_properties(${name} PROPERTIES
       LABELS unit TIMEOUT 120 PROCESSORS 2
       ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT};PARTITA_NODE_SIZE=${nodeSize}")
   endforeach()
+  find_package(MPI REQUIRED QUIET COMPONENTS CXX)
+  add_executable(MpiPortTest MpiPortTest.cpp)
+  target_link_libraries(MpiPortTest PRIVATE PartitaCommMpi MPI::MPI_CXX)
+  set_target_properties(MpiPortTest PROPERTIES
+    RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/test/bin")
+  add_test(NAME MpiPortTest
+    COMMAND "${MPIEXEC_EXECUTABLE}" -n 6 $<TARGET_FILE:MpiPortTest>)
+  set_tests_properties(MpiPortTest PROPERTIES
+    LABELS unit TIMEOUT 120 PROCESSORS 2
+    ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT}")
   foreach(long IN ITEMS 5 6 7 8 4InNodesOf1 5InNodesOf2 8InNodesOf3 8InNodesOf4)
     set_tests_properties(MpiChannelTest.On${long} PROPERTIES LABELS slow)
   endforeach()

@@ -47,6 +47,14 @@ std::vector<int> Nodes::acrossNodes(int index) const {
   return ranks;
 }
 
+int Nodes::relayOf(int owner, int node) const {
+  if (nodeOf(owner) == node)
+    return owner;
+  // The owner's node counts too, or nodes of one rank would all load one relay.
+  std::size_t turn = indexOf(owner) + nodeOf(owner);
+  return members[node][turn % members[node].size()];
+}
+
 std::vector<int> partita::nodesByEnvironment(int ranks) {
   const char *text = std::getenv("PARTITA_NODE_SIZE");
   if (!text)
@@ -93,6 +101,17 @@ constexpr std::int64_t kHierarchyBytes = 128 * 1024;
 /// cent; at 60 KB it takes four times as long at 1 Gbit/s.
 constexpr std::int64_t kRingBytes = 256 * 1024;
 
+/// Inside a node bytes are cheap, so each should cross the network only once.
+static bool prefersHierarchy(std::int64_t bytes, const Nodes &nodes) {
+  return nodes.count() > 1 && nodes.size() > nodes.count() &&
+         bytes >= kHierarchyBytes;
+}
+
+Pattern partita::patternForShards(std::int64_t bytes, const Nodes &nodes) {
+  return prefersHierarchy(bytes, nodes) ? Pattern::hierarchical
+                                        : Pattern::direct;
+}
+
 Pattern partita::patternFor(Algorithm algorithm, std::int64_t bytes,
                             const Nodes &nodes) {
   int ranks = nodes.size();
@@ -112,8 +131,7 @@ Pattern partita::patternFor(Algorithm algorithm, std::int64_t bytes,
     return Pattern::gather;
   if (bytes <= kTreeBytes && ranks > kManyRanks)
     return Pattern::tree;
-  // Inside a node bytes are cheap: let each of them cross the network once.
-  if (nodes.count() > 1 && nodes.shards() > 1 && bytes >= kHierarchyBytes)
+  if (prefersHierarchy(bytes, nodes))
     return Pattern::hierarchical;
   if (nodes.count() > 1 && bytes >= kRingBytes)
     return Pattern::ring;
@@ -198,6 +216,17 @@ std::int64_t partita::elementsSent(Pattern pattern, std::int64_t count,
     return sentInHierarchy(count, rank, nodes);
   }
   return 0;
+}
+
+std::int64_t partita::elementsRelayed(const Counts &shards, int rank,
+                                      const Nodes &nodes) {
+  int node = nodes.nodeOf(rank);
+  auto neighbours = static_cast<std::int64_t>(nodes.ranksOf(node).size()) - 1;
+  std::int64_t sent = shards[rank] * (nodes.count() - 1);
+  for (int owner = 0; owner < nodes.size(); ++owner)
+    if (nodes.relayOf(owner, node) == rank)
+      sent += shards[owner] * neighbours;
+  return sent;
 }
 
 std::int64_t partita::elementsSentInBroadcast(std::int64_t count,

@@ -39,6 +39,9 @@ public:
   int shards() const { return fewest; }
   /// The ranks with this place in their nodes, in the order of the nodes.
   std::vector<int> acrossNodes(int index) const;
+  /// The rank of `node` through which the shard of `owner` enters or leaves
+  /// that node. On the owner's node, that is the owner.
+  int relayOf(int owner, int node) const;
 
 private:
   std::vector<std::vector<int>> members;
@@ -59,6 +62,11 @@ enum class Pattern { gather, direct, ring, tree, hierarchical };
 /// The pattern for an all-reduce of `bytes` bytes.
 Pattern patternFor(Algorithm algorithm, std::int64_t bytes, const Nodes &nodes);
 
+/// The pattern, `direct` or `hierarchical`, for an all-gather or a
+/// reduce-scatter whose shards have `bytes` bytes together. In a hierarchy each
+/// shard crosses the network once for every other node, by way of its relays.
+Pattern patternForShards(std::int64_t bytes, const Nodes &nodes);
+
 /// The first element of part `part` when `count` elements are cut into `parts`
 /// parts; `partStart(count, parts, parts)` is `count`. Borders are multiples of
 /// a cache line, so the last parts of few elements are empty.
@@ -77,6 +85,11 @@ std::vector<Shard> shardsOf(std::int64_t start, std::int64_t count,
 /// Elements that `rank` sends in an all-reduce of `count` elements.
 std::int64_t elementsSent(Pattern pattern, std::int64_t count, int rank,
                           const Nodes &nodes);
+
+/// Elements that `rank` sends in a hierarchical all-gather of `shards`. In a
+/// reduce-scatter it sends each shard but its own once, in either pattern.
+std::int64_t elementsRelayed(const Counts &shards, int rank,
+                             const Nodes &nodes);
 
 /// Elements that `rank` sends in a broadcast of `count` elements.
 std::int64_t elementsSentInBroadcast(std::int64_t count, std::int64_t bytes,

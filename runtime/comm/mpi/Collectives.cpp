@@ -45,6 +45,13 @@ Message messageOf(const Elements &elements, int peer, const Segment &segment) {
           segment.count * static_cast<std::int64_t>(sizeOf(elements.type))};
 }
 
+std::int64_t longestOf(const std::vector<Shard> &shards) {
+  std::int64_t longest = 0;
+  for (const Shard &shard : shards)
+    longest = std::max(longest, shard.count);
+  return longest;
+}
+
 bool has(const std::vector<int> &ranks, int rank) {
   return std::find(ranks.begin(), ranks.end(), rank) != ranks.end();
 }
@@ -128,7 +135,6 @@ void Collectives::share(const Elements &elements,
                         const std::vector<int> &contributors,
                         const std::vector<int> &receivers) {
   std::int64_t length = segmentElements(elements);
-  std::int64_t longest = 0;
   Shard mine{rank, 0, 0};
   // Those behind this rank first, as everywhere.
   std::vector<Shard> others;
@@ -136,12 +142,10 @@ void Collectives::share(const Elements &elements,
     for (const Shard &shard : shards)
       if (shard.owner != rank && (shard.owner > rank) == behind)
         others.push_back(shard);
-  for (const Shard &shard : shards) {
-    longest = std::max(longest, shard.count);
+  for (const Shard &shard : shards)
     if (shard.owner == rank)
       mine = shard;
-  }
-  std::int64_t segments = (longest + length - 1) / length;
+  std::int64_t segments = (longestOf(shards) + length - 1) / length;
   auto ownSegment = [&](std::int64_t index) {
     return segmentOf(mine.start, mine.count, index, length);
   };
@@ -234,15 +238,180 @@ void Collectives::allReduceInHierarchy(const Elements &elements) {
 }
 
 //===----------------------------------------------------------------------===//
+// Shards through relays
+//===----------------------------------------------------------------------===//
+
+bool Collectives::usesRelays(const Elements &elements,
+                             const std::vector<int> &workers) const {
+  return static_cast<int>(workers.size()) == size() &&
+         patternForShards(elements.bytes(), nodes) == Pattern::hierarchical;
+}
+
+void Collectives::reduceScatter(const Elements &elements,
+                                const std::vector<Shard> &shards,
+                                const std::vector<int> &workers) {
+  if (usesRelays(elements, workers))
+    return reduceThroughRelays(elements, shards);
+  reduce(elements, shards, workers);
+}
+
+void Collectives::allGather(const Elements &elements,
+                            const std::vector<Shard> &shards,
+                            const std::vector<int> &workers) {
+  if (usesRelays(elements, workers))
+    return gatherThroughRelays(elements, shards);
+  gather(elements, shards, workers);
+}
+
+std::vector<int> Collectives::ownRelays() const {
+  std::vector<int> relays(nodes.count());
+  for (int node = 0; node < nodes.count(); ++node)
+    relays[node] = nodes.relayOf(rank, node);
+  return relays;
+}
+
+/// A relay combines a segment of its node's ranks and sends the result to the
+/// owner, who combines those of the nodes. The network works on some segments
+/// while the node combines the next.
+void Collectives::reduceThroughRelays(const Elements &elements,
+                                      const std::vector<Shard> &shards) {
+  int node = nodes.nodeOf(rank);
+  const std::vector<int> &neighbours = nodes.ranksOf(node);
+  const std::vector<int> relays = ownRelays();
+  std::vector<Shard> relayed;
+  for (const Shard &shard : shards)
+    if (nodes.relayOf(shard.owner, node) == rank)
+      relayed.push_back(shard);
+  std::int64_t length = segmentElements(elements);
+  std::int64_t segments = (longestOf(shards) + length - 1) / length;
+  auto segmentAt = [&](const Shard &shard, std::int64_t index) {
+    return segmentOf(shard.start, shard.count, index, length);
+  };
+  std::int64_t slotBytes =
+      length * static_cast<std::int64_t>(sizeOf(elements.type));
+  auto slotsInside =
+      static_cast<std::int64_t>(relayed.size() * neighbours.size());
+  char *space = scratchOf(slotBytes *
+                          (slotsInside + kWindowBetweenNodes * nodes.count()));
+
+  // Receives `segment` of each of `peers` into consecutive slots, and returns
+  // where all of them will lie.
+  auto collect = [&](const std::vector<int> &peers, const Segment &segment,
+                     std::int64_t slot, Requests &requests, MessageKind kind) {
+    std::vector<const void *> parts;
+    for (int peer : peers) {
+      Message message = messageOf(elements, peer, segment);
+      if (peer != rank) {
+        message.data = space + slot++ * slotBytes;
+        channel.receive(requests, message, kind);
+      }
+      parts.push_back(message.data);
+    }
+    return parts;
+  };
+  struct Sum {
+    Segment segment;
+    std::vector<const void *> parts;
+  };
+  auto combine = [&](const Sum &sum) {
+    if (sum.segment.count > 0)
+      combineInOrder(elements.at(sum.segment.start), sum.parts,
+                     sum.segment.count, elements.type, elements.reduction);
+  };
+  auto reduceInside = [&](std::int64_t index) {
+    Requests requests;
+    std::vector<Sum> sums;
+    for (const Shard &shard : shards) {
+      Segment segment = segmentAt(shard, index);
+      int relay = nodes.relayOf(shard.owner, node);
+      auto slot = static_cast<std::int64_t>(sums.size() * neighbours.size());
+      if (relay == rank)
+        sums.push_back({segment, collect(neighbours, segment, slot, requests,
+                                         MessageKind::toReduce)});
+      else
+        channel.send(requests, messageOf(elements, relay, segment),
+                     MessageKind::toReduce);
+    }
+    channel.await(requests);
+    for (const Sum &sum : sums)
+      combine(sum);
+  };
+
+  Requests between[kWindowBetweenNodes];
+  Sum own[kWindowBetweenNodes] = {};
+  for (std::int64_t index = 0; index < segments + kWindowBetweenNodes;
+       ++index) {
+    std::int64_t turn = index % kWindowBetweenNodes;
+    if (index < segments)
+      reduceInside(index);
+    channel.await(between[turn]);
+    combine(own[turn]);
+    // Past the last segment all messages are empty.
+    Segment segment = segmentAt(shards[rank], index);
+    own[turn] = {segment,
+                 collect(relays, segment, slotsInside + turn * nodes.count(),
+                         between[turn], MessageKind::reduced)};
+    for (const Shard &shard : relayed)
+      if (shard.owner != rank)
+        channel.send(between[turn],
+                     messageOf(elements, shard.owner, segmentAt(shard, index)),
+                     MessageKind::reduced);
+  }
+}
+
+/// An owner sends a segment to one relay of each other node. The relays pass it
+/// on inside their nodes while the next segments cross the network.
+void Collectives::gatherThroughRelays(const Elements &elements,
+                                      const std::vector<Shard> &shards) {
+  int node = nodes.nodeOf(rank);
+  const std::vector<int> neighbours = othersOf(nodes.ranksOf(node), rank);
+  const std::vector<int> relays = othersOf(ownRelays(), rank);
+  std::int64_t length = segmentElements(elements);
+  std::int64_t segments = (longestOf(shards) + length - 1) / length;
+  auto messageAt = [&](int peer, const Shard &shard, std::int64_t index) {
+    return messageOf(elements, peer,
+                     segmentOf(shard.start, shard.count, index, length));
+  };
+
+  // Past the last segment all messages are empty.
+  Requests between[kWindowBetweenNodes], inside;
+  auto postBetween = [&](std::int64_t index) {
+    Requests &requests = between[index % kWindowBetweenNodes];
+    for (const Shard &shard : shards)
+      if (shard.owner != rank && nodes.relayOf(shard.owner, node) == rank)
+        channel.receive(requests, messageAt(shard.owner, shard, index),
+                        MessageKind::reduced);
+    for (int relay : relays)
+      channel.send(requests, messageAt(relay, shards[rank], index),
+                   MessageKind::reduced);
+  };
+  for (std::int64_t index = 0; index < kWindowBetweenNodes; ++index)
+    postBetween(index);
+  for (std::int64_t index = 0; index < segments; ++index) {
+    channel.await(between[index % kWindowBetweenNodes]);
+    postBetween(index + kWindowBetweenNodes);
+    for (const Shard &shard : shards) {
+      int relay = nodes.relayOf(shard.owner, node);
+      if (relay != rank)
+        channel.receive(inside, messageAt(relay, shard, index),
+                        MessageKind::reduced);
+      else
+        for (int peer : neighbours)
+          channel.send(inside, messageAt(peer, shard, index),
+                       MessageKind::reduced);
+    }
+    channel.await(inside);
+  }
+}
+
+//===----------------------------------------------------------------------===//
 // Ring and tree
 //===----------------------------------------------------------------------===//
 
 void Collectives::allReduceInRing(const Elements &elements) {
   int next = (rank + 1) % size(), before = (rank + size() - 1) % size();
   std::vector<Shard> parts = shardsOf(0, elements.count, everybody());
-  std::int64_t longest = 0;
-  for (const Shard &part : parts)
-    longest = std::max(longest, part.count);
+  std::int64_t longest = longestOf(parts);
   // Some segments in each part, so that a rank sends one while it waits for
   // another; but none so small that it is not worth a message.
   constexpr std::int64_t kFewestPerPart = 4, kLeastBytes = 16 * 1024;

@@ -44,6 +44,16 @@ public:
 
   void allReduce(const Elements &elements, Algorithm algorithm);
 
+  /// `shards` has a shard for each rank, which may be empty, and `workers` are
+  /// the ranks that contribute or receive.
+  void reduceScatter(const Elements &elements, const std::vector<Shard> &shards,
+                     const std::vector<int> &workers);
+  void allGather(const Elements &elements, const std::vector<Shard> &shards,
+                 const std::vector<int> &workers);
+
+  void broadcast(const Elements &elements, int root);
+
+private:
   /// Each owner's shard becomes the combination of the contributors' elements
   /// at that place, in the order of the list.
   void reduce(const Elements &elements, const std::vector<Shard> &shards,
@@ -57,9 +67,6 @@ public:
     share(elements, shards, {}, receivers);
   }
 
-  void broadcast(const Elements &elements, int root);
-
-private:
   /// `reduce`, and then `gather` of what was reduced, a segment after the
   /// other. Without contributors the shards are sent as they are.
   void share(const Elements &elements, const std::vector<Shard> &shards,
@@ -70,6 +77,16 @@ private:
   void allReduceInRing(const Elements &elements);
   void allReduceInTree(const Elements &elements);
   void allReduceInHierarchy(const Elements &elements);
+
+  bool usesRelays(const Elements &elements,
+                  const std::vector<int> &workers) const;
+  void reduceThroughRelays(const Elements &elements,
+                           const std::vector<Shard> &shards);
+  void gatherThroughRelays(const Elements &elements,
+                           const std::vector<Shard> &shards);
+  /// The ranks that relay this rank's shard, in the order of their nodes; this
+  /// rank is among them.
+  std::vector<int> ownRelays() const;
 
   int size() const { return nodes.size(); }
   std::vector<int> everybody() const;

@@ -63,9 +63,9 @@ private:
     std::vector<int> workers(t.call.workers);
     std::iota(workers.begin(), workers.end(), 0);
     if (t.kind == Transfer::reduceScatter)
-      collectives.reduce(elements, shards, workers);
+      collectives.reduceScatter(elements, shards, workers);
     else
-      collectives.gather(elements, shards, workers);
+      collectives.allGather(elements, shards, workers);
   }
 
   Channel channel;

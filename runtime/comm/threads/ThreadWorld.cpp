@@ -112,6 +112,11 @@ private:
       parts[peer] = calls()[peer].data + (own - t.data);
     return parts;
   }
+  /// That of an all-gather or a reduce-scatter. Servers are reached directly.
+  Pattern patternOf(const Transfer &t) const {
+    return t.hasServers() ? Pattern::direct
+                          : patternForShards(t.all().size, group->nodes);
+  }
   /// Copies to `own` what a peer has at the same place.
   void copyFrom(int peer, const Transfer &t, Transfer::Bytes own) const {
     std::copy_n(calls()[peer].data + (own.data - t.data), own.size, own.data);
@@ -203,8 +208,8 @@ std::int64_t ThreadCommunicator::perform(const Transfer &t) {
   case Transfer::reduceScatter: {
     meet(t, t.all());
     auto [data, bytes] = t.shard(rank());
-    combineInOrder(data, partsAt(t, data), t.shards[rank()], t.call.type,
-                   t.call.reduction);
+    combineInPattern(patternOf(t), rank(), group->nodes, data, partsAt(t, data),
+                     t.shards[rank()], t.call.type, t.call.reduction);
     sent = t.isWorker(rank()) ? sent - bytes : 0;
     break;
   }
@@ -212,7 +217,9 @@ std::int64_t ThreadCommunicator::perform(const Transfer &t) {
     meet(t, t.shard(rank()));
     if (t.isWorker(rank()))
       forOthers([&](int peer) { copyFrom(peer, t, t.shard(peer)); });
-    sent = t.gatheredFrom(rank());
+    sent = patternOf(t) == Pattern::direct
+               ? t.gatheredFrom(rank())
+               : t.bytes(elementsRelayed(t.shards, rank(), group->nodes));
     break;
   case Transfer::broadcast:
     meet(t, {t.data, rank() == t.call.root ? t.all().size : 0});
