@@ -8,26 +8,8 @@
 #include "GpuTarget.h"
 #include "codegen/Program/BuildProgram.h"
 #include "llvm/ADT/STLExtras.h"
-#include "llvm/ADT/StringSwitch.h"
 
 namespace partita::driver {
-
-/// The compute capability times ten, or 0.
-static int capabilityOf(llvm::StringRef preset) {
-  return llvm::StringSwitch<int>(preset)
-      .Case("titanx-maxwell", 52)
-      .Cases("p100", "p100-pcie", 60)
-      .Case("titanx-pascal", 61)
-      .Cases("v100", "v100-32", "v100s", 70)
-      .Case("t4", 75)
-      .Cases("a100-40", "a100-80", "a800", 80)
-      .Cases("a40", "rtx-3090", 86)
-      .Cases("l4", "l40s", "rtx-4090", 89)
-      .Cases("h100", "h200", 90)
-      .Case("b200", 100)
-      .Case("rtx-5090", 120)
-      .Default(0);
-}
 
 std::vector<std::string>
 architecturesOf(const cost::Machine &machine,
@@ -39,7 +21,7 @@ architecturesOf(const cost::Machine &machine,
   };
   for (const cost::DeviceGroup &group : machine.groups) {
     const cost::DeviceKind *preset = cost::findDeviceKind(group.kind.name);
-    if (int capability = preset ? capabilityOf(preset->name) : 0)
+    if (int capability = preset ? cost::computeCapabilityOf(*preset) : 0)
       add("sm_" + std::to_string(capability));
     else
       llvm::for_each(otherwise, add);

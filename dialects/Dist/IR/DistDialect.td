@@ -379,11 +379,6 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
                             :$groups,
                         OptionalParameter<"::partita::dist::LinkAttr">:$inside,
                         OptionalParameter<"::partita::dist::LinkAttr">:$between);
-  let extraClassDeclaration = [{
-    int64_t getNumNodes() const;
-    /// How many ranks it has place for.
-    int64_t getNumDevices() const;
-  }];
 }
 
 #endif // PARTITA_DIALECTS_DIST_IR_DISTDIALECT_TD

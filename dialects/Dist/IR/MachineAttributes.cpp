@@ -398,15 +398,6 @@ LogicalResult MachineAttr::verify(Verifier emitError, StringAttr,
   return success();
 }
 
-int64_t MachineAttr::getNumNodes() const { return nodesOf(getGroups()); }
-
-int64_t MachineAttr::getNumDevices() const {
-  int64_t devices = 0;
-  for (DeviceGroupAttr group : getGroups())
-    devices += group.getNodes() * group.getDevices();
-  return devices;
-}
-
 //===----------------------------------------------------------------------===//
 // Where it may stand
 //===----------------------------------------------------------------------===//

@@ -1,4 +1,5 @@
 partita_add_library(PartitaMachine
+  GpuEfficiency.cpp
   Machine.cpp
   MachineAttribute.cpp
   RankDevices.cpp

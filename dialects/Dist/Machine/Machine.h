@@ -185,6 +185,9 @@ llvm::ArrayRef<LinkKind> linkKinds();
 const DeviceKind *findDeviceKind(llvm::StringRef name);
 const LinkKind *findLinkKind(llvm::StringRef name);
 
+/// As 90 for 9.0; 0 for a device that is no GPU preset.
+int computeCapabilityOf(const DeviceKind &device);
+
 /// What is assumed without a machine file: cores of one host, or nodes of eight
 /// GPUs.
 Machine nominalMachine(int64_t ranks, DeviceType type);

@@ -6,8 +6,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/Machine/GpuEfficiency.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include <set>
 
 using namespace mlir;
 
@@ -62,19 +65,38 @@ Machine selectDevices(const Machine &machine, ArrayRef<int64_t> devices) {
   return selected;
 }
 
+/// The memory of a GPU that gossip needs for NCCL communicators: one for each
+/// different round, of which the reserve holds the first. A ring has up to 32
+/// channels with buffers of 10 and 2 MiB (github.com/NVIDIA/nccl/issues/1685).
+static double communicatorBytesOf(ModuleOp module) {
+  constexpr double kRingBytes = 32 * (12 << 20);
+  auto gossip = dist::GossipAttr::of(module);
+  if (!gossip)
+    return 0;
+  std::vector<dist::MixingRound> rounds = dist::mixingRounds(gossip);
+  std::set<dist::MixingRound> different(rounds.begin(), rounds.end());
+  return kRingBytes * double(different.size() - 1);
+}
+
 std::vector<Overflow> overflowsOf(ModuleOp module, const Machine &machine,
                                   double share) {
   std::vector<int64_t> devices =
       devicesOfRanks(ranksOf(module), devicesOf(module));
   std::vector<Overflow> overflows;
+  double communicators = communicatorBytesOf(module);
   for (auto classOp : module.getOps<spmd::ClassOp>()) {
-    Overflow worst{classOp.getSymName(),
-                   double(classOp.getArenaBytes().value_or(0))};
+    auto arena = double(classOp.getArenaBytes().value_or(0));
+    Overflow worst{classOp.getSymName()};
     for (int64_t rank : classOp.getRanks()) {
       const DeviceKind &device =
           machine.groups[placeOf(machine, devices[size_t(rank)]).group].kind;
-      if (!worst.device || device.memory < worst.device->memory)
-        worst.device = &device;
+      // IR keeps the name of a device, but not its type.
+      bool isGpu =
+          device.type == DeviceType::cuda || computeCapabilityOf(device) > 0;
+      double bytes = arena + (isGpu ? communicators : 0);
+      if (!worst.device || share * device.memory - bytes <
+                               share * worst.device->memory - worst.bytes)
+        worst = {worst.inClass, bytes, &device};
     }
     if (worst.device && worst.bytes > share * worst.device->memory)
       overflows.push_back(worst);
@@ -87,7 +109,8 @@ bool areEquallyFast(const DeviceGroup &a, const DeviceGroup &b) {
     return std::tuple(group.kind.flops, group.kind.tensorCores.tf32,
                       group.kind.tensorCores.half, group.kind.bandwidth,
                       group.kind.curves ? group.kind.source : "", group.cores,
-                      group.threads, group.isHost() ? group.devices : 0);
+                      group.threads, group.isHost() ? group.devices : 0,
+                      efficiencyOf(group.kind));
   };
   return figures(a) == figures(b) &&
          std::equal(a.profile.points.begin(), a.profile.points.end(),

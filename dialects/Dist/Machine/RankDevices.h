@@ -43,7 +43,8 @@ struct Overflow {
   double bytes = 0;
   const DeviceKind *device = nullptr;
 };
-/// One for each class whose arena exceeds `share` of the memory of a device.
+/// One for each class whose arena exceeds `share` of the memory of a device. On
+/// a GPU the communicators of gossip count, too.
 std::vector<Overflow> overflowsOf(mlir::ModuleOp module, const Machine &machine,
                                   double share = 1);
 

@@ -22,10 +22,43 @@ const LinkKind &levelOf(const Placement &place, const Machine &machine) {
   return place.nodes() > 1 ? machine.between : machine.inside;
 }
 
-/// Everybody sends to everybody: all devices of a node use its link at once.
+/// Whether NCCL runs the collectives, rather than the MPI backend.
+bool usesNccl(const Machine &machine) {
+  if (machine.groups.empty())
+    return false;
+  const DeviceKind &device = machine.groups.front().kind;
+  return computeCapabilityOf(device) > 0 || device.tensorCores.half > 0;
+}
+
+/// The share of a link's bandwidth that collectives reach. It is known for the
+/// NVLink presets; a bandwidth that the user gives is taken as reached.
+double reachedShare(const LinkKind &link) {
+  constexpr double kOnNvlink = 0.8;
+  if (!llvm::StringRef(link.name).starts_with("nvlink"))
+    return 1;
+  const LinkKind *preset = findLinkKind(link.name);
+  return preset && (preset->source == link.source ||
+                    preset->cost.beta == link.cost.beta)
+             ? kOnNvlink
+             : 1;
+}
+
+/// Whether NVLink's switches add up an all-reduce (NCCL's NVLS), which makes up
+/// for the share that a ring loses.
+bool switchReduces(const Placement &place, const Machine &machine) {
+  return place.nodes() == 1 && place.ranks > 5 &&
+         llvm::is_contained({"nvlink-4", "nvlink-5"}, machine.inside.name);
+}
+
+/// A link on which all devices of a node send at once.
+AlphaBeta crowded(const LinkKind &link, const Placement &place) {
+  return {link.cost.alpha, link.betaOf(place.perNode * place.groupsPerNode) /
+                               reachedShare(link)};
+}
+
+/// Everybody sends to everybody.
 AlphaBeta direct(const Placement &place, const Machine &machine) {
-  const LinkKind &link = levelOf(place, machine);
-  return {link.cost.alpha, link.betaOf(place.perNode * place.groupsPerNode)};
+  return crowded(levelOf(place, machine), place);
 }
 
 double others(double bytes, const Placement &place) {
@@ -37,26 +70,61 @@ bool hasLevels(const Placement &place) {
   return place.perNode > 1 && place.nodes() > 1;
 }
 
+/// The beta of a ring that enters each node once, for each group on the node.
+/// The slower level of links sets the pace.
+double ringBeta(const Placement &place, const Machine &machine) {
+  double inside =
+      place.ranks > place.nodes() ? crowded(machine.inside, place).beta : 0;
+  double between =
+      place.nodes() > 1 ? machine.between.betaOf(place.groupsPerNode) : 0;
+  // NCCL divides a buffer among rings through different ports.
+  if (usesNccl(machine) && machine.between.sharing == Sharing::device)
+    between /= double(place.fewest());
+  return std::max(inside, between);
+}
+
+/// An all-gather or a reduce-scatter, which is one round of a ring in NCCL. In
+/// the MPI backend, relays pass shards on inside a node while the next cross
+/// the network.
+double shardSeconds(double bytes, const Placement &place,
+                    const Machine &machine) {
+  if (usesNccl(machine))
+    return double(place.ranks - place.nodes()) * machine.inside.cost.alpha +
+           double(place.nodes() - 1) * machine.between.cost.alpha +
+           others(bytes, place) * ringBeta(place, machine);
+  AlphaBeta all = direct(place, machine);
+  double directly = all.message(others(bytes, place));
+  if (!hasLevels(place))
+    return directly;
+  auto perNode = double(place.perNode);
+  // The most shards enter the smallest node and leave the largest.
+  double atPort = bytes / double(place.ranks) *
+                  double(std::max(place.ranks - place.fewest(),
+                                  place.perNode * (place.nodes() - 1)));
+  AlphaBeta inside = crowded(machine.inside, place);
+  return std::min(directly,
+                  all.alpha + inside.alpha +
+                      std::max(atPort / perNode * all.beta,
+                               bytes * (perNode - 1) / perNode * inside.beta));
+}
+
 double allReduceSeconds(llvm::StringRef algorithm, double bytes,
                         const Placement &place, const Machine &machine) {
   AlphaBeta all = direct(place, machine);
-  if (algorithm == "ring") {
-    // One message of the ring enters a node for each group; inside, all send.
-    const LinkKind &link = levelOf(place, machine);
-    int64_t senders =
-        place.groupsPerNode * (place.nodes() > 1 ? 1 : place.perNode);
+  if (algorithm == "ring")
     return allReduceInRing(bytes, place.ranks,
-                           {link.cost.alpha, link.betaOf(senders)});
-  }
+                           {all.alpha, ringBeta(place, machine)});
   if (algorithm == "tree")
     return allReduceByDoubling(bytes, place.ranks, all);
   if (algorithm == "hierarchical" && hasLevels(place))
-    return allReduceInHierarchy(
-        bytes, place.nodes(), place.perNode,
-        {machine.inside.cost.alpha,
-         machine.inside.betaOf(place.perNode * place.groupsPerNode)},
-        all);
-  return 2 * all.message(others(bytes, place));
+    return allReduceInHierarchy(bytes, place.nodes(), place.perNode,
+                                crowded(machine.inside, place), all);
+  if (!usesNccl(machine))
+    return 2 * all.message(others(bytes, place));
+  // NCCL has no direct algorithm; its trees take a latency for each level.
+  if (switchReduces(place, machine))
+    all.beta *= reachedShare(machine.inside);
+  return allReduce(bytes, place.ranks, all);
 }
 
 } // namespace
@@ -151,7 +219,9 @@ Estimate estimateCall(const CallShape &call, const Machine &machine) {
     if (std::optional<Estimate> known = link.curves->seconds(call))
       return *known;
   if (call.kind != CallKind::all_reduce) {
-    estimate.seconds = direct(call.place, machine).message(callBytes(call));
+    estimate.seconds = call.kind == CallKind::exchange
+                           ? direct(call.place, machine).message(call.bytes)
+                           : shardSeconds(call.bytes, call.place, machine);
     return estimate;
   }
   bool isFree = call.algorithm.empty() || call.algorithm == "automatic";

@@ -17,6 +17,7 @@
 
 #include "passes/Analysis/Cost/Collectives.h"
 #include "llvm/ADT/ArrayRef.h"
+#include "llvm/ADT/STLExtras.h"
 #include <string>
 
 namespace partita::cost {
@@ -27,8 +28,19 @@ struct Placement {
   /// Members that share a node, and groups that communicate beside this one
   /// on each node.
   int64_t perNode = 1, groupsPerNode = 1;
+  /// The members on each node. It may be empty if nodes are filled in turn with
+  /// `perNode` members.
+  llvm::SmallVector<int64_t, 0> onNodes = {};
 
-  int64_t nodes() const { return (ranks + perNode - 1) / perNode; }
+  int64_t nodes() const {
+    return onNodes.empty() ? (ranks + perNode - 1) / perNode
+                           : int64_t(onNodes.size());
+  }
+  /// The members on the node that has the fewest.
+  int64_t fewest() const {
+    return onNodes.empty() ? ranks - (nodes() - 1) * perNode
+                           : *llvm::min_element(onNodes);
+  }
 };
 
 /// The groups over some axes of a grid (sizes row-major, the last axis fastest)

@@ -10,9 +10,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Cost/LaunchShape.h"
+#include "dialects/NN/Kernels/Terms.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
+#include "passes/Analysis/Cost/AttentionRoute.h"
+#include "passes/Analysis/Cost/GpuCost.h"
 #include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "passes/Analysis/Cost/OpCost.h"
 #include "llvm/ADT/STLExtras.h"
@@ -43,6 +46,7 @@ const nn::KernelDefinition &kernelNamed(StringRef name) {
 
 /// What of an operation's attributes decides how long it takes: integers,
 /// flags and keywords. Real factors do not, nor where a part lies in the whole.
+/// Whether attention has dropout or a soft cap decides which kernel runs.
 std::vector<LaunchParam> paramsOf(StringRef kernel, DictionaryAttr attributes) {
   ArrayRef<StringRef> untimed = kernelNamed(kernel).untimed;
   std::vector<LaunchParam> params;
@@ -58,7 +62,8 @@ std::vector<LaunchParam> paramsOf(StringRef kernel, DictionaryAttr attributes) {
       param.values.assign(list.asArrayRef().begin(), list.asArrayRef().end());
     else if (auto flag = dyn_cast<BoolAttr>(value))
       param.values.assign(flag.getValue() ? 1 : 0, 1);
-    else if (isa<UnitAttr>(value))
+    else if (isa<UnitAttr>(value) || (kernel.starts_with("nn.attention") &&
+                                      (name == "ratio" || name == "softcap")))
       param.values = {1};
     else if (auto number = dyn_cast<IntegerAttr>(value))
       param.values = {number.getInt()};
@@ -141,7 +146,12 @@ LaunchShape launchShapeOf(spmd::LaunchOp launch) {
   if (spmd::ReshardAttr reshard = launch.getReshardAttr();
       reshard && reshard.getKind())
     params.push_back({"kind." + stringifyEnum(*reshard.getKind()).str(), {1}});
-  return launchShape(launch.getKernel(), inputs, outputs, std::move(params));
+  LaunchShape shape =
+      launchShape(launch.getKernel(), inputs, outputs, std::move(params));
+  // A sum is read before it is written.
+  for (const nn::SumTerm &term : nn::termsOf(launch.getParamsAttr()))
+    shape.bytes += shape.operand(nn::kResult - int(term.output)).bytes();
+  return shape;
 }
 
 std::string textOf(const TensorShape &shape) {
@@ -219,21 +229,44 @@ static LaunchShape inSinglePrecision(LaunchShape shape) {
   return launchShape(shape.kernel, shape.inputs, shape.outputs, shape.params);
 }
 
+double nominalSeconds(const LaunchShape &shape, const DeviceKind &device,
+                      double speedup) {
+  return std::max(shape.operations /
+                      (device.flops * speedup * kComputeEfficiency),
+                  shape.bytes / (device.bandwidth * kMemoryEfficiency));
+}
+
+/// The tensorSpeedup of the kernel that runs. A GPU that is no preset counts as
+/// the oldest with cuDNN's attention.
+static double actualSpeedup(const LaunchShape &shape,
+                            const DeviceKind &device) {
+  constexpr int kAmpere = 80;
+  double speedup = tensorSpeedup(shape, device);
+  bool fallsBack =
+      speedup > 1 && shape.operations > 0 &&
+      StringRef(shape.kernel).starts_with("nn.attention") &&
+      !attentionRoute(shape, std::max(computeCapabilityOf(device), kAmpere))
+           .obstacle.empty();
+  return fallsBack ? 1 : speedup;
+}
+
 Estimate estimateLaunch(const LaunchShape &shape, const DeviceKind &device,
                         Load load) {
-  double speedup = tensorSpeedup(shape, device);
-  double moving = shape.bytes / (device.bandwidth * kMemoryEfficiency);
   if (device.curves) {
     if (std::optional<Estimate> known = device.curves->launch(shape, load))
       return *known;
+    double moving = shape.bytes / (device.bandwidth * kMemoryEfficiency);
     if (!tensorFactorsOf(shape).empty())
       if (auto plain = device.curves->launch(inSinglePrecision(shape), load))
-        return {std::clamp(moving, plain->seconds / speedup, plain->seconds),
+        return {std::clamp(moving,
+                           plain->seconds / actualSpeedup(shape, device),
+                           plain->seconds),
                 plain->relativeError, Basis::extrapolated};
   }
-  double computing =
-      shape.operations / (device.flops * speedup * kComputeEfficiency);
-  return {std::max(computing, moving), 0, Basis::preset};
+  const GpuEfficiency *gpu = efficiencyOf(device);
+  return {gpu ? GpuCost(device, *gpu).seconds(shape)
+              : nominalSeconds(shape, device, actualSpeedup(shape, device)),
+          0, Basis::preset};
 }
 
 double launchSeconds(const LaunchShape &shape, const DeviceKind &device,

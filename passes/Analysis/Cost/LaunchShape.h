@@ -64,11 +64,15 @@ llvm::StringRef tensorFactorsOf(const LaunchShape &shape);
 /// The device's peak for this launch over its `flops`.
 double tensorSpeedup(const LaunchShape &shape, const DeviceKind &device);
 
-/// Seconds on a device whose node does what `load` says. Where the device has
-/// measured times, these, or what their curves give (Curves.h); otherwise its
-/// operations at half of the peak or its bytes at two thirds of the memory's
-/// rate, whichever is longer (the roofline of Williams, Waterman and Patterson,
-/// CACM 2009, with nominal efficiencies).
+/// The longer of a launch's operations at half of `speedup` times the device's
+/// `flops`, and its bytes at two thirds of the bandwidth (the roofline of
+/// Williams, Waterman and Patterson, CACM 2009, with nominal efficiencies).
+double nominalSeconds(const LaunchShape &shape, const DeviceKind &device,
+                      double speedup);
+
+/// Seconds on a device whose node does what `load` says. They come from its
+/// measured times (Curves.h), else from the curves of a GPU preset (GpuCost.h),
+/// else from the nominal roofline.
 Estimate estimateLaunch(const LaunchShape &shape, const DeviceKind &device,
                         Load load = {});
 double launchSeconds(const LaunchShape &shape, const DeviceKind &device,

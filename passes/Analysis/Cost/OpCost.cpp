@@ -7,6 +7,7 @@
 
 #include "passes/Analysis/Cost/OpCost.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Cost/GpuCost.h"
 #include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "llvm/ADT/SmallVectorExtras.h"
 
@@ -70,17 +71,18 @@ bool isContraction(StringRef kernel) {
                             kernel);
 }
 
-double unavoidableSeconds(LaunchShape shape, DeviceKind device) {
+double unavoidableSeconds(LaunchShape shape, const DeviceKind &device) {
   // The shards of a strided convolution need not read all rows.
   if (shape.kernel != "nn.matmul")
     shape.bytes = 0;
-  std::shared_ptr<const DeviceTimes> measured =
-      std::exchange(device.curves, {});
-  double roofline = launchSeconds(shape, device);
-  if (!measured)
+  double speedup = tensorSpeedup(shape, device);
+  const GpuEfficiency *gpu = efficiencyOf(device);
+  double roofline = gpu ? GpuCost(device, *gpu).leastSeconds(shape)
+                        : nominalSeconds(shape, device, speedup);
+  if (!device.curves)
     return roofline;
-  return std::min(roofline, shape.operations / (measured->peakFlops() *
-                                                tensorSpeedup(shape, device)));
+  return std::min(roofline,
+                  shape.operations / (device.curves->peakFlops() * speedup));
 }
 
 } // namespace partita::cost

@@ -39,7 +39,7 @@ double sampleFlopsOf(mlir::func::FuncOp function);
 
 /// A lower bound of the seconds of all launches, on all ranks together, that a
 /// contraction becomes, however it is sharded and fused.
-double unavoidableSeconds(LaunchShape shape, DeviceKind device);
+double unavoidableSeconds(LaunchShape shape, const DeviceKind &device);
 
 } // namespace partita::cost
 

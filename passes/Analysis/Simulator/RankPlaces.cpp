@@ -142,6 +142,9 @@ std::vector<RankPlaces::Communicator> RankPlaces::connect(
         communicator.classes.push_back(c);
     Placement &place = communicator.place;
     place.ranks = std::max(place.ranks, int64_t(members.size()));
+    // The group on the most nodes stands for all.
+    if (here.size() > place.onNodes.size())
+      place.onNodes = llvm::to_vector<0>(llvm::make_second_range(here));
     for (auto [node, count] : here) {
       place.perNode = std::max(place.perNode, count);
       place.groupsPerNode =

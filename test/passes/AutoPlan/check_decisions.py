@@ -40,7 +40,7 @@ A100S = """groups:
     kind: a100-80
 links:
   inside: nvlink-3
-  between: infiniband-100
+  between: {kind: infiniband-200, sharing: device}
 """
 
 
@@ -124,9 +124,9 @@ def main():
                + made.layers[layer]["split"])
 
     made = plan(partita, workdir, "gpt", [4, 1024, 256, 8192], A100S, 8)
-    expect(made.axes("h1.scores", {"b0"}) and made.axes("h1.scores", {"b1"}),
-           "scores by samples and heads, found "
-           + made.layers["h1.scores"]["split"])
+    expect(made.axes("h1.mix", {"b"}) and made.axes("h1.mix", {"h"}),
+           "attention by samples and heads, found "
+           + made.layers["h1.mix"]["split"])
     expect(any(made.axes(layer, {"b0"}) and made.axes(layer, {"n", "k"})
                for layer in ("h1.q", "h1.fc", "h1.out", "h1.proj")),
            "some products by samples and features")

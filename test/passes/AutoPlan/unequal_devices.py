@@ -104,14 +104,17 @@ def sum_of_parts() -> None:
 
     model = [
         Path(onnx.__file__).parent / "backend/test/data/light/light_resnet50.onnx",
-        *("--batch", 256, "--train-constants", "--init", "zeros"),
+        *("--train-constants", "--init", "zeros"),
     ]
     fast, slow = (f"nodes: 1, devices: 4, kind: {k}" for k in ("a100-80", "t4"))
+    both = searched(*model, "--batch", 256, *machine(fast, slow))
+    # A GPU is less efficient on fewer samples, so each part trains its share.
+    shares = {fast: sum(both.shares[:4]), slow: sum(both.shares[4:])}
     parts = sum(
-        256e3 / searched(*model, *machine(group)).ms for group in (fast, slow)
+        1e3 * batch / searched(*model, "--batch", batch, *machine(group)).ms
+        for group, batch in shares.items()
     )
-    both = searched(*model, *machine(fast, slow))
-    assert 256e3 / both.ms >= 0.95 * max(parts, 1916), (both.ms, parts)
+    assert 256e3 / both.ms >= 0.95 * parts, (both.ms, parts)
     assert "devices" not in both.plan and both.stage == 0
 
 
@@ -339,7 +342,7 @@ def remedies() -> None:
 
 
 def llama_7b() -> None:
-    groups = (f"nodes: 1, devices: 4, kind: {k}" for k in ("a100-80", "a40"))
+    groups = (f"nodes: 1, devices: 4, kind: {k}" for k in ("a100-80", "l40s"))
     options = [*llama(), "--init", "zeros", "--batch", 64, *machine(*groups)]
     made = searched(*options)
     assert made.stage >= 2 and "devices" not in made.plan

@@ -2,8 +2,10 @@ if(TARGET PartitaCost)
   partita_add_unit_test(PartitaCostTests
     CacheModelTest.cpp
     CalibrationTest.cpp
+    CallCostTest.cpp
     CurvesTest.cpp
     FormulasTest.cpp
+    GpuCostTest.cpp
     KernelsTest.cpp
     MachineTest.cpp
     MeasuredMachineTest.cpp

@@ -118,23 +118,26 @@ links:
   EXPECT_DOUBLE_EQ(between.betaOf(8), 2.5 / 50e9);
   EXPECT_EQ(between.source, "m.yaml");
   EXPECT_EQ(between.burst, 60e3);
-  // A direct all-reduce of 8 MB over both nodes: seven eighths twice.
+  // An all-reduce of 8 MB over both nodes: seven eighths twice, each time in
+  // three rounds of messages.
   CallShape call;
   call.bytes = 8e6;
   call.algorithm = "direct";
   call.place = {8, 4, 1};
-  EXPECT_DOUBLE_EQ(callSeconds(call, *machine), 2 * (5e-6 + 7e6 * 2.5 / 50e9));
+  EXPECT_DOUBLE_EQ(callSeconds(call, *machine),
+                   2 * (3 * 5e-6 + 7e6 * 2.5 / 50e9));
   // Inside a node, four devices share what one could have.
   call.place = {4, 4, 1};
-  EXPECT_DOUBLE_EQ(callSeconds(call, *machine), 2 * (5e-6 + 6e6 * 4 / 31.5e9));
+  EXPECT_DOUBLE_EQ(callSeconds(call, *machine),
+                   2 * (2 * 5e-6 + 6e6 * 4 / 31.5e9));
   // A ring has one message at a time inside each of four devices.
   call.algorithm = "ring";
   EXPECT_DOUBLE_EQ(callSeconds(call, *machine),
                    2 * (3 * 5e-6 + 6e6 * 4 / 31.5e9));
-  // Between nodes it enters each node once, at a port of one device.
+  // Over both nodes, the shared bus is slower than the four ports.
   call.place = {8, 4, 1};
   EXPECT_DOUBLE_EQ(callSeconds(call, *machine),
-                   2 * (7 * 5e-6 + 7e6 * 2.5 / 50e9));
+                   2 * (7 * 5e-6 + 7e6 * 4 / 31.5e9));
 }
 
 TEST(Machine, PresetsMayNameTheirMemory) {

@@ -117,6 +117,37 @@ TEST_F(PlannerTest, ReadsAnchorsGradientsAndParameters) {
   EXPECT_EQ(pinned, 2);
 }
 
+TEST_F(PlannerTest, AFrozenWeightIsDecodedInEveryMicroStep) {
+  auto computeOf = [&](const std::string &weight, int64_t microBatch) {
+    std::string text = R"mlir(
+nn.variable @w frozen : tensor<64x64xf32> = dense<0.0> : tensor<64x64xf32>
+nn.variable @codes frozen : tensor<64x32xi8> = dense<0> : tensor<64x32xi8>
+nn.variable @scales frozen : tensor<64x1xf32> = dense<0.0> : tensor<64x1xf32>
+func.func @step(%x: tensor<8x64xf32> {nn.batch_dim = 0 : i64, nn.name = "x"})
+    -> tensor<f32> {
+  %c = nn.read @codes : tensor<64x32xi8>
+  %s = nn.read @scales : tensor<64x1xf32>
+  %w = WEIGHT
+  %h = nn.matmul %x, %w {transpose_b} : tensor<8x64xf32>, tensor<64x64xf32> loc("fc")
+  %l = nn.reduce sum %h {axes = array<i64: 0, 1>} : tensor<8x64xf32> loc("loss")
+  return %l : tensor<f32>
+})mlir";
+    text.replace(text.find("WEIGHT"), 6, weight);
+    module = parseSourceString<ModuleOp>(text, &context);
+    StepGraph step = graph();
+    step.microBatch = {microBatch};
+    GridProblem problem(step, machine, {{"data"}, {1}}, {});
+    return problem.estimate(problem.uniform({"batch"})).compute;
+  };
+  std::string decoded = "nn.dequantize %c, %s {nn.decoded = 0 : i64} : "
+                        "tensor<64x32xi8>, tensor<64x1xf32> -> "
+                        "tensor<64x64xf32>";
+  double plain = computeOf("nn.read @w : tensor<64x64xf32>", 8);
+  // An operation for each element, at 2 Gflop/s.
+  EXPECT_NEAR(computeOf(decoded, 8) - plain, 64 * 64 / 2e9, 1e-12);
+  EXPECT_NEAR(computeOf(decoded, 2) - plain, 4 * 64 * 64 / 2e9, 1e-12);
+}
+
 TEST_F(PlannerTest, SamplesOverAllRanksCostWhatTheyShould) {
   StepGraph step = graph();
   GridProblem problem(step, machine, {{"data"}, {4}}, {});

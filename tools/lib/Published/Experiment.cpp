@@ -124,15 +124,21 @@ cost::DeviceKind Experiments::fitDevice(llvm::StringRef preset,
                                         const Network &network, int64_t batch,
                                         double seconds, llvm::StringRef source,
                                         Table &table) {
-  const cost::DeviceKind &device = *cost::findDeviceKind(preset);
-  // The time of every launch is inversely proportional to the speed.
-  double speed =
-      run(network, batch, cluster(device, 1, "ethernet-10"), {}).seconds /
-      seconds;
+  cost::DeviceKind device = *cost::findDeviceKind(preset);
+  auto secondsOn = [&](const cost::DeviceKind &kind) {
+    return run(network, batch, cluster(kind, 1, "ethernet-10"), {}).seconds;
+  };
+  double ofPreset = secondsOn(device);
+  // A preset's curves are those of other libraries than the paper's. Under a
+  // name of its own the device has none, and the time of every launch is
+  // inversely proportional to the speed.
+  device.name = "fitted " + device.name;
+  double speed = secondsOn(device) / seconds;
   table.notes.push_back(llvm::formatv(
       "fitted: {0:F2} times the speed of {1}, so that one device trains {2} at "
-      "{3:F1} images/s ({4})",
-      speed, preset, network.name, double(batch) / seconds, source));
+      "{3:F1} images/s ({4}); the preset's curves give {5:F1}",
+      speed, preset, network.name, double(batch) / seconds, source,
+      double(batch) / ofPreset));
   return scaled(device, speed);
 }
 

@@ -1,0 +1,124 @@
+//===- GpuEfficiency.cpp - What kernels reach on GPUs ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// docs/reference/gpu-presets.md names the source of each figure and how it was
+// fitted, and marks those that are borrowed from another GPU. The times of
+// whole training steps test these figures, and must never be used to adjust
+// them.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Machine/GpuEfficiency.h"
+#include "llvm/ADT/StringSwitch.h"
+
+namespace partita::cost {
+
+namespace {
+
+// cuDNN's attention on an A100, an H100, a GB200 and an RTX PRO 6000.
+constexpr AttentionCurves kAmpereAttention = {
+    {0.60, 116, 0.87}, {0.48, 307, 0.87}, {0.44, 83, 0.87}};
+constexpr AttentionCurves kHopperAttention = {
+    {0.68, 150, 0.69}, {0.58, 410, 0.81}, {0.48, 302, 0.81}};
+constexpr AttentionCurves kBlackwellAttention = {
+    {0.71, 497, 0.69}, {0.56, 444, 0.81}, {0.48, 362, 0.81}};
+constexpr AttentionCurves kRtxAttention = {
+    {0.88, 209, 0.87}, {0.64, 428, 0.87}, {0.59, 299, 0.87}};
+
+// The Titans' presets count base clocks, which their kernels can exceed.
+// clang-format off
+constexpr GpuEfficiency kTitanMaxwell =
+    {52, 24, 0.88, {0.83, 65, 6}, {}, {0.53, 1, 466}, {}};
+constexpr GpuEfficiency kTitanPascal =
+    {61, 28, 0.88, {1.05, 84, 258}, {}, {0.77, 19, 616}, {}};
+constexpr GpuEfficiency kP100 =
+    {60, 56, 0.88, {0.99, 54, 2}, {}, {0.82, 35, 626}, {}};
+constexpr GpuEfficiency kV100 =
+    {70, 80, 0.88, {0.85, 0, 197}, {0.83, 13, 532},
+     {0.70, 2, 499}, {0.87, 54, 1033}};
+constexpr GpuEfficiency kT4 =
+    {75, 40, 0.80, {0.53, 12, 2}, {0.60, 0, 19},
+     {0.47, 17, 429}, {0.65, 55, 669}};
+constexpr GpuEfficiency kA100 =
+    {80, 108, 0.88, {0.94, 95, 243}, {0.81, 40, 336},
+     {0.77, 15, 1013}, {0.81, 54, 1033}, kAmpereAttention, 1.36};
+// clang-format on
+
+/// Completes a GPU without published convolutions: they relate to its matmuls
+/// as on the V100 and are no faster than these, but for the A100's gain from
+/// Winograd's algorithm.
+constexpr GpuEfficiency fromMatmuls(int capability, int multiprocessors,
+                                    double streaming, ProductCurve matmul,
+                                    ProductCurve tensorMatmul,
+                                    AttentionCurves attention) {
+  ProductCurve conv = kV100.conv, tensorConv = kV100.tensorConv;
+  conv.rate *= matmul.rate / kV100.matmul.rate;
+  tensorConv.rate = tensorMatmul.rate;
+  return {capability, multiprocessors, streaming, matmul,        tensorMatmul,
+          conv,       tensorConv,      attention, kA100.winograd};
+}
+
+/// The same if attention is not published either: it relates to the matmuls as
+/// on the A100.
+constexpr GpuEfficiency fromMatmuls(int capability, int multiprocessors,
+                                    double streaming, ProductCurve matmul,
+                                    ProductCurve tensorMatmul) {
+  AttentionCurves attention = kAmpereAttention;
+  for (AttentionCurve *pass : {&attention.forward, &attention.backward,
+                               &attention.deterministicBackward})
+    pass->rate *= tensorMatmul.rate / kA100.tensorMatmul.rate;
+  return fromMatmuls(capability, multiprocessors, streaming, matmul,
+                     tensorMatmul, attention);
+}
+
+constexpr GpuEfficiency kA40 =
+    fromMatmuls(86, 84, 0.96, {0.60, 95, 243}, {0.79, 28, 408});
+constexpr GpuEfficiency kL4 =
+    fromMatmuls(89, 58, 0.78, {0.30, 0, 7}, {0.54, 17, 267});
+constexpr GpuEfficiency kL40s =
+    fromMatmuls(89, 142, 0.96, {0.54, 17, 267}, {0.54, 17, 267});
+constexpr GpuEfficiency kH100 = fromMatmuls(90, 132, 0.92, {0.79, 93, 625},
+                                            {0.73, 0, 664}, kHopperAttention);
+constexpr GpuEfficiency kH200 = fromMatmuls(90, 132, 0.92, {0.79, 93, 625},
+                                            {0.67, 0, 624}, kHopperAttention);
+constexpr GpuEfficiency kB200 = fromMatmuls(
+    100, 148, 0.92, {0.79, 93, 625}, {0.63, 7, 882}, kBlackwellAttention);
+constexpr GpuEfficiency kRtx3090 =
+    fromMatmuls(86, 82, 0.89, {0.76, 95, 243}, {0.96, 17, 267}, kRtxAttention);
+constexpr GpuEfficiency kRtx4090 =
+    fromMatmuls(89, 128, 0.90, {0.70, 95, 243}, {0.96, 17, 267}, kRtxAttention);
+constexpr GpuEfficiency kRtx5090 = fromMatmuls(120, 170, 0.90, {0.70, 95, 243},
+                                               {0.96, 17, 267}, kRtxAttention);
+
+} // namespace
+
+const GpuEfficiency *efficiencyOf(const DeviceKind &device) {
+  return llvm::StringSwitch<const GpuEfficiency *>(device.name)
+      .Case("titanx-maxwell", &kTitanMaxwell)
+      .Case("titanx-pascal", &kTitanPascal)
+      .Cases("p100", "p100-pcie", &kP100)
+      .Cases("v100", "v100-32", "v100s", &kV100)
+      .Case("t4", &kT4)
+      .Case("a40", &kA40)
+      .Cases("a100-40", "a100-80", "a800", &kA100)
+      .Case("l4", &kL4)
+      .Case("l40s", &kL40s)
+      .Case("h100", &kH100)
+      .Case("h200", &kH200)
+      .Case("b200", &kB200)
+      .Case("rtx-3090", &kRtx3090)
+      .Case("rtx-4090", &kRtx4090)
+      .Case("rtx-5090", &kRtx5090)
+      .Default(nullptr);
+}
+
+int computeCapabilityOf(const DeviceKind &device) {
+  const GpuEfficiency *gpu = efficiencyOf(device);
+  return gpu ? gpu->capability : 0;
+}
+
+} // namespace partita::cost
