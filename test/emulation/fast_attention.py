@@ -135,7 +135,7 @@ def check_gradient() -> None:
 
 def messages() -> None:
     write_model(1024, 64)
-    Path("gpu.yaml").write_text("groups: [{nodes: 1, devices: 2, kind: b200}]")
+    Path("gpu.yaml").write_text("groups: [{nodes: 1, devices: 1, kind: b200}]")
     for flags, gpu in ("", "h100"), ("--machine gpu.yaml", "b200"):
         said = emit(f"--precision bf16 {flags}")
         remark = re.search(
