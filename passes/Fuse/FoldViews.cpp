@@ -162,19 +162,27 @@ View foldResult(AttentionOp op) {
   for (OpOperand &use : y.getUses())
     if (!isa<AttentionGradOp>(use.getOwner()))
       uses.push_back(&use);
-  auto transpose =
-      uses.size() == 1 ? dyn_cast<TransposeOp>(uses[0]->getOwner()) : nullptr;
-  std::optional<View> view =
-      transpose ? Path{transpose, uses}.view() : std::nullopt;
+  if (uses.size() != 1 || !isa<ReshapeOp, TransposeOp>(uses[0]->getOwner()))
+    return View::of(y);
+  // A reshape before the transpose takes apart the samples and their windows.
+  Path path{uses[0]->getOwner()->getResult(0), uses};
+  auto reshape = dyn_cast<ReshapeOp>(uses[0]->getOwner());
+  bool isTransposed = !reshape || path.extend<TransposeOp>();
+  std::optional<View> view = isTransposed ? path.view() : std::nullopt;
   if (!view)
     return View::of(y);
+  auto transpose = path.end.getDefiningOp<TransposeOp>();
+  Type before = y.getType();
   y.setType(transpose.getType());
   PassBuilder builder(op->getNextNode(), passOf(y));
   auto back = builder.create<TransposeOp>(
       op.getLoc(), y,
       builder.getDenseI64ArrayAttr(
           invertPermutationVector(transpose.getPermutation())));
-  y.replaceAllUsesExcept(back, back);
+  Value same = back;
+  if (reshape)
+    same = builder.create<ReshapeOp>(op.getLoc(), before, same);
+  y.replaceAllUsesExcept(same, back);
   transpose.replaceAllUsesWith(y);
   transpose.erase();
   return *view;
@@ -190,7 +198,7 @@ void foldViews(AttentionOp op) {
 /// Where the three gradients go; all into one tensor if they are concatenated.
 SmallVector<Path> pathsOf(AttentionGradOp op) {
   SmallVector<Path> paths, joined;
-  for (Value result : op.getResults()) {
+  for (Value result : op.getResults().take_front(3)) {
     Path &path = joined.emplace_back(Path{result});
     path.followViews();
     paths.push_back(path.view() ? path : Path{result});
@@ -220,6 +228,8 @@ void foldViews(AttentionGradOp op) {
     views.push_back(*path.view());
   }
   views.push_back(foldOperand(op.getDyMutable()));
+  if (op.getTrainsBias())
+    ends.push_back(op.getResults().back());
   auto folded = OpBuilder(op).create<AttentionGradOp>(
       op.getLoc(), TypeRange(ValueRange(ends)), op->getOperands(),
       op->getAttrs());
@@ -238,7 +248,7 @@ struct FoldViewsPass : partita::impl::FoldViewsBase<FoldViewsPass> {
       if (isOpen(op))
         foldViews(op);
     for (AttentionGradOp op : collect<AttentionGradOp>(getOperation()))
-      if (isOpen(op) && op.getNumResults() == 3)
+      if (isOpen(op) && op.getNumResults() == (op.getTrainsBias() ? 4 : 3))
         foldViews(op);
     eraseDeadOperations(getOperation());
   }

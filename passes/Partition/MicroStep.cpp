@@ -200,9 +200,10 @@ private:
     if (auto constant = dyn_cast<nn::ConstantOp>(copy))
       constant.setValueAttr(
           cast<DenseElementsAttr>(constant.getValue()).resizeSplat(type));
-    // Dropout, on its own or in attention, draws by the place in the batch.
+    // Dropout, on its own or in attention, draws by the place in the batch, and
+    // a repeating mask is read by it.
     if (auto whole = op->getAttrOfType<DenseI64ArrayAttr>("global_shape");
-        whole && op->hasAttr("stream")) {
+        whole && (op->hasAttr("stream") || op->hasAttr("mask_repeats"))) {
       SmallVector<int64_t> shape(whole.asArrayRef());
       shape[axis.dim] = type.getDimSize(axis.dim);
       copy->setAttr("micro_shape", builder.getDenseI64ArrayAttr(shape));

@@ -19,6 +19,9 @@
 
 namespace partita::simplify {
 
+/// Is listed like a pass if attention was fused with the option of this name.
+constexpr llvm::StringLiteral kAttentionTerms = "attention-terms";
+
 /// The names of the passes that have changed `module`, separated by commas.
 llvm::StringRef rewritesOf(mlir::ModuleOp module);
 

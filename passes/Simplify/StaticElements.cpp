@@ -81,6 +81,7 @@ std::optional<double> evaluate(Operation *op, ArrayRef<double> x) {
       .Case([&](SubOp) { return x[0] - x[1]; })
       .Case([&](MulOp) { return x[0] * x[1]; })
       .Case([&](NegOp) { return -x[0]; })
+      .Case([&](AbsOp) { return std::abs(x[0]); })
       .Case([&](NotOp) { return when(isBoolean, x[0] == 0); })
       .Case([&](SelectOp) { return x[0] != 0 ? x[1] : x[2]; })
       .Case([&](CompareOp compare) {

@@ -16,6 +16,7 @@
 #include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/TypeSwitch.h"
 #include <cmath>
+#include <functional>
 
 using namespace mlir;
 using namespace partita::nn;
@@ -31,16 +32,16 @@ struct Subscript {
 };
 using Subscripts = SmallVector<Subscript, 4>;
 
-/// A triangle, or value + perRow * i + perColumn * j.
-struct Formula : Triangle {
-  double perRow = 0, perColumn = 0;
+/// value + perRow * i + perColumn * j, unless there are `diagonals`.
+struct Formula {
+  double value = 0, perRow = 0, perColumn = 0;
+  /// The number on each diagonal, from the lower left corner on.
+  std::vector<double> diagonals = {};
 
   bool isRamp() const { return perRow != 0 || perColumn != 0; }
-  double at(int64_t i, int64_t j) const {
-    if (diagonal)
-      return j <= i + *diagonal ? value : beyond;
-    return value + perRow * double(i) + perColumn * double(j);
-  }
+  bool isUniform() const { return !isRamp() && diagonals.empty(); }
+  /// Whether an element depends on j - i alone.
+  bool followsDiagonals() const { return perRow == -perColumn; }
 };
 
 class MatrixAnalysis {
@@ -55,7 +56,21 @@ public:
     return formulaOf(value, at);
   }
 
+  /// On the diagonal j - i of a formula that follows the diagonals.
+  double onDiagonal(const Formula &formula, int64_t diagonal) const {
+    return formula.diagonals.empty()
+               ? formula.value + formula.perColumn * double(diagonal)
+               : formula.diagonals[diagonal + rows - 1];
+  }
+
 private:
+  double elementOf(const Formula &formula, int64_t i, int64_t j) const {
+    return formula.followsDiagonals()
+               ? onDiagonal(formula, j - i)
+               : formula.value + formula.perRow * double(i) +
+                     formula.perColumn * double(j);
+  }
+
   /// `at` is aligned with the last dimensions of `value`.
   std::optional<Formula> formulaOf(Value value, ArrayRef<Subscript> at) {
     Operation *op = value.getDefiningOp();
@@ -68,7 +83,7 @@ private:
         subscript = {};
     if (auto constant = dyn_cast<ConstantOp>(op);
         constant && constant.getValue().isSplat())
-      return Formula{{elementsOf(value, symbols)(0)}};
+      return Formula{elementsOf(value, symbols)(0)};
     return TypeSwitch<Operation *, std::optional<Formula>>(op)
         .Case([&](BroadcastOp each) { return formulaOf(each.getX(), own); })
         .Case([&](ReshapeOp each) { return ofReshape(each, own); })
@@ -92,7 +107,7 @@ private:
         });
   }
 
-  /// Guesses from the corners and the first row, then checks every element.
+  /// Guesses from the first row and column, then checks every element.
   std::optional<Formula> fit(const ElementReader &read, ArrayRef<int64_t> shape,
                              ArrayRef<Subscript> at) const {
     int64_t stride = 1, perRow = 0, perColumn = 0;
@@ -117,25 +132,23 @@ private:
       for (size_t matrix = 0; matrix < matrices.size(); ++matrix)
         for (int64_t i = 0; i < height; ++i)
           for (int64_t j = 0; j < width; ++j)
-            if (element(i, j, matrix) != guess.at(i, j))
+            if (element(i, j, matrix) != elementOf(guess, i, j))
               return false;
       return true;
     };
     double first = element(0, 0);
-    Formula ramp{{first},
-                 height > 1 ? element(1, 0) - first : 0,
+    if (fits(Formula{first}))
+      return Formula{first};
+    Formula ramp{first, height > 1 ? element(1, 0) - first : 0,
                  width > 1 ? element(0, 1) - first : 0};
-    int64_t visible = 1;
-    while (visible < width && element(0, visible) == first)
-      ++visible;
-    Formula triangle{{first, visible - 1, element(0, width - 1)}};
-    if (fits(Formula{{first}}))
-      return Formula{{first}};
     if (fits(ramp))
       return ramp;
-    return height == rows && width == columns && fits(triangle)
-               ? std::optional(triangle)
-               : std::nullopt;
+    if (height != rows || width != columns)
+      return std::nullopt;
+    Formula striped;
+    for (int64_t d = 1 - rows; d < columns; ++d)
+      striped.diagonals.push_back(d < 0 ? element(-d, 0) : element(0, d));
+    return fits(striped) ? std::optional(striped) : std::nullopt;
   }
 
   /// Of one that adds and removes dimensions of size 1.
@@ -156,67 +169,79 @@ private:
 
   std::optional<Formula> ofPointwise(Operation *op, ArrayRef<Subscript> at) {
     SmallVector<Formula, 3> operands;
-    std::optional<int64_t> diagonal;
-    bool hasRamp = false;
     for (Value operand : op->getOperands()) {
       std::optional<Formula> found = formulaOf(operand, at);
-      if (!found ||
-          (found->diagonal && diagonal && found->diagonal != diagonal))
+      if (!found)
         return std::nullopt;
-      diagonal = diagonal ? diagonal : found->diagonal;
-      hasRamp |= found->isRamp();
-      operands.push_back(*found);
+      operands.push_back(std::move(*found));
     }
-    if (hasRamp)
-      return diagonal ? std::nullopt : ofRamps(op, operands);
-    SmallVector<double, 3> inside, beyond;
-    for (const Formula &each : operands) {
-      inside.push_back(each.value);
-      beyond.push_back(each.diagonal ? each.beyond : each.value);
-    }
-    std::optional<double> value = evaluate(op, inside),
-                          other = evaluate(op, beyond);
-    if (!value || !other)
-      return std::nullopt;
-    return Formula{{*value, value == other ? std::nullopt : diagonal, *other}};
-  }
-
-  std::optional<Formula> ofRamps(Operation *op, ArrayRef<Formula> x) const {
-    Type type = tensorType(op->getResult(0)).getElementType();
+    if (llvm::none_of(operands, std::mem_fn(&Formula::isRamp)))
+      return ofDiagonals(op, operands);
+    // Whole numbers are the same here as in the program's own type.
     auto isWhole = [](const Formula &each) {
       return llvm::all_of(ArrayRef({each.value, each.perRow, each.perColumn}),
                           [](double y) { return y == std::trunc(y); });
     };
-    if (!llvm::all_of(x, isWhole))
+    if (!llvm::all_of(operands, isWhole))
       return std::nullopt;
+    std::optional<Formula> found = ofRamps(op, operands);
+    return found ? found : ofDiagonals(op, operands);
+  }
+
+  std::optional<Formula> ofDiagonals(Operation *op, ArrayRef<Formula> x) const {
+    if (!llvm::all_of(x, std::mem_fn(&Formula::followsDiagonals)))
+      return std::nullopt;
+    bool isUniform = llvm::all_of(x, std::mem_fn(&Formula::isUniform));
+    return tabulate(isUniform, [&](int64_t diagonal) {
+      return evaluate(op, llvm::map_to_vector(x, [&](const Formula &each) {
+                        return onDiagonal(each, diagonal);
+                      }));
+    });
+  }
+
+  std::optional<Formula>
+  tabulate(bool isUniform,
+           function_ref<std::optional<double>(int64_t)> numberOn) const {
+    Formula result;
+    for (int64_t d = 1 - rows; d < (isUniform ? 2 - rows : columns); ++d) {
+      std::optional<double> number = numberOn(d);
+      if (!number)
+        return std::nullopt;
+      result.diagonals.push_back(*number);
+    }
+    return llvm::all_equal(result.diagonals) ? Formula{result.diagonals.front()}
+                                             : result;
+  }
+
+  std::optional<Formula> ofRamps(Operation *op, ArrayRef<Formula> x) const {
+    Type type = tensorType(op->getResult(0)).getElementType();
     if (isa<CastOp>(op) && type.getIntOrFloatBitWidth() >= 32)
       return x[0];
-    if (!isa<AddOp, SubOp, CompareOp>(op))
+    if (!isa<AddOp, SubOp, CompareOp>(op) || !x[0].diagonals.empty() ||
+        !x[1].diagonals.empty())
       return std::nullopt;
     double sign = isa<AddOp>(op) ? 1 : -1;
-    Formula sum{{x[0].value + sign * x[1].value},
+    Formula sum{x[0].value + sign * x[1].value,
                 x[0].perRow + sign * x[1].perRow,
                 x[0].perColumn + sign * x[1].perColumn};
     auto compare = dyn_cast<CompareOp>(op);
     if (!compare)
       return sum;
     Predicate predicate = compare.getPredicate();
+    if (sum.followsDiagonals())
+      return tabulate(sum.isUniform(), [&](int64_t diagonal) {
+        return double(holds(predicate, onDiagonal(sum, diagonal), 0));
+      });
     if (predicate == Predicate::eq || predicate == Predicate::ne)
       return std::nullopt;
     // An inequality is monotonic, so the corners tell whether it changes.
     auto at = [&](int64_t i, int64_t j) {
-      return double(holds(predicate, sum.at(i, j), 0));
+      return double(holds(predicate, elementOf(sum, i, j), 0));
     };
-    double below = at(rows - 1, 0), above = at(0, columns - 1);
-    if (below == above && below == at(0, 0) &&
-        below == at(rows - 1, columns - 1))
-      return Formula{{below}};
-    if (sum.perRow != -sum.perColumn)
+    if (!llvm::all_equal({at(0, 0), at(rows - 1, 0), at(0, columns - 1),
+                          at(rows - 1, columns - 1)}))
       return std::nullopt;
-    int64_t diagonal = 1 - rows;
-    while (at(0, diagonal + 1) == below)
-      ++diagonal;
-    return Formula{{below, diagonal, above}};
+    return Formula{at(0, 0)};
   }
 
   const SymbolTable &symbols;
@@ -228,22 +253,28 @@ private:
 } // namespace
 
 std::optional<double> StaticValues::numberOf(Value value) {
-  std::optional<Triangle> found = tensorType(value).getNumElements() == 1
-                                      ? triangleOf(value, 1, 1)
-                                      : std::nullopt;
-  return found ? std::optional(found->value) : std::nullopt;
+  if (tensorType(value).getNumElements() != 1)
+    return std::nullopt;
+  Stripes found = stripesOf(value, 1, 1);
+  return found.empty() ? std::nullopt : std::optional(found.front().value);
 }
 
-std::optional<Triangle> StaticValues::triangleOf(Value value, int64_t rows,
-                                                 int64_t columns) {
-  auto [known, isNew] = triangles.try_emplace({value, rows, columns});
+Stripes StaticValues::stripesOf(Value value, int64_t rows, int64_t columns) {
+  auto [known, isNew] = stripes.try_emplace({value, rows, columns});
+  Stripes &result = known->second;
   if (!isNew)
-    return known->second;
-  if (std::optional<Formula> found =
-          MatrixAnalysis(symbols, rows, columns).formulaOf(value);
-      found && !found->isRamp())
-    known->second = *found;
-  return known->second;
+    return result;
+  MatrixAnalysis analysis(symbols, rows, columns);
+  std::optional<Formula> found = analysis.formulaOf(value);
+  if (!found || found->isRamp())
+    return result;
+  for (int64_t d = 1 - rows; d < columns; ++d) {
+    double number = analysis.onDiagonal(*found, d);
+    if (result.empty() || result.back().value != number)
+      result.push_back({d, d, number});
+    result.back().last = d;
+  }
+  return result;
 }
 
 bool StaticValues::countsColumns(Value value, int64_t rows,

@@ -14,13 +14,14 @@
 
 namespace partita::simplify {
 
-/// A matrix whose element (i, j) is `value`, except that with a `diagonal` it
-/// is `beyond` where j > i + diagonal. Booleans are 0 and 1.
-struct Triangle {
-  double value = 0;
-  std::optional<int64_t> diagonal = std::nullopt;
-  double beyond = 0;
+/// Neighbouring diagonals of a matrix that hold one number: the elements (i, j)
+/// with first <= j - i <= last. Booleans are 0 and 1.
+struct Stripe {
+  int64_t first, last;
+  double value;
 };
+/// A whole matrix, from its lower left to its upper right corner.
+using Stripes = llvm::SmallVector<Stripe, 3>;
 
 /// Looks into constants and constant variables, and into what is computed from
 /// them, without making the tensors.
@@ -31,9 +32,9 @@ public:
   /// The one number of a tensor of one element.
   std::optional<double> numberOf(mlir::Value value);
 
-  /// What every matrix of `value`, broadcast to `rows` and `columns`, is.
-  std::optional<Triangle> triangleOf(mlir::Value value, int64_t rows,
-                                     int64_t columns);
+  /// What every matrix of `value`, broadcast to `rows` and `columns`, is; empty
+  /// unless each diagonal is known to hold one number.
+  Stripes stripesOf(mlir::Value value, int64_t rows, int64_t columns);
 
   /// Whether `value`, broadcast to `rows` and `columns`, is j in column j.
   bool countsColumns(mlir::Value value, int64_t rows, int64_t columns) const;
@@ -43,9 +44,7 @@ public:
 
 private:
   mlir::SymbolTable symbols;
-  llvm::DenseMap<std::tuple<mlir::Value, int64_t, int64_t>,
-                 std::optional<Triangle>>
-      triangles;
+  llvm::DenseMap<std::tuple<mlir::Value, int64_t, int64_t>, Stripes> stripes;
 };
 
 } // namespace partita::simplify

@@ -33,6 +33,53 @@ static void planMask(const char *kernel, const Dims &mask, const Dims &scores,
   plan.maskKey = strides[3];
 }
 
+static void planRepeatingMask(const char *kernel, const AttentionSizes &sizes,
+                              Dims scores, AttentionPlan &plan) {
+  if (sizes.mask.size() != scores.size() || sizes.mask[0] < 1 ||
+      sizes.maskStart < 0)
+    refuse(kernel, "found a mask of " + toString(sizes.mask) +
+                       " that repeats from sample " +
+                       std::to_string(sizes.maskStart) +
+                       ", expected four sizes, a period and no negative start");
+  scores[0] = sizes.mask[0];
+  planMask(kernel, sizes.mask, scores, plan);
+  plan.maskPeriod = sizes.mask[0];
+  plan.maskStart = sizes.maskStart;
+}
+
+static void planBias(const char *kernel, const Dims &bias, const Dims &scores,
+                     AttentionPlan &plan) {
+  bool fits = bias.size() == scores.size();
+  for (std::size_t i = 0; fits && i < bias.size(); ++i)
+    fits = bias[i] == scores[i] || (i < 2 && bias[i] == 1);
+  if (!fits)
+    refuse(kernel, "found a bias of " + toString(bias) + ", expected " +
+                       toString(scores) +
+                       ", where the first two sizes may be 1 instead");
+  std::int64_t matrix = plan.queries * plan.keys;
+  plan.biased = true;
+  plan.biasBatch = bias[0];
+  plan.biasHeads = bias[1];
+  plan.bias = {0, bias[0] == 1 ? 0 : bias[1] * matrix,
+               bias[1] == 1 ? 0 : matrix, plan.keys};
+}
+
+static void planBand(const char *kernel, const AttentionSizes &sizes,
+                     AttentionPlan &plan) {
+  auto clamped = [&](std::int64_t diagonal) {
+    return std::clamp(diagonal, -sizes.queries, sizes.keys);
+  };
+  plan.diagonal = sizes.causal ? clamped(sizes.diagonal) : sizes.keys;
+  plan.windowStart =
+      sizes.windowed ? clamped(sizes.windowStart) : -sizes.queries;
+  plan.outside = sizes.outside;
+  if (!(sizes.outside <= kMaskHides) ||
+      (plan.mayLeaveBand() && sizes.mask.size() == 3))
+    refuse(kernel, "found " + std::to_string(sizes.outside) +
+                       " outside the band, expected -infinity or, without "
+                       "margins, at most -1e30");
+}
+
 static void planMargins(const char *kernel, const Dims &margins,
                         AttentionPlan &plan) {
   if ((margins[0] != plan.batch && margins[0] != 1) ||
@@ -88,6 +135,9 @@ static AttentionPlan planPass(const char *kernel, const AttentionSizes &sizes,
   if (!std::isfinite(sizes.scale))
     refuse(kernel, "found the scale " + std::to_string(sizes.scale) +
                        ", expected a finite number");
+  if (!std::isfinite(sizes.softcap) || sizes.softcap < 0.0f)
+    refuse(kernel, "found the soft cap " + std::to_string(sizes.softcap) +
+                       ", expected 0 or a positive finite number");
 
   AttentionPlan plan;
   plan.batch = sizes.batch;
@@ -98,17 +148,21 @@ static AttentionPlan planPass(const char *kernel, const AttentionSizes &sizes,
   plan.depth = sizes.depth;
   plan.valueDepth = sizes.valueDepth;
   plan.group = sizes.keyHeads == 0 ? 0 : sizes.heads / sizes.keyHeads;
-  plan.diagonal = sizes.causal
-                      ? std::clamp(sizes.diagonal, -sizes.queries, sizes.keys)
-                      : sizes.keys;
+  planBand(kernel, sizes, plan);
   plan.scale = sizes.scale;
+  plan.softcap = sizes.softcap;
   plan.type = sizes.type;
+  plan.fast = sizes.fast;
   plan.strides = strides;
   Dims scores = {sizes.batch, sizes.heads, sizes.queries, sizes.keys};
-  if (sizes.mask.size() == 3)
+  if (sizes.maskRepeats)
+    planRepeatingMask(kernel, sizes, scores, plan);
+  else if (sizes.mask.size() == 3)
     planMargins(kernel, sizes.mask, plan);
   else if (!sizes.mask.empty())
     planMask(kernel, sizes.mask, scores, plan);
+  if (!sizes.bias.empty())
+    planBias(kernel, sizes.bias, scores, plan);
   if (dropout.ratio != 0.0f)
     planDraws(kernel, dropout, scores, plan);
   return plan;
@@ -133,6 +187,8 @@ AttentionPlan kernels::planAttentionGrad(const AttentionSizes &sizes,
   libraryCalls().emplace_back(AttentionCall{sizes, /*isGradient=*/true});
   AttentionPlan plan = planPass(kernel, sizes, strides, dropout);
   plan.gradients = gradients;
+  plan.trainsBias = plan.biased && sizes.trainsBias;
+  plan.maskReplacesBias = sizes.maskReplacesBias;
   checkApart(kernel, "dq", gradients.q,
              {plan.batch, plan.heads, plan.queries, plan.depth});
   checkApart(kernel, "dk", gradients.k,

@@ -16,6 +16,8 @@
 #include "partita/attention.h"
 #include "partita/philox.h"
 
+#include <cmath>
+
 namespace partita::kernels {
 
 /// An element of the mask up to `kMaskHides` gives the probability 0 if the
@@ -44,8 +46,13 @@ struct AttentionPlan {
   std::int64_t group = 0;
   /// Query i sees the keys up to i + diagonal; `keys` if it is not causal.
   std::int64_t diagonal = 0;
-  float scale = 1.0f;
+  /// Query i sees the keys from i + windowStart on; `-queries` without a
+  /// window.
+  std::int64_t windowStart = 0;
+  float outside = -INFINITY;
+  float scale = 1.0f, softcap = 0.0f;
   DType type = DType::f32;
+  bool fast = false;
   AttentionStrides strides, gradients;
 
   /// Whether the mask is added to the scores, or else holds margins.
@@ -53,6 +60,15 @@ struct AttentionPlan {
   /// The strides of the mask are 0 along axes of size 1.
   HeadStrides mask;
   std::int64_t maskKey = 0;
+  /// An added mask repeats after this many samples; 0 if it does not.
+  std::int64_t maskPeriod = 0, maskStart = 0;
+
+  bool biased = false, trainsBias = false, maskReplacesBias = false;
+  /// The first two sizes of the bias.
+  std::int64_t biasBatch = 0, biasHeads = 0;
+  /// The strides of the bias are 0 along the batch or the heads if they share
+  /// it.
+  HeadStrides bias;
 
   /// Of dropout; `draws` gives the global index of a query's first key.
   float ratio = 0.0f, kept = 1.0f;
@@ -63,6 +79,24 @@ struct AttentionPlan {
   PARTITA_HOST_DEVICE std::int64_t keysSeenBy(std::int64_t query) const {
     std::int64_t count = query + diagonal + 1;
     return count < 0 ? 0 : count < keys ? count : keys;
+  }
+
+  /// The keys that `causal` and the window leave to a query.
+  PARTITA_HOST_DEVICE KeySpan bandOf(std::int64_t query) const {
+    std::int64_t first = query + windowStart;
+    return {first < 0 ? 0 : first, keysSeenBy(query)};
+  }
+  PARTITA_HOST_DEVICE bool hasWindow() const {
+    return queries - 1 + windowStart > 0;
+  }
+  /// Whether a query that is shown no key of its band attends to all keys.
+  PARTITA_HOST_DEVICE bool mayLeaveBand() const { return outside > -INFINITY; }
+
+  /// Where the row of a query begins in an added mask.
+  PARTITA_HOST_DEVICE std::int64_t maskRowOf(std::int64_t b, std::int64_t head,
+                                             std::int64_t query) const {
+    return rowAt(mask, maskPeriod == 0 ? b : (b + maskStart) % maskPeriod, head,
+                 query);
   }
 
   /// The keys that the margins, if there are any, leave to a query.
@@ -101,11 +135,13 @@ struct AttentionInputs {
   const void *q, *k, *v;
   const float *mask;
   DropoutDraw draw;
+  const float *bias = nullptr;
 };
 struct AttentionGradients {
   const void *dy, *y;
   const float *statistics;
   void *dq, *dk, *dv;
+  float *dbias = nullptr;
 };
 
 } // namespace partita::kernels

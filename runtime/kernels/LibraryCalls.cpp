@@ -73,7 +73,10 @@ static std::string textOf(const AttentionCall &call) {
          "attention of " + toString({s.batch, s.heads, s.queries, s.depth}) +
          " to " + toString({s.batch, s.keyHeads, s.keys, s.valueDepth}) +
          typesOf(s.type, s.type, /*tf32=*/false) +
-         when(!s.mask.empty(), ", with a mask of " + toString(s.mask));
+         when(!s.mask.empty(), ", with a mask of " + toString(s.mask)) +
+         when(!s.bias.empty(), ", with a bias of " + toString(s.bias)) +
+         when(s.windowed, ", in a window") +
+         when(s.softcap > 0, ", soft-capped");
 }
 
 std::string kernels::describe(const LibraryCall &call) {

@@ -50,7 +50,8 @@ def attention(rng, ranks, name):
         operands.append(case.argument([*shared, queries, keys], "f32"))
         a["biased"] = True
         if not is_forward:
-            results, elements = [*results, operands[-1].shape], [*elements, "f32"]
+            results = [*results, operands[-1].shape]
+            elements.append("f32")
             a["trains_bias"] = True
     dims = [("b", batch), ("h", key_heads), ("q", queries)]
     return case.returns(

@@ -35,6 +35,56 @@ static bool liesInside(ArrayRef<int64_t> view, ArrayRef<int64_t> shape,
 /// Whether a mask holds margins rather than a term of the scores.
 static bool holdsMargins(Value mask) { return shapeOf(mask).size() == 3; }
 
+template <typename OpT>
+static LogicalResult verifyTerms(OpT op, ArrayRef<int64_t> scores) {
+  size_t biases = op.getBiased() ? 1 : 0;
+  if (op.getTerms().size() < biases || op.getTerms().size() > biases + 1)
+    return op.emitOpError("takes one mask at most, and a bias if it is biased");
+  auto broadcastsTo = [](Value term, const SmallVector<int64_t> &full) {
+    return shapeOf(term).size() == full.size() &&
+           tensorType(term).getElementType().isF32() &&
+           broadcastShapes(shapeOf(term), full) == full;
+  };
+  Value mask = op.getMask(), bias = op.getBias();
+  if (op.getMaskRepeats() &&
+      (!mask || shapeOf(mask).size() != 4 || shapeOf(mask)[0] == 0))
+    return op.emitOpError("needs a mask of rank 4 to repeat");
+  SmallVector<int64_t> full(scores);
+  if (bias && (!broadcastsTo(bias, full) ||
+               shapeOf(bias).take_back(2) != scores.take_back(2)))
+    return op.emitOpError()
+           << "has a bias of type " << bias.getType() << ", expected f32 of ["
+           << full << "], where the first two sizes may be 1";
+  if (!mask)
+    return success();
+  if (holdsMargins(mask))
+    full = {scores[0], scores[2], 2};
+  if (op.getMaskRepeats())
+    full[0] = shapeOf(mask)[0];
+  if (!broadcastsTo(mask, full))
+    return op.emitOpError()
+           << "has a mask of type " << mask.getType()
+           << ", expected f32 that broadcasts to [" << full << "]";
+  if (holdsMargins(mask) && shapeOf(mask).back() != 2)
+    return op.emitOpError("needs two margins for each query");
+  return success();
+}
+
+template <typename OpT> static LogicalResult verifyNumbers(OpT op) {
+  if (std::optional<APFloat> ratio = op.getRatio();
+      ratio && !(ratio->convertToDouble() >= 0 &&
+                 ratio->convertToDouble() < 1 && op.getStream()))
+    return op.emitOpError("needs a ratio in [0, 1) and a stream for dropout");
+  if (std::optional<APFloat> cap = op.getSoftcap();
+      cap && (cap->isNegative() || !cap->isFiniteNonZero()))
+    return op.emitOpError("needs a positive softcap");
+  if (std::optional<APFloat> outside = op.getOutside();
+      outside && (!(outside->convertToDouble() <= kHighestOutside) ||
+                  (op.getMask() && holdsMargins(op.getMask()))))
+    return op.emitOpError("needs at most -1e30 outside, and no margins");
+  return success();
+}
+
 /// `tensors` are q, k, v and y, and then their gradients.
 template <typename OpT>
 static LogicalResult verifyAttention(OpT op, ArrayRef<Value> tensors) {
@@ -67,31 +117,15 @@ static LogicalResult verifyAttention(OpT op, ArrayRef<Value> tensors) {
   // C3
   SmallVector<int64_t> scores = {sizes.batch, sizes.heads, sizes.queries,
                                  sizes.keys};
-  if (Value mask = op.getMask()) {
-    ArrayRef<int64_t> own = shapeOf(mask);
-    SmallVector<int64_t> full = scores;
-    if (holdsMargins(mask))
-      full = {sizes.batch, sizes.queries, 2};
-    if (own.size() != full.size() ||
-        !tensorType(mask).getElementType().isF32() ||
-        broadcastShapes(own, full) != full)
-      return op.emitOpError()
-             << "has a mask of type " << mask.getType()
-             << ", expected f32 that broadcasts to [" << full << "]";
-    if (holdsMargins(mask) && own.back() != 2)
-      return op.emitOpError("needs two margins for each query");
-  }
+  if (failed(verifyTerms(op, scores)))
+    return failure();
   if (!llvm::equal(llvm::ArrayRef(scores).take_back(),
                    op.getGlobalShape().take_back()) ||
       op.getGlobalShape().size() != 4 ||
       op.getMicroShape().value_or(scores).size() != 4)
     return op.emitOpError("has scores that do not lie inside global_shape");
   // C4
-  if (std::optional<APFloat> ratio = op.getRatio();
-      ratio && !(ratio->convertToDouble() >= 0 &&
-                 ratio->convertToDouble() < 1 && op.getStream()))
-    return op.emitOpError("needs a ratio in [0, 1) and a stream for dropout");
-  return success();
+  return verifyNumbers(op);
 }
 
 LogicalResult AttentionOp::verify() {
@@ -102,10 +136,14 @@ LogicalResult AttentionGradOp::verify() {
   // C5
   static constexpr int64_t kSeparate[] = {0, 1, 2};
   ArrayRef<int64_t> targets = getTargets().value_or(kSeparate);
+  int64_t results = int64_t(getNumResults()) - (getTrainsBias() ? 1 : 0);
   if (targets.size() != 3 || llvm::any_of(targets, [&](int64_t target) {
-        return target < 0 || target >= getNumResults();
+        return target < 0 || target >= results;
       }))
     return emitOpError("needs a result for the gradients of q, k and v");
+  if (getTrainsBias() &&
+      (!getBias() || getResults().back().getType() != getBias().getType()))
+    return emitOpError("needs a last result of the type of its bias");
   return verifyAttention(*this, {getQ(), getK(), getV(), getY(),
                                  getResult(targets[0]), getResult(targets[1]),
                                  getResult(targets[2]), getDy()});
@@ -116,8 +154,7 @@ namespace {
 struct AttentionMaps {
   IterationSpace space;
   TensorMap queries, keys;
-  /// None without a mask.
-  SmallVector<TensorMap, 1> mask;
+  SmallVector<TensorMap, 2> terms;
 };
 
 } // namespace
@@ -135,43 +172,58 @@ static AttentionMaps attentionMaps(OpT op, DimKind queries) {
   grouped.block = sizes.heads / sizes.keyHeads;
   maps.queries = {direct(b), grouped, direct(q), wholeDim()};
   maps.keys = {direct(b), direct(h), wholeDim(), wholeDim()};
-  if (Value mask = op.getMask()) {
-    TensorMap &map = maps.mask.emplace_back(maps.queries);
+  for (Value term : op.getTerms()) {
+    TensorMap &map = maps.terms.emplace_back(maps.queries);
     auto full = llvm::to_vector(sizes.shape(0));
-    if (holdsMargins(mask)) {
+    if (holdsMargins(term)) {
       map.erase(map.begin() + 1);
       full.erase(full.begin() + 1);
     }
-    for (auto [dim, own, size] : llvm::zip(map, shapeOf(mask), full))
+    for (auto [dim, own, size] : llvm::zip(map, shapeOf(term), full))
       if (own != size)
         dim = wholeDim();
   }
+  if (op.getMaskRepeats())
+    maps.terms.front().front() = wholeDim();
   return maps;
 }
 
 IterationSpace AttentionOp::getIterationSpace() {
-  auto [space, queries, keys, mask] = attentionMaps(*this, DimKind::parallel);
+  auto [space, queries, keys, terms] = attentionMaps(*this, DimKind::parallel);
   space.operands = {queries, keys, keys};
-  space.operands.append(mask);
+  space.operands.append(terms);
   space.results = {queries, queries};
   return space;
 }
 
 IterationSpace AttentionGradOp::getIterationSpace() {
-  auto [space, queries, keys, mask] = attentionMaps(*this, DimKind::reduction);
+  auto [space, queries, keys, terms] = attentionMaps(*this, DimKind::reduction);
   space.operands = {queries, queries, queries, queries, keys, keys};
-  space.operands.append(mask);
+  space.operands.append(terms);
   space.results.assign(getNumResults(), keys);
   space.results[0] = queries;
+  if (!getTrainsBias())
+    return space;
+  space.results.back() = terms.back();
+  // The samples and heads that share a bias add up in its gradient.
+  for (auto [shared, own] : llvm::zip(terms.back(), queries))
+    if (shared.dim < 0 && own.dim >= 0)
+      space.dims[own.dim].kind = DimKind::reduction;
   return space;
 }
 
+/// Whether a shard has to know where it lies in the scores.
+template <typename OpT> static bool dependsOnPlace(OpT op) {
+  return op.getCausal() || op.getWindowStart() || op.getRatio() ||
+         op.getMaskRepeats();
+}
+
 Value AttentionOp::getPlacedValue() {
-  return getCausal() || getRatio() ? getY() : Value();
+  return dependsOnPlace(*this) ? getY() : Value();
 }
 
 Value AttentionGradOp::getPlacedValue() {
-  return getCausal() || getRatio() ? getResult(0) : Value();
+  return dependsOnPlace(*this) ? getResult(0) : Value();
 }
 
 LogicalResult AttentionOp::buildVjp(OpBuilder &b, ValueRange dy,
@@ -181,13 +233,19 @@ LogicalResult AttentionOp::buildVjp(OpBuilder &b, ValueRange dy,
     return emitOpError("has no gradient by its mask or of its statistics");
   SmallVector<Value> operands = {dy[0], getY(), getStatistics()};
   llvm::append_range(operands, getOperands());
-  auto grad = b.create<AttentionGradOp>(getLoc(),
-                                        TypeRange(getOperands().take_front(3)),
-                                        operands, (*this)->getAttrs());
+  SmallVector<Type> types(TypeRange(getOperands().take_front(3)));
+  bool trainsBias = getBias() && wanted.back();
+  if (trainsBias)
+    types.push_back(getBias().getType());
+  auto grad =
+      b.create<AttentionGradOp>(getLoc(), types, operands, (*this)->getAttrs());
+  grad.setTrainsBias(trainsBias);
   grads.append(getNumOperands(), Value());
   for (unsigned i = 0; i < 3; ++i)
     if (wanted[i])
       grads[i] = grad.getResult(i);
+  if (trainsBias)
+    grads.back() = grad.getResults().back();
   return success();
 }
 

@@ -13,6 +13,10 @@
 
 namespace partita::nn {
 
+/// The limit of the attribute `outside` of nn.attention. Such a number absorbs
+/// any score that is added to it in f32.
+constexpr double kHighestOutside = -1e30;
+
 /// In the order of the attribute `sizes` of nn.attention.
 struct AttentionSizes {
   static constexpr size_t kCount = 7;

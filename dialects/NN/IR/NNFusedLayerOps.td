@@ -25,7 +25,22 @@ defvar AttentionAttributes = (ins F64Attr:$scale,
   OptionalAttr<DenseI64ArrayAttr>:$micro_shape,
   OptionalAttr<I64Attr>:$sample_stride, OptionalAttr<AnyAttr>:$layout,
   OptionalAttr<DenseI64ArrayAttr>:$sizes,
-  OptionalAttr<DenseI64ArrayAttr>:$views);
+  OptionalAttr<DenseI64ArrayAttr>:$views, OptionalAttr<I64Attr>:$window_start,
+  OptionalAttr<F64Attr>:$outside, OptionalAttr<F64Attr>:$softcap,
+  UnitAttr:$biased, UnitAttr:$mask_replaces_bias, UnitAttr:$mask_repeats,
+  UnitAttr:$fast);
+
+defvar AttentionTerms = [{
+  /// Each is null if `terms` does not hold it.
+  ::mlir::Value getBias() {
+    return getBiased() && !getTerms().empty() ? getTerms().back()
+                                              : ::mlir::Value();
+  }
+  ::mlir::Value getMask() {
+    return getTerms().size() > (getBiased() ? 1U : 0U) ? getTerms().front()
+                                                       : ::mlir::Value();
+  }
+}];
 
 def NN_AttentionOp : NN_TensorOp<"attention", [PartitionablePlaced,
                                                DifferentiableMethods]> {
@@ -41,51 +56,64 @@ def NN_AttentionOp : NN_TensorOp<"attention", [PartitionablePlaced,
             : (tensor<2x4x9x64xf32>, tensor<2x2x9x64xf32>, tensor<2x2x9x64xf32>)
             -> (tensor<2x4x9x64xf32>, tensor<2x4x9x2xf32>)
 
-    With `causal` query i sees the keys up to i + causal. With `ratio` the
-    probabilities are multiplied by the nn.dropout_mask of `stream`. Both count
-    in the unsharded scores of `global_shape`; `layout` is that of y.
+    With `causal` query i sees the keys up to i + causal, and with
+    `window_start` those from i + window_start on. With `ratio` the
+    probabilities are multiplied by the nn.dropout_mask of `stream`. All count
+    in the unsharded scores of `global_shape`; `layout` is that of y. With
+    `softcap` a scaled score s becomes softcap * tanh(s / softcap) first.
 
-    A mask of rank 4 is added to the scores. A mask of rank 3, [b, t, 2], holds
-    margins: how many keys at the front and at the back each query does not see.
+    The `terms` are a mask and, with `biased`, a bias after it; either may be
+    missing. A mask of rank 4 is added to the scores; with `mask_repeats` its
+    first size is a period along b. A mask of rank 3, [b, t, 2], holds margins:
+    how many keys at the front and at the back each query does not see. With
+    `outside`, the keys that `causal` and `window_start` would hide get that
+    number in place of the mask. The bias, [b or 1, h or 1, t, s], is added too,
+    and has a gradient. With `mask_replaces_bias` a query whose mask is at most
+    -1e30 throughout adds nothing to it.
 
     Scheduling turns the transposes, slices and reshapes around it into `views`:
     for each of q, k, v and y an offset and the strides of b, head and row. The
     tensors may then have any shape, and `sizes` is b, h, g, t, s, d, e.
 
     Constraints: (C1) the shapes are as above, or the views lie inside their
-    tensors; (C2) q, k, v and y have one element type; (C3) the mask is f32 and
-    broadcasts to the scores or has two margins for each query, and the scores
-    lie inside global_shape; (C4) ratio lies in [0, 1) and has a stream.
+    tensors; (C2) q, k, v and y have one element type; (C3) the terms are f32
+    and have the shapes above, and the scores lie inside global_shape; (C4)
+    ratio lies in [0, 1) and has a stream, softcap is positive, and outside is at
+    most -1e30 and does not go with margins.
   }];
   let arguments = !con((ins NN_FloatTensor:$q, NN_FloatTensor:$k,
-      NN_FloatTensor:$v, Optional<NN_FloatTensor>:$mask), AttentionAttributes);
+      NN_FloatTensor:$v, Variadic<NN_FloatTensor>:$terms), AttentionAttributes);
   let results = (outs NN_FloatTensor:$y, NN_FloatTensor:$statistics);
   let assemblyFormat = [{
-    $q `,` $k `,` $v (`mask` $mask^)? attr-dict
+    $q `,` $k `,` $v (`mask` $terms^)? attr-dict
     `:` functional-type(operands, results)
   }];
+  let extraClassDeclaration = AttentionTerms;
   let hasVerifier = 1;
 }
 
 def NN_AttentionGradOp : NN_TensorOp<"attention_grad", [PartitionablePlaced]> {
-  let summary = "gradients of attention by q, k and v";
+  let summary = "gradients of attention by q, k, v and the bias";
   let description = [{
     Computes the scores again. A split of the queries leaves the gradients of k
     and v partial. `views` goes on with those of dq, dk, dv and dy; `targets`
-    then says in which result each of the three gradients lies.
+    then says in which result each of the three gradients lies. With
+    `trains_bias` a last result is the gradient of the bias, which a split of the
+    samples or heads that share it leaves partial.
 
     Constraints: (C1) to (C4) as nn.attention; (C5) each gradient has the shape
     of its tensor, or a target.
   }];
   let arguments = !con((ins NN_FloatTensor:$dy, NN_FloatTensor:$y,
       NN_FloatTensor:$statistics, NN_FloatTensor:$q, NN_FloatTensor:$k,
-      NN_FloatTensor:$v, Optional<NN_FloatTensor>:$mask), AttentionAttributes,
-      (ins OptionalAttr<DenseI64ArrayAttr>:$targets));
+      NN_FloatTensor:$v, Variadic<NN_FloatTensor>:$terms), AttentionAttributes,
+      (ins OptionalAttr<DenseI64ArrayAttr>:$targets, UnitAttr:$trains_bias));
   let results = (outs Variadic<NN_FloatTensor>:$gradients);
   let assemblyFormat = [{
-    $dy `,` $y `,` $statistics `,` $q `,` $k `,` $v (`mask` $mask^)? attr-dict
+    $dy `,` $y `,` $statistics `,` $q `,` $k `,` $v (`mask` $terms^)? attr-dict
     `:` functional-type(operands, results)
   }];
+  let extraClassDeclaration = AttentionTerms;
   let hasVerifier = 1;
 }
 

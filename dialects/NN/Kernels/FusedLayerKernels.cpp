@@ -18,7 +18,7 @@ namespace partita::nn {
 
 namespace {
 
-/// The two passes, whose inputs end with q, k, v and perhaps a mask.
+/// The two passes, whose inputs end with q, k, v and perhaps a mask and a bias.
 struct AttentionPass {
   bool isGrad;
 
@@ -35,8 +35,20 @@ struct AttentionPass {
   /// Those that are not skipped.
   double scores(const LaunchShape &shape) const {
     AttentionSizes s = sizesOf(shape);
+    bool isCausal = !shape.param("causal").empty();
+    double share = isCausal ? 0.5 : 1;
+    if (!shape.param("window_start").empty() && s.keys > 0) {
+      // A shard of the queries counts as the whole square does, in which each
+      // side of the band cuts off a corner.
+      auto cornerBeyond = [&](int64_t diagonal) {
+        double side = std::clamp(double(diagonal) / double(s.keys), -1.0, 1.0);
+        return 0.5 - side + 0.5 * side * std::abs(side);
+      };
+      share = 1 - cornerBeyond(1 - shape.number("window_start")) -
+              (isCausal ? cornerBeyond(shape.number("causal")) : 0);
+    }
     return volumeOf({s.batch, s.heads, s.queries, s.keys}) *
-           (shape.param("causal").empty() ? 1 : 0.5);
+           std::max(0.0, share);
   }
 
   double flops(const LaunchShape &shape) const {
@@ -52,9 +64,12 @@ struct AttentionPass {
     double elements = 0;
     for (size_t i = 0; i < (isGrad ? 8 : 4); ++i)
       elements += volumeOf(s.shape(i));
+    double terms = shape.operand(firstHeadInput() + 3).bytes() +
+                   shape.operand(firstHeadInput() + 4).bytes();
+    if (shape.number("trains_bias"))
+      terms += shape.outputs.back().bytes();
     return elements * double(shape.operand(0).elementBytes) +
-           shape.operand(isGrad ? 2 : kResult - 1).bytes() +
-           shape.operand(firstHeadInput() + 3).bytes();
+           shape.operand(isGrad ? 2 : kResult - 1).bytes() + terms;
   }
 
   LaunchFeatures features(const LaunchShape &shape) const {
@@ -88,41 +103,45 @@ static Arg headStrides(CallBuilder &c, const AttentionSizes &sizes,
   return all;
 }
 
-void AttentionPass::call(CallBuilder &c) const {
-  int q = firstHeadInput(), mask = q + 3;
-  bool hasMask = int(c.numInputs()) > mask;
-  AttentionSizes sizes =
-      c.has("sizes")
-          ? AttentionSizes::fromList(c.integers("sizes"))
-          : AttentionSizes::of(c.shape(q), c.shape(q + 1), c.shape(q + 2));
-  Arg described = Arg::group("AttentionSizes{", Arg::list(sizes.list()).items);
-  llvm::append_range(described.items,
-                     std::vector<Arg>{c.real("scale"), c.dtype(q),
-                                      hasMask ? c.dims(mask) : Arg::list({})});
-  if (c.has("causal") && c.integers("global_shape").size() == 4)
-    llvm::append_range(
-        described.items,
-        std::vector<Arg>{Arg::flag(true),
-                         Arg::shardBegin(c.integers("global_shape"), 2,
-                                         c.integer("causal"))});
-  c.construct(isGrad ? "AttentionGrad" : "Attention", isGrad ? "Grad" : "",
-              {described, headStrides(c, sizes, 0)});
-  if (isGrad)
-    c.constructor.push_back(headStrides(c, sizes, 4));
-  if (c.has("targets")) {
-    std::vector<Arg> outputs(c.arguments.begin() + c.numInputs(),
-                             c.arguments.end());
-    c.arguments.erase(c.arguments.begin() + c.numInputs(), c.arguments.end());
-    for (int64_t target : c.integers("targets")) {
-      if (size_t(target) >= outputs.size())
-        return c.fail("a gradient of attention has no result");
-      c.arguments.push_back(outputs[target]);
-    }
+/// Appends the fields of the runtime's AttentionSizes from `causal` on; those
+/// at the end that have their defaults are not printed.
+static void describeOptions(CallBuilder &c, std::vector<Arg> &fields) {
+  auto flag = [&](StringRef name) { return c.flag(name).unless("false"); };
+  auto real = [&](StringRef name, const char *fallback) {
+    return c.has(name) ? c.real(name) : Arg(fallback).unless(fallback);
+  };
+  const Arg zero = Arg("0").unless("0");
+  for (StringRef side : {"causal", "window_start"}) {
+    fields.push_back(flag(side));
+    fields.push_back(c.has(side) ? Arg::shardBegin(c.integers("global_shape"),
+                                                   2, c.integer(side))
+                                 : zero);
   }
-  if (!hasMask)
-    c.arguments.insert(c.arguments.begin() + mask, "nullptr");
-  if (!c.has("ratio"))
-    return;
+  llvm::append_range(
+      fields,
+      std::vector<Arg>{
+          real("outside", "-std::numeric_limits<float>::infinity()"),
+          real("softcap", "0.0f"),
+          c.has("biased") ? c.dims(int(c.numInputs()) - 1)
+                          : Arg("{}").unless("{}"),
+          flag("trains_bias"), flag("mask_replaces_bias"), flag("mask_repeats"),
+          c.has("mask_repeats") ? shardStarts(c).items[0] : zero,
+          flag("fast")});
+}
+
+/// Passes the results in the order dq, dk, dv, where one may stand for several.
+static void passTargets(CallBuilder &c) {
+  std::vector<Arg> outputs(c.arguments.begin() + c.numInputs(),
+                           c.arguments.end());
+  c.arguments.erase(c.arguments.begin() + c.numInputs(), c.arguments.end());
+  for (int64_t target : c.integers("targets")) {
+    if (size_t(target) >= outputs.size())
+      return c.fail("a gradient of attention has no result");
+    c.arguments.push_back(outputs[target]);
+  }
+}
+
+static void passDropout(CallBuilder &c) {
   c.constructor.push_back(Arg::group(
       "AttentionDropout{",
       {c.real("ratio"), Arg::group("std::uint32_t(", {c.integer("stream")}),
@@ -132,15 +151,71 @@ void AttentionPass::call(CallBuilder &c) const {
   c.arguments.push_back(Arg::group("DropoutDraw{", draw));
 }
 
+void AttentionPass::call(CallBuilder &c) const {
+  int q = firstHeadInput(), mask = q + 3;
+  bool isBiased = c.has("biased");
+  int masks = int(c.numInputs()) - mask - (isBiased ? 1 : 0);
+  if (masks < 0 || masks > 1 || (c.has("trains_bias") && !isBiased))
+    return c.fail(
+        "attention takes one mask at most, and a bias if it is biased");
+  for (StringRef name : {"global_shape", "micro_shape"})
+    if (c.has(name) && c.integers(name).size() != 4)
+      return c.fail("attention needs scores of four dimensions");
+  if (c.has("mask_repeats") && !c.has("global_shape"))
+    return c.fail("a repeating mask needs the shape of all scores");
+  AttentionSizes sizes =
+      c.has("sizes")
+          ? AttentionSizes::fromList(c.integers("sizes"))
+          : AttentionSizes::of(c.shape(q), c.shape(q + 1), c.shape(q + 2));
+  Arg described = Arg::group("AttentionSizes{", Arg::list(sizes.list()).items);
+  llvm::append_range(described.items,
+                     std::vector<Arg>{c.real("scale"), c.dtype(q),
+                                      masks ? c.dims(mask) : Arg::list({})});
+  if (c.has("global_shape"))
+    describeOptions(c, described.items);
+  c.construct(isGrad ? "AttentionGrad" : "Attention", isGrad ? "Grad" : "",
+              {described, headStrides(c, sizes, 0)});
+  if (isGrad)
+    c.constructor.push_back(headStrides(c, sizes, 4));
+
+  for (int i = 0; isGrad && i < int(c.numOutputs()); ++i) {
+    bool isOfBias = c.has("trains_bias") && i + 1 == int(c.numOutputs());
+    if (c.type(kResult - i).getElementType() !=
+        c.type(isOfBias ? int(c.numInputs()) - 1 : q).getElementType())
+      return c.fail("a gradient of attention has another type than its tensor");
+  }
+
+  // The kernel takes the bias and its gradient last.
+  std::vector<Arg> biases;
+  if (isBiased)
+    biases.push_back(c.arguments[c.numInputs() - 1]);
+  if (c.has("trains_bias"))
+    biases.push_back(c.arguments.back());
+  if (c.has("targets"))
+    passTargets(c);
+  else if (c.has("trains_bias"))
+    c.arguments.pop_back();
+  if (isBiased)
+    c.arguments.erase(c.arguments.begin() + mask + masks);
+  if (masks == 0)
+    c.arguments.insert(c.arguments.begin() + mask, "nullptr");
+  if (c.has("ratio"))
+    passDropout(c);
+  else if (isBiased)
+    c.arguments.emplace_back("DropoutDraw{}");
+  llvm::append_range(c.arguments, biases);
+}
+
 template <bool kIsGrad> static KernelDefinition attention(StringRef name) {
   static constexpr AttentionPass kPass{kIsGrad};
   using E = Elements;
   KernelOperands forward{
-      {E::factor, E::factor, E::factor, E::f32}, {E::factor, E::f32}, 3};
+      {E::factor, E::factor, E::factor, E::f32}, {E::factor, E::f32}, 3, 5};
   KernelOperands backward{
       {E::factor, E::factor, E::f32, E::factor, E::factor, E::factor, E::f32},
-      {E::factor, E::factor, E::factor},
-      6};
+      {E::factor, E::product, E::product, E::f32},
+      6,
+      8};
   backward.minOutputs = 1;
   return {name,
           kIsGrad ? backward : forward,
@@ -180,6 +255,9 @@ static auto layerNorm(StringRef pass, size_t outputs, size_t normalized,
                             {countOf(x.drop_back()), x.back(), c.real("eps"),
                              c.flag("rms").unless("false"), typeOf(normalized),
                              typeOf(branch)})});
+    // The gradient's last outputs are those of gamma, beta and the bias.
+    for (std::optional<int> sum : llvm::drop_begin(operands, /*N=*/6))
+      c.arguments.push_back(c.store(sum));
   };
 }
 
@@ -210,7 +288,7 @@ static LaunchFeatures linearCrossEntropyFeatures(const LaunchShape &shape) {
 }
 
 static void linearCrossEntropy(CallBuilder &c) {
-  c.passNulls(5, 4);
+  SmallVector<std::optional<int>> operands = c.passNulls(5, 4);
   ArrayRef<int64_t> x = c.shape(0), w = c.shape(1);
   if (x.empty() || w.size() != 2)
     return c.fail("a linear layer needs rows and a matrix");
@@ -220,8 +298,11 @@ static void linearCrossEntropy(CallBuilder &c) {
                   w[c.has("transpose_b") ? 0 : 1], c.flag("transpose_b"),
                   c.real("scale"), c.dtype(0), c.dtype(kResult - 1)});
   c.construct("LinearCrossEntropy", "", {c.inTf32(sizes)});
-  if (c.has("reweighted"))
-    c.arguments.push_back(Arg::runTime("rank.labelWeight"));
+  c.arguments.push_back(c.has("reweighted") ? Arg::runTime("rank.labelWeight")
+                                            : Arg("1.0f").unless("1.0f"));
+  // The last outputs are the gradients of the weight and the bias.
+  for (std::optional<int> sum : ArrayRef(operands).take_back(2))
+    c.arguments.push_back(c.store(sum));
 }
 
 std::vector<KernelDefinition> fusedLayerKernels() {

@@ -14,6 +14,8 @@
 
 #include "partita/kernels.h"
 
+#include <limits>
+
 namespace partita {
 
 /// Feature f of a row lies at offset + b * batch + h * head + i * row + f,
@@ -49,6 +51,32 @@ struct AttentionSizes {
   /// Query i sees the keys up to i + diagonal only.
   bool causal = false;
   std::int64_t diagonal = 0;
+  /// Query i sees the keys from i + windowStart on only. Together with `causal`
+  /// this leaves a band of the scores.
+  bool windowed = false;
+  std::int64_t windowStart = 0;
+  /// What stands in place of the mask outside the band. A finite number, which
+  /// is at most -1e30 and cannot go with margins, matters only to a query from
+  /// which the mask hides all keys of the band.
+  float outside = -std::numeric_limits<float>::infinity();
+  /// Unless it is 0, a scaled score s becomes softcap * tanh(s / softcap)
+  /// before anything is added.
+  float softcap = 0.0f;
+  /// Empty, or the shape of a second dense term of the scores, which can have a
+  /// gradient: [batch or 1, heads or 1, queries, keys].
+  Dims bias = {};
+  /// Whether AttentionGrad computes that gradient.
+  bool trainsBias = false;
+  /// Whether a mask of at most -1e30 stands in place of the bias, so that a
+  /// query from which it hides all keys adds nothing to that gradient.
+  bool maskReplacesBias = false;
+  /// Whether the first size of an added mask is a period, as for Swin's shifted
+  /// windows: sample b then has the mask (b + maskStart) % period.
+  bool maskRepeats = false;
+  std::int64_t maskStart = 0;
+  /// Lets a GPU's library draw its own dropout masks and sum gradients in any
+  /// order. Both passes then need equal sizes and shards.
+  bool fast = false;
 };
 
 struct AttentionStrides {
@@ -72,8 +100,8 @@ struct DropoutDraw {
   std::int64_t shift = 0;
 };
 
-/// y = dropout(softmax(scale * q k^T + mask)) v. A query whose scores are all
-/// -infinity gives zeros.
+/// y = dropout(softmax(scale * q k^T + bias + mask)) v. A query whose scores
+/// are all -infinity gives zeros.
 ///
 /// `statistics` is dense, [batch, heads, queries, 2]. A probability is
 /// exp(score - first - second). Two numbers, because beside a mask of -3e38
@@ -84,14 +112,15 @@ public:
   Attention(Device &device, const AttentionSizes &sizes,
             const AttentionStrides &strides,
             const AttentionDropout &dropout = {});
-  /// `mask` is ignored if the sizes have none.
+  /// `mask` and `bias` are ignored if the sizes have none.
   void operator()(Stream &stream, const void *q, const void *k, const void *v,
                   const float *mask, void *y, float *statistics,
-                  DropoutDraw draw = {}) const;
+                  DropoutDraw draw = {}, const float *bias = nullptr) const;
 };
 
 /// The gradients of Attention by q, k and v. They may be disjoint views of one
-/// buffer.
+/// buffer. With `trainsBias`, `dbias` is written too; it is dense like the
+/// bias, and its sums have the same order in every run.
 class AttentionGrad : public Kernel {
 public:
   /// `gradients` has the strides of dq, dk, dv and dy.
@@ -102,7 +131,8 @@ public:
   void operator()(Stream &stream, const void *dy, const void *y,
                   const float *statistics, const void *q, const void *k,
                   const void *v, const float *mask, void *dq, void *dk,
-                  void *dv, DropoutDraw draw = {}) const;
+                  void *dv, DropoutDraw draw = {}, const float *bias = nullptr,
+                  float *dbias = nullptr) const;
 };
 
 } // namespace partita

@@ -10,7 +10,8 @@
 // query's maximum grows; the backward pass computes the scores again.
 //
 // Threads take tasks as they become free. Every sum lies within one task and
-// has the same order however the tasks are cut.
+// has the same order however the tasks are cut. The gradient of a bias is such
+// a sum for each run of samples, and the runs are added in their order.
 //
 //===----------------------------------------------------------------------===//
 
@@ -51,6 +52,33 @@ struct Task {
   /// all parts a like share of a causal head.
   std::int64_t part, parts;
   std::int64_t firstKey, endKey;
+};
+
+/// The parts of the gradient of a bias: for each run of samples and each head a
+/// tile that is laid out as all scores.
+struct BiasSums {
+  explicit BiasSums(const AttentionPlan &plan) : runs(plan.batch) {
+    // Enough tasks for many threads. Their number must not change the sums.
+    constexpr std::int64_t kTasks = 64;
+    if (!plan.trainsBias)
+      return;
+    std::int64_t tasksPerRun = plan.keyHeads * blocksOf(plan.keys, kKeyBlock);
+    if (plan.biasBatch == 1 && tasksPerRun > 0)
+      runs = std::min(runs, blocksOf(kTasks, tasksPerRun));
+    stride = wholeVectors(plan.queries);
+    perHead = plan.keys * stride;
+    perRun = plan.heads * perHead;
+  }
+
+  Tile of(std::int64_t run, std::int64_t head) const {
+    return {data + run * perRun + head * perHead, stride};
+  }
+  std::size_t bytes() const { return runs * perRun * sizeof(float); }
+
+  /// Without such a gradient each sample is a run.
+  std::int64_t runs;
+  std::int64_t stride = 0, perHead = 0, perRun = 0;
+  float *data = nullptr;
 };
 
 /// The tiles and steps that both passes have.
@@ -193,9 +221,30 @@ class Backward : public Pass {
 public:
   using Pass::Pass;
 
-  /// dq needs a task with all keys, dk and dv one with all queries.
-  void run(const Task &task, const AttentionGradients &call, bool givesDq,
-           bool givesDkAndDv) {
+  /// Runs `task` for each sample of a run; its `keyHead` counts the key heads
+  /// of runs. dq needs a task with all keys, the other gradients one with all
+  /// queries.
+  void run(Task task, const AttentionGradients &call, const BiasSums &sums,
+           bool givesDq, bool givesDkAndDv) {
+    const std::int64_t run = task.keyHead / plan.keyHeads;
+    const std::int64_t keyHead = task.keyHead % plan.keyHeads;
+    Tile dbias = {};
+    if (plan.trainsBias && givesDkAndDv) {
+      dbias = sums.of(run, 0);
+      for (std::int64_t i = 0; i < plan.group; ++i)
+        clear(sums.of(run, keyHead * plan.group + i).from(task.firstKey, 0),
+              task.endKey - task.firstKey);
+    }
+    for (std::int64_t b = plan.batch * run / sums.runs;
+         b < plan.batch * (run + 1) / sums.runs; ++b) {
+      task.keyHead = b * plan.keyHeads + keyHead;
+      runSample(task, call, dbias, givesDq, givesDkAndDv);
+    }
+  }
+
+private:
+  void runSample(const Task &task, const AttentionGradients &call, Tile dbias,
+                 bool givesDq, bool givesDkAndDv) {
     const Tile dkOfTask = dk.from(task.firstKey, 0);
     const Tile dvOfTask = dv.from(task.firstKey, 0);
     if (givesDkAndDv) {
@@ -207,6 +256,10 @@ public:
       block.forEachRange(task.firstKey, task.endKey,
                          [&](const KeyRange &range) {
                            differentiate(block, range);
+                           if (dbias.data)
+                             addToDbias(block, range, dbias);
+                           if (plan.softcap > 0.0f)
+                             undoCap(block, range);
                            if (givesDq)
                              addToDq(block, range);
                            if (givesDkAndDv)
@@ -226,7 +279,6 @@ public:
               keyRows(task, plan.gradients.v, plan.valueDepth));
   }
 
-private:
   void prepare(const QueryBlock &block, const AttentionGradients &call) {
     // y passes through the tiles of dy and dq, which are still free.
     readColumns(call.y, block.rowsIn(plan.strides.y, plan.valueDepth), 1.0f, dy,
@@ -253,7 +305,7 @@ private:
   /// the scores in `dScores`.
   void differentiate(const QueryBlock &block, const KeyRange range) const {
     std::int64_t column = range.firstColumn;
-    block.score(range, k.from(range.first, 0), qColumns, scores);
+    block.score(range, k.from(range.first, 0), qColumns, scores, slopes);
     multiply(plain(v.from(range.first, 0)), dyColumns.from(0, column),
              dScores.from(0, column), range.count, block.count - column,
              plan.valueDepth, /*adds=*/false);
@@ -272,6 +324,27 @@ private:
         store(ds[j], p * ((drops ? dp * load(kept[j]) : dp) - mean));
       }
     }
+  }
+
+  /// `dbias` has the rows of all heads, one head below the other.
+  void addToDbias(const QueryBlock &block, const KeyRange &range,
+                  Tile dbias) const {
+    for (std::int64_t i = range.firstColumn; i < block.count; i += kLanes) {
+      const Tile ds = dScores.from(0, i);
+      const Tile to =
+          dbias.from(block.head * plan.keys + range.first, block.first + i);
+      const Mask isReplaced =
+          plan.maskReplacesBias ? load(maxima + i) <= kMaskShows : Mask{};
+      for (std::int64_t j = 0; j < range.count; ++j)
+        store(to[j], load(to[j]) + (isReplaced ? Vector{} : load(ds[j])));
+    }
+  }
+
+  /// Turns `dScores` into the gradient by the scores before they were capped.
+  void undoCap(const QueryBlock &block, const KeyRange &range) const {
+    for (std::int64_t j = 0; j < range.count; ++j)
+      for (std::int64_t i = range.firstColumn; i < block.count; i += kLanes)
+        store(dScores[j] + i, load(dScores[j] + i) * load(slopes[j] + i));
   }
 
   void addToDq(const QueryBlock &block, const KeyRange &range) const {
@@ -298,6 +371,7 @@ private:
   const Tile dqColumns =
       space.take(std::max(plan.depth, plan.valueDepth), width);
   const Tile dScores = space.take(kKeyBlock, width);
+  const Tile slopes = space.take(plan.softcap > 0.0f ? kKeyBlock : 0, width);
   float maxima[kQueryBlock] = {}, logarithms[kQueryBlock] = {};
   /// <dy, y>: the mean of the gradient by a query's probabilities.
   float means[kQueryBlock] = {};
@@ -306,7 +380,16 @@ private:
 template <typename PassType> struct AttentionState final : Kernel::State {
   explicit AttentionState(const AttentionPlan &plan)
       : plan(plan), bytesPerThread(PassType(plan, {}, nullptr).bytes()) {
-    workspace = ThreadSpace::total(bytesPerThread);
+    workspace = ThreadSpace::total(bytesPerThread) + BiasSums(plan).bytes();
+  }
+
+  /// They lie behind the tiles of all threads.
+  BiasSums biasSums() const {
+    BiasSums sums(plan);
+    std::size_t tiles = ThreadSpace::total(bytesPerThread);
+    sums.data = static_cast<float *>(kernels::workspace(tiles + sums.bytes())) +
+                tiles / sizeof(float);
+    return sums;
   }
 
   /// Calls `body(pass, task)` for each task in [0, count).
@@ -350,6 +433,33 @@ void runForward(const AttentionState<Forward> &state,
   });
 }
 
+/// Adds the sums of the runs and heads that share a part of the bias.
+void gatherBiasSums(const AttentionPlan &plan, const BiasSums &sums,
+                    float *dbias) {
+  const std::int64_t runs = plan.biasBatch == 1 ? sums.runs : 1;
+  const std::int64_t heads = plan.biasHeads == 1 ? plan.heads : 1;
+  const std::int64_t strips = blocksOf(plan.keys, kLanes);
+  auto gatherStrip = [&](std::int64_t task, int /*thread*/) {
+    const std::int64_t b = task / strips / plan.biasHeads;
+    const std::int64_t head = task / strips % plan.biasHeads;
+    const std::int64_t key = task % strips * kLanes;
+    const std::int64_t keys = std::min(kLanes, plan.keys - key);
+    for (std::int64_t i = 0; i < plan.queries; i += kLanes) {
+      Vector square[kLanes] = {};
+      for (std::int64_t n = 0; n < runs * heads; ++n) {
+        const Tile part = sums.of(b + n / heads, head + n % heads).from(key, i);
+        for (std::int64_t l = 0; l < keys; ++l)
+          square[l] += load(part[l]);
+      }
+      transpose(square);
+      for (std::int64_t l = 0; l < std::min(kLanes, plan.queries - i); ++l)
+        store(dbias + rowAt(plan.bias, b, head, i + l) + key, square[l], keys);
+    }
+  };
+  parallelTasks(plan.biasBatch * plan.biasHeads * strips,
+                sums.runs * sums.perRun, gatherStrip);
+}
+
 /// One task for a whole key head takes five products. Threads share a head by
 /// separate tasks for dq and for dk and dv, which takes seven; this pays for
 /// the last heads if they would leave many threads idle.
@@ -357,7 +467,8 @@ void runBackward(const AttentionState<Backward> &state,
                  const AttentionInputs &inputs,
                  const AttentionGradients &call) {
   const AttentionPlan &plan = state.plan;
-  std::int64_t heads = plan.batch * plan.keyHeads, threads = maxThreads();
+  const BiasSums sums = state.biasSums();
+  std::int64_t heads = sums.runs * plan.keyHeads, threads = maxThreads();
   std::int64_t shared = heads % threads;
   if (7 * shared >= 5 * threads)
     shared = 0;
@@ -372,16 +483,19 @@ void runBackward(const AttentionState<Backward> &state,
   state.forEachTask(
       inputs, whole + shared * parts, [&](Backward &pass, std::int64_t i) {
         if (i < whole)
-          return pass.run({i, 0, 1, 0, plan.keys}, call, /*givesDq=*/true,
+          return pass.run({i, 0, 1, 0, plan.keys}, call, sums, /*givesDq=*/true,
                           /*givesDkAndDv=*/true);
         std::int64_t head = whole + (i - whole) / parts;
         std::int64_t part = (i - whole) % parts;
         if (part < keyParts)
           return pass.run({head, 0, 1, keyAt(part), keyAt(part + 1)}, call,
+                          sums,
                           /*givesDq=*/false, /*givesDkAndDv=*/true);
-        pass.run({head, part - keyParts, queryParts, 0, plan.keys}, call,
+        pass.run({head, part - keyParts, queryParts, 0, plan.keys}, call, sums,
                  /*givesDq=*/true, /*givesDkAndDv=*/false);
       });
+  if (plan.trainsBias)
+    gatherBiasSums(plan, sums, call.dbias);
 }
 
 } // namespace
@@ -394,9 +508,10 @@ Attention::Attention(Device &, const AttentionSizes &sizes,
 
 void Attention::operator()(Stream &stream, const void *q, const void *k,
                            const void *v, const float *mask, void *y,
-                           float *statistics, DropoutDraw draw) const {
+                           float *statistics, DropoutDraw draw,
+                           const float *bias) const {
   const auto &attention = as<AttentionState<Forward>>(state);
-  AttentionInputs inputs = {q, k, v, mask, draw};
+  AttentionInputs inputs = {q, k, v, mask, draw, bias};
   stream.run("attention", [&attention, inputs, y, statistics] {
     runForward(attention, inputs, y, statistics);
   });
@@ -412,11 +527,11 @@ AttentionGrad::AttentionGrad(Device &, const AttentionSizes &sizes,
 void AttentionGrad::operator()(Stream &stream, const void *dy, const void *y,
                                const float *statistics, const void *q,
                                const void *k, const void *v, const float *mask,
-                               void *dq, void *dk, void *dv,
-                               DropoutDraw draw) const {
+                               void *dq, void *dk, void *dv, DropoutDraw draw,
+                               const float *bias, float *dbias) const {
   const auto &attention = as<AttentionState<Backward>>(state);
-  AttentionInputs inputs = {q, k, v, mask, draw};
-  AttentionGradients call = {dy, y, statistics, dq, dk, dv};
+  AttentionInputs inputs = {q, k, v, mask, draw, bias};
+  AttentionGradients call = {dy, y, statistics, dq, dk, dv, dbias};
   stream.run("attention_grad", [&attention, inputs, call] {
     runBackward(attention, inputs, call);
   });

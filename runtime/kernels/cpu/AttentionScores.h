@@ -75,11 +75,13 @@ public:
     for (std::int64_t block = begin; block < end; block += kKeyBlock) {
       std::int64_t blockEnd = std::min(end, block + kKeyBlock);
       // Narrow ranges follow the diagonal more closely.
-      std::int64_t step = blockEnd > plan.keysSeenBy(first) ? 16 : kKeyBlock;
+      std::int64_t step =
+          !leavesBand && blockEnd > plan.keysSeenBy(first) ? 16 : kKeyBlock;
       for (std::int64_t key = std::max(block, seen.begin / 16 * 16);
            key < blockEnd; key += step) {
         std::int64_t blind =
-            std::max<std::int64_t>(0, key - plan.diagonal - first);
+            leavesBand ? 0
+                       : std::max<std::int64_t>(0, key - plan.diagonal - first);
         KeyRange range = {key, std::min(step, blockEnd - key),
                           blind / kLanes * kLanes, false};
         if (plan.masked ? passesMask(range)
@@ -89,9 +91,11 @@ public:
     }
   }
 
-  /// scores = keys * queries + mask, and -infinity behind the diagonal. `keys`
-  /// begins with the range; `queries` are scaled and transposed.
-  void score(const KeyRange &range, Tile keys, Tile queries, Tile scores) const;
+  /// scores = keys * queries, capped, plus bias and mask; what the band leaves
+  /// out is -infinity. `keys` begins with the range; `queries` are scaled and
+  /// transposed. `slopes`, if it has data, gets the derivative of the cap.
+  void score(const KeyRange &range, Tile keys, Tile queries, Tile scores,
+             Tile slopes = {}) const;
 
   /// The factors of dropout, laid out as the scores. The tile needs
   /// kDrawnRows rows.
@@ -110,15 +114,26 @@ private:
   void hideMargins(const KeyRange &range, Tile scores) const;
   /// Sets `range.masked`; false if the mask hides the whole range.
   bool passesMask(KeyRange &range) const;
-  void addMask(const KeyRange &range, Tile scores) const;
-  /// The mask of a query of the block, for `keys` <= kLanes from `key` on.
+  /// Whether mask and bias leave a key of its band to a query of the block.
+  bool showsAKey(std::int64_t query) const;
+  void cap(const KeyRange &range, Tile scores, Tile slopes) const;
+  /// Adds term(query, key, keys), a vector along the keys, to the scores.
+  template <typename Term>
+  void addRows(const KeyRange &range, Tile scores, const Term &term) const;
+  void addTerms(const KeyRange &range, Tile scores) const;
+  void hideOutsideBand(const KeyRange &range, Tile scores) const;
+  /// The mask and the bias of a query of the block, for `keys` <= kLanes from
+  /// `key` on.
   Vector maskAt(std::int64_t query, std::int64_t key, std::int64_t keys) const;
+  Vector biasAt(std::int64_t query, std::int64_t key, std::int64_t keys) const;
 
   const DropoutDraw drawn;
-  /// The mask of the first query.
-  const float *mask = nullptr;
+  /// The mask and the bias of the first query.
+  const float *mask = nullptr, *bias = nullptr;
   /// Elements of the mask up to this one give the probability 0.
   float hiding = -INFINITY;
+  /// Whether a query attends to keys outside its band; see mayLeaveBand.
+  bool leavesBand = false;
   /// The keys that the margins leave to each query.
   KeySpan spans[kQueryBlock];
 };

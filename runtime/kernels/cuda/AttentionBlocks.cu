@@ -9,186 +9,23 @@
 // and dv, owns 64 keys and walks the queries. So every result has one writer.
 // Each of 16 x 16 threads holds 4 x 4 scores. A block computes 64 or 128
 // features of its results; deeper heads take several blocks, each of which
-// computes the scores.
+// computes the scores. For the gradient of a bias a block owns one tile of it
+// and walks the samples and heads that share it.
 //
 //===----------------------------------------------------------------------===//
 
 #include "AttentionBlocks.h"
 
-#include "Lanes.h"
+#include "AttentionTiles.h"
 
 #include <algorithm>
 #include <cmath>
-#include <cuda_bf16.h>
-#include <cuda_fp16.h>
 
 using namespace partita;
 using namespace partita::kernels;
+using namespace partita::kernels::blocked;
 
 namespace {
-
-constexpr int kTile = 64;
-constexpr int kEach = 4;
-constexpr int kSide = kTile / kEach;
-constexpr int kBlockThreads = kSide * kSide;
-
-/// A thread's part of a tile: [row that the block owns][other row or feature].
-using Patch = float[kEach][kEach];
-
-struct alignas(16) SharedTiles {
-  // Padded against bank conflicts, by a whole vector.
-  float operands[kTile][kTile + 4];
-  float weights[kTile][kTile + 4];
-  int votes[kBlockThreads / kWarp];
-};
-
-/// Where the thread's patch begins.
-__device__ int patchRow() {
-  return static_cast<int>(threadIdx.x) / kSide * kEach;
-}
-__device__ int patchColumn() {
-  return static_cast<int>(threadIdx.x) % kSide * kEach;
-}
-
-PARTITA_HOST_DEVICE std::int64_t tilesOf(std::int64_t count,
-                                         std::int64_t tile = kTile) {
-  return (count + tile - 1) / tile;
-}
-
-//===----------------------------------------------------------------------===//
-// Products of tiles
-//===----------------------------------------------------------------------===//
-
-__device__ float loadElement(DType type, const void *data, std::int64_t i) {
-  if (type == DType::f32)
-    return static_cast<const float *>(data)[i];
-  if (type == DType::bf16)
-    return static_cast<const __nv_bfloat16 *>(data)[i];
-  return static_cast<const __half *>(data)[i];
-}
-
-__device__ void storeElement(DType type, void *data, std::int64_t i,
-                             float value) {
-  if (type == DType::f32)
-    static_cast<float *>(data)[i] = value;
-  else if (type == DType::bf16)
-    static_cast<__nv_bfloat16 *>(data)[i] = value;
-  else
-    static_cast<__half *>(data)[i] = value;
-}
-
-/// Consecutive rows of a head, of which a tile takes the first kTile.
-struct Rows {
-  DType type;
-  const void *data;
-  std::int64_t offset, stride, count, depth;
-
-  /// 0 outside the tensor.
-  __device__ float at(int row, std::int64_t feature) const {
-    return row < count && feature < depth
-               ? loadElement(type, data, offset + row * stride + feature)
-               : 0.0f;
-  }
-};
-
-/// dots = own other^T.
-__device__ void dotRows(const Rows &own, const Rows &other, SharedTiles &tiles,
-                        Patch &dots) {
-  constexpr int kStep = kTile / 2;
-#pragma unroll
-  for (int n = 0; n < kEach * kEach; ++n)
-    dots[n / kEach][n % kEach] = 0.0f;
-  for (std::int64_t first = 0; first < own.depth; first += kStep) {
-    __syncthreads();
-#pragma unroll 2
-    for (int n = static_cast<int>(threadIdx.x); n < kTile * kStep;
-         n += kBlockThreads) {
-      int row = n / kStep, f = n % kStep;
-      tiles.operands[f][row] = own.at(row, first + f);
-      tiles.operands[kStep + f][row] = other.at(row, first + f);
-    }
-    __syncthreads();
-    const int row = patchRow(), column = patchColumn();
-#pragma unroll 4
-    for (int f = 0; f < kStep; ++f)
-#pragma unroll
-      for (int n = 0; n < kEach * kEach; ++n)
-        dots[n / kEach][n % kEach] +=
-            tiles.operands[f][row + n / kEach] *
-            tiles.operands[kStep + f][column + n % kEach];
-  }
-}
-
-/// sums += weights other, for kParts * kTile features from `first` on.
-template <int kParts>
-__device__ void addProduct(const Patch &weights, const Rows &other,
-                           std::int64_t first, SharedTiles &tiles,
-                           Patch (&sums)[kParts]) {
-  const int row = patchRow(), column = patchColumn();
-#pragma unroll
-  for (int part = 0; part < kParts; ++part, first += kTile) {
-    if (first >= other.depth)
-      return;
-    __syncthreads();
-    if (part == 0) {
-#pragma unroll
-      for (int n = 0; n < kEach * kEach; ++n)
-        tiles.weights[row + n / kEach][column + n % kEach] =
-            weights[n / kEach][n % kEach];
-    }
-#pragma unroll 4
-    for (int n = static_cast<int>(threadIdx.x); n < kTile * kTile;
-         n += kBlockThreads)
-      tiles.operands[n / kTile][n % kTile] =
-          other.at(n / kTile, first + n % kTile);
-    __syncthreads();
-#pragma unroll 4
-    for (int l = 0; l < kTile; ++l)
-#pragma unroll
-      for (int n = 0; n < kEach * kEach; ++n)
-        sums[part][n / kEach][n % kEach] +=
-            tiles.weights[row + n / kEach][l] *
-            tiles.operands[l][column + n % kEach];
-  }
-}
-
-/// Writes factor * sums, from the feature `first` on, to the row of `to` that
-/// is row i of the thread's patch.
-template <int kParts>
-__device__ void storeRow(const Patch (&sums)[kParts], int i, float factor,
-                         const Rows &to, std::int64_t first, bool adds) {
-  const int row = patchRow() + i;
-#pragma unroll
-  for (int n = 0; n < kParts * kEach; ++n) {
-    std::int64_t f = first + n / kEach * kTile + patchColumn() + n % kEach;
-    float value = factor * sums[n / kEach][i][n % kEach];
-    if (row < to.count && f < to.depth)
-      storeElement(to.type, const_cast<void *>(to.data),
-                   to.offset + row * to.stride + f,
-                   adds ? to.at(row, f) + value : value);
-  }
-}
-
-/// The values of the threads that share a row, combined.
-template <typename Combine>
-__device__ float combineRow(float value, const Combine &combine) {
-  for (int distance = kSide / 2; distance > 0; distance /= 2)
-    value = combine(value, __shfl_xor_sync(0xFFFFFFFFu, value, distance));
-  return value;
-}
-
-/// Whether any thread of the block says so.
-__device__ bool anyThread(bool says, SharedTiles &tiles) {
-  int any =
-      combineLanes<kWarp>(says ? 1 : 0, [](int a, int b) { return a | b; });
-  __syncthreads();
-  if (threadIdx.x % kWarp == 0)
-    tiles.votes[threadIdx.x / kWarp] = any;
-  __syncthreads();
-  for (int vote : tiles.votes)
-    any |= vote;
-  return any != 0;
-}
 
 //===----------------------------------------------------------------------===//
 // Scores
@@ -202,6 +39,21 @@ struct Problem {
   const float *logSums;
   /// Blocks that share the features of a tile of results.
   std::int64_t slices;
+
+  __device__ bool takes(std::int64_t position) const {
+    return !logSums || isFar(logSums[position]);
+  }
+  /// The keys that the band and the margins leave to a query.
+  __device__ KeySpan keysOf(std::int64_t batch, std::int64_t query) const {
+    const KeySpan a = plan.keysInMargins(inputs.mask, batch, query);
+    const KeySpan b = plan.bandOf(query);
+    return {a.begin > b.begin ? a.begin : b.begin,
+            a.end < b.end ? a.end : b.end};
+  }
+  /// Whether a query whose best score is `maximum` attends to all keys.
+  __device__ bool leavesBand(float maximum) const {
+    return plan.mayLeaveBand() && maximum <= kMaskShows;
+  }
 };
 
 /// A tile of scores, of which the block owns the keys or the queries.
@@ -256,63 +108,98 @@ template <bool kOwnsKeys> struct Scores {
   }
   /// Whether the query exists and is left to this kernel.
   __device__ bool takes(int i) const {
-    return query(i) < problem.plan.queries &&
-           (!problem.logSums || isFar(problem.logSums[position(i)]));
+    return query(i) < problem.plan.queries && problem.takes(position(i));
   }
   __device__ bool takesAny(SharedTiles &tiles) const {
     return !problem.logSums ||
            anyThread(takes(0) || takes(1) || takes(2) || takes(3), tiles);
   }
-  /// The keys that `causal` and the margins leave to a query of this kernel.
-  __device__ KeySpan keysOf(int i) const {
-    if (!takes(i))
-      return {0, 0};
-    const AttentionPlan &plan = problem.plan;
-    KeySpan span = plan.keysInMargins(problem.inputs.mask, batch, query(i));
-    std::int64_t end = plan.keysSeenBy(query(i));
-    return {span.begin, span.end < end ? span.end : end};
+  /// The best score of each query, as the forward pass found it.
+  __device__ void readMaxima(const float *statistics,
+                             float (&maxima)[kEach]) const {
+#pragma unroll
+    for (int i = 0; i < kEach; ++i)
+      maxima[i] = takes(i) ? statistics[2 * position(i)] : 0.0f;
   }
-  /// The end of the keys that the tile's queries see.
-  __device__ std::int64_t endOfKeys() const {
+  /// Whether any query of the tile attends to all keys.
+  __device__ bool anyLeavesBand(const float (&maxima)[kEach],
+                                SharedTiles &tiles) const {
+    bool leaves = false;
+#pragma unroll
+    for (int i = 0; i < kEach; ++i)
+      leaves |= takes(i) && problem.leavesBand(maxima[i]);
+    return problem.plan.mayLeaveBand() && anyThread(leaves, tiles);
+  }
+  /// The keys that the band and the margins leave to the tile's queries, from a
+  /// multiple of kTile on.
+  __device__ KeySpan keysToWalk(SharedTiles &tiles) const {
     const AttentionPlan &plan = problem.plan;
     std::int64_t end = firstQuery + kTile;
-    return plan.keysSeenBy((end < plan.queries ? end : plan.queries) - 1);
+    KeySpan all = {
+        plan.bandOf(firstQuery).begin,
+        plan.keysSeenBy((end < plan.queries ? end : plan.queries) - 1)};
+    if (plan.hasMargins) {
+      all = {0, 0};
+#pragma unroll
+      for (int i = 0; i < kEach; ++i)
+        if (takes(i))
+          all = hullOf(all, problem.keysOf(batch, query(i)));
+      all = hullOfThreads(all, tiles);
+    }
+    if (all.begin >= all.end)
+      return {0, 0};
+    return {all.begin / kTile * kTile, all.end};
   }
 
-  /// Computes the scores, -infinity where there is none. Returns false instead
-  /// if the mask leaves no probability above 0, given that each query has a
-  /// score as large as `reached`.
+  /// Computes the scores, -infinity where there is none, and the derivatives of
+  /// their cap. Returns false instead if no probability is above 0, given that
+  /// each query has a score as large as `reached`.
   __device__ bool compute(const float (&reached)[kEach], SharedTiles &tiles,
-                          Patch &scores) const {
+                          Patch &scores, Patch &slopes) const {
     const AttentionPlan &plan = problem.plan;
+    const AttentionInputs &inputs = problem.inputs;
     Patch added;
     bool matters = false;
     unsigned seen = 0;
 #pragma unroll
     for (int i = 0; i < kEach; ++i) {
-      const KeySpan span = keysOf(i);
-      std::int64_t row = rowAt(plan.mask, batch, head, query(i));
+      const bool isTaken = takes(i);
+      const KeySpan span =
+          isTaken ? problem.keysOf(batch, query(i)) : KeySpan{0, 0};
+      std::int64_t row = plan.maskRowOf(batch, head, query(i));
+      std::int64_t biasRow = rowAt(plan.bias, batch, head, query(i));
       float hiding = reached[i] > kMaskShows ? kMaskHides : -INFINITY;
 #pragma unroll
       for (int j = 0; j < kEach; ++j) {
-        float &mask = at(added, i, j);
-        const bool sees = key(j) >= span.begin && key(j) < span.end;
-        mask = plan.masked && sees
-                   ? problem.inputs.mask[row + key(j) * plan.maskKey]
-                   : 0.0f;
+        float &term = at(added, i, j);
+        const bool isInside = key(j) >= span.begin && key(j) < span.end;
+        const bool sees =
+            isInside || (plan.mayLeaveBand() && isTaken && key(j) < plan.keys);
+        term = !isInside     ? plan.outside
+               : plan.masked ? inputs.mask[row + key(j) * plan.maskKey]
+                             : 0.0f;
+        if (plan.biased && sees)
+          term += inputs.bias[biasRow + key(j)];
         seen |= (sees ? 1u : 0u) << (i * kEach + j);
-        matters |= sees && !(mask <= hiding);
+        matters |= sees && !(term <= hiding);
       }
     }
-    if ((plan.masked || plan.hasMargins) && !anyThread(matters, tiles))
+    if ((plan.masked || plan.hasMargins || plan.mayLeaveBand() ||
+         problem.logSums) &&
+        !anyThread(matters, tiles))
       return false;
     dotRows(kOwnsKeys ? k() : q(), kOwnsKeys ? q() : k(), tiles, scores);
 #pragma unroll
     for (int n = 0; n < kEach * kEach; ++n) {
-      float &score = at(scores, n / kEach, n % kEach);
-      score = seen >> n & 1
-                  ? fmaf(score, plan.scale, at(added, n / kEach, n % kEach))
-                  : -INFINITY;
+      const int i = n / kEach, j = n % kEach;
+      float &score = at(scores, i, j), factor = plan.scale;
+      at(slopes, i, j) = 1.0f;
+      if (plan.softcap > 0.0f) {
+        score = tanhf(score * plan.scale / plan.softcap);
+        factor = plan.softcap;
+        at(slopes, i, j) = 1.0f - score * score;
+      }
+      score = seen >> n & 1 ? fmaf(score, factor, at(added, i, j)) : -INFINITY;
     }
     return true;
   }
@@ -393,9 +280,15 @@ __global__ void attentionKernel(Problem problem, std::int64_t tasks, void *y,
     float maxima[kEach] = {-INFINITY, -INFINITY, -INFINITY, -INFINITY};
     float sums[kEach] = {};
     Patch results[kParts] = {};
-    for (; tile.firstKey < tile.endOfKeys(); tile.firstKey += kTile) {
-      Patch p;
-      if (!tile.compute(maxima, tiles, p))
+    // The tiles outside the band come last, if a query needs them at all.
+    const KeySpan band = tile.keysToWalk(tiles);
+    const std::int64_t inBand = tilesOf(band.end - band.begin);
+    for (std::int64_t step = 0; step < tilesOf(plan.keys); ++step) {
+      if (step == inBand && !tile.anyLeavesBand(maxima, tiles))
+        break;
+      tile.firstKey = (band.begin / kTile + step) % tilesOf(plan.keys) * kTile;
+      Patch p, slopes;
+      if (!tile.compute(maxima, tiles, p, slopes))
         continue;
 #pragma unroll
       for (int i = 0; i < kEach; ++i) {
@@ -433,7 +326,7 @@ __global__ void attentionMeansKernel(Problem problem, AttentionGradients call,
   for (std::int64_t i = firstPosition<kWarp>();
        i < plan.batch * plan.heads * plan.queries;
        i += positionStride<kWarp>()) {
-    if (problem.logSums && !isFar(problem.logSums[i]))
+    if (!problem.takes(i))
       continue;
     std::int64_t query = i % plan.queries, head = i / plan.queries % plan.heads;
     std::int64_t batch = i / plan.queries / plan.heads;
@@ -449,18 +342,18 @@ __global__ void attentionMeansKernel(Problem problem, AttentionGradients call,
   }
 }
 
-/// Computes the probabilities after dropout and the gradient by the scores;
-/// returns false instead if both are 0.
-template <bool kOwnsKeys>
+/// Computes the probabilities after dropout and the gradient by the scores
+/// before their cap or, with `kOfBias`, by the bias. Returns false instead if
+/// both are 0.
+template <bool kOfBias, bool kOwnsKeys>
 __device__ bool
 differentiate(const Scores<kOwnsKeys> &tile, const AttentionGradients &call,
               const float *means, SharedTiles &tiles, Patch &p, Patch &ds) {
   const AttentionPlan &plan = tile.problem.plan;
   float maxima[kEach];
-#pragma unroll
-  for (int i = 0; i < kEach; ++i)
-    maxima[i] = tile.takes(i) ? call.statistics[2 * tile.position(i)] : 0.0f;
-  if (!tile.compute(maxima, tiles, p))
+  tile.readMaxima(call.statistics, maxima);
+  Patch slopes;
+  if (!tile.compute(maxima, tiles, p, slopes))
     return false;
   Rows dy = tile.queryRows(call.dy, plan.gradients.y, plan.valueDepth);
   dotRows(kOwnsKeys ? tile.v() : dy, kOwnsKeys ? dy : tile.v(), tiles, ds);
@@ -476,6 +369,10 @@ differentiate(const Scores<kOwnsKeys> &tile, const AttentionGradients &call,
       float &score = tile.at(p, i, j), &gradient = tile.at(ds, i, j);
       float probability = expf(score - maxima[i] - logarithm);
       gradient = probability * (gradient * factors[j] - mean);
+      if (!kOfBias)
+        gradient *= tile.at(slopes, i, j);
+      else if (plan.maskReplacesBias && maxima[i] <= kMaskShows)
+        gradient = 0.0f;
       score = probability * factors[j];
     }
   }
@@ -494,9 +391,15 @@ __global__ void attentionQueryGradKernel(Problem problem, std::int64_t tasks,
       continue;
     const std::int64_t feature = task % problem.slices * kParts * kTile;
     Patch dq[kParts] = {};
-    for (; tile.firstKey < tile.endOfKeys(); tile.firstKey += kTile) {
+    float maxima[kEach];
+    tile.readMaxima(call.statistics, maxima);
+    const KeySpan keys = tile.anyLeavesBand(maxima, tiles)
+                             ? KeySpan{0, plan.keys}
+                             : tile.keysToWalk(tiles);
+    for (tile.firstKey = keys.begin; tile.firstKey < keys.end;
+         tile.firstKey += kTile) {
       Patch p, ds;
-      if (differentiate(tile, call, means, tiles, p, ds))
+      if (differentiate</*kOfBias=*/false>(tile, call, means, tiles, p, ds))
         addProduct(ds, tile.k(), feature, tiles, dq);
     }
 #pragma unroll
@@ -506,6 +409,35 @@ __global__ void attentionQueryGradKernel(Problem problem, std::int64_t tasks,
                  tile.queryRows(call.dq, plan.gradients.q, plan.depth), feature,
                  /*adds=*/false);
   }
+}
+
+/// The span of the queries of the tile's head that are left to this kernel and
+/// may attend to one of its keys. Where that depends on data, the threads read
+/// it for all queries at once, which takes two barriers instead of two a tile.
+__device__ KeySpan queriesToWalk(const Scores<true> &tile,
+                                 const float *statistics, SharedTiles &tiles) {
+  const Problem &problem = tile.problem;
+  const AttentionPlan &plan = problem.plan;
+  const std::int64_t endKey = tile.firstKey + kTile;
+  KeySpan band = {tile.firstKey - plan.diagonal, endKey - plan.windowStart};
+  if (band.begin < 0 || plan.mayLeaveBand())
+    band.begin = 0;
+  if (band.end > plan.queries || plan.mayLeaveBand())
+    band.end = plan.queries;
+  if (!problem.logSums && !plan.hasMargins && !plan.mayLeaveBand())
+    return band;
+  KeySpan found = {0, 0};
+  for (std::int64_t i = band.begin + threadIdx.x; i < band.end;
+       i += kBlockThreads) {
+    const std::int64_t position = plan.positionOf(tile.batch, tile.head, i);
+    if (!problem.takes(position))
+      continue;
+    const KeySpan keys = problem.keysOf(tile.batch, i);
+    if ((keys.begin < endKey && keys.end > tile.firstKey) ||
+        problem.leavesBand(statistics[2 * position]))
+      found = hullOf(found, {i, i + 1});
+  }
+  return hullOfThreads(found, tiles);
 }
 
 template <int kParts>
@@ -521,16 +453,16 @@ __global__ void attentionKeyGradKernel(Problem problem, std::int64_t tasks,
         problem, owner / plan.keyHeads,
         0,       owner % plan.keyHeads,
         0,       task / problem.slices % tilesOf(plan.keys) * kTile};
-    const std::int64_t blind = tile.firstKey - plan.diagonal;
     const bool adds = problem.logSums != nullptr;
     bool changes = !adds;
     Patch dk[kParts] = {}, dv[kParts] = {};
     for (tile.head = tile.keyHead * plan.group;
-         tile.head < (tile.keyHead + 1) * plan.group; ++tile.head)
-      for (tile.firstQuery = blind > 0 ? blind : 0;
-           tile.firstQuery < plan.queries; tile.firstQuery += kTile) {
+         tile.head < (tile.keyHead + 1) * plan.group; ++tile.head) {
+      const KeySpan queries = queriesToWalk(tile, call.statistics, tiles);
+      for (tile.firstQuery = queries.begin; tile.firstQuery < queries.end;
+           tile.firstQuery += kTile) {
         Patch p, ds;
-        if (!differentiate(tile, call, means, tiles, p, ds))
+        if (!differentiate</*kOfBias=*/false>(tile, call, means, tiles, p, ds))
           continue;
         changes = true;
         addProduct(p,
@@ -538,6 +470,7 @@ __global__ void attentionKeyGradKernel(Problem problem, std::int64_t tasks,
                    feature, tiles, dv);
         addProduct(ds, tile.q(), feature, tiles, dk);
       }
+    }
     if (!changes)
       continue;
 #pragma unroll
@@ -550,6 +483,109 @@ __global__ void attentionKeyGradKernel(Problem problem, std::int64_t tasks,
                feature, adds);
     }
   }
+}
+
+//===----------------------------------------------------------------------===//
+// The gradient of a bias
+//===----------------------------------------------------------------------===//
+
+/// How many pairs of a sample and a head share an element of the bias.
+PARTITA_HOST_DEVICE std::int64_t sharersOf(const AttentionPlan &plan) {
+  return (plan.biasBatch == 1 ? plan.batch : 1) *
+         (plan.biasHeads == 1 ? plan.heads : 1);
+}
+
+PARTITA_HOST_DEVICE std::int64_t biasElementsOf(const AttentionPlan &plan) {
+  return plan.biasBatch * plan.biasHeads * plan.queries * plan.keys;
+}
+
+PARTITA_HOST_DEVICE std::int64_t biasTilesOf(const AttentionPlan &plan) {
+  return plan.biasBatch * plan.biasHeads * tilesOf(plan.queries) *
+         tilesOf(plan.keys);
+}
+
+/// Into how many runs the sharers are cut, so that a small bias keeps a GPU
+/// busy. It depends on the sizes alone, and so does the order of the sums.
+std::int64_t runsOf(const AttentionPlan &plan) {
+  constexpr std::int64_t kTasks = 512;
+  std::int64_t wanted = kTasks / std::max<std::int64_t>(1, biasTilesOf(plan));
+  return std::max<std::int64_t>(1, std::min(wanted, sharersOf(plan)));
+}
+
+/// Writes or adds the sum of each run to `sums`, which are as many biases.
+__global__ void attentionBiasGradKernel(Problem problem, std::int64_t runs,
+                                        AttentionGradients call,
+                                        const float *means, float *sums,
+                                        bool adds) {
+  __shared__ SharedTiles tiles;
+  const AttentionPlan &plan = problem.plan;
+  const std::int64_t across = tilesOf(plan.keys), down = tilesOf(plan.queries);
+  const std::int64_t heads = plan.biasHeads == 1 ? plan.heads : 1;
+  for (std::int64_t task = blockIdx.x; task < runs * biasTilesOf(plan);
+       task += gridDim.x) {
+    const std::int64_t run = task % runs, place = task / runs;
+    const std::int64_t b = place / across / down / plan.biasHeads;
+    const std::int64_t head = place / across / down % plan.biasHeads;
+    Scores<false> tile = {problem,
+                          0,
+                          0,
+                          0,
+                          place / across % down * kTile,
+                          place % across * kTile};
+    const bool isOutside =
+        !plan.mayLeaveBand() &&
+        (tile.firstKey >= plan.keysSeenBy(tile.firstQuery + kTile - 1) ||
+         tile.firstKey + kTile <= plan.bandOf(tile.firstQuery).begin);
+    Patch total = {};
+    for (std::int64_t n = sharersOf(plan) * run / runs;
+         !isOutside && n < sharersOf(plan) * (run + 1) / runs; ++n) {
+      tile.batch = b + n / heads;
+      tile.head = head + n % heads;
+      tile.keyHead = tile.head / plan.group;
+      Patch p, ds;
+      if (!differentiate</*kOfBias=*/true>(tile, call, means, tiles, p, ds))
+        continue;
+#pragma unroll
+      for (int e = 0; e < kEach * kEach; ++e)
+        total[e / kEach][e % kEach] += ds[e / kEach][e % kEach];
+    }
+#pragma unroll
+    for (int e = 0; e < kEach * kEach; ++e) {
+      const std::int64_t query = tile.query(e / kEach),
+                         key = tile.key(e % kEach);
+      if (query >= plan.queries || key >= plan.keys)
+        continue;
+      float &to = sums[run * biasElementsOf(plan) +
+                       rowAt(plan.bias, b, head, query) + key];
+      to = (adds ? to : 0.0f) + total[e / kEach][e % kEach];
+    }
+  }
+}
+
+__global__ void addRunsKernel(const float *sums, std::int64_t runs,
+                              std::int64_t count, bool adds, float *dbias) {
+  for (std::int64_t i = cuda::firstIndex(); i < count;
+       i += cuda::indexStride()) {
+    float total = adds ? dbias[i] : 0.0f;
+    for (std::int64_t run = 0; run < runs; ++run)
+      total += sums[run * count + i];
+    dbias[i] = total;
+  }
+}
+
+void differentiateBias(Stream &stream, const Problem &problem,
+                       const AttentionGradients &call, float *means) {
+  const AttentionPlan &plan = problem.plan;
+  const std::int64_t runs = runsOf(plan), count = biasElementsOf(plan);
+  const bool adds = problem.logSums != nullptr;
+  float *sums = means + plan.batch * plan.heads * plan.queries;
+  cuda::launch(attentionBiasGradKernel,
+               cuda::blocksFor(runs * biasTilesOf(plan), 1), kBlockThreads, 0,
+               stream, problem, runs, call, means,
+               runs == 1 ? call.dbias : sums, adds && runs == 1);
+  if (runs > 1)
+    cuda::launch(addRunsKernel, cuda::blocksFor(count), cuda::kThreads, 0,
+                 stream, sums, runs, count, adds, call.dbias);
 }
 
 /// Launches the kernel for 64 or for 128 features on `tiles` tiles of results
@@ -574,6 +610,12 @@ void kernels::attendInBlocks(Stream &stream, const AttentionPlan &plan,
               stream, {plan, inputs, logSums, 1}, y, statistics);
 }
 
+std::int64_t kernels::blockedGradientFloats(const AttentionPlan &plan) {
+  std::int64_t runs = plan.trainsBias ? runsOf(plan) : 1;
+  return plan.batch * plan.heads * plan.queries +
+         (runs > 1 ? runs * biasElementsOf(plan) : 0);
+}
+
 void kernels::differentiateInBlocks(Stream &stream, const AttentionPlan &plan,
                                     const AttentionInputs &inputs,
                                     const AttentionGradients &call,
@@ -589,4 +631,6 @@ void kernels::differentiateInBlocks(Stream &stream, const AttentionPlan &plan,
               plan.batch * plan.keyHeads * tilesOf(plan.keys),
               std::max(plan.depth, plan.valueDepth), stream, problem, call,
               means);
+  if (plan.trainsBias)
+    differentiateBias(stream, problem, call, means);
 }

@@ -34,9 +34,13 @@ void attendInBlocks(Stream &stream, const AttentionPlan &plan,
                     const AttentionInputs &inputs, void *y, float *statistics,
                     const float *logSums = nullptr);
 
-/// Queues the backward pass; `means` is room for a float for each query. With
+/// The floats that the backward pass needs: one for each query, and the partial
+/// sums of the gradient of a bias.
+std::int64_t blockedGradientFloats(const AttentionPlan &plan);
+
+/// Queues the backward pass; `means` is room for blockedGradientFloats. With
 /// `logSums`, it takes only the queries whose number `isFar`: it writes their
-/// dq and adds to dk and dv.
+/// dq and adds to dk, dv and dbias.
 void differentiateInBlocks(Stream &stream, const AttentionPlan &plan,
                            const AttentionInputs &inputs,
                            const AttentionGradients &call, float *means,

@@ -12,6 +12,7 @@
 
 #define __CUDACC__
 #include "Blocks.h"
+#include "Barriers.h"
 
 #include "Crash.h"
 #include "Fault.h"
@@ -19,6 +20,7 @@
 #include "Sanitizers.h"
 
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <memory>
@@ -215,7 +217,10 @@ void Runner::syncThreads() {
   acquireFrom(&barrier);
 }
 
+static std::atomic<std::int64_t> barriers{0};
+
 void Runner::releaseBarrier(Random &random) {
+  barriers.fetch_add(1, std::memory_order_relaxed);
   atBarrier = 0;
   Order next(count, random);
   for (unsigned i = 0; i < count; ++i)
@@ -462,6 +467,10 @@ void emulation::runGrid(const Launch &launch, Random &random) {
   runner->run(launch, random);
   Unseen unseen;
   noteKernel(nullptr);
+}
+
+std::int64_t emulation::barriersPassed() {
+  return barriers.load(std::memory_order_relaxed);
 }
 
 void emulation::syncThreads() { runner().syncThreads(); }

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../../unit/kernels/AttentionTesting.h"
+#include "../library/Barriers.h"
 #include "kernels/cuda/CudnnPass.h"
 
 #include "cudnn_frontend.h"
@@ -404,6 +405,22 @@ TEST_F(CudnnCalls, margins) {
     c.mask.back() = 21;
     checkCudnn(c);
   }
+}
+
+// The blocked path looks for queries that are left to it once for each tile of
+// results, not for each tile of scores.
+TEST_F(CudnnCalls, barriers_after_cudnn_are_linear_in_the_sequence) {
+  auto barriers = [&](std::int64_t length) {
+    AttentionSizes sizes = halfSizes(1, 1, length, length, 8);
+    sizes.mask = {1, 1, length, length};
+    sizes.fast = true;
+    std::int64_t before = emulation::barriersPassed();
+    AttentionCase(sizes).run(device, stream);
+    return emulation::barriersPassed() - before;
+  };
+  std::int64_t few = barriers(128);
+  EXPECT_GT(few, 0);
+  EXPECT_LE(barriers(384), 3 * few);
 }
 
 TEST_F(CudnnCalls, queries_that_are_masked_throughout) {

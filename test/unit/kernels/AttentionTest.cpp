@@ -225,6 +225,131 @@ TEST_F(AttentionTest, skips_the_blocks_of_other_samples) {
                       c.dqkv[i].in(c.gradients));
 }
 
+// The last two windows leave some queries, and then all, without a key.
+TEST_F(AttentionTest, sliding_windows) {
+  for (const Dims &band : std::vector<Dims>{
+           {0, 0}, {-20, 0}, {-70, 0}, {-9, 9}, {30, 200}, {5, 2}}) {
+    AttentionSizes sizes = attentionSizes(1, 2, 150, 140, 4);
+    sizes.keyHeads = 1;
+    sizes.windowed = true;
+    sizes.windowStart = band[0];
+    sizes.causal = band[1] < sizes.keys;
+    sizes.diagonal = band[1];
+    check(sizes);
+  }
+}
+
+TEST_F(AttentionTest, windows_in_packed_rows) {
+  AttentionSizes sizes = attentionSizes(2, 1, 150, 150, 4);
+  sizes.causal = sizes.windowed = true;
+  sizes.windowStart = -17;
+  sizes.mask = {2, 150, 2};
+  AttentionCase c(sizes);
+  c.pack(45);
+  check(c);
+}
+
+// Padding on either side leaves queries whose whole window is hidden.
+TEST_F(AttentionTest, windows_with_padding) {
+  for (float fill : {kLowest, -INFINITY})
+    for (float outside : {fill, -INFINITY}) {
+      AttentionSizes sizes = attentionSizes(2, 1, 140, 140, 4);
+      sizes.causal = sizes.windowed = true;
+      sizes.windowStart = -11;
+      sizes.outside = outside;
+      sizes.mask = {2, 1, 1, 140};
+      AttentionCase c(sizes);
+      c.hide(fill,
+             [](const Dims &i) { return i[0] == 0 ? i[3] >= 120 : i[3] < 7; });
+      check(c);
+    }
+}
+
+TEST_F(AttentionTest, skips_the_blocks_outside_the_window) {
+  for (float outside : {kLowest, -INFINITY}) {
+    AttentionSizes sizes = attentionSizes(1, 1, 192, 192, 4);
+    sizes.causal = sizes.windowed = true;
+    sizes.windowStart = -30;
+    sizes.outside = outside;
+    AttentionCase c(sizes);
+    AttentionCase poisoned = c;
+    poisoned.operands.set(c.qkv[2].strides.offset, NAN);
+    c.run(device, stream);
+    poisoned.run(device, stream);
+    auto lastBlockOf = [&](const Doubles &all) {
+      return Doubles(all.end() - 64 * sizes.depth, all.end());
+    };
+    EXPECT_EQ(lastBlockOf(c.out[0].in(poisoned.y)),
+              lastBlockOf(c.out[0].in(c.y)));
+    for (std::size_t i = 0; i < 3; ++i)
+      EXPECT_EQ(lastBlockOf(c.dqkv[i].in(poisoned.gradients)),
+                lastBlockOf(c.dqkv[i].in(c.gradients)));
+  }
+}
+
+TEST_F(AttentionTest, soft_capping) {
+  for (DType type : {DType::f32, DType::bf16}) {
+    AttentionSizes sizes = attentionSizes(1, 2, 70, 75, 8);
+    sizes.type = type;
+    sizes.softcap = 0.7f;
+    check(sizes);
+    sizes.causal = sizes.trainsBias = true;
+    sizes.bias = {1, 2, 70, 75};
+    sizes.mask = {1, 1, 1, 75};
+    check(sizes);
+  }
+}
+
+TEST_F(AttentionTest, gradient_of_a_shared_bias) {
+  for (int axes = 0; axes < 4; ++axes) {
+    AttentionSizes sizes = attentionSizes(3, 2, 66, 70, 4);
+    sizes.keyHeads = axes < 2 ? 1 : 2;
+    sizes.bias = {axes & 1 ? 3 : 1, axes & 2 ? 2 : 1, 66, 70};
+    sizes.trainsBias = true;
+    sizes.causal = sizes.windowed = axes == 2;
+    sizes.windowStart = -1;
+    AttentionCase c(sizes);
+    c.dropout = {axes == 0 ? 0.2f : 0.0f, 1, c.scoreShape(), {0, 0, 0, 0}};
+    check(c);
+  }
+}
+
+// A rank may hold no sample, and still owes its part of the sum.
+TEST_F(AttentionTest, bias_of_no_sample_has_the_gradient_zero) {
+  AttentionSizes sizes = attentionSizes(0, 2, 5, 7, 4);
+  sizes.bias = {1, 2, 5, 7};
+  sizes.trainsBias = true;
+  AttentionCase c(sizes);
+  c.run(device, stream);
+  EXPECT_EQ(c.dbias, Floats(70, 0.0f));
+}
+
+// There are more windows than runs of samples, and the first image is cut.
+TEST_F(AttentionTest, shifted_windows) {
+  AttentionSizes sizes = attentionSizes(35, 2, 9, 9, 4);
+  sizes.bias = {1, 2, 9, 9};
+  sizes.mask = {4, 1, 9, 9};
+  sizes.trainsBias = sizes.maskRepeats = true;
+  sizes.maskStart = 7;
+  check(sizes);
+}
+
+TEST_F(AttentionTest, bias_of_queries_without_keys) {
+  for (int variant = 0; variant < 4; ++variant) {
+    AttentionSizes sizes = attentionSizes(2, 1, 70, 70, 8);
+    // In 16 bits a GPU adds the part of these queries to what cuDNN found.
+    sizes.type = variant & 2 ? DType::f16 : DType::f32;
+    sizes.causal = sizes.trainsBias = true;
+    sizes.outside = kLowest;
+    sizes.maskReplacesBias = (variant & 1) != 0;
+    sizes.bias = {1, 1, 70, 70};
+    sizes.mask = {2, 1, 1, 70};
+    AttentionCase c(sizes);
+    c.hide(kLowest, [](const Dims &i) { return i[3] < 5 * i[0]; });
+    check(c);
+  }
+}
+
 TEST_F(AttentionTest, nan_stays_in_its_query) {
   for (DType type : {DType::f32, DType::bf16, DType::f16}) {
     AttentionSizes sizes = attentionSizes(1, 1, 3, 70, 3);
@@ -275,6 +400,9 @@ TEST_F(AttentionTest, same_bits_on_any_number_of_threads) {
     sizes.keyHeads = 1;
     sizes.causal = batch == 1;
     sizes.mask = batch == 2 ? Dims{batch, 200, 2} : Dims{batch, 1, 1, 230};
+    sizes.trainsBias = batch > 1;
+    if (sizes.trainsBias)
+      sizes.bias = {1, batch / 2, 200, 230};
     AttentionCase one(sizes);
     if (batch == 2)
       one.pack(75);
@@ -289,6 +417,7 @@ TEST_F(AttentionTest, same_bits_on_any_number_of_threads) {
     EXPECT_TRUE(one.y == three.y);
     EXPECT_TRUE(one.gradients == three.gradients);
     EXPECT_EQ(one.statistics, three.statistics);
+    EXPECT_EQ(one.dbias, three.dbias);
   }
   omp_set_num_threads(before);
 }
@@ -334,6 +463,19 @@ TEST_F(AttentionTest, refuses_what_does_not_fit) {
               "attention: found margins of " + toString(mask) +
                   ", expected [2, 3, 2], where the first two sizes may be 1 "
                   "instead");
+  EXPECT_EQ(with(&AttentionSizes::bias, Dims{2, 4, 1, 5}),
+            "attention: found a bias of [2, 4, 1, 5], expected [2, 4, 3, 5], "
+            "where the first two sizes may be 1 instead");
+  EXPECT_EQ(with(&AttentionSizes::softcap, -1.0f),
+            "attention: found the soft cap -1.000000, expected 0 or a positive "
+            "finite number");
+  EXPECT_EQ(with(&AttentionSizes::outside, -1.0f),
+            "attention: found -1.000000 outside the band, expected -infinity "
+            "or, without margins, at most -1e30");
+  EXPECT_EQ(
+      with(&AttentionSizes::maskRepeats, true),
+      "attention: found a mask of [] that repeats from sample 0, expected "
+      "four sizes, a period and no negative start");
   EXPECT_EQ(refusal(good.sizes, {0.5f, 0, {2, 4, 3, 5}, {1, 0, 0, 0}}),
             "attention: the block [2, 4, 3, 5] at [1, 0, 0, 0] leaves the "
             "tensor [2, 4, 3, 5]");

@@ -171,6 +171,8 @@ struct AttentionCase {
     dout[0].set(dy, randomFloats(countOf(resultShape()), 4));
     if (!s.mask.empty())
       mask = randomFloats(countOf(s.mask), 5, -2.0f, 2.0f);
+    if (!s.bias.empty())
+      bias = randomFloats(countOf(s.bias), 7, -2.0f, 2.0f);
   }
 
   std::vector<Dims> operandShapes() const {
@@ -215,16 +217,19 @@ struct AttentionCase {
                            dropout);
     Output numbers(2 * countOf({sizes.batch, sizes.heads, sizes.queries}));
     void *x = operands.data(), *dx = gradients.data();
-    forward(stream, x, x, x, mask.data(), y.data(), numbers.data(), draw);
+    forward(stream, x, x, x, mask.data(), y.data(), numbers.data(), draw,
+            bias.data());
+    Output biasGradient(sizes.trainsBias ? countOf(sizes.bias) : 0);
     backward(stream, dy.data(), y.data(), numbers.data(), x, x, x, mask.data(),
-             dx, dx, dx, draw);
+             dx, dx, dx, draw, bias.data(), biasGradient.data());
+    dbias = biasGradient.get();
     statistics = numbers.get();
   }
 
   AttentionSizes sizes;
   HeadViews qkv, dqkv, out, dout;
   Elements operands, gradients, y, dy;
-  Floats mask, statistics;
+  Floats mask, bias, dbias, statistics;
   AttentionDropout dropout;
   DropoutDraw draw;
 };
@@ -234,7 +239,7 @@ struct AttentionReference {
   AttentionReference(const AttentionCase &c, const Floats &kept)
       : sizes(c.sizes), q(c.qkv[0].in(c.operands)), k(c.qkv[1].in(c.operands)),
         v(c.qkv[2].in(c.operands)), dy(c.dout[0].in(c.dy)), y(dy.size()),
-        dq(q.size()), dk(k.size()), dv(v.size()) {
+        dq(q.size()), dk(k.size()), dv(v.size()), dbias(c.bias.size()) {
     std::int64_t query = 0;
     forEachIndex({sizes.batch, sizes.heads, sizes.queries}, [&](const Dims &i) {
       std::int64_t firstKey = (i[0] * sizes.heads + i[1]) /
@@ -243,31 +248,52 @@ struct AttentionReference {
         scores.push_back(
             scoreOf(c, {i[0], i[1], i[2], j}, query, firstKey + j));
       addSoftmax(query * sizes.keys);
-      addQuery(query, firstKey, kept.data() + query * sizes.keys);
+      addQuery(i, query, firstKey, kept.data() + query * sizes.keys);
       ++query;
     });
   }
 
-  double scoreOf(const AttentionCase &c, Dims index, std::int64_t query,
-                 std::int64_t key) const {
-    if (sizes.causal && index[3] - index[2] > sizes.diagonal)
-      return -INFINITY;
+  static std::int64_t broadcastPosition(Dims index, const Dims &shape) {
+    for (std::size_t axis = 0; axis < index.size(); ++axis)
+      index[axis] %= shape[axis];
+    return positionOf(index, shape);
+  }
+
+  double maskOf(const AttentionCase &c, Dims index) const {
+    std::int64_t diagonal = index[3] - index[2];
+    if ((sizes.causal && diagonal > sizes.diagonal) ||
+        (sizes.windowed && diagonal < sizes.windowStart))
+      return sizes.outside;
+    if (sizes.mask.empty())
+      return 0.0;
+    if (sizes.mask.size() == 3) {
+      const float *two =
+          &c.mask[broadcastPosition({index[0], index[2], 0}, sizes.mask)];
+      bool isHidden = double(index[3]) < std::floor(two[0]) ||
+                      double(sizes.keys - 1 - index[3]) < std::floor(two[1]);
+      return isHidden ? -INFINITY : 0.0;
+    }
+    index[0] += sizes.maskStart;
+    return c.mask[broadcastPosition(index, sizes.mask)];
+  }
+
+  /// Also notes the derivative of the cap.
+  double scoreOf(const AttentionCase &c, const Dims &index, std::int64_t query,
+                 std::int64_t key) {
     double score = 0.0;
     for (std::int64_t f = 0; f < sizes.depth; ++f)
       score += q[query * sizes.depth + f] * k[key * sizes.depth + f];
     score *= sizes.scale;
-    if (sizes.mask.empty())
-      return score;
-    if (sizes.mask.size() == 3) {
-      const float *two = &c.mask[positionOf(
-          {index[0] % sizes.mask[0], index[2] % sizes.mask[1], 0}, sizes.mask)];
-      bool isHidden = double(index[3]) < std::floor(two[0]) ||
-                      double(sizes.keys - 1 - index[3]) < std::floor(two[1]);
-      return isHidden ? -INFINITY : score;
+    slopes.push_back(1.0);
+    if (sizes.softcap > 0.0f) {
+      double bent = std::tanh(score / sizes.softcap);
+      slopes.back() -= bent * bent;
+      score = sizes.softcap * bent;
     }
-    for (std::size_t axis = 0; axis < index.size(); ++axis)
-      index[axis] %= sizes.mask[axis];
-    return score + c.mask[positionOf(index, sizes.mask)];
+    if (!sizes.bias.empty())
+      score += c.bias[broadcastPosition(index, sizes.bias)];
+    double mask = maskOf(c, index);
+    return std::isinf(mask) ? mask : score + mask;
   }
 
   void addSoftmax(std::size_t first) {
@@ -281,7 +307,8 @@ struct AttentionReference {
                                        : std::exp(scores[j] - maximum) / sum);
   }
 
-  void addQuery(std::int64_t query, std::int64_t firstKey, const float *kept) {
+  void addQuery(const Dims &index, std::int64_t query, std::int64_t firstKey,
+                const float *kept) {
     const std::int64_t d = sizes.depth, e = sizes.valueDepth;
     const double *row = p.data() + query * sizes.keys;
     Doubles dp(sizes.keys);
@@ -295,16 +322,22 @@ struct AttentionReference {
       }
       mean += row[j] * dp[j];
     }
-    for (std::int64_t j = 0; j < sizes.keys; ++j)
+    for (std::int64_t j = 0; j < sizes.keys; ++j) {
+      const std::int64_t at = query * sizes.keys + j;
+      double ds = row[j] * (dp[j] - mean);
+      if (!dbias.empty() && !(sizes.maskReplacesBias && scores[at] < -1e29))
+        dbias[broadcastPosition({index[0], index[1], index[2], j},
+                                sizes.bias)] += ds;
+      ds *= sizes.scale * slopes[at];
       for (std::int64_t f = 0; f < d; ++f) {
-        double ds = sizes.scale * row[j] * (dp[j] - mean);
         dq[query * d + f] += ds * k[(firstKey + j) * d + f];
         dk[(firstKey + j) * d + f] += ds * q[query * d + f];
       }
+    }
   }
 
   AttentionSizes sizes;
-  Doubles q, k, v, dy, y, dq, dk, dv, scores, p;
+  Doubles q, k, v, dy, y, dq, dk, dv, dbias, scores, slopes, p;
 };
 
 class AttentionTest : public KernelTest {
@@ -336,6 +369,8 @@ protected:
     compare("dq", c.dqkv[0].in(c.gradients), expected.dq);
     compare("dk", c.dqkv[1].in(c.gradients), expected.dk);
     compare("dv", c.dqkv[2].in(c.gradients), expected.dv);
+    if (c.sizes.trainsBias)
+      compare("dbias", Doubles(c.dbias.begin(), c.dbias.end()), expected.dbias);
     EXPECT_EQ(c.y.numbers(), expected.y.size()) << "written beside y";
     EXPECT_EQ(c.gradients.numbers(),
               expected.dq.size() + expected.dk.size() + expected.dv.size())

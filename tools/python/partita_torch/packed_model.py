@@ -180,12 +180,11 @@ def _shown(
     key, query = places[None, None, None, :], places[None, None, :, None]
     before = positions[:, None, :, None]
     after = lengths[:, None, :, None] - 1 - before
-    shown = key >= query - before.clamp(0, window.back)
-    if window.ahead:
-        return shown & (key <= query + after.clamp(0, window.ahead))
-    # The compiler makes a flag of the causal part only if it stands alone. The
+    # The compiler makes attributes of the window only if it stands alone. The
     # lengths stay in use, since a program knows packed data by that input.
-    return shown & (key <= query + after.clamp(min=0)) & (key <= query)
+    band = (key >= query - window.back) & (key <= query + window.ahead)
+    shown = key >= query - before.clamp(min=0)
+    return shown & (key <= query + after.clamp(min=0)) & band
 
 
 @contextlib.contextmanager

@@ -65,6 +65,46 @@ func.func @attention_c4_stream(%q: tensor<2x4x8x16xf32>, %k: tensor<2x4x8x16xf32
 
 // -----
 
+func.func @attention_c3_no_bias(%q: tensor<2x4x8x16xf32>) {
+  // expected-error @+1 {{takes one mask at most, and a bias if it is biased}}
+  %y, %s = nn.attention %q, %q, %q {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, biased} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
+func.func @attention_c3_bias(%q: tensor<2x4x8x16xf32>, %m: tensor<2x4x1x8xf32>) {
+  // expected-error @+1 {{where the first two sizes may be 1}}
+  %y, %s = nn.attention %q, %q, %q mask %m {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, biased} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x1x8xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
+func.func @attention_c3_repeats(%q: tensor<2x4x8x16xf32>) {
+  // expected-error @+1 {{needs a mask of rank 4 to repeat}}
+  %y, %s = nn.attention %q, %q, %q {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, mask_repeats} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
+func.func @attention_c4_softcap(%q: tensor<2x4x8x16xf32>) {
+  // expected-error @+1 {{needs a positive softcap}}
+  %y, %s = nn.attention %q, %q, %q {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, softcap = 0.0 : f64} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
+func.func @attention_c4_outside(%q: tensor<2x4x8x16xf32>) {
+  // expected-error @+1 {{needs at most -1e30 outside, and no margins}}
+  %y, %s = nn.attention %q, %q, %q {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, outside = -1.0 : f64} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
 func.func @attention_grad_c5_targets(%x: tensor<2x4x8x16xf32>, %s: tensor<2x4x8x2xf32>) {
   // expected-error @+1 {{needs a result for the gradients of q, k and v}}
   %d = nn.attention_grad %x, %x, %s, %x, %x, %x {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> tensor<2x4x8x16xf32>
