@@ -11,6 +11,7 @@
 
 #include "passes/Verify/PartCheck.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "passes/Verify/WholeOperation.h"
 #include "llvm/Support/MathExtras.h"
@@ -128,20 +129,6 @@ bool isLinear(Operation *op) {
   return isa<nn::AddOp, nn::SubOp, nn::NegOp, nn::ReshapeOp, nn::TransposeOp>(
              op) ||
          worksOnPartials(op);
-}
-
-Combine combineOf(nn::Combiner combiner) {
-  switch (combiner) {
-  case nn::Combiner::sum:
-    return Combine::sum;
-  case nn::Combiner::max:
-    return Combine::max;
-  case nn::Combiner::min:
-    return Combine::min;
-  case nn::Combiner::prod:
-    return Combine::prod;
-  }
-  llvm_unreachable("unknown combiner");
 }
 
 class PartCheck {

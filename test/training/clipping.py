@@ -14,7 +14,8 @@ from pathlib import Path
 import numpy as np
 import torch
 import torch.nn.functional as F
-from accumulation import UNEVEN, certificate, classifier, step, tagger
+from accumulation import UNEVEN, certificate, classifier, tagger
+from accumulation import step as step_phase
 from harness import (
     RATE,
     Model,
@@ -189,7 +190,7 @@ def counts(h):
 
     def collectives(flags):
         h.lower(flags)
-        actions = step(certificate())["actions"]
+        actions = step_phase(certificate())["actions"]
         return [a["count"] for a in actions if "call" in a]
 
     for plan, more in (("--ranks 2", []), ("--grid 2:model", [1])):

@@ -137,6 +137,16 @@ def whole_run(h: Harness) -> None:
         assert metric("consensus_distance")[-1] == 0 or reader == "exact"
         expect_same_state(newest("copy"), newest(f"{writer}.5"))
 
+    # Micro-batches do not change how replicas mix, so each replica continues.
+    if h.full:
+        build(h, "small", f"{plans[0]} --micro-batch 1 {frozen}")
+        train(f"{RECIPE} --steps 5 --checkpoint small.5", "./small")
+        for writer, reader in permutations(["p0", "small"]):
+            remove("copy")
+            flags = f"--steps 5 --resume {writer}.5 --checkpoint copy"
+            assert "from the average" not in train(flags, f"./{reader}")
+            expect_same_replicas("copy", f"{writer}.5")
+
     certificate = json.loads(Path("p0.src/certificate.json").read_text())
     certificate["gossip"]["rounds"].reverse()
     Path("other.json").write_text(json.dumps(certificate))

@@ -170,6 +170,9 @@ Box partita::dist::boxOf(GridAttr grid, LayoutAttr layout,
 
 RankedTensorType partita::dist::localType(GridAttr grid, LayoutAttr layout,
                                           RankedTensorType type, int64_t rank) {
+  if (!type.getEncoding() &&
+      llvm::all_of(layout.getDims(), std::mem_fn(&ArrayAttr::empty)))
+    return type;
   SmallVector<int64_t> shape;
   for (Range range : boxOf(grid, layout, type, rank))
     shape.push_back(range.size());
@@ -253,10 +256,15 @@ LayoutAttr partita::dist::toAttr(MLIRContext *context, GridAttr grid,
   SmallVector<ArrayAttr> dims;
   SmallVector<int64_t> blocks;
   SmallVector<DenseI64ArrayAttr> ranges;
+  // Most dimensions are not sharded, and looking up an attribute is slow.
+  ArrayAttr noAxes = axesAttr(context, grid, {});
+  DenseI64ArrayAttr noTable = tableAttr(context, {});
   for (const DimCut &cut : layout.dims) {
-    dims.push_back(axesAttr(context, grid, cut.axes));
+    dims.push_back(cut.axes.empty() ? noAxes
+                                    : axesAttr(context, grid, cut.axes));
     blocks.push_back(cut.axes.empty() ? 1 : cut.block);
-    ranges.push_back(tableAttr(context, cut.ranges));
+    ranges.push_back(cut.ranges.empty() ? noTable
+                                        : tableAttr(context, cut.ranges));
   }
   SmallVector<StringAttr> partial, varying;
   for (int axis : layout.partial)
