@@ -12,6 +12,7 @@
 #include "codegen/Emit/Schedule.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/NN/IR/NNDialect.h"
+#include "dialects/NN/Kernels/Terms.h"
 #include "mlir/IR/OperationSupport.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringMap.h"
@@ -123,6 +124,8 @@ private:
         return false;
       if (x.getValue() == y.getValue())
         continue;
+      if (x.getName() == nn::kTermsAttr)
+        return false;
       // Only numbers may differ; lists keep their length.
       if (isa<IntegerAttr>(x.getValue()) && isa<IntegerAttr>(y.getValue()))
         continue;

@@ -42,6 +42,9 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
       shardedSums.insert(sum);
       targets.insert(sum->getOperand(0));
     }
+  for (auto sum : function.getOps<nn::AccumulateOp>())
+    if (!isShardedSum(sum))
+      inPlaceSums.add(sum);
   addTemporaryBuckets();
   assignStorages();
   joinCollectives();
@@ -192,7 +195,8 @@ void FunctionMemory::assignStorages() {
       copies.push_back({i - 1, reduce.getX(), to});
       continue;
     }
-    if (auto fused = dyn_cast<nn::FusedOp>(op)) {
+    if (auto fused = dyn_cast<nn::FusedOp>(op);
+        fused && !inPlaceSums.isAbsorbed(fused)) {
       assignFused(fused, i);
       continue;
     }
@@ -200,8 +204,11 @@ void FunctionMemory::assignStorages() {
       assignMove(*move);
       continue;
     }
-    for (Value result : op.getResults())
-      put(result, addTemporary(result, nameOf(&op)));
+    for (Value result : op.getResults()) {
+      std::optional<int64_t> sum = inPlaceSums.accumulatorOf(result);
+      put(result, sum ? addStorage(memory.accumulator(*sum))
+                      : addTemporary(result, nameOf(&op)));
+    }
   }
 }
 

@@ -140,9 +140,22 @@ static bool makesSmallValue(Operation *op) {
   return op->getNumResults() > 0 && !isSilent(op) && bytesOf(op) <= kMost;
 }
 
+using Operations = llvm::DenseSet<Operation *>;
+
+/// The operations that add to one accumulator in turn. Their order decides the
+/// rounding, and so they stay where they are.
+static Operations findOrderedTerms(func::FuncOp function) {
+  Operations ordered;
+  for (auto sum : function.getOps<nn::AccumulateOp>())
+    if (auto found = matchInPlaceSum(sum); found && found->terms.size() > 1)
+      for (OpResult term : found->terms)
+        ordered.insert(term.getOwner());
+  return ordered;
+}
+
 /// Products of gathered factors, and what only the next state needs, come last:
 /// nothing in between waits for what they wait for.
-static void sinkLate(func::FuncOp function) {
+static void sinkLate(func::FuncOp function, const Operations &pinned) {
   Block &block = function.front();
   bool waits = llvm::any_of(block, [](Operation &op) {
     return isWaitedFor(&op) || op.hasAttr(dist::kFactorsAttr);
@@ -178,7 +191,7 @@ static void sinkLate(func::FuncOp function) {
                             (reduce && isBucketed(reduce)) ||
                             user->hasTrait<OpTrait::IsTerminator>();
                    }));
-    if (!isLate || !isFree || spmd::isCollective(op))
+    if (!isLate || !isFree || spmd::isCollective(op) || pinned.contains(op))
       continue;
     op->moveBefore(end);
     end = op;
@@ -198,7 +211,7 @@ static bool makesGradient(Operation *op) {
 static void fillBefore(Operation *op,
                        const llvm::DenseMap<Value, double> &onTheWay,
                        const Speeds &speeds, double seconds,
-                       bool movesGradients) {
+                       bool movesGradients, const Operations &pinned) {
   // Results of what stands behind `op` and is not brought before it.
   llvm::DenseSet<Value> later(op->getResults().begin(), op->getResults().end());
   Operation *candidate = op->getNextNode();
@@ -206,7 +219,7 @@ static void fillBefore(Operation *op,
     Operation *next = candidate->getNextNode();
     bool isFree =
         !spmd::isCollective(candidate) && !isa<nn::AssignOp>(candidate) &&
-        !nn::isUpdate(candidate) &&
+        !nn::isUpdate(candidate) && !pinned.contains(candidate) &&
         !candidate->hasTrait<OpTrait::IsTerminator>() &&
         !candidate->hasAttr(dist::kFactorsAttr) &&
         !nn::isRecomputed(candidate) && !nn::isDecoded(candidate) &&
@@ -226,7 +239,8 @@ static void fillBefore(Operation *op,
 }
 
 void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
-  sinkLate(function);
+  Operations pinned = findOrderedTerms(function);
+  sinkLate(function, pinned);
   // Results on their way, and how long they still take.
   llvm::DenseMap<Value, double> onTheWay;
   for (Operation *op = &function.front().front(); op; op = op->getNextNode()) {
@@ -239,7 +253,7 @@ void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
         isLate |= source && source->hasAttr(kLateAttr);
       }
       if (longest > 0)
-        fillBefore(op, onTheWay, speeds, longest, !isLate);
+        fillBefore(op, onTheWay, speeds, longest, !isLate, pinned);
       for (Value operand : op->getOperands())
         onTheWay.erase(rootOf(operand));
     }

@@ -19,7 +19,7 @@
 
 #ifdef __CUDACC__
 #include <cuda_runtime.h>
-#define PARTITA_IN_KERNEL __device__
+#define PARTITA_IN_KERNEL __host__ __device__
 #else
 #define PARTITA_IN_KERNEL
 #endif

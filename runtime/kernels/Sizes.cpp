@@ -195,6 +195,13 @@ void kernels::checkElements(const char *kernel, DType type, bool hasF16) {
                      ", expected f32, bf16 or, on a GPU, f16");
 }
 
+void kernels::checkStore(const char *kernel, Store store, bool canAdd) {
+  if (store == Store::add && !canAdd)
+    refuse(kernel, "found a call that adds to its output, expected one that "
+                   "overwrites it; only sums and matmuls whose sizes "
+                   "accumulate can add");
+}
+
 void kernels::checkMatmul(const char *kernel, const MatmulSizes &sizes) {
   checkShape(kernel, {sizes.batch, sizes.m, sizes.n, sizes.k});
   checkShape(kernel, {sizes.strideA, sizes.strideB});

@@ -31,6 +31,9 @@ Dims rowMajorStrides(const Dims &shape);
 void checkConv(const char *kernel, const ConvSizes &sizes);
 void checkPool(const char *kernel, const PoolSizes &sizes);
 void checkMatmul(const char *kernel, const MatmulSizes &sizes);
+
+/// Refuses `Store::add` unless the kernel `canAdd`.
+void checkStore(const char *kernel, Store store, bool canAdd);
 void checkShape(const char *kernel, const Dims &shape);
 /// The result of a product is f32 or has the type of the factors.
 void checkResult(const char *kernel, DType factors, DType result);

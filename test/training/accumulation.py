@@ -113,6 +113,43 @@ def tied_weights(h):
         h.expect_training(model, loss_of, 13, 3)
 
 
+def fused_head(h):
+    """A tied vocabulary that is no multiple of 8, and large enough to fuse."""
+    classes = 33001
+
+    def formula(m, tokens):
+        return F.linear(m.norm(m.embed(tokens)), m.embed.weight, m.bias)
+
+    model = Model(
+        formula,
+        embed=nn.Embedding(classes, 4),
+        norm=nn.LayerNorm(4),
+        bias=nn.Parameter(randn(classes)),
+    )
+    tokens = randint(classes, (10, 65))
+    tokens[:, ::3] = classes - 1
+    export(model, {"tokens": tokens}, 5)
+    write_data(tokens=tokens)
+
+    def loss_of(m, rows):
+        logits = m(tokens[rows])[:, :-1]
+        return F.cross_entropy(logits.transpose(1, 2), tokens[rows, 1:])
+
+    plan = "--loss causal_lm --micro-batch 2"
+    h.compile(plan)
+    added = {a["launch"]: a.get("adds") for a in actions(certificate(), LOOP)}
+    assert "nn.accumulate" not in added, added
+    assert added["nn.linear_cross_entropy"] == [[2, 0, 2], [3, 0, 1]], added
+    assert added["nn.scatter_add"] == [[0, 1, 2]], added
+    h.expect_training(model, loss_of, 5, 2)
+    if h.full:
+        exact = h.gradients()
+        h.compile(f"{plan} --precision bf16")
+        for name, found in h.gradients().items():
+            error = np.linalg.norm(found - exact[name])
+            assert error <= 2e-2 * np.linalg.norm(exact[name]), name
+
+
 def expect_unaccumulated(h, flags, others, tolerance=1e-5):
     def outcome(plan):
         h.compile(f"{flags} {plan}")
@@ -254,15 +291,47 @@ def counts(h):
         a["count"] for a in step(one)["actions"] if "call" in a
     ]
     assert step(many)["buffers"] == step(few)["buffers"]
-    # Beside it, one term of the largest gradient and the sum of the losses.
+    # Beside it, one term of the filter's gradient and the sum of the losses.
     extra = many["classes"][0]["arena"] - one["classes"][0]["arena"]
-    assert extra <= 96 * 5 * 4 + 128, extra
+    assert extra <= 4 * 2 * 9 * 4 + 128, extra
+
+
+def in_place(h):
+    """The kernels of a transformer add its gradients to their accumulators."""
+    exports = Path(__file__).parent.parent / "Inputs" / "exports"
+    lm = "--loss causal_lm --precision bf16 --optimizer adamw --batch 32"
+    for model, plan in (
+        ("llama", "--ranks 2"),
+        ("llama", "--ranks 2 --zero 1 --recompute layers"),
+        ("llama", "--ranks 2 --lora all-linear=4"),
+        ("gpt2", "--ranks 3"),
+    ):
+        flags = f"{lm} {plan} --micro-batch 2 --search off --target {h.target}"
+        emit = ("--emit", "certificate", "-o", "proof.json")
+        run("partita", "compile", exports / f"{model}.onnx", *flags.split(), *emit)
+        proof = json.loads(Path("proof.json").read_text())
+        buffers, added = step(proof)["buffers"], set()
+        for action in actions(proof, LOOP + LAST):
+            assert action.get("launch") != "nn.accumulate", (plan, action)
+            for write, _, _ in action.get("adds", []):
+                added.add(buffers[action["writes"][write]]["name"])
+        assert added > {each["name"] for each in proof["parameters"]}, plan
 
 
 def seeded_faults(h):
     def sums(proof, fragments):
-        found = actions(proof, fragments)
-        return [a for a in found if a.get("launch") == "nn.accumulate"]
+        """The launches of `kernel` that add to an accumulator."""
+        return [
+            a
+            for a in actions(proof, fragments)
+            if a.get("launch") == kernel
+            and ("adds" in a or kernel == "nn.accumulate")
+        ]
+
+    def drop(action):
+        """Makes it overwrite its accumulator in every micro-batch."""
+        if not action.pop("adds", None):
+            action["launch"] = "copy"
 
     def one_more_trip(proof):
         loop, *last = step(proof, -1)["schedule"]
@@ -271,11 +340,11 @@ def seeded_faults(h):
             call["batch"] += 1
 
     def term_dropped(proof):
-        sums(proof, LOOP)[-1]["launch"] = "copy"
+        drop(sums(proof, LOOP)[-1])
 
     def never_accumulated(proof):
         term_dropped(proof)
-        sums(proof, LAST)[-1]["launch"] = "copy"
+        drop(sums(proof, LAST)[-1])
 
     def added_twice(proof):
         _, backward, *later = step(proof)["fragments"]
@@ -298,6 +367,18 @@ def seeded_faults(h):
             if "mean" in action:
                 action["mean"]["scale"] = 1 / 4
 
+    def restarted(proof):
+        sums(proof, LOOP)[-1]["adds"] = [[0, 0, 2]]
+
+    def first_term_dropped(proof):
+        for fragments in (LOOP, LAST):
+            tied = sums(proof, fragments)[-1]["writes"]
+            terms = [a for a in actions(proof, fragments) if "adds" in a]
+            drop(next(a for a in terms if a["writes"] == tied))
+
+    def no_such_term(proof):
+        sums(proof, LOOP)[-1]["adds"] = [[0, 2, 2]]
+
     def expect_rejected(fault, message):
         proof = certificate()
         fault(proof)
@@ -307,13 +388,23 @@ def seeded_faults(h):
     classifier()
     h.lower("--ranks 2 --micro-batch 2")
     expect_rejected(one_more_trip, "samples do not add up")
-    expect_rejected(term_dropped, "different accumulators")
-    expect_rejected(never_accumulated, "all micro-batches but the last")
-    expect_rejected(added_twice, "before its sum is complete")
+    for kernel in ("nn.accumulate", "nn.matmul"):  # noqa: B007
+        expect_rejected(term_dropped, "different accumulators")
+        expect_rejected(never_accumulated, "all micro-batches but the last")
+        expect_rejected(added_twice, "before its sum is complete")
     expect_rejected(whole_terms, "different kinds of terms")
     expect_rejected(mean_of_micro_batch, "wrong weights")
     h.lower("--grid 2x2 --micro-batch 2")
     expect_rejected(one_more_trip, "different trip counts")
+    # The embedding adds the second term of a tied weight.
+    tagger()
+    kernel = "nn.scatter_add"
+    h.lower("--ranks 2 --micro-batch 2")
+    expect_rejected(term_dropped, "different accumulators")
+    expect_rejected(added_twice, "before its sum is complete")
+    expect_rejected(restarted, "before its sum is complete")
+    expect_rejected(first_term_dropped, "different accumulators")
+    expect_rejected(no_such_term, "a term must be an integer from 0 to 1")
 
 
 def refusals(h):
@@ -335,12 +426,14 @@ if __name__ == "__main__":
         [
             plans,
             tied_weights,
+            fused_head,
             dropout,
             sequence_first,
             mixed_precision,
             own_loss,
             batch_norm,
             counts,
+            in_place,
             seeded_faults,
             refusals,
         ]

@@ -61,6 +61,13 @@ const char *nameOf(Reduction reduction) {
   return names[static_cast<int>(reduction)];
 }
 
+bool Action::addsTo(std::size_t write) const {
+  auto found = std::partition_point(
+      additions.begin(), additions.end(),
+      [&](const Addition &addition) { return addition.write < write; });
+  return found != additions.end() && found->write == write;
+}
+
 std::vector<int> Action::operands() const {
   std::vector<int> all = reads;
   all.insert(all.end(), writes.begin(), writes.end());

@@ -13,6 +13,8 @@
 #include "Values.h"
 
 #include <algorithm>
+#include <optional>
+#include <set>
 
 namespace partita::check {
 
@@ -27,19 +29,27 @@ public:
     collectAccumulators();
     checkComplete();
     for (at = 0; at < static_cast<int>(step.actions.size()); ++at) {
-      for (int index : step.actions[at].operands())
-        checkUntouched(step.buffers[index]);
-      if (!followOrigins(step.actions[at]))
+      checkUntouched(step.actions[at]);
+      if (step.microBatches > 1 && !followOrigins(step.actions[at]))
         return;
     }
     checkNoBypass();
   }
 
 private:
+  /// What one micro-batch has added to an accumulator so far.
+  struct Terms {
+    /// The launch of term 0.
+    int first = 0;
+    std::int64_t added = 0, expected = 0;
+  };
+
   struct Accumulator {
     const Buffer *buffer = nullptr;
-    /// The launch that adds each micro-batch to it.
-    std::map<int, int> additions;
+    /// By micro-batch.
+    std::map<int, Terms> terms;
+    /// The launches that have added the term that was due, with their writes.
+    std::set<std::pair<int, std::size_t>> additions;
   };
 
   /// Where the contents of some bytes come from.
@@ -51,43 +61,68 @@ private:
   };
 
   void collectAccumulators() {
-    for (at = 0; at < static_cast<int>(step.actions.size()); ++at) {
-      if (step.actions[at].name != kAccumulateKernel)
-        continue;
-      for (int index : step.actions[at].writes) {
-        const Buffer &buffer = step.buffers[index];
-        if (buffer.bytes.size() == 0)
-          continue;
-        Accumulator &sum =
-            accumulators
-                .try_emplace(buffer.bytes.begin, Accumulator{&buffer, {}})
-                .first->second;
-        int microBatch = step.runOf(at).microBatch;
-        if (microBatch >= 0 && sum.buffer->bytes == buffer.bytes &&
-            sum.buffer->name == buffer.name)
-          sum.additions.try_emplace(microBatch, at);
-      }
+    for (at = 0; at < static_cast<int>(step.actions.size()); ++at)
+      for (const Addition &addition : step.actions[at].additions)
+        collect(addition);
+  }
+
+  /// Counts an addition if it is the next term of its micro-batch.
+  void collect(const Addition &addition) {
+    const Buffer &buffer =
+        step.buffers[step.actions[at].writes[addition.write]];
+    if (buffer.bytes.size() == 0)
+      return;
+    Accumulator &sum =
+        accumulators
+            .try_emplace(buffer.bytes.begin, Accumulator{&buffer, {}, {}})
+            .first->second;
+    int microBatch = step.runOf(at).microBatch;
+    if (microBatch < 0 || !(sum.buffer->bytes == buffer.bytes) ||
+        sum.buffer->name != buffer.name)
+      return;
+    Terms &terms =
+        sum.terms.try_emplace(microBatch, Terms{at, 0, addition.count})
+            .first->second;
+    if (addition.term != terms.added || addition.count != terms.expected)
+      return;
+    ++terms.added;
+    sum.additions.emplace(at, addition.write);
+  }
+
+  void checkUntouched(const Action &action) {
+    if (action.kind != ActionKind::launch) {
+      for (int index : action.operands())
+        checkUntouched(step.buffers[index]);
+      return;
     }
+    for (int index : action.reads)
+      checkUntouched(step.buffers[index]);
+    for (std::size_t write = 0; write < action.writes.size(); ++write)
+      checkUntouched(step.buffers[action.writes[write]],
+                     action.addsTo(write) ? std::optional(write)
+                                          : std::nullopt);
   }
 
   /// Until its last addition, nothing but additions may use an accumulator.
-  void checkUntouched(const Buffer &buffer) {
+  /// `added` is the write by which the action adds to `buffer`, if it does.
+  void checkUntouched(const Buffer &buffer,
+                      std::optional<std::size_t> added = {}) {
     auto it = accumulators.upper_bound(buffer.bytes.begin);
     if (it != accumulators.begin())
       --it;
     for (; it != accumulators.end() && it->first < buffer.bytes.end; ++it) {
-      const auto &[sum, additions] = it->second;
-      auto own = additions.find(step.runOf(at).microBatch);
-      bool isAddition = own != additions.end() && own->second == at;
-      bool isComplete = !additions.empty() && at > additions.rbegin()->second;
-      if (buffer.bytes.size() == 0 || !sum->bytes.overlaps(buffer.bytes) ||
-          isAddition ||
-          (isComplete && step.actions[at].name != kAccumulateKernel))
+      const Buffer &sum = *it->second.buffer;
+      const auto &additions = it->second.additions;
+      bool isAllowed =
+          added ? additions.count({at, *added}) != 0
+                : !additions.empty() && at > additions.rbegin()->first;
+      if (buffer.bytes.size() == 0 || !sum.bytes.overlaps(buffer.bytes) ||
+          isAllowed)
         continue;
       report.add(
           {"an accumulator is used before its sum is complete",
            placeOf(in, &step, at),
-           "'" + buffer.name + "' lies on '" + sum->name + "'",
+           "'" + buffer.name + "' lies on '" + sum.name + "'",
            "one addition per micro-batch, and no other use before the last",
            "gradients are reduced once per step, after the last "
            "micro-batch"});
@@ -97,19 +132,24 @@ private:
   /// Micro-batch 0 overwrites an accumulator, so it has to come first.
   void checkComplete() {
     std::size_t listed = step.runs.back().microBatch + 1;
+    auto isLater = [](const auto &a, const auto &b) {
+      return a.second.first > b.second.first;
+    };
+    auto lacksTerms = [](const auto &each) {
+      return each.second.added != each.second.expected;
+    };
     for (const auto &[offset, sum] : accumulators) {
-      auto isLater = [](const auto &a, const auto &b) {
-        return a.second > b.second;
-      };
-      if (sum.additions.size() != listed ||
-          std::adjacent_find(sum.additions.begin(), sum.additions.end(),
-                             isLater) != sum.additions.end())
+      const std::map<int, Terms> &terms = sum.terms;
+      if (terms.size() != listed ||
+          std::any_of(terms.begin(), terms.end(), lacksTerms) ||
+          std::adjacent_find(terms.begin(), terms.end(), isLater) !=
+              terms.end())
         report.add({"micro-batches add to different accumulators",
                     placeOf(in, &step),
                     "'" + sum.buffer->name +
                         "' misses a micro-batch or takes one early",
                     "one addition for each micro-batch, in their order",
-                    "look for a missing nn.accumulate"});
+                    "look for a missing nn.accumulate or term of \"adds\""});
     }
   }
 
@@ -117,20 +157,20 @@ private:
   /// parameters belong to none, and a bucket has gaps that may hold anything.
   bool followOrigins(const Action &launch) {
     bool isAddition = launch.name == kAccumulateKernel;
-    Origin origin{at, /*isOfSamples=*/launch.isLoad()};
+    bool isOfSamples = launch.isLoad();
     for (int index : launch.reads) {
       const Buffer &buffer = step.buffers[index];
       for (const auto &piece : originsOf(buffer)) {
-        origin.isOfSamples |= piece.value->isOfSamples && !isAddition;
+        isOfSamples |= piece.value->isOfSamples;
         if ((isAddition || isOfOneMicroBatch(buffer)) &&
             !checkOwn(buffer, piece.value->writer))
           return false;
       }
     }
-    for (int index : launch.writes) {
-      const Buffer &buffer = step.buffers[index];
-      origin.writer = isOfOneMicroBatch(buffer) ? at : -1;
-      origins.write(buffer.bytes, origin);
+    for (std::size_t write = 0; write < launch.writes.size(); ++write) {
+      const Buffer &buffer = step.buffers[launch.writes[write]];
+      origins.write(buffer.bytes, Origin{isOfOneMicroBatch(buffer) ? at : -1,
+                                         isOfSamples && !launch.addsTo(write)});
     }
     return true;
   }
@@ -195,10 +235,19 @@ private:
 
 } // namespace
 
+/// Whether a kernel claims to add to an accumulator. In a single micro-batch an
+/// nn.accumulate is a copy, but such a term may lack those before it.
+static bool hasTerms(const Phase &phase) {
+  return std::any_of(
+      phase.actions.begin(), phase.actions.end(), [](const Action &action) {
+        return !action.additions.empty() && action.name != kAccumulateKernel;
+      });
+}
+
 void checkMicroBatches(const Certificate &certificate, Report &report) {
   for (const RankClass &in : certificate.classes)
     for (const Phase &phase : in.phases)
-      if (phase.microBatches > 1)
+      if (phase.microBatches > 1 || hasTerms(phase))
         MicroBatchCheck(in, phase, report).run();
 }
 

@@ -85,9 +85,9 @@ bool checkGossip(const Certificate &certificate, Report &report);
 void checkWeights(const Certificate &certificate, const ClassOfRank &classOf,
                   Report &report);
 
-/// Checks that a micro-batch reads its own values only, that it adds to each
-/// accumulator once, and that samples reach gradients and results by no other
-/// way.
+/// Checks that a micro-batch reads its own values only, that it adds each of
+/// its terms to each accumulator once, and that samples reach gradients and
+/// results by no other way.
 void checkMicroBatches(const Certificate &certificate, Report &report);
 
 /// Communicators over the same axes, one per group: the ranks that differ on

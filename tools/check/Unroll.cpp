@@ -99,6 +99,7 @@ std::size_t memoryOf(const Action &action) {
   return sizeof(Action) + action.name.size() + action.layer.size() +
          action.label.size() + action.subject.size() + action.algorithm.size() +
          sizeof(int) * (action.reads.size() + 2 * action.writes.size()) +
+         sizeof(Addition) * action.additions.size() +
          sizeof(PartRun) * action.parts.size();
 }
 

@@ -99,6 +99,24 @@ Arg CallBuilder::dtype(int i) const {
                            : "DType::f32";
 }
 
+Arg CallBuilder::store(std::optional<int> i) {
+  for (const SumTerm &term : termsOf(site.params)) {
+    if (i != kResult - term.output)
+      continue;
+    ++numStored;
+    return term.index > 0
+               ? Arg("Store::add")
+               : Arg::group("storeOf(", {Arg::runTime("rank.microStep")});
+  }
+  return Arg("Store::overwrite").unless("Store::overwrite");
+}
+
+void CallBuilder::checkTerms() {
+  if (accumulates() && 3 * numStored != integers(kTermsAttr).size())
+    fail("kernel '" + site.kernel + "' cannot add to the outputs that '" +
+         kTermsAttr + "' lists");
+}
+
 SmallVector<std::optional<int>> CallBuilder::passNulls(size_t inputs,
                                                        size_t outputs) {
   SmallVector<std::optional<int>> found;
@@ -219,6 +237,7 @@ FailureOr<KernelCall> buildCall(const KernelSite &site, Location loc) {
     builder.arguments.emplace_back(Arg::Kind::operand, "", i);
   }
   kernel->call(builder);
+  builder.checkTerms();
   if (builder.hasFailed())
     return failure();
   return static_cast<KernelCall &&>(builder);

@@ -16,6 +16,7 @@
 #define PARTITA_DIALECTS_NN_KERNELS_KERNELCALL_H
 
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/NN/Kernels/Terms.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/BuiltinTypes.h"
 #include "mlir/IR/Diagnostics.h"
@@ -142,6 +143,12 @@ public:
   Arg inTf32(const Arg &sizes) const {
     return has("tf32") ? Arg::group("inTf32(", {sizes}) : sizes;
   }
+  /// Whether some output is a term of a sum; see Terms.h.
+  bool accumulates() const { return has(kTermsAttr); }
+  /// The `Store` of output `i`, which may be absent.
+  Arg store(std::optional<int> i);
+  /// Reports a term that the definition has not asked for by `store`.
+  void checkTerms();
   int64_t integer(llvm::StringRef name, std::optional<int64_t> fallback = {});
   llvm::ArrayRef<int64_t> integers(llvm::StringRef name);
   Arg list(llvm::StringRef name, llvm::StringRef hint = {}) {
@@ -165,6 +172,7 @@ private:
   const KernelSite &site;
   mlir::Location loc;
   bool failed = false;
+  size_t numStored = 0;
 };
 
 /// The arguments of partita/kernels.h's `DropoutMask` that say which numbers a

@@ -163,9 +163,13 @@ static void matmul(CallBuilder &c) {
           .unless("false, false");
   Arg strides = Arg::group("", {strideA, strideB}).unless("0, 0");
   Arg alpha = c.real("alpha", 1).unless("1.0f");
-  c.construct("Matmul", "",
-              {c.inTf32(Arg::group("MatmulSizes{", {batch, m, n, k, transposes,
-                                                    strides, alpha}))});
+  Arg sizes = c.inTf32(
+      Arg::group("MatmulSizes{", {batch, m, n, k, transposes, strides, alpha}));
+  if (c.accumulates() && c.numInputs() == 2) {
+    sizes = Arg::group("accumulating(", {sizes});
+    c.arguments.push_back(c.store(kResult));
+  }
+  c.construct("Matmul", "", {sizes});
   selectPrecision(c);
   c.constructor.push_back(Arg(c.numInputs() < 3 ? "Epilogue::none"
                               : c.has("relu")   ? "Epilogue::biasRelu"

@@ -22,6 +22,8 @@ static void reduce(CallBuilder &c) {
               {"ReduceKind::" + kind, c.dims(0), c.list("axes"),
                c.real("scale", 1).unless("1.0f"),
                c.dtype(0).unless("DType::f32")});
+  if (kind == "sum")
+    c.arguments.push_back(c.store(kResult));
 }
 
 static void variance(CallBuilder &c) {
@@ -96,6 +98,8 @@ static KernelDefinition lookUp(StringRef name, StringRef className,
       c.constructor.emplace_back(c.elementBytes(table));
     if (className == "ScatterReduce")
       c.constructor.emplace_back("ReduceKind::" + c.reduceKind());
+    if (className == "ScatterAdd")
+      c.arguments.push_back(c.store(kResult));
     c.indexLimit = rows;
   };
   KernelOperands operands{{elements, Elements::indices}, {elements}};

@@ -60,6 +60,8 @@ public:
   HalfMatmul(Device &device, const MatmulSizes &sizes, DType factors,
              Epilogue epilogue = Epilogue::none, DType result = DType::f32);
   void operator()(Stream &stream, const void *a, const void *b, void *y) const;
+  void operator()(Stream &stream, const void *a, const void *b, void *y,
+                  Store store) const;
   void operator()(Stream &stream, const void *a, const void *b,
                   const float *bias, void *y) const;
 };

@@ -14,8 +14,8 @@
 //  - tensors are dense, row-major, float32 unless the parameter type says
 //    otherwise; image-like tensors are [n, c, spatial...] unless their sizes
 //    say `channelsLast`;
-//  - inputs come first, then outputs; outputs are overwritten (never
-//    accumulated into) and may not overlap inputs unless the class says so;
+//  - inputs come first, then outputs; outputs are overwritten unless the call
+//    takes a `Store`, and may not overlap inputs unless the class says so;
 //  - any size may be 0: an empty output is a no-op, an output reduced from
 //    nothing is filled with the neutral value (a filter gradient with 0);
 //  - the call is equivalent to the formula in the class comment, run in order
@@ -137,6 +137,21 @@ template <typename Sizes> Sizes inTf32(Sizes sizes) {
   return sizes;
 }
 
+/// The same sizes with `accumulate` set.
+inline MatmulSizes accumulating(MatmulSizes sizes) {
+  sizes.accumulate = true;
+  return sizes;
+}
+
+/// Whether a call replaces what an output holds or adds to it. What is replaced
+/// is not read, and so may be anything.
+enum class Store { overwrite, add };
+
+/// How the first term of a micro-batch enters a sum over the micro-batches.
+constexpr Store storeOf(std::int64_t microStep) {
+  return microStep == 0 ? Store::overwrite : Store::add;
+}
+
 /// What is done with a matrix product before it is written: `bias` adds one
 /// number per column, `relu` takes max(., 0), where NaN stays NaN.
 enum class Epilogue { none, bias, biasRelu };
@@ -208,7 +223,11 @@ public:
   /// Without an epilogue.
   void operator()(Stream &stream, const float *a, const float *b,
                   float *y) const;
-  /// With one: bias[n].
+  /// The same where the caller decides. `Store::add` needs sizes that
+  /// accumulate.
+  void operator()(Stream &stream, const float *a, const float *b, float *y,
+                  Store store) const;
+  /// With an epilogue: bias[n].
   void operator()(Stream &stream, const float *a, const float *b,
                   const float *bias, float *y) const;
 };
@@ -285,7 +304,9 @@ class Reduce : public Kernel {
 public:
   Reduce(Device &device, ReduceKind kind, Dims shape, Dims axes,
          float scale = 1.0f, DType input = DType::f32);
-  void operator()(Stream &stream, const void *x, float *y) const;
+  /// Only sums can be added to y.
+  void operator()(Stream &stream, const void *x, float *y,
+                  Store store = Store::overwrite) const;
 };
 
 /// y = scale * sum over `axes` of (x - mean)^2; mean and y have the kept axes.
@@ -443,15 +464,15 @@ public:
 };
 
 /// The gradient of Gather: dtable[o, v, i] = sum of dy[o, j, i] over all j with
-/// indices[j] - start = v, in the order of j. Indices of rows that the table
-/// does not hold are left out.
+/// indices[j] - start = v. Indices of rows that the table does not hold are
+/// left out. `Store::add` touches only the rows that are indexed.
 class ScatterAdd : public Kernel {
 public:
   ScatterAdd(Device &device, const GatherSizes &sizes);
   void operator()(Stream &stream, const float *dy, const std::int64_t *indices,
-                  float *dtable) const;
+                  float *dtable, Store store = Store::overwrite) const;
   void operator()(Stream &stream, const float *dy, const std::int32_t *indices,
-                  float *dtable) const;
+                  float *dtable, Store store = Store::overwrite) const;
 };
 
 /// ScatterAdd for any reduction; rows without an update get its neutral value.

@@ -122,7 +122,7 @@ private:
 /// rest.
 template <typename Index>
 void scatterElements(const GatherState &state, const float *dy,
-                     const Index *indices, float *dtable) {
+                     const Index *indices, float *dtable, bool adds) {
   const GatherSizes &sizes = state.sizes;
   ThreadSpace space(sizes.rows * sizeof(double));
   parallelFor(
@@ -131,7 +131,10 @@ void scatterElements(const GatherState &state, const float *dy,
         auto *sums = reinterpret_cast<double *>(space.of(thread));
         for (std::int64_t at = begin; at < end; ++at) {
           const Index *own = indices + at / sizes.outer * sizes.count;
-          std::fill_n(sums, sizes.rows, neutralOf(state.kind));
+          if (adds)
+            std::copy_n(dtable + at * sizes.rows, sizes.rows, sums);
+          else
+            std::fill_n(sums, sizes.rows, neutralOf(state.kind));
           for (std::int64_t j = 0; j < sizes.count; ++j)
             if (std::int64_t row = state.rowOf(own[j]); state.isHeld(row))
               sums[row] =
@@ -157,7 +160,7 @@ void reduceStrip(ReduceKind kind, double *sums, const float *term,
 /// Scatters the rows of one entry of the batch.
 template <typename Index>
 void scatterRows(const GatherState &state, const float *dy,
-                 const Index *indices, float *dtable) {
+                 const Index *indices, float *dtable, bool adds) {
   const GatherSizes &sizes = state.sizes;
   PlacesByRow sorted(state, indices);
   std::int64_t inner = sizes.inner;
@@ -170,12 +173,16 @@ void scatterRows(const GatherState &state, const float *dy,
                 for (std::int64_t at = begin; at < end; ++at) {
                   std::int64_t outer = at / sizes.rows,
                                row = at - outer * sizes.rows;
+                  if (adds && sorted.begins[row] == sorted.begins[row + 1])
+                    continue;
                   const float *from = dy + outer * sizes.count * inner;
                   float *to = dtable + at * inner;
                   for (std::int64_t i = 0; i < inner; i += kStrip) {
                     std::int64_t width = std::min(kStrip, inner - i);
                     double sums[kStrip];
                     std::fill_n(sums, kStrip, neutralOf(state.kind));
+                    if (adds)
+                      std::copy_n(to + i, width, sums);
                     for (std::int64_t k = sorted.begins[row];
                          k < sorted.begins[row + 1]; ++k) {
                       const float *term = from + sorted.places[k] * inner + i;
@@ -190,14 +197,14 @@ void scatterRows(const GatherState &state, const float *dy,
 
 template <typename Index>
 void scatter(const GatherState &state, const float *dy, const Index *indices,
-             float *dtable) {
+             float *dtable, bool adds = false) {
   const GatherSizes &sizes = state.sizes;
   if (sizes.inner == 1)
-    return scatterElements(state, dy, indices, dtable);
+    return scatterElements(state, dy, indices, dtable, adds);
   std::int64_t row = sizes.outer * sizes.inner;
   for (std::int64_t b = 0; b < sizes.batch; ++b)
     scatterRows(state, dy + b * sizes.count * row, indices + b * sizes.count,
-                dtable + b * sizes.rows * row);
+                dtable + b * sizes.rows * row, adds);
 }
 
 } // namespace
@@ -249,20 +256,23 @@ ScatterAdd::ScatterAdd(Device &, const GatherSizes &sizes)
 
 template <typename Index>
 static void runScatter(const GatherState &state, Stream &stream,
-                       const float *dy, const Index *indices, float *dtable) {
-  stream.run("scatter_add", [&state, dy, indices, dtable] {
-    scatter(state, dy, indices, dtable);
+                       const float *dy, const Index *indices, float *dtable,
+                       Store store) {
+  stream.run("scatter_add", [=, &state] {
+    scatter(state, dy, indices, dtable, store == Store::add);
   });
 }
 
 void ScatterAdd::operator()(Stream &stream, const float *dy,
-                            const std::int64_t *indices, float *dtable) const {
-  runScatter(as<GatherState>(state), stream, dy, indices, dtable);
+                            const std::int64_t *indices, float *dtable,
+                            Store store) const {
+  runScatter(as<GatherState>(state), stream, dy, indices, dtable, store);
 }
 
 void ScatterAdd::operator()(Stream &stream, const float *dy,
-                            const std::int32_t *indices, float *dtable) const {
-  runScatter(as<GatherState>(state), stream, dy, indices, dtable);
+                            const std::int32_t *indices, float *dtable,
+                            Store store) const {
+  runScatter(as<GatherState>(state), stream, dy, indices, dtable, store);
 }
 
 ScatterReduce::ScatterReduce(Device &, const GatherSizes &sizes,

@@ -197,11 +197,12 @@ LayerNormGrad::LayerNormGrad(Device &, const LayerNormSizes &sizes)
 void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
                                const float *gamma, const float *dsum, float *dx,
                                void *dbranch, float *dgamma, float *dbeta,
-                               float *dbias) const {
+                               float *dbias, Store dgammaStore,
+                               Store dbetaStore, Store dbiasStore) const {
   const auto &sizes = as<LayerNormState>(state);
   Backward tensors{{dy, sizes.normalized}, s, gamma, dsum, dx,
                    {dbranch, sizes.branch}};
-  stream.run("layer_norm_grad", [&sizes, tensors, dgamma, dbeta, dbias] {
+  stream.run("layer_norm_grad", [=, &sizes] {
     const std::int64_t width = sizes.width, parts = sizes.parts;
     auto *partials = static_cast<float *>(workspace(sizes.workspace));
     auto stride = static_cast<std::int64_t>(
@@ -224,10 +225,13 @@ void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
                     sumPart(begin);
                 });
     if (dgamma)
-      sumColumns(partials, 0, parts, width, stride, false, dgamma);
+      sumColumns(partials, 0, parts, width, stride, dgammaStore == Store::add,
+                 dgamma);
     if (dbeta)
-      sumColumns(partials, width, parts, width, stride, false, dbeta);
+      sumColumns(partials, width, parts, width, stride,
+                 dbetaStore == Store::add, dbeta);
     if (dbias)
-      sumColumns(partials, 2 * width, parts, width, stride, false, dbias);
+      sumColumns(partials, 2 * width, parts, width, stride,
+                 dbiasStore == Store::add, dbias);
   });
 }

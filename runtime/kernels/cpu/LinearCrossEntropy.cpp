@@ -35,7 +35,7 @@ namespace {
 struct LossState final : Kernel::State {
   LossState(Device &device, const LinearCrossEntropySizes &sizes)
       : sizes(sizes), chunk(chooseChunk(sizes)),
-        products(device, sizes, chunk) {
+        products(device, sizes, chunk, chunk) {
     auto count = static_cast<std::size_t>(chunk * sizes.classes);
     logits = dlogits = cacheLines(products.workspaceBytes());
     if (sizes.factors != DType::f32)
@@ -112,7 +112,8 @@ void LinearCrossEntropy::operator()(Stream &stream, const void *x,
                                     const std::int64_t *labels,
                                     const float *factor, float *losses,
                                     void *dx, float *dw, float *dbias,
-                                    float weight) const {
+                                    float weight, Store dwStore,
+                                    Store dbiasStore) const {
   const auto &loss = as<LossState>(state);
   const std::int64_t classes = loss.sizes.classes;
   auto *base = static_cast<char *>(workspace(loss.workspace));
@@ -130,9 +131,21 @@ void LinearCrossEntropy::operator()(Stream &stream, const void *x,
                                             r * classes);
           });
       if (dbias)
-        sumColumns(dlogits, 0, rows, classes, classes, first > 0, dbias);
+        sumColumns(dlogits, 0, rows, classes, classes,
+                   first > 0 || dbiasStore == Store::add, dbias);
     });
   };
-  loss.products.run(stream, x, w, logits, base + loss.dlogits, dx, dw,
-                    differentiate);
+  const LinearCrossEntropySizes &sizes = loss.sizes;
+  const void *gradient = base + loss.dlogits;
+  forEachPiece(
+      sizes.rows, loss.chunk, [&](std::int64_t first, std::int64_t rows) {
+        const void *input = rowOf(sizes, x, sizes.factors, first);
+        loss.products.logits(stream, rows, input, w, logits);
+        differentiate(first, rows);
+        loss.products.inputGrad(stream, rows, gradient, w,
+                                rowOf(sizes, dx, sizes.inputGrad, first));
+        if (dw)
+          loss.products.weightGrad(stream, rows, input, gradient, dw,
+                                   first > 0 ? Store::add : dwStore);
+      });
 }

@@ -109,16 +109,20 @@ ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
 //===----------------------------------------------------------------------===//
 
 /// y[i] = scale * sum of x, or with kVariance of (x - mean[i])^2, over the
-/// terms of output i.
+/// terms of output i; with `adds`, y[i] plus that.
 template <bool kVariance, typename Element>
 static void sumTerms(const ReduceState &reduce, const Element *x,
-                     const float *mean, float *y) {
+                     const float *mean, float *y, bool adds = false) {
   const ReducePlan &plan = reduce.plan;
   float scale = reduce.scale;
+  auto finish = [=](std::int64_t i, double sum) {
+    auto own = static_cast<float>(scale * sum);
+    y[i] = adds ? y[i] + own : own;
+  };
   auto term = [mean](auto value, std::int64_t i) {
     return kVariance ? (value - mean[i]) * (value - mean[i]) : value;
   };
-  if (plan.outputs == 0)
+  if (plan.outputs == 0 || (plan.terms == 0 && adds))
     return;
   if (plan.terms == 0)
     return std::fill(y, y + plan.outputs, scale * 0.0f);
@@ -130,8 +134,8 @@ static void sumTerms(const ReduceState &reduce, const Element *x,
             value -= load(mean + output, lanes);
           return ColumnSums<1>::Terms{kVariance ? value * value : value};
         },
-        [y, scale](std::int64_t output, ColumnSums<1>::Sums sums) {
-          y[output] = static_cast<float>(scale * sums[0]);
+        [finish](std::int64_t output, ColumnSums<1>::Sums sums) {
+          finish(output, sums[0]);
         });
   if (plan.innerReduced) {
     parallelFor(
@@ -146,7 +150,7 @@ static void sumTerms(const ReduceState &reduce, const Element *x,
                   sum.add(
                       plan.inner, [&](Vector v) { return term(v, i); }, row);
                 });
-            y[i] = static_cast<float>(scale * sum.total());
+            finish(i, sum.total());
           }
         });
     return;
@@ -170,7 +174,7 @@ static void sumTerms(const ReduceState &reduce, const Element *x,
                                                     output + j);
                                 });
                   for (std::int64_t j = 0; j < width; ++j)
-                    y[output + j] = static_cast<float>(scale * sums[j]);
+                    finish(output + j, sums[j]);
                 }
               });
 }
@@ -209,11 +213,12 @@ static void foldTerms(const ReduceState &reduce, const Element *x, float *y,
 }
 
 template <typename Element>
-static void reduceTerms(const ReduceState &reduce, const Element *x, float *y) {
+static void reduceTerms(const ReduceState &reduce, const Element *x, float *y,
+                        Store store) {
   constexpr float kInfinity = std::numeric_limits<float>::infinity();
   switch (reduce.kind) {
   case ReduceKind::sum:
-    return sumTerms<false>(reduce, x, /*mean=*/nullptr, y);
+    return sumTerms<false>(reduce, x, /*mean=*/nullptr, y, store == Store::add);
   case ReduceKind::max:
     return foldTerms(reduce, x, y, -kInfinity, [](float best, float value) {
       return isBetter(value, best) ? value : best;
@@ -234,11 +239,14 @@ Reduce::Reduce(Device &, ReduceKind kind, Dims shape, Dims axes, float scale,
     : Kernel(reserved(std::make_unique<ReduceState>("reduce", kind, shape, axes,
                                                     scale, input))) {}
 
-void Reduce::operator()(Stream &stream, const void *x, float *y) const {
+void Reduce::operator()(Stream &stream, const void *x, float *y,
+                        Store store) const {
   const auto &reduce = as<ReduceState>(state);
-  stream.run("reduce", [&reduce, x, y] {
-    withElements(reduce.input, x,
-                 [&](auto *elements) { reduceTerms(reduce, elements, y); });
+  checkStore("reduce", store, reduce.kind == ReduceKind::sum);
+  stream.run("reduce", [&reduce, x, y, store] {
+    withElements(reduce.input, x, [&](auto *elements) {
+      reduceTerms(reduce, elements, y, store);
+    });
   });
 }
 

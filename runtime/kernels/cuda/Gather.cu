@@ -7,15 +7,21 @@
 //===----------------------------------------------------------------------===//
 //
 // Gathering gives each element of y a thread. The gradient first sorts the
-// places by index, so that each element of the table is summed by one thread,
-// in the order of the places and without atomics. The sort is a merge sort in
-// which every element finds its new place by itself, from the number of smaller
-// elements in the run that its own is merged with.
+// places by index, so that sums need no atomics and have a fixed order. The
+// sort is a merge sort in which every element finds its new place by itself,
+// from the number of smaller elements in the run that its own is merged with.
+//
+// An index such as the padding token may fill most of a batch. The sorted
+// places are therefore cut into segments, and those with only one index are
+// summed in parallel first. A row then adds up these sums and the places around
+// them.
 //
 //===----------------------------------------------------------------------===//
 
 #include "../Elements.h"
+#include "Fill.h"
 #include "KernelState.h"
+#include "Packs.h"
 #include "device/cuda/CudaDevice.h"
 
 #include <limits>
@@ -188,46 +194,148 @@ __global__ void mergeKernel(Sorted from, Sorted to, std::int64_t count,
   }
 }
 
-/// begins[v] is where the places of row v begin, for v up to `rows`.
-__global__ void beginsKernel(const int *sorted, std::int64_t count,
-                             std::int64_t rows, int *begins) {
-  for (std::int64_t v = cuda::firstIndex(); v <= rows; v += cuda::indexStride())
-    begins[v] = static_cast<int>(
-        countBefore(sorted, count, static_cast<int>(v), /*equalToo=*/false));
+//===----------------------------------------------------------------------===//
+// Sums of rows
+//===----------------------------------------------------------------------===//
+
+/// Places of a segment. With about the root of their number, a thread adds as
+/// many segments as single places in the worst case.
+std::int64_t segmentOf(const GatherSizes &sizes) {
+  std::int64_t length = 32;
+  while (2 * length * length < sizes.batch * sizes.count)
+    length *= 2;
+  return length;
 }
 
-/// In a batch `begins` would be as large as the table, so rows are searched
-/// for.
-__global__ void reduceRowsKernel(GatherSizes sizes, ReduceKind kind,
-                                 std::int64_t elements, const int *begins,
-                                 Sorted sorted, const float *dy,
-                                 float *dtable) {
-  std::int64_t count = sizes.batch * sizes.count;
-  for (std::int64_t i = cuda::firstIndex(); i < elements;
-       i += cuda::indexStride()) {
-    std::int64_t at = i / sizes.inner, within = i - at * sizes.inner;
-    std::int64_t outer = at / sizes.rows, entry = outer / sizes.outer;
-    auto row = static_cast<int>(at - (outer - entry) * sizes.rows);
-    std::int64_t k = sizes.batch == 1 ? begins[row]
-                                      : countBefore(sorted.rows, count, row,
-                                                    /*equalToo=*/false);
-    double value = neutralOf(kind);
-    for (; k < count && sorted.rows[k] == row; ++k) {
-      std::int64_t place = (outer - entry) * sizes.count + sorted.places[k];
-      value = reducePair(kind, value, dy[place * sizes.inner + within]);
-    }
-    dtable[i] = static_cast<float>(value);
+/// What both kernels work on. A thread has kCount neighbours of a row.
+struct RowSums {
+  GatherSizes sizes;
+  ReduceKind kind;
+  Sorted sorted;
+  std::int64_t segment;
+  const float *dy;
+  /// [segments, outer, inner]; set for the segments that `isUniform`.
+  double *partials;
+
+  /// Where a thread works: which of the places or segments, and where in a row.
+  struct Position {
+    std::int64_t index, outer, within;
+  };
+
+  template <int kCount> __device__ Position positionOf(std::int64_t i) const {
+    std::int64_t at = i * kCount / sizes.inner;
+    return {at / sizes.outer, at % sizes.outer, i * kCount - at * sizes.inner};
   }
+  __device__ std::int64_t places() const { return sizes.batch * sizes.count; }
+  __device__ bool isHeld(std::int64_t k) const {
+    return sorted.rows[k] < sizes.batch * sizes.rows;
+  }
+  /// Whether a segment of one index begins at the sorted place `k`.
+  __device__ bool isUniform(std::int64_t k) const {
+    return (k & (segment - 1)) == 0 && k + segment <= places() &&
+           sorted.rows[k + segment - 1] == sorted.rows[k];
+  }
+  /// The offset in a tensor of [batch, outer, size, inner], where `index`
+  /// counts through the batch.
+  __device__ std::int64_t offsetOf(int index, std::int64_t size,
+                                   const Position &at) const {
+    std::int64_t entry = sizes.batch == 1 ? 0 : index / size;
+    return ((entry * (sizes.outer - 1) + at.outer) * size + index) *
+               sizes.inner +
+           at.within;
+  }
+  __device__ double *partialOf(std::int64_t k, const Position &at) const {
+    return partials + (k / segment * sizes.outer + at.outer) * sizes.inner +
+           at.within;
+  }
+  template <int kCount>
+  __device__ void addPlace(std::int64_t k, const Position &at,
+                           double (&sums)[kCount]) const {
+    auto term = *reinterpret_cast<const Pack<kCount> *>(
+        dy + offsetOf(sorted.places[k], sizes.count, at));
+#pragma unroll
+    for (int j = 0; j < kCount; ++j)
+      sums[j] = reducePair(kind, sums[j], term.at[j]);
+  }
+};
+
+template <int kCount>
+__global__ void sumSegmentsKernel(RowSums all, std::int64_t threads) {
+  for (std::int64_t i = cuda::firstIndex(); i < threads;
+       i += cuda::indexStride()) {
+    RowSums::Position at = all.positionOf<kCount>(i);
+    std::int64_t first = at.index * all.segment;
+    if (!all.isHeld(first) || !all.isUniform(first))
+      continue;
+    double sums[kCount];
+#pragma unroll
+    for (int j = 0; j < kCount; ++j)
+      sums[j] = neutralOf(all.kind);
+    for (std::int64_t k = first; k < first + all.segment; ++k)
+      all.addPlace(k, at, sums);
+#pragma unroll
+    for (int j = 0; j < kCount; ++j)
+      all.partialOf(first, at)[j] = sums[j];
+  }
+}
+
+/// The threads of each row's first place combine all its places with `dtable`.
+template <int kCount>
+__global__ void sumRowsKernel(RowSums all, std::int64_t threads,
+                              float *dtable) {
+  for (std::int64_t i = cuda::firstIndex(); i < threads;
+       i += cuda::indexStride()) {
+    RowSums::Position at = all.positionOf<kCount>(i);
+    std::int64_t k = at.index;
+    const int row = all.sorted.rows[k];
+    if (!all.isHeld(k) || (k > 0 && all.sorted.rows[k - 1] == row))
+      continue;
+    auto *to = reinterpret_cast<Pack<kCount> *>(
+        dtable + all.offsetOf(row, all.sizes.rows, at));
+    Pack<kCount> pack = *to;
+    double sums[kCount];
+#pragma unroll
+    for (int j = 0; j < kCount; ++j)
+      sums[j] = pack.at[j];
+    while (k < all.places() && all.sorted.rows[k] == row) {
+      if (!all.isUniform(k)) {
+        all.addPlace(k++, at, sums);
+        continue;
+      }
+#pragma unroll
+      for (int j = 0; j < kCount; ++j)
+        sums[j] = reducePair(all.kind, sums[j], all.partialOf(k, at)[j]);
+      k += all.segment;
+    }
+#pragma unroll
+    for (int j = 0; j < kCount; ++j)
+      pack.at[j] = static_cast<float>(sums[j]);
+    *to = pack;
+  }
+}
+
+template <int kCount>
+void sumRows(Stream &stream, const RowSums &all, float *dtable) {
+  const GatherSizes &sizes = all.sizes;
+  std::int64_t places = sizes.batch * sizes.count;
+  std::int64_t each = sizes.outer * sizes.inner / kCount;
+  std::int64_t threads = places / all.segment * each;
+  cuda::launch(sumSegmentsKernel<kCount>, cuda::blocksFor(threads),
+               cuda::kThreads, 0, stream, all, threads);
+  cuda::launch(sumRowsKernel<kCount>, cuda::blocksFor(places * each),
+               cuda::kThreads, 0, stream, all, places * each, dtable);
 }
 
 /// The parts of the workspace.
 struct Space {
   Sorted now, next;
-  int *begins;
+  double *partials;
 
   static std::size_t bytes(const GatherSizes &sizes) {
-    return 4 * aligned(sizes.batch * sizes.count * sizeof(int)) +
-           aligned((sizes.rows + 1) * sizeof(int));
+    std::int64_t places = sizes.batch * sizes.count;
+    return 4 * aligned(places * sizeof(int)) + places / segmentOf(sizes) *
+                                                   sizes.outer * sizes.inner *
+                                                   sizeof(double);
   }
 
   Space(const GatherSizes &sizes, void *memory) {
@@ -241,7 +349,7 @@ struct Space {
     now.places = take(sizes.batch * sizes.count);
     next.rows = take(sizes.batch * sizes.count);
     next.places = take(sizes.batch * sizes.count);
-    begins = take(sizes.rows + 1);
+    partials = reinterpret_cast<double *>(at);
   }
 };
 
@@ -328,7 +436,8 @@ static std::unique_ptr<ScatterState> prepareScatter(const char *kernel,
 
 template <typename Index>
 static void runScatter(const ScatterState &scatter, Stream &stream,
-                       const float *dy, const Index *indices, float *dtable) {
+                       const float *dy, const Index *indices, float *dtable,
+                       Store store = Store::overwrite) {
   stream.run(scatter.name, [&] {
     const GatherSizes &sizes = scatter.sizes;
     std::int64_t count = sizes.batch * sizes.count;
@@ -342,15 +451,15 @@ static void runScatter(const ScatterState &scatter, Stream &stream,
                    stream, space.now, space.next, count, width);
       std::swap(space.now, space.next);
     }
-    if (sizes.batch == 1)
-      cuda::launch(beginsKernel, cuda::blocksFor(sizes.rows + 1),
-                   cuda::kThreads, 0, stream, space.now.rows, count, sizes.rows,
-                   space.begins);
-    std::int64_t elements =
-        sizes.batch * sizes.outer * sizes.rows * sizes.inner;
-    cuda::launch(reduceRowsKernel, cuda::blocksFor(elements), cuda::kThreads, 0,
-                 stream, sizes, scatter.kind, elements, space.begins, space.now,
-                 dy, dtable);
+    if (store == Store::overwrite)
+      fill(stream, static_cast<float>(neutralOf(scatter.kind)), dtable,
+           sizes.batch * sizes.outer * sizes.rows * sizes.inner);
+    RowSums all{sizes, scatter.kind,  space.now, segmentOf(sizes),
+                dy,    space.partials};
+    if (areFours(sizes.inner, {dy, dtable}))
+      sumRows<4>(stream, all, dtable);
+    else
+      sumRows<1>(stream, all, dtable);
   });
 }
 
@@ -358,13 +467,15 @@ ScatterAdd::ScatterAdd(Device &device, const GatherSizes &sizes)
     : Kernel(reserved(device, prepareScatter("scatter_add", sizes))) {}
 
 void ScatterAdd::operator()(Stream &stream, const float *dy,
-                            const std::int64_t *indices, float *dtable) const {
-  runScatter(as<ScatterState>(state), stream, dy, indices, dtable);
+                            const std::int64_t *indices, float *dtable,
+                            Store store) const {
+  runScatter(as<ScatterState>(state), stream, dy, indices, dtable, store);
 }
 
 void ScatterAdd::operator()(Stream &stream, const float *dy,
-                            const std::int32_t *indices, float *dtable) const {
-  runScatter(as<ScatterState>(state), stream, dy, indices, dtable);
+                            const std::int32_t *indices, float *dtable,
+                            Store store) const {
+  runScatter(as<ScatterState>(state), stream, dy, indices, dtable, store);
 }
 
 static std::unique_ptr<Kernel::State>

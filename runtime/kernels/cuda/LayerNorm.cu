@@ -177,8 +177,12 @@ __global__ void layerNormGradKernel(LayerNormSizes sizes, Backward t,
 /// An operation of Reduction.h.
 struct SumPartials {
   using Value = double;
+  struct Output {
+    float *y;
+    Store how;
+  };
   const float *partials;
-  float *dgamma, *dbeta, *dbias;
+  Output dgamma, dbeta, dbias;
   std::int64_t width;
 
   __device__ Value start() const { return 0.0; }
@@ -187,8 +191,17 @@ struct SumPartials {
   }
   __device__ Value combine(Value a, Value b) const { return a + b; }
   __device__ void store(std::int64_t output, Value value) const {
-    if (float *y = output < width ? dgamma : output < 2 * width ? dbeta : dbias)
-      y[output % width] = static_cast<float>(value);
+    if (output < width)
+      put(dgamma, output, value);
+    else if (output < 2 * width)
+      put(dbeta, output - width, value);
+    else
+      put(dbias, output - 2 * width, value);
+  }
+  __device__ static void put(Output to, std::int64_t i, Value value) {
+    if (to.y)
+      to.y[i] =
+          static_cast<float>(to.how == Store::add ? to.y[i] + value : value);
   }
 };
 
@@ -244,7 +257,8 @@ LayerNormGrad::LayerNormGrad(Device &device, const LayerNormSizes &sizes)
 void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
                                const float *gamma, const float *dsum, float *dx,
                                void *dbranch, float *dgamma, float *dbeta,
-                               float *dbias) const {
+                               float *dbias, Store dgammaStore,
+                               Store dbetaStore, Store dbiasStore) const {
   const auto &grad = as<LayerNormGradState>(state);
   const LayerNormSizes &sizes = grad.sizes;
   stream.run("layer_norm_grad", [&] {
@@ -263,6 +277,10 @@ void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
                  partials);
     if (sumsRows)
       reduce(stream, grad.plan,
-             SumPartials{partials, dgamma, dbeta, dbias, sizes.width});
+             SumPartials{partials,
+                         {dgamma, dgammaStore},
+                         {dbeta, dbetaStore},
+                         {dbias, dbiasStore},
+                         sizes.width});
   });
 }

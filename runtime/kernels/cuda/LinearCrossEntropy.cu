@@ -7,16 +7,17 @@
 //===----------------------------------------------------------------------===//
 //
 // A block takes a row of logits: one pass finds its maximum and its sum of
-// exponentials, a second writes its gradient. Tensor cores are several times
-// faster on rows of 16 bytes, so with 16-bit factors a class count such as
-// 50257 is padded to a multiple of 8, in copies of w and dw.
+// exponentials, a second writes its gradient. LossHeadPlan.h says how
+// rows and classes are divided.
 //
 //===----------------------------------------------------------------------===//
 
 #include "../LossProducts.h"
 #include "Lanes.h"
+#include "LossHeadPlan.h"
 #include "Packs.h"
 #include "Reduction.h"
+#include "Relayout.h"
 
 #include <cfloat>
 #include <cmath>
@@ -28,26 +29,41 @@ namespace {
 
 constexpr unsigned kMostThreads = 1024;
 
-/// Bytes of the workspace for a chunk's logits with their gradient, and for the
-/// padded copies.
-constexpr std::int64_t kMostLogits = 320 << 20, kMostCopies = 320 << 20;
+/// A matrix of [rows, padded], stored as one dense matrix for each piece of the
+/// classes.
+struct Pieces {
+  std::int64_t rows, padded, fullWidth;
 
-/// The rows of a chunk, `stride` elements apart.
-struct Logits {
-  std::int64_t rows, classes, stride;
+  /// Of the piece that begins at class `begin`.
+  __device__ std::int64_t widthAt(std::int64_t begin) const {
+    return padded - begin < fullWidth ? padded - begin : fullWidth;
+  }
+  /// Class c of the row lies at this offset plus c.
+  __device__ std::int64_t rowAt(std::int64_t begin, std::int64_t row) const {
+    return begin * rows + row * widthAt(begin) - begin;
+  }
+};
+
+struct Logits : Pieces {
+  std::int64_t classes;
   const float *values, *bias;
 
-  /// With the bias, and -infinity in the padding.
+  /// With the bias, and -infinity in the padding. `offset` is from `rowAt`.
   template <int kCount>
-  __device__ Pack<kCount> load(std::int64_t row, std::int64_t c) const {
-    auto pack =
-        *reinterpret_cast<const Pack<kCount> *>(values + row * stride + c);
+  __device__ Pack<kCount> load(std::int64_t offset, std::int64_t c) const {
+    auto pack = *reinterpret_cast<const Pack<kCount> *>(values + (offset + c));
 #pragma unroll
     for (int k = 0; k < kCount; ++k)
       pack.at[k] = c + k >= classes ? -INFINITY
                                     : pack.at[k] + (bias ? bias[c + k] : 0.0f);
     return pack;
   }
+};
+
+/// The gradient of a chunk, in which the logits at hand begin at `firstRow`.
+struct Gradient : Pieces {
+  std::int64_t firstRow;
+  Packs values;
 };
 
 /// A maximum and the sum of e^(x - maximum). The maximum is never below the
@@ -60,6 +76,17 @@ struct Spread {
       sum *= expf(maximum - other);
       maximum = other;
     }
+  }
+
+  template <int kCount> __device__ void add(Pack<kCount> pack) {
+    float largest = pack.at[0];
+#pragma unroll
+    for (int k = 1; k < kCount; ++k)
+      largest = fmaxf(largest, pack.at[k]);
+    raise(largest);
+#pragma unroll
+    for (int k = 0; k < kCount; ++k)
+      sum += expf(pack.at[k] - maximum);
   }
 };
 
@@ -79,7 +106,7 @@ __device__ Spread combineWarp(Spread spread) {
 template <int kCount>
 __global__ void __launch_bounds__(kMostThreads)
     lossKernel(Logits logits, const std::int64_t *labels, const float *factor,
-               float scale, float weight, float *losses, Packs dlogits) {
+               float scale, float weight, float *losses, Gradient dlogits) {
   __shared__ Spread spreads[kWarp];
   const std::int64_t first = std::int64_t(threadIdx.x) * kCount;
   const std::int64_t step = std::int64_t(blockDim.x) * kCount;
@@ -88,18 +115,19 @@ __global__ void __launch_bounds__(kMostThreads)
   for (std::int64_t row = blockIdx.x; row < logits.rows; row += gridDim.x) {
     std::int64_t label = labels[row];
     bool counts = label >= 0 && label < logits.classes;
-    float own = counts ? logits.load<1>(row, label).at[0] : 0.0f;
+    float own = 0.0f;
+    if (counts)
+      own = logits
+                .load<1>(logits.rowAt(label - label % logits.fullWidth, row),
+                         label)
+                .at[0];
     Spread spread{-FLT_MAX, 0.0f};
-    for (std::int64_t c = first; counts && c < logits.stride; c += step) {
-      Pack<kCount> pack = logits.load<kCount>(row, c);
-      float maximum = pack.at[0];
-#pragma unroll
-      for (int k = 1; k < kCount; ++k)
-        maximum = fmaxf(maximum, pack.at[k]);
-      spread.raise(maximum);
-#pragma unroll
-      for (int k = 0; k < kCount; ++k)
-        spread.sum += expf(pack.at[k] - spread.maximum);
+    for (std::int64_t begin = 0; counts && begin < logits.padded;
+         begin += logits.fullWidth) {
+      std::int64_t from = logits.rowAt(begin, row);
+      std::int64_t end = begin + logits.widthAt(begin);
+      for (std::int64_t c = begin + first; c < end; c += step)
+        spread.add(logits.load<kCount>(from, c));
     }
     spread = combineWarp(spread);
     if (lane == 0)
@@ -112,16 +140,22 @@ __global__ void __launch_bounds__(kMostThreads)
       losses[row] =
           counts ? weight * (logf(spread.sum) + (spread.maximum - own)) : 0.0f;
     float share = scale / spread.sum;
-    for (std::int64_t c = first; c < logits.stride; c += step) {
-      Pack<kCount> pack = {};
-      if (counts) {
-        pack = logits.load<kCount>(row, c);
+    for (std::int64_t begin = 0; begin < logits.padded;
+         begin += logits.fullWidth) {
+      std::int64_t from = logits.rowAt(begin, row);
+      std::int64_t to = dlogits.rowAt(begin, dlogits.firstRow + row);
+      std::int64_t end = begin + logits.widthAt(begin);
+      for (std::int64_t c = begin + first; c < end; c += step) {
+        Pack<kCount> pack = {};
+        if (counts) {
+          pack = logits.load<kCount>(from, c);
 #pragma unroll
-        for (int k = 0; k < kCount; ++k)
-          pack.at[k] = expf(pack.at[k] - spread.maximum) * share -
-                       (c + k == label ? scale : 0.0f);
+          for (int k = 0; k < kCount; ++k)
+            pack.at[k] = expf(pack.at[k] - spread.maximum) * share -
+                         (c + k == label ? scale : 0.0f);
+        }
+        dlogits.values.store(to + c, pack);
       }
-      dlogits.store(row * logits.stride + c, pack);
     }
   }
 }
@@ -129,99 +163,243 @@ __global__ void __launch_bounds__(kMostThreads)
 /// An operation of Reduction.h.
 struct SumRows {
   using Value = double;
+  using Term = float;
   Packs dlogits;
   float *dbias;
   std::int64_t classes;
-  bool accumulate;
+  Store how;
 
   __device__ Value start() const { return 0.0; }
-  __device__ Value term(std::int64_t offset, std::int64_t) const {
-    return dlogits.load<1>(offset).at[0];
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
+                                       int) const {
+    Pack<kCount> pack = dlogits.load<kCount>(offset);
+    Terms<kCount, Term> all;
+#pragma unroll
+    for (int k = 0; k < kCount; ++k)
+      all.at[k] = pack.at[k];
+    return all;
   }
-  __device__ Value combine(Value a, Value b) const { return a + b; }
+  template <typename T> __device__ T combine(T a, T b) const { return a + b; }
   __device__ void store(std::int64_t c, Value value) const {
     if (c < classes)
-      dbias[c] = static_cast<float>(value + (accumulate ? dbias[c] : 0.0f));
+      dbias[c] =
+          static_cast<float>(how == Store::add ? dbias[c] + value : value);
   }
 };
 
-/// Copies rows into rows of another width, which end in zeros if they are
-/// wider.
+/// Where a piece lies in a matrix like w, whose rows are `stride` apart, and
+/// the `width` of these rows in its padded copy.
+struct Staging {
+  std::int64_t rows, offset, length, stride, width;
+};
+
 template <typename T>
-__global__ void resizeKernel(std::int64_t rows, std::int64_t fromWidth,
-                             std::int64_t toWidth, const T *from, T *to) {
-  for (std::int64_t row = blockIdx.y; row < rows; row += gridDim.y)
-    for (std::int64_t i = cuda::firstIndex(); i < toWidth;
+__global__ void stageKernel(Staging at, const T *w, T *copy) {
+  for (std::int64_t row = blockIdx.y; row < at.rows; row += gridDim.y)
+    for (std::int64_t i = cuda::firstIndex(); i < at.width;
          i += cuda::indexStride())
-      to[row * toWidth + i] = i < fromWidth ? from[row * fromWidth + i] : T(0);
+      copy[row * at.width + i] =
+          i < at.length ? w[at.offset + row * at.stride + i] : T(0);
 }
 
-/// Copies a matrix like w into one with another count of classes.
-template <typename T>
-void resize(Stream &stream, const LinearCrossEntropySizes &sizes,
-            std::int64_t fromClasses, std::int64_t toClasses, const void *from,
-            void *to) {
-  std::int64_t rows = sizes.transposed ? 1 : sizes.depth;
-  std::int64_t inner = sizes.transposed ? sizes.depth : 1;
-  dim3 grid(
-      cuda::blocksFor(toClasses * inner, 4 * std::int64_t(cuda::kThreads)),
-      static_cast<unsigned>(std::min(rows, kBusyBlocks)));
-  stream.run("linear_cross_entropy", [&] {
-    cuda::launch(resizeKernel<T>, grid, cuda::kThreads, 0, stream, rows,
-                 fromClasses * inner, toClasses * inner,
-                 static_cast<const T *>(from), static_cast<T *>(to));
-  });
+__global__ void unstageKernel(Staging at, const float *copy, float *dw,
+                              Store store) {
+  for (std::int64_t row = blockIdx.y; row < at.rows; row += gridDim.y)
+    for (std::int64_t i = cuda::firstIndex(); i < at.length;
+         i += cuda::indexStride()) {
+      float &to = dw[at.offset + row * at.stride + i];
+      float term = copy[row * at.width + i];
+      to = store == Store::add ? to + term : term;
+    }
 }
 
-LinearCrossEntropySizes pad(LinearCrossEntropySizes sizes) {
-  checkLinearCrossEntropy(sizes, /*hasF16=*/true);
-  if (sizes.factors != DType::f32 &&
-      6 * sizes.classes * sizes.depth <= kMostCopies)
-    sizes.classes = (sizes.classes + 7) / 8 * 8;
-  return sizes;
-}
+using Piece = LossHeadPlan::Piece;
 
-std::int64_t chooseChunk(const LinearCrossEntropySizes &sizes) {
-  std::int64_t bytes = std::max<std::int64_t>(sizes.classes, 1) *
-                       (sizes.factors == DType::f32 ? 4 : 6);
-  return rowsOfChunk(sizes, kMostLogits / bytes);
+ReducePlan sumOfRows(std::int64_t rows, std::int64_t width) {
+  return ReducePlan("linear_cross_entropy", {rows, width}, {0});
 }
 
 struct LossState final : Kernel::State {
   LossState(Device &device, const LinearCrossEntropySizes &sizes)
-      : classes(sizes.classes), padded(pad(sizes)), chunk(chooseChunk(padded)),
-        products(device, padded, chunk), whole(sumOfRows(chunk)),
-        rest(sumOfRows(chunk > 0 ? sizes.rows % chunk : 0)) {
-    workspace = std::max({products.workspaceBytes(),
-                          whole.workspaceBytes(sizeof(SumRows::Value)),
-                          rest.workspaceBytes(sizeof(SumRows::Value))});
+      : sizes(sizes), plan(sizes) {
+    for (const Piece &piece : plan.pieces)
+      prepare(device, piece.width);
     auto take = [&](std::int64_t count, DType type) {
       std::size_t offset = aligned(workspace);
       workspace = offset + count * sizeOf(type);
       return offset;
     };
-    logits = dlogits = take(chunk * padded.classes, DType::f32);
+    logits = dlogits = take(plan.part * plan.padded, DType::f32);
     if (sizes.factors != DType::f32)
-      dlogits = take(chunk * padded.classes, sizes.factors);
-    if (isPadded()) {
-      w = take(padded.classes * sizes.depth, sizes.factors);
-      dw = take(padded.classes * sizes.depth, DType::f32);
-    }
+      dlogits = take(plan.chunk * plan.padded, sizes.factors);
+    w = take(plan.stagedWidth * sizes.depth, sizes.factors);
+    dw = take(plan.stagedWidth * sizes.depth, DType::f32);
+    dx = take(plan.stagesInputGrad ? plan.chunk * sizes.depth : 0, DType::f32);
   }
 
-  bool isPadded() const { return padded.classes != classes; }
-  ReducePlan sumOfRows(std::int64_t rows) const {
-    return ReducePlan("linear_cross_entropy", {rows, padded.classes}, {0});
+  /// Prepares the matmuls and the sums of the pieces with this width.
+  void prepare(Device &device, std::int64_t width) {
+    LinearCrossEntropySizes own = sizes;
+    own.classes = width;
+    if (plan.stagesInputGrad)
+      own.inputGrad = DType::f32;
+    auto made = products.try_emplace(width, device, own, plan.chunk, plan.part,
+                                     /*addsToDx=*/plan.pieces.size() > 1);
+    workspace = std::max(workspace, made.first->second.workspaceBytes());
+    forEachPiece(sizes.rows, plan.chunk, [&](std::int64_t, std::int64_t rows) {
+      workspace = std::max(
+          workspace,
+          sumOfRows(rows, width).workspaceBytes(sizeof(SumRows::Value)));
+    });
   }
 
-  std::int64_t classes;
-  LinearCrossEntropySizes padded;
-  std::int64_t chunk;
-  LossProducts products;
-  /// Of dbias, for a whole chunk and for a shorter last one.
-  ReducePlan whole, rest;
+  LinearCrossEntropySizes sizes;
+  LossHeadPlan plan;
+  /// By the width of a piece.
+  std::map<std::int64_t, LossProducts> products;
   /// Offsets in the workspace.
-  std::size_t logits = 0, dlogits = 0, w = 0, dw = 0;
+  std::size_t logits = 0, dlogits = 0, w = 0, dw = 0, dx = 0;
+};
+
+/// Queues the work of one call.
+struct LossCall {
+  void run() const {
+    const Piece &last = plan.pieces.back();
+    if (plan.keepsCopies)
+      stage(last);
+    forEachPiece(sizes.rows, plan.chunk,
+                 [&](std::int64_t first, std::int64_t rows) {
+                   forEachPiece(rows, plan.part,
+                                [&](std::int64_t begin, std::int64_t some) {
+                                  differentiate(first, rows, begin, some);
+                                });
+                   for (const Piece &piece : plan.pieces)
+                     multiplyGradients(piece, first, rows);
+                   if (plan.stagesInputGrad)
+                     stream.run(kName, [&] {
+                       convert(stream, rows * sizes.depth, DType::f32,
+                               base + loss.dx, sizes.inputGrad,
+                               rowOf(sizes, dx, sizes.inputGrad, first));
+                     });
+                 });
+    if (plan.keepsCopies && dw)
+      unstage(last, dwStore);
+  }
+
+  /// Writes the losses and the gradient of `some` rows, from row `begin` of the
+  /// chunk of `rows` that begins at `first`.
+  void differentiate(std::int64_t first, std::int64_t rows, std::int64_t begin,
+                     std::int64_t some) const {
+    float *logits = floatsAt(loss.logits);
+    first += begin;
+    for (const Piece &piece : plan.pieces)
+      loss.products.at(piece.width)
+          .logits(stream, some, rowOf(sizes, x, sizes.factors, first),
+                  weightsOf(piece), logits + piece.begin * some);
+    stream.run(kName, [&] {
+      // Wide rows take large blocks: with fewer rows under way, more of them
+      // are still in the cache for the second pass.
+      unsigned threads = plan.padded >= 8192  ? kMostThreads
+                         : plan.padded >= 512 ? cuda::kThreads
+                                              : kWarp;
+      std::int64_t width = plan.pieces.front().width;
+      cuda::launch(
+          plan.padded % 4 == 0 ? lossKernel<4> : lossKernel<1>,
+          cuda::blocksFor(some, 1), threads, 0, stream,
+          Logits{{some, plan.padded, width}, sizes.classes, logits, bias},
+          labels + first, factor, sizes.scale, weight, losses + first,
+          Gradient{{rows, plan.padded, width},
+                   begin,
+                   Packs(base + loss.dlogits, sizes.factors)});
+    });
+  }
+
+  /// Adds what a piece of the chunk at `first` gives dx, dw and dbias.
+  void multiplyGradients(const Piece &piece, std::int64_t first,
+                         std::int64_t rows) const {
+    const LossProducts &products = loss.products.at(piece.width);
+    const void *dlogits =
+        base + loss.dlogits + piece.begin * rows * sizeOf(sizes.factors);
+    auto inChunk = [&](Store store) { return first > 0 ? Store::add : store; };
+    if (dbias)
+      stream.run(kName, [&] {
+        reduce(stream, sumOfRows(rows, piece.width),
+               SumRows{Packs(dlogits, sizes.factors), dbias + piece.begin,
+                       piece.classes, inChunk(dbiasStore)});
+      });
+    products.inputGrad(stream, rows, dlogits, weightsOf(piece),
+                       plan.stagesInputGrad
+                           ? base + loss.dx
+                           : rowOf(sizes, dx, sizes.inputGrad, first),
+                       piece.begin > 0 ? Store::add : Store::overwrite);
+    if (!dw)
+      return;
+    const void *input = rowOf(sizes, x, sizes.factors, first);
+    if (!piece.isStaged)
+      return products.weightGrad(stream, rows, input, dlogits, dw,
+                                 inChunk(dwStore));
+    products.weightGrad(stream, rows, input, dlogits, floatsAt(loss.dw),
+                        plan.keepsCopies ? inChunk(Store::overwrite)
+                                         : Store::overwrite);
+    if (!plan.keepsCopies)
+      unstage(piece, inChunk(dwStore));
+  }
+
+  /// A piece that is not staged begins where w does.
+  const void *weightsOf(const Piece &piece) const {
+    if (piece.isStaged && !plan.keepsCopies)
+      stage(piece);
+    return piece.isStaged ? base + loss.w : w;
+  }
+
+  template <typename Function, typename... Arguments>
+  void launchOn(const Piece &piece, Function kernel,
+                const Arguments &...arguments) const {
+    std::int64_t inner = sizes.transposed ? sizes.depth : 1;
+    Staging at{sizes.transposed ? 1 : sizes.depth, piece.begin * inner,
+               piece.classes * inner, sizes.classes, piece.width * inner};
+    dim3 grid(cuda::blocksFor(at.width, 4 * std::int64_t(cuda::kThreads)),
+              static_cast<unsigned>(std::min(at.rows, kBusyBlocks)));
+    stream.run(kName, [&] {
+      cuda::launch(kernel, grid, cuda::kThreads, 0, stream, at, arguments...);
+    });
+  }
+
+  void stage(const Piece &piece) const {
+    if (sizes.factors == DType::f32)
+      launchOn(piece, stageKernel<float>, static_cast<const float *>(w),
+               floatsAt(loss.w));
+    else
+      launchOn(piece, stageKernel<std::uint16_t>,
+               static_cast<const std::uint16_t *>(w),
+               reinterpret_cast<std::uint16_t *>(base + loss.w));
+  }
+
+  void unstage(const Piece &piece, Store store) const {
+    launchOn(piece, unstageKernel, floatsAt(loss.dw), dw, store);
+  }
+
+  float *floatsAt(std::size_t offset) const {
+    return reinterpret_cast<float *>(base + offset);
+  }
+
+  static constexpr const char *kName = "linear_cross_entropy";
+
+  Stream &stream;
+  const LossState &loss;
+  const void *x, *w;
+  const float *bias;
+  const std::int64_t *labels;
+  const float *factor;
+  float *losses;
+  void *dx;
+  float *dw, *dbias;
+  float weight;
+  Store dwStore, dbiasStore;
+  const LinearCrossEntropySizes &sizes = loss.sizes;
+  const LossHeadPlan &plan = loss.plan;
+  char *base = static_cast<char *>(workspace(stream, loss.workspace));
 };
 
 } // namespace
@@ -235,38 +413,14 @@ void LinearCrossEntropy::operator()(Stream &stream, const void *x,
                                     const std::int64_t *labels,
                                     const float *factor, float *losses,
                                     void *dx, float *dw, float *dbias,
-                                    float weight) const {
-  const auto &loss = as<LossState>(state);
-  const LinearCrossEntropySizes &sizes = loss.padded;
-  auto *base = static_cast<char *>(workspace(stream, loss.workspace));
-  auto *logits = reinterpret_cast<float *>(base + loss.logits);
-  const Packs dlogits(base + loss.dlogits, sizes.factors);
-  float *sums = dw;
-  if (loss.isPadded()) {
-    resize<std::uint16_t>(stream, sizes, loss.classes, sizes.classes, w,
-                          base + loss.w);
-    w = base + loss.w;
-    sums = dw ? reinterpret_cast<float *>(base + loss.dw) : nullptr;
-  }
-  auto differentiate = [&](std::int64_t first, std::int64_t rows) {
-    stream.run("linear_cross_entropy", [&] {
-      // Wide rows take large blocks: with fewer rows under way, more of them
-      // are still in the cache for the second pass.
-      unsigned threads = sizes.classes >= 8192  ? kMostThreads
-                         : sizes.classes >= 512 ? cuda::kThreads
-                                                : kWarp;
-      cuda::launch(sizes.classes % 4 == 0 ? lossKernel<4> : lossKernel<1>,
-                   cuda::blocksFor(rows, 1), threads, 0, stream,
-                   Logits{rows, loss.classes, sizes.classes, logits, bias},
-                   labels + first, factor, sizes.scale, weight, losses + first,
-                   dlogits);
-      if (dbias)
-        reduce(stream, rows == loss.chunk ? loss.whole : loss.rest,
-               SumRows{dlogits, dbias, loss.classes, first > 0});
-    });
-  };
-  loss.products.run(stream, x, w, logits, base + loss.dlogits, dx, sums,
-                    differentiate);
-  if (sums != dw)
-    resize<float>(stream, sizes, sizes.classes, loss.classes, sums, dw);
+                                    float weight, Store dwStore,
+                                    Store dbiasStore) const {
+  LossCall{stream,  as<LossState>(state),
+           x,       w,
+           bias,    labels,
+           factor,  losses,
+           dx,      dw,
+           dbias,   weight,
+           dwStore, dbiasStore}
+      .run();
 }

@@ -93,8 +93,7 @@ makeProduct(const MatmulSizes &sizes, Epilogue epilogue, cudaDataType_t type) {
 
 LtProduct::LtProduct(const MatmulSizes &sizes, Epilogue epilogue,
                      cudaDataType_t type, cudaDataType_t result)
-    : alpha(sizes.alpha), beta(sizes.accumulate ? 1.0f : 0.0f),
-      hasBias(epilogue != Epilogue::none),
+    : alpha(sizes.alpha), hasBias(epilogue != Epilogue::none),
       product(makeProduct(sizes, epilogue, type)),
       aLayout(makeLayout(type, sizes.transA ? sizes.m : sizes.k,
                          sizes.transA ? sizes.k : sizes.m, sizes.batch,
@@ -148,8 +147,10 @@ bool LtProduct::choose(cublasLtHandle_t handle, bool isResultShort) {
 }
 
 void LtProduct::run(cublasLtHandle_t handle, cudaStream_t stream, const void *a,
-                    const void *b, const void *bias, void *workspace,
-                    void *y) const {
+                    const void *b, const void *bias, void *workspace, void *y,
+                    Store store) const {
+  // With a beta of 0 the library does not read y.
+  const float beta = store == Store::add ? 1.0f : 0.0f;
   if (hasBias)
     set(product.get(), CUBLASLT_MATMUL_DESC_BIAS_POINTER, bias);
   PARTITA_CHECK(cublasLtMatmul(handle, product.get(), &alpha, b, bLayout.get(),

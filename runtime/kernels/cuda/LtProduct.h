@@ -52,7 +52,8 @@ public:
   /// Queues the product. All pointers are aligned as those of a workspace or to
   /// `kAlignment` bytes; `bias` is for epilogues that add one.
   void run(cublasLtHandle_t handle, cudaStream_t stream, const void *a,
-           const void *b, const void *bias, void *workspace, void *y) const;
+           const void *b, const void *bias, void *workspace, void *y,
+           Store store) const;
 
   /// What tensors are aligned to: the widest access of a GPU's thread.
   static constexpr std::uint32_t kAlignment = 16;
@@ -62,7 +63,7 @@ private:
             cudaDataType_t result);
   bool choose(cublasLtHandle_t handle, bool isResultShort);
 
-  float alpha, beta;
+  float alpha;
   bool hasBias;
   LtDescriptor<cublasLtMatmulDescOpaque_t> product;
   LtDescriptor<cublasLtMatrixLayoutOpaque_t> aLayout, bLayout, yLayout;

@@ -93,7 +93,7 @@ prepare(Device &device, const MatmulSizes &given, Epilogue epilogue,
 }
 
 static void multiply(Stream &stream, const MatmulState &matmul, const void *a,
-                     const void *b, const void *bias, void *y) {
+                     const void *b, const void *bias, void *y, Store store) {
   auto *space = static_cast<std::byte *>(workspace(stream, matmul.workspace));
   if (matmul.biasBytes > 0) {
     convert(stream, matmul.width, DType::f32, bias, matmul.result, space);
@@ -101,17 +101,21 @@ static void multiply(Stream &stream, const MatmulState &matmul, const void *a,
   }
   cuda::queue(stream, [&] {
     matmul.product->run(cublasLtOf(stream.device), cuda::nativeStream(stream),
-                        a, b, bias, space + matmul.biasBytes, y);
+                        a, b, bias, space + matmul.biasBytes, y, store);
   });
 }
 
 static void run(Stream &stream, const MatmulState &matmul, const void *a,
-                const void *b, const float *bias, void *y) {
+                const void *b, const float *bias, void *y,
+                std::optional<Store> given = {}) {
+  Store store =
+      given.value_or(matmul.accumulate ? Store::add : Store::overwrite);
+  checkStore("matmul", store, matmul.accumulate);
   stream.run("matmul", [&] {
     std::int64_t count = matmul.rows * matmul.width;
     if (matmul.product)
-      multiply(stream, matmul, a, b, bias, y);
-    else if (!matmul.accumulate && count > 0)
+      multiply(stream, matmul, a, b, bias, y, store);
+    else if (store == Store::overwrite && count > 0)
       cuda::queue(stream, [&] {
         PARTITA_CHECK(cudaMemsetAsync(
             y, 0, static_cast<std::size_t>(count) * sizeOf(matmul.result),
@@ -136,6 +140,11 @@ void Matmul::operator()(Stream &stream, const float *a, const float *b,
   run(stream, as<MatmulState>(state), a, b, bias, y);
 }
 
+void Matmul::operator()(Stream &stream, const float *a, const float *b,
+                        float *y, Store store) const {
+  run(stream, as<MatmulState>(state), a, b, /*bias=*/nullptr, y, store);
+}
+
 static DType checked(DType factors, DType result) {
   checkFactors("matmul", factors);
   checkResult("matmul", factors, result);
@@ -155,4 +164,9 @@ void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
 void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
                             const float *bias, void *y) const {
   run(stream, as<MatmulState>(state), a, b, bias, y);
+}
+
+void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
+                            void *y, Store store) const {
+  run(stream, as<MatmulState>(state), a, b, /*bias=*/nullptr, y, store);
 }

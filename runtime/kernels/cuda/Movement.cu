@@ -66,10 +66,29 @@ __global__ void addBiasKernel(const float *bias, bool relu, Packs y,
   }
 }
 
-__global__ void accumulateKernel(bool isFirst, const float *x, float *total,
-                                 std::int64_t count) {
-  for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
-    total[i] = isFirst ? x[i] : total[i] + x[i];
+template <int kCount>
+__global__ void accumulateKernel(bool isFirst, const Pack<kCount> *x,
+                                 Pack<kCount> *total, std::int64_t packs) {
+  for (std::int64_t i = cuda::firstIndex(); i < packs;
+       i += cuda::indexStride()) {
+    Pack<kCount> sum = x[i];
+    if (!isFirst) {
+      Pack<kCount> before = total[i];
+#pragma unroll
+      for (int k = 0; k < kCount; ++k)
+        sum.at[k] += before.at[k];
+    }
+    total[i] = sum;
+  }
+}
+
+template <int kCount>
+void accumulate(Stream &stream, bool isFirst, const float *x, float *total,
+                std::int64_t count) {
+  cuda::launch(accumulateKernel<kCount>, cuda::blocksFor(count / kCount),
+               cuda::kThreads, 0, stream, isFirst,
+               reinterpret_cast<const Pack<kCount> *>(x),
+               reinterpret_cast<Pack<kCount> *>(total), count / kCount);
 }
 
 __global__ void scaleKernel(const float *x, float *y, float factor,
@@ -137,8 +156,10 @@ void Accumulate::operator()(Stream &stream, const float *x, float *total,
                             std::int64_t microStep) const {
   std::int64_t count = as<CountState>(state).count;
   stream.run("accumulate", [=, &stream] {
-    cuda::launch(accumulateKernel, cuda::blocksFor(count), cuda::kThreads, 0,
-                 stream, microStep == 0, x, total, count);
+    if (areFours(count, {x, total}))
+      accumulate<4>(stream, microStep == 0, x, total, count);
+    else
+      accumulate<1>(stream, microStep == 0, x, total, count);
   });
 }
 

@@ -34,19 +34,33 @@ struct SumsState final : Kernel::State {
   DType dyType = DType::f32, xType = DType::f32;
 };
 
-/// The sums over one channel.
+/// The sums over one channel, and over a few of its elements.
 struct ChannelSums {
   double dy, product;
+};
+struct FewSums {
+  float dy, product;
+
+  __device__ operator ChannelSums() const { return {dy, product}; }
 };
 
 struct SumChannel {
   using Value = ChannelSums;
+  using Term = FewSums;
   __device__ Value start() const { return {0.0, 0.0}; }
-  __device__ Value term(std::int64_t offset, std::int64_t channel) const {
-    float gradient = dy.load<1>(offset).at[0];
-    return {gradient, gradient * (x.load<1>(offset).at[0] - mean[channel])};
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset,
+                                       std::int64_t channel, int step) const {
+    Pack<kCount> gradients = dy.loadUnaligned<kCount>(offset);
+    Pack<kCount> inputs = x.loadUnaligned<kCount>(offset);
+    Terms<kCount, Term> all;
+#pragma unroll
+    for (int k = 0; k < kCount; ++k, channel += step)
+      all.at[k] = {gradients.at[k],
+                   gradients.at[k] * (inputs.at[k] - mean[channel])};
+    return all;
   }
-  __device__ Value combine(Value a, Value b) const {
+  template <typename T> __device__ T combine(T a, T b) const {
     return {a.dy + b.dy, a.product + b.product};
   }
   __device__ void store(std::int64_t channel, Value value) const {

@@ -55,6 +55,19 @@ public:
     return convert<float>(*at<kCount, __half>(offset));
   }
 
+  /// The same for a tensor that may begin at any element. `offset` is a
+  /// multiple of `kCount`.
+  template <int kCount>
+  __device__ Pack<kCount> loadUnaligned(std::int64_t offset) const {
+    if (reinterpret_cast<std::uintptr_t>(data) % sizeof(Pack<kCount>) == 0)
+      return load<kCount>(offset);
+    Pack<kCount> pack;
+#pragma unroll
+    for (int k = 0; k < kCount; ++k)
+      pack.at[k] = load<1>(offset + k).at[0];
+    return pack;
+  }
+
   /// The pack, or `otherwise` in all places if the tensor is null.
   template <int kCount>
   __device__ Pack<kCount> load(std::int64_t offset, float otherwise) const {

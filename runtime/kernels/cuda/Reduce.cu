@@ -7,7 +7,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Sums and products are accumulated in double precision, which keeps their
-// error independent of the number of terms.
+// error independent of the number of terms. Sums add a few terms as floats
+// first.
 //
 //===----------------------------------------------------------------------===//
 
@@ -35,20 +36,37 @@ struct ReduceState final : Kernel::State {
   DType input;
 };
 
+/// The terms that `function` makes of kCount elements of x and their numbers.
+template <int kCount, typename Function>
+__device__ auto mapElements(const Packs &x, std::int64_t offset,
+                            const Function &function) {
+  Pack<kCount> elements = x.loadUnaligned<kCount>(offset);
+  Terms<kCount, decltype(function(0.0f, 0))> terms;
+#pragma unroll
+  for (int k = 0; k < kCount; ++k)
+    terms.at[k] = function(elements.at[k], k);
+  return terms;
+}
+
 struct Sum {
   using Value = double;
+  using Term = float;
   __device__ Value start() const { return 0.0; }
-  __device__ Value term(std::int64_t offset, std::int64_t) const {
-    return x.load<1>(offset).at[0];
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
+                                       int) const {
+    return mapElements<kCount>(x, offset, [](float own, int) { return own; });
   }
-  __device__ Value combine(Value a, Value b) const { return a + b; }
+  template <typename T> __device__ T combine(T a, T b) const { return a + b; }
   __device__ void store(std::int64_t output, Value value) const {
-    y[output] = static_cast<float>(scale * value);
+    auto sum = static_cast<float>(scale * value);
+    y[output] = how == Store::add ? y[output] + sum : sum;
   }
 
   Packs x;
   float *y;
   float scale;
+  Store how;
 };
 
 struct Product {
@@ -70,9 +88,13 @@ struct Product {
 /// The maximum, or with sign -1 the minimum; NaN wins.
 struct Extreme {
   using Value = float;
+  using Term = float;
   __device__ Value start() const { return -INFINITY; }
-  __device__ Value term(std::int64_t offset, std::int64_t) const {
-    return sign * x.load<1>(offset).at[0];
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
+                                       int) const {
+    return mapElements<kCount>(x, offset,
+                               [&](float own, int) { return sign * own; });
   }
   __device__ Value combine(Value best, Value value) const {
     return value > best || value != value ? value : best;
@@ -86,36 +108,36 @@ struct Extreme {
   float scale, sign;
 };
 
-struct SquaredDistance {
-  using Value = double;
-  __device__ Value start() const { return 0.0; }
-  __device__ Value term(std::int64_t offset, std::int64_t output) const {
-    float difference = x.load<1>(offset).at[0] - mean[output];
-    return difference * difference;
-  }
-  __device__ Value combine(Value a, Value b) const { return a + b; }
-  __device__ void store(std::int64_t output, Value value) const {
-    y[output] = static_cast<float>(scale * value);
+struct SquaredDistance : Sum {
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t output,
+                                       int step) const {
+    return mapElements<kCount>(x, offset, [&](float own, int k) {
+      float difference = own - mean[output + std::int64_t(k) * step];
+      return difference * difference;
+    });
   }
 
-  Packs x;
   const float *mean;
-  float *y;
-  float scale;
 };
 
+/// Its terms are doubles, since the square of a float may overflow.
 struct AddedSquares {
   using Value = double;
+  using Term = double;
   __device__ Value start() const { return 0.0; }
-  __device__ Value term(std::int64_t offset, std::int64_t) const {
-    return double(x[offset]) * x[offset];
+  template <int kCount>
+  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
+                                       int) const {
+    return mapElements<kCount>(
+        x, offset, [](float own, int) { return double(own) * own; });
   }
   __device__ Value combine(Value a, Value b) const { return a + b; }
   __device__ void store(std::int64_t, Value value) const {
     *after = *before + value / copies;
   }
 
-  const float *x;
+  Packs x;
   const double *before;
   double *after;
   double copies;
@@ -138,13 +160,15 @@ Reduce::Reduce(Device &device, ReduceKind kind, Dims shape, Dims axes,
                                   "reduce", kind, shape, axes, scale, input))) {
 }
 
-void Reduce::operator()(Stream &stream, const void *input, float *y) const {
+void Reduce::operator()(Stream &stream, const void *input, float *y,
+                        Store store) const {
   const auto &sizes = as<ReduceState>(state);
+  checkStore("reduce", store, sizes.kind == ReduceKind::sum);
   Packs x(input, sizes.input);
   stream.run("reduce", [&] {
     switch (sizes.kind) {
     case ReduceKind::sum:
-      return reduce(stream, sizes.plan, Sum{x, y, sizes.scale});
+      return reduce(stream, sizes.plan, Sum{x, y, sizes.scale, store});
     case ReduceKind::prod:
       return reduce(stream, sizes.plan, Product{x, y, sizes.scale});
     case ReduceKind::max:
@@ -166,7 +190,8 @@ void Variance::operator()(Stream &stream, const void *input, const float *mean,
   const auto &sizes = as<ReduceState>(state);
   Packs x(input, sizes.input);
   stream.run("variance", [&] {
-    reduce(stream, sizes.plan, SquaredDistance{x, mean, y, sizes.scale});
+    reduce(stream, sizes.plan,
+           SquaredDistance{{x, y, sizes.scale, Store::overwrite}, mean});
   });
 }
 

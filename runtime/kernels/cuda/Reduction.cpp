@@ -46,13 +46,27 @@ ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
   if (terms <= kFewTerms || outputs == 0)
     return;
   walk = innerReduced ? Walk::byBlock : Walk::byColumn;
-  std::int64_t outputsOfBlock = innerReduced ? 1 : kColumns;
+  const AxisMap &contiguous = innerReduced ? reduced : kept;
+  isInFours =
+      contiguous.axes > 0 && contiguous.size[contiguous.axes - 1] % 4 == 0;
+  int count = isInFours ? 4 : 1;
+  std::int64_t outputsOfBlock =
+      innerReduced ? 1 : std::int64_t(columnsOf(count)) * count;
   std::int64_t blocks = (outputs + outputsOfBlock - 1) / outputsOfBlock;
   std::int64_t useful = std::max<std::int64_t>(1, kBusyBlocks / blocks);
   std::int64_t most =
       std::max<std::int64_t>(1, terms * outputsOfBlock / kTermsOfPart);
   parts = std::min(useful, most);
-  termsPerPart = (terms + parts - 1) / parts;
+  // Parts begin at whole packs.
+  termsPerPart = ((terms + parts - 1) / parts + count - 1) / count * count;
+  parts = (terms + termsPerPart - 1) / termsPerPart;
+}
+
+unsigned ReducePlan::columnsOf(int count) const {
+  unsigned columns = 1;
+  while (columns < kColumns && std::int64_t(columns) * count < outputs)
+    columns *= 2;
+  return columns;
 }
 
 ReducePlan ReducePlan::ofParts() const {
@@ -61,6 +75,7 @@ ReducePlan ReducePlan::ofParts() const {
   plan.reduced = {1, {parts}, {outputs}};
   plan.terms = plan.termsPerPart = parts;
   plan.parts = 1;
+  plan.isInFours = false;
   plan.walk = Walk::byColumn;
   return plan;
 }

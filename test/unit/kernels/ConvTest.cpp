@@ -471,9 +471,24 @@ protected:
         kernel(stream, a.data(), b.data(), bias.data(), y.data());
       expectClose(y.get(), expected);
     }
+    if (epilogue == Epilogue::none)
+      checkMicroBatches(sizes, a, b, expected, before);
     forEachHalf([&](auto half) {
       checkHalves<decltype(half)>(sizes, epilogue, a, b, bias, before);
     });
+  }
+
+  /// Micro-batch 0 replaces the NaN of a new output, and the next adds to it.
+  void checkMicroBatches(const MatmulSizes &sizes, const Floats &a,
+                         const Floats &b, Doubles expected,
+                         const Floats &before) {
+    Output y(expected.size());
+    Matmul kernel(device, accumulating(sizes));
+    for (std::int64_t microStep : {0, 1})
+      kernel(stream, a.data(), b.data(), y.data(), storeOf(microStep));
+    for (std::size_t i = 0; i < expected.size(); ++i)
+      expected[i] = 2 * (expected[i] - (sizes.accumulate ? before[i] : 0.0f));
+    expectClose(y.get(), expected);
   }
 
   /// Factors of 16 bits give what floats that are the same numbers give.

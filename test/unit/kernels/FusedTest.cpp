@@ -16,6 +16,10 @@
 
 #include <cstring>
 
+#ifdef PARTITA_TEST_CUDA
+#include "kernels/cuda/LossHeadPlan.h"
+#endif
+
 using namespace partita;
 using namespace partita::testing;
 
@@ -98,6 +102,12 @@ private:
   std::size_t count;
   std::vector<char> bytes;
 };
+
+Doubles times(double factor, Doubles values) {
+  for (double &value : values)
+    value *= factor;
+  return values;
+}
 
 Doubles layerNorm(const LayerNormSizes &sizes, const Doubles &s,
                   const Doubles &gamma, const Doubles &beta) {
@@ -212,6 +222,21 @@ void Fused::checkNorm(const LayerNormSizes &sizes, bool affine, bool residual,
     dgamma.expect(byGamma, tolerance);
   if (hasBeta)
     dbeta.expect(byBeta, tolerance);
+  if (!hasBeta || !residual || sizes.rows > 1000)
+    return;
+
+  // Further micro-batches add to the gradients that are asked to.
+  auto again = [&](Store gammaStore, Store betaStore, Store biasStore) {
+    LayerNormGrad(device, sizes)(
+        stream, dy.data(), s.data(), gamma.floats(), dsum.floats(), dx.floats(),
+        nullptr, dgamma.floats(), dbeta.floats(), dbias.floats(), gammaStore,
+        betaStore, biasStore);
+  };
+  again(Store::add, Store::overwrite, Store::add);
+  again(Store::add, Store::add, Store::overwrite);
+  dgamma.expect(times(3, byGamma), tolerance);
+  dbeta.expect(times(2, byBeta), tolerance);
+  dbias.expect(byBias, tolerance);
 }
 
 TEST_F(Fused, layer_norm_of_any_size) {
@@ -345,6 +370,18 @@ void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
   dw.expect(byW, tolerance);
   if (optional)
     dbias.expect(byBias, tolerance);
+
+  // A further micro-batch adds to the gradient that is asked to.
+  bool addsToDw = sizes.inputGrad == DType::f32;
+  kernel(stream, x.data(), w.data(), optional ? bias.floats() : nullptr,
+         labels.data(), optional ? &factor : nullptr, losses.floats(),
+         dx.data(), dw.floats(), optional ? dbias.floats() : nullptr, weight,
+         addsToDw ? Store::add : Store::overwrite,
+         addsToDw ? Store::overwrite : Store::add);
+  dx.expect(byX, tolerance);
+  dw.expect(times(addsToDw ? 2 : 1, byW), tolerance);
+  if (optional)
+    dbias.expect(times(addsToDw ? 1 : 2, byBias), tolerance);
 }
 
 TEST_F(Fused, linear_cross_entropy) {
@@ -363,6 +400,48 @@ TEST_F(Fused, linear_cross_entropy) {
 TEST_F(Fused, linear_cross_entropy_of_gpt2s_vocabulary) {
   checkLoss({10, 8, 50257, true, 0.5f, DType::bf16, DType::bf16, 8}, true);
 }
+
+#ifdef PARTITA_TEST_CUDA
+/// Small budgets cut rows into chunks and parts, and classes into pieces.
+TEST_F(Fused, linear_cross_entropy_in_pieces) {
+  for (std::int64_t budget : {3000, 12000, 40000})
+    for (int variant = 0; variant < 4; ++variant) {
+      bool transposed = (variant & 1) != 0;
+      checkLoss({45, 16, 77, transposed, 0.5f, DType::bf16,
+                 variant & 2 ? DType::bf16 : DType::f32, 0, false, budget},
+                true);
+    }
+}
+
+/// Rows of 16 bytes in every matmul, whatever the vocabulary and the layout.
+TEST_F(Fused, linear_cross_entropy_of_llamas_is_aligned_in_long_chunks) {
+  constexpr std::int64_t kRows = 4096, kDepth = 4096;
+  for (std::int64_t classes : {32001, 128256, 128257})
+    for (bool transposed : {true, false}) {
+      SCOPED_TRACE(toString({classes, transposed}));
+      LinearCrossEntropySizes sizes{kRows, kDepth,      classes,    transposed,
+                                    1.0f,  DType::bf16, DType::bf16};
+      kernels::LossHeadPlan plan(sizes);
+      std::int64_t covered = 0;
+      for (const auto &piece : plan.pieces) {
+        EXPECT_EQ(piece.begin, covered);
+        EXPECT_EQ(piece.width % 8, 0);
+        covered += piece.classes;
+      }
+      EXPECT_EQ(covered, classes);
+      EXPECT_LE((4 * plan.part + 2 * plan.chunk) * plan.padded +
+                    6 * plan.stagedWidth * kDepth +
+                    4 * plan.chunk * kDepth * plan.stagesInputGrad,
+                plan.kBudget);
+      EXPECT_GE(plan.chunk, transposed ? 1400 : 1024);
+      EXPECT_GE(plan.part, 512);
+      // As PyTorch stores it, only the last classes are copied.
+      if (transposed) {
+        EXPECT_EQ(plan.stagedWidth, classes % 8 == 0 ? 0 : 8);
+      }
+    }
+}
+#endif
 
 TEST_F(Fused, linear_cross_entropy_keeps_nan_and_masked_classes) {
   Floats x = {1.0f, NAN}, w = {200.0f, 201.0f, 0.0f};

@@ -72,6 +72,13 @@ protected:
     expectClose(gathered.get(), y, 0.0);
     ScatterAdd(device, sizes)(stream, dy.data(), indices.data(), added.data());
     expectClose(added.get(), dtable, 1e-7);
+    // A further micro-batch, or the other use of a tied weight.
+    std::copy(table.begin(), table.end(), added.data());
+    ScatterAdd(device, sizes)(stream, dy.data(), indices.data(), added.data(),
+                              Store::add);
+    for (std::size_t i = 0; i < table.size(); ++i)
+      dtable[i] += table[i];
+    expectClose(added.get(), dtable, 1e-7);
   }
 };
 
@@ -83,6 +90,12 @@ TEST_F(LookUp, whole_tables) {
   check<std::int64_t>({1, 1, 130, 6, 1});
   // Large enough for several threads.
   check<std::int64_t>({2, 50, 200, 700, 50});
+}
+
+/// As padding and token types do, few rows take most places.
+TEST_F(LookUp, frequent_rows) {
+  check<std::int64_t>({1, 2, 12, 3000, 2});
+  check<std::int64_t>({3, 3, 5, 500, 4, 1});
 }
 
 TEST_F(LookUp, empty_sizes) {

@@ -212,6 +212,35 @@ TEST_F(Reduction, sums_of_a_gradient_for_all_types) {
     });
 }
 
+/// A GPU loads four neighbours at once, if it can, and adds them in the same
+/// order if it cannot.
+TEST_F(Reduction, sums_add_to_their_output_at_any_address) {
+  const std::pair<Dims, Dims> cases[] = {
+      {{700, 136}, {0}}, {{9001, 4}, {0}},  {{5, 3, 2052}, {0, 2}},
+      {{3, 5}, {0}},     {{3, 40, 8}, {1}}, {{0, 4}, {0}}};
+  for (const auto &[shape, axes] : cases) {
+    SCOPED_TRACE(toString(shape) + " over " + toString(axes));
+    Floats x = randomFloats(countOf(shape), 1), shifted(x.size() + 1);
+    std::copy(x.begin(), x.end(), shifted.begin() + 1);
+    Doubles sums = fold(toDoubles(x), shape, axes, 0.0, 0.5,
+                        [](double a, double b) { return a + b; });
+    Reduce sum(device, ReduceKind::sum, shape, axes, 0.5f);
+    Output y(sums.size()), other(sums.size());
+    sum(stream, x.data(), y.data());
+    sum(stream, shifted.data() + 1, other.data());
+    expectClose(y.get(), sums);
+    EXPECT_EQ(y.get(), other.get());
+    sum(stream, x.data(), y.data(), Store::add);
+    for (double &each : sums)
+      each *= 2;
+    expectClose(y.get(), sums);
+  }
+  float x = 1, y = 0;
+  EXPECT_THROW(
+      Reduce(device, ReduceKind::max, {1}, {0})(stream, &x, &y, Store::add),
+      Error);
+}
+
 TEST_F(Reduction, nothing_gives_the_neutral_value) {
   check({0, 3}, {0});
   check({3, 0}, {1});
