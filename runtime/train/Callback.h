@@ -26,7 +26,9 @@ struct StepResult {
   float loss = 0, gradientNorm = 0;
   /// This factor undoes the loss scale. It is 0 if the step was skipped.
   float unscale = 1;
-  /// A callback sets this if it has added up the gradient norm on the host.
+  /// With loss scaling, workers get the scale of the next step here.
+  float nextLossScale = 0;
+  /// A callback sets this if it has added up the gradient norm after the step.
   std::optional<double> hostNorm;
 };
 

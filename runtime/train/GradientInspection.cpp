@@ -44,7 +44,7 @@ private:
     return step == plan->first + 1 && !options.dumpStep.empty();
   }
 
-  /// Returns true if the host adds up the gradient norm after every step.
+  /// Returns true if the gradient norm has to be added up after every step.
   bool computesNorm() const {
     return options.gradientNorm &&
            !(program.gradientNorm && run.sync->traits.hasGlobalNorm);
@@ -53,15 +53,29 @@ private:
   /// Returns the 2-norm of all gradients together, on all ranks.
   double gradientNorm() {
     // Each element counts once, however it is sharded or replicated.
+    std::vector<DeviceRange> owned;
+    for (const Tensor &gradient : program.gradients) {
+      if (!ownsTile(program, gradient, run.world.rank))
+        continue;
+      LocalShard shard = shardOf(program, gradient, run.world.rank);
+      owned.push_back({run.rank.arena + shard.offset,
+                       std::size_t(shard.range.size()) * sizeof(float)});
+    }
+    if (!addSquares)
+      addSquares = run.job.backend.makeSquareSum(run.rank.compute);
     double sum = 0;
-    for (const Tensor &gradient : program.gradients)
-      if (ownsTile(program, gradient, run.world.rank))
-        for (float value : run.valuesOf(gradient))
-          sum += double(value) * value;
+    {
+      RankLog::Doing doing(run.log, Activity::device);
+      // These kernels belong to no layer.
+      run.log.layer("", "");
+      sum = addSquares(owned);
+    }
     RankLog::Doing doing(run.log, Activity::ranks);
     run.world.sum(&sum, 1);
     return std::sqrt(sum);
   }
+
+  Backend::SquareSum addSquares;
 };
 
 } // namespace

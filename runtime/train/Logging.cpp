@@ -115,7 +115,7 @@ void Logging::onStepEnd(StepResult &result) {
   if (!run.isFirst())
     return;
   if (program.lossScale && run.fault.step >= state.step)
-    tellScale(run.numberOf(*program.lossScale), result.unscale == 0);
+    tellScale(result.nextLossScale, result.unscale == 0);
   openLines.push_back(
       {state.step, plan->positionAfter(state.step - 1).epoch + 1, /*loss=*/0,
        options.schedule.rate(options.lr, state.step - 1, plan->last),

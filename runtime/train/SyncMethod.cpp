@@ -44,7 +44,6 @@ private:
 
   /// A snapshot is a barrier, which gossip is there to avoid, so they are rare.
   static constexpr Traits kTraits = {/*hasGlobalNorm=*/false,
-                                     /*allowsIssuingAhead=*/false,
                                      /*snapshotSeconds=*/10,
                                      "replica 0: ", " of each replica"};
 

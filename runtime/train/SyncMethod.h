@@ -28,8 +28,6 @@ public:
   struct Traits {
     /// True if the gradient norm that a step computes is that of the whole job.
     bool hasGlobalNorm = true;
-    /// True if a step may be issued before the last one is done.
-    bool allowsIssuingAhead = true;
     /// Snapshots between checkpoints are at least so many seconds apart.
     double snapshotSeconds = 0.5;
     /// Messages use these words for what only holds on the replica of rank 0,

@@ -52,8 +52,13 @@ private:
   Vote &vote;
   Rank &rank;
   RunState &state;
-  /// These are the loss and the gradient norm, as far as this rank has them.
-  std::vector<const Tensor *> numbers;
+  /// A figure of each step, and where a StepResult has it.
+  struct Number {
+    const Tensor &tensor;
+    float StepResult::*member;
+  };
+  /// These are the figures that this rank has. Program::unscale is the last.
+  std::vector<Number> numbers;
   /// This many steps have been issued and are not done.
   int openSteps = 0;
   bool warnedOfIgnoredBatch = false;
@@ -130,30 +135,34 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
       },
       plan.last);
   if (hasTile(program, program.loss, rank.index)) {
-    numbers.push_back(&program.loss);
+    numbers.push_back({program.loss, &StepResult::loss});
     if (program.gradientNorm)
-      numbers.push_back(&*program.gradientNorm);
+      numbers.push_back({*program.gradientNorm, &StepResult::gradientNorm});
+    if (program.lossScale)
+      numbers.push_back({*program.lossScale, &StepResult::nextLossScale});
   }
-  // Adam's next step must know whether loss scaling has skipped this one, and
-  // compared collectives wait for the streams.
+  if (program.unscale)
+    numbers.push_back({*program.unscale, &StepResult::unscale});
+  // Programs of earlier releases must be told whether loss scaling has skipped
+  // the last step, and compared collectives wait for the streams.
   bool mustWait =
-      program.unscale || run.checks || !run.sync->traits.allowsIssuingAhead;
+      (program.unscale && !program.followsSkippedSteps) || run.checks;
   for (const std::unique_ptr<Callback> &callback : callbacks)
     mustWait |= callback->needsIdleStreams();
   if (mustWait || !run.job.backend.makeReadback)
     return;
   std::vector<DeviceRange> ranges = {
       {rank.badGradientNote, sizeof(*rank.badGradientNote)}};
-  for (const Tensor *number : numbers)
+  for (const Number &number : numbers)
     ranges.push_back(
-        {rank.arena + number->offsets[rank.rankClass], sizeof(float)});
+        {rank.arena + number.tensor.offsets[rank.rankClass], sizeof(float)});
   run.readback = run.job.backend.makeReadback(rank.compute, ranges);
 }
 
 bool TrainingLoop::mayIssueAhead() const {
   if (!run.readback || state.step + 1 == plan.last)
     return false;
-  StepControl due = controlAfter(state.step + 1, vote.peek());
+  StepControl due = controlAfter(state.step + 1, vote.peek(state.step + 1));
   return !due.pauses && !due.inspects;
 }
 
@@ -183,6 +192,10 @@ void TrainingLoop::issueStep() {
       static_cast<float>(options.schedule.rate(options.lr, before, plan.last));
   rank.stepIndex = before + 1;
   rank.updateIndex = state.updates + openSteps + 1;
+  rank.openUnscale =
+      program.unscale && openSteps > 0
+          ? static_cast<const float *>(run.readback->latestOnDevice())
+          : nullptr;
   weighLabels();
   if (std::optional<std::string> error = run.steps->issueStep())
     run.fault.note(rank.stepIndex, Fault::file, *error);
@@ -195,15 +208,15 @@ void TrainingLoop::awaitStep(StepResult &result) {
   if (run.readback) {
     RankLog::Doing doing(run.log, Activity::device);
     unsigned long long note = 0;
-    run.readback->collect({&note, &result.loss, &result.gradientNorm});
+    std::vector<void *> places = {&note};
+    for (const Number &number : numbers)
+      places.push_back(&(result.*number.member));
+    run.readback->collect(places);
     return noteGradient(run.guard.decode(note));
   }
   run.steps->awaitStep();
-  if (program.unscale)
-    result.unscale = run.numberOf(*program.unscale);
-  for (const Tensor *number : numbers)
-    (number == &program.loss ? result.loss : result.gradientNorm) =
-        run.numberOf(*number);
+  for (const Number &number : numbers)
+    result.*number.member = run.numberOf(number.tensor);
   noteGradient(run.guard.first());
 }
 

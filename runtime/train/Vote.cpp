@@ -97,7 +97,9 @@ public:
     rank.comm.postpone();
   }
 
-  StopRequest peek() const override { return static_cast<StopRequest>(ballot); }
+  StopRequest peek(std::int64_t /*step*/) override {
+    return static_cast<StopRequest>(ballot);
+  }
 
 private:
   Rank &rank;
@@ -116,6 +118,7 @@ public:
 
   StopRequest endStep(std::int64_t step, const StepFigures &own) override;
   void cast(StopRequest request) override;
+  StopRequest peek(std::int64_t step) override;
   /// Also forgets the requests. Nothing is sent until the next step ends.
   void drain() override;
   void finish() noexcept override;
@@ -128,6 +131,8 @@ private:
   /// so few figures, which outlive a rank that fails.
   static constexpr std::int64_t kMostSteps = 512;
 
+  /// Returns what holds after `step`, which nobody can appoint from now on.
+  StopRequest look(Lock &lock, std::int64_t step);
   void serve();
   void addUp(Lock &lock, std::int64_t steps);
   void appoint(Lock &lock, StopRequest request);
@@ -156,6 +161,15 @@ StopRequest BackgroundVote::endStep(std::int64_t step, const StepFigures &own) {
   handedIn.push_back(own);
   if (!thread.joinable())
     thread = std::thread(&BackgroundVote::serve, this);
+  return look(lock, step);
+}
+
+StopRequest BackgroundVote::peek(std::int64_t step) {
+  Lock lock(mutex);
+  return look(lock, step);
+}
+
+StopRequest BackgroundVote::look(Lock &lock, std::int64_t step) {
   // This waits for one message, and only when a stop is coming.
   changed.wait(lock, [this] { return !isAppointing; });
   nextLook = step + 1;

@@ -68,9 +68,10 @@ public:
   virtual StopRequest endStep(std::int64_t step, const StepFigures &own) = 0;
   /// Asks for a stop, which comes after the next step at the earliest.
   virtual void cast(StopRequest request) = 0;
-  /// Returns what the next `endStep` will return. Only a lockstep vote on a GPU
-  /// with streams of its own knows that in advance.
-  virtual StopRequest peek() const { return StopRequest::none; }
+  /// Returns what the next `endStep`, that of `step`, will return, so that the
+  /// step after it can be issued first. Only for GPUs with streams of their
+  /// own.
+  virtual StopRequest peek(std::int64_t step) = 0;
 
   /// Returns the whole job's figures of the oldest step that has not been
   /// taken, once they are known.

@@ -258,6 +258,51 @@ def idleness(setting):
     check(traced >= 2 * 12, f"{traced} idle moments in a traced run")
 
 
+def host_waits(setting: GpuSetting, sample: bool = False) -> None:
+    """Neither micro-batches, ZeRO, loss scaling nor gossip make the host wait in
+    a steady step. It then issues a step before it knows whether the last one was
+    skipped, and the results are those of a host that waits."""
+    eight = ["--batch", "16", "--micro-batch", "1"]
+    bf16 = [*eight, "--precision", "bf16", "--clip-norm", "1"]
+    fp16 = ["--precision", "fp16", "--loss-scale", str(2**21)]
+    plans = [
+        (2, "mlp", *fp16, "--batch", "8", "--sync", "gossip"),
+        (2, "mlp", *bf16, "--zero", "3"),
+        (2, "mlp", *fp16, *eight, "--zero", "1"),
+        (3, "mlp", *fp16, "--batch", "8", "--sync", "parameter_server",
+         "--servers", "1"),
+        (2, "mlp", *fp16, "--batch", "8"),
+        (2, "mlp", "--batch", "8", "--sync", "gossip", "--mix-every", "3"),
+        (2, "../exports/llama", "--loss", "causal_lm", *bf16),
+    ]
+    for i, (ranks, model, *flags) in enumerate(plans[:2] if sample else plans):
+        program = setting.build(f"plan{i}", setting.source(
+            f"plan{i}", model, "--ranks", "2", "--optimizer", "adamw", "--search",
+            "off", *flags))
+
+        def train(steps: int, *options: str, program: str = program,
+                  ranks: int = ranks) -> tuple[int, list[float], str]:
+            metrics = os.path.join(setting.work, "metrics.jsonl")
+            result = with_environment(
+                setting, {"PARTITA_EMULATION_IDLE": "1"}, program, ranks,
+                ["--synthetic", "--steps", str(steps), "--metrics", metrics,
+                 *options])
+            check(result.returncode == 0, result.stderr)
+            return (result.stderr.count(" is idle after "),
+                    collectives.losses(metrics), result.stdout)
+
+        steps = 4 if "bf16" in flags else 8
+        waits, expected, said = train(steps, "--trace", "trace.json")
+        check(waits >= 2 * steps, f"{flags}: {waits} waits in a traced run")
+        skipped = len(re.findall(r"step \d+ skipped", said))
+        check("fp16" not in flags or 0 < skipped < steps - 2, said)
+        for graphs in ("off",) if sample else ("on", "off"):
+            few, _, _ = train(3, "--graphs", graphs)
+            many, found, _ = train(steps, "--graphs", graphs)
+            check(few == many, f"{flags}, graphs {graphs}: {few} and {many}")
+            check(found == expected, f"{flags}: {found}, expected {expected}")
+
+
 def accumulation(setting, sample=False):
     """A step of several micro-batches is one graph on every rank. With graphs or
     without, the host never lets a GPU run out of work, and a sample that cannot
@@ -385,6 +430,8 @@ CASES = {"self-check": self_check, "library-failures": library_failures,
          "refusals": refusals, "graphs": graphs, "trace": trace,
          "accumulation": accumulation,
          "some-accumulation": lambda setting: accumulation(setting, sample=True),
+         "host-waits": host_waits,
+         "some-host-waits": lambda setting: host_waits(setting, sample=True),
          "captures": captures,
          "some-captures": lambda setting: captures(setting, sample=True),
          "stop": watch.stop,

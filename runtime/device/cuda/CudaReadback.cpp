@@ -25,7 +25,7 @@ class CudaReadback final : public Readback {
 public:
   CudaReadback(CudaStream &compute, const std::vector<DeviceRange> &ranges)
       : device(static_cast<CudaDevice &>(compute.device)), compute(compute),
-        ranges(ranges), slots{Slot(bytesOf(ranges)), Slot(bytesOf(ranges))} {}
+        ranges(ranges), slots{Slot(device, ranges), Slot(device, ranges)} {}
 
   void request(bool awaitsComm) override {
     CudaStream &comm = device.commFor("a step");
@@ -41,6 +41,10 @@ public:
                                     cudaMemcpyDeviceToHost, native));
       to += range.bytes;
     }
+    PARTITA_CHECK(cudaMemcpyAsync(slot.last.data(), ranges.back().data,
+                                  ranges.back().bytes, cudaMemcpyDeviceToDevice,
+                                  native));
+    latest = slot.last.data();
     slot.arrived.record(native);
     slot.arrived.holdUp(cuda::nativeStream(comm));
     slot.waits = compute.issuedWaits();
@@ -58,10 +62,14 @@ public:
       std::memcpy(results[i], from, ranges[i].bytes);
   }
 
+  const void *latestOnDevice() const override { return latest; }
+
 private:
   struct Slot {
-    explicit Slot(std::size_t bytes) : pinned(bytes) {}
+    Slot(Device &device, const std::vector<DeviceRange> &ranges)
+        : pinned(bytesOf(ranges)), last(device, ranges.back().bytes) {}
     PinnedMemory pinned;
+    Memory last;
     CudaEvent arrived;
     /// How many waits of the compute stream lie before `arrived`.
     std::size_t waits = 0;
@@ -71,6 +79,7 @@ private:
   CudaStream &compute;
   const std::vector<DeviceRange> ranges;
   Slot slots[2];
+  const void *latest = nullptr;
   CudaEvent commDone;
   std::size_t requested = 0, collected = 0;
 };

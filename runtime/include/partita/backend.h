@@ -136,6 +136,9 @@ public:
   virtual void request(bool awaitsComm) = 0;
   /// Waits for the oldest open request and copies range i to `results[i]`.
   virtual void collect(const std::vector<void *> &results) = 0;
+  /// A copy in device memory of what the last range held at the latest request.
+  /// It lasts until the request after the next. Null if there is none.
+  virtual const void *latestOnDevice() const { return nullptr; }
 };
 
 /// All ranks of a job seen from one of them, and what they tell each other
@@ -250,6 +253,11 @@ struct Backend {
   /// Null where the host does the work of a stream itself.
   std::unique_ptr<Readback> (*makeReadback)(
       Stream &compute, const std::vector<DeviceRange> &ranges) = nullptr;
+
+  /// Makes a function that has the device add up the squares of the floats in
+  /// some ranges, and waits for the sum.
+  using SquareSum = std::function<double(const std::vector<DeviceRange> &)>;
+  SquareSum (*makeSquareSum)(Stream &compute) = nullptr;
 };
 
 /// `runProgram` for a given target; each target's library calls it.

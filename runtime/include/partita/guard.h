@@ -47,6 +47,29 @@ struct UpdateGuard {
   unsigned long long step = 0;
 };
 
+#ifdef __CUDACC__
+/// A scalar of an update that depends on the number of updates, as Adam's bias
+/// corrections do. The host computes it for both outcomes of the last step,
+/// which loss scaling may have skipped, and the GPU selects one.
+class CountedScalar {
+public:
+  template <typename Formula>
+  CountedScalar(const Rank &rank, const Formula &ofUpdate)
+      : unscale(rank.openUnscale),
+        ifUpdated(static_cast<float>(ofUpdate(rank.updateIndex))),
+        ifSkipped(static_cast<float>(
+            ofUpdate(rank.updateIndex - (unscale ? 1 : 0)))) {}
+
+  __device__ operator float() const {
+    return unscale && *unscale == 0.0f ? ifSkipped : ifUpdated;
+  }
+
+private:
+  const float *unscale;
+  float ifUpdated, ifSkipped;
+};
+#endif
+
 /// Zero times infinity is NaN: one multiply-add per number, and no branch.
 template <typename... Floats> PARTITA_IN_KERNEL bool areFinite(Floats... x) {
   return (... + (0.0f * x)) == 0.0f;

@@ -13,6 +13,7 @@
 #include "device/cpu/Spinning.h"
 #include "partita/kernels.h"
 #include "train/RunProgram.h"
+#include "train/SquareSum.h"
 #include "train/check/KernelChecks.h"
 
 using namespace partita;
@@ -27,6 +28,7 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
   limitSpinning(argv);
   Backend backend{"cpu", makeCpuDevice, makeHostCommunicator, makeThreadWorlds,
                   nullptr};
+  backend.makeSquareSum = makeSquareSum;
 #ifdef PARTITA_HAVE_MPI
   backend.processes = &mpiLauncher();
 #endif

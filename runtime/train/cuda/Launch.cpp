@@ -13,6 +13,7 @@
 #include "device/cuda/CudaDevice.h"
 #include "partita/kernels.h"
 #include "train/RunProgram.h"
+#include "train/SquareSum.h"
 #include "train/check/KernelChecks.h"
 
 using namespace partita;
@@ -32,6 +33,7 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
   Backend backend{
       "cuda",  makeCudaDevice,     makeNcclCommunicator,   makeThreadWorlds,
       nullptr, makeHostCommDevice, makeStagedCommunicator, makeCudaReadback};
+  backend.makeSquareSum = makeSquareSum;
 #ifdef PARTITA_HAVE_MPI
   backend.processes = &mpiLauncher();
 #endif
