@@ -52,25 +52,55 @@ std::optional<std::int64_t> partita::kernelBytes(const char *path,
   return std::nullopt;
 }
 
-MemoryLimit partita::memoryLimit() {
+static std::optional<std::int64_t> numberIn(const std::string &path) {
+  std::ifstream file(path);
+  std::int64_t number = 0;
+  return file >> number ? std::optional(number) : std::nullopt;
+}
+
+/// The bytes of a control group that the kernel cannot take back.
+static std::int64_t usedBytes(const std::string &directory, bool isUnified) {
+  std::int64_t used =
+      numberIn(directory +
+               (isUnified ? "/memory.current" : "/memory.usage_in_bytes"))
+          .value_or(0);
+  std::string prefix = isUnified ? "" : "total_", key;
+  std::ifstream figures(directory + "/memory.stat");
+  for (std::int64_t bytes = 0; figures >> key >> bytes;)
+    if (key == prefix + "active_file" || key == prefix + "inactive_file")
+      used -= bytes;
+  return std::max<std::int64_t>(used, 0);
+}
+
+static MemoryLimit tightestLimit(const std::string &root, bool countsUse) {
   MemoryLimit tightest;
-  std::ifstream lines("/proc/self/cgroup");
+  std::ifstream lines(root + "/proc/self/cgroup");
   // "0::/PATH" in version 2, "ID:memory:/PATH" in version 1.
   for (std::string line; std::getline(lines, line);) {
     bool isUnified = line.rfind("0::", 0) == 0;
     if (!isUnified && line.find(":memory:") == std::string::npos)
       continue;
-    std::string root = isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory";
+    std::string top =
+        root + (isUnified ? "/sys/fs/cgroup" : "/sys/fs/cgroup/memory");
     std::string group = line.substr(std::min(line.find('/'), line.size()));
     for (;; group.erase(group.rfind('/'))) {
-      std::ifstream file(
-          root + group +
-          (isUnified ? "/memory.max" : "/memory.limit_in_bytes"));
-      if (std::int64_t bytes = 0; file >> bytes && bytes < tightest.bytes)
-        tightest = {bytes, group};
+      std::optional<std::int64_t> bytes = numberIn(
+          top + group + (isUnified ? "/memory.max" : "/memory.limit_in_bytes"));
+      if (bytes && countsUse)
+        *bytes -= std::min(*bytes, usedBytes(top + group, isUnified));
+      if (bytes && *bytes < tightest.bytes)
+        tightest = {*bytes, group};
       if (group.empty())
         break;
     }
   }
   return tightest;
+}
+
+MemoryLimit partita::memoryLimit() {
+  return tightestLimit("", /*countsUse=*/false);
+}
+
+MemoryLimit partita::memoryRoom(const std::string &root) {
+  return tightestLimit(root, /*countsUse=*/true);
 }

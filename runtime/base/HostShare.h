@@ -36,6 +36,11 @@ struct MemoryLimit {
 };
 MemoryLimit memoryLimit();
 
+/// What the control groups of this process can still give it: the least that
+/// any has left below its limit, where cached files count as free. `root`
+/// stands for the root of the file system.
+MemoryLimit memoryRoom(const std::string &root = "");
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_BASE_HOSTSHARE_H

@@ -221,6 +221,7 @@ foreach(channel IN ITEMS Nccl Staged)
   partita_add_unit_test(${channel}ChannelTest unit/${channel}ChannelTest.cpp
     RUNTIME
     SLOW "LargeBuffersOn[4-8]|LargeBuckets"
+    TIMEOUT 300
     LINK PartitaChannelCases PartitaEmulatedRuntime)
 endforeach()
 

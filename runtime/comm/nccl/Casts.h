@@ -12,8 +12,10 @@
 
 namespace partita {
 
-/// Queue a kernel that converts `count` floats, or makes them.
-void castToBf16(Stream &stream, const void *x, void *y, std::int64_t count);
+/// Queue a kernel that converts `count` floats, or makes them. Several `runs`
+/// of floats that begin `stride` apart become neighbours.
+void castToBf16(Stream &stream, const void *x, void *y, std::int64_t count,
+                int runs = 1, std::int64_t stride = 0);
 void castFromBf16(Stream &stream, const void *x, void *y, std::int64_t count);
 
 } // namespace partita

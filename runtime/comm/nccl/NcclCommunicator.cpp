@@ -112,6 +112,9 @@ public:
 private:
   std::int64_t perform(const Transfer &t) override;
   std::int64_t performInBf16(const Transfer &t) override;
+  /// Reduces up to `length` elements of each shard, from element `first` on.
+  std::int64_t reduceShardsInBf16(const Transfer &t, std::int64_t first,
+                                  std::int64_t length);
   std::int64_t issue(const Transfer &t);
   void reduceShards(const Transfer &t);
   void gatherShards(const Transfer &t);
@@ -144,8 +147,6 @@ private:
   CudaDevice &device;
   /// Null once it has been abandoned.
   ncclComm_t comm = nullptr;
-  /// For bf16 copies.
-  Scratch copies;
 };
 
 } // namespace
@@ -292,14 +293,81 @@ void NcclCommunicator::gatherShards(const Transfer &t) {
   });
 }
 
+/// The most elements that travel as bf16 in one call. Their copies lie outside
+/// the arena, in the memory that plans leave free; 64 MiB fill any link.
+static constexpr std::int64_t kMostCopied = 32 << 20;
+
+/// Room for `count` elements of bf16. The communicators of a device share it,
+/// since their calls follow each other on one stream.
+static void *copiesOf(CudaDevice &device, std::int64_t count) {
+  struct Copies final : CudaDevice::Extension {
+    Scratch memory;
+  };
+  if (!device.commExtension)
+    device.commExtension = std::make_unique<Copies>();
+  // Smaller pieces are never freed, so sizes grow in large steps.
+  std::int64_t room = kMostCopied;
+  while (room / 8 >= std::max<std::int64_t>(count, 1024))
+    room /= 8;
+  return static_cast<Copies &>(*device.commExtension)
+      .memory.get(device, std::size_t(room) * sizeof(bfloat16));
+}
+
 std::int64_t NcclCommunicator::performInBf16(const Transfer &t) {
-  auto needed = static_cast<std::size_t>(t.all().size / 2);
+  std::int64_t sent = 0;
+  if (t.kind == Transfer::reduceScatter) {
+    std::int64_t longest = 0, owners = 0;
+    for (int owner = 0; owner < size(); ++owner) {
+      longest = std::max(longest, t.shards[owner]);
+      owners += t.shards[owner] > 0;
+    }
+    std::int64_t length =
+        t.call.count <= kMostCopied ? longest : kMostCopied / owners / 64 * 64;
+    for (std::int64_t first = 0; first < longest; first += length)
+      sent += reduceShardsInBf16(t, first, length);
+    return sent;
+  }
   Stream &stream = device.commFor("a collective");
-  Transfer narrow = t.downcastTo(copies.get(device, needed));
-  castToBf16(stream, t.data, narrow.data, t.call.count);
+  for (std::int64_t first = 0; first < t.call.count; first += kMostCopied) {
+    std::int64_t count = std::min(kMostCopied, t.call.count - first);
+    Transfer narrow = t.downcastTo(copiesOf(device, count));
+    narrow.call.count = count;
+    castToBf16(stream, t.data + t.bytes(first), narrow.data, count);
+    sent += perform(narrow);
+    castFromBf16(stream, narrow.data, t.data + t.bytes(first), count);
+  }
+  return sent;
+}
+
+std::int64_t NcclCommunicator::reduceShardsInBf16(const Transfer &t,
+                                                  std::int64_t first,
+                                                  std::int64_t length) {
+  Stream &stream = device.commFor("a collective");
+  std::vector<std::int64_t> counts(size());
+  for (int owner = 0; owner < size(); ++owner)
+    counts[owner] =
+        std::clamp<std::int64_t>(t.shards[owner] - first, 0, length);
+  Counts shards(counts);
+  Transfer narrow = t.downcastTo(copiesOf(device, shards.total()));
+  narrow.shards = shards;
+  narrow.call.count = shards.total();
+  auto floatsOf = [&](int owner) {
+    return t.shard(owner).data + t.bytes(first);
+  };
+  if (narrow.call.count == t.call.count)
+    castToBf16(stream, t.data, narrow.data, t.call.count);
+  else if (areEven(t.shards))
+    castToBf16(stream, floatsOf(0), narrow.data, counts[0], size(),
+               t.shards[0]);
+  else
+    for (int owner = 0; owner < size(); ++owner)
+      if (counts[owner] > 0)
+        castToBf16(stream, floatsOf(owner), narrow.shard(owner).data,
+                   counts[owner]);
   std::int64_t sent = perform(narrow);
-  auto [sums, bytes] = narrow.reducedOn(rank());
-  castFromBf16(stream, sums, t.reducedOn(rank()).data, bytes / 2);
+  if (counts[rank()] > 0)
+    castFromBf16(stream, narrow.shard(rank()).data, floatsOf(rank()),
+                 counts[rank()]);
   return sent;
 }
 

@@ -13,10 +13,16 @@
 #include "device/cuda/CudaDevice.h"
 
 #include <algorithm>
+#include <cstdlib>
 
 using namespace partita;
 
 CudaDevice::Extension::~Extension() = default;
+
+// CUDA numbers GPUs fastest first, while machine files, nvidia-smi and Slurm go
+// by the bus. This runs before any thread or library can have started CUDA.
+[[maybe_unused]] static const int kOrdersByBus =
+    setenv("CUDA_DEVICE_ORDER", "PCI_BUS_ID", /*replace=*/0);
 
 // Without a driver, or without a GPU, this is where a program ends.
 int partita::countGpus() {

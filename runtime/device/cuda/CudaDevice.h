@@ -212,6 +212,8 @@ public:
     virtual ~Extension();
   };
   std::unique_ptr<Extension> extension;
+  /// The same for what all its communicators share.
+  std::unique_ptr<Extension> commExtension;
 
   const int rank;
   Failure &failure;

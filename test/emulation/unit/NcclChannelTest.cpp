@@ -71,6 +71,40 @@ INSTANTIATE_TEST_SUITE_P(
              std::to_string(std::get<1>(info.param));
     });
 
+/// The copies of a bucket of 64 MiB and more in bf16 travel in pieces, so that
+/// they take no more memory than that.
+TEST(NcclChannelCopies, LargeBucketsTravelInPieces) {
+  constexpr std::int64_t kCount = (32 << 20) + 6144;
+  static constexpr CallSite kSite{"gradients", "", -1, /*downcasts=*/true};
+  Failure failure;
+  runOnGpus(kNccl, 2, failure, [](ChannelRank &rank) {
+    Communicator &group = rank.group({0, 1});
+    const int self = rank.world.rank;
+    std::vector<float> values(kCount);
+    // The first shard of an all-reduce is everything.
+    for (std::int64_t first : {kCount, kCount / 2, kCount / 4}) {
+      for (std::int64_t i = 0; i < kCount; ++i)
+        values[i] = float(i % 61 + self);
+      if (first == kCount)
+        group.allReduce(rank.comm, values.data(), kCount, Reduction::sum,
+                        kSite);
+      else
+        group.reduceScatter(rank.comm, values.data(), {first, kCount - first},
+                            Reduction::sum, kSite);
+      rank.comm.sync();
+      std::int64_t begin = self == 1 && first < kCount ? first : 0;
+      std::int64_t end = self == 0 ? first : kCount, wrong = 0;
+      for (std::int64_t i = begin; i < end; ++i)
+        wrong += values[i] != float(2 * (i % 61) + 1);
+      EXPECT_EQ(wrong, 0) << "with a first shard of " << first;
+    }
+    std::size_t free = 0, total = 0;
+    PARTITA_CHECK(cudaMemGetInfo(&free, &total));
+    EXPECT_LT(total - free, std::size_t(65 << 20));
+  });
+  EXPECT_FALSE(failure.raised()) << failure.message();
+}
+
 TEST(NcclChannelFailure, OneRankEndsAll) {
   Failure failure;
   runOnGpus(kNccl, 4, failure, [](ChannelRank &rank) {

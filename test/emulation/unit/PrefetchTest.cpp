@@ -16,6 +16,7 @@
 
 #include "gtest/gtest.h"
 #include <atomic>
+#include <cstdlib>
 #include <cstring>
 
 using namespace partita;
@@ -118,6 +119,11 @@ TEST_F(PrefetchTest, AFailureEndsTheWait) {
   EXPECT_THROW(prefetch->awaitSlot(1), JobEnded);
   ends = true;
   compute->finish();
+}
+
+/// CUDA reads the variable when it starts, which is after this.
+TEST(Gpus, AreNumberedAsByNvidiaSmi) {
+  EXPECT_STREQ(std::getenv("CUDA_DEVICE_ORDER"), "PCI_BUS_ID");
 }
 
 } // namespace

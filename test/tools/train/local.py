@@ -12,6 +12,7 @@ import signal
 import sys
 import time
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import onnxruntime
@@ -156,6 +157,24 @@ def threads():
 def processes():
     interruptions("--hosts", "localhost:2")
     lasting_failures("--hosts", "localhost:2")
+
+
+def environment() -> None:
+    """The script that starts a rank on any host sets the libraries' variables."""
+    os.mkdir("bin")
+    runs.write_script(
+        "bin/mpirun",
+        f"""for word; do case $word in */start) cat "$word" > started;; esac; done
+        exec {shutil.which("mpirun")} "$@" """,
+    )
+    names = "CUBLASLT_X", "CUDA_DEVICE_ORDER", "CUDNN_X", "FI_X", "UCX_X"
+    values = dict.fromkeys([*names, "CUDA_VISIBLE_DEVICES"], "given")
+    path = f"{Path.cwd()}/bin:{os.environ['PATH']}"
+    with mock.patch.dict(os.environ, values, PATH=path):
+        train("--hosts", "localhost:2", "--steps", 1, run="environment")
+    script = Path("started").read_text()
+    assert all(f"{name}=given" in script for name in names), script
+    assert "CUDA_VISIBLE_DEVICES" not in script, script
 
 
 def tensorboard():

@@ -48,11 +48,24 @@ std::string commonLevel(const Words &cpus) {
   return best;
 }
 
+/// How the variables begin that ranks get from this environment. Which GPUs are
+/// visible differs between hosts, so CUDA_VISIBLE_DEVICES is not among them.
+constexpr const char *kForwarded[] = {"CUBLAS",
+                                      "CUDA_DEVICE_ORDER=",
+                                      "CUDA_LAUNCH_BLOCKING=",
+                                      "CUDNN_",
+                                      "FI_",
+                                      "LD_LIBRARY_PATH=",
+                                      "NCCL_",
+                                      "OMP_",
+                                      "PARTITA_",
+                                      "UCX_"};
+
 /// The arguments are in a script because mpirun would interpret some of them.
 std::string startScript(const Flags &flags) {
   std::string script = "cd \"${0%/*}\" && echo $$ >> pids && exec env";
   for (char **variable = environ; *variable; ++variable)
-    for (const char *prefix : {"LD_LIBRARY_PATH=", "NCCL_", "OMP_", "PARTITA_"})
+    for (const char *prefix : kForwarded)
       if (llvm::StringRef(*variable).starts_with(prefix))
         script += " " + shellQuote(*variable);
   script += " ./train \"$@\"";

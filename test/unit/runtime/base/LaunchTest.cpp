@@ -9,6 +9,8 @@
 #include "base/HostShare.h"
 
 #include <cstdlib>
+#include <filesystem>
+#include <fstream>
 #include <gtest/gtest.h>
 #include <unistd.h>
 #include <vector>
@@ -91,6 +93,33 @@ TEST(Launch, RanksDivideTheCoresOfTheirTask) {
   }
   Environment small({"SLURM_CPUS_PER_TASK=1"});
   EXPECT_EQ(threadsPerRank(1), 1);
+}
+
+/// Slurm limits the job, and its tasks lie in groups below that.
+TEST(HostShare, RoomBelowTheLimitOfAControlGroup) {
+  std::string root = testing::TempDir() + "cgroups" + std::to_string(getpid());
+  auto write = [&](const std::string &path, const char *text) {
+    std::filesystem::path file = root + path;
+    std::filesystem::create_directories(file.parent_path());
+    std::ofstream(file) << text;
+  };
+  EXPECT_EQ(memoryRoom(root).bytes, INT64_MAX);
+  write("/proc/self/cgroup", "0::/job/task\n");
+  write("/sys/fs/cgroup/job/task/memory.max", "max\n");
+  write("/sys/fs/cgroup/job/memory.max", "1000\n");
+  write("/sys/fs/cgroup/job/memory.current", "900\n");
+  write("/sys/fs/cgroup/job/memory.stat",
+        "anon 600\nfile 300\nactive_file 100\ninactive_file 150\n");
+  EXPECT_EQ(memoryRoom(root).bytes, 350);
+  EXPECT_EQ(memoryRoom(root).group, "/job");
+
+  write("/proc/self/cgroup", "5:cpu:/other\n4:memory:/job\n");
+  write("/sys/fs/cgroup/memory/job/memory.limit_in_bytes", "2000\n");
+  write("/sys/fs/cgroup/memory/job/memory.usage_in_bytes", "1900\n");
+  write("/sys/fs/cgroup/memory/job/memory.stat",
+        "inactive_file 7\ntotal_inactive_file 400\n");
+  EXPECT_EQ(memoryRoom(root).bytes, 500);
+  std::filesystem::remove_all(root);
 }
 
 } // namespace
