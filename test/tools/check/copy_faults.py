@@ -97,7 +97,10 @@ def copy_of_another_bucket(cert: Json, rng: Random) -> bool:
     return False
 
 
-@fault("a 16-bit copy is read after its parameter was updated")
+@fault(
+    "a 16-bit copy is read after its parameter was updated",
+    "a gradient is taken at a mixed parameter",
+)
 def copy_read_after_update(cert: Json, rng: Random) -> bool:
     for cls, phase, launch in one(cert, rng, reads_copy):
         if phase is not step_of(cls) or "schedule" in phase:
