@@ -125,8 +125,8 @@ std::vector<Table> poplarTables(Experiments &experiments) {
       "AdamW; the four baselines",
       "options: --zero STAGE --recompute off --bucket-size 64M; samples and "
       "micro-batch are those of one GPU of each kind",
-      "limit: kernel times come from data sheets, so shares by FLOP/s are "
-      "nearly right; every baseline gets its best micro-batches, and ZeRO "
+      "limit: kernel times come from the presets, not from the paper's "
+      "GPUs; every baseline gets its best micro-batches, and ZeRO "
       "shards follow memory"};
   return {table};
 }
