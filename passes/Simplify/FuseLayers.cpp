@@ -82,6 +82,8 @@ struct FuseLayersPass : partita::impl::FuseLayersBase<FuseLayersPass> {
       simplify::finishRewrite(module, getArgument());
     if (!forward.getOps<GroupNormOp>().empty())
       simplify::finishRewrite(module, kGroupNormRewrite);
+    if (attentionTerms && !forward.getOps<AttentionOp>().empty())
+      simplify::finishRewrite(module, simplify::kAttentionTerms);
     if (observer)
       for (const FoundLayer &layer : layers)
         observer(layer.kind, layer.node, layer.obstacle);

@@ -529,6 +529,10 @@ TEST_F(Product, long_sums_of_a_weight_gradient) {
   check({1, 260, 256, 256, true, true, 0, 0, 0.5f, true}, Epilogue::bias);
 }
 
+TEST_F(Product, large_without_transposes) {
+  check({1, 256, 260, 256}, Epilogue::biasRelu);
+}
+
 TEST_F(Product, added_to_the_result) {
   for (Epilogue epilogue : {Epilogue::none, Epilogue::bias})
     for (std::int64_t k : {0, 19})
