@@ -15,6 +15,7 @@
 #include "passes/Partition/MicroStep.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/OneSample.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/IRMapping.h"
 #include <numeric>
@@ -187,10 +188,18 @@ private:
     for (auto [result, axis] : llvm::zip(copy->getResults(), axes.results))
       result.setType(resized(result, axis));
     resizeAttributes(op, copy, axes.results.front());
+    if (isa<nn::ReshapeOp>(op) && samples == 1 && shardsSamples(op, axes))
+      copy->setAttr(nn::kOneSampleAttr, builder.getUnitAttr());
     if (auto split = dyn_cast_or_null<SplitAttr>(copy->removeAttr(kSplitAttr)))
       if (SplitAttr smaller = resized(split, op, copy, axes))
         copy->setAttr(kSplitAttr, smaller);
     return copy;
+  }
+
+  /// True if the samples lead on both sides of a reshape, and are sharded.
+  bool shardsSamples(Operation *reshape, const SampleAxes &axes) const {
+    return axes.operands.front().dim == 0 && axes.results.front().dim == 0 &&
+           !layouts.of(reshape->getResult(0)).getDims().front().empty();
   }
 
   void resizeAttributes(Operation *op, Operation *copy, SampleAxis axis) {

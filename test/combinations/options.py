@@ -240,6 +240,8 @@ FIXED_ROWS = [
         "zero2",
         "--overlap off",
     ),
+    # The one sample of a last micro-batch stays with its replica in a reshape.
+    ("model: transformer", "--loss bce", "11$", "{sizes}", "d=2", "gossip$"),
     # The search needs a grid with groups, and a batch shard on each rank.
     ("model: transformer", "--zero-group", "{sizes}", "--allow gossip"),
 ]

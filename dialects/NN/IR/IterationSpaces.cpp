@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/OneSample.h"
 #include "llvm/Support/MathExtras.h"
 #include <algorithm>
 
@@ -507,9 +508,10 @@ IterationSpace ReshapeOp::getIterationSpace() {
     if (productX != productY)
       break;
     // Leading dimensions of size 1 do not change the order of elements.
-    while (x[beginX] == 1 && beginX + 1 < i)
+    bool skipsOnes = group > 0 || !(*this)->hasAttr(kOneSampleAttr);
+    while (skipsOnes && x[beginX] == 1 && beginX + 1 < i)
       ++beginX;
-    while (y[beginY] == 1 && beginY + 1 < j)
+    while (skipsOnes && y[beginY] == 1 && beginY + 1 < j)
       ++beginY;
     int64_t outerX = x[beginX], outerY = y[beginY];
     int64_t outer = std::min(outerX, outerY);
