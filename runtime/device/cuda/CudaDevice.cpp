@@ -11,18 +11,25 @@
 //===----------------------------------------------------------------------===//
 
 #include "device/cuda/CudaDevice.h"
+#include "device/cuda/DeviceOrder.h"
 
 #include <algorithm>
+#include <cstdio>
 #include <cstdlib>
 
 using namespace partita;
 
 CudaDevice::Extension::~Extension() = default;
 
-// CUDA numbers GPUs fastest first, while machine files, nvidia-smi and Slurm go
-// by the bus. This runs before any thread or library can have started CUDA.
-[[maybe_unused]] static const int kOrdersByBus =
-    setenv("CUDA_DEVICE_ORDER", "PCI_BUS_ID", /*replace=*/0);
+static void noteDeviceOrder() {
+  if (std::getenv("CUDA_DEVICE_ORDER"))
+    return;
+  std::vector<cudaDeviceProp> gpus(countGpus());
+  for (std::size_t i = 0; i < gpus.size(); ++i)
+    PARTITA_CHECK(cudaGetDeviceProperties(&gpus[i], int(i)));
+  if (std::string note = cuda::deviceOrderNote(gpus); !note.empty())
+    std::fprintf(stderr, "note: %s\n", note.c_str());
+}
 
 // Without a driver, or without a GPU, this is where a program ends.
 int partita::countGpus() {
@@ -47,6 +54,8 @@ CudaDevice::CudaDevice(int rank, int localRank, Failure &failure)
       index(localRank % countGpus()) {
   makeCurrent();
   PARTITA_CHECK(cudaGetDeviceProperties(&properties, index));
+  if (localRank == 0)
+    noteDeviceOrder();
   staging = std::make_unique<Staging>();
   capturedStep = std::make_unique<CapturedStep>();
 }

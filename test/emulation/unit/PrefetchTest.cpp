@@ -12,11 +12,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "data/Loader.h"
+#include "device/cuda/DeviceOrder.h"
 #include "partita/cuda.h"
 
 #include "gtest/gtest.h"
 #include <atomic>
-#include <cstdlib>
 #include <cstring>
 
 using namespace partita;
@@ -121,9 +121,16 @@ TEST_F(PrefetchTest, AFailureEndsTheWait) {
   compute->finish();
 }
 
-/// CUDA reads the variable when it starts, which is after this.
-TEST(Gpus, AreNumberedAsByNvidiaSmi) {
-  EXPECT_STREQ(std::getenv("CUDA_DEVICE_ORDER"), "PCI_BUS_ID");
+TEST(Gpus, OnlyUnlikeOnesGetANoteOnTheirOrder) {
+  std::vector<cudaDeviceProp> gpus(3);
+  std::memcpy(gpus[0].name, "large", 5);
+  std::memcpy(gpus[1].name, "large", 5);
+  std::memcpy(gpus[2].name, "small", 5);
+  EXPECT_EQ(cuda::deviceOrderNote(gpus), "");
+  gpus[0].totalGlobalMem = gpus[1].totalGlobalMem = 2;
+  std::string note = cuda::deviceOrderNote(gpus);
+  EXPECT_NE(note.find("(large, large, small)"), std::string::npos);
+  EXPECT_NE(note.find("CUDA_DEVICE_ORDER=PCI_BUS_ID"), std::string::npos);
 }
 
 } // namespace
