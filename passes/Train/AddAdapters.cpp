@@ -74,7 +74,8 @@ private:
       return false;
     if (auto matmul = dyn_cast<MatmulOp>(op)) {
       bool outputsFirst = contractedDim(use) == 1;
-      return addLayer(op, outputsFirst != isTransposed) && !matmul.getRelu();
+      return addLayer(op, outputsFirst != isTransposed) && !matmul.getRelu() &&
+             !feedsRecurrence(op);
     }
     hasLookUps |= isa<GatherOp>(op);
     if (auto gather = dyn_cast<GatherOp>(op))

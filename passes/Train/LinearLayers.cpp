@@ -19,6 +19,14 @@ int contractedDim(OpOperand &use) {
                                      : !matmul.getTransposeA();
 }
 
+bool feedsRecurrence(Operation *matmul) {
+  return llvm::any_of(matmul->getUsers(), [](Operation *user) {
+    return isa<RecurrentOp>(user) ||
+           (isa<AddOp>(user) &&
+            llvm::any_of(user->getUsers(), llvm::IsaPred<RecurrentOp>));
+  });
+}
+
 namespace {
 
 /// Tells which values depend on the inputs, and which lead to further weights.
@@ -72,15 +80,6 @@ public:
   }
 
 private:
-  /// The weights of a recurrent layer's inputs are no layer of their own.
-  static bool feedsRecurrence(Operation *op) {
-    return llvm::any_of(op->getUsers(), [](Operation *user) {
-      return isa<RecurrentOp>(user) ||
-             (isa<AddOp>(user) &&
-              llvm::any_of(user->getUsers(), llvm::IsaPred<RecurrentOp>));
-    });
-  }
-
   static bool readsAny(Operation &op, const DenseSet<Value> &values) {
     return llvm::any_of(op.getOperands(),
                         [&](Value x) { return values.contains(x); });

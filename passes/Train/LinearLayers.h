@@ -16,6 +16,10 @@ namespace partita {
 /// over, counted among the last two.
 int contractedDim(mlir::OpOperand &use);
 
+/// True if `matmul` computes the inputs of a recurrent layer's gates. Its
+/// weight then belongs to that layer, which PEFT neither adapts nor quantises.
+bool feedsRecurrence(mlir::Operation *matmul);
+
 struct LinearWeight {
   nn::VariableOp variable;
   /// The dimension of the input features: 1 for nn.Linear, 0 for GPT-2's
