@@ -301,7 +301,7 @@ void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
             "type of --precision",
             pipeline.evalPrecision);
   addChoice(line, "--attention",
-            "fast lets cuDNN draw its own dropout masks, skip the tiles "
+            "fast lets cuDNN draw its own dropout masks, skip the scores "
             "between packed samples, and take long sequences; results then "
             "differ between runs and plans. Needs --target cuda and bf16 or "
             "fp16 (default reproducible)",

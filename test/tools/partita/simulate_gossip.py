@@ -23,8 +23,8 @@ def machine(groups: str, between: str, inside: str = "nvlink-3") -> str:
     return str(path)
 
 
-def link(mbit: float) -> str:
-    return f"{{bandwidth: {mbit} Mbit/s, latency: 1 us, sharing: node}}"
+def link(mbit: float, sharing: str = "node") -> str:
+    return f"{{bandwidth: {mbit} Mbit/s, latency: 1 us, sharing: {sharing}}}"
 
 
 def partita(command: str, file: str, options: str, batch: int = 4096) -> str:
@@ -58,8 +58,9 @@ def check_traffic() -> None:
     size = node_bytes(machine("{nodes: 2, kind: t4}", link(100)), "--sync gossip")
     for nodes in (2, 4, 8):
         ranks, groups = 4 * nodes, f"{{nodes: {nodes}, devices: 4, kind: t4}}"
-        # They assume rings, which are fastest where nodes are slow inside.
-        flat = machine(groups, link(100), inside=link(100))
+        # They assume rings, which are fastest where each device has a slow link
+        # of its own inside the node.
+        flat = machine(groups, link(100), inside=link(100, sharing="device"))
         near(node_bytes(flat, "--sync gossip:complete"), 2 * size * (ranks - 1) / ranks)
         near(node_bytes(flat, "--sync gossip:aer"), size * 7 / 8)
         exp = 4 * size * math.log2(nodes) / math.log2(ranks)
