@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/FunctionSchedule.h"
+#include "dialects/NN/IR/OneSample.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
@@ -165,6 +166,27 @@ private:
       emitLaunch(op);
   }
 
+  /// The certificate needs to know that a shared bias's gradient is partial,
+  /// also on a rank that has a single sample or head.
+  static void markSharedBias(Operation *op, Attribute unsharded,
+                             NamedAttrList &params) {
+    auto grad = dyn_cast<nn::AttentionGradOp>(op);
+    if (!grad || !grad.getTrainsBias() || !unsharded)
+      return;
+    auto types = cast<DictionaryAttr>(unsharded).getAs<ArrayAttr>("results");
+    auto bias =
+        cast<ShapedType>(cast<TypeAttr>(types.getValue().back()).getValue());
+    auto dq = cast<ShapedType>(cast<TypeAttr>(types[0]).getValue());
+    auto sizes = op->getAttrOfType<DenseI64ArrayAttr>("global_shape");
+    SmallVector<int64_t> shared;
+    if (bias.getDimSize(0) == 1 && dq.getDimSize(0) > 1)
+      shared.push_back(0);
+    if (bias.getDimSize(1) == 1 && sizes && sizes[1] > 1)
+      shared.push_back(1);
+    params.set(nn::kSharedBiasAttr,
+               DenseI64ArrayAttr::get(op->getContext(), shared));
+  }
+
   void emitLaunch(Operation *op) {
     SmallVector<Value> inputs, outputs;
     for (Value operand : op->getOperands())
@@ -175,7 +197,7 @@ private:
     params.erase(nn::kRecomputedAttr);
     params.erase(nn::kPassAttr);
     Attribute split = params.erase(spmd::kSplitAttr);
-    params.erase(spmd::kWholeAttr);
+    markSharedBias(op, params.erase(spmd::kWholeAttr), params);
     params.erase(spmd::kStandsForAttr);
     if (auto terms = memory.getInPlaceSums().termsOf(op); !terms.empty())
       params.set(nn::kTermsAttr, nn::termsAttr(op->getContext(), terms));

@@ -7,6 +7,7 @@
 
 #include "dialects/NN/IR/AttentionSizes.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/OneSample.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -204,6 +205,10 @@ IterationSpace AttentionGradOp::getIterationSpace() {
   space.results[0] = queries;
   if (!getTrainsBias())
     return space;
+  if (auto shared = (*this)->getAttrOfType<DenseI64ArrayAttr>(kSharedBiasAttr))
+    for (auto [index, dim] : llvm::enumerate(terms.back()))
+      if (llvm::is_contained(shared.asArrayRef(), int64_t(index)))
+        dim = wholeDim();
   space.results.back() = terms.back();
   // The samples and heads that share a bias add up in its gradient.
   for (auto [shared, own] : llvm::zip(terms.back(), queries))
