@@ -190,6 +190,9 @@ private:
     resizeAttributes(op, copy, axes.results.front());
     if (isa<nn::ReshapeOp>(op) && samples == 1 && shardsSamples(op, axes))
       copy->setAttr(nn::kOneSampleAttr, builder.getUnitAttr());
+    if (auto grad = dyn_cast<nn::AttentionGradOp>(op);
+        grad && grad.getTrainsBias() && samples == 1 && !axes.results.back())
+      copy->setAttr(nn::kSharedBiasAttr, builder.getDenseI64ArrayAttr({0}));
     if (auto split = dyn_cast_or_null<SplitAttr>(copy->removeAttr(kSplitAttr)))
       if (SplitAttr smaller = resized(split, op, copy, axes))
         copy->setAttr(kSplitAttr, smaller);

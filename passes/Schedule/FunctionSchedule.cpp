@@ -179,7 +179,8 @@ private:
     auto dq = cast<ShapedType>(cast<TypeAttr>(types[0]).getValue());
     auto sizes = op->getAttrOfType<DenseI64ArrayAttr>("global_shape");
     SmallVector<int64_t> shared;
-    if (bias.getDimSize(0) == 1 && dq.getDimSize(0) > 1)
+    if (op->hasAttr(nn::kSharedBiasAttr) ||
+        (bias.getDimSize(0) == 1 && dq.getDimSize(0) > 1))
       shared.push_back(0);
     if (bias.getDimSize(1) == 1 && sizes && sizes[1] > 1)
       shared.push_back(1);
