@@ -13,6 +13,7 @@
 #include "codegen/Certificate/Certificate.h"
 #include "codegen/Certificate/PhaseText.h"
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "llvm/ADT/StringExtras.h"
@@ -33,7 +34,8 @@ public:
   explicit CertificateText(ModuleOp module)
       : module(module), symbols(module),
         grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
-        tables(grid), os(text) {}
+        pipeline(dist::PipelineAttr::of(module)), tables(grid),
+        version(pipeline ? 2 : 1), os(text) {}
 
   FailureOr<std::string> print() {
     if (!grid) {
@@ -90,10 +92,17 @@ private:
     if (auto limit = module->getAttrOfType<FloatAttr>(nn::kClipNormAttr))
       os << ",\n\"clip_norm\": "
          << llvm::format("%.17g", limit.getValueAsDouble());
+    if (pipeline)
+      os << ",\n\"pipeline\": {\"placement\":"
+         << numbersText(pipeline.getPlacement()) << "}";
     os << ",\n\"grid\": [";
-    for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
+    for (auto [i, axis] : llvm::enumerate(grid.getAxes())) {
       os << (i ? ", [" : "[") << quoted(axis.getValue()) << ", "
-         << grid.getSizes()[i] << "]";
+         << grid.getSizes()[i];
+      if (grid.isRagged() && !grid.getOn()[i].empty())
+        os << ", " << numbersText(grid.getOn()[i]);
+      os << "]";
+    }
     os << "],\n\"servers\": " << servers << ",\n";
   }
 
@@ -152,7 +161,10 @@ private:
       printPartial(parameter);
       os << ",\"cut\":[";
       printCut(parameter, type);
-      os << "]}";
+      os << "]";
+      if (pipeline)
+        os << ",\"held_by\":" << numbersText(dist::holdersOf(parameter));
+      os << "}";
     }
     os << "],\n";
   }
@@ -220,6 +232,9 @@ private:
     }
     to << "],\n\"parameters\":[";
     for (auto [i, parameter] : llvm::enumerate(parameters)) {
+      if (!llvm::is_contained(dist::holdersOf(parameter),
+                              classOp.getPipeRank()))
+        continue;
       StringRef name = parameter.getSymName();
       int64_t groups = step ? step->numGroupsOf(name) : 1;
       for (int64_t group = 0; group < groups; ++group) {
@@ -244,11 +259,8 @@ private:
     to << ",\"value\":" << bytesText(facts.value)
        << ",\"gradient\":" << bytesText(facts.gradient);
     auto list = [&](StringRef name, ArrayRef<int64_t> numbers) {
-      if (numbers.empty())
-        return;
-      to << ",\"" << name << "\":[";
-      llvm::interleave(numbers, to, ",");
-      to << "]";
+      if (!numbers.empty())
+        to << ",\"" << name << "\":" << numbersText(numbers);
     };
     if (!facts.states.empty()) {
       to << ",\"states\":[";
@@ -270,9 +282,10 @@ private:
   ModuleOp module;
   SymbolTable symbols;
   dist::GridAttr grid;
+  dist::PipelineAttr pipeline;
   MoveTables tables;
   /// Older checkers can read a certificate that has no schedule.
-  int version = 1;
+  int version;
   std::string text;
   llvm::raw_string_ostream os;
   std::vector<spmd::ClassOp> classes;

@@ -12,6 +12,7 @@
 #include "codegen/Certificate/PhaseText.h"
 #include "codegen/Certificate/LaunchFacts.h"
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/Kernels/Terms.h"
@@ -47,6 +48,13 @@ std::string axesText(ArrayAttr axes) {
 std::string axesText(dist::GridAttr grid, ArrayRef<int> axes) {
   return axesText(llvm::map_to_vector(
       axes, [&](int axis) { return grid.getAxes()[axis]; }));
+}
+
+std::string numbersText(ArrayRef<int64_t> numbers) {
+  std::string text = "[";
+  for (int64_t number : numbers)
+    text += (text.size() > 1 ? "," : "") + std::to_string(number);
+  return text + "]";
 }
 
 std::string typeText(Type element) {
@@ -114,6 +122,8 @@ void PhaseText::collectWrites() {
 }
 
 bool PhaseText::needsSchedule() const {
+  if (dist::PipelineAttr::of(module))
+    return bool(spmd::scheduleOf(function));
   std::vector<spmd::FragmentRun> runs = spmd::unroll(function, /*mostTrips=*/2);
   SmallVector<Operation *> issued;
   for (spmd::FragmentRun &run : runs) {
@@ -152,20 +162,50 @@ void PhaseText::matchMoves() {
 // Text
 //===----------------------------------------------------------------------===//
 
+static void printTransfer(spmd::TransferOp transfer, llvm::raw_ostream &os) {
+  os << "{\"transfer\":[";
+  llvm::interleave(
+      transfer.getMessages().getAsRange<spmd::MessageAttr>(), os,
+      [&](spmd::MessageAttr message) {
+        os << "[\"" << stringifyEnum(message.getDirection()) << "\","
+           << message.getChannel() << "," << message.getBatch() << "]";
+      },
+      ",");
+  os << "]}";
+}
+
+/// Prints the name of a fragment or of its call, and in a pipeline its stage.
+template <typename OpT>
+static void printFragmentName(OpT op, llvm::raw_ostream &os) {
+  os << quoted(StringRef(spmd::fragmentName(op.getKind(), op.getLast())));
+  if (dist::PipelineAttr::of(op) && spmd::takesMicroBatch(op.getKind()))
+    os << ",\"stage\":" << op.getStage();
+}
+
 static void printSchedule(Block &calls, llvm::raw_ostream &os) {
   os << ",\n\"schedule\":[";
   llvm::ListSeparator comma(",");
   for (Operation &op : calls) {
-    os << comma << "\n {";
+    os << comma << "\n ";
+    if (auto transfer = dyn_cast<spmd::TransferOp>(op)) {
+      printTransfer(transfer, os);
+      continue;
+    }
+    bool hasStages = bool(dist::PipelineAttr::of(&op));
     if (auto repeat = dyn_cast<spmd::RepeatOp>(op)) {
-      os << "\"repeat\":" << repeat.getTrips();
+      os << "{\"repeat\":" << repeat.getTrips();
+      if (hasStages)
+        os << ",\"stride\":" << repeat.getStride();
       printSchedule(*repeat.getBody(), os);
     } else {
       auto call = cast<spmd::CallOp>(op);
-      os << "\"run\":\"" << spmd::fragmentName(call.getKind(), call.getLast())
-         << "\"";
-      if (std::optional<uint64_t> batch = call.getBatch())
-        os << ",\"batch\":" << *batch << ",\"slot\":" << call.getSlot();
+      os << "{\"run\":";
+      printFragmentName(call, os);
+      if (std::optional<uint64_t> batch = call.getBatch()) {
+        os << ",\"batch\":" << *batch;
+        if (!hasStages)
+          os << ",\"slot\":" << call.getSlot();
+      }
     }
     os << "}";
   }
@@ -197,6 +237,13 @@ void PhaseText::print(llvm::raw_ostream &os) {
       os << "{\"wait\":" << wait.getEvent() << ",\"stream\":\""
          << stringifyStream(wait.getStream()) << "\""
          << (wait.getPrevious() ? ",\"previous\":true}" : "}");
+    else if (auto transfer = dyn_cast<spmd::TransferOp>(op))
+      printTransfer(transfer, os);
+    else if (auto await = dyn_cast<spmd::AwaitOp>(op))
+      os << "{\"await\":"
+         << (await.getChannel() ? std::to_string(*await.getChannel())
+                                : "\"all\"")
+         << "}";
   }
   os << "]";
   if (hasSchedule) {
@@ -208,15 +255,21 @@ void PhaseText::print(llvm::raw_ostream &os) {
 
 void PhaseText::printFragments(llvm::raw_ostream &os) {
   os << ",\n\"fragments\":[";
+  // Only the first stage of a rank loads the inputs.
+  int64_t firstStage = 0;
+  if (auto pipeline = dist::PipelineAttr::of(module))
+    firstStage =
+        pipeline.getStagesOf(spmd::classOf(function).getPipeRank()).front();
   size_t end = 0;
   llvm::ListSeparator comma(",");
   for (auto fragment : function.getOps<spmd::FragmentOp>()) {
     size_t begin = end;
     end += fragment.getBody()->getOperations().size();
-    os << comma << "\n {\"fragment\":\""
-       << spmd::fragmentName(fragment.getKind(), fragment.getLast())
-       << "\",\"actions\":[" << begin << "," << end << "]";
-    if (fragment.getKind() == spmd::FragmentKind::forward) {
+    os << comma << "\n {\"fragment\":";
+    printFragmentName(fragment, os);
+    os << ",\"actions\":[" << begin << "," << end << "]";
+    if (fragment.getKind() == spmd::FragmentKind::forward &&
+        fragment.getStage() == firstStage) {
       os << ",\"inputs\":[";
       printInputs(fragment.getLast(), os);
       os << "]";
@@ -264,6 +317,15 @@ void PhaseText::printBuffer(spmd::BufferOp buffer, llvm::raw_ostream &os) {
      << ",\"at\":" << buffer.getOffset();
   if (buffer.getStride() > 0)
     os << ",\"stride\":" << buffer.getStride();
+  if (buffer.getDepth() > 0)
+    os << ",\"depth\":" << buffer.getDepth();
+  if (std::optional<uint64_t> channel = buffer.getChannel())
+    os << ",\"channel\":" << *channel
+       << ",\"peers\":" << numbersText(buffer.getPeersAttr())
+       << ",\"carries\":" << quoted(stringifyEnum(buffer.getCarries()));
+  if (std::optional<int64_t> stage = dist::stageOf(buffer);
+      stage && buffer.getChannel())
+    os << ",\"stage\":" << *stage;
   if (buffer.getPurpose() == spmd::Purpose::variable)
     if (auto variable = symbols.lookup<nn::VariableOp>(buffer.getName()))
       printConstant(variable, os);

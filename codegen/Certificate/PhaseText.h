@@ -27,6 +27,8 @@ std::string quoted(llvm::StringRef text);
 std::string axesText(llvm::ArrayRef<mlir::StringAttr> axes);
 std::string axesText(mlir::ArrayAttr axes);
 std::string axesText(dist::GridAttr grid, llvm::ArrayRef<int> axes);
+/// [0,1,2]
+std::string numbersText(llvm::ArrayRef<int64_t> numbers);
 /// "f32"
 std::string typeText(mlir::Type element);
 

@@ -13,6 +13,7 @@
 
 #include "trace/Expected.h"
 
+#include "base/Grid.h"
 #include "base/Replicas.h"
 #include "io/File.h"
 
@@ -37,14 +38,25 @@ std::string kindOf(const std::string &kind, bool hasServers) {
   return "exchange";
 }
 
-/// Whether ranks [first, last, step] lists, ranges of them, name a rank.
-bool contains(const Json &ranges, int rank) {
-  return std::any_of(ranges.begin(), ranges.end(), [&](const Json &range) {
+std::string typeOf(const Json &object) {
+  std::string type = object.value("type", "");
+  return type == "i1" ? nameOf(DType::boolean) : type;
+}
+
+constexpr std::size_t kNotListed = SIZE_MAX;
+
+/// Returns the place of a rank in a list of ranges [first, last, step].
+std::size_t placeIn(const Json &ranges, int rank) {
+  std::int64_t before = 0;
+  for (const Json &range : ranges) {
     std::int64_t first = range.at(0), last = range.at(1);
     std::int64_t step = range.size() > 2 ? range[2].get<std::int64_t>() : 1;
-    return rank >= first && rank <= last && step > 0 &&
-           (rank - first) % step == 0;
-  });
+    step = std::max<std::int64_t>(step, 1);
+    if (rank >= first && rank <= last && (rank - first) % step == 0)
+      return static_cast<std::size_t>(before + (rank - first) / step);
+    before += (last - first) / step + 1;
+  }
+  return kNotListed;
 }
 
 /// [elements, members] runs, one number per member.
@@ -68,24 +80,34 @@ std::map<int, std::int64_t> messagesOf(const Json &runs, int rank, int ranks) {
   return messages;
 }
 
-/// Actions that run `trips` times in a row.
+/// Collectives and transfers that run `trips` times in a row.
 struct Loop {
+  const Json *phase = nullptr;
   std::int64_t trips = 1;
+  /// What is added to the micro-batches of transfers.
+  std::int64_t shift = 0;
   std::vector<const Json *> actions = {};
 
-  void add(const Json &phase, std::size_t begin, std::size_t end) {
+  void add(std::size_t begin, std::size_t end) {
     for (std::size_t i = begin; i < end; ++i)
-      actions.push_back(&phase.at("actions").at(i));
+      if (const Json &action = phase->at("actions").at(i);
+          action.contains("call") || action.contains("transfer"))
+        actions.push_back(&action);
   }
-  void addFragment(const Json &phase, const Json &call) {
-    for (const Json &each : phase.at("fragments"))
-      if (each.at("fragment") == call.at("run"))
-        add(phase, each.at("actions").at(0), each.at("actions").at(1));
+  /// Adds an entry of the schedule that is no loop.
+  void addEntry(const Json &entry) {
+    if (entry.contains("transfer"))
+      return actions.push_back(&entry);
+    for (const Json &each : phase->at("fragments"))
+      if (each.at("fragment") == entry.at("run") &&
+          memberOf(each, "stage") == memberOf(entry, "stage"))
+        add(each.at("actions").at(0), each.at("actions").at(1));
   }
 };
 
 /// Returns the actions of the phase `name` in the order of its schedule.
 std::vector<Loop> loopsOf(const Json &phases, const std::string &name) {
+  constexpr std::int64_t kMostPipelineTrips = 4096;
   std::vector<Loop> loops;
   for (const Json &phase : phases) {
     // Earlier releases wrote the loop of a step as a phase of its own.
@@ -93,23 +115,61 @@ std::vector<Loop> loopsOf(const Json &phases, const std::string &name) {
     if (!isLoop && phase.at("phase") != name)
       continue;
     if (!phase.contains("schedule")) {
-      Loop whole{phase.value("trips", std::int64_t(1))};
-      whole.add(phase, 0, phase.at("actions").size());
+      Loop whole{&phase, phase.value("trips", std::int64_t(1))};
+      whole.add(0, phase.at("actions").size());
       loops.insert(isLoop ? loops.begin() : loops.end(), whole);
       continue;
     }
     for (const Json &entry : phase.at("schedule")) {
-      Loop &loop =
-          loops.emplace_back(Loop{entry.value("repeat", std::int64_t(1))});
-      if (entry.contains("run"))
-        loop.addFragment(phase, entry);
+      Loop loop{&phase, entry.value("repeat", std::int64_t(1))};
+      if (!entry.contains("repeat"))
+        loop.addEntry(entry);
       else
-        for (const Json &call : entry.at("schedule"))
-          loop.addFragment(phase, call);
+        for (const Json &each : entry.at("schedule"))
+          loop.addEntry(each);
+      if (!entry.contains("stride")) {
+        loops.push_back(std::move(loop));
+        continue;
+      }
+      // The trips of a pipeline differ in the micro-batches of their messages.
+      std::int64_t trips = std::min(loop.trips, kMostPipelineTrips);
+      for (std::int64_t trip = 0; trip < trips; ++trip)
+        loops.push_back(
+            {&phase, 1, trip * entry.at("stride").get<int>(), loop.actions});
     }
   }
   return loops;
 }
+
+/// The mailboxes of a phase by channel, as one rank uses them.
+class Mailboxes {
+public:
+  Mailboxes(const Json &phase, std::size_t placeInClass) {
+    for (const Json &buffer : memberOf(phase, "buffers"))
+      if (buffer.contains("channel"))
+        byChannel[buffer.at("channel")].push_back(
+            {false, buffer.at("channel"), 0,
+             buffer.at("peers").at(placeInClass), typeOf(buffer),
+             buffer.at("count")});
+  }
+
+  ExpectedCall read(const Json &transfer, std::int64_t shift) {
+    ExpectedCall call;
+    call.index = -1;
+    call.kind = "transfer";
+    for (const Json &message : transfer.at("transfer"))
+      for (const ExpectedMessage &mailbox : byChannel[message.at(1)]) {
+        ExpectedMessage &end = call.messages.emplace_back(mailbox);
+        end.isSend = message.at(0) == "send";
+        end.batch = message.at(2).get<std::int64_t>() + shift;
+      }
+    call.isSkipped = call.messages.empty();
+    return call;
+  }
+
+private:
+  std::map<int, std::vector<ExpectedMessage>> byChannel;
+};
 
 } // namespace
 
@@ -132,12 +192,18 @@ Expected::Expected(const std::string &path, const Program &program)
              dumpJson(expected));
   };
   Json grid = Json::array();
-  for (const GridAxis &axis : program.grid)
+  for (const GridAxis &axis : program.grid) {
     grid.push_back(Json::array({axis.name, axis.size}));
+    if (!axis.on.empty())
+      grid.back().push_back(axis.on);
+  }
   expect("format", "partita-certificate", "is no certificate");
   if (memberOf(*root, "version") != 2)
     expect("version", 1, "cannot be read");
   expect("grid", grid, "belongs to another program");
+  if (!program.placement.empty() || root->contains("pipeline"))
+    expect("pipeline", Json::object({{"placement", program.placement}}),
+           "belongs to another program");
   expect("batch", program.globalBatch, "belongs to another program");
   root->emplace("servers", 0);
   expect("servers", program.servers, "belongs to another program");
@@ -170,9 +236,7 @@ ExpectedCall Expected::read(const Json &action, int rank,
   call.index = action.at("call");
   call.kind = kindOf(action.value("kind", ""), servers > 0);
   call.label = action.value("label", "");
-  call.type = action.value("type", "");
-  if (call.type == "i1")
-    call.type = nameOf(DType::boolean);
+  call.type = typeOf(action);
   call.reduction = action.value("reduction", "");
   call.algorithm = action.value("algorithm", "");
   call.count = action.at("count");
@@ -182,16 +246,20 @@ ExpectedCall Expected::read(const Json &action, int rank,
         root->at("tables").at(action["table"].get<std::size_t>());
     for (const Json &entry :
          table.at(table.contains("parts") ? "parts" : "messages"))
-      if (contains(entry.at("ranks"), rank)) {
+      if (placeIn(entry.at("ranks"), rank) != kNotListed) {
         call.parts = partsOf(memberOf(entry, "parts"), ranks);
         call.sends = messagesOf(memberOf(entry, "send"), rank, ranks);
         call.awaits = messagesOf(memberOf(entry, "receive"), rank, ranks);
       }
   }
   bool isAlone = servers == 0;
-  for (const Json &axis : root->at("grid"))
+  int pipeRank = pipeRankOf(program, rank);
+  for (const GridAxis &axis : program.grid) {
+    bool isOnRank = axis.on.empty() ||
+                    std::count(axis.on.begin(), axis.on.end(), pipeRank) > 0;
     for (const Json &name : action.at("axes"))
-      isAlone &= axis[0] != name || axis[1] == 1;
+      isAlone &= name != axis.name || axis.size == 1 || !isOnRank;
+  }
   if (action.value("kind", "") == "mix") {
     call.peers = peersOf(rank, action.value("mix_phase", 0), step);
     isAlone = call.peers.size() == 1;
@@ -209,14 +277,20 @@ std::vector<ExpectedCall> Expected::calls(int rank, const std::string &phase,
                                           std::int64_t step) const {
   try {
     for (const Json &each : root->at("classes")) {
-      if (!contains(each.at("ranks"), rank))
+      std::size_t place = placeIn(each.at("ranks"), rank);
+      if (place == kNotListed)
         continue;
       std::vector<ExpectedCall> calls;
+      std::optional<Mailboxes> mailboxes;
       for (const Loop &loop : loopsOf(each.at("phases"), phase)) {
         std::size_t before = calls.size();
+        if (!mailboxes)
+          mailboxes.emplace(*loop.phase, place);
         for (const Json *action : loop.actions)
-          if (loop.trips > 0 && action->contains("call"))
-            calls.push_back(read(*action, rank, step));
+          if (loop.trips > 0)
+            calls.push_back(action->contains("call")
+                                ? read(*action, rank, step)
+                                : mailboxes->read(*action, loop.shift));
         if (calls.size() > before) {
           calls.back().loopCalls = calls.size() - before;
           calls.back().trips = loop.trips;

@@ -22,6 +22,17 @@
 
 namespace partita {
 
+/// The content of one mailbox in a transfer.
+struct ExpectedMessage {
+  bool isSend = false;
+  int channel = 0;
+  std::int64_t batch = 0;
+  /// By its number in the job.
+  int peer = 0;
+  std::string type;
+  std::int64_t count = 0;
+};
+
 /// A call that a certificate lists, for one rank.
 struct ExpectedCall {
   int index = 0;
@@ -45,6 +56,8 @@ struct ExpectedCall {
   /// they run.
   std::size_t loopCalls = 1;
   std::int64_t trips = 1;
+  /// Of a transfer, whose `index` is -1.
+  std::vector<ExpectedMessage> messages;
 };
 
 /// A certificate that has been read.
@@ -55,8 +68,9 @@ public:
   Expected(const std::string &path, const Program &program);
 
   /// The calls of a rank in a phase ("step", "eval" or "predict"), in the order
-  /// of the schedule, with loops listed once. `step`, from 1, decides who mixes
-  /// with whom. Throws `Error` when the certificate is faulty there.
+  /// of the schedule, with loops listed once unless they are a pipeline's.
+  /// `step`, from 1, decides who mixes with whom. Throws `Error` when the
+  /// certificate is faulty there.
   std::vector<ExpectedCall> calls(int rank, const std::string &phase,
                                   std::int64_t step = 1) const;
   /// The number of steps after which the calls repeat.

@@ -10,7 +10,11 @@ add_library(PartitaCheck STATIC
   CheckOrder.cpp
   CheckRanks.cpp
   CheckShards.cpp
+  CheckSharedGradients.cpp
+  CheckSources.cpp
+  CheckStages.cpp
   CheckStreams.cpp
+  CheckTransfers.cpp
   CheckValues.cpp
   CheckWeights.cpp
   CopyValues.cpp
@@ -20,6 +24,7 @@ add_library(PartitaCheck STATIC
   MixValues.cpp
   Reader.cpp
   Run.cpp
+  ScheduleReader.cpp
   ShardValues.cpp
   Unroll.cpp
   UpdateValues.cpp

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Reductions, fetches and moves.
+// Reductions, fetches, moves and transfers.
 //
 //===----------------------------------------------------------------------===//
 
@@ -18,7 +18,7 @@ namespace partita::check {
 void ValueCheck::visitCall(const Action &call) {
   const Buffer &buffer = phase.buffers[call.buffer];
   Communicator members = communicatorOf(certificate, call);
-  meeting = {members, step, numCalls[members]++};
+  meeting = {members, step, numCalls[members]++, in.pipeRank};
   if (buffer.bytes.size() == 0)
     return;
   if (call.mixStage == MixStage::summed)
@@ -304,6 +304,31 @@ void ValueCheck::visitMove(const Action &call) {
     else
       value.calls.push_back(call.index);
   });
+}
+
+void ValueCheck::visitTransfer(const Action &transfer) {
+  for (int index : transfer.reads)
+    for (const Values::Piece &piece : read(index)) {
+      const Value &value = *piece.value;
+      if (isGood)
+        checkWhole(value, transfer, index);
+      if (isGood)
+        checkStaging(transfer, index, value);
+      if (isGood && value.partial)
+        refuse("a partial value is sent to another stage",
+               "'" + phase.buffers[index].name + "' is partial over " +
+                   axesText(value.partial),
+               "a reduction before the transfer",
+               "look for a dropped reduction");
+    }
+  for (int index : transfer.writes) {
+    const Buffer &buffer = phase.buffers[index];
+    if (isGood)
+      checkParameterWrite(buffer, nullptr);
+    Value received;
+    received.buffer = index;
+    values.write(buffer.bytes, received);
+  }
 }
 
 } // namespace partita::check

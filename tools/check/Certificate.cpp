@@ -12,6 +12,7 @@
 #include "Certificate.h"
 
 #include <algorithm>
+#include <set>
 
 namespace partita::check {
 
@@ -28,6 +29,20 @@ std::string describe(const RankSet &ranks) {
     if (range.step != 1)
       text += " by " + std::to_string(range.step);
   }
+  return text;
+}
+
+std::int64_t countOf(const RankSet &ranks) {
+  std::int64_t count = 0;
+  for (const RankRange &range : ranks)
+    count += (range.last - range.first) / range.step + 1;
+  return count;
+}
+
+std::string describeStages(const std::vector<int> &stages) {
+  std::string text = stages.size() == 1 ? "stage " : "stages ";
+  for (std::size_t i = 0; i < stages.size(); ++i)
+    text += (i ? ", " : "") + std::to_string(stages[i]);
   return text;
 }
 
@@ -61,6 +76,18 @@ const char *nameOf(Reduction reduction) {
   return names[static_cast<int>(reduction)];
 }
 
+bool Action::isMover() const {
+  static const std::set<std::string> kernels = {
+      "copy",       "spmd.pack",    "spmd.unpack", "spmd.slice",
+      "nn.reshape", "nn.transpose", "nn.slice",    "nn.concat"};
+  return kernels.count(name) != 0;
+}
+
+bool Action::isSum() const {
+  return name == kAccumulateKernel || name == "nn.add" || name == "nn.sub" ||
+         name == "nn.neg" || (isLinear && name == "nn.fused");
+}
+
 bool Action::addsTo(std::size_t write) const {
   auto found = std::partition_point(
       additions.begin(), additions.end(),
@@ -89,6 +116,29 @@ AxisSet Parameter::cutAxes() const {
   return axes;
 }
 
+bool Parameter::isHeldBy(int pipeRank) const {
+  return std::binary_search(holders.begin(), holders.end(), pipeRank);
+}
+
+static std::string microBatchText(int stage, std::int64_t batch) {
+  return " of " + (stage < 0 ? "" : describeStages({stage}) + ", ") +
+         "micro-batch " + std::to_string(batch);
+}
+
+std::string Phase::describe(const FragmentCall &call) const {
+  const Fragment &fragment = fragments[call.fragment];
+  if (fragment.name.empty() || !fragment.takesMicroBatch())
+    return fragment.name;
+  return fragment.name + microBatchText(fragment.stage, call.batch);
+}
+
+std::string Phase::describe(const Message &message, std::int64_t shift) const {
+  return (message.isSend ? "send" : "receive") +
+         microBatchText(channels.at(message.channel).stage,
+                        message.batch + shift) +
+         " on channel " + std::to_string(message.channel);
+}
+
 std::int64_t Buffer::elements() const { return bytes.size() / widthOf(type); }
 
 std::string RankClass::describe(const Bytes &bytes) const {
@@ -110,10 +160,20 @@ const Phase *RankClass::findPhase(const std::string &wanted) const {
   return nullptr;
 }
 
+int Certificate::pipeRankOf(std::int64_t rank) const {
+  auto next = std::partition_point(
+      pipeRanks.begin(), pipeRanks.end(),
+      [&](const PipeRank &each) { return each.first <= rank; });
+  return static_cast<int>(next - pipeRanks.begin()) - 1;
+}
+
 std::int64_t Certificate::coordinate(std::int64_t rank, int axis) const {
-  for (int i = static_cast<int>(grid.size()) - 1; i > axis; --i)
-    rank /= grid[i].size;
-  return rank % grid[axis].size;
+  int pipeRank = pipeRankOf(rank);
+  const PipeRank &own = pipeRanks[pipeRank];
+  if (!(own.axes >> axis & 1))
+    return axis == 0 ? pipeRank : 0;
+  AxisSet later = own.axes >> (axis + 1) << (axis + 1);
+  return (rank - own.first) / groupSize(later) % grid[axis].size;
 }
 
 std::string Certificate::describe(AxisSet axes) const {
@@ -140,24 +200,32 @@ std::int64_t Certificate::groupSize(AxisSet axes) const {
 }
 
 std::int64_t Certificate::leaderOf(std::int64_t rank, AxisSet axes) const {
-  std::int64_t leader = 0, stride = 1;
+  const PipeRank &own = pipeRanks[pipeRankOf(rank)];
+  const PipeRank &leading = axes & pipeAxis() ? pipeRanks.front() : own;
+  std::int64_t leader = leading.first, stride = 1;
+  rank -= own.first;
   for (std::size_t i = grid.size(); i-- > 0;) {
-    if (!(axes >> i & 1))
-      leader += rank % grid[i].size * stride;
-    rank /= grid[i].size;
-    stride *= grid[i].size;
+    std::int64_t size = own.axes >> i & 1 ? grid[i].size : 1;
+    if (leading.axes >> i & 1) {
+      leader += axes >> i & 1 ? 0 : rank % size * stride;
+      stride *= grid[i].size;
+    }
+    rank /= size;
   }
   return leader;
 }
 
 std::int64_t Certificate::memberIndex(std::int64_t rank, AxisSet axes) const {
+  const PipeRank &own = pipeRanks[pipeRankOf(rank)];
   std::int64_t index = 0, stride = 1;
+  rank -= own.first;
   for (std::size_t i = grid.size(); i-- > 0;) {
+    std::int64_t size = own.axes >> i & 1 ? grid[i].size : 1;
     if (axes >> i & 1) {
-      index += rank % grid[i].size * stride;
-      stride *= grid[i].size;
+      index += rank % size * stride;
+      stride *= size;
     }
-    rank /= grid[i].size;
+    rank /= size;
   }
   return index;
 }

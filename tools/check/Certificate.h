@@ -16,6 +16,7 @@
 #define PARTITA_TOOLS_CHECK_CERTIFICATE_H
 
 #include <cstdint>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -44,6 +45,9 @@ template <typename Visit> void forEachRank(const RankSet &ranks, Visit visit) {
 
 /// "0-3, 8": for messages.
 std::string describe(const RankSet &ranks);
+std::int64_t countOf(const RankSet &ranks);
+/// "stage 1", "stages 0, 3"
+std::string describeStages(const std::vector<int> &stages);
 
 /// Bytes [begin, end) of an arena, or of a sharded bucket (see `Shard`).
 struct Bytes {
@@ -69,6 +73,16 @@ struct Axis {
   std::int64_t size = 1;
 };
 
+/// The consecutive ranks that run some stages of a pipeline. A program without
+/// stages has one pipeline rank, which has all axes.
+struct PipeRank {
+  std::int64_t first = 0;
+  /// The axes along which its ranks differ. They are numbered row-major.
+  AxisSet axes = ~AxisSet(0);
+  /// In increasing order; empty without stages.
+  std::vector<int> stages;
+};
+
 /// The cut of one dimension of a parameter: one range per part, the parts
 /// numbered row-major over `axes`. Without axes every rank has all of it.
 struct DimCut {
@@ -83,8 +97,12 @@ struct Parameter {
   /// Axes over which its gradient is a partial sum.
   AxisSet partial = 0;
   std::vector<DimCut> cut;
+  /// The pipeline ranks that have it, in increasing order.
+  std::vector<int> holders = {0};
 
   AxisSet cutAxes() const;
+  bool isHeldBy(int pipeRank) const;
+  bool isShared() const { return holders.size() > 1; }
 };
 
 /// `times` members of a communicator, one after the other, that have
@@ -132,10 +150,16 @@ enum class Purpose {
   accumulator,
   gathered,
   unreduced,
-  downcast
+  downcast,
+  mailbox
 };
 enum class Reduction { none, sum, max, min, prod };
 const char *nameOf(Reduction reduction);
+
+/// The purpose of a collective or of a message.
+enum class Payload { values, result, gradients, parameters, norm, factor };
+constexpr const char *kPayloadNames[] = {"values",     "result", "gradients",
+                                         "parameters", "norm",   "factor"};
 
 struct Buffer {
   std::string name;
@@ -145,6 +169,8 @@ struct Buffer {
   Bytes bytes;
   /// The distance between its copies in two neighbouring slots.
   std::int64_t stride = 0;
+  /// If positive, it is a ring in which micro-batch b has slot b mod depth.
+  std::int64_t depth = 0;
   /// Of a constant: the combination that it does not change.
   Reduction neutral = Reduction::none;
   /// Of a constant scalar: its number, where that is stated; else 0.
@@ -154,6 +180,41 @@ struct Buffer {
   int shard = -1;
 
   std::int64_t elements() const;
+  /// Returns its bytes for a micro-batch that was given `slot`.
+  Bytes bytesFor(std::int64_t batch, std::int64_t slot) const {
+    return stride == 0
+               ? bytes
+               : bytes.movedBy(stride * (depth > 0 ? batch % depth : slot));
+  }
+  /// Returns the bytes from the first slot of a ring to its last.
+  Bytes extent() const {
+    return {bytes.begin, bytes.end + (depth > 0 ? depth - 1 : 0) * stride};
+  }
+  /// Whether what it holds belongs to a single micro-batch.
+  bool isOfOneMicroBatch() const {
+    return purpose == Purpose::temporary || purpose == Purpose::input ||
+           purpose == Purpose::unreduced || purpose == Purpose::mailbox;
+  }
+};
+
+/// A buffer that is sent to, or received from, another pipeline rank.
+struct Mailbox {
+  int buffer = 0;
+  /// The rank at the other end, for each rank of the class.
+  std::vector<std::int64_t> peers;
+  Payload carries = Payload::values;
+};
+
+struct Channel {
+  std::vector<Mailbox> mailboxes;
+  /// The stage that uses it, for error messages; -1 for the update.
+  int stage = -1;
+};
+
+/// One end of what a channel carries for a micro-batch.
+struct Message {
+  bool isSend = false;
+  std::int64_t channel = 0, batch = 0;
 };
 
 /// No arena reaches so far.
@@ -185,12 +246,7 @@ struct Shard {
   std::vector<ShardedTensor> tensors;
 };
 
-enum class ActionKind { launch, call, record, wait };
-
-/// The purpose of a collective.
-enum class Payload { values, result, gradients, parameters, norm, factor };
-constexpr const char *kPayloadNames[] = {"values",     "result", "gradients",
-                                         "parameters", "norm",   "factor"};
+enum class ActionKind { launch, call, record, wait, transfer, await };
 
 /// How far a bucket of parameters has come in a step of gossip: it is copied,
 /// summed among peers, divided by their number on its way back, and updated.
@@ -215,7 +271,7 @@ struct Action {
   /// Launch: the kernel. Call: all_reduce, halo_exchange, ...
   std::string name;
   std::string layer;
-  // Launches.
+  // Launches. An unrolled transfer has the mailboxes of its message here.
   std::vector<int> reads, writes;
   /// In ascending order of their writes.
   std::vector<Addition> additions;
@@ -267,8 +323,17 @@ struct Action {
   // Records and waits.
   std::int64_t event = -1;
   bool isPrevious = false;
+  /// Of a transfer, those for which the class has mailboxes. Unrolling leaves
+  /// each in a transfer of its own.
+  std::vector<Message> messages;
+  /// The channel of an await; -1 stands for all.
+  std::int64_t channel = -1;
 
   bool isLoad() const { return kind == ActionKind::launch && number < 0; }
+  /// Whether it is a kernel that moves values and does not compute.
+  bool isMover() const;
+  /// Whether it is a kernel that adds or subtracts its operands.
+  bool isSum() const;
   /// Whether it adds to `writes[write]`.
   bool addsTo(std::size_t write) const;
   /// Returns the buffers that it reads or writes.
@@ -293,7 +358,15 @@ constexpr const char *kDowncastKernel = "downcast";
 /// Runs whenever the host has written parameters, and makes their copies.
 constexpr const char *kRefreshPhase = "refresh";
 
-enum class FragmentKind { prologue, forward, backward, update };
+/// A transfer in a schedule is read as a nameless fragment of one action.
+enum class FragmentKind {
+  prologue,
+  forward,
+  backward,
+  weights,
+  update,
+  transfer
+};
 
 /// The actions [begin, end) of a phase, which its schedule runs as a whole.
 struct Fragment {
@@ -302,18 +375,36 @@ struct Fragment {
   int begin = 0, end = 0;
   /// The samples that a forward fragment loads.
   std::vector<InputShare> inputs;
+  /// In a pipeline, the stage of a fragment that takes a micro-batch; else -1.
+  int stage = -1;
+  /// False if the rank has an earlier stage.
+  bool isOfFirstStage = true;
+  /// Whether it is for the last micro-batch.
+  bool isLast = false;
+
+  bool loadsInputs() const {
+    return kind == FragmentKind::forward && isOfFirstStage;
+  }
+  bool takesMicroBatch() const {
+    return kind == FragmentKind::forward || kind == FragmentKind::backward ||
+           kind == FragmentKind::weights;
+  }
+};
+
+/// The `batch` of a transfer is added to those of its messages.
+struct FragmentCall {
+  int fragment = 0;
+  std::int64_t batch = 0, slot = 0;
 };
 
 /// Calls of fragments that are made `trips` times, each time on the next
 /// micro-batches. A call outside a loop is a group of its own with one trip.
 struct CallGroup {
-  struct Call {
-    int fragment = 0;
-    std::int64_t batch = 0, slot = 0;
-  };
-  std::vector<Call> calls;
+  std::vector<FragmentCall> calls;
   std::int64_t trips = 1;
   bool isLoop = false;
+  /// In a pipeline, what each trip adds to the micro-batches.
+  std::int64_t stride = 0;
 };
 
 /// One run of a fragment in an unrolled phase.
@@ -329,7 +420,8 @@ struct Run {
 
 /// The reader gives a phase its actions as they are stated, with `fragments`
 /// and a `schedule`. `unrollPhases` replaces them by the actions as they are
-/// issued, with `runs`, and nearly all proofs work on that flat list.
+/// issued, with `runs`, and most proofs work on that flat list. Of a pipeline
+/// it has three micro-batches only; `forEachIssued` walks all of them.
 struct Phase {
   std::string name;
   std::vector<Buffer> buffers;
@@ -344,9 +436,36 @@ struct Phase {
   /// The samples of all forward runs together; a name may occur several times.
   std::vector<InputShare> inputs;
   std::int64_t microBatches = 1;
+  std::map<std::int64_t, Channel> channels;
+  /// After unrolling, the stated actions followed by the load of the inputs,
+  /// and the calls that issue them.
+  std::vector<Action> stated;
+  std::vector<FragmentCall> issued;
 
   bool isStep() const { return name == "step"; }
   const Run &runOf(int action) const { return runs[actions[action].run]; }
+  const std::vector<Mailbox> &mailboxesOf(const Message &message) const {
+    return channels.at(message.channel).mailboxes;
+  }
+  /// "backward of stage 1, micro-batch 3", or empty if the fragment has no
+  /// name.
+  std::string describe(const FragmentCall &call) const;
+  /// "send of stage 1, micro-batch 3 on channel 2"
+  std::string describe(const Message &message, std::int64_t shift) const;
+
+  /// Calls visit(action, call) for the stated actions that `call` issues.
+  template <typename Visit>
+  void forEachIssued(const FragmentCall &call, Visit &&visit) const {
+    const Fragment &fragment = fragments[call.fragment];
+    if (fragment.loadsInputs())
+      visit(stated.back(), call);
+    for (int i = fragment.begin; i < fragment.end; ++i)
+      visit(stated[i], call);
+  }
+  template <typename Visit> void forEachIssued(Visit &&visit) const {
+    for (const FragmentCall &call : issued)
+      forEachIssued(call, visit);
+  }
 };
 
 /// Sets the members of actions that follow from their neighbours.
@@ -374,6 +493,9 @@ struct RankClass {
   std::string name;
   RankSet ranks;
   bool isServers = false;
+  /// Its pipeline rank, and the stages of that.
+  int pipeRank = 0;
+  std::vector<int> stages;
   std::int64_t arena = 0, persistent = 0;
   std::vector<Shard> shards;
   std::vector<ParameterUse> parameters;
@@ -402,6 +524,10 @@ struct Certificate {
   /// scaling.
   bool needsNorm = false;
   std::vector<Axis> grid;
+  /// With stages, the first axis of the grid counts them.
+  std::vector<PipeRank> pipeRanks = {PipeRank()};
+  int stages = 1;
+  std::int64_t workers = 1;
   std::int64_t servers = 0;
   Gossip gossip;
   std::vector<Parameter> parameters;
@@ -409,8 +535,12 @@ struct Certificate {
   std::vector<RankClass> classes;
 
   /// Ranks of the grid; all ranks, servers included.
-  std::int64_t gridRanks() const { return groupSize(~AxisSet(0)); }
+  std::int64_t gridRanks() const { return workers; }
   std::int64_t allRanks() const { return gridRanks() + servers; }
+  bool hasStages() const { return stages > 1; }
+  /// The axis that counts pipeline ranks; none without stages.
+  AxisSet pipeAxis() const { return hasStages() ? 1 : 0; }
+  int pipeRankOf(std::int64_t rank) const;
   std::int64_t coordinate(std::int64_t rank, int axis) const;
   /// "[pr, pc]"
   std::string describe(AxisSet axes) const;
@@ -421,7 +551,7 @@ struct Certificate {
     return significant(axes) & ~gossip.axes;
   }
   std::int64_t replicas() const { return groupSize(gossip.axes); }
-  /// Members of a group over `axes`, without servers.
+  /// Members of a group over `axes` of one pipeline rank, without servers.
   std::int64_t groupSize(AxisSet axes) const;
   /// Members of the communicator of an action, with its servers.
   std::int64_t membersOf(const Action &action) const {
@@ -429,10 +559,12 @@ struct Certificate {
   }
   /// The member of the group of `rank` over `axes` with the lowest number.
   std::int64_t leaderOf(std::int64_t rank, AxisSet axes) const;
-  /// The number of `rank` in its group, which is ordered by rank.
+  /// The number of `rank` in its group, which is ordered by rank and lies in
+  /// one pipeline rank.
   std::int64_t memberIndex(std::int64_t rank, AxisSet axes) const;
   /// Groups over `axes`, which are numbered row-major over the other axes, and
-  /// their lowest ranks.
+  /// their lowest ranks. These serve programs with servers, which have no
+  /// stages.
   std::int64_t groupsOver(AxisSet axes) const;
   std::int64_t leaderOfGroup(std::int64_t group, AxisSet axes) const;
   /// Servers of a group; groups that a server serves.

@@ -37,25 +37,42 @@ std::string placeOf(const RankClass &in, const Phase *phase, int action) {
   bool isOne =
       in.ranks.size() == 1 && in.ranks.front().first == in.ranks.front().last;
   std::string text =
-      "class " + in.name + " (" + (isOne ? "rank " : "ranks ") + ranks + ")";
+      "class " + in.name + " (" + (isOne ? "rank " : "ranks ") + ranks +
+      (in.stages.empty() ? "" : ", " + describeStages(in.stages)) + ")";
   if (!phase)
     return text;
   text += ", phase " + phase->name;
   return action < 0 ? text : text + ", " + placeInPhase(*phase, action);
 }
 
-std::string placeInPhase(const Phase &phase, int action) {
-  const Action &at = phase.actions[action];
-  std::string run = phase.runs.empty() ? "" : phase.runOf(action).name;
+/// `shift` is added to the micro-batches of a transfer.
+static std::string placeInRun(const Phase &phase, const Action &at,
+                              const std::string &run, std::int64_t shift) {
   std::string text = run.empty() ? "" : run + ", ";
   if (at.isLoad())
     return text + at.name;
   if (at.kind == ActionKind::call)
     return text + "call " + std::to_string(at.index) + " '" + at.label + "'";
+  if (at.kind == ActionKind::transfer) {
+    std::string list;
+    for (const Message &message : at.messages)
+      list += (list.empty() ? "" : " and ") + phase.describe(message, shift);
+    return text + list;
+  }
   text += "action " + std::to_string(at.number) + ": ";
-  if (at.kind != ActionKind::launch)
+  if (at.kind == ActionKind::record || at.kind == ActionKind::wait)
     return text + (at.kind == ActionKind::record ? "record" : "wait");
   return text + at.name + (at.layer.empty() ? "" : " of " + at.layer);
+}
+
+std::string placeInPhase(const Phase &phase, int action) {
+  return placeInRun(phase, phase.actions[action],
+                    phase.runs.empty() ? "" : phase.runOf(action).name, 0);
+}
+
+std::string placeInPhase(const Phase &phase, const Action &action,
+                         const FragmentCall &call) {
+  return placeInRun(phase, action, phase.describe(call), call.batch);
 }
 
 namespace {
@@ -75,8 +92,10 @@ public:
     if (classOf.empty() || !checkGossip(certificate, report) ||
         !checkShards(certificate, report))
       return;
+    if (certificate.hasStages() && !checkWholeSchedules())
+      return;
     checkWeights(certificate, classOf, report);
-    checkMicroBatches(certificate, report);
+    checkMicroBatches(certificate, meetings, report);
     checkCalls(certificate, classOf, report, counts);
     for (const std::string &name : phasesOf(certificate)) {
       std::vector<ClassPhase> classes;
@@ -94,7 +113,9 @@ public:
       checkNorm(certificate, report);
     // Orders are compared call by call, once it is known which calls meet.
     if (report.isEmpty())
-      checkOrder(certificate, classOf, report);
+      checkOrder(certificate, classOf, meetings, report);
+    if (report.isEmpty())
+      checkSharedGradients(certificate, meetings, report);
   }
 
   const Report &getReport() const { return report; }
@@ -115,6 +136,9 @@ public:
             number(certificate.parameters.size(), "gradient") +
             " reduced and used once; no races; weights add up to batch " +
             std::to_string(certificate.batch);
+    if (certificate.hasStages())
+      text += "; each micro-batch passes each of " +
+              std::to_string(certificate.stages) + " stages once";
     if (certificate.needsNorm)
       text += "; the norm counts each gradient once";
     if (const Gossip &gossip = certificate.gossip; gossip.axes)
@@ -128,6 +152,17 @@ public:
   }
 
 private:
+  /// Proves that the flat lists of a pipeline stand for its whole schedules.
+  bool checkWholeSchedules() {
+    if (!checkStages(certificate, report) ||
+        !checkTransfers(certificate, meetings, report, counts))
+      return false;
+    for (const RankClass &each : certificate.classes)
+      for (const Phase &phase : each.phases)
+        checkSources(each, phase, report);
+    return report.isEmpty();
+  }
+
   bool checkSize() {
     std::size_t most = 1;
     for (const RankClass &each : certificate.classes)
@@ -147,6 +182,7 @@ private:
   Certificate &certificate;
   Report report;
   Counts counts;
+  Meetings meetings;
 };
 
 } // namespace

@@ -66,7 +66,8 @@ public:
       return;
     bool isGood = true;
     for (auto [first, second] : pairs())
-      isGood &= compareTrips(first, second) && compare(first, second);
+      isGood &= compareTrips(first, second) && compare(first, second) &&
+                compareSchedules(first, second);
     if (!isGood)
       return;
     for (std::size_t n = 0; n < longest && report.isEmpty(); ++n)
@@ -259,6 +260,50 @@ private:
                     in(first).name,
                 "one rank would wait for ever; use one trip count"});
     return false;
+  }
+
+  /// Returns for each collective of a pipeline's whole schedule the call that
+  /// issues it, or null if that takes no micro-batch or the last one.
+  std::vector<const FragmentCall *> repeatedCallsOf(int column) const {
+    const Phase &phase = *phases[column];
+    std::vector<const FragmentCall *> found;
+    phase.forEachIssued([&](const Action &action, const FragmentCall &call) {
+      if (action.kind != ActionKind::call || !isOwn(action))
+        return;
+      bool isRepeated = phase.fragments[call.fragment].takesMicroBatch() &&
+                        call.batch + 1 < phase.microBatches;
+      found.push_back(isRepeated ? &call : nullptr);
+    });
+    return found;
+  }
+
+  /// The collectives of a pipeline's flat lists match. The others do if members
+  /// issue them in the same runs.
+  bool compareSchedules(int first, int second) {
+    if (!certificate.hasStages() || calls[first].empty())
+      return true;
+    auto textOf = [&](int column, const FragmentCall *call) {
+      return call ? phases[column]->describe(*call)
+                  : std::string("no repeated call");
+    };
+    auto expected = repeatedCallsOf(first), own = repeatedCallsOf(second);
+    std::size_t count = std::max(expected.size(), own.size());
+    expected.resize(count);
+    own.resize(count);
+    for (std::size_t n = 0; n < count; ++n) {
+      std::string found = textOf(second, own[n]);
+      std::string wanted = textOf(first, expected[n]);
+      if (found == wanted)
+        continue;
+      report.add({"ranks of one communicator issue different calls",
+                  placeOf(in(second), phases[second]) + ", call " +
+                      std::to_string(n) + " of " + name(),
+                  "a collective in " + found,
+                  "one in " + wanted + ", as in class " + in(first).name,
+                  "give the classes of a pipeline rank the same schedule"});
+      return false;
+    }
+    return true;
   }
 
   bool compare(int first, int second) {
@@ -701,14 +746,14 @@ void checkCalls(const Certificate &certificate, const ClassOfRank &classOf,
   std::set<Communicator> all;
   for (const std::string &name : phasesOf(certificate)) {
     std::set<Communicator> used;
-    std::size_t most = 0;
+    std::vector<std::size_t> most(certificate.pipeRanks.size(), 0);
     for (const RankClass &each : certificate.classes)
       if (const Phase *phase = each.findPhase(name)) {
         for (int i : phase->calls)
           used.insert(communicatorOf(certificate, phase->actions[i]));
-        most = std::max(most, phase->statedCalls);
+        most[each.pipeRank] = std::max(most[each.pipeRank], phase->statedCalls);
       }
-    counts.calls += most;
+    counts.calls = std::accumulate(most.begin(), most.end(), counts.calls);
     for (const Communicator &communicator : used)
       CommunicatorCheck(certificate, classOf, name, communicator, report,
                         counts)

@@ -22,15 +22,22 @@ namespace {
 
 class MicroBatchCheck {
 public:
-  MicroBatchCheck(const RankClass &in, const Phase &step, Report &report)
-      : in(in), step(step), report(report) {}
+  /// `ofSamples` has the mailboxes that are known to send what depends on
+  /// samples, and gets those of this class.
+  MicroBatchCheck(const RankClass &in, const Phase &step,
+                  const Meetings &meetings,
+                  std::set<const Mailbox *> &ofSamples, Report &report)
+      : in(in), step(step), meetings(meetings), ofSamples(ofSamples),
+        report(report) {}
 
   void run() {
     collectAccumulators();
     checkComplete();
     for (at = 0; at < static_cast<int>(step.actions.size()); ++at) {
       checkUntouched(step.actions[at]);
-      if (step.microBatches > 1 && !followOrigins(step.actions[at]))
+      if (step.actions[at].kind == ActionKind::transfer)
+        followMessages(step.actions[at]);
+      else if (step.microBatches > 1 && !followOrigins(step.actions[at]))
         return;
     }
     checkNoBypass();
@@ -162,29 +169,52 @@ private:
       const Buffer &buffer = step.buffers[index];
       for (const auto &piece : originsOf(buffer)) {
         isOfSamples |= piece.value->isOfSamples;
-        if ((isAddition || isOfOneMicroBatch(buffer)) &&
+        if ((isAddition || buffer.isOfOneMicroBatch()) &&
             !checkOwn(buffer, piece.value->writer))
           return false;
       }
     }
     for (std::size_t write = 0; write < launch.writes.size(); ++write) {
       const Buffer &buffer = step.buffers[launch.writes[write]];
-      origins.write(buffer.bytes, Origin{isOfOneMicroBatch(buffer) ? at : -1,
+      origins.write(buffer.bytes, Origin{buffer.isOfOneMicroBatch() ? at : -1,
                                          isOfSamples && !launch.addsTo(write)});
     }
     return true;
+  }
+
+  /// That a message is of its own micro-batch is left to checkSources.
+  void followMessages(const Action &transfer) {
+    for (const Message &message : transfer.messages) {
+      auto index = (message.isSend ? transfer.reads : transfer.writes).begin();
+      for (const Mailbox &mailbox : step.mailboxesOf(message)) {
+        const Buffer &buffer = step.buffers[*index++];
+        if (!message.isSend)
+          origins.write(buffer.bytes, Origin{at, receivesSamples(mailbox)});
+        else if (dependsOnSamples(buffer))
+          ofSamples.insert(&mailbox);
+      }
+    }
+  }
+
+  bool receivesSamples(const Mailbox &mailbox) const {
+    auto found = meetings.senders.find(&mailbox);
+    return found != meetings.senders.end() &&
+           std::any_of(
+               found->second.begin(), found->second.end(),
+               [&](const Mailbox *sender) { return ofSamples.count(sender); });
+  }
+
+  bool dependsOnSamples(const Buffer &buffer) const {
+    auto pieces = originsOf(buffer);
+    return std::any_of(pieces.begin(), pieces.end(), [](const auto &piece) {
+      return piece.value->isOfSamples;
+    });
   }
 
   std::vector<ByteMap<Origin>::Piece> originsOf(const Buffer &buffer) const {
     if (buffer.bytes.size() == 0)
       return {};
     return origins.in(buffer.bytes);
-  }
-
-  static bool isOfOneMicroBatch(const Buffer &buffer) {
-    return buffer.purpose == Purpose::temporary ||
-           buffer.purpose == Purpose::input ||
-           buffer.purpose == Purpose::unreduced;
   }
 
   bool checkOwn(const Buffer &buffer, int writer) {
@@ -210,10 +240,7 @@ private:
       if (buffer.purpose != Purpose::gradient &&
           buffer.purpose != Purpose::result && buffer.shard < 0)
         continue;
-      auto pieces = originsOf(buffer);
-      if (std::any_of(pieces.begin(), pieces.end(), [](const auto &piece) {
-            return piece.value->isOfSamples;
-          }))
+      if (dependsOnSamples(buffer))
         report.add(
             {"a sum leaves out all micro-batches but the last",
              placeOf(in, &step),
@@ -225,6 +252,8 @@ private:
 
   const RankClass &in;
   const Phase &step;
+  const Meetings &meetings;
+  std::set<const Mailbox *> &ofSamples;
   Report &report;
   /// The action that is being checked.
   int at = 0;
@@ -244,11 +273,22 @@ static bool hasTerms(const Phase &phase) {
       });
 }
 
-void checkMicroBatches(const Certificate &certificate, Report &report) {
-  for (const RankClass &in : certificate.classes)
-    for (const Phase &phase : in.phases)
-      if (phase.microBatches > 1 || hasTerms(phase))
-        MicroBatchCheck(in, phase, report).run();
+void checkMicroBatches(const Certificate &certificate, const Meetings &meetings,
+                       Report &report) {
+  // A class may be checked before those that send to it, so all are checked
+  // again until nothing new is learned about messages.
+  std::set<const Mailbox *> ofSamples;
+  Report found;
+  std::size_t known = 0;
+  do {
+    known = ofSamples.size();
+    found = {};
+    for (const RankClass &in : certificate.classes)
+      for (const Phase &phase : in.phases)
+        if (phase.microBatches > 1 || hasTerms(phase))
+          MicroBatchCheck(in, phase, meetings, ofSamples, found).run();
+  } while (ofSamples.size() > known);
+  report.add(found);
 }
 
 } // namespace partita::check

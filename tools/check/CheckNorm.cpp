@@ -10,6 +10,7 @@
 // it counts. An all-reduce completes a term along those axes and multiplies it
 // along all others. Classes issue the same calls, so what holds for each of
 // them holds for the total. Servers come first: workers receive their terms.
+// In a pipeline the shares of all holders of a parameter must add up to one.
 //
 //===----------------------------------------------------------------------===//
 
@@ -47,13 +48,16 @@ struct ServedTerm {
   double times = 0;
 };
 
+/// How often the norm counts a parameter through each pipeline rank.
+using HeldShares = std::map<int, double>;
+
 class NormCheck {
 public:
   NormCheck(const Certificate &certificate, const RankClass &in,
             const Phase &step, std::map<int, ServedTerm> &served,
-            Report &report)
+            std::map<int, HeldShares> &shares, Report &report)
       : certificate(certificate), in(in), step(step), served(served),
-        report(report) {}
+        shares(shares), report(report) {}
 
   void run() {
     for (const ParameterUse &use : in.parameters)
@@ -67,6 +71,9 @@ public:
         visitSquares(action);
       else if (action.kind == ActionKind::launch)
         visitLaunch(action);
+      else if (action.kind == ActionKind::transfer)
+        for (int buffer : action.writes)
+          write(buffer, std::nullopt);
     }
   }
 
@@ -83,13 +90,37 @@ private:
                   found, expected, "compile again"});
   }
 
-  void expectOnce(double times, const ParameterUse &use) {
+  void expectOnce(double times, const ParameterUse &use,
+                  const std::string &how = "") {
     if (std::abs(times - 1) < 1e-9)
       return;
     std::ostringstream found;
-    found << times << " times";
+    found << times << " times" << how;
     refuse("the norm does not count a gradient once", found.str(), "once",
            &use);
+  }
+
+  /// Notes the share of this pipeline rank, and checks the sum of all shares
+  /// once it is known.
+  void expectShare(double times, const ParameterUse &use) {
+    const Parameter &parameter = certificate.parameters[use.parameter];
+    if (!parameter.isShared())
+      return expectOnce(times, use);
+    HeldShares &known = shares[use.parameter];
+    HeldShares own = known;
+    own[in.pipeRank] = times;
+    double other = known.emplace(in.pipeRank, times).first->second;
+    if (own.size() < parameter.holders.size())
+      return expectOnce(1 + times - other, use, ", unlike in another class");
+    std::ostringstream how;
+    how << " after micro-batch " << step.microBatches - 1;
+    double total = 0;
+    for (auto [holder, share] : own) {
+      how << (holder == own.begin()->first ? ": " : ", ") << share << " in "
+          << describeStages(certificate.pipeRanks[holder].stages);
+      total += share;
+    }
+    expectOnce(total, use, how.str());
   }
 
   AxisSet shardAxes(const ParameterUse &use) const {
@@ -145,7 +176,8 @@ private:
                       "the bucket and the parts of the update", &use);
       AxisSet owners =
           launch.parts.empty() ? 0 : certificate.significant(launch.axes);
-      sum->terms.push_back({&use, shardAxes(use) | owners,
+      sum->terms.push_back({&use,
+                            shardAxes(use) | owners | certificate.pipeAxis(),
                             1 / static_cast<double>(launch.copies)});
       summed.push_back(&use);
     }
@@ -214,8 +246,12 @@ private:
       // Where this class has an empty shard, others have the gradient.
       expectComplete(shardAxes(use) & ~sum.reduced, use);
       if (use.gradient.size() > 0)
-        expectOnce(times[&use], use);
+        expectShare(times[&use], use);
     }
+    if (certificate.pipeAxis() & ~sum.reduced)
+      refuse("the norm leaves out the other stages",
+             "no sum over " + certificate.describe(certificate.pipeAxis()),
+             "an all_reduce before the norm is used");
   }
 
   void expectComplete(AxisSet missing, const ParameterUse &use) {
@@ -241,15 +277,20 @@ private:
         refuse("servers and workers add up what is no sum of squares",
                "'" + step.buffers[call.buffer].name + "'",
                "a sum that starts at 0");
+      if (call.axes & certificate.pipeAxis())
+        refuse("stages add up what is no sum of squares",
+               "'" + step.buffers[call.buffer].name + "'",
+               "a sum that starts at 0");
       return write(call.buffer, std::nullopt);
     }
+    AxisSet own = certificate.pipeRanks[in.pipeRank].axes;
     AxisSet axes = certificate.significant(call.axes);
     for (NormTerm &term : sum->terms) {
-      term.times *=
-          static_cast<double>(certificate.groupSize(axes & ~term.missing));
+      term.times *= static_cast<double>(
+          certificate.groupSize(axes & own & ~term.missing));
       term.missing &= ~axes;
     }
-    sum->hasSquares |= call.servers > 0;
+    sum->hasSquares |= call.servers > 0 || (axes & certificate.pipeAxis());
     if (call.servers == 0) {
       sum->reduced |= axes;
     } else if (int number = servedCalls[{axes, call.group}]++; in.isServers) {
@@ -282,6 +323,7 @@ private:
   const Phase &step;
   /// By parameter.
   std::map<int, ServedTerm> &served;
+  std::map<int, HeldShares> &shares;
   Report &report;
   int at = 0;
   /// By action.
@@ -298,11 +340,12 @@ private:
 
 void checkNorm(const Certificate &certificate, Report &report) {
   std::map<int, ServedTerm> served;
+  std::map<int, HeldShares> shares;
   for (bool servers : {true, false})
     for (const RankClass &each : certificate.classes)
       if (const Phase *step = each.findPhase("step");
           step && each.isServers == servers)
-        NormCheck(certificate, each, *step, served, report).run();
+        NormCheck(certificate, each, *step, served, shares, report).run();
 }
 
 } // namespace partita::check

@@ -11,6 +11,10 @@
 // all calls end if and only if the graph has no cycle (Kahn's topological
 // sort, "Topological sorting of large networks", 1962).
 //
+// A transfer has two nodes on each rank, its begin and its end. It ends when
+// the transfers at the other ends of its messages have begun, so the proof
+// holds even if every send blocks until its receive is posted.
+//
 //===----------------------------------------------------------------------===//
 
 #include "Checks.h"
@@ -21,7 +25,7 @@ namespace partita::check {
 
 namespace {
 
-/// Call `to` of a class begins after its call `from`.
+/// Call or transfer `to` of a class begins after `from` has ended.
 struct Dependency {
   std::int32_t from = 0, to = 0;
 };
@@ -29,9 +33,10 @@ struct Dependency {
 class OrderCheck {
 public:
   OrderCheck(const Certificate &certificate, const ClassOfRank &classOf,
-             const std::string &phaseName, Report &report)
-      : certificate(certificate), classOf(classOf), phaseName(phaseName),
-        report(report) {}
+             const Meetings &meetings, const std::string &phaseName,
+             Report &report)
+      : certificate(certificate), classOf(classOf), meetings(meetings),
+        phaseName(phaseName), report(report) {}
 
   void run() {
     for (const RankClass &each : certificate.classes)
@@ -43,9 +48,12 @@ public:
 
 private:
   /// Of a call of one step the communicator, the place of the group, which only
-  /// servers have several of, and its number there.
+  /// servers have several of, and its number there. A transfer has just its
+  /// number among the transfers.
   struct Position {
-    int communicator = 0;
+    const Action *action = nullptr;
+    const FragmentCall *call = nullptr;
+    int communicator = -1;
     std::int64_t place = 0, number = 0;
   };
 
@@ -54,6 +62,9 @@ private:
     const Phase *phase = nullptr;
     std::vector<Dependency> dependencies;
     std::vector<Position> positions;
+    /// The number of calls by communicator and place, and of transfers.
+    std::map<std::pair<int, std::int64_t>, std::int64_t> lengths;
+    std::int64_t transfers = 0;
   };
 
   void addClass(const Phase *phase) {
@@ -61,60 +72,82 @@ private:
     own.phase = phase;
     if (!phase)
       return;
-    std::map<std::pair<int, std::int64_t>, std::int64_t> next;
-    for (int i : phase->calls) {
-      const Action &action = phase->actions[i];
-      Communicator used = communicatorOf(certificate, action);
-      int number =
-          communicators.try_emplace(used, communicators.size()).first->second;
-      own.positions.push_back(
-          {number, action.group, next[{number, action.group}]++});
-    }
     // Calls that have ended when a stream has done so many items.
     std::array<std::vector<std::int32_t>, kStreams> lastCall;
     for (auto &list : lastCall)
       list.push_back(-1);
     std::int32_t call = 0;
-    for (const Item &item : timelineOf(*phase).items) {
-      bool isCall = phase->actions[item.action].kind == ActionKind::call;
+    walkTimeline(*phase, [&](const Item &item) {
+      bool isCall = item.action->kind != ActionKind::launch;
+      if (isCall && item.step == 0)
+        own.positions.push_back(nextPosition(own, item));
       if (isCall)
         for (int s = 0; s < kStreams; ++s)
           if (std::int32_t from = lastCall[s][item.before[s]]; from >= 0)
             own.dependencies.push_back({from, call});
       std::vector<std::int32_t> &list = lastCall[item.stream];
       list.push_back(isCall ? call++ : list.back());
-    }
+    });
+  }
+
+  Position nextPosition(ClassCalls &own, const Item &item) {
+    const Action &action = *item.action;
+    if (action.kind == ActionKind::transfer)
+      return {&action, item.call, -1, 0, own.transfers++};
+    Communicator used = communicatorOf(certificate, action);
+    int number =
+        communicators.try_emplace(used, communicators.size()).first->second;
+    return {&action, item.call, number, action.group,
+            own.lengths[{number, action.group}]++};
   }
 
   //===--------------------------------------------------------------------===//
-  // Nodes: (step, communicator, group, number of the call)
+  // Nodes: (step, communicator, group, number of the call), then those of the
+  // transfers: (step, rank, number, begin or end)
   //===--------------------------------------------------------------------===//
 
   void numberNodes() {
-    std::vector<std::int64_t> longest(communicators.size(), 0);
-    for (const ClassCalls &own : classes)
-      for (const Position &each : own.positions)
-        longest[each.communicator] =
-            std::max(longest[each.communicator], each.number + 1);
     nodes.resize(communicators.size());
     for (const auto &[communicator, c] : communicators) {
       Numbering &numbering = nodes[c];
       numbering.axes = communicator.axes;
-      numbering.length = longest[c];
-      numbering.begin = total;
-      total += longest[c] * certificate.groupsOver(communicator.axes);
+      numbering.begins.resize(certificate.gridRanks());
+      // The members of a group have been proven to make equally many calls.
+      for (std::int64_t r = 0; r < certificate.gridRanks(); ++r) {
+        std::int64_t leader = certificate.leaderOf(r, communicator.axes);
+        numbering.begins[r] = leader == r ? total : numbering.begins[leader];
+        if (leader == r)
+          total += classes[classOf[r]].lengths[{c, 0}];
+      }
+    }
+    transfersBegin.reserve(classOf.size());
+    for (int rankClass : classOf) {
+      transfersBegin.push_back(total);
+      total += 2 * classes[rankClass].transfers;
     }
   }
 
-  std::int64_t nodeOf(std::int64_t rank, std::int32_t call) const {
-    const ClassCalls &own = classes[classOf[rank]];
-    std::int64_t perStep = static_cast<std::int64_t>(own.positions.size());
-    const Position &position = own.positions[call % perStep];
+  const Position &positionOf(std::int64_t rank, std::int32_t call) const {
+    const std::vector<Position> &positions = classes[classOf[rank]].positions;
+    return positions[call % positions.size()];
+  }
+
+  /// Returns the node of a call; of a transfer that of its begin or its end.
+  std::int64_t nodeOf(std::int64_t rank, std::int32_t call, bool isEnd) const {
+    const Position &position = positionOf(rank, call);
+    auto perStep =
+        static_cast<std::int64_t>(classes[classOf[rank]].positions.size());
+    std::int64_t first = call / perStep * total;
+    if (position.communicator < 0)
+      return first + transfersBegin[rank] + 2 * position.number + isEnd;
     const Numbering &numbering = nodes[position.communicator];
-    return call / perStep * total + numbering.begin +
-           certificate.groupOf(rank, numbering.axes, position.place) *
-               numbering.length +
-           position.number;
+    std::int64_t member =
+        rank < certificate.gridRanks()
+            ? rank
+            : certificate.leaderOfGroup(
+                  certificate.groupOf(rank, numbering.axes, position.place),
+                  numbering.axes);
+    return first + numbering.begins[member] + position.number;
   }
 
   void buildEdges() {
@@ -133,7 +166,19 @@ private:
   template <typename Visit> void forEdges(Visit visit) const {
     for (std::int64_t r = 0; r < certificate.allRanks(); ++r)
       for (const Dependency &each : classes[classOf[r]].dependencies)
-        visit(nodeOf(r, each.from), nodeOf(r, each.to));
+        visit(nodeOf(r, each.from, true), nodeOf(r, each.to, false));
+    auto found = meetings.transfers.find(phaseName);
+    if (found == meetings.transfers.end())
+      return;
+    for (std::int64_t first : {std::int64_t(0), total})
+      for (const auto &[send, receive] : found->second)
+        for (Meetings::End begun : {send, receive})
+          for (Meetings::End ended : {send, receive})
+            visit(first + beginOf(begun), first + beginOf(ended) + 1);
+  }
+
+  std::int64_t beginOf(Meetings::End end) const {
+    return transfersBegin[end.rank] + 2 * std::int64_t(end.transfer);
   }
 
   void sort() {
@@ -182,22 +227,23 @@ private:
 
   void describe(const std::vector<std::int64_t> &cycle) {
     std::string text, where;
+    int shown = 0;
     for (std::size_t i = 0; i < cycle.size(); ++i) {
-      std::int64_t from = cycle[i], to = cycle[(i + 1) % cycle.size()];
-      if (i == 6) {
+      if (shown == 6) {
         text += "; and so on, " + std::to_string(cycle.size()) + " calls";
         break;
       }
-      std::int64_t rank = rankBetween(from, to);
+      auto [rank, order] = between(cycle[i], cycle[(i + 1) % cycle.size()]);
       if (rank < 0)
         continue;
-      const ClassCalls &own = classes[classOf[rank]];
-      text += (text.empty() ? "rank " : "; rank ") + std::to_string(rank) +
-              " begins " + callText(own, rank, to) + " only after " +
-              callText(own, rank, from);
+      text += (shown++ ? "; rank " : "rank ") + std::to_string(rank) +
+              " begins " + callText(rank, order.to) + " only after " +
+              callText(rank, order.from);
+      const Phase &phase = *classes[classOf[rank]].phase;
+      const Position &position = positionOf(rank, order.to);
       if (where.empty())
-        where = placeOf(certificate.classes[classOf[rank]], own.phase,
-                        actionOf(own, rank, to)) +
+        where = placeOf(certificate.classes[classOf[rank]], &phase) + ", " +
+                placeInPhase(phase, *position.action, *position.call) +
                 ", rank " + std::to_string(rank);
     }
     report.add({"ranks wait for each other in a circle", where, text,
@@ -207,45 +253,43 @@ private:
                 "wait for the other's event so that the order is the same"});
   }
 
-  /// A rank on which `to` follows `from`.
-  std::int64_t rankBetween(std::int64_t from, std::int64_t to) const {
+  /// Returns a rank on which node `to` follows `from`, or -1, and its calls.
+  std::pair<std::int64_t, Dependency> between(std::int64_t from,
+                                              std::int64_t to) const {
     for (std::int64_t r = 0; r < certificate.allRanks(); ++r)
       for (const Dependency &each : classes[classOf[r]].dependencies)
-        if (nodeOf(r, each.from) == from && nodeOf(r, each.to) == to)
-          return r;
-    return -1;
+        if (nodeOf(r, each.from, true) == from &&
+            nodeOf(r, each.to, false) == to)
+          return {r, each};
+    return {-1, {}};
   }
 
-  int actionOf(const ClassCalls &own, std::int64_t rank,
-               std::int64_t node) const {
-    for (std::size_t call = 0; call < own.positions.size(); ++call)
-      if (nodeOf(rank, static_cast<std::int32_t>(call)) % total == node % total)
-        return own.phase->calls[call];
-    return -1;
-  }
-
-  std::string callText(const ClassCalls &own, std::int64_t rank,
-                       std::int64_t node) const {
-    int action = actionOf(own, rank, node);
-    if (action < 0)
-      return "a call";
-    const Action &call = own.phase->actions[action];
+  std::string callText(std::int64_t rank, std::int32_t number) const {
+    const Position &position = positionOf(rank, number);
+    const Action &call = *position.action;
+    if (call.kind == ActionKind::transfer)
+      return "the " +
+             placeInPhase(*classes[classOf[rank]].phase, call, *position.call);
     return "call " + std::to_string(call.index) + " '" + call.label +
            "' over " + certificate.describe(call.axes);
   }
 
   struct Numbering {
     AxisSet axes = 0;
-    std::int64_t begin = 0, length = 0;
+    /// By rank of the grid, the first node of its group.
+    std::vector<std::int64_t> begins;
   };
 
   const Certificate &certificate;
   const ClassOfRank &classOf;
+  const Meetings &meetings;
   const std::string &phaseName;
   Report &report;
   std::vector<ClassCalls> classes;
   std::map<Communicator, int> communicators;
   std::vector<Numbering> nodes;
+  /// By rank, the first node of its transfers.
+  std::vector<std::int64_t> transfersBegin;
   /// Nodes of one step.
   std::int64_t total = 0;
   /// Edges of node i: targets[begins[i]] to targets[begins[i + 1]].
@@ -255,9 +299,9 @@ private:
 } // namespace
 
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,
-                Report &report) {
+                const Meetings &meetings, Report &report) {
   for (const std::string &name : phasesOf(certificate))
-    OrderCheck(certificate, classOf, name, report).run();
+    OrderCheck(certificate, classOf, meetings, name, report).run();
 }
 
 } // namespace partita::check

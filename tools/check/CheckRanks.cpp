@@ -52,6 +52,12 @@ private:
             return false;
           }
           classOf[r] = static_cast<int>(c);
+          if (certificate.pipeRankOf(r) != each.pipeRank) {
+            report.add({"a class spans pipeline ranks", placeOf(each, nullptr),
+                        "rank " + std::to_string(r) + " has other stages",
+                        "ranks of the same stages", "compile again"});
+            return false;
+          }
           bool isServer = r >= certificate.gridRanks();
           if (isServer == each.isServers)
             continue;
@@ -95,10 +101,10 @@ private:
     }
     for (const Phase &phase : in.phases)
       for (const Buffer &buffer : phase.buffers)
-        if (buffer.shard < 0 && buffer.bytes.end > in.arena) {
+        if (buffer.shard < 0 && buffer.extent().end > in.arena) {
           report.add({"a buffer does not lie in the arena",
                       placeOf(in, &phase) + ", buffer '" + buffer.name + "'",
-                      "it ends at byte " + std::to_string(buffer.bytes.end),
+                      "it ends at byte " + std::to_string(buffer.extent().end),
                       "at most " + std::to_string(in.arena), "compile again"});
           isGood = false;
         }
@@ -126,6 +132,7 @@ private:
                     "compile again"});
         isGood = false;
       }
+      isGood &= checkHolder(in, parameter);
       pieces.push_back({use.value, "the value of " + parameter.name});
       pieces.push_back({use.gradient, "the gradient of " + parameter.name});
       pieces.push_back({use.copy, "the copy of " + parameter.name});
@@ -163,7 +170,8 @@ private:
         reaching = &piece;
     }
     for (std::size_t p = 0; p < certificate.parameters.size(); ++p)
-      if (!seen.count(static_cast<int>(p))) {
+      if (!seen.count(static_cast<int>(p)) &&
+          certificate.parameters[p].isHeldBy(in.pipeRank)) {
         report.add({"a parameter is missing in a class",
                     placeOf(in, nullptr) + ", parameter " +
                         certificate.parameters[p].name,
@@ -174,6 +182,21 @@ private:
         isGood = false;
       }
     return isGood;
+  }
+
+  /// A pipeline rank that has a part of a parameter has all of its parts.
+  bool checkHolder(const RankClass &in, const Parameter &parameter) {
+    AxisSet lacking = certificate.significant(parameter.cutAxes()) &
+                      ~certificate.pipeRanks[in.pipeRank].axes;
+    if (!lacking && parameter.isHeldBy(in.pipeRank))
+      return true;
+    report.add({"a stage has a parameter that it does not hold whole",
+                placeOf(in, nullptr) + ", parameter " + parameter.name,
+                lacking ? "no ranks along " + certificate.describe(lacking)
+                        : "a pipeline rank that is not among its holders",
+                "all of its shards on each holder, and none elsewhere",
+                "compile again"});
+    return false;
   }
 
   bool checkSize(const RankClass &in, const Parameter &parameter,

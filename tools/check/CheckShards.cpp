@@ -34,7 +34,7 @@ public:
     for (const Phase &phase : in.phases) {
       for (const Buffer &buffer : phase.buffers)
         if (buffer.shard < 0)
-          checkApart(buffer.name, buffer.bytes, &phase);
+          checkApart(buffer.name, buffer.extent(), &phase);
       for (std::size_t i = 0; i < phase.actions.size(); ++i)
         for (int index : phase.actions[i].operands())
           checkUse(phase, static_cast<int>(i), phase.buffers[index]);

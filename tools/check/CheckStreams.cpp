@@ -21,47 +21,94 @@
 
 namespace partita::check {
 
-Timeline timelineOf(const Phase &phase) {
-  Timeline result;
-  std::array<Clock, kStreams> clocks = {};
-  std::map<std::int64_t, Clock> events;
-  auto join = [](Clock &into, const Clock &from) {
-    for (int s = 0; s < kStreams; ++s)
-      into[s] = std::max(into[s], from[s]);
-  };
-  for (int step = 0; step < 2; ++step) {
-    for (std::size_t i = 0; i < phase.actions.size(); ++i) {
-      const Action &action = phase.actions[i];
-      Clock &clock = clocks[action.stream];
-      switch (action.kind) {
-      case ActionKind::record:
-        events[action.event] = clock;
-        break;
-      case ActionKind::wait:
-        // It waits for the latest record, and for nothing before the first.
-        join(clock, events[action.event]);
-        break;
-      case ActionKind::launch:
-      case ActionKind::call: {
-        Item item;
-        item.action = static_cast<int>(i);
-        item.step = step;
-        item.stream = action.stream;
-        item.before = clock;
-        item.time = ++clock[action.stream];
-        result.items.push_back(item);
-        break;
-      }
-      }
-    }
-    result.atEnd[step] = clocks[0];
+namespace {
+
+class TimelineWalk {
+public:
+  TimelineWalk(const Phase &phase,
+               const std::function<void(const Item &)> &visit)
+      : phase(phase), visit(visit) {}
+
+  /// Returns what the compute stream knows at the end of the step.
+  Clock runStep(int number) {
+    step = number;
+    transfers.clear();
+    lastTransfer = {};
+    phase.forEachIssued([&](const Action &action, const FragmentCall &call) {
+      issue(action, call);
+    });
     // The host issues the next step when compute has ended.
     join(clocks[1], clocks[0]);
+    return clocks[0];
   }
-  return result;
-}
 
-namespace {
+private:
+  static void join(Clock &into, const Clock &from) {
+    for (int s = 0; s < kStreams; ++s)
+      into[s] = std::max(into[s], from[s]);
+  }
+
+  void issue(const Action &action, const FragmentCall &call) {
+    Clock &clock = clocks[action.stream];
+    switch (action.kind) {
+    case ActionKind::record:
+      events[action.event] = clock;
+      return;
+    case ActionKind::wait:
+      // It waits for the latest record, and for nothing before the first.
+      return join(clock, events[action.event]);
+    case ActionKind::await:
+      return await(action.channel, call.batch);
+    case ActionKind::transfer:
+      return transfer(action, call);
+    case ActionKind::launch:
+    case ActionKind::call:
+      return addItem(action, call);
+    }
+  }
+
+  void addItem(const Action &action, const FragmentCall &call) {
+    Clock &clock = clocks[action.stream];
+    visit(
+        {&action, &call, step, action.stream, clock[action.stream] + 1, clock});
+    ++clock[action.stream];
+  }
+
+  /// A transfer begins once the compute stream has come this far.
+  void transfer(const Action &action, const FragmentCall &call) {
+    if (action.messages.empty())
+      return;
+    join(clocks[1], clocks[0]);
+    addItem(action, call);
+    lastTransfer = clocks[1];
+    for (const Message &message : action.messages)
+      for (const Mailbox &mailbox : phase.mailboxesOf(message))
+        transferOf(mailbox, message.batch + call.batch) = lastTransfer;
+  }
+
+  void await(std::int64_t channel, std::int64_t batch) {
+    if (channel < 0)
+      return join(clocks[0], lastTransfer);
+    if (auto it = phase.channels.find(channel); it != phase.channels.end())
+      for (const Mailbox &mailbox : it->second.mailboxes)
+        join(clocks[0], transferOf(mailbox, batch));
+  }
+
+  /// Returns the end of the latest transfer in the slot of a micro-batch.
+  Clock &transferOf(const Mailbox &mailbox, std::int64_t batch) {
+    return transfers[{mailbox.buffer,
+                      phase.buffers[mailbox.buffer].bytesFor(batch, 0).begin}];
+  }
+
+  const Phase &phase;
+  const std::function<void(const Item &)> &visit;
+  int step = 0;
+  std::array<Clock, kStreams> clocks = {};
+  std::map<std::int64_t, Clock> events;
+  /// Of this step, by mailbox and first byte.
+  std::map<std::pair<int, std::int64_t>, Clock> transfers;
+  Clock lastTransfer = {};
+};
 
 class StreamCheck {
 public:
@@ -69,41 +116,69 @@ public:
       : in(in), phase(phase), report(report) {}
 
   void run() {
-    Timeline timeline = timelineOf(phase);
-    int step = 0;
-    for (const Item &item : timeline.items) {
-      if (item.step != step)
-        readResults(step++, timeline);
-      const Action &action = phase.actions[item.action];
-      if (action.kind == ActionKind::call) {
-        use(item, action.buffer, true);
-        continue;
-      }
-      for (int buffer : action.reads)
-        use(item, buffer, false);
-      for (int buffer : action.writes)
-        use(item, buffer, true);
-    }
-    readResults(1, timeline);
+    walkTimeline(
+        phase, [&](const Item &item) { visit(item); },
+        [&](int step, const Clock &clock) { readResults(step, clock); });
   }
 
 private:
   struct Use {
     Bytes bytes;
     bool isWrite = false;
-    int action = 0;
+    /// Null for the host.
+    const Action *action = nullptr;
+    const FragmentCall *call = nullptr;
     int step = 0;
     int buffer = 0;
     std::int64_t time = 0;
   };
 
-  void use(const Item &item, int buffer, bool isWrite) {
-    Use own{phase.buffers[buffer].bytes,
-            isWrite,
-            item.action,
-            item.step,
-            buffer,
-            item.time};
+  void visit(const Item &item) {
+    const Action &action = *item.action;
+    std::int64_t batch = item.call->batch;
+    if (action.kind == ActionKind::call)
+      use(item, action.buffer, batch, true);
+    for (int buffer : action.reads)
+      use(item, buffer, batch, false);
+    for (int buffer : action.writes)
+      use(item, buffer, batch, true);
+    if (action.kind == ActionKind::transfer)
+      visitTransfer(item);
+  }
+
+  void visitTransfer(const Item &item) {
+    std::size_t first = uses[item.stream].size();
+    for (const Message &message : item.action->messages)
+      for (const Mailbox &mailbox : phase.mailboxesOf(message))
+        use(item, mailbox.buffer, message.batch + item.call->batch,
+            !message.isSend);
+    // The messages of a transfer progress together, so they race too.
+    std::deque<Use> &pending = uses[item.stream];
+    std::vector<Use> own(pending.begin() + static_cast<std::ptrdiff_t>(first),
+                         pending.end());
+    for (auto a = own.begin(); a != own.end(); ++a)
+      for (auto b = own.begin(); b != a; ++b)
+        if (isConflict(*a, *b))
+          return report.add(
+              {"the messages of a transfer race for bytes", placeOfUse(*a),
+               "'" + phase.buffers[a->buffer].name + "' on '" +
+                   phase.buffers[b->buffer].name + "'",
+               "bytes of its own for what is received", "compile again"});
+  }
+
+  static bool isConflict(const Use &a, const Use &b) {
+    return a.bytes.overlaps(b.bytes) && (a.isWrite || b.isWrite);
+  }
+
+  void use(const Item &item, int buffer, std::int64_t batch, bool isWrite) {
+    Use own{
+        phase.buffers[buffer].bytesFor(batch, item.call ? item.call->slot : 0),
+        isWrite,
+        item.action,
+        item.call,
+        item.step,
+        buffer,
+        item.time};
     if (own.bytes.size() == 0)
       return;
     // A clock never goes back: what it has passed is ordered for good.
@@ -112,21 +187,27 @@ private:
     while (!pending.empty() && pending.front().time <= item.before[other])
       pending.pop_front();
     for (const Use &earlier : pending)
-      if (earlier.bytes.overlaps(own.bytes) && (earlier.isWrite || isWrite))
+      if (isConflict(earlier, own))
         return refuse(earlier, own, item.stream);
     uses[item.stream].push_back(own);
   }
 
+  std::string placeOfUse(const Use &use) const {
+    return placeOf(in, &phase) + ", " +
+           placeInPhase(phase, *use.action, *use.call);
+  }
+
   std::string useText(const Use &use, int stream) const {
-    return (use.action == kHost ? "the host" : actionText(use.action)) +
+    return (use.action ? actionText(*use.action, *use.call) : "the host") +
            (use.isWrite ? " writes '" : " reads '") +
            phase.buffers[use.buffer].name + "'" +
            (use.step ? " in the next step" : "") + " on " +
            kStreamNames[stream];
   }
 
-  std::string actionText(int index) const {
-    const Action &action = phase.actions[index];
+  std::string actionText(const Action &action, const FragmentCall &call) const {
+    if (action.kind == ActionKind::transfer)
+      return "the " + placeInPhase(phase, action, call);
     std::string text = action.name;
     if (action.kind == ActionKind::call)
       text = "call " + std::to_string(action.index) + " '" + action.label + "'";
@@ -134,7 +215,7 @@ private:
       text += " of " + action.layer;
     if (!action.isLoad())
       text = "action " + std::to_string(action.number) + " (" + text + ")";
-    const std::string &run = phase.runOf(index).name;
+    std::string run = phase.describe(call);
     return run.empty() ? text : text + " in " + run;
   }
 
@@ -142,41 +223,52 @@ private:
     const Bytes &a = earlier.bytes, &b = later.bytes;
     if (!reported.insert({earlier.action, later.action}).second)
       return;
+    bool isAfterTransfer =
+        earlier.action && earlier.action->kind == ActionKind::transfer;
     report.add(
         {"the streams race for bytes of the arena",
-         placeOf(in, &phase,
-                 later.action == kHost ? earlier.action : later.action) +
-             ", " +
+         placeOfUse(later.action ? later : earlier) + ", " +
              in.describe({std::max(a.begin, b.begin), std::min(a.end, b.end)}),
          useText(earlier, 1 - stream) + "; " + useText(later, stream),
-         "an event recorded on " + std::string(kStreamNames[1 - stream]) +
-             " after the first use, and a wait for it on " +
-             kStreamNames[stream] + " before the second",
-         earlier.step != later.step
+         isAfterTransfer
+             ? "an await of the channel before the second use"
+             : "an event recorded on " + std::string(kStreamNames[1 - stream]) +
+                   " after the first use, and a wait for it on " +
+                   kStreamNames[stream] + " before the second",
+         earlier.step != later.step && !isAfterTransfer
              ? "the next step begins before the communication of this one "
                "ends: wait for its event with \"previous\""
              : "add the wait, or give one of the two bytes of its own"});
   }
 
   /// After a step the host reads the results, when compute has ended.
-  void readResults(int step, const Timeline &timeline) {
-    const Clock &clock = timeline.atEnd[step];
+  void readResults(int step, const Clock &clock) {
     for (std::size_t b = 0; b < phase.buffers.size(); ++b)
       if (phase.buffers[b].purpose == Purpose::result)
-        use({kHost, step, 0, clock[0], clock}, static_cast<int>(b), false);
+        use({nullptr, nullptr, step, 0, clock[0], clock}, static_cast<int>(b),
+            0, false);
   }
-
-  static constexpr int kHost = -1;
 
   const RankClass &in;
   const Phase &phase;
   Report &report;
   /// The uses of each stream that the other one has not waited for.
   std::array<std::deque<Use>, kStreams> uses;
-  std::set<std::pair<int, int>> reported;
+  std::set<std::pair<const Action *, const Action *>> reported;
 };
 
 } // namespace
+
+void walkTimeline(const Phase &phase,
+                  const std::function<void(const Item &)> &visit,
+                  const std::function<void(int, const Clock &)> &atEnd) {
+  TimelineWalk walk(phase, visit);
+  for (int step = 0; step < 2; ++step) {
+    Clock clock = walk.runStep(step);
+    if (atEnd)
+      atEnd(step, clock);
+  }
+}
 
 void checkEvents(const RankClass &in, const Phase &phase, Report &report) {
   std::map<std::int64_t, int> recorded;

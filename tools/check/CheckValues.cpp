@@ -35,6 +35,8 @@ void ValueCheck::run() {
         visitLaunch(action);
       else if (action.kind == ActionKind::call)
         visitCall(action);
+      else if (action.kind == ActionKind::transfer)
+        visitTransfer(action);
     }
     if (isGood)
       checkEnd();

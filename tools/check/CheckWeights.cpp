@@ -5,7 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Ranks with unequal batches must weigh by samples, not by rank.
+// Ranks with unequal batches must weigh by samples, not by rank. Each pipeline
+// rank sees all samples of the inputs that it has.
 //
 //===----------------------------------------------------------------------===//
 
@@ -21,8 +22,9 @@ namespace {
 class WeightCheck {
 public:
   WeightCheck(const Certificate &certificate, const ClassOfRank &classOf,
-              Report &report)
-      : certificate(certificate), classOf(classOf), report(report) {}
+              int pipeRank, Report &report)
+      : certificate(certificate), classOf(classOf), pipeRank(pipeRank),
+        report(report) {}
 
   void run() {
     for (const std::string &name : phasesOf(certificate)) {
@@ -33,17 +35,24 @@ public:
 
 private:
   /// Calls visit(leader of its group over `axes`, class, rank) for every rank
-  /// of the grid.
+  /// of the pipeline rank.
   template <typename Visit> void forRanks(AxisSet axes, Visit visit) {
-    for (std::int64_t r = 0; r < certificate.gridRanks(); ++r)
+    const PipeRank &own = certificate.pipeRanks[pipeRank];
+    std::int64_t end = own.first + certificate.groupSize(own.axes);
+    for (std::int64_t r = own.first; r < end; ++r)
       visit(certificate.leaderOf(r, axes), classOf[r], r);
+  }
+
+  /// Returns null for the classes of other pipeline ranks.
+  const Phase *phaseOf(const RankClass &in, const std::string &name) const {
+    return in.pipeRank == pipeRank ? in.findPhase(name) : nullptr;
   }
 
   void checkSamples(const std::string &name) {
     std::map<std::string, AxisSet> axesOf;
     std::map<std::string, const RankClass *> statedBy;
     for (const RankClass &each : certificate.classes) {
-      const Phase *phase = each.findPhase(name);
+      const Phase *phase = phaseOf(each, name);
       if (!phase || each.isServers)
         continue;
       for (const InputShare &share : phase->inputs) {
@@ -66,7 +75,7 @@ private:
   void addUp(const std::string &name, const std::string &input, AxisSet axes) {
     std::vector<std::int64_t> ofClass(certificate.classes.size(), 0);
     for (std::size_t c = 0; c < certificate.classes.size(); ++c)
-      if (const Phase *phase = certificate.classes[c].findPhase(name))
+      if (const Phase *phase = phaseOf(certificate.classes[c], name))
         for (const InputShare &share : phase->inputs)
           if (share.name == input)
             ofClass[c] = saturatedProduct(ofClass[c] + share.samples, 1);
@@ -80,9 +89,10 @@ private:
       if (sum == batch)
         continue;
       std::string each;
-      for (std::size_t c = 0; c < certificate.classes.size() && c < 6; ++c)
-        each += (c ? ", " : "") + certificate.classes[c].name + ": " +
-                std::to_string(ofClass[c]);
+      for (std::size_t c = 0, shown = 0; c < ofClass.size() && shown < 6; ++c)
+        if (certificate.classes[c].pipeRank == pipeRank)
+          each += (shown++ ? ", " : "") + certificate.classes[c].name + ": " +
+                  std::to_string(ofClass[c]);
       report.add(
           {"samples do not add up to the global batch",
            "phase " + name + ", input '" + input + "', the group of rank " +
@@ -116,7 +126,7 @@ private:
   void checkMeans(const std::string &name) {
     std::map<std::pair<std::string, int>, Mean> means;
     for (int c = 0; c < static_cast<int>(certificate.classes.size()); ++c) {
-      const Phase *phase = certificate.classes[c].findPhase(name);
+      const Phase *phase = phaseOf(certificate.classes[c], name);
       std::map<std::pair<std::string, int>, int> seen;
       for (int i = 0; phase && i < static_cast<int>(phase->actions.size());
            ++i) {
@@ -183,6 +193,7 @@ private:
 
   const Certificate &certificate;
   const ClassOfRank &classOf;
+  int pipeRank;
   Report &report;
 };
 
@@ -190,7 +201,8 @@ private:
 
 void checkWeights(const Certificate &certificate, const ClassOfRank &classOf,
                   Report &report) {
-  WeightCheck(certificate, classOf, report).run();
+  for (std::size_t i = 0; i < certificate.pipeRanks.size(); ++i)
+    WeightCheck(certificate, classOf, static_cast<int>(i), report).run();
 }
 
 } // namespace partita::check

@@ -16,6 +16,7 @@
 #include "Certificate.h"
 
 #include <array>
+#include <functional>
 #include <map>
 #include <set>
 
@@ -54,6 +55,9 @@ struct Counts {
 std::string placeOf(const RankClass &in, const Phase *phase, int action = -1);
 /// "backward of micro-batch 1, action 7: nn.matmul of fc1"
 std::string placeInPhase(const Phase &phase, int action);
+/// The same for a stated action and the call that issues it.
+std::string placeInPhase(const Phase &phase, const Action &action,
+                         const FragmentCall &call);
 
 /// Checks that each event is recorded at one place, and that a wait is marked
 /// `previous` exactly if that place comes later. Reads the stated actions.
@@ -63,6 +67,18 @@ void checkEvents(const RankClass &in, const Phase &phase, Report &report);
 /// stated actions of all phases by those that are issued. All proofs below read
 /// the result. Returns false after a finding.
 bool unrollPhases(Certificate &certificate, Report &report);
+
+/// Lists all calls of a pipeline's step in `Phase::issued`, and checks that
+/// each micro-batch passes each stage of the class once in each direction.
+/// Returns false after a finding.
+bool expandPipeline(const RankClass &in, Phase &step, Report &report);
+
+/// Whether the flat list of a pipeline has a micro-batch. The first is special
+/// because it overwrites accumulators, and the last has fragments of its own.
+/// The one before the last stands for all others, as it ends after them.
+inline bool isListed(const Phase &phase, std::int64_t batch) {
+  return batch == 0 || batch >= phase.microBatches - 2;
+}
 
 /// The class of every rank. Empty unless classes partition the ranks.
 using ClassOfRank = std::vector<int>;
@@ -85,10 +101,39 @@ bool checkGossip(const Certificate &certificate, Report &report);
 void checkWeights(const Certificate &certificate, const ClassOfRank &classOf,
                   Report &report);
 
+/// Checks that all stages run the same number of micro-batches, that only the
+/// norm is a collective across them, and that a class reads only the parameters
+/// that it holds. Returns whether that is so.
+bool checkStages(const Certificate &certificate, Report &report);
+
+/// What `checkTransfers` has found out about who meets whom.
+struct Meetings {
+  /// A rank and the number of a transfer among those of its step that have
+  /// messages.
+  struct End {
+    std::int32_t rank = 0, transfer = 0;
+  };
+  /// By phase, the pairs of transfers that share a message.
+  std::map<std::string, std::vector<std::pair<End, End>>> transfers;
+  /// For each mailbox that receives, those that send to it.
+  std::map<const Mailbox *, std::set<const Mailbox *>> senders;
+};
+
+/// Checks over the whole schedule that what a rank sends to another is what
+/// that one receives from it, in the same order. Returns whether that is so.
+bool checkTransfers(const Certificate &certificate, Meetings &meetings,
+                    Report &report, Counts &counts);
+
+/// Checks over the whole schedule of a pipeline that each action reads values
+/// of its own micro-batch, written by the same actions as in the flat list. So
+/// what is proven of the listed micro-batches holds for all.
+void checkSources(const RankClass &in, const Phase &phase, Report &report);
+
 /// Checks that a micro-batch reads its own values only, that it adds each of
 /// its terms to each accumulator once, and that samples reach gradients and
 /// results by no other way.
-void checkMicroBatches(const Certificate &certificate, Report &report);
+void checkMicroBatches(const Certificate &certificate, const Meetings &meetings,
+                       Report &report);
 
 /// Communicators over the same axes, one per group: the ranks that differ on
 /// `axes` only, and the servers of the group.
@@ -119,10 +164,12 @@ void checkCalls(const Certificate &certificate, const ClassOfRank &classOf,
 /// launches and calls on it that have ended.
 using Clock = std::array<std::int64_t, kStreams>;
 
-/// The order of a phase that runs twice, one after the other. Steps are 0 and
-/// 1. An item is a launch or a call.
+/// A launch, a collective or a transfer of a phase that runs twice, one step
+/// after the other. Steps are 0 and 1.
 struct Item {
-  int action = 0;
+  /// The stated action and the call that issues it.
+  const Action *action = nullptr;
+  const FragmentCall *call = nullptr;
   int step = 0;
   int stream = 0;
   /// Its number on its stream, from 1.
@@ -130,22 +177,21 @@ struct Item {
   /// What has ended before it begins.
   Clock before = {};
 };
-/// Items in the order in which they are issued, and at the end of each step
-/// what the compute stream knows then.
-struct Timeline {
-  std::vector<Item> items;
-  std::array<Clock, 2> atEnd = {};
-};
-Timeline timelineOf(const Phase &phase);
+
+/// Visits the items of the whole schedule in the order in which they are
+/// issued. After each step, `atEnd` gets what the compute stream knows then.
+void walkTimeline(const Phase &phase,
+                  const std::function<void(const Item &)> &visit,
+                  const std::function<void(int, const Clock &)> &atEnd = {});
 
 /// Two uses of the same bytes on two streams, one of them a write, are ordered,
 /// also between one step and the next.
 void checkStreams(const RankClass &in, const Phase &phase, Report &report);
 
-/// One order of all calls on all ranks extends every rank's own: no rank waits
-/// for another in a circle.
+/// One order of all calls and transfers on all ranks extends every rank's own:
+/// no rank waits for another in a circle.
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,
-                Report &report);
+                const Meetings &meetings, Report &report);
 
 /// A class and its phase of a name.
 struct ClassPhase {
@@ -164,6 +210,11 @@ void checkValues(const Certificate &certificate,
 /// Every update reads a number that comes from this step's global norm, in
 /// which each element of each reduced gradient counts once.
 void checkNorm(const Certificate &certificate, Report &report);
+
+/// Checks that each holder of a shared parameter updates it with a sum that has
+/// the terms of every holder once.
+void checkSharedGradients(const Certificate &certificate,
+                          const Meetings &meetings, Report &report);
 
 } // namespace partita::check
 

@@ -17,22 +17,11 @@ namespace partita::check {
 
 namespace {
 
-/// Kernels that move values and do not compute.
-bool isMover(const Action &launch) {
-  static const std::set<std::string> kernels = {
-      "copy",       "spmd.pack",    "spmd.unpack", "spmd.slice",
-      "nn.reshape", "nn.transpose", "nn.slice",    "nn.concat"};
-  return kernels.count(launch.name) != 0;
-}
-
 /// Kernels whose result for a sum is the sum of their results.
 bool isLinear(const Action &launch) {
-  return isMover(launch) || launch.name == kAccumulateKernel ||
-         launch.name == "nn.add" || launch.name == "nn.sub" ||
-         launch.name == "nn.neg" ||
+  return launch.isMover() || launch.isSum() ||
          (launch.isLinear &&
-          (launch.name == "nn.fused" || launch.name == "nn.reduce" ||
-           launch.name == "nn.pad"));
+          (launch.name == "nn.reduce" || launch.name == "nn.pad"));
 }
 
 } // namespace
@@ -163,7 +152,7 @@ void ValueCheck::visitLaunch(const Action &launch) {
     checkReplicaFactor(launch);
   finishResult(launch, result, allNeutral && !isFirst);
   // A move of a part that is empty here.
-  if (isFirst && isMover(launch) && !launch.reads.empty())
+  if (isFirst && launch.isMover() && !launch.reads.empty())
     result.isUnknown = true;
   for (std::size_t w = 0; w < launch.writes.size() && isGood; ++w) {
     Value written = result;
@@ -179,7 +168,7 @@ void ValueCheck::visitLaunch(const Action &launch) {
 void ValueCheck::combineOperand(const Action &launch, int index,
                                 const Value &value, Value &result,
                                 bool &isFirst, bool &allNeutral) {
-  if (isMover(launch) || isLinear(launch)) {
+  if (isLinear(launch)) {
     result.combined |= value.combined;
     for (int call : value.calls)
       if (std::find(result.calls.begin(), result.calls.end(), call) ==

@@ -52,6 +52,15 @@ inline const std::string &readText(const Json &value, const std::string &what) {
   return require(value, Json::Kind::string, what).string;
 }
 
+inline int readIndex(const Json &value, const std::string &what,
+                     std::size_t size) {
+  std::int64_t index = readNumber(value, "the number of a " + what);
+  if (static_cast<std::size_t>(index) >= size)
+    refuse(value, "there is no " + what + " " + std::to_string(index) +
+                      ", there are " + std::to_string(size));
+  return static_cast<int>(index);
+}
+
 /// An object whose members are taken one by one.
 class Members {
 public:

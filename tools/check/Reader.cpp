@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Members.h"
+#include "ScheduleReader.h"
 #include "Upgrade.h"
 
 #include <algorithm>
@@ -19,8 +20,7 @@ namespace partita::check {
 
 namespace {
 
-constexpr std::int64_t kMaxTrips = std::int64_t(1) << 31;
-constexpr std::int64_t kMaxSlots = 4096;
+constexpr std::size_t kMaxStages = 1024;
 
 class Reader {
 public:
@@ -45,6 +45,9 @@ public:
       require(*limit, Json::Kind::number, "\"clip_norm\"");
       certificate.needsNorm = true;
     }
+    if (const Json *pipeline =
+            version > 1 ? members.optional("pipeline") : nullptr)
+      readPlacement(*pipeline);
     readGrid(members);
     if (const Json *gossip = members.optional("gossip"))
       readGossip(*gossip);
@@ -59,36 +62,101 @@ public:
   }
 
 private:
+  void readPlacement(const Json &value) {
+    Members members(value, "\"pipeline\"");
+    const Json &list = members.take("placement");
+    auto placement = readTuple(list, 2, kMaxStages, "the placement");
+    std::vector<PipeRank> &pipeRanks = certificate.pipeRanks;
+    certificate.stages = static_cast<int>(placement.size());
+    for (int stage = 0; stage < certificate.stages; ++stage) {
+      std::size_t pipeRank =
+          readIndex(list.elements[stage], "pipeline rank", placement.size());
+      pipeRanks.resize(std::max(pipeRanks.size(), pipeRank + 1));
+      pipeRanks[pipeRank].stages.push_back(stage);
+    }
+    for (PipeRank &each : pipeRanks) {
+      if (each.stages.empty() || pipeRanks.size() < 2)
+        refuse(list, "stages must use the pipeline ranks 0, 1 and so on "
+                     "without a gap");
+      each.axes &= ~certificate.pipeAxis();
+    }
+    members.finish();
+  }
+
+  std::vector<int> readPipeRanks(const Json &list, const std::string &what) {
+    std::vector<int> pipeRanks;
+    for (const Json &entry : require(list, Json::Kind::array, what).elements)
+      pipeRanks.push_back(
+          readIndex(entry, "pipeline rank", certificate.pipeRanks.size()));
+    if (pipeRanks.empty() ||
+        std::adjacent_find(pipeRanks.begin(), pipeRanks.end(),
+                           std::greater_equal<>()) != pipeRanks.end())
+      refuse(list, what + " must list pipeline ranks in increasing order");
+    return pipeRanks;
+  }
+
   void readGrid(Members &members) {
-    std::int64_t ranks = 1;
+    std::vector<Axis> &grid = certificate.grid;
     for (const Json &entry : members.list("grid")) {
       require(entry, Json::Kind::array, "an axis");
-      if (entry.elements.size() != 2)
+      bool isRagged = entry.elements.size() == 3 && certificate.hasStages() &&
+                      !grid.empty();
+      if (entry.elements.size() != 2 && !isRagged)
         refuse(entry, "an axis must be [name, size]");
       Axis axis;
       axis.name = readText(entry.elements[0], "the name of an axis");
       axis.size = readNumber(entry.elements[1], "the size of an axis", 1);
-      for (const Axis &other : certificate.grid)
+      for (const Axis &other : grid)
         if (other.name == axis.name)
           refuse(entry, "axis \"" + axis.name + "\" is given twice");
-      if (axis.size > kMaxRanks || ranks * axis.size > kMaxRanks)
+      if (grid.size() == kMaxAxes)
+        refuse(entry, "the grid has more than 31 axes");
+      if (isRagged)
+        restrictAxis(entry.elements[2], AxisSet(1) << grid.size());
+      grid.push_back(axis);
+      if (axis.size > kMaxRanks || numberRanks() > kMaxRanks)
         refuse(entry, "the grid has more than " + std::to_string(kMaxRanks) +
                           " ranks");
-      ranks *= axis.size;
-      certificate.grid.push_back(axis);
-      if (certificate.grid.size() > kMaxAxes)
-        refuse(entry, "the grid has more than 31 axes");
     }
+    auto pipeRanks = static_cast<std::int64_t>(certificate.pipeRanks.size());
+    if (certificate.hasStages() && (grid.empty() || grid[0].size != pipeRanks))
+      refuse(members.take("grid"), "the first axis must count the " +
+                                       std::to_string(pipeRanks) +
+                                       " pipeline ranks");
     certificate.servers = members.number("servers");
-    if (ranks + certificate.servers > kMaxRanks)
+    if (certificate.allRanks() > kMaxRanks)
       refuse(members.take("servers"),
              "there are more than " + std::to_string(kMaxRanks) + " ranks");
+    if (certificate.hasStages() && certificate.servers > 0)
+      refuse(members.take("servers"), "a pipeline has no servers");
+  }
+
+  /// Takes an axis from the pipeline ranks that are not in the list `on`.
+  void restrictAxis(const Json &on, AxisSet axis) {
+    std::vector<int> listed = readPipeRanks(on, "the end of an axis");
+    for (PipeRank &each : certificate.pipeRanks)
+      each.axes &= ~axis;
+    for (int pipeRank : listed)
+      certificate.pipeRanks[pipeRank].axes |= axis;
+  }
+
+  /// Numbers the ranks over the axes read so far, and returns their count.
+  std::int64_t numberRanks() {
+    certificate.workers = 0;
+    for (PipeRank &each : certificate.pipeRanks) {
+      each.first = certificate.workers;
+      certificate.workers += certificate.groupSize(each.axes);
+    }
+    return certificate.workers;
   }
 
   void readGossip(const Json &value) {
     Members members(value, "\"gossip\"");
     Gossip &gossip = certificate.gossip;
     gossip.axes = readAxes(members.list("axes"));
+    for (const PipeRank &each : certificate.pipeRanks)
+      if (gossip.axes & ~each.axes)
+        refuse(members.take("axes"), "a replica must have all stages");
     if (certificate.replicas() < 2)
       refuse(members.take("axes"), "gossip needs at least two replicas");
     for (const Json &round : members.list("rounds"))
@@ -97,23 +165,28 @@ private:
     members.finish();
   }
 
-  int readAxis(const Json &value) {
+  int readAxis(const Json &value, bool mayBePipe = false) {
     const std::string &name = readText(value, "an axis");
+    if (!mayBePipe && certificate.hasStages() &&
+        name == certificate.grid[0].name)
+      refuse(value, "only a collective can span the axis \"" + name + "\"");
     for (std::size_t i = 0; i < certificate.grid.size(); ++i)
       if (certificate.grid[i].name == name)
         return static_cast<int>(i);
     refuse(value, "the grid has no axis \"" + name + "\"");
   }
 
-  AxisSet readAxes(const std::vector<Json> &list) {
+  /// Within a pipeline rank, an axis that it lacks is like one of size 1, and
+  /// is left out.
+  AxisSet readAxes(const std::vector<Json> &list, bool mayBePipe = false) {
     AxisSet axes = 0;
     for (const Json &entry : list) {
-      AxisSet bit = AxisSet(1) << readAxis(entry);
+      AxisSet bit = AxisSet(1) << readAxis(entry, mayBePipe);
       if (axes & bit)
         refuse(entry, "axis \"" + entry.string + "\" is named twice");
       axes |= bit;
     }
-    return axes;
+    return axes & certificate.pipeAxis() ? axes : axes & axesOfClass;
   }
 
   std::string readType(Members &members, const char *name) {
@@ -257,6 +330,8 @@ private:
       parameter.cut.push_back(readCut(entry));
     if (parameter.cut.size() != parameter.shape.size())
       refuse(members.take("cut"), "\"cut\" must have one entry per dimension");
+    if (certificate.hasStages())
+      parameter.holders = readPipeRanks(members.take("held_by"), "\"held_by\"");
     members.finish();
     certificate.parameters.push_back(std::move(parameter));
   }
@@ -318,8 +393,7 @@ private:
       Members fields(entry, "an entry of a table");
       TableEntry row;
       row.ranks = readRanks(fields.list("ranks"));
-      for (const RankRange &range : row.ranks)
-        ranks += (range.last - range.first) / range.step + 1;
+      ranks += countOf(row.ranks);
       if (ranks > certificate.allRanks())
         refuse(entry, "the table lists more ranks than there are");
       if (table.isParts) {
@@ -344,6 +418,10 @@ private:
       if (other.name == result.name)
         refuse(value, "class \"" + result.name + "\" is given twice");
     result.ranks = readRanks(members.list("ranks"));
+    if (!result.ranks.empty())
+      result.pipeRank = certificate.pipeRankOf(result.ranks.front().first);
+    result.stages = certificate.pipeRanks[result.pipeRank].stages;
+    axesOfClass = certificate.pipeRanks[result.pipeRank].axes;
     result.isServers = members.flag("servers");
     result.arena = members.number("arena");
     result.persistent = members.number("persistent");
@@ -407,14 +485,6 @@ private:
     to.parameters.push_back(std::move(use));
   }
 
-  int readIndex(const Json &value, const std::string &what, std::size_t size) {
-    std::int64_t index = readNumber(value, "the number of a " + what);
-    if (static_cast<std::size_t>(index) >= size)
-      refuse(value, "there is no " + what + " " + std::to_string(index) +
-                        ", there are " + std::to_string(size));
-    return static_cast<int>(index);
-  }
-
   void readPhase(const Json &value, RankClass &to) {
     Members members(value, "a phase");
     Phase phase;
@@ -434,13 +504,15 @@ private:
       if (action.ofCall >= 0)
         action.table = phase.actions[phase.calls[action.ofCall]].table;
     }
-    if (version > 1 && phase.isStep() && members.optional("schedule")) {
+    if (version > 1 && phase.isStep() &&
+        (certificate.hasStages() || members.optional("schedule"))) {
       if (!inputs.empty())
         refuse(members.take("inputs"),
                "with a schedule, the forward fragments state the inputs");
-      readFragments(members.take("fragments"), phase);
-      for (const Json &entry : members.list("schedule"))
-        readCallGroup(entry, phase);
+      readSchedule(
+          members, to,
+          [&](const std::vector<Json> &list) { return readInputs(list); },
+          phase);
     } else {
       bool isLoop = version == 1 && phase.name == kAccumulatePhase;
       scheduleWhole(phase, std::move(inputs),
@@ -461,84 +533,14 @@ private:
     return inputs;
   }
 
-  void readFragments(const Json &list, Phase &phase) {
-    const char *const names[] = {"prologue", "forward",      "backward",
-                                 "update",   "last_forward", "last_backward"};
-    const FragmentKind kinds[] = {
-        FragmentKind::prologue, FragmentKind::forward, FragmentKind::backward,
-        FragmentKind::update,   FragmentKind::forward, FragmentKind::backward};
-    auto size = static_cast<std::int64_t>(phase.actions.size());
-    std::string rule = "the fragments must cover the " + std::to_string(size) +
-                       " actions in order, each action once";
-    int end = 0;
-    for (const Json &entry :
-         require(list, Json::Kind::array, "\"fragments\"").elements) {
-      Members members(entry, "a fragment");
-      Fragment fragment;
-      fragment.kind = kinds[members.choice("fragment", names)];
-      fragment.name = members.string("fragment");
-      if (findFragment(phase, fragment.name) >= 0)
-        refuse(entry, "fragment \"" + fragment.name + "\" is given twice");
-      auto range =
-          readTuple(members.take("actions"), 2, 2, "actions [begin, end]");
-      if (range[0] != end || range[1] < end || range[1] > size)
-        refuse(members.take("actions"), rule);
-      fragment.begin = end;
-      fragment.end = end = static_cast<int>(range[1]);
-      if (fragment.kind == FragmentKind::forward)
-        fragment.inputs = readInputs(members.list("inputs"));
-      members.finish();
-      phase.fragments.push_back(std::move(fragment));
-    }
-    if (end != size)
-      refuse(list, rule);
-  }
-
-  static int findFragment(const Phase &phase, const std::string &name) {
-    for (std::size_t i = 0; i < phase.fragments.size(); ++i)
-      if (phase.fragments[i].name == name)
-        return static_cast<int>(i);
-    return -1;
-  }
-
-  static void readCallGroup(const Json &value, Phase &phase) {
-    Members members(value, "an entry of the schedule");
-    CallGroup &group = phase.schedule.emplace_back();
-    group.isLoop = members.optional("repeat") != nullptr;
-    if (!group.isLoop)
-      return group.calls.push_back(readFragmentCall(value, phase));
-    group.trips = members.number("repeat", 0, kMaxTrips);
-    for (const Json &entry : members.list("schedule"))
-      group.calls.push_back(readFragmentCall(entry, phase));
-    members.finish();
-  }
-
-  static CallGroup::Call readFragmentCall(const Json &value,
-                                          const Phase &phase) {
-    Members members(value, "an entry of the schedule");
-    if (members.optional("repeat"))
-      refuse(value, "a \"repeat\" cannot stand in another one");
-    CallGroup::Call call;
-    std::string name = members.string("run");
-    call.fragment = findFragment(phase, name);
-    if (call.fragment < 0)
-      refuse(members.take("run"), "there is no fragment \"" + name + "\"");
-    FragmentKind kind = phase.fragments[call.fragment].kind;
-    if (kind == FragmentKind::forward || kind == FragmentKind::backward) {
-      call.batch = members.number("batch");
-      call.slot = members.number("slot", 0, kMaxSlots - 1);
-    }
-    members.finish();
-    return call;
-  }
-
   void readBuffer(const Json &value, const RankClass &of, Phase &phase) {
     Members members(value, "a buffer");
     Buffer buffer;
     buffer.name = members.string("name");
-    const char *const names[] = {
-        "input",     "variable",    "gradient", "bucket",    "result",
-        "temporary", "accumulator", "gathered", "unreduced", "downcast"};
+    const char *const names[] = {"input",       "variable", "gradient",
+                                 "bucket",      "result",   "temporary",
+                                 "accumulator", "gathered", "unreduced",
+                                 "downcast",    "mailbox"};
     buffer.purpose = static_cast<Purpose>(members.choice("purpose", names));
     buffer.type = readType(members, "type");
     buffer.count = members.number("count");
@@ -562,7 +564,15 @@ private:
         buffer.bytes = shard.whole;
     }
     buffer.stride = members.numberOr("stride", 0);
+    if (certificate.hasStages())
+      buffer.depth = members.numberOr("depth", 0);
+    if (buffer.depth > kMaxSlots)
+      refuse(members.take("depth"),
+             "a ring has more than " + std::to_string(kMaxSlots) + " slots");
+    if (buffer.purpose == Purpose::mailbox)
+      readMailbox(members, of, phase);
     bool isSaved = buffer.purpose == Purpose::temporary ||
+                   (buffer.depth > 0 && buffer.isOfOneMicroBatch()) ||
                    buffer.purpose == Purpose::gathered ||
                    (buffer.purpose == Purpose::bucket && buffer.shard < 0);
     if (buffer.stride > 0 && !isSaved)
@@ -570,6 +580,25 @@ private:
                                      "and whole buckets have a \"stride\"");
     members.finish();
     phase.buffers.push_back(std::move(buffer));
+  }
+
+  /// Enters the next buffer of the phase as a mailbox of its channel.
+  void readMailbox(Members &members, const RankClass &of, Phase &phase) {
+    if (!certificate.hasStages())
+      refuse(members.take("purpose"), "only a pipeline has mailboxes");
+    Mailbox mailbox;
+    mailbox.buffer = static_cast<int>(phase.buffers.size());
+    auto ranks = static_cast<std::size_t>(countOf(of.ranks));
+    mailbox.peers = readTuple(members.take("peers"), ranks, ranks,
+                              "\"peers\", with one for each rank,");
+    for (const Json &peer : members.list("peers"))
+      readIndex(peer, "rank", certificate.gridRanks());
+    mailbox.carries =
+        static_cast<Payload>(members.choice("carries", kPayloadNames));
+    Channel &channel = phase.channels[members.number("channel")];
+    channel.mailboxes.push_back(std::move(mailbox));
+    if (const Json *stage = members.optional("stage"))
+      channel.stage = readIndex(*stage, "stage", certificate.stages);
   }
 
   void readAction(const Json &value, Phase &phase) {
@@ -584,10 +613,16 @@ private:
     else if (members.optional("wait"))
       action.kind = ActionKind::wait, action.event = members.number("wait"),
       action.isPrevious = members.flag("previous");
+    else if (certificate.hasStages() && members.optional("await"))
+      action = readAwait(members);
+    else if (certificate.hasStages() && !phase.isStep() &&
+             members.optional("transfer"))
+      action = readTransfer(members, phase);
     else
       refuse(value, "an action must be a \"launch\", a \"call\", a \"record\" "
                     "or a \"wait\"");
-    action.stream = members.choice("stream", kStreamNames);
+    if (action.kind != ActionKind::await && action.kind != ActionKind::transfer)
+      action.stream = members.choice("stream", kStreamNames);
     action.number = static_cast<int>(phase.actions.size());
     members.finish();
     if (action.kind == ActionKind::call)
@@ -709,7 +744,7 @@ private:
     action.name = kinds[members.choice("kind", kinds)];
     action.label = members.string("label");
     action.layer = members.stringOr("layer", "");
-    action.axes = readAxes(members.list("axes"));
+    action.axes = readAxes(members.list("axes"), /*mayBePipe=*/true);
     readServers(members, action);
     readPurpose(members, action);
     action.algorithm = members.stringOr("algorithm", "");
@@ -745,6 +780,8 @@ private:
 
   Certificate certificate;
   std::int64_t version = 1;
+  /// The axes of the pipeline rank whose class is being read.
+  AxisSet axesOfClass = ~AxisSet(0);
 };
 
 } // namespace

@@ -22,8 +22,8 @@
 
 namespace partita::check {
 
-/// What the classes put into the calls of one phase. All groups of the same
-/// axes do the same, as they run one program.
+/// What the classes put into the calls of one phase. In a pipeline rank, all
+/// groups of the same axes do the same, as they run one program.
 class SentValues {
 public:
   /// One of a communicator's calls in one of two steps.
@@ -31,11 +31,12 @@ public:
     Communicator communicator;
     int step = 0;
     int number = 0;
+    int pipeRank = 0;
 
     bool operator<(const Meeting &other) const {
       auto key = [](const Meeting &m) {
         return std::tie(m.communicator.axes, m.communicator.hasServers, m.step,
-                        m.number);
+                        m.number, m.pipeRank);
       };
       return key(*this) < key(other);
     }

@@ -11,6 +11,9 @@
 // and further trips only add to the order. A value that a loop saves is read in
 // the same trip or the next, since each trip writes the same slots again.
 //
+// The rings of a pipeline and the loops of its ranks need not have one period.
+// So all its calls are issued, but the flat list keeps three micro-batches.
+//
 //===----------------------------------------------------------------------===//
 
 #include "Checks.h"
@@ -35,7 +38,7 @@ public:
   bool run() {
     for (const CallGroup &group : phase.schedule) {
       std::int64_t forwardsBefore = forwards, backwardsBefore = backwards;
-      for (const CallGroup::Call &call : group.calls)
+      for (const FragmentCall &call : group.calls)
         if (group.trips > 0 && !add(call, group))
           return false;
       if (!group.isLoop)
@@ -61,7 +64,7 @@ public:
 private:
   static constexpr std::int64_t kMaxMicroBatches = std::int64_t(1) << 40;
 
-  bool add(const CallGroup::Call &call, const CallGroup &group) {
+  bool add(const FragmentCall &call, const CallGroup &group) {
     const Fragment &fragment = phase.fragments[call.fragment];
     bool isForward = fragment.kind == FragmentKind::forward;
     if (!isForward && fragment.kind != FragmentKind::backward) {
@@ -73,8 +76,7 @@ private:
                     isFirst ? "it before all of them" : "it after all of them");
     }
     std::int64_t &next = isForward ? forwards : backwards;
-    std::string found =
-        fragment.name + " of micro-batch " + std::to_string(call.batch);
+    std::string found = phase.describe(call);
     if (call.batch != next)
       return refuse(found, "micro-batch " + std::to_string(next));
     ++next;
@@ -106,91 +108,145 @@ std::size_t memoryOf(const Action &action) {
 class Unroller {
 public:
   Unroller(Phase &phase, std::size_t &copiedBytes)
-      : phase(phase), stated(std::move(phase.actions)),
-        lastIssued(stated.size(), -1), copiedBytes(copiedBytes) {
-    phase.actions.clear();
+      : phase(phase), lastIssued(phase.actions.size() + 1, -1),
+        copiedBytes(copiedBytes) {
+    phase.stated.swap(phase.actions);
     phase.calls.clear();
-    phase.microBatches = 0;
+    Action &load = phase.stated.emplace_back();
     load.name = "the load of the inputs";
     for (std::size_t b = 0; b < phase.buffers.size(); ++b)
       if (phase.buffers[b].purpose == Purpose::input)
         load.writes.push_back(static_cast<int>(b));
   }
 
-  /// Returns false if the result would be too large.
-  bool run() {
+  /// Issues and lists the first trips of each loop.
+  void unrollLoops() {
+    int forwards = 0, backwards = 0;
+    phase.microBatches = 0;
     for (const CallGroup &group : phase.schedule) {
       std::int64_t listed = std::min(group.trips, kUnrolledTrips);
       // The schedule has been checked, so half of a loop's calls are forward.
       auto stride = static_cast<std::int64_t>(group.calls.size() / 2);
       for (std::int64_t trip = 0; trip < listed; ++trip)
-        for (CallGroup::Call call : group.calls) {
+        for (FragmentCall call : group.calls) {
           call.batch += trip * stride;
-          addRun(call, trip + 1 == listed ? group.trips - trip : 1,
-                 group.isLoop);
-          if (copiedBytes > kMaxCopiedBytes)
-            return false;
+          FragmentKind kind = phase.fragments[call.fragment].kind;
+          int microBatch = kind == FragmentKind::forward    ? forwards++
+                           : kind == FragmentKind::backward ? backwards++
+                           : kind == FragmentKind::update   ? backwards - 1
+                                                            : -1;
+          std::int64_t times = trip + 1 == listed ? group.trips - trip : 1;
+          phase.microBatches += kind == FragmentKind::forward ? times : 0;
+          phase.issued.push_back(call);
+          addRun(call, {phase.describe(call), microBatch, times, group.isLoop});
+          if (isTooLarge())
+            return;
         }
     }
-    linkActions(phase);
-    return true;
   }
+
+  /// Lists those of a pipeline's issued calls and messages that `isListed`.
+  void listMicroBatches() {
+    for (const FragmentCall &call : phase.issued) {
+      const Fragment &fragment = phase.fragments[call.fragment];
+      std::string name = phase.describe(call);
+      if (fragment.kind == FragmentKind::prologue)
+        addRun(call, {name});
+      else if (fragment.kind == FragmentKind::update)
+        addRun(call, runOf(name, phase.microBatches - 1));
+      else if (fragment.kind == FragmentKind::transfer)
+        addMessages(phase.stated[fragment.begin], call.batch);
+      else if (isListed(phase, call.batch))
+        addRun(call, runOf(name, call.batch));
+      if (isTooLarge())
+        return;
+    }
+  }
+
+  bool isTooLarge() const { return copiedBytes > kMaxCopiedBytes; }
 
   /// Returns where a stated action is issued last, or -1 if it never is.
   int placeOf(int action) const { return lastIssued[action]; }
 
 private:
-  void addRun(const CallGroup::Call &call, std::int64_t times, bool isInLoop) {
-    const Fragment &fragment = phase.fragments[call.fragment];
+  Run runOf(const std::string &name, std::int64_t batch) const {
+    std::int64_t last = phase.microBatches - 1;
+    std::int64_t times = batch > 0 && batch < last ? batch : 1;
+    std::int64_t leftOut = batch > 0 ? std::max<std::int64_t>(last - 2, 0) : 0;
+    return {name, static_cast<int>(batch - leftOut), times, batch < last};
+  }
+
+  void addRun(const FragmentCall &call, const Run &run) {
     isCopy = !issued.insert(call.fragment).second;
-    Run &run = phase.runs.emplace_back(Run{fragment.name, -1, times, isInLoop});
-    bool isForward = fragment.kind == FragmentKind::forward;
-    if (isForward || fragment.kind == FragmentKind::backward) {
-      run.microBatch = isForward ? forwards++ : backwards++;
-      if (!run.name.empty())
-        run.name += " of micro-batch " + std::to_string(call.batch);
-    } else if (fragment.kind == FragmentKind::update) {
-      run.microBatch = backwards - 1;
-    }
-    if (isForward) {
-      phase.microBatches += times;
-      issue(load, call.slot);
-    }
-    for (InputShare share : fragment.inputs) {
+    phase.runs.push_back(run);
+    for (InputShare share : phase.fragments[call.fragment].inputs) {
       copiedBytes += sizeof(InputShare) + share.name.size();
-      share.samples = saturatedProduct(share.samples, times);
+      share.samples = saturatedProduct(share.samples, run.times);
       phase.inputs.push_back(std::move(share));
     }
-    for (int i = fragment.begin; i < fragment.end; ++i) {
-      lastIssued[i] = static_cast<int>(phase.actions.size());
-      issue(stated[i], call.slot);
+    phase.forEachIssued(call, [&](const Action &action, const FragmentCall &) {
+      lastIssued[&action - phase.stated.data()] =
+          static_cast<int>(phase.actions.size());
+      if (action.kind != ActionKind::transfer || action.messages.empty())
+        return issue(action, call);
+      for (const Message &message : action.messages)
+        issue(transferOf(action, message), call);
+    });
+  }
+
+  void addMessages(const Action &transfer, std::int64_t shift) {
+    isCopy = true;
+    for (Message message : transfer.messages) {
+      message.batch += shift;
+      if (!isListed(phase, message.batch))
+        continue;
+      phase.runs.push_back(runOf("", message.batch));
+      issue(transferOf(transfer, message), {0, message.batch});
     }
   }
 
-  void issue(Action action, std::int64_t slot) {
-    copiedBytes += isCopy ? memoryOf(action) : 0;
+  /// Returns a transfer of one message, with the mailboxes as its operands.
+  Action transferOf(const Action &whole, const Message &message) const {
+    Action transfer;
+    transfer.kind = whole.kind;
+    transfer.name = whole.name;
+    transfer.stream = whole.stream;
+    transfer.number = whole.number;
+    transfer.messages = {message};
+    for (const Mailbox &mailbox : phase.mailboxesOf(message))
+      (message.isSend ? transfer.reads : transfer.writes)
+          .push_back(mailbox.buffer);
+    return transfer;
+  }
+
+  void issue(Action action, const FragmentCall &call) {
+    if (isTooLarge())
+      return;
+    if (isCopy || action.kind == ActionKind::transfer)
+      copiedBytes += memoryOf(action);
     action.run = static_cast<int>(phase.runs.size()) - 1;
     for (auto *list : {&action.reads, &action.writes})
       for (int &buffer : *list)
-        buffer = inSlot(buffer, slot);
+        buffer = inSlot(buffer, call);
     if (action.kind == ActionKind::call) {
       phase.statedCalls += isCopy ? 0 : 1;
-      action.buffer = inSlot(action.buffer, slot);
+      action.buffer = inSlot(action.buffer, call);
       phase.calls.push_back(static_cast<int>(phase.actions.size()));
     }
     phase.actions.push_back(std::move(action));
   }
 
   /// Each slot of a buffer with a stride becomes a buffer of its own.
-  int inSlot(int buffer, std::int64_t slot) {
-    std::int64_t shift = slot * phase.buffers[buffer].stride;
-    if (shift == 0)
+  int inSlot(int buffer, const FragmentCall &call) {
+    Bytes bytes = phase.buffers[buffer].bytesFor(call.batch, call.slot);
+    if (bytes == phase.buffers[buffer].bytes)
       return buffer;
     auto [it, isNew] = slots.try_emplace(
-        {buffer, slot}, static_cast<int>(phase.buffers.size()));
+        {buffer, bytes.begin}, static_cast<int>(phase.buffers.size()));
     if (isNew) {
       Buffer moved = phase.buffers[buffer];
-      moved.bytes = moved.bytes.movedBy(shift);
+      moved.bytes = bytes;
+      moved.depth = 0;
       copiedBytes += sizeof(Buffer) + moved.name.size();
       phase.buffers.push_back(std::move(moved));
     }
@@ -198,15 +254,13 @@ private:
   }
 
   Phase &phase;
-  std::vector<Action> stated;
   std::vector<int> lastIssued;
   std::size_t &copiedBytes;
-  Action load;
+  /// By stated buffer and first byte.
   std::map<std::pair<int, std::int64_t>, int> slots;
   /// The fragments that have run, and whether the present one had before.
   std::set<int> issued;
   bool isCopy = false;
-  int forwards = 0, backwards = 0;
 };
 
 } // namespace
@@ -215,15 +269,23 @@ bool unrollPhases(Certificate &certificate, Report &report) {
   std::size_t copiedBytes = 0;
   for (RankClass &in : certificate.classes)
     for (Phase &phase : in.phases) {
-      if (!ScheduleCheck(in, phase, report).run())
+      bool isPipeline = certificate.hasStages() && phase.isStep();
+      if (isPipeline ? !expandPipeline(in, phase, report)
+                     : !ScheduleCheck(in, phase, report).run())
         return false;
+      copiedBytes += phase.issued.size() * sizeof(FragmentCall);
       Unroller unroller(phase, copiedBytes);
-      if (!unroller.run()) {
+      if (isPipeline)
+        unroller.listMicroBatches();
+      else
+        unroller.unrollLoops();
+      if (unroller.isTooLarge()) {
         report.add({"the certificate is too large to check",
                     placeOf(in, &phase), "more than 1 GiB of unrolled actions",
                     "a shorter schedule", "write equal calls as a loop"});
         return false;
       }
+      linkActions(phase);
       for (ParameterUse &use : in.parameters)
         if (phase.isStep() && use.update >= 0)
           use.update = unroller.placeOf(use.update);

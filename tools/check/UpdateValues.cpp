@@ -95,7 +95,8 @@ void ValueCheck::refusePair(std::int64_t valueAt, std::int64_t gradientAt,
 void ValueCheck::checkGradient(const Action &launch, const ParameterUse &use,
                                int bucket, const std::string &where) {
   const Parameter &parameter = certificate.parameters[use.parameter];
-  AxisSet partial = certificate.inReplica(parameter.partial);
+  AxisSet partial = certificate.inReplica(parameter.partial) &
+                    certificate.pipeRanks[in.pipeRank].axes;
   std::int64_t covered = values.firstGap(use.gradient);
   for (const Values::Piece &piece : values.in(use.gradient)) {
     const Value &value = *piece.value;
@@ -111,7 +112,8 @@ void ValueCheck::checkGradient(const Action &launch, const ParameterUse &use,
           "look for a dropped call or a bucket that misses this "
           "parameter",
           where);
-    if (value.combined != partial)
+    // The terms of a shared parameter are reduced before they are sent here.
+    if (value.combined != partial && !parameter.isShared())
       return refuse("a gradient is reduced over other axes than it is "
                     "partial on",
                     "reduced over " + axesText(value.combined),

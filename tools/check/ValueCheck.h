@@ -24,6 +24,7 @@
 //   copy or add to a shard  each gradient keeps what is known of it
 //   downcast      makes a 16-bit copy current again, as an update that writes
 //                 it does
+//   transfer      sends only what is whole, so what it receives is whole
 //   copy, mix, scale_mixed  take a bucket of parameters from stage to stage
 //
 // A rank that adds nothing to a call (an empty part of a tensor, or zeros to a
@@ -128,6 +129,7 @@ private:
   void checkPushed(const Action &call, const ParameterUse &use,
                    std::int64_t valueAt, const std::string &where);
   void visitMove(const Action &call);
+  void visitTransfer(const Action &transfer);
   void checkEnd();
 
   /// Sharded parameters and states before the first step.

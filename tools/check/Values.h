@@ -69,6 +69,11 @@ public:
   void write(const Bytes &bytes, const T &value) {
     if (bytes.size() == 0)
       return;
+    if (auto same = pieces.find(bytes.begin);
+        same != pieces.end() && same->second.end == bytes.end) {
+      same->second.value = value;
+      return;
+    }
     cutAt(bytes.begin);
     cutAt(bytes.end);
     pieces.erase(pieces.lower_bound(bytes.begin),
@@ -76,16 +81,25 @@ public:
     pieces[bytes.begin] = {bytes.end, value};
   }
 
-  /// What lies in `bytes`, in order; bytes never written are left out.
-  std::vector<Piece> in(const Bytes &bytes) const {
-    std::vector<Piece> found;
+  /// Calls visit(bytes, value) for what lies in `bytes`, in order; bytes never
+  /// written are left out.
+  template <typename Visit>
+  void forEach(const Bytes &bytes, Visit visit) const {
     auto it = pieces.upper_bound(bytes.begin);
     if (it != pieces.begin() && std::prev(it)->second.end > bytes.begin)
       --it;
     for (; it != pieces.end() && it->first < bytes.end; ++it)
-      found.push_back({{std::max(it->first, bytes.begin),
-                        std::min(it->second.end, bytes.end)},
-                       &it->second.value});
+      visit(Bytes{std::max(it->first, bytes.begin),
+                  std::min(it->second.end, bytes.end)},
+            it->second.value);
+  }
+
+  /// The same as a list.
+  std::vector<Piece> in(const Bytes &bytes) const {
+    std::vector<Piece> found;
+    forEach(bytes, [&](const Bytes &part, const T &value) {
+      found.push_back({part, &value});
+    });
     return found;
   }
 
