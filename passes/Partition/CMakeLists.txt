@@ -1,5 +1,6 @@
 partita_add_passes(Partition
   ClassProgram.cpp
+  CutStages.cpp
   MicroBatches.cpp
   MicroStep.cpp
   PartitionProgram.cpp
@@ -7,4 +8,6 @@ partita_add_passes(Partition
   RestrictFastAttention.cpp
   SampleFlow.cpp
   SplitMicroBatches.cpp
+  StageAxes.cpp
+  StagePlaces.cpp
   LINK PartitaNN PartitaSPMD PartitaLayouts)

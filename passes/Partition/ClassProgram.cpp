@@ -86,7 +86,7 @@ void noteWhole(Operation *op, Operation *copy) {
   MLIRContext *context = op->getContext();
   NamedAttrList whole;
   for (NamedAttribute attr : op->getAttrs())
-    if (attr.getName() != kSplitAttr &&
+    if (attr.getName() != kSplitAttr && attr.getName() != kDowncastAttr &&
         copy->getAttr(attr.getName()) != attr.getValue() &&
         !isa<nn::ConstantOp>(op))
       whole.set(attr.getName(), attr.getValue());
@@ -111,6 +111,7 @@ Operation *localCopy(Operation *op, const OpLayouts &needed, GridAttr grid,
   for (auto [result, value, layout] :
        llvm::zip(copy->getResults(), op->getResults(), needed.computed))
     result.setType(localType(grid, layout, nn::tensorType(value), rank));
+  copy->removeAttr(kDowncastAttr);
   Attribute split = copy->removeAttr(kSplitAttr);
   if (!split)
     return copy;
@@ -186,7 +187,9 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
   auto copy = builder.create<func::FuncOp>(
       function.getLoc(), name, builder.getFunctionType(inputs, results));
   copy->setAttr(spmd::kClassAttr, classSymbol);
-  if (auto phase = spmd::symbolizePhase(function.getName()))
+  if (Attribute known = function->getAttr(spmd::kPhaseAttr))
+    copy->setAttr(spmd::kPhaseAttr, known);
+  else if (auto phase = spmd::symbolizePhase(function.getName()))
     spmd::setPhase(copy, *phase);
   else
     copy->setAttr(spmd::kPhaseAttr, function.getSymNameAttr());

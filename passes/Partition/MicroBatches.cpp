@@ -54,6 +54,13 @@ std::vector<std::string> partita::describeAccumulation(ModuleOp module) {
   int64_t ranksPerShard =
       dist::gridOf(module).getNumRanks() / steps.getSizes().size();
   SmallVector<std::string> groups;
+  // Narrower pipeline ranks divide the same micro-batches among fewer ranks.
+  if (dist::gridOf(module).isRagged()) {
+    shards = {};
+    int64_t size = steps.getSamples(/*ofStep=*/false);
+    shards[{steps.getTrips()[0], size, steps.getSamples(/*ofStep=*/true)}] = 1;
+    ranksPerShard = dist::gridOf(module).getNumRanks();
+  }
   for (auto [batches, count] : shards) {
     auto [trips, size, last] = batches;
     int64_t ranks = count * ranksPerShard;

@@ -10,13 +10,16 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Redistribution.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/Interfaces/Messages.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Partition/ClassProgram.h"
 #include "passes/Partition/Passes.h"
@@ -134,20 +137,70 @@ struct PartitionProgramPass
     }
     if (failed(nn::verifyFunctions(module)))
       return signalPassFailure();
-    SmallVector<func::FuncOp> functions(module.getOps<func::FuncOp>());
+    auto pipeline = PipelineAttr::of(module);
+    if (pipeline && !isCutIntoStages(module)) {
+      module.emitError("has dist.pipeline; run partita-cut-stages first");
+      return signalPassFailure();
+    }
+
+    std::vector<PipeRank> pipeRanks(pipeline ? pipeline.getNumPipeRanks() : 1);
+    for (auto function : module.getOps<func::FuncOp>())
+      pipeRanks[spmd::numberOf(function, kPipeRankAttr)].functions.push_back(
+          function);
+    SmallVector<spmd::ClassOp> classes;
+    for (auto [i, each] : llvm::enumerate(pipeRanks)) {
+      each.number = int64_t(i);
+      each.grid = pipeline ? grid.getSubGrid(each.number) : grid;
+      each.firstRank = pipeline ? grid.getFirstRank(each.number) : 0;
+      if (failed(partition(each, classes)))
+        return signalPassFailure();
+    }
+    for (PipeRank &each : pipeRanks)
+      for (func::FuncOp function : each.functions)
+        function.erase();
+    numClasses = classes.size();
+
+    // The schedules of a pipeline depend on each other; see
+    // partita-order-calls.
+    auto steps = MicroStepsAttr::of(module);
+    for (spmd::ClassOp classOp : classes)
+      if (!pipeline && classOp.getFunction(spmd::Phase::step))
+        spmd::buildSequentialSchedule(
+            classOp,
+            steps ? std::optional(steps.getTripsOf(grid, classOp.getRanks()[0]))
+                  : std::nullopt);
+  }
+
+private:
+  /// Ranks that run the same functions on a regular grid, within which they are
+  /// numbered from 0. Without stages these are all ranks.
+  struct PipeRank {
+    int64_t number = 0, firstRank = 0;
+    GridAttr grid;
+    SmallVector<func::FuncOp> functions;
+  };
+
+  /// Appends to `classes`, and puts their functions before the originals.
+  LogicalResult partition(const PipeRank &pipeRank,
+                          SmallVectorImpl<spmd::ClassOp> &classes) {
+    ModuleOp module = getOperation();
+    GridAttr grid = pipeRank.grid;
     std::vector<ValueLayouts> layouts;
-    for (func::FuncOp function : functions) {
+    for (func::FuncOp function : pipeRank.functions) {
       FailureOr<ValueLayouts> computed = ValueLayouts::compute(function, grid);
       if (failed(computed))
-        return signalPassFailure();
+        return failure();
       layouts.push_back(std::move(*computed));
     }
+
     MovePaths paths(grid);
     Signatures signatures(toGrid(grid));
-    for (auto [function, values] : llvm::zip(functions, layouts))
+    for (auto [function, values] : llvm::zip(pipeRank.functions, layouts)) {
       describeRanks(function, values, grid, paths, signatures);
+      describeMessages(function, pipeRank, signatures);
+    }
     describeServers(module, grid, signatures);
-    describeShards(module, grid, signatures);
+    describeShards(module, pipeRank, signatures);
     if (auto steps = MicroStepsAttr::of(module)) {
       auto axes = llvm::seq<int>(grid.getAxes().size());
       signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
@@ -158,39 +211,50 @@ struct PartitionProgramPass
           return fractionOfReplica(gossip, grid, steps, rank);
         });
     }
-    std::vector<SmallVector<int64_t>> classes = signatures.classes();
-    numClasses = classes.size();
-    OpBuilder builder = OpBuilder::atBlockEnd(module.getBody());
-    if (!functions.empty())
-      builder.setInsertionPoint(functions.front());
-    for (auto [i, ranks] : llvm::enumerate(classes))
-      builder.create<spmd::ClassOp>(
-          module.getLoc(), builder.getStringAttr("c" + Twine(i)),
-          builder.getDenseI64ArrayAttr(ranks), IntegerAttr(), IntegerAttr());
-    for (auto [function, values] : llvm::zip(functions, layouts)) {
-      builder.setInsertionPoint(function);
-      for (auto [i, ranks] : llvm::enumerate(classes)) {
-        std::string suffix = "_c" + std::to_string(i);
-        ClassProgram program(function, values, grid, paths, ranks.front());
-        func::FuncOp copy = program.build(
-            builder, (function.getName() + suffix).str(),
-            FlatSymbolRefAttr::get(&getContext(), "c" + std::to_string(i)));
-        if (i == 0)
+
+    for (SmallVector<int64_t> &ranks : signatures.classes()) {
+      std::string name = "c" + std::to_string(classes.size());
+      for (auto [function, values] : llvm::zip(pipeRank.functions, layouts)) {
+        OpBuilder before(function);
+        StringRef phase = function->hasAttr(kPipeRankAttr)
+                              ? spmd::phaseNameOf(function)
+                              : func::FuncOp(function).getName();
+        func::FuncOp copy =
+            ClassProgram(function, values, grid, paths, ranks.front())
+                .build(before, (phase + "_" + name).str(),
+                       FlatSymbolRefAttr::get(&getContext(), name));
+        if (classes.empty())
           copy.walk(
               [&](Operation *op) { numCollectives += spmd::isCollective(op); });
       }
-      function.erase();
+      for (int64_t &rank : ranks)
+        rank += pipeRank.firstRank;
+      OpBuilder builder = OpBuilder::atBlockEnd(module.getBody());
+      if (auto functions = module.getOps<func::FuncOp>(); !functions.empty())
+        builder.setInsertionPoint(*functions.begin());
+      classes.push_back(builder.create<spmd::ClassOp>(
+          module.getLoc(), builder.getStringAttr(name),
+          builder.getDenseI64ArrayAttr(ranks), IntegerAttr(), IntegerAttr()));
     }
-    auto steps = MicroStepsAttr::of(module);
-    for (auto classOp : llvm::to_vector(module.getOps<spmd::ClassOp>()))
-      if (classOp.getFunction(spmd::Phase::step))
-        spmd::buildSequentialSchedule(
-            classOp,
-            steps ? std::optional(steps.getTripsOf(grid, classOp.getRanks()[0]))
-                  : std::nullopt);
+    return success();
   }
 
-private:
+  /// Between pipeline ranks of unequal width, a shard is sent in pieces.
+  static void describeMessages(func::FuncOp function, const PipeRank &pipeRank,
+                               Signatures &signatures) {
+    if (!gridOf(function).isRagged())
+      return;
+    auto axes = llvm::seq<int>(int(pipeRank.grid.getAxes().size()));
+    for (Operation &op : function.front())
+      if (isa<spmd::SendOp, spmd::ReceiveOp>(op))
+        signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
+          std::vector<Box> boxes;
+          for (Piece &piece : piecesOfMessage(&op, pipeRank.firstRank + rank))
+            boxes.push_back(std::move(piece.box));
+          return boxes;
+        });
+  }
+
   /// Ranks whose groups have more servers divide their parameters among more.
   static void describeServers(ModuleOp module, GridAttr grid,
                               Signatures &signatures) {
@@ -213,12 +277,12 @@ private:
   }
 
   /// Ranks with a smaller share of sharded state allocate less.
-  static void describeShards(ModuleOp module, GridAttr grid,
+  static void describeShards(ModuleOp module, const PipeRank &pipeRank,
                              Signatures &signatures) {
     if (!module->hasAttr(kStateSharesAttr))
       return;
     SmallVector<SmallVector<StringAttr>> seen;
-    auto axes = llvm::seq<int>(grid.getAxes().size());
+    auto axes = llvm::seq<int>(pipeRank.grid.getAxes().size());
     for (auto variable : module.getOps<nn::VariableOp>()) {
       auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
       if (!placementsOf(sync, /*hasServers=*/false).shardsState() ||
@@ -228,7 +292,7 @@ private:
           module,
           ShardAxes(module, seen.emplace_back(ownerAxes(variable))).shards);
       signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
-        return owners.getWeights()[owners.placeOf(rank)];
+        return owners.getWeights()[owners.placeOf(pipeRank.firstRank + rank)];
       });
     }
   }

@@ -128,6 +128,55 @@ def SplitMicroBatches : Pass<"partita-split-micro-batches",
   }];
 }
 
+def CutStages : Pass<"partita-cut-stages", "::mlir::ModuleOp"> {
+  let summary = "give each pipeline rank a function with its stages";
+  let description = [{
+    What: copies each function once for each pipeline rank, with the operations
+    of that rank's stages in the order of their fragments. A value that another
+    pipeline rank needs is sent to it, complete and once. Operations without
+    `dist.stage`, such as masks and casts of weights, are repeated where they
+    are used. A parameter that several pipeline ranks read is updated by each,
+    from the same gradient, and is not sharded by ZeRO. Does nothing without
+    `dist.pipeline`.
+
+    Needs: a planned module, after partita-split-micro-batches.
+
+    Holds afterwards: the grid begins with the axis `pipe`, functions have
+    `dist.pipe_rank`, and variables `dist.held_by`.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 1>, dist.pipeline = #dist.pipeline<placement = [0, 1], order = gpipe>} {
+      func.func @predict(%x: tensor<4xf32>) -> tensor<4xf32> {
+        %h = nn.relu %x {dist.stage = 0} : tensor<4xf32>
+        %y = nn.tanh %h {dist.stage = 1} : tensor<4xf32>
+        return %y : tensor<4xf32>
+      }
+    }
+    ```
+    becomes
+    ```mlir
+      func.func @predict_p0(%x: tensor<4xf32>) {
+        spmd.begin forward
+        %h = nn.relu %x : tensor<4xf32>
+        spmd.send %h on 0 to 1 {reshard = ...} : tensor<4xf32>
+        return
+      }
+      func.func @predict_p1(%x: tensor<4xf32>) -> tensor<4xf32> {
+        spmd.begin forward stage 1
+        %h = spmd.receive on 0 from 0 {reshard = ...} : tensor<4xf32>
+        %y = nn.tanh %h : tensor<4xf32>
+        return %y : tensor<4xf32>
+      }
+    ```
+
+    Refuses: a variable that one pipeline rank assigns and another reads; tables
+    of uneven shards along an axis whose size differs between pipeline ranks.
+  }];
+  let dependentDialects = ["::partita::spmd::SPMDDialect"];
+}
+
 def PartitionProgram : Pass<"partita-partition-program", "::mlir::ModuleOp"> {
   let summary = "make one program per rank class, on local shapes";
   let description = [{

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Partition/SampleFlow.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
 
@@ -159,6 +160,18 @@ LogicalResult SampleFlow::visitSamples(OpOperand &sampled, int64_t batch) {
   return success();
 }
 
+/// Whether another pipeline rank computes an operand of `op`.
+static bool receivesOperand(Operation *op) {
+  std::optional<int64_t> own = dist::stageOf(op);
+  return own && llvm::any_of(op->getOperands(), [&](Value operand) {
+           ArrayRef<int64_t> places = dist::PipelineAttr::of(op).getPlacement();
+           Operation *producer = operand.getDefiningOp();
+           int64_t theirs =
+               producer ? dist::stageOf(producer).value_or(*own) : *own;
+           return places[theirs] != places[*own];
+         });
+}
+
 /// The later a sum is accumulated, the likelier the accumulator is a gradient,
 /// which needs no memory of its own.
 bool SampleFlow::staysPartial(Operation *op,
@@ -173,6 +186,9 @@ bool SampleFlow::staysPartial(Operation *op,
   if (isa<nn::MulOp>(op)
           ? count(Dependence::none) != 1
           : !isLinear || count(Dependence::partial) != op->getNumOperands())
+    return false;
+  // A total is sent once, where its terms would be in every micro-batch.
+  if (receivesOperand(op))
     return false;
   if (!layouts)
     return true;

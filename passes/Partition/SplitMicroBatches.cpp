@@ -72,7 +72,8 @@ private:
       return success();
     func::FuncOp loop = build(*step, "accumulate", batches.sizes);
     if (!llvm::all_equal(batches.trips) &&
-        (syncsInMicroSteps(getOperation()) || !isIndependent(loop))) {
+        (syncsInMicroSteps(getOperation()) || PipelineAttr::of(function) ||
+         !isIndependent(loop))) {
       loop.erase();
       // One size is that of the largest share; the others keep their
       // proportion.
@@ -83,6 +84,12 @@ private:
       batches = MicroBatches::inLockstep(batch, batches.sizes);
       loop = build(*step, "accumulate", batches.sizes);
     }
+    if (PipelineAttr::of(function) &&
+        batches.trips.front() >= PipelineAttr::kMostMicroBatches)
+      return emitRefusal(getOperation().getLoc())
+             << "a pipeline takes at most " << PipelineAttr::kMostMicroBatches
+             << " micro-batches in a step, found " << batches.trips.front() + 1
+             << "; choose a larger --micro-batch";
     if (failed(noteMicroSteps(*step, batches)))
       return failure();
     func::FuncOp last = build(*step, "step", batches.last);

@@ -42,6 +42,8 @@ struct Bucket {
   /// Where the gradient norm is needed: into how many shards their layouts cut
   /// the parameters.
   int64_t layoutShards = 1;
+  /// The number of pipeline ranks that update the parameters.
+  int64_t holders = 1;
   /// Byte offsets, relative to the bucket's begin, of each parameter; sizes.
   std::vector<int64_t> offsets, sizes;
   /// Offsets are multiples of this, so that those of the copies are aligned
@@ -123,8 +125,9 @@ struct TimedTask {
 
   Kind kind = send;
   size_t bucket = 0;
-  /// Of a gather: for which pass, and whether this class reads the result.
-  bool isBackward = false, isRead = false;
+  /// Of a gather: for which fragment, and whether this class reads the result.
+  size_t fragment = 0;
+  bool isRead = false;
   int64_t start = 0;
   /// Of a task on a temporary: when the compute stream waits for it.
   std::optional<int64_t> done = {};
@@ -133,7 +136,7 @@ struct TimedTask {
   /// The temporary bucket, by its number in FunctionMemory; -1 for none.
   int group = -1;
 
-  bool servesForward() const { return kind == gather && !isBackward; }
+  bool servesForward() const { return kind == gather && fragment == 0; }
 };
 
 /// In the order of issue, which is that of all classes.

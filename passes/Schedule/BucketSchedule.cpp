@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/BucketSchedule.h"
+#include "dialects/Dist/IR/Pipeline.h"
 
 using namespace mlir;
 using namespace partita;
@@ -63,6 +64,13 @@ void BucketSchedule::advance(int64_t index) {
     out.wait(due.begin()->second.event);
   for (auto [time, task] : llvm::make_range(opening.equal_range(index)))
     zeroGaps(*task);
+  opening.erase(index);
+}
+
+void BucketSchedule::awaitTemporaries() {
+  for (const InFlight &each : llvm::make_second_range(due))
+    out.wait(each.event);
+  due.clear();
 }
 
 void BucketSchedule::issueUpTo(int64_t index, bool onlyForward) {
@@ -308,7 +316,9 @@ void BucketSchedule::finishWithNorm() {
 Value BucketSchedule::sumSquares(GradientNorm &norm) {
   // Ranks that have all gradients need not talk. Otherwise all ranks join one
   // call, since separate groups might round differently.
-  bool hasAll = llvm::all_of(buckets, [](const Bucket &bucket) {
+  func::FuncOp step = out.getFunction();
+  bool hasStages = dist::isCutIntoStages(step);
+  bool hasAll = !hasStages && llvm::all_of(buckets, [](const Bucket &bucket) {
     return bucket.layoutShards == 1 && !bucket.placements.shardsUpdate();
   });
   // Each replica has a norm of its own.
@@ -317,7 +327,10 @@ Value BucketSchedule::sumSquares(GradientNorm &norm) {
   if (!hasAll)
     for (StringAttr axis : mixing.getReplicaAxes()) {
       axes.push_back(axis);
-      workers *= dist::gridOf(out.getFunction()).getAxisSize(axis.getValue());
+      dist::GridAttr grid = dist::gridOf(step);
+      if (dist::spansAxis(step, spmd::classOf(step).getPipeRank(),
+                          grid.findAxis(axis)))
+        workers *= grid.getAxisSize(axis);
     }
   Value sum = norm.startSum();
   for (auto [number, bucket] : llvm::enumerate(buckets)) {
@@ -337,7 +350,7 @@ Value BucketSchedule::sumSquares(GradientNorm &norm) {
     out.wait(out.recordDone());
     norm.add(served, sum);
   }
-  if (workers > 1) {
+  if (workers > 1 || hasStages) {
     out.release();
     out.communicate(GradientNorm::loc(out.getContext()),
                     spmd::Collective::all_reduce, spmd::Payload::norm, sum,

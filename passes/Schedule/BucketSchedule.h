@@ -43,6 +43,8 @@ public:
   void advance(int64_t index);
   /// Does only the part of that which belongs in the forward fragment.
   void advanceForward(int64_t index) { issueUpTo(index, /*onlyForward=*/true); }
+  /// Waits for all temporary buckets, since another call may use their bytes.
+  void awaitTemporaries();
   /// Issues the rest of the timeline. Returns what nobody has waited for.
   std::vector<InFlight> end();
   /// Emits the updates that are left. Returns the events that the end of the

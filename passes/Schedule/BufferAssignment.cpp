@@ -18,10 +18,9 @@ using namespace mlir;
 using namespace partita;
 
 FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
-                               Timeline timeline, bool overlap,
-                               bool isSeparated)
+                               Timeline timeline, bool overlap)
     : function(function), memory(memory), timeline(std::move(timeline)),
-      isSeparated(isSeparated), backwardBegin(findBackwardBegin(function)),
+      fragments(function),
       temporaryGradients(memory.temporaryGradients(function)),
       arrivals(function, overlap) {
   Operation *terminator = function.front().getTerminator();
@@ -33,6 +32,8 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
       targets.insert(localGradient(&op));
     if (auto assign = dyn_cast<nn::AssignOp>(op))
       targets.insert(assign.getValue());
+    if (auto send = dyn_cast<spmd::SendOp>(op))
+      targets.insert(send.getX());
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op);
         reduce && targets.contains(reduce.getY()))
       targets.insert(reduce.getX());
@@ -49,9 +50,12 @@ FunctionMemory::FunctionMemory(func::FuncOp function, const ClassMemory &memory,
   assignStorages();
   joinCollectives();
   bindTargets();
+  bindMailboxes();
   computeLifetimes();
+  if (fragments.isMarked())
+    findUsers();
   for (auto [id, storage] : llvm::enumerate(storages))
-    if (storage.isFree())
+    if (!storage.isFixed() && storage.group < 0)
       temporaries.push_back(int(id));
 }
 
@@ -70,12 +74,12 @@ void FunctionMemory::addTemporaryBuckets() {
       unread = group;
     const Bucket &bucket = memory.getAllBuckets()[task.bucket];
     groups[group].bytes = std::max(groups[group].bytes, bucket.bytes);
-    groupOfBucket[{task.kind, &bucket, task.isBackward}] = group;
+    groupOfBucket[{task.kind, &bucket, task.fragment}] = group;
   }
 }
 
 Storage FunctionMemory::member(TimedTask::Kind kind, StringRef parameter,
-                               bool isBackward) const {
+                               size_t fragment) const {
   const Bucket *bucket = memory.bucketOf(parameter);
   size_t i =
       llvm::find(bucket->parameters, parameter) - bucket->parameters.begin();
@@ -84,7 +88,7 @@ Storage FunctionMemory::member(TimedTask::Kind kind, StringRef parameter,
                                               : spmd::Purpose::unreduced;
   storage.name = parameter.str();
   storage.bytes = bucket->sizes[i];
-  storage.group = groupOfBucket.at({kind, bucket, isBackward});
+  storage.group = groupOfBucket.at({kind, bucket, fragment});
   storage.groupOffset = bucket->offsets[i];
   return storage;
 }
@@ -167,13 +171,19 @@ void FunctionMemory::assignStorages() {
     if (auto read = dyn_cast<nn::ReadOp>(op)) {
       Storage storage = memory.variable(read.getVariable());
       if (storage.shard)
-        storage =
-            member(TimedTask::gather, read.getVariable(), !nn::isForward(read));
+        storage = member(TimedTask::gather, read.getVariable(),
+                         fragments.ofRead(read, i));
       put(read.getValue(), addStorage(storage));
       continue;
     }
     if (auto sum = dyn_cast<nn::AccumulateOp>(op)) {
       assignSum(sum);
+      continue;
+    }
+    if (auto receive = dyn_cast<spmd::ReceiveOp>(op)) {
+      int id = mailboxes[&op] = addTemporary(receive, nameOf(&op));
+      storages[id].users.channel = int64_t(receive.getChannel());
+      put(receive, id);
       continue;
     }
     if (auto reshape = dyn_cast<nn::ReshapeOp>(op)) {
@@ -354,8 +364,8 @@ void FunctionMemory::bindTargets() {
     Storage target = memory.variable(assign.getVariable());
     // A copy waits until nobody reads the old value any more, but comes before
     // the forward pass of the next micro-batch.
-    int64_t end = isSeparated && nn::isForward(assign)
-                      ? backwardBegin
+    int64_t end = fragments.isMarked()
+                      ? fragments.endOf(fragments.at(indexOf(assign)))
                       : indexOf(function.front().getTerminator());
     if (!canReplace(assign.getValue(), target) ||
         !bind(assign.getValue(), target))
@@ -388,6 +398,24 @@ void FunctionMemory::bindTargets() {
   }
 }
 
+/// A value is computed in its mailbox if that happens in the fragment of the
+/// send, and nothing overwrites it afterwards.
+void FunctionMemory::bindMailboxes() {
+  for (auto send : function.getOps<spmd::SendOp>()) {
+    int id = storageOf(send.getX());
+    int64_t sent = indexOf(send), mark = fragments.markOf(fragments.at(sent));
+    auto isInTime = [&](const std::pair<Value, int> &entry) {
+      Operation *producer = entry.first.getDefiningOp();
+      return entry.second != id || isa<nn::ReshapeOp>(producer) ||
+             (mark < indexOf(producer) && indexOf(producer) < sent);
+    };
+    if (!storages[id].isFree() || !llvm::all_of(storageOfValue, isInTime))
+      id = addTemporary(send.getX(), nameOf(send));
+    storages[id].users = {{fragments.at(sent)}, int64_t(send.getChannel())};
+    mailboxes[send] = id;
+  }
+}
+
 void FunctionMemory::computeLifetimes() {
   for (Storage &storage : storages) {
     storage.first = INT64_MAX;
@@ -413,6 +441,10 @@ void FunctionMemory::computeLifetimes() {
     from.last = std::max(from.last, copy.after + 1);
     to.first = std::min(to.first, std::max<int64_t>(copy.after, 0));
   }
+  for (int id : llvm::make_second_range(mailboxes)) {
+    storages[id].first = 0;
+    storages[id].last = indexOf(function.front().getTerminator());
+  }
   for (Storage &group : groups)
     group.first = INT64_MAX, group.last = -1;
   for (const Storage &storage : storages)
@@ -426,11 +458,42 @@ void FunctionMemory::computeLifetimes() {
   for (const TimedTask &task : timeline)
     if (task.group >= 0) {
       Storage &group = bucketOf(task);
-      int64_t earliest =
-          isSeparated && !task.servesForward() ? backwardBegin : 0;
-      group.first = std::min(group.first, std::max(task.start, earliest));
+      group.first = std::min(group.first, std::max<int64_t>(task.start, 0));
       group.last = std::max(group.last, *task.done);
     }
+}
+
+/// Collectives end with the fragment that has begun them, so only operations
+/// and copies count here, and not when a result is waited for.
+void FunctionMemory::findUsers() {
+  auto note = [&](int id, int64_t index) {
+    Storage &storage = storages[id];
+    if (!storage.isFixed())
+      (storage.group < 0 ? storage : groups[storage.group])
+          .users.fragments.insert(fragments.at(index));
+  };
+  for (auto [value, id] : storageOfValue) {
+    if (Operation *producer = value.getDefiningOp())
+      note(id, indexOf(producer));
+    // The update of a sharded gradient reads its shard.
+    if (storages[id].purpose != spmd::Purpose::unreduced)
+      for (Operation *user : value.getUsers())
+        if (!nn::isUpdate(user))
+          note(id, indexOf(user));
+  }
+  for (const CopyStep &copy : copies) {
+    note(storageOf(copy.from), copy.after);
+    note(copy.to, copy.after);
+  }
+  for (const TimedTask &task : timeline) {
+    if (task.group < 0 || (task.kind == TimedTask::gather && !task.isRead))
+      continue;
+    Storage &group = bucketOf(task);
+    group.users.fragments.insert(fragments.at(task.start));
+    // The gaps of a bucket are cleared before its first gradient.
+    if (task.kind == TimedTask::send)
+      group.users.fragments.insert(fragments.at(group.first - 1));
+  }
 }
 
 std::vector<Storage *> FunctionMemory::getTemporaries() {
@@ -442,30 +505,30 @@ std::vector<Storage *> FunctionMemory::getTemporaries() {
   return all;
 }
 
-int64_t FunctionMemory::getSavedBytes() {
-  int64_t bytes = 0;
+void FunctionMemory::reserve(Rings &rings) {
+  llvm::DenseMap<const Ring *, int64_t> filled;
   for (const Storage *storage : getTemporaries())
-    if (isSaved(*storage))
+    if (Ring *ring = rings.findOrAdd(storage->users)) {
+      int64_t &bytes = filled[ring];
+      inRings[storage] = {ring, bytes};
       bytes += spmd::alignUp(storage->bytes);
-  return bytes;
+      ring->bytes = std::max(ring->bytes, bytes);
+    }
 }
 
-int64_t FunctionMemory::place(const SlotLayout &slots) {
+int64_t FunctionMemory::place(int64_t begin) {
   std::vector<ArenaBuffer> buffers;
   std::vector<Storage *> placed;
-  int64_t base = memory.temporariesBegin(function), saved = base;
   for (Storage *storage : getTemporaries())
-    if (isSaved(*storage)) {
-      storage->offset = saved;
-      saved += spmd::alignUp(storage->bytes);
+    if (auto [ring, offset] = inRings.lookup(storage); ring) {
+      storage->offset = ring->begin + offset;
     } else {
       buffers.push_back({storage->bytes, storage->first, storage->last});
       placed.push_back(storage);
     }
-  base += slots.count * slots.bytes;
-  int64_t end = base + planArena(buffers, spmd::kAlignment);
+  int64_t end = begin + planArena(buffers, spmd::kAlignment);
   for (auto [storage, buffer] : llvm::zip(placed, buffers))
-    storage->offset = base + buffer.offset;
+    storage->offset = begin + buffer.offset;
   return end;
 }
 

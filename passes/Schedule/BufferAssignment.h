@@ -13,12 +13,12 @@
 //                                                a bucket is one range in all;
 //                                                16-bit copies are parameters
 //     other variables | accumulators | inputs | results | gradient norm
-//     slot 0 | slot 1 | ...                      what a forward call saves for
-//                                                its backward call
+//     rings                                      what a call saves for later
+//                                                calls, and mailboxes (Rings.h)
 //     temporaries                                shared by lifetime; all
 //                                                functions overlay each other
 //
-// A schedule with one slot has no room set aside for it: saved values are then
+// Where a backward call follows its forward call at once, saved values are
 // temporaries, and the backward pass reuses their bytes.
 //
 // Of a sharded bucket the regions hold the rank's shard. The whole bucket is a
@@ -40,9 +40,12 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Schedule/Bucket.h"
+#include "passes/Schedule/Fragments.h"
 #include "passes/Schedule/InPlaceSums.h"
 #include "passes/Schedule/Moves.h"
 #include "passes/Schedule/Overlap.h"
+#include "passes/Schedule/Rings.h"
+#include "llvm/ADT/StringSet.h"
 #include <map>
 #include <vector>
 
@@ -68,9 +71,12 @@ struct Storage {
   /// Set where the rank has a shard of the bucket only; `offset` is its begin.
   spmd::ShardAttr shard;
 
+  /// Known for the temporaries of a function with marks.
+  RingUsers users;
+
   bool isFixed() const { return offset >= 0; }
   /// Whether a value may be computed over it, or it may be placed elsewhere.
-  bool isFree() const { return !isFixed() && group < 0; }
+  bool isFree() const { return !isFixed() && group < 0 && users.channel < 0; }
 };
 
 /// What all classes know of a parameter's gradient. They form their buckets by
@@ -85,6 +91,8 @@ struct GradientFacts {
   int64_t bytes = 0;
   /// The nn.accumulate that it is the result of, if any.
   std::optional<int64_t> accumulator = {};
+  /// The marked fragment that completes it.
+  size_t fragment = 0;
 };
 
 /// What the memory of a class depends on beside its functions.
@@ -92,7 +100,7 @@ struct ClassFacts {
   dist::GridAttr grid;
   /// One of the class's ranks, which all have parts of the same sizes, and as
   /// many servers.
-  int64_t rank = 0;
+  int64_t rank = 0, pipeRank = 0;
   /// The servers of the program.
   int64_t servers = 0;
   /// Elements of staging buffers.
@@ -100,6 +108,8 @@ struct ClassFacts {
   llvm::StringMap<GradientFacts> gradients;
   /// The frozen parameters that are sharded, in the order of their first use.
   std::vector<nn::VariableOp> frozen;
+  /// The inputs and variables that the class or one beside it uses, by name.
+  const llvm::StringSet<> *lasting = nullptr;
 };
 
 /// Set on an all_reduce that some class cannot issue in one call with the one
@@ -184,30 +194,23 @@ private:
   int64_t persistentBytes = 0, predictionsEnd = 0;
 };
 
-/// The slots of a step, which lie one after the other. A step that needs no
-/// room for slots has none.
-struct SlotLayout {
-  int64_t count = 0, begin = 0, bytes = 0;
-};
-
 /// Where the values of one function live.
 class FunctionMemory {
 public:
-  /// Decides which values share memory, and for how long. `isSeparated` says
-  /// that other micro-batches run between the function's passes.
+  /// Decides which values share memory, and for how long.
   FunctionMemory(mlir::func::FuncOp function, const ClassMemory &memory,
-                 Timeline timeline, bool overlap, bool isSeparated);
+                 Timeline timeline, bool overlap);
 
-  /// The bytes that the function needs in each slot.
-  int64_t getSavedBytes();
-  /// Gives the temporaries their offsets. Returns the end of the last.
-  int64_t place(const SlotLayout &slots);
+  /// Moves what must outlast other calls into `rings`, which grow as needed.
+  void reserve(Rings &rings);
+  /// Gives offsets to those storages, once the rings are placed, and to the
+  /// temporaries from `begin` on. Returns the end of the last.
+  int64_t place(int64_t begin);
   /// The ranges that `place` has given out: temporaries, and groups of them.
   std::vector<Storage *> getTemporaries();
 
   mlir::func::FuncOp getFunction() const { return function; }
-  /// The index of the first operation of the backward fragment.
-  int64_t getBackwardBegin() const { return backwardBegin; }
+  const FragmentMap &getFragments() const { return fragments; }
   const Timeline &getTimeline() const { return timeline; }
 
   /// The storage of a value.
@@ -240,6 +243,9 @@ public:
     return stagingOfMove.lookup(move);
   }
 
+  /// The storage that a send leaves its value in, or a receive finds it in.
+  int mailboxOf(mlir::Operation *end) const { return mailboxes.lookup(end); }
+
   /// The temporary bucket of a task that has one.
   const Storage &bucketOf(const TimedTask &task) const {
     return groups[task.group];
@@ -271,7 +277,7 @@ private:
   void addTemporaryBuckets();
   /// The place of a parameter or its gradient in a temporary bucket.
   Storage member(TimedTask::Kind kind, llvm::StringRef parameter,
-                 bool isBackward = false) const;
+                 size_t fragment = 0) const;
   void assignStorages();
   void assignSum(nn::AccumulateOp sum);
   void assignFused(nn::FusedOp op, int64_t i);
@@ -279,10 +285,8 @@ private:
   void bindTargets();
   bool bind(mlir::Value value, const Storage &target);
   void computeLifetimes();
-  bool isSaved(const Storage &storage) const {
-    return isSeparated && storage.first < backwardBegin &&
-           storage.last >= backwardBegin;
-  }
+  void bindMailboxes();
+  void findUsers();
   int addStorage(const Storage &storage);
   int addTemporary(mlir::Value value, llvm::StringRef name);
   void assignMove(const MoveView &move);
@@ -294,13 +298,12 @@ private:
   mlir::func::FuncOp function;
   const ClassMemory &memory;
   Timeline timeline;
-  bool isSeparated;
-  int64_t backwardBegin;
+  FragmentMap fragments;
   std::vector<Storage> storages;
   /// Sizes and lifetimes of joint collectives and temporary buckets.
   std::vector<Storage> groups;
-  /// By kind of task, bucket and pass.
-  std::map<std::tuple<TimedTask::Kind, const Bucket *, bool>, int>
+  /// By kind of task, bucket and fragment.
+  std::map<std::tuple<TimedTask::Kind, const Bucket *, size_t>, int>
       groupOfBucket;
   llvm::StringMap<mlir::Value> temporaryGradients;
   llvm::DenseSet<mlir::Operation *> shardedSums;
@@ -308,11 +311,13 @@ private:
   std::vector<CopyStep> copies;
   llvm::DenseMap<mlir::Value, int> storageOfValue;
   Arrivals arrivals;
-  llvm::DenseMap<mlir::Operation *, int> stagingOfMove;
+  llvm::DenseMap<mlir::Operation *, int> stagingOfMove, mailboxes;
+  /// The ring of each storage that lies in one, and its place in that.
+  llvm::DenseMap<const Storage *, std::pair<const Ring *, int64_t>> inRings;
   llvm::DenseMap<mlir::Operation *, llvm::SmallVector<mlir::Operation *>> joint;
   std::map<std::string, int> fixedStorages;
   llvm::DenseSet<mlir::Value> targets;
-  /// The storages that have no lasting place and are in no group.
+  /// The storages that have no fixed place and are in no group.
   std::vector<int> temporaries;
 };
 

@@ -14,11 +14,14 @@ partita_add_passes(Schedule
   HoistWeightCasts.cpp
   LocalizeReplicas.cpp
   LoopOverlap.cpp
+  LowerTransfers.cpp
+  Mailboxes.cpp
   Mixing.cpp
   Moves.cpp
   Overlap.cpp
   BufferAssignment.cpp
   PruneWaits.cpp
+  Rings.cpp
   ScheduleBuilder.cpp
   ScheduleProgram.cpp
   ServerSchedule.cpp

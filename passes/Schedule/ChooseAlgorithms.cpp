@@ -6,10 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/ChooseAlgorithms.h"
-#include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Analysis/Cost/CallCost.h"
+#include "passes/Analysis/Simulator/RankPlaces.h"
 
 using namespace mlir;
 using namespace partita;
@@ -54,21 +54,31 @@ LogicalResult partita::chooseAlgorithms(ModuleOp module) {
     return module.emitError() << "cannot read a calibration: " << error;
   if (!all)
     return success();
-  cost::Machine machine = cost::selectDevices(*all, cost::devicesOf(module));
-  // The choice follows from axes and size alone, so all ranks of a group agree.
+  cost::DevicesInUse devices(module, *all);
+  std::vector<SmallVector<int64_t>> pipeRanks;
+  for (int64_t rank = 0; rank < grid.getNumRanks(); ++rank) {
+    pipeRanks.resize(size_t(dist::pipeRankOf(module, rank)) + 1);
+    pipeRanks.back().push_back(rank);
+  }
+  cost::RankPlaces places(devices, pipeRanks);
+  DenseMap<ArrayAttr, std::vector<cost::RankPlaces::Communicator>> byAxes;
+  // The choice follows from axes, size and pipeline rank alone, so all ranks of
+  // a group agree.
   module.walk([&](spmd::CommunicateOp op) {
     if (op.getKind() != spmd::Collective::all_reduce || op.getAlgorithm() ||
         op.getServers())
       return;
-    SmallVector<int64_t> axes;
-    for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
-      if (llvm::is_contained(op.getAxes(), axis))
-        axes.push_back(int64_t(i));
+    auto [known, isNew] = byAxes.try_emplace(op.getAxes());
+    if (isNew)
+      known->second = places.connect(cost::groupsOver(grid, op.getAxes()));
+    int64_t pipeRank =
+        spmd::classOf(op->getParentOfType<func::FuncOp>()).getPipeRank();
     cost::CallShape call;
     call.bytes = double(spmd::bufferBytes(op.getBuffer()));
-    call.place =
-        cost::placementOf(grid.getSizes(), axes, machine.devicesOfNode());
-    if (Algorithm best = fastestMeasured(call, machine);
+    for (const cost::RankPlaces::Communicator &each : known->second)
+      if (llvm::is_contained(each.classes, size_t(pipeRank)))
+        call.place = each.place;
+    if (Algorithm best = fastestMeasured(call, devices.machine);
         best != Algorithm::automatic)
       op.setAlgorithmAttr(spmd::AlgorithmAttr::get(op.getContext(), best));
   });

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
@@ -50,6 +51,9 @@ struct BucketKind {
   /// The element type of the 16-bit copies, or null.
   Type copyElement;
   bool shardsValue = false;
+  /// A bucket lies within one stage, and has the same holders throughout.
+  size_t fragment = 0;
+  Attribute holders;
 
   bool operator==(const BucketKind &other) const {
     return update == other.update && parameters == other.parameters &&
@@ -57,7 +61,8 @@ struct BucketKind {
            reduction == other.reduction && sync == other.sync &&
            layoutShards == other.layoutShards && left == other.left &&
            mixPhase == other.mixPhase && copyElement == other.copyElement &&
-           shardsValue == other.shardsValue;
+           shardsValue == other.shardsValue && fragment == other.fragment &&
+           holders == other.holders;
   }
 };
 
@@ -67,6 +72,8 @@ ArrayAttr listOf(MLIRContext *context, ArrayRef<StringAttr> axes) {
 
 BucketKind kindOf(Operation *update, const GradientFacts &facts) {
   BucketKind kind;
+  kind.fragment = facts.fragment;
+  kind.holders = facts.variable->getAttr(dist::kHeldByAttr);
   kind.mixPhase = spmd::numberOf(facts.variable, dist::kMixPhaseAttr);
   if (nn::VariableOp copy = facts.copy) {
     kind.copyElement = copy.getTensorType().getElementType();
@@ -156,7 +163,8 @@ ClassMemory::ClassMemory(ModuleOp module, func::FuncOp step,
         placeResults(function);
   };
   placeAllResults(/*ofPredictions=*/false);
-  if (numTrained > 0 && dist::needsGradientNorm(module))
+  bool updates = numTrained > 0 || (step && dist::isCutIntoStages(module));
+  if (updates && dist::needsGradientNorm(module))
     normBegin = take(GradientNorm::kBytes);
   // Predictions are read at once, so training may use their bytes.
   int64_t lasting = persistentBytes;
@@ -238,6 +246,8 @@ void ClassMemory::formBuckets(func::FuncOp step,
       buckets.back().sync = kind.sync;
       buckets.back().axes = kind.axes;
       buckets.back().layoutShards = kind.layoutShards;
+      buckets.back().holders =
+          int64_t(dist::holdersOf(shared(update).variable).size());
       buckets.back().elementType = kind.element;
       buckets.back().reduction = kind.left;
       buckets.back().mixPhase = kind.mixPhase;
@@ -423,7 +433,8 @@ void ClassMemory::placeVariables(ModuleOp module) {
   for (auto variable : module.getOps<nn::VariableOp>()) {
     RankedTensorType type = variable.getTensorType();
     StringRef name = variable.getSymName();
-    if (elsewhere.contains(name) || variable->hasAttr(nn::kUnreadAttr))
+    if (elsewhere.contains(name) || variable->hasAttr(nn::kUnreadAttr) ||
+        !llvm::is_contained(dist::holdersOf(variable), facts.pipeRank))
       continue;
     dist::LayoutAttr layout = layoutOfVariable(variable, type);
     if (auto state = layoutOfState.find(name); state != layoutOfState.end())
@@ -479,6 +490,9 @@ void ClassMemory::placeInputs(ArrayRef<func::FuncOp> functions) {
   for (func::FuncOp function : functions)
     for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
       int64_t &bytes = largest[inputName(function, i)];
+      if (dist::isCutIntoStages(function) && argument.use_empty() &&
+          !facts.lasting->contains(inputName(function, i)))
+        continue;
       bytes = std::max(bytes, nn::byteSize(nn::tensorType(argument)));
     }
   for (func::FuncOp function : functions)

@@ -39,8 +39,11 @@ Value roundedOperand(Operation *collective) {
 
 void sendInBf16(Operation *op) {
   Type half = BFloat16Type::get(op->getContext());
+  if (op->getNumOperands() > 0)
+    op->setOperand(0, roundedOperand(op));
+  if (op->getNumResults() == 0)
+    return;
   Value y = op->getResult(0);
-  op->setOperand(0, roundedOperand(op));
   y.setType(nn::tensorType(y).clone(half));
   if (auto global = op->getAttrOfType<TypeAttr>("global"))
     op->setAttr(
@@ -73,7 +76,9 @@ struct DowncastCollectivesPass
     for (auto function : getOperation().getOps<func::FuncOp>()) {
       SmallVector<Operation *> marked;
       for (Operation &op : function.front())
-        if (spmd::isCollective(&op) && op.removeAttr(dist::kDowncastAttr))
+        if ((isa<spmd::SendOp, spmd::ReceiveOp>(op) &&
+             op.removeAttr("downcast")) ||
+            (spmd::isCollective(&op) && op.removeAttr(dist::kDowncastAttr)))
           marked.push_back(&op);
       llvm::for_each(marked, sendInBf16);
       if (!marked.empty())

@@ -33,17 +33,27 @@ static Value buildCopy(OpBuilder &builder, Value value) {
   return copy.getResult(0);
 }
 
-void partita::separatePasses(func::FuncOp function) {
+/// Moves the backward pass behind the forward pass, and marks both.
+static void markPasses(func::FuncOp function) {
   Block &block = function.front();
+  auto mark = [&](OpBuilder builder, spmd::FragmentKind kind) {
+    builder.create<spmd::BeginOp>(function.getLoc(),
+                                  builder.getAttr<spmd::FragmentKindAttr>(kind),
+                                  /*stage=*/IntegerAttr());
+  };
   SmallVector<Operation *> backward;
   for (Operation &op : block.without_terminator())
     if (!nn::isForward(&op))
       backward.push_back(&op);
-  if (backward.empty())
-    return;
+  mark(OpBuilder::atBlockBegin(&block), spmd::FragmentKind::forward);
+  mark(OpBuilder::atBlockTerminator(&block), spmd::FragmentKind::backward);
   for (Operation *op : backward)
     op->moveBefore(block.getTerminator());
+}
 
+void partita::separateFragments(func::FuncOp function) {
+  if (function.getOps<spmd::BeginOp>().empty())
+    markPasses(function);
   llvm::StringSet<> assigned;
   for (auto assign : function.getOps<nn::AssignOp>())
     if (nn::isForward(assign))
@@ -53,20 +63,26 @@ void partita::separatePasses(func::FuncOp function) {
     return isa<BlockArgument>(value) ||
            (read && assigned.contains(read.getVariable()));
   };
-  OpBuilder builder(backward.front());
-  llvm::DenseMap<Value, Value> copies;
-  for (Operation *op : backward)
-    for (OpOperand &use : op->getOpOperands())
-      if (nn::passOf(use.get()) == nn::Pass::forward &&
-          isOverwritten(rootOf(use.get()))) {
-        Value &copy = copies[use.get()];
-        if (!copy)
-          copy = buildCopy(builder, use.get());
-        use.set(copy);
-      }
+
+  // Values of the fragment at hand are copied at its end, for all later ones.
+  SmallVector<Value> values(function.getArguments());
+  for (Operation &op : llvm::drop_begin(function.front())) {
+    if (!isa<spmd::BeginOp>(op)) {
+      llvm::append_range(values, op.getResults());
+      continue;
+    }
+    auto isLater = [&](OpOperand &use) {
+      return op.isBeforeInBlock(use.getOwner());
+    };
+    OpBuilder builder(&op);
+    for (Value value : std::exchange(values, {}))
+      if (isOverwritten(rootOf(value)) &&
+          llvm::any_of(value.getUses(), isLater))
+        value.replaceUsesWithIf(buildCopy(builder, value), isLater);
+  }
 }
 
-int64_t partita::findBackwardBegin(func::FuncOp function) {
+static int64_t findBackwardBegin(func::FuncOp function) {
   // These may stand anywhere: reads are no work, and what only the next value
   // of a variable needs is computed late.
   llvm::DenseSet<Operation *> floating;
@@ -86,4 +102,33 @@ int64_t partita::findBackwardBegin(func::FuncOp function) {
     }
   }
   return begin;
+}
+
+FragmentMap::FragmentMap(func::FuncOp function) {
+  int64_t end = 0;
+  for (Operation &op : function.front().without_terminator()) {
+    if (auto mark = dyn_cast<spmd::BeginOp>(op)) {
+      marks.push_back(mark);
+      begins.push_back(end);
+    }
+    ++end;
+  }
+  backwardBegin = end;
+  for (auto [mark, begin] : llvm::zip_equal(marks, begins))
+    if (mark.getKind() != spmd::FragmentKind::forward)
+      backwardBegin = std::min(backwardBegin, begin);
+  if (!isMarked()) {
+    backwardBegin = findBackwardBegin(function);
+    begins = {0, backwardBegin};
+  }
+  begins.push_back(end);
+}
+
+size_t FragmentMap::at(int64_t index) const {
+  ArrayRef<int64_t> later = ArrayRef(begins).drop_front().drop_back();
+  return llvm::upper_bound(later, index) - later.begin();
+}
+
+size_t FragmentMap::ofRead(Operation *read, int64_t index) const {
+  return isMarked() ? at(index) : size_t(!nn::isForward(read));
 }

@@ -6,15 +6,15 @@
 //===----------------------------------------------------------------------===//
 //
 // Forward and backward pass stay one function until they are scheduled, so that
-// fusion and overlap work across them. The marks of autodiff then say where the
-// function is cut.
+// fusion and overlap work across them. A function is cut at its spmd.begin
+// operations or, if it has none, by the marks of autodiff.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_PASSES_SCHEDULE_FRAGMENTS_H
 #define PARTITA_PASSES_SCHEDULE_FRAGMENTS_H
 
-#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
 
 namespace partita {
 
@@ -23,15 +23,42 @@ namespace partita {
 void propagatePasses(mlir::func::FuncOp function);
 
 /// Prepares a function for a schedule in which other micro-batches run between
-/// its passes. All forward operations move before the backward ones, and the
-/// backward pass reads copies of the inputs and variables that the next forward
-/// pass overwrites.
-void separatePasses(mlir::func::FuncOp function);
+/// its fragments. Unless these are marked already, all forward operations move
+/// before the backward ones. Later fragments then read copies of the inputs and
+/// variables that the next forward call overwrites.
+void separateFragments(mlir::func::FuncOp function);
 
-/// Returns the index of the operation with which the backward fragment begins.
-/// Overlap may have mixed the passes, so this is the cut that leaves the fewest
-/// operations on the wrong side. After `separatePasses` it leaves none.
-int64_t findBackwardBegin(mlir::func::FuncOp function);
+/// The fragments of a function on tensors, by the indices of its operations.
+/// Without marks, 0 is the forward fragment and 1 the backward one.
+class FragmentMap {
+public:
+  explicit FragmentMap(mlir::func::FuncOp function);
+
+  llvm::ArrayRef<spmd::BeginOp> getMarks() const { return marks; }
+  bool isMarked() const { return !marks.empty(); }
+
+  /// Returns the fragment that an index lies in.
+  size_t at(int64_t index) const;
+  /// Returns the fragment that a read at an index serves.
+  size_t ofRead(mlir::Operation *read, int64_t index) const;
+  /// Returns the index of a fragment's mark; -1 without marks.
+  int64_t markOf(size_t fragment) const {
+    return isMarked() ? begins[fragment] : -1;
+  }
+  /// Returns the index behind a fragment's last operation.
+  int64_t endOf(size_t fragment) const { return begins[fragment + 1]; }
+
+  /// Returns the index behind the forward fragments. Overlap may have mixed the
+  /// passes of a function without marks, so it is cut where the fewest
+  /// operations are on the wrong side.
+  int64_t getBackwardBegin() const { return backwardBegin; }
+
+private:
+  llvm::SmallVector<spmd::BeginOp> marks;
+  /// The first index of each fragment, and that of the terminator.
+  llvm::SmallVector<int64_t> begins;
+  int64_t backwardBegin = 0;
+};
 
 } // namespace partita
 

@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
+#include "passes/Schedule/Mailboxes.h"
 
 using namespace mlir;
 using namespace partita;
@@ -29,6 +30,7 @@ public:
                    ScheduleBuilder &out, BucketSchedule &buckets)
       : function(memory.getFunction()), context(context), memory(memory),
         overlap(context.order.overlap), out(out), buckets(&buckets),
+        fragments(memory.getFragments()), mailboxes(out, memory),
         next(&function.front().front()) {
     buckets.begin(memory);
   }
@@ -50,18 +52,25 @@ public:
     }
   }
 
-  /// Emits both passes as fragments, which it returns.
+  /// Emits all fragments but the update. Returns them if one runs right after
+  /// the other, so that buckets may be in flight between them.
   SmallVector<spmd::FragmentOp, 3> emitPasses(bool isLast) {
+    if (fragments.isMarked()) {
+      emitMarkedFragments(isLast);
+      return {};
+    }
     spmd::FragmentOp forward = out.beginFragment(FragmentKind::forward, isLast);
-    emitUpTo(findLossBegin(), spmd::Section::forward);
-    emitUpTo(memory.getBackwardBegin(), spmd::Section::loss);
-    buckets->advanceForward(memory.getBackwardBegin() - 1);
+    emitForward(fragments.getBackwardBegin());
+    buckets->advanceForward(fragments.getBackwardBegin() - 1);
     spmd::FragmentOp backward =
         out.beginFragment(FragmentKind::backward, isLast);
     emitUpTo(TimedTask::kEnd, spmd::Section::backward);
     drain();
     return {forward, backward};
   }
+
+  /// Issues the remaining transfers, and waits for all.
+  void finishMessages() { mailboxes.finish(); }
 
   /// Completes the collectives of layers that nobody has waited for.
   void drain() {
@@ -110,10 +119,32 @@ public:
   }
 
 private:
+  void emitForward(int64_t end) {
+    emitUpTo(std::min(end, findLossBegin()), spmd::Section::forward);
+    emitUpTo(end, spmd::Section::loss);
+  }
+
+  /// Any call may come next, so each fragment ends all that it has begun.
+  void emitMarkedFragments(bool isLast) {
+    for (size_t i = 0; i < fragments.getMarks().size(); ++i) {
+      spmd::BeginOp mark = fragments.getMarks()[i];
+      if (mark.getKind() == FragmentKind::update)
+        return;
+      out.beginFragment(mark.getKind(), isLast, mark.getStage());
+      if (mark.getKind() == FragmentKind::forward)
+        emitForward(fragments.endOf(i));
+      else
+        emitUpTo(fragments.endOf(i), spmd::Section::backward);
+      buckets->advance(fragments.endOf(i) - 1);
+      buckets->awaitTemporaries();
+      drain();
+    }
+  }
+
   /// Traces show the loss as a section of its own: the last uninterrupted run
   /// of its operations in the forward fragment.
   int64_t findLossBegin() {
-    int64_t end = memory.getBackwardBegin(), begin = end;
+    int64_t end = fragments.getBackwardBegin(), begin = end;
     for (Operation &op : llvm::reverse(function.front())) {
       if (memory.indexOf(&op) >= end || isa<nn::ReadOp, nn::ReshapeOp>(op))
         continue;
@@ -153,8 +184,17 @@ private:
   //===--------------------------------------------------------------------===//
 
   void emitOp(Operation *op) {
-    if (isa<nn::ReadOp, nn::ReshapeOp, nn::AssignOp>(op) || nn::isUpdate(op) ||
-        memory.isShardedSum(op) || memory.getInPlaceSums().isAbsorbed(op))
+    if (isa<spmd::BeginOp>(op))
+      return mailboxes.beginFragment(fragments.at(memory.indexOf(op)));
+    if (auto send = dyn_cast<spmd::SendOp>(op)) {
+      if (int id = memory.mailboxOf(op); id != memory.storageOf(send.getX()))
+        out.launch(op->getLoc(), "copy", bufferOf(send.getX()),
+                   bufferOf(send.getX(), id));
+      return;
+    }
+    if (isa<nn::ReadOp, nn::ReshapeOp, nn::AssignOp, spmd::ReceiveOp>(op) ||
+        nn::isUpdate(op) || memory.isShardedSum(op) ||
+        memory.getInPlaceSums().isAbsorbed(op))
       return;
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op)) {
       emitAllReduce(reduce);
@@ -387,6 +427,8 @@ private:
   bool overlap;
   ScheduleBuilder &out;
   BucketSchedule *buckets;
+  const FragmentMap &fragments;
+  MailboxSchedule mailboxes;
   /// The first operation that is not emitted yet.
   Operation *next;
   bool hasFinished = false;
@@ -395,8 +437,8 @@ private:
   SmallVector<int64_t> pending;
 };
 
-ScheduleBuilder buildFunction(func::FuncOp from, const SlotLayout &slots = {}) {
-  ScheduleBuilder out(OpBuilder(from), from.getLoc(), from.getName(), slots);
+ScheduleBuilder buildFunction(func::FuncOp from, const Rings *rings = nullptr) {
+  ScheduleBuilder out(OpBuilder(from), from.getLoc(), from.getName(), rings);
   for (StringRef name : {spmd::kClassAttr, spmd::kPhaseAttr})
     if (Attribute value = from->getAttr(name))
       out.getFunction()->setAttr(name, value);
@@ -432,6 +474,7 @@ void partita::scheduleFunction(const ClassContext &context,
   for (const BucketSchedule::InFlight &each : buckets.end())
     out.wait(each.event);
   body.finish();
+  body.finishMessages();
   body.declareLasting();
 }
 
@@ -452,9 +495,8 @@ void partita::scheduleRefresh(const ClassContext &context,
 
 void partita::scheduleStep(const ClassContext &context,
                            const FunctionMemory *loop,
-                           const FunctionMemory &last,
-                           const SlotLayout &slots) {
-  ScheduleBuilder out = buildFunction(last.getFunction(), slots);
+                           const FunctionMemory &last, const Rings &rings) {
+  ScheduleBuilder out = buildFunction(last.getFunction(), &rings);
   BucketSchedule buckets(out, context.memory, context.order, /*isStep=*/true);
   emitPrologue(out, buckets, loop ? *loop : last);
 
@@ -465,8 +507,7 @@ void partita::scheduleStep(const ClassContext &context,
     SmallVector<spmd::FragmentOp> fragments = body.emitPasses(/*isLast=*/false);
     body.finish();
     carried = buckets.end();
-    // With several slots any fragment may come next, so nothing is carried.
-    if (slots.count > 0 || !context.order.overlap)
+    if (!context.order.overlap)
       for (const BucketSchedule::InFlight &each : std::exchange(carried, {}))
         out.wait(each.event);
     body.declareLasting();
@@ -478,10 +519,11 @@ void partita::scheduleStep(const ClassContext &context,
   FunctionSchedule body(context, last, out, buckets);
   SmallVector<spmd::FragmentOp> fragments = body.emitPasses(loop != nullptr);
   // The update has no slot, so it cannot read a result that lies in one.
-  if (slots.count > 0)
+  if (spmd::scheduleOf(out.getFunction()).getNumSlots() > 1)
     body.finish();
   fragments.push_back(out.beginFragment(FragmentKind::update));
-  out.section = spmd::Section::update;
+  body.emitUpTo(TimedTask::kEnd, spmd::Section::update);
+  body.drain();
   std::vector<BucketSchedule::InFlight> left = buckets.end();
   SmallVector<int64_t> gathered = buckets.emitUpdates();
   body.finish();
@@ -493,5 +535,6 @@ void partita::scheduleStep(const ClassContext &context,
     out.wait(each.event);
   for (int64_t event : gathered)
     out.wait(event);
+  body.finishMessages();
   body.declareLasting();
 }

@@ -34,7 +34,7 @@ void scheduleFunction(const ClassContext &context,
 /// Writes the fragments of a class's step as one function in front of `last`.
 /// `loop` is null if the step has one micro-batch.
 void scheduleStep(const ClassContext &context, const FunctionMemory *loop,
-                  const FunctionMemory &last, const SlotLayout &slots);
+                  const FunctionMemory &last, const Rings &rings);
 
 /// Inserts the function that makes the 16-bit copies of a class, if it has any,
 /// behind the scheduled forms of its `functions`.

@@ -311,7 +311,9 @@ struct GroupStatisticsPass
   void runOnOperation() override {
     ModuleOp module = getOperation();
     auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-    if (!grid)
+    // In a pipeline, the statistics must be stored before the next forward
+    // call.
+    if (!grid || dist::PipelineAttr::of(module))
       return;
     for (auto &[phase, functions] : functionsByPhase(module))
       visit(functions, grid);

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Downcasts.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/IR/Recomputed.h"
@@ -92,9 +93,14 @@ private:
                  read && trains(function))
           types.try_emplace(read.getVariable(),
                             nn::tensorType(op.getResult(0)).getElementType());
-    auto classes = int64_t(llvm::range_size(module.getOps<spmd::ClassOp>()));
+    std::map<int64_t, int64_t> classesOfPipeRank;
+    for (auto rankClass : module.getOps<spmd::ClassOp>())
+      ++classesOfPipeRank[rankClass.getPipeRank()];
     for (auto parameter : llvm::to_vector(module.getOps<nn::VariableOp>())) {
       StringRef name = parameter.getSymName();
+      int64_t classes = 0;
+      for (int64_t holder : dist::holdersOf(parameter))
+        classes += classesOfPipeRank[holder];
       if (!types.contains(name) || updates.lookup(name) != classes ||
           classes == 0 || parameter->hasAttr(spmd::kCopyAttr))
         continue;
@@ -104,7 +110,8 @@ private:
           parameter.getLoc(),
           (name + (type.getElementType().isBF16() ? ".bf16" : ".fp16")).str(),
           nn::Role::optimizer, type, builder.getZeroAttr(type));
-      for (StringRef attribute : {dist::kLayoutAttr, dist::kSyncAttr})
+      for (StringRef attribute :
+           {dist::kLayoutAttr, dist::kSyncAttr, dist::kHeldByAttr})
         if (Attribute value = parameter->getAttr(attribute))
           copy->setAttr(attribute, value);
       parameter->setAttr(spmd::kCopyAttr,

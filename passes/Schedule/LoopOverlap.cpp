@@ -34,7 +34,7 @@ static std::optional<int64_t> findRoomForPrefetch(const LoopMemory &of,
       return std::nullopt;
     const TimedTask &gather = timeline[task];
     if (gather.kind != TimedTask::gather || gather.start >= 0 ||
-        gather.isBackward || !gather.isRead ||
+        gather.fragment != 0 || !gather.isRead ||
         gather.bucket != of.loop->getTimeline()[task].bucket)
       return std::nullopt;
     const Storage &bucket = memory->bucketOf(gather);

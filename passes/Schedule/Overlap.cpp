@@ -52,13 +52,15 @@ int64_t bytesOf(Operation *op) {
 
 } // namespace
 
-llvm::MapVector<StringRef, SmallVector<func::FuncOp>>
-partita::functionsByPhase(ModuleOp module) {
-  llvm::MapVector<StringRef, SmallVector<func::FuncOp>> phases;
+FunctionsByPhase partita::functionsByPhase(ModuleOp module) {
+  FunctionsByPhase phases;
   for (auto function : module.getOps<func::FuncOp>())
     if (StringRef phase = spmd::phaseNameOf(function);
-        !phase.empty() && function.getBody().hasOneBlock())
-      phases[phase].push_back(function);
+        !phase.empty() && function.getBody().hasOneBlock()) {
+      spmd::ClassOp rankClass = spmd::classOf(function);
+      phases[{phase, rankClass ? rankClass.getPipeRank() : 0}].push_back(
+          function);
+    }
   return phases;
 }
 
@@ -160,7 +162,8 @@ static void sinkLate(func::FuncOp function, const Operations &pinned) {
   bool waits = llvm::any_of(block, [](Operation &op) {
     return isWaitedFor(&op) || op.hasAttr(dist::kFactorsAttr);
   });
-  if (!waits)
+  // In a pipeline, other micro-batches would come in between.
+  if (!waits || isa<spmd::BeginOp>(block.front()))
     return;
   Operation *end = block.getTerminator();
   for (Operation &op : block)
@@ -216,6 +219,8 @@ static void fillBefore(Operation *op,
   llvm::DenseSet<Value> later(op->getResults().begin(), op->getResults().end());
   Operation *candidate = op->getNextNode();
   for (int i = 0; candidate && i < kWindow && seconds > 0; ++i) {
+    if (isa<spmd::BeginOp, spmd::SendOp>(candidate))
+      return;
     Operation *next = candidate->getNextNode();
     bool isFree =
         !spmd::isCollective(candidate) && !isa<nn::AssignOp>(candidate) &&

@@ -75,10 +75,11 @@ private:
   llvm::DenseMap<mlir::Operation *, int64_t> index;
 };
 
-/// The functions of all rank classes by phase. Those of one phase must agree on
-/// the order of their collectives.
-llvm::MapVector<llvm::StringRef, llvm::SmallVector<mlir::func::FuncOp>>
-functionsByPhase(mlir::ModuleOp module);
+/// The functions of all rank classes by phase and pipeline rank. Those of one
+/// entry must agree on the order of their collectives.
+using FunctionsByPhase = llvm::MapVector<std::pair<llvm::StringRef, int64_t>,
+                                         llvm::SmallVector<mlir::func::FuncOp>>;
+FunctionsByPhase functionsByPhase(mlir::ModuleOp module);
 
 /// What a value is another view of: what lies before reshapes.
 mlir::Value rootOf(mlir::Value value);

@@ -241,6 +241,41 @@ def HoistWeightCasts : Pass<"partita-hoist-weight-casts", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def LowerTransfers : Pass<"partita-lower-transfers", "::mlir::ModuleOp"> {
+  let summary = "turn messages between stages into one for each peer";
+  let description = [{
+    What: replaces the `reshard` of each spmd.send and spmd.receive by `peers`.
+    Between pipeline ranks of unequal width, a shard is sent in slices, which
+    the receiver concatenates. An empty shard is not sent.
+
+    Needs: a partitioned module that has been verified.
+
+    Holds afterwards: a message is all of its operand, and has one peer.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<pipe = 2, data = 2 on [1]>, dist.pipeline = #dist.pipeline<placement = [0, 1], order = gpipe>} {
+      spmd.class @c0 ranks [0]
+      func.func @predict_c0(%x: tensor<3xf32>) attributes {spmd.class = @c0} {
+        spmd.send %x on 0 to 1 {reshard = #spmd.reshard<from = <[[]]>, to = <[[data]]>, global = tensor<3xf32>>} : tensor<3xf32>
+        return
+      }
+    }
+    ```
+    becomes
+    ```mlir
+      %0 = nn.slice %x {sizes = array<i64: 2>, starts = array<i64: 0>, ...}
+      spmd.send %0 on 0 to 1 {peers = array<i64: 1>} : tensor<2xf32>
+      %1 = nn.slice %x {sizes = array<i64: 1>, starts = array<i64: 2>, ...}
+      spmd.send %1 on 0 to 1 {peers = array<i64: 2>} : tensor<1xf32>
+    ```
+
+    Refuses: a class whose ranks have different slices.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def DowncastCollectives
     : Pass<"partita-downcast-collectives", "::mlir::ModuleOp"> {
   let summary = "send activations in bf16";
@@ -249,6 +284,7 @@ def DowncastCollectives
     operand rounded to bf16, and its result is cast back. Later passes fuse both
     casts with their neighbours. The partition sets the mark on activations and
     their gradients if the module has it, that is with `--comm-precision bf16`.
+    A send or receive with `downcast` gets its half of the casts.
 
     Needs: a partitioned module that has been verified, since a partial sum
     passes through the casts.

@@ -109,7 +109,7 @@ public:
     for (unsigned step = 0; step < kSteps; ++step) {
       told.clear();
       for (auto [i, run] : llvm::enumerate(runs)) {
-        if (run.kind == spmd::FragmentKind::forward)
+        if (run.loadsInputs)
           useAll(spmd::Purpose::input, /*isWrite=*/true, run);
         for (size_t line = 0; line < run.actions.size(); ++line)
           add(i, line);
@@ -258,14 +258,16 @@ Signature issuesOf(func::FuncOp function) {
 /// nobody waits for. The functions share one text, so their waits stay or go
 /// together. Returns the number of waits removed from each.
 int64_t prune(ArrayRef<func::FuncOp> functions) {
-  using Runs = std::vector<std::tuple<spmd::FragmentKind, bool, int64_t>>;
+  using Runs = std::vector<
+      std::tuple<std::optional<spmd::FragmentKind>, bool, int64_t, int64_t>>;
   llvm::MapVector<Runs, SmallVector<func::FuncOp>, std::map<Runs, unsigned>>
       byRuns;
   for (func::FuncOp function : functions) {
     Runs runs;
     if (spmd::ScheduleOp schedule = spmd::scheduleOf(function))
       for (spmd::FragmentRun &run : spmd::unroll(schedule, kTrips))
-        runs.emplace_back(run.kind, run.call.getLast(), run.slot);
+        runs.emplace_back(run.kind, run.call && run.call.getLast(), run.slot,
+                          run.stage);
     byRuns[runs].push_back(function);
   }
   std::vector<StreamOrder> orders;

@@ -17,18 +17,20 @@ using namespace partita;
 using spmd::Stream;
 
 ScheduleBuilder::ScheduleBuilder(OpBuilder outer, Location loc, StringRef name,
-                                 const SlotLayout &slots)
+                                 const Rings *rings)
     : function(
           outer.create<func::FuncOp>(loc, name, outer.getFunctionType({}, {}))),
-      builder(OpBuilder::atBlockEnd(function.addEntryBlock())), slots(slots) {
+      builder(OpBuilder::atBlockEnd(function.addEntryBlock())), rings(rings) {
   builder.setInsertionPoint(builder.create<func::ReturnOp>(loc));
 }
 
 spmd::FragmentOp ScheduleBuilder::beginFragment(spmd::FragmentKind kind,
-                                                bool isLast) {
+                                                bool isLast, int64_t stage) {
   builder.setInsertionPoint(function.front().getTerminator());
-  auto fragment =
-      builder.create<spmd::FragmentOp>(function.getLoc(), kind, isLast);
+  auto fragment = builder.create<spmd::FragmentOp>(
+      function.getLoc(), builder.getAttr<spmd::FragmentKindAttr>(kind),
+      isLast ? builder.getUnitAttr() : nullptr,
+      stage ? builder.getI64IntegerAttr(stage) : nullptr);
   builder.createBlock(&fragment.getActions());
   return fragment;
 }
@@ -65,10 +67,8 @@ spmd::BufferOp ScheduleBuilder::declare(const Storage &storage, ShapedType type,
     buffer.setShardAttr(storage.shard);
   if (group > 0)
     buffer.setGroup(group);
-  if (storage.offset >= slots.begin &&
-      storage.offset < slots.begin + slots.bytes &&
-      spmd::bufferBytes(buffer) > 0)
-    buffer.setStride(slots.bytes);
+  if (rings)
+    rings->describe(buffer);
   for (NamedAttribute each : NamedAttrList(storage.inputAttributes))
     buffer->setAttr(each.getName(), each.getValue());
   names.insert({storage.purpose, storage.name});
@@ -119,6 +119,19 @@ spmd::CommunicateOp ScheduleBuilder::communicate(
   if (purpose != spmd::Payload::values)
     op.setPurpose(purpose);
   return op;
+}
+
+void ScheduleBuilder::transfer(spmd::Direction direction, int64_t channel) {
+  builder.create<spmd::TransferOp>(
+      function.getLoc(),
+      builder.getArrayAttr(
+          builder.getAttr<spmd::MessageAttr>(direction, channel, /*batch=*/0)));
+}
+
+void ScheduleBuilder::await(std::optional<int64_t> channel) {
+  builder.create<spmd::AwaitOp>(function.getLoc(),
+                                channel ? builder.getI64IntegerAttr(*channel)
+                                        : nullptr);
 }
 
 void ScheduleBuilder::release() {

@@ -21,11 +21,12 @@ class ScheduleBuilder {
 public:
   /// Creates a function without arguments at the insertion point of `outer`.
   ScheduleBuilder(mlir::OpBuilder outer, mlir::Location loc,
-                  llvm::StringRef name, const SlotLayout &slots = {});
+                  llvm::StringRef name, const Rings *rings = nullptr);
 
   /// Appends a fragment, which takes all further launches, collectives and
   /// events.
-  spmd::FragmentOp beginFragment(spmd::FragmentKind kind, bool isLast = false);
+  spmd::FragmentOp beginFragment(spmd::FragmentKind kind, bool isLast = false,
+                                 int64_t stage = 0);
   /// Declares inputs and temporaries anew from now on. Classes then have the
   /// same buffers whether or not their last micro-batch is a smaller one.
   void forgetBuffers(int64_t temporariesBegin);
@@ -64,6 +65,11 @@ public:
               const llvm::Twine &label,
               spmd::Reduction reduction = spmd::Reduction::sum);
 
+  /// Issues the one message of a channel, in a function without a schedule.
+  void transfer(spmd::Direction direction, int64_t channel);
+  /// Makes the compute stream wait for the transfer of a channel, or for all.
+  void await(std::optional<int64_t> channel = {});
+
   int64_t newEvent() { return nextEvent++; }
   /// Makes the comm stream wait until the compute stream has come this far.
   void release();
@@ -85,7 +91,7 @@ public:
 private:
   mlir::func::FuncOp function;
   mlir::OpBuilder builder;
-  SlotLayout slots;
+  const Rings *rings;
   spmd::BufferOp lastBuffer;
   /// By purpose, name, offset, type and group.
   std::map<

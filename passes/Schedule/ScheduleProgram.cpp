@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Stages.h"
 #include "dialects/Dist/Machine/RankDevices.h"
@@ -19,6 +20,7 @@
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
+#include "passes/Analysis/Cost/LaunchShape.h"
 #include "passes/Schedule/ChooseAlgorithms.h"
 #include "passes/Schedule/Fragments.h"
 #include "passes/Schedule/FunctionSchedule.h"
@@ -78,10 +80,11 @@ struct ScheduleProgramPass
     markEverywhere(all, kImmediateAttr, [](Scheduled &, func::FuncOp function) {
       return reductionsOf(function, std::not_fn(isBucketed));
     });
-    llvm::StringSet<> lasting;
+    // The runtime looks for a tensor on all ranks of a pipeline rank.
+    std::map<int64_t, llvm::StringSet<>> lasting;
     std::vector<CommunicationOrder> orders;
     for (std::vector<Scheduled> &stage : stages) {
-      shareFacts(stage, lasting);
+      shareFacts(stage, lasting[stage.front().facts.pipeRank]);
       for (Scheduled &entry : stage)
         entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
                              bucketSizesOf(entry));
@@ -91,16 +94,34 @@ struct ScheduleProgramPass
     if (all.size() > 1)
       separateCollectives(all);
     for (auto [stage, order] : llvm::zip_equal(stages, orders))
-      scheduleStage(stage, order, lasting);
+      scheduleStage(stage, order);
     if (failed(chooseAlgorithms(module)))
       return signalPassFailure();
     if (all.empty())
       return;
+    if (dist::PipelineAttr::of(module))
+      for (Scheduled *entry : all)
+        noteFlops(entry->classOp);
     numBuckets = all.front()->memory->getBuckets().size();
     arenaBytes = *all.front()->classOp.getArenaBytes();
   }
 
 private:
+  /// Records the arithmetic of a class's step. By it a run tells a slow device
+  /// from a large stage.
+  static void noteFlops(spmd::ClassOp classOp) {
+    DenseMap<Operation *, double> ofLaunch;
+    func::FuncOp step = classOp.getFunction(spmd::Phase::step);
+    for (auto launch : spmd::actionsOf<spmd::LaunchOp>(step))
+      if (cost::hasCost(launch.getKernel()))
+        ofLaunch[launch] = cost::launchShapeOf(launch).operations;
+    double flops = 0;
+    for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
+      for (Operation *action : run.actions)
+        flops += double(run.times) * ofLaunch.lookup(action);
+    classOp->setAttr("partita.flops", Builder(classOp).getF64FloatAttr(flops));
+  }
+
   static LogicalResult verifyClipNorm(ModuleOp module) {
     Attribute given = module->getAttr(nn::kClipNormAttr);
     auto limit = dyn_cast_or_null<FloatAttr>(given);
@@ -115,13 +136,17 @@ private:
   Speeds speedsOf(ModuleOp module, int64_t rank) const {
     Speeds made;
     std::optional<cost::Machine> machine = cost::figuresOf(module);
-    if (machine)
-      machine = cost::selectDevices(*machine, cost::devicesOf(module));
+    int64_t device = rank;
+    if (machine) {
+      cost::DevicesInUse used(module, *machine);
+      machine = std::move(used.machine);
+      device = size_t(rank) < used.ofRanks.size() ? used.ofRanks[rank] : rank;
+    }
     if (slowness > 0) {
       made.device.flops /= slowness;
       made.device.bandwidth /= slowness;
     } else if (machine) {
-      made.device = machine->groups[cost::placeOf(*machine, rank).group].kind;
+      made.device = machine->groups[cost::placeOf(*machine, device).group].kind;
     }
     if (linkBytesPerSecond > 0)
       made.link.beta = 1 / linkBytesPerSecond;
@@ -146,6 +171,7 @@ private:
   /// Literal tables become variables, so that they have a place in the arena.
   static void promoteTables(ModuleOp module) {
     llvm::MapVector<Attribute, FlatSymbolRefAttr> tables;
+    std::map<StringRef, std::set<int64_t>> holders;
     module.walk([&](nn::ConstantOp constant) {
       FlatSymbolRefAttr &symbol = tables[constant.getValueAttr()];
       OpBuilder builder(module.getBodyRegion());
@@ -162,8 +188,17 @@ private:
       Value read = builder.create<nn::ReadOp>(
           constant.getLoc(), constant.getY().getType(), symbol);
       constant.getY().replaceAllUsesWith(read);
+      if (dist::isCutIntoStages(module))
+        if (auto owner =
+                spmd::classOf(constant->getParentOfType<func::FuncOp>()))
+          holders[symbol.getValue()].insert(owner.getPipeRank());
       constant.erase();
     });
+    for (const auto &[symbol, pipeRanks] : holders)
+      module.lookupSymbol(symbol)->setAttr(
+          dist::kHeldByAttr,
+          DenseI64ArrayAttr::get(module.getContext(),
+                                 llvm::to_vector(pipeRanks)));
   }
 
   /// A class while it is being scheduled.
@@ -173,17 +208,14 @@ private:
     /// The functions of the repeated and of the last calls; null if there are
     /// none.
     func::FuncOp loop, step;
-    int64_t slots = 1;
+    /// Whether other micro-batches run between the fragments of these two.
+    bool isSeparated = false;
+    Rings rings;
     Speeds speeds;
     ClassFacts facts;
     std::optional<ClassMemory> memory;
     std::map<Operation *, Timeline> timelines;
     std::map<Operation *, FunctionMemory> placed;
-
-    /// Whether other micro-batches run between the passes of `function`.
-    bool isSeparated(func::FuncOp function) const {
-      return slots > 1 && (function == loop || function == step);
-    }
   };
 
   /// A schedule must run the micro-batches that the class has functions for.
@@ -209,6 +241,17 @@ private:
     return success();
   }
 
+  static LogicalResult verifyMessagesAreLowered(func::FuncOp function) {
+    for (Operation &op : function.front())
+      if (isa<spmd::SendOp, spmd::ReceiveOp>(op) &&
+          (!op.hasAttr("peers") ||
+           !isa<spmd::BeginOp>(function.front().front())))
+        return op.emitOpError(
+            "needs peers and a fragment; run "
+            "partita-lower-transfers on a module with stages");
+    return success();
+  }
+
   /// Collects the functions of a class, and orders their operations.
   LogicalResult prepare(spmd::ClassOp classOp, const llvm::StringSet<> &sharded,
                         StagingTables &tables, Scheduled &entry) {
@@ -218,13 +261,15 @@ private:
     entry.facts.servers = dist::serversOf(module);
     if (!classOp.getRanks().empty())
       entry.facts.rank = classOp.getRanks().front();
+    entry.facts.pipeRank = classOp.getPipeRank();
     entry.functions = classOp.getFunctions();
     entry.step = classOp.getFunction(spmd::Phase::step);
     if (entry.step) {
       if (!classOp.getSchedule())
         return classOp.emitOpError("has an arena, so it is scheduled already");
       entry.loop = classOp.getFunction(spmd::Phase::accumulate);
-      entry.slots = classOp.getSchedule().getNumSlots();
+      entry.isSeparated = dist::PipelineAttr::of(module) ||
+                          classOp.getSchedule().getNumSlots() > 1;
       if (failed(verifySchedule(classOp.getSchedule(), entry)))
         return failure();
     }
@@ -240,8 +285,11 @@ private:
         completeAtOnce(function);
       if (overlap)
         orderForOverlap(function, entry.speeds);
-      if (entry.isSeparated(function))
-        separatePasses(function);
+      if (failed(verifyMessagesAreLowered(function)))
+        return failure();
+      if (entry.isSeparated &&
+          (function == entry.loop || function == entry.step))
+        separateFragments(function);
       if (!sharded.empty())
         separateShardedReads(function, sharded);
     }
@@ -274,6 +322,7 @@ private:
       }
     for (Scheduled &entry : classes) {
       entry.facts.gradients = gradients;
+      entry.facts.lasting = &lasting;
       entry.facts.frozen.assign(frozen.begin(), frozen.end());
     }
   }
@@ -282,6 +331,7 @@ private:
   static void noteGradients(func::FuncOp step, const SymbolTable &symbols,
                             llvm::StringMap<GradientFacts> &gradients) {
     Arrivals arrivals(step, /*overlap=*/true);
+    FragmentMap fragments(step);
     SmallVector<std::pair<int64_t, Operation *>> updates;
     for (Operation &op : step.front())
       if (nn::isUpdate(&op))
@@ -296,6 +346,9 @@ private:
       facts.copy =
           symbols.lookup<nn::VariableOp>(spmd::copyNameOf(facts.variable));
       facts.order = std::max(facts.order, int64_t(place));
+      if (fragments.isMarked())
+        facts.fragment =
+            std::max(facts.fragment, fragments.at(updates[place].first));
       facts.bytes = std::max(
           facts.bytes, nn::byteSize(nn::tensorType(update->getOperand(0))));
       if (auto sum = localGradient(update).getDefiningOp<nn::AccumulateOp>())
@@ -310,8 +363,7 @@ private:
     for (Scheduled &entry : classes)
       for (func::FuncOp function : entry.functions) {
         StringRef phase = spmd::phaseNameOf(function);
-        functions[phase].push_back(
-            {function, &*entry.memory, entry.isSeparated(function)});
+        functions[phase].push_back({function, &*entry.memory});
         timelines[phase].push_back(&entry.timelines[function]);
       }
     for (const auto &[phase, ofPhase] : functions)
@@ -386,15 +438,17 @@ private:
       SmallVector<Operation *> ops;
       bool isSelected = false;
     };
-    llvm::DenseMap<std::tuple<StringRef, Attribute, int64_t>, Counterparts> all;
+    llvm::DenseMap<std::tuple<StringRef, int64_t, Attribute, int64_t>,
+                   Counterparts>
+        all;
     for (Scheduled *entry : classes)
       for (func::FuncOp function : entry->functions) {
         Reductions selected = select(*entry, function);
         llvm::DenseMap<Attribute, int64_t> issued;
         for (auto reduce : function.getOps<spmd::AllReduceOp>()) {
           Counterparts &same =
-              all[{spmd::phaseNameOf(function), reduce.getAxes(),
-                   issued[reduce.getAxes()]++}];
+              all[{spmd::phaseNameOf(function), entry->facts.pipeRank,
+                   reduce.getAxes(), issued[reduce.getAxes()]++}];
           same.ops.push_back(reduce);
           same.isSelected |= selected.contains(reduce);
         }
@@ -417,8 +471,7 @@ private:
           Reductions follows;
           if (!reductionsOf(function, mayJoin).empty()) {
             FunctionMemory layout(function, *entry.memory,
-                                  entry.timelines[function], overlap,
-                                  entry.isSeparated(function));
+                                  entry.timelines[function], overlap);
             for (const auto &[first, members] : layout.getJoint())
               follows.insert(members.begin() + 1, members.end());
           }
@@ -442,53 +495,56 @@ private:
     return {dist::usualBucketBytes(all), overlap};
   }
 
-  /// Gives the temporaries of a class their offsets, and returns its slots.
-  SlotLayout placeTemporaries(Scheduled &entry) {
-    SlotLayout slots;
-    slots.begin = entry.memory->getPersistentBytes();
-    slots.count = entry.slots > 1 ? entry.slots : 0;
+  /// Gives the rings and the temporaries of a class their offsets.
+  void placeTemporaries(Scheduled &entry) {
+    auto trains = [&](func::FuncOp function) {
+      return function == entry.loop || function == entry.step;
+    };
+    if (entry.isSeparated)
+      entry.rings = Rings(entry.classOp.getSchedule(),
+                          FragmentMap(entry.step).getMarks());
     for (func::FuncOp function : entry.functions) {
-      auto made =
-          entry.placed.try_emplace(function, function, *entry.memory,
-                                   std::move(entry.timelines[function]),
-                                   overlap, entry.isSeparated(function));
-      slots.bytes = std::max(slots.bytes, made.first->second.getSavedBytes());
+      auto made = entry.placed.try_emplace(function, function, *entry.memory,
+                                           std::move(entry.timelines[function]),
+                                           overlap);
+      if (trains(function))
+        made.first->second.reserve(entry.rings);
     }
-    int64_t end = slots.begin;
+    int64_t begin = entry.memory->getPersistentBytes();
+    int64_t ringsEnd = entry.rings.place(begin), end = begin;
     for (func::FuncOp function : entry.functions)
-      end = std::max(end,
-                     entry.placed.at(function).place(
-                         entry.isSeparated(function) ? slots : SlotLayout()));
-    entry.classOp.setPersistentBytes(slots.begin);
+      end = std::max(end, entry.placed.at(function).place(
+                              trains(function)
+                                  ? ringsEnd
+                                  : entry.memory->temporariesBegin(function)));
+    entry.classOp.setPersistentBytes(begin);
     entry.classOp.setArenaBytes(end);
-    return slots;
   }
 
   void scheduleStage(std::vector<Scheduled> &classes,
-                     const CommunicationOrder &order,
-                     const llvm::StringSet<> &lasting) {
+                     const CommunicationOrder &order) {
     std::vector<Workers> workers;
-    std::vector<SlotLayout> slots;
     std::vector<LoopMemory> loops;
     for (Scheduled &entry : classes) {
       workers.push_back({entry.classOp, &*entry.memory});
-      slots.push_back(placeTemporaries(entry));
-      if (entry.loop && entry.slots == 1)
+      placeTemporaries(entry);
+      if (entry.loop && !entry.isSeparated)
         loops.push_back({&entry.placed.at(entry.loop),
-                         &entry.placed.at(entry.step), slots.back().begin,
+                         &entry.placed.at(entry.step),
+                         entry.memory->getPersistentBytes(),
                          int64_t(*entry.classOp.getArenaBytes())});
     }
     if (overlap && loops.size() == classes.size())
       overlapCalls(loops);
     if (dist::serversOf(getOperation()) > 0)
       scheduleServers(getOperation(), workers, order);
-    for (auto [entry, layout] : llvm::zip_equal(classes, slots)) {
-      ClassContext context{*entry.memory, order, lasting};
+    for (Scheduled &entry : classes) {
+      ClassContext context{*entry.memory, order, *entry.facts.lasting};
       for (func::FuncOp function : entry.functions)
         if (function == entry.step)
           scheduleStep(context,
                        entry.loop ? &entry.placed.at(entry.loop) : nullptr,
-                       entry.placed.at(function), layout);
+                       entry.placed.at(function), entry.rings);
         else if (function != entry.loop)
           scheduleFunction(context, entry.placed.at(function));
       scheduleRefresh(context, entry.classOp, entry.functions);

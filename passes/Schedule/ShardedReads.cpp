@@ -46,8 +46,8 @@ derivedOperations(func::FuncOp function, const llvm::StringSet<> &sharded) {
 void partita::separateShardedReads(func::FuncOp function,
                                    const llvm::StringSet<> &sharded) {
   llvm::SetVector<Operation *> derived = derivedOperations(function, sharded);
-  Operation *backwardBegin =
-      &*std::next(function.front().begin(), findBackwardBegin(function));
+  Operation *backwardBegin = &*std::next(
+      function.front().begin(), FragmentMap(function).getBackwardBegin());
   nn::Pass pass = nn::Pass::forward;
   IRMapping copies;
   for (Operation &user : function.front()) {
@@ -55,6 +55,8 @@ void partita::separateShardedReads(func::FuncOp function,
       pass = nn::Pass::backward;
       copies.clear();
     }
+    if (isa<spmd::BeginOp>(user))
+      copies.clear();
     if (derived.contains(&user))
       continue;
     llvm::SetVector<Operation *> missing;

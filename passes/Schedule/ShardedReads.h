@@ -25,9 +25,9 @@ namespace partita {
 /// a shard needs its f32 values.
 bool hasShardedValue(nn::VariableOp variable);
 
-/// Gives each pass its own reads of the parameters named `sharded`, and its own
-/// copy of what depends on parameters alone, right before the first use. The
-/// mark of each read says which pass it serves.
+/// Gives each fragment its own reads of the parameters named `sharded`, and its
+/// own copy of what depends on parameters alone, right before the first use.
+/// The mark of each read says which pass it serves.
 void separateShardedReads(mlir::func::FuncOp function,
                           const llvm::StringSet<> &sharded);
 

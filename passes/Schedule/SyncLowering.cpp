@@ -119,7 +119,7 @@ void SyncLowering::gatherShards(Value own, Value parameters) {
 
 void SyncLowering::addSquares(Value gradients, Value sum, int64_t workers,
                               spmd::Stream stream) {
-  int64_t copies = workers / bucket.layoutShards;
+  int64_t copies = workers / bucket.layoutShards * bucket.holders;
   if (bucket.placements.shardsUpdate() && !bucket.hasServers())
     copies /= bucket.ranks;
   Builder b(out.getContext());

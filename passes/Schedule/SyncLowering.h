@@ -65,7 +65,8 @@ public:
   void gatherShards(mlir::Value own, mlir::Value parameters);
 
   /// Adds the squares of the reduced gradients that this rank owns to `sum`, so
-  /// that each counts once when the sums of `workers` ranks are added.
+  /// that each counts once when the sums of the `workers` ranks of every
+  /// pipeline rank are added.
   void addSquares(mlir::Value gradients, mlir::Value sum, int64_t workers,
                   spmd::Stream stream);
   /// Between the bucket's servers and their workers: all get the total of the

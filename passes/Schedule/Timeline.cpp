@@ -19,10 +19,11 @@ bool partita::isIssuedAlone(Operation *op) {
 
 namespace {
 
-/// A bucket, and whether it is for the backward pass.
-using Gather = std::pair<size_t, bool>;
+/// A bucket, and the fragment that needs it.
+using Gather = std::pair<size_t, size_t>;
 
-/// A collective outside the buckets.
+/// A collective outside the buckets. The mark of a fragment counts as one, so
+/// that a task lies in the same fragment in all classes.
 struct LayerCollective {
   /// The index of the operation.
   int64_t time = 0;
@@ -38,12 +39,11 @@ struct ClassTimes {
   ClassTimes(const ClassFunction &of, bool updatesInBackground)
       : buckets(of.memory->getAllBuckets()), arrivals(of.function, true),
         gradients(of.memory->temporaryGradients(of.function)),
-        updatesInBackground(updatesInBackground),
-        forwardEnd(of.isSeparated ? findBackwardBegin(of.function) - 1 : -1) {
+        updatesInBackground(updatesInBackground), fragments(of.function) {
     llvm::DenseMap<Attribute, int64_t> issued;
     for (Operation &op : func::FuncOp(of.function).front()) {
       end = arrivals.indexOf(&op);
-      if (isIssuedAlone(&op)) {
+      if (isIssuedAlone(&op) || isa<spmd::BeginOp>(op)) {
         Attribute axes = op.getAttr("axes");
         collectives.push_back({end, {axes, issued[axes]++}});
       }
@@ -52,7 +52,8 @@ struct ClassTimes {
           read ? of.memory->bucketOf(read.getVariable()) : nullptr;
       if (!bucket || !bucket->placements.shardsValue())
         continue;
-      VariableUse &use = reads[{bucket - buckets.data(), !nn::isForward(read)}];
+      VariableUse &use =
+          reads[{bucket - buckets.data(), fragments.ofRead(read, end)}];
       use.first = std::min(use.first, end);
       use.last = std::max(use.last, arrivals.lastUseOf(read.getValue()));
     }
@@ -87,11 +88,10 @@ struct ClassTimes {
       if (needs.size() > ahead)
         wish = std::max(wish, needs[needs.size() - 1 - ahead]);
       // Two copies of a bucket at once would be a waste.
-      if (auto forward = reads.find({gather.first, false});
-          gather.second && forward != reads.end())
+      if (auto forward = reads.find({gather.first, 0});
+          gather.second > 0 && forward != reads.end())
         wish = std::max(wish, forward->second.last);
-      if (gather.second)
-        wish = std::max(wish, forwardEnd);
+      wish = std::max(wish, fragments.markOf(gather.second));
       latest.push_back(std::min(wish, needs.back()));
     }
     for (size_t i = latest.size(); i-- > 1;)
@@ -118,8 +118,6 @@ struct ClassTimes {
     if (const LayerCollective *next = firstBeyond(behind);
         next != collectives.begin())
       task.start = std::max(task.start, std::prev(next)->time);
-    if (!task.servesForward())
-      task.start = std::max(task.start, forwardEnd);
     return timeline.emplace_back(task);
   }
 
@@ -151,8 +149,7 @@ struct ClassTimes {
   Arrivals arrivals;
   llvm::StringMap<Value> gradients;
   bool updatesInBackground;
-  /// The earliest time of a task that serves the backward pass.
-  int64_t forwardEnd;
+  FragmentMap fragments;
   /// The index of the terminator.
   int64_t end = 0;
   SmallVector<LayerCollective> collectives;
@@ -243,13 +240,11 @@ std::vector<Timeline> partita::placeTasks(ArrayRef<ClassFunction> functions,
     // Other tasks follow those that precede them in any class.
     size_t behind = 0;
     for (const ClassTimes &each : classes)
-      if (const LayerCollective *after =
-              each.firstAfter(std::max(each.readyAt(task), each.forwardEnd));
+      if (const LayerCollective *after = each.firstAfter(each.readyAt(task));
           after != each.collectives.begin())
         behind = std::max(behind, std::prev(after)->place);
     auto cannotWait = [&](const ClassTimes &each) {
-      return each.latest[next] <=
-             std::max({each.readyAt(task), each.forwardEnd, int64_t(0)});
+      return each.latest[next] <= std::max<int64_t>(each.readyAt(task), 0);
     };
     while (next < gathers.size() &&
            (placeOfGather() < behind || llvm::any_of(classes, cannotWait)))

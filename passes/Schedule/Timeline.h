@@ -51,9 +51,6 @@ bool isIssuedAlone(mlir::Operation *op);
 struct ClassFunction {
   mlir::func::FuncOp function;
   const ClassMemory *memory = nullptr;
-  /// Whether other micro-batches run between its passes. A task must then be in
-  /// the same fragment in all classes, which is that of the pass it serves.
-  bool isSeparated = false;
 };
 
 /// A timeline for each of the functions of one phase. Tasks that are not in it

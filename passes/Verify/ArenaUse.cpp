@@ -41,11 +41,17 @@ class FunctionCheck {
 public:
   FunctionCheck(func::FuncOp function, int64_t arenaBytes)
       : function(function), arenaBytes(arenaBytes),
-        runs(spmd::unroll(function, kVerifiedTrips)) {}
+        runs(spmd::unroll(function, kVerifiedTrips)),
+        mailboxes(spmd::mailboxesOf(function)) {}
 
   LogicalResult run() {
-    for (auto buffer : function.getOps<spmd::BufferOp>())
-      checkBuffer(buffer);
+    spmd::ScheduleOp schedule = spmd::scheduleOf(function);
+    int64_t slots = schedule ? schedule.getNumSlots() : 1;
+    for (auto buffer : function.getOps<spmd::BufferOp>()) {
+      checkBuffer(buffer, slots);
+      if (buffer.getPurpose() == spmd::Purpose::input)
+        inputs.push_back(buffer);
+    }
     walk();
     // What one step leaves under way meets the next step.
     bool isLinked =
@@ -64,16 +70,14 @@ public:
 
 private:
   void walk() {
-    int64_t forwards = 0, backwards = 0;
+    std::map<std::pair<spmd::FragmentKind, int64_t>, int64_t> calls;
     for (const spmd::FragmentRun &each : runs) {
       current = &each;
       microBatch = kNoMicroBatch;
-      if (each.kind == spmd::FragmentKind::forward) {
-        microBatch = forwards++;
+      if (each.kind && spmd::takesMicroBatch(*each.kind))
+        microBatch = calls[{*each.kind, each.stage}]++;
+      if (each.loadsInputs)
         loadInputs();
-      } else if (each.kind == spmd::FragmentKind::backward) {
-        microBatch = backwards++;
-      }
       for (position = 0; position < each.actions.size(); ++position)
         checkAction(each.actions[position]);
       // Later runs would only repeat the errors.
@@ -92,6 +96,10 @@ private:
     else if (auto wait = dyn_cast<spmd::WaitOp>(op))
       // An event that has not been recorded yet has the clock zero.
       join(clocks[index(wait.getStream())], events[wait.getEvent()]);
+    else if (auto transfer = dyn_cast<spmd::TransferOp>(op))
+      checkTransfer(transfer);
+    else if (auto await = dyn_cast<spmd::AwaitOp>(op))
+      checkAwait(await);
     else
       refuse(op, "'" + op->getName().getStringRef() +
                      "' is no scheduled operation");
@@ -103,11 +111,46 @@ private:
       return;
     unsigned stream = index(spmd::Stream::compute);
     ++clocks[stream][stream];
-    for (auto buffer : function.getOps<spmd::BufferOp>())
-      if (buffer.getPurpose() == spmd::Purpose::input) {
-        add(accessOf(current->call, buffer, /*writes=*/true, stream));
-        addWrite(buffer);
+    for (spmd::BufferOp buffer : inputs) {
+      add(accessOf(current->call, buffer, /*writes=*/true, stream));
+      addWrite(buffer);
+    }
+  }
+
+  /// A transfer follows all that the compute stream has been given.
+  void checkTransfer(spmd::TransferOp transfer) {
+    unsigned stream = index(spmd::Stream::comm);
+    join(clocks[stream], clocks[index(spmd::Stream::compute)]);
+    ++clocks[stream][stream];
+    const spmd::FragmentRun *own = current;
+    int64_t ownBatch = microBatch;
+    spmd::FragmentRun ofMessage;
+    current = &ofMessage;
+    for (auto message :
+         transfer.getMessages().getAsRange<spmd::MessageAttr>()) {
+      microBatch = ofMessage.microBatch = own->microBatch + message.getBatch();
+      bool receives = message.getDirection() == spmd::Direction::receive;
+      for (spmd::BufferOp mailbox : mailboxes[message.getChannel()]) {
+        add(accessOf(transfer, mailbox, receives, stream));
+        if (receives)
+          addWrite(mailbox);
+        else
+          checkRead(transfer, mailbox);
+        transfers[current->offsetOf(mailbox)] = clocks[stream];
       }
+    }
+    allTransfers = clocks[stream];
+    current = own;
+    microBatch = ownBatch;
+  }
+
+  void checkAwait(spmd::AwaitOp await) {
+    Clock &clock = clocks[index(spmd::Stream::compute)];
+    std::optional<uint64_t> channel = await.getChannel();
+    if (!channel)
+      return join(clock, allTransfers);
+    for (spmd::BufferOp mailbox : mailboxes[int64_t(*channel)])
+      join(clock, transfers[current->offsetOf(mailbox)]);
   }
 
   /// Between two steps the host waits for the compute stream, so whatever
@@ -132,10 +175,9 @@ private:
     failedAny = true;
   }
 
-  void checkBuffer(spmd::BufferOp buffer) {
-    int64_t end = 0;
-    for (const spmd::FragmentRun &each : runs)
-      end = std::max(end, each.offsetOf(buffer) + spmd::bufferBytes(buffer));
+  void checkBuffer(spmd::BufferOp buffer, int64_t slots) {
+    int64_t end = spmd::offsetOf(buffer, buffer.getDepth() - 1, slots - 1) +
+                  spmd::bufferBytes(buffer);
     if (end > arenaBytes)
       refuse(buffer, "buffer '" + buffer.getName() + "' ends at byte " +
                          Twine(end) + " of an arena of " + Twine(arenaBytes));
@@ -241,7 +283,8 @@ private:
       if (!isSameContent(writer, buffer))
         return refuse(op, "buffer '" + buffer.getName() + "' is read after '" +
                               writer.getName() + "' has overwritten it");
-      bool isSaved = buffer.getPurpose() == spmd::Purpose::temporary &&
+      bool isSaved = (buffer.getPurpose() == spmd::Purpose::temporary ||
+                      buffer.getPurpose() == spmd::Purpose::mailbox) &&
                      microBatch != kNoMicroBatch && writtenFor != kNoMicroBatch;
       if (isSaved && writtenFor != microBatch)
         return refuse(op, "buffer '" + buffer.getName() +
@@ -401,6 +444,8 @@ private:
   func::FuncOp function;
   int64_t arenaBytes;
   std::vector<spmd::FragmentRun> runs;
+  spmd::Mailboxes mailboxes;
+  SmallVector<spmd::BufferOp> inputs;
   /// The run and the action that are being checked.
   const spmd::FragmentRun *current = nullptr;
   size_t position = 0;
@@ -408,6 +453,9 @@ private:
   int64_t microBatch = kNoMicroBatch;
   std::array<Clock, kStreams> clocks = {};
   std::map<int64_t, Clock> events;
+  /// The end of the latest transfer of each mailbox, by its offset, and of all.
+  std::map<int64_t, Clock> transfers;
+  Clock allTransfers = {};
   std::array<std::deque<Access>, kStreams> accesses;
   /// What each byte holds, as disjoint segments by their begin.
   std::map<int64_t, Segment> written;

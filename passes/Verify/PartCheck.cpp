@@ -606,6 +606,9 @@ private:
   /// A rank that has part `part` of what is cut over `axes`.
   int64_t rankWith(ArrayRef<int> axes, int64_t part) const {
     std::vector<int64_t> coordinates(grid.sizes.size(), 0);
+    // Other pipeline ranks than that of the class may lack the axes.
+    if (!grid.pipeRanks.empty())
+      coordinates[0] = grid.coordinate(ranks.front(), 0);
     for (int axis : llvm::reverse(axes)) {
       coordinates[axis] = part % grid.sizes[axis];
       part /= grid.sizes[axis];

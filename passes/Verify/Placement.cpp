@@ -97,6 +97,13 @@ void PlacementCheck::visit(Operation *op) {
     return visitAllReduce(reduce);
   if (spmd::isMove(op))
     return visitMove(op);
+  if (isa<spmd::SendOp, spmd::ReceiveOp>(op))
+    return visitMessage(op);
+  if (isa<spmd::BeginOp>(op)) {
+    llvm::raw_string_ostream(steps.emplace_back(Step{op}).made)
+        << op->getName() << op->getAttrDictionary();
+    return;
+  }
   if (isa<func::ReturnOp>(op))
     return visitReturn(op);
   if (op->hasAttr(spmd::kStandsForAttr))
@@ -305,6 +312,33 @@ void PlacementCheck::visitAllReduce(spmd::AllReduceOp op) {
     combined.held.combine = Combine::none;
   combined.good = combined.held;
   place(op, op.getY(), combined);
+}
+
+void PlacementCheck::visitMessage(Operation *op) {
+  auto reshard = op->getAttrOfType<spmd::ReshardAttr>("reshard");
+  if (!reshard)
+    return refuse(op, "a message needs the layouts of both its ends");
+  RankedTensorType type = reshard.getGlobal();
+  for (LayoutAttr attr : {reshard.getFrom(), reshard.getTo()}) {
+    if (std::string wrong = faultOf(gridAttr, attr, type); !wrong.empty())
+      return refuse(op, wrong);
+    if (attr.isPartial() || !isTiling(grid, read(attr), sizesOf(type)))
+      return refuse(op, "a message needs complete values in shards that cover "
+                        "them once, found " +
+                            text(read(attr)));
+  }
+  llvm::raw_string_ostream(steps.emplace_back(Step{op}).made)
+      << op->getName() << op->getAttrDictionary();
+  if (auto receive = dyn_cast<spmd::ReceiveOp>(op)) {
+    Layout to = read(reshard.getTo());
+    return place(op, receive, {type, to, to});
+  }
+  const Placement *value = placementOf(op, 0);
+  Layout from = read(reshard.getFrom());
+  if (value && (value->whole != type || !isSame(value->held, from, type) ||
+                !isSame(value->good, from, type)))
+    refuse(op, "sends a value from " + text(from) + ", but it lies as " +
+                   text(value->held));
 }
 
 bool PlacementCheck::checkSources(Operation *op, const Placement &from,

@@ -70,6 +70,7 @@ private:
   void visitUpdate(mlir::Operation *op, llvm::StringRef name);
   void visitAllReduce(spmd::AllReduceOp op);
   void visitMove(mlir::Operation *op);
+  void visitMessage(mlir::Operation *op);
   bool checkSources(mlir::Operation *op, const Placement &from,
                     const dist::Layout &to, llvm::ArrayRef<int> axes);
   void visitStandIn(mlir::Operation *op);

@@ -60,8 +60,10 @@ struct VerifyPartitionPass
     for (auto [i, stage] : llvm::enumerate(dist::stagesOf(module)))
       for (spmd::ClassOp classOp : stage)
         stageOf[classOp] = i;
-    for (auto &[name, functions] : phases)
+    for (auto &[name, functions] : phases) {
       verifyAgreement(name, functions);
+      verifyChannels(functions);
+    }
     if (failedAny)
       signalPassFailure();
     markAllAnalysesPreserved();
@@ -205,6 +207,41 @@ private:
         verifySteps(first, other);
       }
     }
+  }
+
+  /// Both ends of a channel name each other, and the same values in the same
+  /// order. One class stands for its pipeline rank, as the others agree with
+  /// it.
+  void verifyChannels(MutableArrayRef<Checked> functions) {
+    using Message = std::tuple<int64_t, int64_t, Attribute, bool>;
+    struct Ends {
+      Operation *op = nullptr;
+      SmallVector<Message> sent, received;
+    };
+    std::map<uint64_t, Ends> channels;
+    std::set<int64_t> seen;
+    for (Checked &each : functions) {
+      int64_t own = spmd::classOf(each.function).getPipeRank();
+      if (!seen.insert(own).second)
+        continue;
+      for (auto send : each.function.getOps<spmd::SendOp>()) {
+        channels[send.getChannel()].op = send;
+        channels[send.getChannel()].sent.emplace_back(
+            own, send.getPipeRank(), send.getReshardAttr(), send.getDowncast());
+      }
+      for (auto receive : each.function.getOps<spmd::ReceiveOp>()) {
+        channels[receive.getChannel()].op = receive;
+        channels[receive.getChannel()].received.emplace_back(
+            receive.getPipeRank(), own, receive.getReshardAttr(),
+            receive.getDowncast());
+      }
+    }
+    for (const auto &[channel, ends] : channels)
+      if (ends.sent != ends.received)
+        refuse(ends.op, "the " + Twine(ends.sent.size()) + " sends and " +
+                            Twine(ends.received.size()) +
+                            " receives of channel " + Twine(channel) +
+                            " do not match");
   }
 
   /// Compares each class with the first one that it meets in a communicator.

@@ -13,6 +13,7 @@ partita_add_library(PartitaDist
   Layout.cpp
   MachineAttributes.cpp
   MicroSteps.cpp
+  Pipeline.cpp
   Redistribution.cpp
   Servers.cpp
   Shards.cpp

@@ -141,29 +141,42 @@ LogicalResult verifyDistinct(Verifier emitError, ArrayRef<Attribute> axes,
 Attribute GridAttr::parse(AsmParser &parser, Type) {
   SmallVector<StringAttr> axes;
   SmallVector<int64_t> sizes;
+  SmallVector<DenseI64ArrayAttr> on;
   auto parseAxis = [&]() -> ParseResult {
-    return failure(parseName(parser, axes) || parser.parseEqual() ||
-                   parser.parseInteger(sizes.emplace_back()));
+    SmallVector<int64_t> list;
+    if (parseName(parser, axes) || parser.parseEqual() ||
+        parser.parseInteger(sizes.emplace_back()) ||
+        (succeeded(parser.parseOptionalKeyword("on")) &&
+         parser.parseCommaSeparatedList(AsmParser::Delimiter::Square, [&] {
+           return parser.parseInteger(list.emplace_back());
+         })))
+      return failure();
+    on.push_back(DenseI64ArrayAttr::get(parser.getContext(), list));
+    return success();
   };
   if (parser.parseCommaSeparatedList(AsmParser::Delimiter::LessGreater,
                                      parseAxis))
     return {};
-  return parser.getChecked<GridAttr>(parser.getContext(), axes, sizes);
+  if (llvm::all_of(on, [](DenseI64ArrayAttr list) { return list.empty(); }))
+    on.clear();
+  return parser.getChecked<GridAttr>(parser.getContext(), axes, sizes, on);
 }
 
 void GridAttr::print(AsmPrinter &printer) const {
   printer << '<';
-  llvm::interleaveComma(llvm::zip(getAxes(), getSizes()), printer,
-                        [&](auto axis) {
-                          printName(printer, std::get<0>(axis));
-                          printer << " = " << std::get<1>(axis);
-                        });
+  llvm::interleaveComma(llvm::seq(getAxes().size()), printer, [&](size_t i) {
+    printName(printer, getAxes()[i]);
+    printer << " = " << getSizes()[i];
+    if (isRagged() && !getOn()[i].empty())
+      printer << " on [" << getOn()[i].asArrayRef() << ']';
+  });
   printer << '>';
 }
 
 LogicalResult GridAttr::verify(Verifier emitError, ArrayRef<StringAttr> axes,
-                               ArrayRef<int64_t> sizes) {
-  if (axes.size() != sizes.size())
+                               ArrayRef<int64_t> sizes,
+                               ArrayRef<DenseI64ArrayAttr> on) {
+  if (axes.size() != sizes.size() || (!on.empty() && on.size() != axes.size()))
     return emitError() << "grid needs one size per axis";
   // C1
   for (StringAttr axis : axes)
@@ -178,6 +191,17 @@ LogicalResult GridAttr::verify(Verifier emitError, ArrayRef<StringAttr> axes,
     if (size < 1)
       return emitError() << "grid axis '" << axis.getValue() << "' has size "
                          << size << ", expected a positive one";
+  // C3
+  for (auto [axis, list] : llvm::zip(axes, on)) {
+    int64_t previous = -1;
+    for (int64_t pipeRank : list.asArrayRef())
+      if (std::exchange(previous, pipeRank) >= pipeRank ||
+          pipeRank >= sizes.front() || axis == axes.front() ||
+          sizes.front() > PipelineAttr::kMostStages)
+        return emitError() << "grid axis '" << axis.getValue()
+                           << "' must be on increasing coordinates of the "
+                              "first axis, which is another one";
+  }
   return success();
 }
 
@@ -186,7 +210,41 @@ GridAttr partita::dist::gridOf(Operation *op) {
   return module ? module->getAttrOfType<GridAttr>(kGridAttr) : GridAttr();
 }
 
+bool GridAttr::hasAxisOn(int axis, int64_t pipeRank) const {
+  return !isRagged() || getOn()[axis].empty() ||
+         llvm::is_contained(getOn()[axis].asArrayRef(), pipeRank);
+}
+
+/// Returns how many ranks of a pipeline rank differ only from `axis` on.
+static int64_t ranksFrom(GridAttr grid, int axis, int64_t pipeRank) {
+  int64_t ranks = 1;
+  for (; axis < int(grid.getSizes().size()); ++axis)
+    if (grid.hasAxisOn(axis, pipeRank))
+      ranks *= grid.getSizes()[axis];
+  return ranks;
+}
+
+GridAttr GridAttr::getSubGrid(int64_t pipeRank) const {
+  SmallVector<StringAttr> axes;
+  SmallVector<int64_t> sizes;
+  for (int axis = 1; axis < int(getAxes().size()); ++axis)
+    if (hasAxisOn(axis, pipeRank)) {
+      axes.push_back(getAxes()[axis]);
+      sizes.push_back(getSizes()[axis]);
+    }
+  return get(getContext(), axes, sizes);
+}
+
+int64_t GridAttr::getFirstRank(int64_t pipeRank) const {
+  int64_t first = 0;
+  for (int64_t before = 0; before < pipeRank; ++before)
+    first += ranksFrom(*this, 1, before);
+  return first;
+}
+
 int64_t GridAttr::getNumRanks() const {
+  if (isRagged())
+    return getFirstRank(getSizes().front());
   int64_t ranks = 1;
   for (int64_t size : getSizes())
     ranks *= size;
@@ -206,6 +264,14 @@ int64_t GridAttr::getAxisSize(StringRef name) const {
 }
 
 int64_t GridAttr::getCoordinate(int64_t rank, int axis) const {
+  if (isRagged()) {
+    int64_t pipeRank = 0;
+    for (; rank >= ranksFrom(*this, 1, pipeRank); ++pipeRank)
+      rank -= ranksFrom(*this, 1, pipeRank);
+    return axis == 0 ? pipeRank
+                     : rank % ranksFrom(*this, axis, pipeRank) /
+                           ranksFrom(*this, axis + 1, pipeRank);
+  }
   for (int i = static_cast<int>(getSizes().size()) - 1; i > axis; --i)
     rank /= getSizes()[i];
   return rank % getSizes()[axis];

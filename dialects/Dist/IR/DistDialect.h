@@ -87,6 +87,18 @@ constexpr auto kRecomputeAttr = DistDialect::RecomputeAttrHelper::getNameStr();
 /// that counts the devices of the machine file. Without it rank i has device i.
 constexpr auto kDevicesAttr = DistDialect::DevicesAttrHelper::getNameStr();
 
+/// Discardable attribute of an operation in a module with `dist.pipeline`: its
+/// stage, an i64. What has none is computed by every stage that uses it.
+constexpr auto kStageAttr = DistDialect::StageAttrHelper::getNameStr();
+
+/// Discardable attribute of a function that has the stages of one pipeline
+/// rank: that rank, an i64.
+constexpr auto kPipeRankAttr = DistDialect::PipeRankAttrHelper::getNameStr();
+
+/// Discardable attribute of a variable: the pipeline ranks that hold it, an
+/// increasing array of i64. Without it all do.
+constexpr auto kHeldByAttr = DistDialect::HeldByAttrHelper::getNameStr();
+
 /// The grid of the module that is or contains `op`; null if it has none.
 GridAttr gridOf(mlir::Operation *op);
 

@@ -52,6 +52,9 @@ def Dist_Dialect : Dialect {
     "::mlir::ArrayAttr":$recompute,
     "::mlir::DenseI64ArrayAttr":$devices,
     "::mlir::IntegerAttr":$mix_phase,
+    "::mlir::IntegerAttr":$stage,
+    "::mlir::IntegerAttr":$pipe_rank,
+    "::mlir::DenseI64ArrayAttr":$held_by,
     "::mlir::UnitAttr":$factors,
     "::mlir::UnitAttr":$on_partials,
     "::mlir::UnitAttr":$downcast);
@@ -71,14 +74,34 @@ def Dist_GridAttr : Dist_Attr<"Grid", "grid"> {
 
         #dist.grid<node = 2, data = 4>
 
+    The first axis of a model that was cut into stages is `pipe`. If pipeline
+    ranks differ in size, the grid is ragged: an axis exists only `on` some of
+    them, and the ranks of the others have the coordinate 0 on it. This grid has
+    six ranks, of which four are in the first pipeline rank:
+
+        #dist.grid<pipe = 2, data = 2 on [0], model = 2>
+
     Constraints: (C1) axis names are identifiers and distinct; (C2) sizes are
-    positive.
+    positive; (C3) `on` lists increasing coordinates of the first axis, which
+    has no such list itself.
   }];
   let parameters = (ins ArrayRefParameter<"::mlir::StringAttr">:$axes,
-                        ArrayRefParameter<"int64_t">:$sizes);
+                        ArrayRefParameter<"int64_t">:$sizes,
+                        ArrayRefParameter<"::mlir::DenseI64ArrayAttr">:$on);
+  let builders = [AttrBuilder<(ins "::llvm::ArrayRef<::mlir::StringAttr>":$axes,
+                                   "::llvm::ArrayRef<int64_t>":$sizes), [{
+    return $_get($_ctxt, axes, sizes,
+                 ::llvm::ArrayRef<::mlir::DenseI64ArrayAttr>());
+  }]>];
   let extraClassDeclaration = [{
-    /// Number of ranks: the product of the sizes.
+    /// Number of ranks: the product of the sizes, unless the grid is ragged.
     int64_t getNumRanks() const;
+    bool isRagged() const { return !getOn().empty(); }
+    /// Whether the ranks with the first coordinate `pipeRank` span an axis.
+    bool hasAxisOn(int axis, int64_t pipeRank) const;
+    /// The regular grid of those ranks, and the number of the first of them.
+    GridAttr getSubGrid(int64_t pipeRank) const;
+    int64_t getFirstRank(int64_t pipeRank) const;
     /// Index of `axis`, or -1.
     int findAxis(::llvm::StringRef axis) const;
     /// Size of `axis`; 1 for an axis the grid does not have.
@@ -241,6 +264,57 @@ def Dist_MicroStepsAttr : Dist_Attr<"MicroSteps", "micro_steps"> {
     int64_t getSamples(bool ofStep) const;
     int64_t getBatch() const;
     int64_t getTripsOf(GridAttr grid, int64_t rank) const;
+  }];
+}
+
+def Dist_PipelineOrder : I32EnumAttr<"PipelineOrder",
+    "the order of a pipeline's passes", [
+    I32EnumAttrCase<"gpipe", 0>, I32EnumAttrCase<"one_f_one_b", 1>,
+    I32EnumAttrCase<"zero_bubble", 2>]> {
+  let cppNamespace = "::partita::dist";
+}
+
+def Dist_PipelineAttr : Dist_Attr<"Pipeline", "pipeline"> {
+  let summary = "stages of consecutive layers on separate ranks";
+  let description = [{
+    The module attribute `dist.pipeline`. Stage s consists of the operations
+    with `dist.stage = s`, and runs on the pipeline rank `placement[s]`. A
+    pipeline rank is a group of ranks with the grid of the plan. With `widths`,
+    the first axis of that grid has so many ranks in each. `partita-cut-stages`
+    puts the axis `pipe` in front of the grid.
+
+        #dist.pipeline<placement = [0, 1, 2, 0], order = one_f_one_b>
+        #dist.pipeline<placement = [0, 1], order = gpipe, widths = [2, 1]>
+
+    - gpipe: all forward passes, then all backward passes.
+    - one_f_one_b: a stage runs `warmup` forward passes for each later stage,
+      then forward and backward passes in turn.
+    - zero_bubble: the same, and weight gradients wait for idle time.
+
+    Constraints: (C1) there are 2 to 1024 stages; (C2) they use the pipeline
+    ranks from 0 on without a gap, at least two of them; (C3) `widths` has a
+    positive entry for each pipeline rank; (C4) `warmup` lies in [1, 4096].
+  }];
+  let parameters = (ins "::mlir::DenseI64ArrayAttr":$placement,
+    EnumParameter<Dist_PipelineOrder>:$order,
+    DefaultValuedParameter<"int64_t", "1">:$warmup,
+    OptionalParameter<"::mlir::DenseI64ArrayAttr">:$widths);
+  let hasCustomAssemblyFormat = 0;
+  let assemblyFormat = "`<` struct(params) `>`";
+  let extraClassDeclaration = [{
+    static constexpr ::llvm::StringLiteral kKey = "dist.pipeline";
+    static constexpr ::llvm::StringLiteral kAxis = "pipe";
+    static constexpr int64_t kMostStages = 1024;
+    /// Tools follow each micro-batch of a pipeline, so their number is limited.
+    static constexpr int64_t kMostMicroBatches = 4096;
+    /// That of the module that is or holds `op`; null without stages.
+    static PipelineAttr of(::mlir::Operation *op);
+    int64_t getNumStages() const { return getPlacement().size(); }
+    int64_t getNumPipeRanks() const;
+    /// The stages of a pipeline rank, in increasing order.
+    ::llvm::SmallVector<int64_t> getStagesOf(int64_t pipeRank) const;
+    /// The grid of all ranks, given that of the plan.
+    GridAttr getFullGrid(GridAttr planned) const;
   }];
 }
 

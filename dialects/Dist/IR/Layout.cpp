@@ -47,13 +47,21 @@ Box partita::dist::intersect(const Box &a, const Box &b) {
 //===----------------------------------------------------------------------===//
 
 int64_t Grid::numRanks() const {
-  int64_t ranks = 1;
+  int64_t ranks = 0;
+  for (const Grid &each : pipeRanks)
+    ranks += each.numRanks();
+  if (ranks > 0)
+    return ranks;
+  ranks = 1;
   for (int64_t size : sizes)
     ranks *= size;
   return ranks;
 }
 
 int64_t Grid::coordinate(int64_t rank, int axis) const {
+  for (size_t i = 0; i < pipeRanks.size(); rank -= pipeRanks[i++].numRanks())
+    if (rank < pipeRanks[i].numRanks())
+      return axis == 0 ? int64_t(i) : pipeRanks[i].coordinate(rank, axis);
   for (size_t i = sizes.size(); i-- > static_cast<size_t>(axis) + 1;)
     rank /= sizes[i];
   return rank % sizes[axis];
@@ -61,6 +69,11 @@ int64_t Grid::coordinate(int64_t rank, int axis) const {
 
 std::vector<int64_t> Grid::coordinates(int64_t rank) const {
   std::vector<int64_t> result(sizes.size());
+  if (!pipeRanks.empty()) {
+    for (size_t i = 0; i < sizes.size(); ++i)
+      result[i] = coordinate(rank, int(i));
+    return result;
+  }
   for (size_t i = sizes.size(); i-- > 0;) {
     result[i] = rank % sizes[i];
     rank /= sizes[i];
@@ -70,8 +83,17 @@ std::vector<int64_t> Grid::coordinates(int64_t rank) const {
 
 int64_t Grid::rankOf(const std::vector<int64_t> &coordinates) const {
   int64_t rank = 0;
-  for (size_t i = 0; i < sizes.size(); ++i)
-    rank = rank * sizes[i] + coordinates[i];
+  if (pipeRanks.empty()) {
+    for (size_t i = 0; i < sizes.size(); ++i)
+      rank = rank * sizes[i] + coordinates[i];
+    return rank;
+  }
+  // The remainder drops the coordinates of axes that the pipeline rank lacks.
+  const std::vector<int64_t> &own = pipeRanks[coordinates[0]].sizes;
+  for (size_t i = 0; i < own.size(); ++i)
+    rank = rank * own[i] + coordinates[i] % own[i];
+  for (int64_t before = 0; before < coordinates[0]; ++before)
+    rank += pipeRanks[before].numRanks();
   return rank;
 }
 

@@ -82,6 +82,9 @@ Box intersect(const Box &a, const Box &b);
 /// A process grid: sizes of the axes. Ranks are numbered row-major.
 struct Grid {
   std::vector<int64_t> sizes;
+  /// For a ragged grid, the grid of the ranks at each coordinate of the first
+  /// axis. It has the size 1 on that axis, and on the axes that it lacks.
+  std::vector<Grid> pipeRanks = {};
 
   int64_t numRanks() const;
   int64_t coordinate(int64_t rank, int axis) const;

@@ -435,6 +435,45 @@ static LogicalResult verifyMachine(Operation *op, Attribute attribute) {
   return success();
 }
 
+/// A plan has the grid of the widest pipeline rank.
+static bool fitsGrid(Attribute attribute, GridAttr grid) {
+  auto pipeline = dyn_cast<PipelineAttr>(attribute);
+  if (!pipeline || !grid)
+    return static_cast<bool>(pipeline);
+  if (grid.findAxis(PipelineAttr::kAxis) >= 0)
+    return grid.findAxis(PipelineAttr::kAxis) == 0 &&
+           grid.getSizes().front() == pipeline.getNumPipeRanks();
+  return !pipeline.getWidths() ||
+         (!grid.getSizes().empty() &&
+          *llvm::max_element(pipeline.getWidths().asArrayRef()) ==
+              grid.getSizes().front());
+}
+
+/// Verifies an attribute that names stages or pipeline ranks.
+static LogicalResult verifyPlaceInPipeline(Operation *op,
+                                           NamedAttribute attribute) {
+  auto pipeline = PipelineAttr::of(op);
+  int64_t end = !pipeline ? 0
+                : attribute.getName() == kStageAttr
+                    ? pipeline.getNumStages()
+                    : pipeline.getNumPipeRanks();
+  SmallVector<int64_t> places;
+  auto number = dyn_cast<IntegerAttr>(attribute.getValue());
+  auto list = dyn_cast<DenseI64ArrayAttr>(attribute.getValue());
+  if (attribute.getName() == kHeldByAttr) {
+    if (list)
+      places.assign(list.asArrayRef().begin(), list.asArrayRef().end());
+  } else if (number && number.getType().isSignlessInteger(64)) {
+    places.push_back(number.getInt());
+  }
+  if (!places.empty() && llvm::is_sorted(places) && places.front() >= 0 &&
+      places.back() < end)
+    return success();
+  return op->emitError() << "'" << attribute.getName().getValue()
+                         << "' must lie in the module's dist.pipeline; found "
+                         << attribute.getValue();
+}
+
 LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
                                                     NamedAttribute attribute) {
   auto expect = [&](bool holds, const Twine &what) -> LogicalResult {
@@ -474,6 +513,12 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
     return expect(gossip && grid && replicas == gossip.getNumReplicas(),
                   "a #dist.gossip with the replicas of axes of the grid");
   }
+  if (attribute.getName() == PipelineAttr::kKey)
+    return expect(fitsGrid(attribute.getValue(), gridOf(op)),
+                  "a #dist.pipeline that fits the grid");
+  if (llvm::is_contained({kStageAttr, kPipeRankAttr, kHeldByAttr},
+                         attribute.getName().getValue()))
+    return verifyPlaceInPipeline(op, attribute);
   if (attribute.getName() == kRecomputeAttr) {
     auto rules = dyn_cast<ArrayAttr>(attribute.getValue());
     return expect(rules && llvm::all_of(rules, llvm::IsaPred<StringAttr>),

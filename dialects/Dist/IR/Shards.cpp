@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "mlir/IR/BuiltinOps.h"
 #include <numeric>
 
@@ -40,11 +41,14 @@ SmallVector<StringAttr> replicatingAxes(Operation *variable) {
   GridAttr grid = gridOf(variable);
   auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr);
   SmallVector<StringAttr> axes;
-  for (auto [axis, size] : llvm::zip_equal(grid.getAxes(), grid.getSizes())) {
+  int64_t holder = holdersOf(variable).front();
+  for (auto [i, axis, size] :
+       llvm::enumerate(grid.getAxes(), grid.getSizes())) {
     auto shards = [axis = axis](ArrayAttr dim) {
       return llvm::is_contained(dim, axis);
     };
-    if (size > 1 && !(layout && llvm::any_of(layout.getDims(), shards)))
+    if (size > 1 && spansAxis(variable, holder, int(i)) &&
+        !(layout && llvm::any_of(layout.getDims(), shards)))
       axes.push_back(axis);
   }
   return synchronousAxes(variable, axes);

@@ -46,6 +46,14 @@ static bool makesActivation(Operation &op) {
 
 DenseSet<Value> valuesSentInBf16(func::FuncOp function) {
   DenseSet<Value> activations, sent;
+  // A stage has only a part of the dataflow, so the cut has left marks.
+  if (function->hasAttr(kPipeRankAttr))
+    for (Operation &op : function.front())
+      if (auto receive = dyn_cast<spmd::ReceiveOp>(op);
+          receive ? receive.getDowncast() &&
+                        receive.getPurpose() == spmd::Payload::values
+                  : op.hasAttr(kDowncastAttr))
+        sent.insert(op.getResult(0));
   if (!function->getParentOp()->hasAttr(kDowncastAttr) ||
       !llvm::is_contained({"step", "accumulate"}, function.getName()))
     return sent;

@@ -235,7 +235,13 @@ bool partita::dist::sameLayout(GridAttr gridAttr, LayoutAttr a, LayoutAttr b,
 }
 
 Grid partita::dist::toGrid(GridAttr grid) {
-  return Grid{{grid.getSizes().begin(), grid.getSizes().end()}};
+  Grid plain{grid.getSizes().vec()};
+  for (int64_t i = 0; grid.isRagged() && i < plain.sizes.front(); ++i) {
+    Grid &own = plain.pipeRanks.emplace_back(Grid{{1}});
+    for (int axis = 1; axis < int(plain.sizes.size()); ++axis)
+      own.sizes.push_back(grid.hasAxisOn(axis, i) ? plain.sizes[axis] : 1);
+  }
+  return plain;
 }
 
 Layout partita::dist::toLayout(GridAttr grid, LayoutAttr layout) {

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/Stages.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "llvm/ADT/IntEqClasses.h"
 
@@ -13,6 +14,14 @@ using namespace mlir;
 
 std::vector<partita::dist::Stage> partita::dist::stagesOf(ModuleOp module) {
   SmallVector<spmd::ClassOp> classes(module.getOps<spmd::ClassOp>());
+  if (isCutIntoStages(module)) {
+    std::vector<Stage> pipeRanks(PipelineAttr::of(module).getNumPipeRanks());
+    for (spmd::ClassOp rankClass : classes)
+      pipeRanks[std::min<size_t>(rankClass.getPipeRank(), pipeRanks.size() - 1)]
+          .push_back(rankClass);
+    llvm::erase_if(pipeRanks, std::mem_fn(&Stage::empty));
+    return pipeRanks;
+  }
   llvm::IntEqClasses sets(classes.size());
   llvm::StringMap<unsigned> firstUpdater;
   for (auto [i, rankClass] : llvm::enumerate(classes)) {

@@ -17,9 +17,9 @@ namespace partita::dist {
 /// collectives, per communicator.
 using Stage = llvm::SmallVector<spmd::ClassOp>;
 
-/// Groups the classes of a partitioned module by the parameters that their
-/// steps update: two that share one are in the same stage. Classes that update
-/// nothing join the first stage.
+/// Groups the classes of a partitioned module by their pipeline ranks. Without
+/// a pipeline, two classes that update the same parameter are in one group, and
+/// classes that update nothing join the first.
 std::vector<Stage> stagesOf(mlir::ModuleOp module);
 
 } // namespace partita::dist

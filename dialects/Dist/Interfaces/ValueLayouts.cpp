@@ -12,6 +12,7 @@
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
 
 using namespace mlir;
 using namespace partita;
@@ -87,7 +88,11 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
     have.push_back(layouts.lookup(operand));
   OpLayouts &needed = operations[op];
   auto partitionable = dyn_cast<nn::PartitionableOp>(op);
-  if (!partitionable) {
+  if (auto reshard = op->getAttrOfType<spmd::ReshardAttr>("reshard")) {
+    needed.operands.assign(op->getNumOperands(), reshard.getFrom());
+    needed.results.assign(op->getNumResults(), reshard.getTo());
+    needed.computed = needed.results;
+  } else if (!partitionable) {
     StringRef variable;
     if (nn::isUpdate(op))
       variable = nn::updatedVariable(op);

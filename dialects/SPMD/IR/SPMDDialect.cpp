@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
@@ -46,6 +47,32 @@ static ParseResult parseCollective(OpAsmParser &parser, CollectiveAttr &kind) {
 static void printCollective(OpAsmPrinter &printer, Operation *,
                             CollectiveAttr kind) {
   printer << stringifyEnum(kind.getValue());
+}
+
+/// message (`,` message)*, with message ::= direction channel `batch` number
+static ParseResult parseMessages(OpAsmParser &parser, ArrayAttr &messages) {
+  SmallVector<Attribute> list;
+  ParseResult parsed = parser.parseCommaSeparatedList([&]() -> ParseResult {
+    int64_t channel = 0, batch = 0;
+    FailureOr<Direction> direction = FieldParser<Direction>::parse(parser);
+    if (failed(direction) || parser.parseInteger(channel) ||
+        parser.parseKeyword("batch") || parser.parseInteger(batch))
+      return failure();
+    list.push_back(
+        MessageAttr::get(parser.getContext(), *direction, channel, batch));
+    return success();
+  });
+  messages = parser.getBuilder().getArrayAttr(list);
+  return parsed;
+}
+
+static void printMessages(OpAsmPrinter &printer, Operation *,
+                          ArrayAttr messages) {
+  llvm::interleaveComma(
+      messages.getAsRange<MessageAttr>(), printer, [&](MessageAttr message) {
+        printer << stringifyEnum(message.getDirection()) << ' '
+                << message.getChannel() << " batch " << message.getBatch();
+      });
 }
 
 /// The check that `attr-dict` makes, after the upgrade of old attributes.
@@ -176,6 +203,10 @@ ScheduleOp ClassOp::getSchedule() {
     if (schedule.getRankClass() == getSymName())
       return schedule;
   return {};
+}
+
+int64_t ClassOp::getPipeRank() {
+  return getRanks().empty() ? 0 : dist::pipeRankOf(*this, getRanks().front());
 }
 
 ClassOp partita::spmd::classOf(func::FuncOp function) {

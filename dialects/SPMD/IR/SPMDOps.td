@@ -61,7 +61,7 @@ def SPMD_Stream : SPMD_Enum<"Stream", "a queue of work in order",
     ["compute", "comm"]>;
 def SPMD_Purpose : SPMD_Enum<"Purpose", "what a buffer holds",
     ["input", "variable", "gradient", "bucket", "result", "temporary",
-     "accumulator", "gathered", "unreduced", "downcast"]>;
+     "accumulator", "gathered", "unreduced", "downcast", "mailbox"]>;
 def SPMD_Collective : SPMD_Enum<"Collective", "the kind of a collective",
     ["all_reduce", "broadcast", "reduce_scatter", "all_gather", "all_to_all",
      "halo_exchange", "exchange", "mix"]>;
@@ -70,7 +70,9 @@ def SPMD_Section : SPMD_Enum<"Section", "a section of a training step",
 def SPMD_Phase : SPMD_Enum<"Phase", "what a function of a class does",
     ["step", "eval", "predict", "accumulate", "refresh"]>;
 def SPMD_FragmentKind : SPMD_Enum<"FragmentKind", "what a fragment does",
-    ["prologue", "forward", "backward", "update"]>;
+    ["prologue", "forward", "backward", "update", "weights"]>;
+def SPMD_Direction : SPMD_Enum<"Direction", "which end of a message a rank is",
+    ["send", "receive"]>;
 def SPMD_Payload : SPMD_Enum<"Payload", "the purpose of a collective",
     ["values", "result", "gradients", "parameters", "norm", "factor"]>;
 
@@ -132,6 +134,14 @@ def SPMD_ShardAttr : AttrDef<SPMD_Dialect, "Shard"> {
   let genVerifyDecl = 1;
 }
 
+def SPMD_MessageAttr : AttrDef<SPMD_Dialect, "Message"> {
+  let mnemonic = "message";
+  let summary = "what a rank sends or receives on a channel for a micro-batch";
+  let parameters = (ins EnumParameter<SPMD_Direction>:$direction,
+                        "int64_t":$channel, "int64_t":$batch);
+  let assemblyFormat = "`<` $direction $channel `batch` $batch `>`";
+}
+
 // An i64 that is 0 where it is left out.
 def SPMD_Count : DefaultValuedOptionalAttr<I64Attr, "0"> {
   let returnType = "int64_t";
@@ -190,6 +200,8 @@ def SPMD_ClassOp : SPMD_Op<"class", [Symbol]> {
     ::mlir::func::FuncOp getFunction(Phase phase);
     /// The schedule of this class's step, or null.
     ScheduleOp getSchedule();
+    /// The pipeline rank of these ranks; 0 without stages.
+    int64_t getPipeRank();
   }];
   let assemblyFormat = "$sym_name `ranks` $ranks attr-dict";
   let hasVerifier = 1;
@@ -221,15 +233,21 @@ def SPMD_ScheduleOp : SPMD_Op<"schedule", [NoTerminator, SingleBlock,
     outlines each fragment into an `spmd.fragment` of `@step`, and adds the
     call of a `prologue` if there is one.
 
+    In a pipeline each call names its stage, and `spmd.transfer`s stand between
+    the calls. The classes of a pipeline rank have equal schedules.
+
     Streams do not wait for each other between calls. A function without a
     schedule runs once from top to bottom.
 
-    Constraints: (C1) the class exists and has no other schedule; (C2) forward
-    calls take the micro-batches 0, 1, 2, ... in this order, and so do backward
-    calls; (C3) a slot holds a micro-batch from its forward call to its backward
-    call, and no other meanwhile; (C4) `last` calls are the final ones of their
-    kind; (C5) a `prologue` is the first call, and the one `update` is the final
-    call; (C6) once the class is scheduled, each called fragment exists.
+    Constraints: (C1) the class exists and has no other schedule; (C2) the calls
+    of each kind and stage take the micro-batches 0, 1, 2, ... in this order;
+    (C3) a slot holds a micro-batch from its forward call to its backward call,
+    and no other meanwhile; (C4) `last` calls are the final ones of their kind
+    and stage; (C5) a `prologue` is the first call, and the one `update` is the
+    final call; (C6) once the class is scheduled, each called fragment exists;
+    (C7) in a pipeline a micro-batch passes the stages forward in increasing
+    order, then backward in decreasing order, and reaches `weights` after the
+    backward call of that stage.
   }];
   let arguments = (ins FlatSymbolRefAttr:$rank_class);
   let regions = (region SizedRegion<1>:$calls);
@@ -248,10 +266,12 @@ def SPMD_RepeatOp : SPMD_Op<"repeat", [NoTerminator, SingleBlock,
   let summary = "a group of calls that runs several times";
   let description = [{
     The calls name the micro-batches of the first trip. Each further trip adds
-    the number of forward calls in the group to them. Slots stay the same.
+    the number of the group's forward calls of one stage to them, and to the
+    micro-batches of its transfers. Slots stay the same.
 
-    Constraints: (C1) `trips` lies in [0, 2^31]; (C2) the group has forward and
-    backward calls only, equally many of each, and no `last` call.
+    Constraints: (C1) `trips` lies in [0, 2^31]; (C2) the group has transfers
+    and calls that take a micro-batch, equally many of each kind and stage, and
+    no `last` call.
   }];
   let arguments = (ins I64Attr:$trips);
   let regions = (region SizedRegion<1>:$calls);
@@ -272,13 +292,22 @@ def SPMD_CallOp : SPMD_Op<"call", [ParentOneOf<["ScheduleOp", "RepeatOp"]>]> {
 
         spmd.call forward batch 1 slot 1
 
-    Constraints: (C1) forward and backward calls have a `batch`, and only they
-    have `batch`, `slot` or `last`; (C2) the slot lies in [0, 4096).
+    In a pipeline, only the first stage of a rank loads inputs, and saved values
+    lie in rings (see `spmd.buffer`) instead of slots. A `weights` call computes
+    the weight gradients that the backward call of its stage has left out.
+
+        spmd.call last weights stage 2 batch 7
+
+    Constraints: (C1) forward, backward and weights calls have a `batch`, and
+    only they have `batch`, `stage`, `slot` or `last`; (C2) the slot lies in
+    [0, 4096).
   }];
   let arguments = (ins SPMD_FragmentKindAttr:$kind, UnitAttr:$last,
-                       OptionalAttr<I64Attr>:$batch, SPMD_Count:$slot);
+                       OptionalAttr<I64Attr>:$batch, SPMD_Count:$slot,
+                       SPMD_Count:$stage);
   let assemblyFormat = [{
-    (`last` $last^)? `` $kind (`batch` $batch^)? (`slot` $slot^)? attr-dict
+    (`last` $last^)? `` $kind (`stage` $stage^)? (`batch` $batch^)?
+    (`slot` $slot^)? attr-dict
   }];
   let hasVerifier = 1;
 }
@@ -299,11 +328,111 @@ def SPMD_FragmentOp : SPMD_Op<"fragment", [NoTerminator, SingleBlock,
     Constraints: (C1) a function has each fragment at most once, and beside
     fragments only buffers.
   }];
-  let arguments = (ins SPMD_FragmentKindAttr:$kind, UnitAttr:$last);
+  let arguments = (ins SPMD_FragmentKindAttr:$kind, UnitAttr:$last,
+                       SPMD_Count:$stage);
   let regions = (region SizedRegion<1>:$actions);
-  let assemblyFormat =
-      "(`last` $last^)? `` $kind attr-dict-with-keyword $actions";
+  let assemblyFormat = [{
+    (`last` $last^)? `` $kind (`stage` $stage^)? attr-dict-with-keyword $actions
+  }];
   let hasVerifier = 1;
+}
+
+def SPMD_BeginOp : SPMD_Op<"begin", [MemoryEffects<[MemWrite]>,
+                                     HasParent<"::mlir::func::FuncOp">]> {
+  let summary = "where a fragment begins in a function on tensors";
+  let description = [{
+    The operations up to the next `spmd.begin` become one fragment. All stages
+    of a pipeline rank share a block, so that values pass between them like any
+    others. Its forward fragments come first, then the backward ones in reverse
+    order, those of deferred weight gradients, and the update.
+
+        spmd.begin backward stage 1
+  }];
+  let arguments = (ins SPMD_FragmentKindAttr:$kind, SPMD_Count:$stage);
+  let assemblyFormat = "$kind (`stage` $stage^)? attr-dict";
+}
+
+//===----------------------------------------------------------------------===//
+// Messages between stages
+//===----------------------------------------------------------------------===//
+
+// The attributes of both ends of a message.
+defvar SPMD_MessageEnd = (ins I64Attr:$channel, I64Attr:$pipe_rank,
+    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$purpose,
+    OptionalAttr<SPMD_ReshardAttr>:$reshard, UnitAttr:$downcast,
+    OptionalAttr<DenseI64ArrayAttr>:$peers);
+
+def SPMD_SendOp : SPMD_Op<"send", [MemoryEffects<[MemRead, MemWrite]>]> {
+  let summary = "give a value to another pipeline rank";
+  let description = [{
+    A channel holds all values that one fragment computes for one fragment of
+    the pipeline rank `pipe_rank`. Its nth send meets its nth receive. The
+    message leaves after the fragment has ended.
+
+        spmd.send %x on 0 to 1 {reshard = #spmd.reshard<...>} : tensor<8x4xf32>
+
+    `reshard` has the layouts on both sides, and `downcast` asks for bf16.
+    `partita-lower-transfers` replaces both by `peers`: each rank of the class
+    then sends all of the operand to the rank that this list gives it. The
+    purpose is `gradients` for the sums of a parameter that stages share, and
+    `result` for the loss.
+
+    Constraints: (C1) the channel is not negative; (C2) there is either a
+    `reshard` or `peers`.
+  }];
+  let arguments = !con((ins AnyRankedTensor:$x), SPMD_MessageEnd);
+  let assemblyFormat = [{
+    $x `on` $channel `to` $pipe_rank (`for` `` $purpose^)? attr-dict `:` type($x)
+  }];
+  let hasVerifier = 1;
+}
+
+def SPMD_ReceiveOp : SPMD_Op<"receive", [MemoryEffects<[MemRead, MemWrite]>]> {
+  let summary = "take a value from another pipeline rank";
+  let description = [{
+    The other end of an `spmd.send`, with the same attributes and constraints.
+    The message has arrived before the fragment begins.
+
+        %x = spmd.receive on 0 from 0 {peers = array<i64: 0>} : tensor<8x4xf32>
+  }];
+  let arguments = SPMD_MessageEnd;
+  let results = (outs AnyRankedTensor:$y);
+  let assemblyFormat = [{
+    `on` $channel `from` $pipe_rank (`for` `` $purpose^)? attr-dict `:` type($y)
+  }];
+  let hasVerifier = 1;
+}
+
+def SPMD_TransferOp : SPMD_Op<"transfer", []> {
+  let summary = "send and receive messages that progress together";
+  let description = [{
+    It stands between the calls of a schedule, or among the actions of a
+    function without one. It runs on the comm stream, once the compute stream
+    has come this far. A message is the content of the channel's mailboxes (see
+    `spmd.buffer`) for a micro-batch, and may block until the peer has reached
+    the transfer with its other end. The transfer ends when all messages have.
+
+        spmd.transfer send 0 batch 3, receive 1 batch 1
+
+    Constraints: (C1) there is a message, and no channel has two; (C2) channels
+    and micro-batches are not negative.
+  }];
+  let arguments =
+      (ins TypedArrayAttrBase<SPMD_MessageAttr, "messages">:$messages);
+  let assemblyFormat = "custom<Messages>($messages) attr-dict";
+  let hasVerifier = 1;
+}
+
+def SPMD_AwaitOp : SPMD_Op<"await", []> {
+  let summary = "let the compute stream wait for a transfer";
+  let description = [{
+    It waits for the latest transfer of this step that uses the same bytes of
+    the channel's mailboxes as the current micro-batch, and for nothing if there
+    is none. A fragment does so before it reads what it receives or overwrites
+    what was sent. Without a channel it waits for all transfers.
+  }];
+  let arguments = (ins OptionalAttr<I64Attr>:$channel);
+  let assemblyFormat = "($channel^)? attr-dict";
 }
 
 //===----------------------------------------------------------------------===//
@@ -462,19 +591,30 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
 
     With `stride` the buffer exists once in each slot of the schedule: a call on
     slot k uses the bytes from offset + k * stride on. Where a schedule has one
-    slot, no buffer has a stride.
+    slot, no buffer has a stride. With `depth` too it is a ring of so many
+    copies, of which micro-batch b uses number b mod depth.
+
+    A `mailbox` is a flat view of a value that the ranks of the class send to or
+    receive from their `peers` on a `channel`. Between two ranks, the nth mailbox
+    of a channel meets the nth. `carries` is the purpose of the message.
+
+        %m = spmd.buffer mailbox "fc1" at 4096 {channel = 0, depth = 2,
+            peers = array<i64: 2, 3>, stride = 1024} : memref<256xf32>
 
     Constraints: (C1) offset and stride are multiples of 64 and not negative;
     (C2) the type is a static memref with identity layout; (C3) inputs,
     variables and results have `global` and `layout`; (C4) with `shard` it is a
-    flat bucket, or an empty variable, gradient or copy.
+    flat bucket, or an empty variable, gradient or copy; (C5) `depth` lies in
+    [0, 4096]; (C6) mailboxes, and only they, have `channel` and `peers`.
   }];
   let arguments = (ins SPMD_PurposeAttr:$purpose, StrAttr:$name,
     I64Attr:$offset, OptionalAttr<TypeAttrOf<AnyRankedTensor>>:$global,
     OptionalAttr<SPMD_Layout>:$layout, OptionalAttr<StrArrayAttr>:$axes,
     SPMD_Count:$group, UnitAttr:$label, SPMD_Count:$limit,
     OptionalAttr<I64Attr>:$ignore_index, OptionalAttr<SPMD_ShardAttr>:$shard,
-    SPMD_Count:$stride);
+    SPMD_Count:$stride, SPMD_Count:$depth, OptionalAttr<I64Attr>:$channel,
+    OptionalAttr<DenseI64ArrayAttr>:$peers,
+    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$carries);
   let results = (outs AnyMemRef:$buffer);
   let builders = [OpBuilder<(ins "::mlir::Type":$type, "Purpose":$purpose,
     "::llvm::StringRef":$name, "int64_t":$offset)>];

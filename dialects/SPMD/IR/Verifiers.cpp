@@ -306,6 +306,33 @@ LogicalResult ExchangeOp::verify() {
   return success();
 }
 
+template <typename OpT> static LogicalResult verifyMessageEnd(OpT op) {
+  if (int64_t(op.getChannel()) < 0) // C1
+    return op.emitOpError("channel must not be negative");
+  if (op.getReshard().has_value() == op.getPeers().has_value()) // C2
+    return op.emitOpError("needs either 'reshard' or 'peers'");
+  return success();
+}
+
+LogicalResult SendOp::verify() { return verifyMessageEnd(*this); }
+
+LogicalResult ReceiveOp::verify() { return verifyMessageEnd(*this); }
+
+LogicalResult TransferOp::verify() {
+  if (getMessages().empty()) // C1
+    return emitOpError("needs a message");
+  llvm::SmallDenseSet<int64_t> channels;
+  for (auto message : getMessages().getAsRange<MessageAttr>()) {
+    if (message.getChannel() < 0 || message.getChannel() > INT32_MAX ||
+        message.getBatch() < 0 || message.getBatch() > INT32_MAX) // C2
+      return emitOpError("channels and micro-batches must lie in [0, 2^31)");
+    if (!channels.insert(message.getChannel()).second) // C1
+      return emitOpError() << "has two messages on channel "
+                           << message.getChannel();
+  }
+  return success();
+}
+
 LogicalResult BufferOp::verify() {
   int64_t offset = getOffset();
   // C1
@@ -327,6 +354,15 @@ LogicalResult BufferOp::verify() {
   if (isPart && (!getGlobal() || !getLayout()))
     return emitOpError() << "purpose " << stringifyPurpose(purpose)
                          << " needs `of` the whole tensor and a layout";
+  // C5
+  if (getDepth() < 0 || getDepth() > dist::PipelineAttr::kMostMicroBatches)
+    return emitOpError() << "depth must lie in [0, "
+                         << dist::PipelineAttr::kMostMicroBatches << "]";
+  // C6
+  bool isMailbox = purpose == Purpose::mailbox;
+  if (getChannel().has_value() != isMailbox ||
+      getPeers().has_value() != isMailbox)
+    return emitOpError("has 'channel' and 'peers' exactly if it is a mailbox");
   // C4
   if (!getShard())
     return success();
