@@ -7,6 +7,7 @@ partita_add_library(PartitaCodegenProgram
   RankFunctions.cpp
   RankPrinter.cpp
   SourcePrinter.cpp
+  StageTables.cpp
   StatePrinter.cpp
   StepPrinter.cpp
   SyncTables.cpp

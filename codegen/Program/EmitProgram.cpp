@@ -14,7 +14,7 @@
 #include "codegen/Cuda/CudaPrinter.h"
 #include "codegen/Program/CMakeFile.h"
 #include "codegen/Program/SourcePrinter.h"
-#include "codegen/Program/Weights.h"
+#include "codegen/Program/StageTables.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
@@ -183,8 +183,11 @@ LogicalResult emitProgram(ModuleOp module, const EmitOptions &options,
       })))
     return failure();
   for (const auto &[link, target] : links)
-    if (failed(files.link(link, target)))
+    if (failed(files.link(link, target.path)))
       return failure();
+  if (std::string readers = describeReaders(*schedule, links);
+      !readers.empty() && failed(files.write("readers.json", content(readers))))
+    return failure();
   for (const auto &[file, text] : options.extraFiles)
     if (failed(files.write(file, content(text))))
       return failure();

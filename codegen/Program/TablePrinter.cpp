@@ -13,9 +13,11 @@
 #include "codegen/Program/TablePrinter.h"
 #include "codegen/Emit/ScalarCode.h"
 #include "codegen/Program/RankPrinter.h"
+#include "codegen/Program/StageTables.h"
 #include "codegen/Program/StatePrinter.h"
 #include "codegen/Program/StepPrinter.h"
 #include "codegen/Program/SyncTables.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -148,6 +150,7 @@ LogicalResult TablePrinter::collect() {
         case spmd::Purpose::bucket:
         case spmd::Purpose::downcast:
         case spmd::Purpose::gathered:
+        case spmd::Purpose::mailbox:
         case spmd::Purpose::unreduced:
         case spmd::Purpose::temporary:
           continue;
@@ -156,13 +159,41 @@ LogicalResult TablePrinter::collect() {
           return failure();
       }
   }
-  // The runtime asks every rank for every tensor, each element of which is on
-  // one rank or is the same on several.
+  ModuleOp module = schedule.module;
+  if (auto order = module->getAttrOfType<ArrayAttr>(dist::kInputOrderAttr))
+    llvm::stable_sort(inputs, [&](Place a, Place b) {
+      return llvm::find(order, a.op.getNameAttr()) <
+             llvm::find(order, b.op.getNameAttr());
+    });
+
+  // Every rank follows the loss, the gradient norm and the loss scale.
+  auto isEverywhere = [&](const Place &place) {
+    spmd::BufferOp op = place.op;
+    if (op.getPurpose() == spmd::Purpose::variable)
+      return llvm::any_of(
+          ArrayRef<StringRef>{nn::kLossScaleAttr, nn::kUnscaleAttr},
+          [&](StringRef key) {
+            auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(key);
+            return symbol && symbol.getValue() == op.getName();
+          });
+    return llvm::any_of(results, [&](const auto &entry) {
+      return entry.first == "step" && &entry.second == &place;
+    });
+  };
+
+  // Each element of a tensor is on one rank, or is the same on several.
   auto check = [&](const Place &place) -> LogicalResult {
-    spmd::ClassOp missing;
+    // A tensor of some stages is in all classes of their pipeline ranks.
+    llvm::SmallDenseSet<int64_t> holders;
     for (auto [classOp, offset] :
          llvm::zip_equal(schedule.classes, place.offsets))
-      if (offset == -1 && !missing && !spmd::ClassOp(classOp).getServers())
+      if (offset != -1 || isEverywhere(place))
+        holders.insert(spmd::ClassOp(classOp).getPipeRank());
+    spmd::ClassOp missing;
+    for (auto [each, offset] : llvm::zip_equal(schedule.classes, place.offsets))
+      if (spmd::ClassOp classOp = each; offset == -1 && !missing &&
+                                        !classOp.getServers() &&
+                                        holders.contains(classOp.getPipeRank()))
         missing = classOp;
     spmd::BufferOp op = place.op;
     for (const Cut &cut :
@@ -186,7 +217,6 @@ LogicalResult TablePrinter::collect() {
   for (const auto &[phase, place] : results)
     if (failed(check(place)))
       return failure();
-  ModuleOp module = schedule.module;
   for (auto op : module.getOps<nn::VariableOp>())
     if (auto it = variables.find(op.getSymName()); it != variables.end())
       if (failed(check(it->second)))
@@ -301,11 +331,16 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
      << "  p.name = " << stringLiteral(name) << ";\n"
      << "  p.target = " << stringLiteral(target) << ";\n";
   std::vector<std::string> axes;
-  for (auto [axis, size] :
-       llvm::zip_equal(schedule.grid.getAxes(), schedule.grid.getSizes()))
+  for (auto [i, axis, size] :
+       llvm::enumerate(schedule.grid.getAxes(), schedule.grid.getSizes())) {
+    std::string on;
+    if (schedule.grid.isRagged() && !schedule.grid.getOn()[i].empty())
+      on = ", /*on=*/" + braces(schedule.grid.getOn()[i].asArrayRef());
     axes.push_back("{" + stringLiteral(axis.getValue()) + ", " +
-                   std::to_string(size) + "}");
+                   std::to_string(size) + on + "}");
+  }
   printList(os, "  p.grid = {", axes, "};", 12);
+  printStageTables(os, schedule);
   os << "  p.globalBatch = " << batch.getInt() << ";\n";
   std::vector<std::string> numbers;
   for (int c : schedule.classOfRank)

@@ -109,7 +109,8 @@ public:
   explicit StoredWeights(WeightLinks &links) : links(links) {}
 
   /// Returns the link to the variable's file and its key there, or null.
-  Json placeOf(nn::VariableOp op) {
+  Json placeOf(const ProgramVariable &variable) {
+    nn::VariableOp op = variable.op;
     auto file = dyn_cast<nn::FileAttr>(op.getInitial());
     if (!file || file.getTransposed() ||
         !file.getPath().ends_with(".safetensors"))
@@ -124,7 +125,9 @@ public:
         ArrayRef(found->second.shape) != type.getShape() ||
         found->second.type != nn::safetensorsType(type.getElementType()))
       return nullptr;
-    links[header.link] = header.path;
+    links[header.link].path = header.path;
+    if (variable.isInArena)
+      links[header.link].variables.push_back(op);
     return Json::array({header.link, found->second.name});
   }
 
@@ -250,7 +253,7 @@ LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
     // The codes and the scales of a quantised weight share its name.
     if (!variable.needsFile() || !names.insert(variable.name()).second)
       continue;
-    if (Json place = stored.placeOf(variable.op); !place.is_null()) {
+    if (Json place = stored.placeOf(variable); !place.is_null()) {
       linked[variable.name().str()] = place;
       continue;
     }

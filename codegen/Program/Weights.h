@@ -35,9 +35,16 @@
 
 namespace partita::codegen {
 
-/// The files of pretrained weights that a program reads where they lie: for
-/// each link in its folder, the absolute path of the file.
-using WeightLinks = std::map<std::string, std::string>;
+/// A file of pretrained weights that a program reads where it lies.
+struct WeightLink {
+  /// An absolute path.
+  std::string path;
+  /// The variables that ranks load from it.
+  std::vector<nn::VariableOp> variables;
+};
+
+/// By the name of the link in the program's folder.
+using WeightLinks = std::map<std::string, WeightLink>;
 
 /// Writes the variables that need a file to `os`, or, if they lie in a
 /// safetensors file, their places there and that file to `links`. Relative

@@ -8,18 +8,68 @@
 #include "base/Grid.h"
 
 #include <algorithm>
-#include <utility>
+#include <numeric>
 
 using namespace partita;
+
+/// The size of an axis for the ranks with index `first` on the first axis.
+static int sizeOfAxisAt(const GridAxis &axis, int first) {
+  bool exists =
+      axis.on.empty() || std::count(axis.on.begin(), axis.on.end(), first) > 0;
+  return exists ? axis.size : 1;
+}
+
+/// The number of those ranks.
+static int countRanksAt(const std::vector<GridAxis> &grid, int first) {
+  int ranks = 1;
+  for (std::size_t axis = 1; axis < grid.size(); ++axis)
+    ranks *= sizeOfAxisAt(grid[axis], first);
+  return ranks;
+}
+
+static bool isRagged(const std::vector<GridAxis> &grid) {
+  return std::any_of(grid.begin(), grid.end(),
+                     [](const GridAxis &axis) { return !axis.on.empty(); });
+}
+
+int partita::countRanks(const std::vector<GridAxis> &grid) {
+  if (grid.empty())
+    return 1;
+  if (!isRagged(grid))
+    return grid.front().size * countRanksAt(grid, 0);
+  int ranks = 0;
+  for (int first = 0; first < grid.front().size; ++first)
+    ranks += countRanksAt(grid, first);
+  return ranks;
+}
 
 std::vector<int> partita::coordinatesOf(const std::vector<GridAxis> &grid,
                                         int rank) {
   std::vector<int> coordinates(grid.size());
+  int first = 0;
+  if (isRagged(grid))
+    while (rank >= countRanksAt(grid, first))
+      rank -= countRanksAt(grid, first++);
   for (std::size_t axis = grid.size(); axis-- > 0;) {
-    coordinates[axis] = rank % grid[axis].size;
-    rank /= grid[axis].size;
+    int size = sizeOfAxisAt(grid[axis], first);
+    coordinates[axis] = rank % size + (axis == 0 ? first : 0);
+    rank /= size;
   }
   return coordinates;
+}
+
+int partita::pipeRankOf(const Program &program, int rank) {
+  return program.placement.empty() ? 0 : coordinatesOf(program.grid, rank)[0];
+}
+
+std::vector<int> partita::ranksByDevice(const Program &program) {
+  std::vector<int> ranks(program.ranks());
+  std::iota(ranks.begin(), ranks.end(), 0);
+  if (program.devices.size() == ranks.size())
+    std::stable_sort(ranks.begin(), ranks.end(), [&](int a, int b) {
+      return program.devices[a] < program.devices[b];
+    });
+  return ranks;
 }
 
 std::vector<int>
@@ -46,15 +96,16 @@ std::vector<int> partita::groupOf(const std::vector<GridAxis> &grid, int rank,
 
 std::vector<int> partita::groupAlong(const std::vector<GridAxis> &grid,
                                      int rank, const std::vector<int> &axes) {
-  std::vector<int> members = {rank}, mine = coordinatesOf(grid, rank);
-  for (int axis : axes) {
-    int stride = 1;
-    for (std::size_t inner = axis + 1; inner < grid.size(); ++inner)
-      stride *= grid[inner].size;
-    for (int member : std::exchange(members, {}))
-      for (int index = 0; index < grid[axis].size; ++index)
-        members.push_back(member + (index - mine[axis]) * stride);
-  }
+  auto placeOutside = [&](int of) {
+    std::vector<int> coordinates = coordinatesOf(grid, of);
+    for (int axis : axes)
+      coordinates[axis] = 0;
+    return coordinates;
+  };
+  std::vector<int> members, mine = placeOutside(rank);
+  for (int other = 0, ranks = countRanks(grid); other < ranks; ++other)
+    if (placeOutside(other) == mine)
+      members.push_back(other);
   return members;
 }
 

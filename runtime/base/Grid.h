@@ -12,8 +12,17 @@
 
 namespace partita {
 
+/// The number of ranks in a grid.
+int countRanks(const std::vector<GridAxis> &grid);
+
 /// The index of a rank on each axis of the grid.
 std::vector<int> coordinatesOf(const std::vector<GridAxis> &grid, int rank);
+
+/// The pipeline rank of a worker; 0 without stages.
+int pipeRankOf(const Program &program, int rank);
+
+/// For each process of a job, in the order of their devices, its rank.
+std::vector<int> ranksByDevice(const Program &program);
 
 /// The places of the named axes in the grid, ascending. Throws `Error` for an
 /// axis that it does not have.
@@ -24,7 +33,8 @@ std::vector<int> axisIndices(const std::vector<GridAxis> &grid,
 /// only, ascending. Throws `Error` for an axis that the grid does not have.
 std::vector<int> groupOf(const std::vector<GridAxis> &grid, int rank,
                          std::initializer_list<const char *> axes);
-/// The same for the ascending places of axes.
+/// The same for the ascending places of axes. The groups of a ragged grid may
+/// differ in size.
 std::vector<int> groupAlong(const std::vector<GridAxis> &grid, int rank,
                             const std::vector<int> &axes);
 

@@ -10,6 +10,8 @@
 #include "base/ServerGroups.h"
 #include "base/StepBatches.h"
 
+#include <set>
+
 using namespace partita;
 
 namespace {
@@ -22,6 +24,7 @@ public:
 
   void run() {
     classes = program.arenaBytes.size();
+    checkStages();
     if (static_cast<int>(program.classOfRank.size()) != program.ranks())
       fail("classOfRank has " + std::to_string(program.classOfRank.size()) +
            " entries, expected one for each of " +
@@ -37,12 +40,16 @@ public:
     for (const Input &input : program.inputs)
       checkSamples(input.tensor);
     for (const Variable &variable : program.variables)
-      check(variable.tensor, isServed(variable));
+      check(variable.tensor, isServed(variable) ? On::anyRanks : On::stages);
     for (const ServedVariable &served : program.served)
       check(served);
     for (const Tensor &gradient : program.gradients)
       check(gradient);
-    check(program.loss);
+    check(program.loss, On::allWorkers);
+    for (const auto &figure :
+         {program.gradientNorm, program.lossScale, program.unscale})
+      if (figure)
+        check(*figure, On::allWorkers);
     for (const auto &result :
          {program.evalLoss, program.evalCorrect, program.evalWeights})
       if (result)
@@ -52,9 +59,31 @@ public:
   }
 
 private:
+  /// Who has a tile of a tensor. A stage's tensor is on all ranks of some
+  /// pipeline ranks.
+  enum class On { allWorkers, stages, anyRanks };
+
   [[noreturn]] void fail(const std::string &what) const {
     throw Error("the tables of program '" + program.name +
                 "' contradict each other: " + what);
+  }
+
+  void checkStages() const {
+    int pipeRanks = program.grid.empty() ? 0 : program.grid.front().size;
+    auto areInPipeline = [&](const std::vector<int> &places) {
+      return std::all_of(places.begin(), places.end(), [&](int place) {
+        return place >= 0 && place < pipeRanks;
+      });
+    };
+    if (!areInPipeline(program.placement))
+      fail("a stage lies outside the first axis of the grid");
+    for (const GridAxis &axis : program.grid)
+      if (!axis.on.empty() &&
+          (program.placement.empty() || &axis == &program.grid.front() ||
+           !areInPipeline(axis.on)))
+        fail("the axis '" + axis.name + "' is on unknown pipeline ranks");
+    if (!program.work.empty() && program.work.size() != classes)
+      fail("work needs a number for each rank class");
   }
 
   void checkSamples(const Tensor &tensor) const {
@@ -130,7 +159,7 @@ private:
            std::to_string(rank));
   }
 
-  void check(const Tensor &tensor, bool isElsewhere = false) const {
+  void check(const Tensor &tensor, On on = On::stages) const {
     if (tensor.offsets.size() != classes)
       fail("'" + tensor.name + "' has " +
            std::to_string(tensor.offsets.size()) +
@@ -143,10 +172,19 @@ private:
       fail(complaint);
     if (tensor.bucket >= 0)
       checkBucket(tensor);
+    std::set<int> holders;
+    for (int rank = 0; rank < program.workers(); ++rank)
+      if (hasTile(program, tensor, rank))
+        holders.insert(pipeRankOf(program, rank));
     for (int rank = 0; rank < program.workers(); ++rank) {
       LocalShard shard = shardOf(program, tensor, rank);
-      if (shard.offset != -1 || !isElsewhere)
+      if (hasTile(program, tensor, rank))
         checkPlace(tensor, shard.offset, shard.range.size(), rank);
+      else if (on == On::allWorkers ||
+               (on == On::stages &&
+                (holders.empty() || holders.count(pipeRankOf(program, rank)))))
+        fail("'" + tensor.name + "' lies outside the arena of rank " +
+             std::to_string(rank));
     }
   }
 

@@ -11,15 +11,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "partita/tables.h"
+#include "base/Grid.h"
 
 using namespace partita;
 
-int Program::workers() const {
-  int ranks = 1;
-  for (const GridAxis &axis : grid)
-    ranks *= axis.size;
-  return ranks;
-}
+int Program::workers() const { return countRanks(grid); }
 
 Tensor partita::tensor(const Program &p, const char *name, DType type,
                        std::initializer_list<std::int64_t> dims,

@@ -73,6 +73,13 @@ bool partita::ownsTile(const Program &program, const Tensor &tensor, int rank) {
   if (!hasTile(program, tensor, rank))
     return false;
   std::vector<int> coordinates = coordinatesOf(program.grid, rank);
+  if (!program.placement.empty()) {
+    // What several pipeline ranks hold belongs to the first of them.
+    int first = 0;
+    while (tensor.offsets[program.classOfRank[first]] < 0)
+      ++first;
+    coordinates[0] -= pipeRankOf(program, first);
+  }
   for (const Split &split : tensor.splits)
     for (int axis : split.axes)
       coordinates[axis] = 0;
@@ -108,6 +115,8 @@ static Range ownedOf(const Program &program, const ShardedBucket &bucket,
 LocalShard partita::shardOf(const Program &program, const Tensor &tensor,
                             int worker) {
   int rankClass = program.classOfRank[worker];
+  if (tensor.offsets[rankClass] < 0)
+    return {worker, 0, {}};
   LocalShard shard{worker,
                    tensor.offsets[rankClass],
                    {0, tileOf(program, tensor, worker).elements()}};

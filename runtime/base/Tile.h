@@ -67,7 +67,7 @@ struct LocalShard {
   Range range;
 };
 
-/// What a worker holds of a tensor.
+/// What a worker holds of a tensor; an empty range where it has no tile.
 LocalShard shardOf(const Program &program, const Tensor &tensor, int worker);
 
 /// What a rank holds of a variable. A server has a shard for each group that it

@@ -9,8 +9,10 @@ partita_add_runtime_library(PartitaRuntimeCheckpoint
   Chunks.cpp
   HostState.cpp
   Index.cpp
+  Pieces.cpp
   ReplicaFile.cpp
   Saver.cpp
+  SharedWriter.cpp
   Snapshot.cpp
   SnapshotLink.cpp
   Store.cpp

@@ -48,20 +48,16 @@ bool HostState::has(const Tensor &tensor) const {
   return found != entries.end() && &found->second.tensor == &tensor;
 }
 
-void HostState::write(const Tensor &tensor, std::int64_t step,
-                      SafetensorsWriter &writer,
-                      const std::function<void()> &meanwhile) const {
+void HostState::write(
+    const Tensor &tensor, std::int64_t step,
+    const std::function<void(const std::byte *, std::size_t)> &take) const {
   const Entry &entry = entries.at(tensor.name);
   if (entry.increment > 0) {
     std::uint64_t count = 0;
     entry.value.array.read(0, 1, DType::i64,
                            reinterpret_cast<std::byte *>(&count));
     count += std::uint64_t(step - entry.step) * std::uint64_t(entry.increment);
-    return writer.append(&count, sizeof(count));
+    return take(reinterpret_cast<const std::byte *>(&count), sizeof(count));
   }
-  entry.value.stream(tensor.type,
-                     [&](const std::byte *data, std::size_t bytes) {
-                       writer.append(data, bytes);
-                       meanwhile();
-                     });
+  entry.value.stream(tensor.type, take);
 }

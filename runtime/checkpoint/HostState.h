@@ -31,10 +31,11 @@ public:
   void annotate(SafetensorsWriter &writer) const;
   /// True for the results of `tensors`.
   bool has(const Tensor &tensor) const;
-  /// Appends the value that a tensor has after `step` steps of the whole run.
-  /// Calls `meanwhile` after each piece.
-  void write(const Tensor &tensor, std::int64_t step, SafetensorsWriter &writer,
-             const std::function<void()> &meanwhile) const;
+  /// Hands `take` the value that a tensor has after `step` steps of the whole
+  /// run, piece by piece.
+  void
+  write(const Tensor &tensor, std::int64_t step,
+        const std::function<void(const std::byte *, std::size_t)> &take) const;
 
 private:
   struct Entry {

@@ -23,18 +23,35 @@ static constexpr JsonLimits kIndexLimits = {8, 1 << 16};
 /// Sums of counts stay far from overflow.
 static constexpr std::int64_t kLargestCount = std::int64_t(1) << 53;
 
+struct Checksummer::State {
+  XXH3_state_t hash{};
+  std::int64_t bytes = 0;
+};
+
+Checksummer::Checksummer() : state(std::make_unique<State>()) {
+  XXH3_64bits_reset(&state->hash);
+}
+
+Checksummer::~Checksummer() = default;
+
+void Checksummer::add(const void *data, std::size_t bytes) {
+  XXH3_64bits_update(&state->hash, data, bytes);
+  state->bytes += static_cast<std::int64_t>(bytes);
+}
+
+FileChecksum Checksummer::result() const {
+  return {state->bytes, hexOf(XXH3_64bits_digest(&state->hash))};
+}
+
 FileChecksum partita::checksumOfFile(const std::string &path) {
   constexpr std::size_t kWindow = 8 << 20;
   MappedFile file(path);
-  XXH3_state_t state{};
-  XXH3_64bits_reset(&state);
+  Checksummer sum;
   for (std::size_t at = 0; at < file.size(); at += kWindow) {
-    XXH3_64bits_update(&state, file.data() + at,
-                       std::min(kWindow, file.size() - at));
+    sum.add(file.data() + at, std::min(kWindow, file.size() - at));
     file.evict();
   }
-  return {static_cast<std::int64_t>(file.size()),
-          hexOf(XXH3_64bits_digest(&state))};
+  return sum.result();
 }
 
 std::vector<std::string> CheckpointIndex::tensorFiles() const {

@@ -17,6 +17,7 @@
 
 #include <array>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string_view>
 
@@ -53,6 +54,19 @@ struct FileChecksum {
   std::int64_t bytes = 0;
   /// XXH3 with 64 bits, in hexadecimal.
   std::string hash;
+};
+
+/// The checksum of the bytes that are added, however they are divided.
+class Checksummer {
+public:
+  Checksummer();
+  ~Checksummer();
+  void add(const void *data, std::size_t bytes);
+  FileChecksum result() const;
+
+private:
+  struct State;
+  std::unique_ptr<State> state;
 };
 
 FileChecksum checksumOfFile(const std::string &path);

@@ -95,22 +95,12 @@ static Dims storedDims(const Program &program, const Tensor &tensor) {
   return dims;
 }
 
-void ReplicaFile::write(const Program &program, const ReplicaReader &read,
-                        const std::string &path) {
-  std::vector<const Tensor *> tensors = changingVariables(program);
+SafetensorsWriter ReplicaFile::announce(const Program &program) {
   SafetensorsWriter writer;
-  for (const Tensor *tensor : tensors)
+  for (const Tensor *tensor : changingVariables(program))
     writer.announce(tensor->name, tensor->type, storedDims(program, *tensor));
   writer.note("producer", "partita");
-  writer.begin(path);
-  std::vector<std::byte> buffer(kChunkBytes);
-  for (const Tensor *tensor : tensors)
-    for (int replica = 0; replica < countReplicas(program); ++replica)
-      for (Range chunk : chunksOf(*tensor)) {
-        read(replica, *tensor, chunk, buffer.data());
-        writer.append(buffer.data(), chunk.size() * sizeOf(tensor->type));
-      }
-  writer.commit(/*syncs=*/false);
+  return writer;
 }
 
 ReplicaFile::ReplicaFile(const Program &program, const std::string &path)

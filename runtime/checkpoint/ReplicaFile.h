@@ -42,8 +42,9 @@ void readAverage(const Program &program, const ReplicaReader &read,
 
 class ReplicaFile {
 public:
-  static void write(const Program &program, const ReplicaReader &read,
-                    const std::string &path);
+  /// Returns a writer that expects each of `changingVariables` in turn, once
+  /// for each replica.
+  static SafetensorsWriter announce(const Program &program);
 
   /// Throws `Error` if the file does not fit the program.
   ReplicaFile(const Program &program, const std::string &path);

@@ -8,6 +8,7 @@
 #include "checkpoint/Saver.h"
 
 #include "base/Clock.h"
+#include "base/Replicas.h"
 #include "base/Signals.h"
 #include "checkpoint/TensorFiles.h"
 
@@ -26,7 +27,17 @@ static bool isBeingKilled() {
 Saver::Saver(const Program &program, Snapshot snapshot, World &world,
              Beacon &beacon, Targets targets)
     : program(program), snapshot(std::move(snapshot)), world(world),
-      link(this->snapshot, beacon), targets(std::move(targets)) {
+      shared(program, this->snapshot, world.rank, targets.hasLauncher),
+      link(this->snapshot, beacon,
+           [this](const std::string &order,
+                  const std::function<void()> &meanwhile) {
+             return shared.obey(order, [&] {
+               meanwhile();
+               ++progress;
+             });
+           }),
+      targets(std::move(targets)),
+      sharesFiles(this->targets.sharesFiles && this->snapshot.isSharded()) {
   this->snapshot.allocate();
   thread = std::thread(world.rank == 0 ? &Saver::runWriter : &Saver::runServer,
                        this);
@@ -70,9 +81,12 @@ void Saver::restore(const Rank &rank) {
 }
 
 void Saver::startCheckpoint(const RunState &now) {
+  // The threads of other ranks may be writing already, and hold their locks.
+  if (world.rank != 0)
+    return;
   std::lock_guard<std::mutex> lock(mutex);
   state = now;
-  isCheckpointDue = world.rank == 0;
+  isCheckpointDue = true;
   changed.notify_all();
 }
 
@@ -80,6 +94,11 @@ std::string Saver::finish(const RunState &now) {
   std::lock_guard<std::mutex> lock(mutex);
   state = now;
   return world.rank == 0 ? writeAll(isBeingKilled()) : "";
+}
+
+int Saver::writers() {
+  std::lock_guard<std::mutex> lock(mutex);
+  return shared.writers();
 }
 
 void Saver::rescue() noexcept {
@@ -162,34 +181,79 @@ void Saver::read(int replica, const Tensor &tensor, Range chunk,
   ++progress;
 }
 
-void Saver::writeTensors(const std::vector<const Tensor *> &tensors,
-                         const HostState &host, const std::string &path,
-                         bool syncs,
-                         const std::optional<ReplicaFile> &written) {
+void Saver::advance() {
+  link.poll();
+  ++progress;
+}
+
+FileChecksum Saver::writeFileOf(SafetensorsWriter writer,
+                                const SharedWriter::File &file,
+                                const std::optional<ReplicaFile> &written) {
+  // No rank has a part of an average.
+  if (sharesFiles && std::none_of(file.entries.begin(), file.entries.end(),
+                                  [](const FileEntry &entry) {
+                                    return entry.replica == kAverage;
+                                  })) {
+    if (auto checksum = shared.write(file, link, [this] { advance(); }))
+      return *checksum;
+    sharesFiles = false;
+  }
   auto readReplica = [&](int replica, const Tensor &tensor, Range chunk,
                          std::byte *out) {
     if (!written || !written->has(tensor))
       return read(replica, tensor, chunk, out);
-    link.poll();
     written->read(replica, tensor, chunk, out);
-    ++progress;
+    advance();
   };
-  SafetensorsWriter writer = beginTensorFile(program, tensors, "", path, host);
+  writer.begin(file.path);
   std::vector<std::byte> buffer(kChunkBytes);
-  for (const Tensor *tensor : tensors) {
-    if (host.has(*tensor)) {
-      host.write(*tensor, state.value_or(RunState()).step, writer, [this] {
-        link.poll();
-        ++progress;
-      });
+  for (auto [tensor, replica] : file.entries) {
+    if (file.host.has(*tensor)) {
+      file.host.write(*tensor, file.step,
+                      [&](const std::byte *data, std::size_t bytes) {
+                        writer.append(data, bytes);
+                        advance();
+                      });
       continue;
     }
     for (Range chunk : chunksOf(*tensor)) {
-      readAverage(program, readReplica, *tensor, chunk, buffer.data());
+      if (replica == kAverage)
+        readAverage(program, readReplica, *tensor, chunk, buffer.data());
+      else
+        read(replica, *tensor, chunk, buffer.data());
       writer.append(buffer.data(), chunk.size() * sizeOf(tensor->type));
     }
   }
-  writer.commit(syncs);
+  writer.commit(file.syncs);
+  return {};
+}
+
+FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
+                                 const HostState &host, const std::string &path,
+                                 bool isUrgent, bool syncs,
+                                 const std::optional<ReplicaFile> &written) {
+  SafetensorsWriter writer = announceTensors(program, tensors, "", host);
+  SharedWriter::File file{path,
+                          writer.header(),
+                          {},
+                          host,
+                          state.value_or(RunState()).step,
+                          isUrgent,
+                          syncs};
+  for (const Tensor *tensor : tensors)
+    file.entries.push_back({tensor, countReplicas(program) > 1 ? kAverage : 0});
+  return writeFileOf(std::move(writer), file, written);
+}
+
+FileChecksum Saver::writeReplicas(const std::string &path, bool isUrgent) {
+  SafetensorsWriter writer = ReplicaFile::announce(program);
+  const HostState nothing;
+  SharedWriter::File file{path,     writer.header(), {}, nothing, /*step=*/0,
+                          isUrgent, /*syncs=*/false};
+  for (const Tensor *tensor : changingVariables(program))
+    for (int replica = 0; replica < countReplicas(program); ++replica)
+      file.entries.push_back({tensor, replica});
+  return writeFileOf(std::move(writer), file, std::nullopt);
 }
 
 /// Gives a second folder the parameters of one, if they share a file system.
@@ -206,27 +270,25 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
     return "";
   CheckpointIndex index = targets.index;
   index.state = *state;
+  auto write = [&](const std::string &folder, CheckpointIndex &of) {
+    std::optional<ReplicaFile> replicas;
+    if (of.hasReplicas()) {
+      std::string path = joinPath(folder, kReplicasFile);
+      of.files[kReplicasFile] = writeReplicas(path, isUrgent);
+      replicas.emplace(program, path);
+    }
+    of.files[kParametersFile] = writeTensors(
+        modelVariables(program, targets.host), targets.host,
+        joinPath(folder, kParametersFile), isUrgent, /*syncs=*/false, replicas);
+    // There may be no time for the rest.
+    if (isUrgent && !targets.folder.empty())
+      linkParameters(folder, targets.folder);
+    of.files[kOptimizerFile] = writeTensors(
+        variablesOf(program, {Role::optimizer}), HostState(),
+        joinPath(folder, kOptimizerFile), isUrgent, /*syncs=*/false, replicas);
+  };
   try {
-    targets.store->add(index, isUrgent, [&](const std::string &folder) {
-      std::optional<ReplicaFile> replicas;
-      if (index.hasReplicas()) {
-        std::string path = joinPath(folder, kReplicasFile);
-        ReplicaFile::write(
-            program,
-            [this](int replica, const Tensor &tensor, Range chunk,
-                   std::byte *out) { read(replica, tensor, chunk, out); },
-            path);
-        replicas.emplace(program, path);
-      }
-      writeTensors(modelVariables(program, targets.host), targets.host,
-                   joinPath(folder, kParametersFile),
-                   /*syncs=*/false, replicas);
-      // There may be no time for the rest.
-      if (isUrgent && !targets.folder.empty())
-        linkParameters(folder, targets.folder);
-      writeTensors(variablesOf(program, {Role::optimizer}), HostState(),
-                   joinPath(folder, kOptimizerFile), /*syncs=*/false, replicas);
-    });
+    targets.store->add(index, isUrgent, write);
   } catch (const std::exception &error) {
     return "no checkpoint of step " + std::to_string(index.state.step) + ": " +
            error.what();
@@ -245,6 +307,7 @@ std::string Saver::writeAll(bool isUrgent) {
       makeFolder(targets.folder);
       std::string path = joinPath(targets.folder, kParametersFile);
       writeTensors(modelVariables(program, targets.host), targets.host, path,
+                   isUrgent,
                    /*syncs=*/!isUrgent);
       if (isUrgent)
         syncFile(path);

@@ -5,17 +5,17 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// A thread of rank 0 writes the latest snapshot while training goes on, and the
-// threads of the other ranks send it their shards. It also writes unasked when
-// the job is about to be killed, as a step may take longer than is left.
+// A thread of rank 0 saves the latest snapshot while training goes on, and the
+// threads of the other ranks write their shards or send them to it. It also
+// saves unasked when the job is about to be killed, as a step may take longer
+// than is left.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_RUNTIME_CHECKPOINT_SAVER_H
 #define PARTITA_RUNTIME_CHECKPOINT_SAVER_H
 
-#include "checkpoint/HostState.h"
-#include "checkpoint/SnapshotLink.h"
+#include "checkpoint/SharedWriter.h"
 #include "checkpoint/Store.h"
 
 #include <condition_variable>
@@ -35,6 +35,8 @@ public:
     std::string folder;
     bool hasLauncher;
     const HostState &host;
+    /// False if no other rank is to try to write to the files.
+    bool sharesFiles;
   };
 
   Saver(const Program &program, Snapshot snapshot, World &world, Beacon &beacon,
@@ -55,21 +57,35 @@ public:
   /// "".
   std::string finish(const RunState &now);
 
+  /// How many ranks have written to the last file; on rank 0, after `finish`.
+  int writers();
+
   /// For any thread, when the job has failed: returns when rank 0 has written
   /// the snapshot or cannot.
   void rescue() noexcept;
 
 private:
   using Rescue = SnapshotLink::Rescue;
+  static constexpr int kAverage = -1;
 
   void runWriter();
   void runServer();
   void read(int replica, const Tensor &tensor, Range chunk, std::byte *out);
-  /// Writes the average of the replicas. What `written` has is read from there
-  /// and not fetched again.
-  void writeTensors(const std::vector<const Tensor *> &tensors,
-                    const HostState &host, const std::string &path, bool syncs,
-                    const std::optional<ReplicaFile> &written = std::nullopt);
+  /// Answers other ranks, and shows that a write advances.
+  void advance();
+  /// Writes a file of `entries`, which `writer` has announced. Of the replica
+  /// kAverage, what `written` has is read from there and not fetched again.
+  /// Returns the file's checksum if that was computed, or an empty one.
+  FileChecksum writeFileOf(SafetensorsWriter writer,
+                           const SharedWriter::File &file,
+                           const std::optional<ReplicaFile> &written);
+  /// The same for the average of the replicas.
+  FileChecksum
+  writeTensors(const std::vector<const Tensor *> &tensors,
+               const HostState &host, const std::string &path, bool isUrgent,
+               bool syncs,
+               const std::optional<ReplicaFile> &written = std::nullopt);
+  FileChecksum writeReplicas(const std::string &path, bool isUrgent);
   /// These two return what went wrong, or "".
   std::string writeCheckpoint(bool isUrgent);
   std::string writeAll(bool isUrgent);
@@ -78,8 +94,10 @@ private:
   const Program &program;
   Snapshot snapshot;
   World &world;
+  SharedWriter shared;
   SnapshotLink link;
   const Targets targets;
+  bool sharesFiles;
 
   /// Held by whoever uses the snapshot, the link or the files.
   std::mutex mutex;

@@ -15,10 +15,11 @@
 
 using namespace partita;
 
-/// The elements of a shard at `start` that its rank answers for.
-static Range ownedRange(const Program &program, const Tensor &tensor, int rank,
-                        const std::byte *start, Range held,
-                        const std::vector<OwnedShard> &owned) {
+/// The elements of a shard at `start` that its rank could save.
+static Range currentRange(const Program &program, const Variable &variable,
+                          int rank, const std::byte *start, Range held,
+                          const std::vector<OwnedShard> &owned) {
+  const Tensor &tensor = variable.tensor;
   auto indexOf = [&](const void *address) {
     return (static_cast<const std::byte *>(address) - start) /
            std::int64_t(sizeOf(tensor.type));
@@ -26,44 +27,69 @@ static Range ownedRange(const Program &program, const Tensor &tensor, int rank,
   for (const OwnedShard &shard : owned)
     if (shard.buffer <= start && start < shard.bufferEnd)
       return held.within({indexOf(shard.begin), indexOf(shard.end)});
-  return ownsTileOfReplica(program, tensor, rank) ? held : Range();
+  // Running statistics are few, and all come from one rank's samples.
+  bool isCurrent = variable.role == Role::state
+                       ? ownsTileOfReplica(program, tensor, rank)
+                       : hasTile(program, tensor, rank);
+  return isCurrent ? held : Range();
+}
+
+/// Returns what all ranks keep, given what this one holds.
+static std::vector<Piece> agreeOnPieces(const Program &program,
+                                        const std::vector<Piece> &mine,
+                                        Keeping keeping, World &world) {
+  std::vector<Piece> all;
+  for (const std::vector<std::byte> &list :
+       world.gather(mine.data(), mine.size() * sizeof(Piece)))
+    for (std::size_t at = 0; at < list.size(); at += sizeof(Piece))
+      std::memcpy(&all.emplace_back(), &list[at], sizeof(Piece));
+  all = dividePieces(program, all, keeping);
+  std::uint64_t count = all.size();
+  world.broadcast(&count, sizeof(count), /*root=*/0);
+  all.resize(count);
+  if (count > 0)
+    world.broadcast(all.data(), count * sizeof(Piece), /*root=*/0);
+  return all;
 }
 
 Snapshot::Snapshot(const Program &program, const Rank &rank,
-                   const std::vector<OwnedShard> &owned, World &world)
-    : program(program), device(rank.device) {
-  std::vector<Piece> mine;
+                   const std::vector<OwnedShard> &owned, Keeping keeping,
+                   World &world)
+    : program(program), device(rank.device), knowsAll(rank.index == 0) {
+  std::vector<LocalShard> shards;
+  std::vector<Piece> held;
   for (const Variable &variable : program.variables) {
     if (!isChanging(variable))
       continue;
-    const Tensor &tensor = variable.tensor;
-    auto width = std::int64_t(sizeOf(tensor.type));
-    for (LocalShard shard : shardsOf(program, tensor, rank.index)) {
-      const std::byte *start = rank.arena + shard.offset;
-      Range range =
-          ownedRange(program, tensor, rank.index, start, shard.range, owned);
+    for (LocalShard shard : shardsOf(program, variable.tensor, rank.index)) {
+      Range range = currentRange(program, variable, rank.index,
+                                 rank.arena + shard.offset, shard.range, owned);
       if (range.size() == 0)
         continue;
-      mine.push_back({&variable - program.variables.data(),
-                      std::int64_t(mine.size()), rank.index, shard.worker,
+      held.push_back({&variable - program.variables.data(),
+                      std::int64_t(shards.size()), rank.index, shard.worker,
                       range});
-      copies.push_back({start + (range.begin - shard.range.begin) * width,
-                        range.size() * width, copiedBytes});
-      copiedBytes += copies.back().bytes;
+      shards.push_back(shard);
     }
   }
-  for (const std::vector<std::byte> &list :
-       world.gather(mine.data(), mine.size() * sizeof(Piece)))
-    for (std::size_t at = 0; at < list.size(); at += sizeof(Piece)) {
-      Piece piece{};
-      std::memcpy(&piece, &list[at], sizeof(piece));
-      pieces.emplace(std::pair(replicaOf(program, piece.rank),
-                               &program.variables[piece.variable].tensor),
-                     piece);
-    }
-  std::int64_t hasPieces = rank.index > 0 && !mine.empty();
-  world.maximum(&hasPieces, 1);
-  sharded = hasPieces != 0;
+  std::vector<std::int64_t> counts(world.size);
+  for (const Piece &piece : agreeOnPieces(program, held, keeping, world)) {
+    const Tensor &tensor = program.variables[piece.variable].tensor;
+    if (piece.rank > 0)
+      keepers.insert(piece.rank);
+    if (knowsAll || piece.rank == rank.index)
+      pieces.emplace(std::pair(replicaOf(program, piece.rank), &tensor),
+                     Kept{piece.rank, counts[piece.rank]++,
+                          tileOf(program, tensor, piece.worker), piece.range});
+    if (piece.rank != rank.index)
+      continue;
+    const LocalShard &shard = shards[piece.shard];
+    auto width = std::int64_t(sizeOf(tensor.type));
+    copies.push_back({rank.arena + shard.offset +
+                          (piece.range.begin - shard.range.begin) * width,
+                      piece.range.size() * width, copiedBytes});
+    copiedBytes += copies.back().bytes;
+  }
 }
 
 void Snapshot::allocate() { memory.resize(copiedBytes); }
@@ -77,34 +103,44 @@ const std::byte *Snapshot::find(const Extent &extent) const {
   return &memory[copies[extent.piece].offset] + extent.offset;
 }
 
-void Snapshot::read(int replica, const Tensor &tensor, Range chunk,
-                    std::byte *out, const Fetch &fetch) const {
+std::vector<Snapshot::Part> Snapshot::partsOf(int replica, const Tensor &tensor,
+                                              Range chunk) const {
   auto width = std::int64_t(sizeOf(tensor.type));
   std::int64_t covered = 0;
+  std::vector<Part> parts;
   for (auto [it, end] = pieces.equal_range({replica, &tensor}); it != end;
        ++it) {
-    const Piece &piece = it->second;
-    Tile shard = tileOf(program, tensor, piece.worker);
-    Range range = rangeInShard(tensor.dims, shard, chunk).within(piece.range);
+    const Kept &piece = it->second;
+    Range range =
+        rangeInShard(tensor.dims, piece.tile, chunk).within(piece.range);
     if (range.size() == 0)
       continue;
     covered += range.size();
     Extent extent{piece.number, (range.begin - piece.range.begin) * width,
                   range.size() * width};
-    const std::byte *in =
-        piece.rank == 0 ? find(extent) : fetch(piece.rank, extent);
-    forRuns(
-        tensor.dims, shard,
-        [&](std::int64_t global, std::int64_t local, std::int64_t count) {
-          std::memcpy(out + (global - chunk.begin) * width,
-                      in + (local - range.begin) * width, count * width);
-        },
-        range.begin, range.end);
+    parts.push_back({piece.rank, extent, piece.tile, range});
   }
-  if (covered < chunk.size())
+  if (knowsAll && covered < chunk.size())
     throw Error(
         "a shard of '" + tensor.name +
         "' has no owner; this is a fault of the program, not of the data");
+  return parts;
+}
+
+void Snapshot::read(int replica, const Tensor &tensor, Range chunk,
+                    std::byte *out, const Fetch &fetch) const {
+  auto width = std::int64_t(sizeOf(tensor.type));
+  for (const Part &part : partsOf(replica, tensor, chunk)) {
+    const std::byte *in =
+        part.rank == 0 ? find(part.extent) : fetch(part.rank, part.extent);
+    forRuns(
+        tensor.dims, part.tile,
+        [&](std::int64_t global, std::int64_t local, std::int64_t count) {
+          std::memcpy(out + (global - chunk.begin) * width,
+                      in + (local - part.range.begin) * width, count * width);
+        },
+        part.range.begin, part.range.end);
+  }
 }
 
 /// `fetch` gives this rank each chunk, of which it keeps its shards if `keeps`.

@@ -5,19 +5,20 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Each rank copies the shards that it owns, so that the job holds the state of
-// each replica once. What is replicated belongs to the lowest rank: in a data
-// parallel job, rank 0 can save without the others.
+// Each rank copies its pieces, so that the job holds the state of each replica
+// once.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_RUNTIME_CHECKPOINT_SNAPSHOT_H
 #define PARTITA_RUNTIME_CHECKPOINT_SNAPSHOT_H
 
+#include "checkpoint/Pieces.h"
 #include "checkpoint/ReplicaFile.h"
 #include "partita/backend.h"
 
 #include <map>
+#include <set>
 
 namespace partita {
 
@@ -25,13 +26,15 @@ class Snapshot {
 public:
   /// All ranks make theirs together.
   Snapshot(const Program &program, const Rank &rank,
-           const std::vector<OwnedShard> &owned, World &world);
+           const std::vector<OwnedShard> &owned, Keeping keeping, World &world);
 
   /// Host memory that `allocate` takes on this rank.
   std::int64_t bytes() const { return copiedBytes; }
   void allocate();
   /// Whether ranks other than 0 have a part of it.
-  bool isSharded() const { return sharded; }
+  bool isSharded() const { return !keepers.empty(); }
+  /// Those ranks.
+  const std::set<int> &otherKeepers() const { return keepers; }
 
   /// Copies this rank's part; its streams are idle.
   void take();
@@ -42,6 +45,18 @@ public:
   };
   const std::byte *find(const Extent &extent) const;
 
+  /// What one rank has of a chunk: a range of a tile.
+  struct Part {
+    int rank;
+    Extent extent;
+    const Tile &tile;
+    Range range;
+  };
+  /// Returns the parts of a chunk of a replica's variable. Rank 0 knows those
+  /// of all ranks, and the others know their own.
+  std::vector<Part> partsOf(int replica, const Tensor &tensor,
+                            Range chunk) const;
+
   /// Gives the bytes of another rank, valid until the next call.
   using Fetch = std::function<const std::byte *(int rank, const Extent &)>;
   /// Assembles a chunk of a replica's variable, on rank 0.
@@ -49,10 +64,11 @@ public:
             const Fetch &fetch) const;
 
 private:
-  /// A range of the shard of `worker`, which is piece `number` of `rank`.
-  struct Piece {
-    std::int64_t variable, number;
-    int rank, worker;
+  /// A range of a tile, which is piece `number` of `rank`.
+  struct Kept {
+    int rank;
+    std::int64_t number;
+    Tile tile;
     Range range;
   };
   struct Copy {
@@ -66,9 +82,10 @@ private:
   std::vector<Copy> copies;
   std::int64_t copiedBytes = 0;
   std::vector<std::byte> memory;
-  bool sharded = false;
-  /// On rank 0, the pieces of all ranks, by replica and variable.
-  std::multimap<std::pair<int, const Tensor *>, Piece> pieces;
+  std::set<int> keepers;
+  const bool knowsAll;
+  /// By replica and variable.
+  std::multimap<std::pair<int, const Tensor *>, Kept> pieces;
 };
 
 /// Gives every rank its shards of `tensors`, which rank 0 reads. All ranks call

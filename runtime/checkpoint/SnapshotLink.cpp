@@ -60,9 +60,10 @@ std::vector<std::unique_ptr<Beacon>> partita::makeThreadBeacons(int ranks) {
   return beacons;
 }
 
-SnapshotLink::SnapshotLink(const Snapshot &snapshot, Beacon &beacon)
+SnapshotLink::SnapshotLink(const Snapshot &snapshot, Beacon &beacon, Obey obey)
     : snapshot(snapshot), beacon(beacon),
-      message(sizeof(Header) + (snapshot.isSharded() ? kChunkBytes : 0)) {}
+      message(sizeof(Header) + (snapshot.isSharded() ? kChunkBytes : 0)),
+      obey(std::move(obey)) {}
 
 void SnapshotLink::advance(Rescue to) {
   Rescue from = stage;
@@ -79,6 +80,83 @@ void SnapshotLink::send(int rank, Kind kind, const Snapshot::Extent &extent) {
   std::memcpy(message.data(), &header, sizeof(header));
   std::memcpy(&message[sizeof(header)], snapshot.find(extent), extent.bytes);
   beacon.send(rank, message.data(), sizeof(header) + extent.bytes);
+}
+
+void SnapshotLink::sendText(int rank, Kind kind, const std::string &text) {
+  Header header{kind, ordered, {0, 0, std::int64_t(text.size())}, stage};
+  std::string bytes(reinterpret_cast<const char *>(&header), sizeof(header));
+  bytes += text;
+  beacon.send(rank, bytes.data(), bytes.size());
+}
+
+void SnapshotLink::handleOrder(int sender, const Header &header) {
+  constexpr double kSecondsBetweenSigns = 0.3;
+  std::string text(reinterpret_cast<const char *>(message.data()) +
+                       sizeof(Header),
+                   header.extent.bytes);
+  if (header.kind != Kind::order) {
+    if (header.number != ordered)
+      return;
+    Progress &worker = workers[sender];
+    worker.heard = std::chrono::steady_clock::now();
+    worker.hasBegun = true;
+    if (header.kind == Kind::answer)
+      worker.answer = text;
+    return;
+  }
+  if (header.number > ordered) {
+    ordered = header.number;
+    auto told = std::chrono::steady_clock::now();
+    sendText(sender, Kind::busy, "");
+    latestText = obey(text, [&] {
+      if (secondsSince(told) < kSecondsBetweenSigns)
+        return;
+      sendText(sender, Kind::busy, "");
+      told = std::chrono::steady_clock::now();
+    });
+  }
+  sendText(sender, Kind::answer, latestText);
+}
+
+void SnapshotLink::give(std::string text) {
+  ++ordered;
+  latestText = std::move(text);
+  workers.clear();
+  for (int rank : snapshot.otherKeepers()) {
+    workers[rank] = {};
+    sendText(rank, Kind::order, latestText);
+  }
+}
+
+static Error silenceOf(int rank) {
+  return Error("rank " + std::to_string(rank) +
+               " holds a shard and does not answer");
+}
+
+std::map<int, std::string>
+SnapshotLink::collect(const std::function<void()> &meanwhile) {
+  for (auto &[rank, worker] : workers)
+    worker.heard = std::chrono::steady_clock::now();
+  std::map<int, std::string> answers;
+  while (answers.size() < workers.size()) {
+    if (!poll())
+      std::this_thread::sleep_for(std::chrono::microseconds(500));
+    meanwhile();
+    for (auto &[rank, worker] : workers) {
+      // After a failure a silent rank is likely its cause, but one that has
+      // begun may be waiting for its disk.
+      double limit = stage == Rescue::none ? 60 : worker.hasBegun ? 20 : 3;
+      if (worker.answer) {
+        answers[rank] = *worker.answer;
+      } else if (secondsSince(worker.heard) > limit) {
+        throw silenceOf(rank);
+      } else if (secondsSince(std::max(worker.heard, worker.asked)) > 0.5) {
+        sendText(rank, Kind::order, latestText);
+        worker.asked = std::chrono::steady_clock::now();
+      }
+    }
+  }
+  return answers;
 }
 
 bool SnapshotLink::poll() {
@@ -104,6 +182,11 @@ bool SnapshotLink::poll() {
     case Kind::tellStage:
       advance(header.stage);
       break;
+    case Kind::order:
+    case Kind::busy:
+    case Kind::answer:
+      handleOrder(sender, header);
+      break;
     }
   }
   return hasHeard;
@@ -123,6 +206,5 @@ const std::byte *SnapshotLink::fetch(int rank, const Snapshot::Extent &extent) {
         return &message[sizeof(Header)];
     }
   }
-  throw Error("rank " + std::to_string(rank) +
-              " holds a shard and does not answer");
+  throw silenceOf(rank);
 }

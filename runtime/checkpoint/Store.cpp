@@ -129,17 +129,17 @@ static void syncCheckpoint(const std::string &folder,
   syncFolder(folder);
 }
 
-void CheckpointStore::add(
-    CheckpointIndex index, bool isUrgent,
-    const std::function<void(const std::string &)> &writeTensors) {
+void CheckpointStore::add(CheckpointIndex index, bool isUrgent,
+                          const TensorWriter &writeTensors) {
   std::string target = pathOf(index.state.step);
   if (fileExists(target))
     return;
   try {
     makeFolder(scratch());
-    writeTensors(scratch());
+    writeTensors(scratch(), index);
     for (const std::string &name : index.tensorFiles())
-      index.files[name] = checksumOfFile(joinPath(scratch(), name));
+      if (index.files[name].hash.empty())
+        index.files[name] = checksumOfFile(joinPath(scratch(), name));
     writeFile(joinPath(scratch(), kIndexFile), dumpCheckpointIndex(index),
               /*syncs=*/false);
     if (!isUrgent)

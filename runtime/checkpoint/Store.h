@@ -49,12 +49,16 @@ public:
   /// or rotate away any that it does not descend from.
   void continueFrom(const CheckpointSearch &search);
 
+  /// Writes the tensor files into a directory, and adds those checksums to the
+  /// index that it has computed on the way.
+  using TensorWriter =
+      std::function<void(const std::string &folder, CheckpointIndex &index)>;
+
   /// Adds the checkpoint of a step unless it is there, then removes old ones.
-  /// `writeTensors` writes the tensor files into the directory that it gets. An
-  /// urgent one appears before it is synced, as the process may not live to see
-  /// that end.
+  /// An urgent one appears before it is synced, as the process may not live to
+  /// see that end.
   void add(CheckpointIndex index, bool isUrgent,
-           const std::function<void(const std::string &)> &writeTensors);
+           const TensorWriter &writeTensors);
 
   std::string pathOf(std::int64_t step) const;
 

@@ -37,9 +37,10 @@ std::vector<const Tensor *> partita::modelVariables(const Program &program,
   return tensors;
 }
 
-SafetensorsWriter partita::beginTensorFile(
-    const Program &program, const std::vector<const Tensor *> &tensors,
-    const std::string &prefix, const std::string &path, const HostState &host) {
+SafetensorsWriter
+partita::announceTensors(const Program &program,
+                         const std::vector<const Tensor *> &tensors,
+                         const std::string &prefix, const HostState &host) {
   SafetensorsWriter writer;
   for (const Tensor *tensor : tensors)
     writer.announce(prefix + tensor->name, tensor->type,
@@ -53,7 +54,6 @@ SafetensorsWriter partita::beginTensorFile(
                   [](const Variable &each) { return each.onnxName; }))
     writer.note("names", "module");
   host.annotate(writer);
-  writer.begin(path);
   return writer;
 }
 
@@ -111,9 +111,13 @@ CheckpointReader::CheckpointReader(const Program &program,
 
 void CheckpointReader::read(const Tensor &tensor, Range chunk,
                             std::byte *out) const {
-  const auto &[variable, array] = stored.at(&tensor);
   Tile whole{Dims(tensor.dims.size(), 0), tensor.dims};
-  readVariable(array, *variable, whole, chunk, out);
+  readTile(*stored.at(&tensor).first, whole, chunk, out);
+}
+
+void CheckpointReader::readTile(const Variable &variable, const Tile &tile,
+                                Range range, std::byte *out) const {
+  readVariable(stored.at(&variable.tensor).second, variable, tile, range, out);
   parameters->evict();
   optimizer->evict();
 }

@@ -27,11 +27,10 @@ std::vector<const Tensor *> variablesOf(const Program &program,
 std::vector<const Tensor *> modelVariables(const Program &program,
                                            const HostState &host);
 
-/// Begins a file of `tensors`, whose names get `prefix`.
-SafetensorsWriter beginTensorFile(const Program &program,
+/// Returns a writer for a file of `tensors`, whose names get `prefix`.
+SafetensorsWriter announceTensors(const Program &program,
                                   const std::vector<const Tensor *> &tensors,
                                   const std::string &prefix,
-                                  const std::string &path,
                                   const HostState &host);
 
 /// The tensors of a checkpoint, as the variables of a program.
@@ -42,6 +41,9 @@ public:
 
   /// A ChunkReader.
   void read(const Tensor &tensor, Range chunk, std::byte *out) const;
+  /// Writes a range of a tile of a variable.
+  void readTile(const Variable &variable, const Tile &tile, Range range,
+                std::byte *out) const;
   bool has(const Tensor &tensor) const { return stored.count(&tensor) > 0; }
 
   const std::shared_ptr<const WeightsFile> parameters;

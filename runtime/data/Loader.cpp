@@ -23,16 +23,19 @@ Loader::Loader(const Program &program, const DataSet &data, int rank,
                std::int64_t batches,
                std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
                Prefetch *prefetch, Reading reading, BatchGrouping grouping)
-    : data(data), batches(batches), idOf(std::move(idOf)), prefetch(prefetch),
+    : batches(batches), idOf(std::move(idOf)), prefetch(prefetch),
       reading(prefetch ? Reading::ahead : reading), grouping(grouping) {
   for (std::size_t i = 0; i < program.inputs.size(); ++i) {
     tiles.push_back(tileOf(program, program.inputs[i].tensor, rank));
     lastTiles.push_back(tileOf(program, lastInput(program, i), rank));
+    sources.push_back(hasTile(program, program.inputs[i].tensor, rank)
+                          ? data.sources[i].get()
+                          : nullptr);
   }
   for (Batch &slot : slots) {
     slot.inputs.resize(tiles.size());
     for (std::size_t i = 0; i < tiles.size(); ++i)
-      if (data.sources[i] && !prefetch && reading == Reading::ahead)
+      if (sources[i] && !prefetch && reading == Reading::ahead)
         slot.inputs[i].resize(tiles[i].elements() *
                               sizeOf(program.inputs[i].tensor.type));
   }
@@ -143,7 +146,7 @@ void Loader::read(std::int64_t index, const std::vector<std::byte *> &places) {
   std::vector<std::int64_t> rows;
   std::int64_t begin = -1, end = -1;
   for (std::size_t i = 0; i < tiles.size(); ++i) {
-    if (!data.sources[i])
+    if (!sources[i])
       continue;
     bool endsStep = grouping.perStep > 0 && (index + 1) % grouping.perStep == 0;
     const Tile &tile = endsStep ? lastTiles[i] : tiles[i];
@@ -155,6 +158,6 @@ void Loader::read(std::int64_t index, const std::vector<std::byte *> &places) {
       begin = first;
       end = last;
     }
-    data.sources[i]->read(rows, tile, places[i]);
+    sources[i]->read(rows, tile, places[i]);
   }
 }

@@ -92,7 +92,8 @@ private:
     return static_cast<int>((grouping.firstSlot + index) % 2);
   }
 
-  const DataSet &data;
+  /// Null for an input that was not asked for, or that other stages read.
+  std::vector<const SampleSource *> sources;
   std::int64_t batches;
   std::function<std::int64_t(std::int64_t, std::int64_t)> idOf;
   Prefetch *prefetch;

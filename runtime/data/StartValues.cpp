@@ -73,13 +73,19 @@ static void checkAdapters(const WeightsFile &file, const Program &program) {
   }
 }
 
-StartValues::StartValues(const Program &program, const std::string &weights)
+StartValues::StartValues(const Program &program, const std::string &weights,
+                         const VariableFilter &needs)
     : program(program) {
   if (!weights.empty()) {
-    chosen = WeightsFile::open(program, weightsFileOf(weights));
+    chosen = WeightsFile::open(program, weightsFileOf(weights), needs);
     checkAdapters(*chosen, program);
   }
   std::vector<const Variable *> variables = allVariables(program);
+  if (needs)
+    variables.erase(
+        std::remove_if(variables.begin(), variables.end(),
+                       [&](const Variable *each) { return !needs(*each); }),
+        variables.end());
   bool needsOwn = std::any_of(
       variables.begin(), variables.end(), [&](const Variable *each) {
         return !each->fill && !isPassedOn(*each) &&
@@ -91,7 +97,7 @@ StartValues::StartValues(const Program &program, const std::string &weights)
                 "' are missing, which the compiler wrote beside this program; "
                 "compile again or use --weights FILE");
   try {
-    own = WeightsFile::open(program, path);
+    own = WeightsFile::open(program, path, needs);
   } catch (const Error &) {
     // Otherwise the file only serves to tell what has changed.
     if (needsOwn)

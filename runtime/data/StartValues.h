@@ -18,8 +18,9 @@ public:
   /// Opens `weights` (the user's file or directory, may be empty) and, when
   /// that does not have everything, the file that came with the program. Throws
   /// one `Error` that lists every variable that is missing or has another
-  /// shape.
-  StartValues(const Program &program, const std::string &weights);
+  /// shape. It knows nothing of variables that this process does not need.
+  StartValues(const Program &program, const std::string &weights,
+              const VariableFilter &needs = {});
 
   /// Writes a range of a tile of the variable, dense and in its type.
   void read(const Variable &variable, const Tile &tile, Range range,

@@ -14,6 +14,7 @@ partita_add_runtime_library(PartitaRuntimeIO
   Json.cpp
   NpyFile.cpp
   NumberList.cpp
+  RangeFile.cpp
   Safetensors.cpp
   SafetensorsFormat.cpp
   WeightsFile.cpp

@@ -63,7 +63,7 @@ void SafetensorsWriter::announce(const std::string &name, DType type,
 
 void SafetensorsWriter::begin(const std::string &target) {
   path = target;
-  std::string text = safetensors::header(tensors, notes);
+  std::string text = header();
   file = std::make_unique<NewFile>(path);
   file->write(text.data(), text.size());
 }

@@ -56,6 +56,8 @@ public:
     notes[key] = text;
   }
 
+  /// Returns what precedes the bytes of the tensors.
+  std::string header() const { return safetensors::header(tensors, notes); }
   /// Creates the file and writes the header.
   void begin(const std::string &path);
   void append(const void *data, std::size_t bytes);

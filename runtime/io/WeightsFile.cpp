@@ -48,16 +48,20 @@ std::vector<const Variable *> partita::allVariables(const Program &program) {
   return all;
 }
 
-std::shared_ptr<const WeightsFile> WeightsFile::open(const Program &program,
-                                                     const std::string &path) {
+std::shared_ptr<const WeightsFile>
+WeightsFile::open(const Program &program, const std::string &path,
+                  const VariableFilter &needs) {
   auto file = std::make_shared<WeightsFile>();
   file->name = path;
   if (std::filesystem::path(path).extension() == ".json")
     file->readIndex();
   else
     file->readFile();
+  while (!needs && !file->links.empty())
+    file->follow(std::string(file->links.begin()->first));
   for (const Variable *variable : allVariables(program))
-    if (file->byVariable.count(nameInFiles(*variable)) == 0)
+    if ((!needs || needs(*variable)) &&
+        file->byVariable.count(nameInFiles(*variable)) == 0)
       if (std::optional<ArrayView> array = file->locate(program, *variable))
         file->byVariable[nameInFiles(*variable)] = *array;
   return file;
@@ -86,17 +90,20 @@ void WeightsFile::readFile() {
     digests[each.key()] = stringOrEmpty(each.value());
   for (const auto &each : linked.items())
     if (const Json &place = each.value(); place.is_array() && place.size() == 2)
-      link(each.key(), stringOrEmpty(place[0]), stringOrEmpty(place[1]));
+      links[each.key()] = {stringOrEmpty(place[0]), stringOrEmpty(place[1])};
 }
 
 void WeightsFile::readIndex() {
   const Json index = parseObject(MappedFile(name).text(), name);
   for (const auto &each : memberOf(index, "weight_map").items())
-    link(each.key(), stringOrEmpty(each.value()), each.key());
+    links[each.key()] = {stringOrEmpty(each.value()), each.key()};
 }
 
-void WeightsFile::link(const std::string &as, const std::string &file,
-                       const std::string &key) {
+void WeightsFile::follow(const std::string &as) {
+  auto link = links.extract(as);
+  if (!link)
+    return;
+  const auto &[file, key] = link.mapped();
   namespace fs = std::filesystem;
   fs::path relative = fs::path(file).lexically_normal();
   if (relative.empty() || relative.is_absolute() || *relative.begin() == "..")
@@ -119,6 +126,7 @@ void WeightsFile::link(const std::string &as, const std::string &file,
 
 const ArrayView *WeightsFile::take(const std::string &key) {
   taken.insert(key);
+  follow(key);
   auto found = arrays.find(key);
   return found == arrays.end() ? nullptr : &found->second;
 }

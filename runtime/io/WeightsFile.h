@@ -45,18 +45,25 @@ inline bool holdsFloats(const Variable &variable) {
 /// Returns the variables and the host variables.
 std::vector<const Variable *> allVariables(const Program &program);
 
+/// Says which variables a process needs. An empty function stands for all.
+using VariableFilter = std::function<bool(const Variable &)>;
+
 /// Safetensors files as the values of a program's variables. It knows the other
 /// names and forms under which a file may hold a variable.
 class WeightsFile : public std::enable_shared_from_this<WeightsFile> {
 public:
   /// `path` is a safetensors file, or the JSON index of a model in shards.
   /// Throws `Error` if it cannot be read, or if it has different values for the
-  /// names of a tied tensor.
-  static std::shared_ptr<const WeightsFile> open(const Program &program,
-                                                 const std::string &path);
+  /// names of a tied tensor. Shards without a variable that it `needs` are not
+  /// opened, and need not exist.
+  static std::shared_ptr<const WeightsFile>
+  open(const Program &program, const std::string &path,
+       const VariableFilter &needs = {});
 
   std::optional<StoredValue> find(const Variable &variable) const;
-  bool has(const std::string &name) const { return arrays.count(name) > 0; }
+  bool has(const std::string &name) const {
+    return arrays.count(name) + links.count(name) > 0;
+  }
   /// Returns the digest of a variable that the file leaves out because the
   /// model has it, or null.
   const std::string *omitted(const Variable &variable) const;
@@ -70,9 +77,8 @@ public:
 private:
   void readFile();
   void readIndex();
-  /// Makes the tensor `key` of another file known as `as`.
-  void link(const std::string &as, const std::string &file,
-            const std::string &key);
+  /// Moves a tensor from `links` to `arrays`, if it is there.
+  void follow(const std::string &as);
   std::optional<ArrayView> locate(const Program &program,
                                   const Variable &variable);
   std::optional<ArrayView> mergeStatistics(const Variable &variable);
@@ -81,6 +87,8 @@ private:
   std::string name;
   std::map<std::string, Safetensors> files;
   std::map<std::string, ArrayView> arrays, byVariable;
+  /// The file and the key of each tensor that lies in a file not yet opened.
+  std::map<std::string, std::pair<std::string, std::string>> links;
   std::map<std::string, std::string> digests;
   std::set<std::string> taken;
   std::deque<std::vector<float>> merged;

@@ -31,7 +31,32 @@ static double sizeOfShards(const Program &program, Tile input, int rank) {
   return parameters * double(std::max<std::int64_t>(input.elements(), 1));
 }
 
+static int deviceOfRank(const Program &program, int rank) {
+  return std::size_t(rank) < program.devices.size() ? program.devices[rank]
+                                                    : rank;
+}
+
+/// Every sample passes all stages, so ranks divide the samples by their work.
+static std::vector<RankLoad> loadsOfStages(const Program &program) {
+  std::vector<RankLoad> loads(program.workers());
+  auto workOf = [&](int rank) {
+    return program.work.empty() ? 1 : program.work[program.classOfRank[rank]];
+  };
+  double all = 0;
+  for (int rank = 0; rank < program.workers(); ++rank)
+    all += workOf(rank);
+  for (int rank = 0; rank < program.workers(); ++rank) {
+    loads[rank].device = deviceOfRank(program, rank);
+    loads[rank].samples =
+        double(program.globalBatch) * workOf(rank) / std::max(all, 1.0);
+    loads[rank].microSteps = batchesPerStep(program, rank);
+  }
+  return loads;
+}
+
 std::vector<RankLoad> partita::plannedLoads(const Program &program) {
+  if (!program.placement.empty())
+    return loadsOfStages(program);
   auto input = std::find_if(
       program.inputs.begin(), program.inputs.end(), [](const Input &each) {
         return !each.onlyPredicts && !each.tensor.dims.empty();
@@ -47,9 +72,7 @@ std::vector<RankLoad> partita::plannedLoads(const Program &program) {
     Tile rest = tileOf(program, last, rank);
     std::int64_t trips = batchesPerStep(program, rank) - 1;
     RankLoad &load = loads[rank];
-    load.device = std::size_t(rank) < program.devices.size()
-                      ? program.devices[rank]
-                      : rank;
+    load.device = deviceOfRank(program, rank);
     load.samples = double(trips * each.size[0] + rest.size[0]);
     load.microSteps = trips + 1;
     teams[{each.start[0], each.size[0], rest.start[0], rest.size[0]}].push_back(
@@ -66,11 +89,11 @@ std::vector<RankLoad> partita::plannedLoads(const Program &program) {
 }
 
 /// The compute time of the slowest rank if shares followed the measured speeds.
-/// Whole samples stay whole.
-static double balancedSeconds(const std::vector<RankLoad> &loads) {
+/// With `areWhole`, whole samples stay whole.
+static double balancedSeconds(const std::vector<RankLoad> &loads,
+                              bool areWhole) {
   std::vector<double> speeds;
   double samples = 0, together = 0;
-  bool areWhole = true;
   for (const RankLoad &load : loads) {
     if (load.samples <= 0 || load.computeSeconds <= 0)
       continue;
@@ -93,7 +116,8 @@ static double balancedSeconds(const std::vector<RankLoad> &loads) {
 }
 
 std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
-                                       double stepSeconds, std::int64_t steps) {
+                                       double stepSeconds, std::int64_t steps,
+                                       bool hasStages) {
   // Smaller differences come and go with what else the hosts do.
   constexpr double kLeastShare = 0.1, kLeastSeconds = 1;
   constexpr std::int64_t kFewestSteps = 3;
@@ -103,17 +127,19 @@ std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
       loads.begin(), loads.end(), [](const RankLoad &a, const RankLoad &b) {
         return a.computeSeconds < b.computeSeconds;
       });
-  double lost = slow->computeSeconds - balancedSeconds(loads);
+  double lost = slow->computeSeconds - balancedSeconds(loads, !hasStages);
   if (lost < kLeastShare * stepSeconds || lost * double(steps) < kLeastSeconds)
     return "";
   auto describe = [&](auto load) {
     return "rank " + std::to_string(load - loads.begin()) + " (" + load->host +
            ") computes " + formatSeconds(load->computeSeconds) + " for " +
-           formatValue(load->samples) + " samples";
+           (hasStages ? "the work of " : "") + formatValue(load->samples) +
+           " samples";
   };
   return "the ranks are out of balance: in a step, " + describe(slow) +
-         ", while " + describe(fast) +
-         " and then waits. Shares that follow their speeds would save about " +
+         ", while " + describe(fast) + " and then waits. " +
+         (hasStages ? "Stages" : "Shares") +
+         " that follow their speeds would save about " +
          formatDecimals(100 * lost / stepSeconds, 0) + " % of the time";
 }
 
@@ -155,8 +181,11 @@ private:
 void Balance::check() {
   RankLog::Doing doing(run.log, Activity::ranks);
   checkedSteps = steps;
-  std::string mine(reinterpret_cast<const char *>(&computing),
-                   sizeof(computing));
+  struct Figures {
+    double computing;
+    std::int64_t snapshotBytes, resumedBytes;
+  } figures{computing, run.snapshotBytes, run.resumedBytes};
+  std::string mine(reinterpret_cast<const char *>(&figures), sizeof(figures));
   mine += hostName();
   auto all = run.world.gather(mine.data(), mine.size());
   if (all.empty() || steps == 0)
@@ -164,12 +193,14 @@ void Balance::check() {
   std::vector<RankLoad> &loads = run.closing.loads = plannedLoads(program);
   for (std::size_t rank = 0; rank < loads.size(); ++rank) {
     const auto *bytes = reinterpret_cast<const char *>(all[rank].data());
-    std::memcpy(&loads[rank].computeSeconds, bytes, sizeof(computing));
-    loads[rank].computeSeconds /= double(steps);
-    loads[rank].host.assign(bytes + sizeof(computing),
-                            bytes + all[rank].size());
+    std::memcpy(&figures, bytes, sizeof(figures));
+    loads[rank].computeSeconds = figures.computing / double(steps);
+    loads[rank].snapshotBytes = figures.snapshotBytes;
+    loads[rank].resumedBytes = figures.resumedBytes;
+    loads[rank].host.assign(bytes + sizeof(figures), bytes + all[rank].size());
   }
-  std::string verdict = describeImbalance(loads, wall / double(steps), steps);
+  std::string verdict = describeImbalance(loads, wall / double(steps), steps,
+                                          !program.placement.empty());
   if (verdict.empty() || !run.isLoggingRank() || std::exchange(hasWarned, true))
     return;
   run.progress->finish();

@@ -23,7 +23,8 @@ std::vector<RankLoad> plannedLoads(const Program &program);
 /// Who is slow and what other shares would gain, over `steps` steps of
 /// `stepSeconds` each; "" unless the gain is clear.
 std::string describeImbalance(const std::vector<RankLoad> &loads,
-                              double stepSeconds, std::int64_t steps);
+                              double stepSeconds, std::int64_t steps,
+                              bool hasStages = false);
 
 } // namespace partita
 

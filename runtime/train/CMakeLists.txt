@@ -8,6 +8,7 @@
 partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
   Checkpointing.cpp
+  CheckpointLoading.cpp
   Evaluation.cpp
   GradientGuard.cpp
   GradientInspection.cpp

@@ -14,9 +14,9 @@
 
 #include "base/Clock.h"
 #include "base/HostShare.h"
-#include "base/Replicas.h"
 #include "text/Quantity.h"
 #include "train/Callback.h"
+#include "train/CheckpointLoading.h"
 
 #include <algorithm>
 
@@ -71,29 +71,7 @@ void Checkpointing::onRunBegin() {
   run.world.broadcast(&keepsBest, sizeof(keepsBest), /*root=*/0);
   if (!keepsBest)
     state.bestEvalLoss.reset();
-  const CheckpointReader *reader =
-      run.isFirst() ? job.checkpoints.reader.get() : nullptr;
-  bool hasReplicas =
-      run.sync->resumeReplicas(job.checkpoints.resumed->index, reader, state);
-  if (!hasReplicas)
-    state.updatesOfReplicas.clear();
-  std::vector<const Tensor *> tensors;
-  for (const Variable &variable : program.variables) {
-    bool isStored = reader && reader->has(variable.tensor);
-    run.world.broadcast(&isStored, sizeof(isStored), /*root=*/0);
-    // Replicas have all that changes.
-    if (isStored && (!hasReplicas || !isChanging(variable)))
-      tensors.push_back(&variable.tensor);
-  }
-  scatterVariables(
-      program, tensors,
-      [&](const Tensor &tensor, Range chunk, std::byte *out) {
-        reader->read(tensor, chunk, out);
-      },
-      run.rank, run.world);
-  // A mapped file would keep its disk space after --keep has removed it.
-  if (run.isFirst())
-    job.checkpoints.reader.reset();
+  loadCheckpoint(run);
 }
 
 /// Returns the ranks of this host that are in the control group `group`. All
@@ -110,8 +88,11 @@ void Checkpointing::onTrainBegin() {
   if (!options.takesSnapshots() || !program.isResumable)
     return;
   RankLog::Doing doing(run.log, Activity::files);
+  Keeping keeping = options.snapshots == "shared"  ? Keeping::shared
+                    : options.snapshots == "whole" ? Keeping::whole
+                                                   : Keeping::automatic;
   Snapshot snapshot(program, run.rank, run.steps->emitted().ownedShards(),
-                    run.world);
+                    keeping, run.world);
   Beacon *beacon = run.job.beacons[run.world.rank].get();
   std::int64_t needed =
       snapshot.bytes() * (snapshot.isSharded() ? run.job.ranksOnMachine : 1);
@@ -144,10 +125,12 @@ void Checkpointing::onTrainBegin() {
           obstacle.c_str());
     return;
   }
+  run.snapshotBytes = snapshot.bytes();
   saver = std::make_unique<Saver>(
       program, std::move(snapshot), run.world, *beacon,
       Saver::Targets{run.job.checkpoints.store.get(), run.job.index,
-                     options.save, !run.job.oneProcess, run.job.hostState});
+                     options.save, !run.job.oneProcess, run.job.hostState,
+                     options.sharedFiles != "off"});
   if (rescues())
     run.job.setSaver(saver.get());
   takeSnapshot();
@@ -252,6 +235,8 @@ std::string Checkpointing::save() {
   if (run.isLoggingRank() && !folder.empty())
     std::printf("parameters          written to '%s'\n",
                 joinPath(folder, kParametersFile).c_str());
+  if (run.isLoggingRank() && saver && saver->writers() > 1)
+    std::printf("shards              written by %d ranks\n", saver->writers());
   return "";
 }
 

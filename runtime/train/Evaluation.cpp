@@ -54,10 +54,22 @@ private:
     if (program.gossip)
       run.steps->refresh();
   }
+  /// The most batches between two meetings of all ranks. The stages of a
+  /// pipeline work on different batches only between meetings.
+  std::int64_t batchesPerMeeting() const {
+    constexpr std::int64_t kBatchesPerStage = 8;
+    return std::max<std::int64_t>(
+        1, kBatchesPerStage * std::int64_t(program.placement.size()));
+  }
+
   /// Runs `work` on each batch of the evaluation data, and then gives `visit`
-  /// the number of its samples that count. Ends early after a signal.
+  /// the number of its samples that count. After `perMeeting` batches and after
+  /// the last, all ranks call `meet`. Ends early after a signal.
   void forEachBatch(const char *phase, void (RankProgram::*work)(),
-                    const std::function<void(std::int64_t)> &visit);
+                    std::int64_t perMeeting,
+                    const std::function<void(std::int64_t)> &visit,
+                    const std::function<void()> &meet = {});
+
   /// Also saves the parameters if they are the best so far.
   void evaluate();
   void report(const Metrics::Evaluation &result);
@@ -69,7 +81,9 @@ private:
 } // namespace
 
 void Evaluation::forEachBatch(const char *phase, void (RankProgram::*work)(),
-                              const std::function<void(std::int64_t)> &visit) {
+                              std::int64_t perMeeting,
+                              const std::function<void(std::int64_t)> &visit,
+                              const std::function<void()> &meet) {
   Rank &rank = run.rank;
   std::int64_t samples = run.job.evaluation.samples,
                batch = program.inputBatch();
@@ -95,6 +109,10 @@ void Evaluation::forEachBatch(const char *phase, void (RankProgram::*work)(),
     rank.firstSample = 0;
     run.steps->finishStreams();
     visit(std::min(batch, samples - index * batch));
+    if ((index + 1) % perMeeting != 0 && index + 1 < batches)
+      continue;
+    if (meet)
+      meet();
     run.agree();
   }
 }
@@ -111,7 +129,7 @@ void Evaluation::evaluate() {
     count
   };
   double sums[count] = {};
-  forEachBatch("eval", &RankProgram::eval, [&](std::int64_t counting) {
+  auto add = [&](std::int64_t counting) {
     // Each element once, without the samples that fill the last batch up.
     auto valuesOf = [&](const std::optional<Tensor> &tensor) {
       if (!tensor || !ownsTile(program, *tensor, run.world.rank))
@@ -137,7 +155,8 @@ void Evaluation::evaluate() {
       sums[ranked] += place > 0;
       sums[topKHits] += place > 0 && place <= float(options.topK);
     }
-  });
+  };
+  forEachBatch("eval", &RankProgram::eval, batchesPerMeeting(), add);
   if (run.signal)
     return;
   RankLog::Doing doing(run.log, Activity::ranks);
@@ -210,17 +229,40 @@ void Evaluation::predict() {
           tensor.type, dims));
     }
   }
-  forEachBatch("predict", &RankProgram::predict, [&](std::int64_t counting) {
+  // A rank keeps its parts of the predictions until the next meeting.
+  struct Part {
+    std::size_t prediction;
+    Range counted;
+    std::vector<std::byte> bytes;
+  };
+  std::vector<Part> parts;
+  auto keep = [&](std::int64_t counting) {
     for (std::size_t i = 0; i < program.predictions.size(); ++i) {
+      const Tensor &tensor = program.predictions[i];
+      Range counted{0, counting * elementsOf(sampleDims(tensor.dims))};
+      parts.push_back({i, counted,
+                       copyOwnedPart(program, tensor, counted, run.world.rank,
+                                     *run.device, run.arena.data())});
+    }
+  };
+  auto write = [&] {
+    for (const Part &part : std::exchange(parts, {})) {
       RankLog::Doing doing(run.log, Activity::ranks);
       std::vector<std::byte> whole =
-          gatherTensor(program, program.predictions[i], run.world, *run.device,
-                       run.arena.data());
+          gatherParts(program, program.predictions[part.prediction],
+                      part.counted, part.bytes, run.world);
       if (run.isFirst())
-        writers[i]->append(whole.data(),
-                           whole.size() / program.inputBatch() * counting);
+        writers[part.prediction]->append(whole.data(), whole.size());
     }
-  });
+  };
+  constexpr std::int64_t kMostKeptBytes = 64 << 20;
+  std::int64_t bytes = 1;
+  for (const Tensor &tensor : program.predictions)
+    bytes += elementsOf(tensor.dims) * std::int64_t(sizeOf(tensor.type));
+  forEachBatch(
+      "predict", &RankProgram::predict,
+      std::clamp<std::int64_t>(kMostKeptBytes / bytes, 1, batchesPerMeeting()),
+      keep, write);
   if (run.signal || !run.isFirst())
     return;
   for (auto &writer : writers)

@@ -17,7 +17,13 @@
 
 using namespace partita;
 
-void Job::openInputs() {
+bool Job::identifiesWeights() const {
+  return !options.checkpoint.empty() || checkpoints.resumed ||
+         !options.weights.empty() || !options.save.empty() ||
+         !options.keepBest.empty();
+}
+
+void Job::openInputs(const VariableFilter &needs) {
   if (checkpoints.resumed)
     continueOptions(options, checkpoints.resumed->index, program);
   threads = options.threads ? options.threads
@@ -25,9 +31,11 @@ void Job::openInputs() {
                                              oneProcess ? ranksOnMachine : 1);
   bool hasIdleCores = ranksOnMachine * threads <
                       static_cast<int>(std::thread::hardware_concurrency());
-  overlaps = options.commThread.value_or(ranksOnMachine != program.ranks() ||
-                                         hasIdleCores);
-  values.emplace(program, options.weights);
+  // Without that thread, a stage's messages would leave only when it waits.
+  overlaps =
+      options.commThread.value_or(ranksOnMachine != program.ranks() ||
+                                  hasIdleCores || !program.placement.empty());
+  values.emplace(program, options.weights, needs);
   if (options.trains()) {
     training = openTrainingData(program, options.data, options.seed);
     plan.emplace(options, training, program.globalBatch, checkpoints.start());
@@ -47,9 +55,10 @@ void Job::openInputs() {
   }
 }
 
-void Job::describe() {
+void Job::describe(const std::string &digests) {
   const std::optional<Checkpoint> &resumed = checkpoints.resumed;
   ModelValues model(program, *values);
+  model.adoptDigests(digests);
   if (const WeightsFile *chosen = values->chosenFile())
     model.check(*chosen);
   const WeightsFile *stored =
@@ -155,10 +164,24 @@ void Job::openTogether(World &world, const Launch &launch,
                              : "");
   if (world.rank != 0 && !text.empty())
     checkpoints.resumed = {"", parseCheckpointIndex(text, kIndexFile)};
+  // A stage needs only its own weights. Rank 0 saves the frozen ones of all.
+  bool hasStages = !program.placement.empty();
+  VariableFilter needs;
+  if (hasStages && (world.rank != 0 || !identifiesWeights()))
+    needs = [&](const Variable &variable) {
+      return !variable.tensor.offsets.empty() &&
+             hasTile(program, variable.tensor, world.rank);
+    };
+  std::string digests;
   together([&] {
-    openInputs();
+    openInputs(needs);
+    if (hasStages && world.rank != 0 && identifiesWeights())
+      digests = ModelValues(program, *values).digestsOfStages(world.rank);
+  });
+  digests = concatenateTexts(world, digests);
+  together([&] {
     if (world.rank == 0)
-      describe();
+      describe(digests);
   });
   beacons.resize(world.size);
   if (options.trains())

@@ -68,8 +68,11 @@ public:
   HostState hostState;
 
 private:
-  void openInputs();
-  void describe();
+  /// Returns true if the run compares or saves the model's weights.
+  bool identifiesWeights() const;
+  void openInputs(const VariableFilter &needs = {});
+  /// `digests` are results of ModelValues::digestsOfStages.
+  void describe(const std::string &digests = "");
 
   std::mutex saverMutex;
   Saver *saver = nullptr;

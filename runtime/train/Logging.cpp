@@ -51,9 +51,14 @@ private:
 
 void Logging::greet() const {
   std::string grid;
-  for (const GridAxis &axis : program.grid)
+  for (const GridAxis &axis : program.grid) {
     grid += (grid.empty() ? "" : " x ") + axis.name + "=" +
             std::to_string(axis.size);
+    if (!axis.on.empty())
+      grid += " (pipeline " + rankList(axis.on) + ")";
+  }
+  if (!program.placement.empty())
+    grid += ", " + std::to_string(program.placement.size()) + " stages";
   std::string channel =
       options.channel.empty() ? "" : ", backend " + options.channel;
   std::printf("%s: %d %s%s%s%s%s%s, %s each, %lld samples per step%s%s%s\n",
@@ -79,6 +84,10 @@ void Logging::greet() const {
   if (run.device->kind() == Device::Kind::cuda && coresOfProcess() == 1)
     std::printf("note: one core must launch kernels, read data and serve NCCL; "
                 "use mpirun --bind-to none, or srun --cpus-per-task\n");
+  if (!run.job.oneProcess && ranksByDevice(program).front() != 0)
+    std::printf("note: the plan orders the devices, so rank 0 is not the first "
+                "process; it reads checkpoints and writes outputs on %s\n",
+                hostName().c_str());
   if (run.checks)
     std::printf("each collective is compared across ranks before it begins%s\n",
                 run.job.expected

@@ -8,9 +8,11 @@
 #include "train/ModelValues.h"
 
 #include "base/Replicas.h"
+#include "base/Tile.h"
 #include "io/Digest.h"
 
 #include <algorithm>
+#include <sstream>
 
 using namespace partita;
 
@@ -24,6 +26,36 @@ const std::string &ModelValues::digestOf(const StoredValue &value,
   if (digest.empty())
     digest = value.digest(holdsFloats(variable));
   return digest;
+}
+
+std::string ModelValues::digestsOfStages(int rank) {
+  std::ostringstream text;
+  for (std::size_t i = 0; i < program.variables.size(); ++i) {
+    const Variable &variable = program.variables[i];
+    int first = 0;
+    while (first < rank && !hasTile(program, variable.tensor, first))
+      ++first;
+    if (first < rank || !hasTile(program, variable.tensor, rank) ||
+        !belongsToModel(variable))
+      continue;
+    for (bool isOwn : {false, true})
+      if (std::optional<StoredValue> value =
+              isOwn ? start.ownValueOf(variable) : start.valueOf(variable))
+        text << i << ' ' << isOwn << ' ' << digestOf(*value, variable) << '\n';
+  }
+  return text.str();
+}
+
+void ModelValues::adoptDigests(const std::string &text) {
+  std::istringstream lines(text);
+  std::size_t i = 0;
+  bool isOwn = false;
+  for (std::string digest; lines >> i >> isOwn >> digest;) {
+    const Variable &variable = program.variables.at(i);
+    if (std::optional<StoredValue> value =
+            isOwn ? start.ownValueOf(variable) : start.valueOf(variable))
+      digests.try_emplace({value->array.data, value->array.bytes}, digest);
+  }
 }
 
 bool ModelValues::areEqual(const StoredValue &a,

@@ -20,6 +20,13 @@ public:
   ModelValues(const Program &program, const StartValues &start)
       : program(program), start(start) {}
 
+  /// Returns the digests of the start values that fall to `rank`: those of the
+  /// stages of which it is the first rank.
+  std::string digestsOfStages(int rank);
+  /// Takes over what another process has returned, and so spares this one from
+  /// reading the weights of other stages.
+  void adoptDigests(const std::string &text);
+
   /// Throws `Error` if `file` cannot give the model the state that it
   /// describes: it relies on other frozen weights, or changes what the program
   /// has folded. Warns of tensors that the program cannot load.

@@ -74,6 +74,9 @@ struct RankContext {
   std::optional<ProgressLine> progress;
   /// The loop and its callbacks collect the closing figures here.
   Metrics::Closing closing;
+  /// The size of this rank's snapshot, and the bytes of tensors that it has
+  /// loaded from the files of the checkpoint that the run resumes.
+  std::int64_t snapshotBytes = 0, resumedBytes = 0;
 
 private:
   double waited = 0;

@@ -127,7 +127,9 @@ void Metrics::closing(const Closing &figures) {
                      {"host", load.host},
                      {"samples", roundedJson(load.samples, 9)},
                      {"micro_steps", load.microSteps},
-                     {"compute_seconds", roundedJson(load.computeSeconds, 9)}});
+                     {"compute_seconds", roundedJson(load.computeSeconds, 9)},
+                     {"snapshot_bytes", load.snapshotBytes},
+                     {"resumed_bytes", load.resumedBytes}});
   line({{"training_seconds", figures.seconds},
         {"steps", figures.steps},
         {"samples", figures.samples},

@@ -35,6 +35,8 @@ struct RankLoad {
   std::int64_t microSteps = 1;
   /// Without waits for other ranks and for data.
   double computeSeconds = 0;
+  /// Once for the whole run; see RankContext.
+  std::int64_t snapshotBytes = 0, resumedBytes = 0;
 };
 
 /// The outputs of --metrics and --tensorboard; docs/reference lists the keys.

@@ -73,10 +73,11 @@ static int runAsThreads(const std::string &executable, Job &job,
   for (int rank = 0; rank < ranks; ++rank)
     logs[rank] = &ownedLogs.emplace_back(rank, job.program.workers());
   std::vector<std::thread> threads(ranks);
-  for (int rank = 0; rank < ranks; ++rank)
-    threads[rank] = std::thread([&, rank] {
-      superviseRank(supervisor, job, checks, *worlds[rank], /*localRank=*/rank,
-                    *logs[rank]);
+  std::vector<int> order = ranksByDevice(job.program);
+  for (int device = 0; device < ranks; ++device)
+    threads[device] = std::thread([&, device, rank = order[device]] {
+      superviseRank(supervisor, job, checks, *worlds[rank],
+                    /*localRank=*/device, *logs[rank]);
     });
   std::unique_ptr<Watchdog> watchdog =
       supervisor.startWatchdog(logs, /*beacon=*/nullptr);
@@ -103,7 +104,9 @@ static int runAsProcess(const std::string &executable, Job &job,
   std::unique_ptr<RankLog> log;
   std::unique_ptr<Watchdog> watchdog;
   try {
-    world = processes.join(failure);
+    world = processes.joinAs
+                ? processes.joinAs(ranksByDevice(job.program), failure)
+                : processes.join(failure);
     job.openTogether(*world, launch, arguments);
     signals.emplace().onBusError([&] { supervisor.reportBusError(); });
     int localRank = processes.localRank();
@@ -134,7 +137,10 @@ static int runAsProcess(const std::string &executable, Job &job,
     if (!agreed)
       processes.abort(1);
   }
-  int code = supervisor.conclude(world && world->rank == 0 && launch.rank == 0);
+  // Processes that MPI has not connected are all rank 0 of a world of their
+  // own.
+  int code = supervisor.conclude(world && world->rank == 0 &&
+                                 (world->size > 1 || launch.rank == 0));
   job.beacons.clear();
   world.reset();
   processes.leave();

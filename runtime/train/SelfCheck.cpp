@@ -63,15 +63,6 @@ static double plannedBandwidth(const char *link) {
   return rate.is_number() ? rate.get<double>() : 0;
 }
 
-/// The texts of all ranks in their order, on rank 0.
-static std::string concatenate(World &world, const std::string &mine) {
-  std::string all;
-  for (const std::vector<std::byte> &each :
-       world.gather(mine.data(), mine.size()))
-    all.append(reinterpret_cast<const char *>(each.data()), each.size());
-  return all;
-}
-
 /// A line for the group's first rank to print. A wrong sum goes to `complaint`,
 /// since the other ranks go on to their next groups.
 static std::string checkGroup(RankContext &run, Communicator &group,
@@ -140,7 +131,7 @@ void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
                        : run.program.nameOf(run.world.rank) + ": " + complaint);
     if (!wrong.empty())
       throw AgreedError("self-check: " + wrong);
-    std::string all = concatenate(run.world, lines);
+    std::string all = concatenateTexts(run.world, lines);
     if (run.isLoggingRank())
       std::fputs(all.c_str(), stdout);
     std::fflush(stdout);

@@ -25,7 +25,7 @@ static constexpr double kMostPinnedBytes = 1 << 29;
 static std::size_t bytesOf(const Program &program, const Input &input,
                            int rank) {
   return static_cast<std::size_t>(
-             tileOf(program, input.tensor, rank).elements()) *
+             shardOf(program, input.tensor, rank).range.size()) *
          sizeOf(input.tensor.type);
 }
 
@@ -54,6 +54,10 @@ StepRunner::StepRunner(const Program &program, Rank &rank, RankLog &log,
     : program(program), rank(rank), log(log), checks(checks),
       hasSpareCore(hasSpareCore), batches(program, rank.index),
       isDivided(program.accumulation),
+      hasInputs(std::any_of(program.inputs.begin(), program.inputs.end(),
+                            [&](const Input &input) {
+                              return hasTile(program, input.tensor, rank.index);
+                            })),
       rankProgram(makeRankProgram(program, rank)) {
   rank.runner = this;
 }
@@ -67,11 +71,12 @@ void StepRunner::prepare(World &world, bool allowsGraphs) {
     world.maximum(&lacksGraphs, 1);
     graphs = lacksGraphs ? 0 : countGraphs(program);
   }
-  if (serves())
+  if (!hasInputs)
     return;
   for (const Input &input : program.inputs)
-    inputs.push_back({rank.arena + input.tensor.offsets[rank.rankClass],
-                      bytesOf(program, input, rank.index)});
+    inputs.push_back(
+        {rank.arena + shardOf(program, input.tensor, rank.index).offset,
+         bytesOf(program, input, rank.index)});
   prefetch = rank.device.makePrefetch(inputs);
   if (loadsWholeSteps())
     stepPrefetch().reserve(batches.count());
@@ -95,7 +100,7 @@ std::unique_ptr<Loader> StepRunner::makeLoader(
     const DataSet &data, std::int64_t count,
     std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
     BatchGrouping grouping) {
-  if (serves())
+  if (!hasInputs)
     return nullptr;
   // A thread beside those that fill all cores gains only what a disk takes.
   Reading reading =
@@ -129,7 +134,7 @@ void StepRunner::dropLoader() {
 }
 
 void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
-  if (serves() || readError)
+  if (!hasInputs || readError)
     return;
   std::int64_t perStep = batches.count();
   if (!loader) {
@@ -164,7 +169,7 @@ void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
 }
 
 void StepRunner::load(std::int64_t batch) {
-  if (serves())
+  if (!hasInputs)
     return;
   // The time until the next kernel belongs to no layer.
   log.layer("", "");

@@ -61,7 +61,7 @@ public:
   /// buffers, and a rollback because it changes the position in the data.
   void dropLoader();
 
-  /// Returns a loader for evaluation or prediction, or null on a server.
+  /// Returns a loader for evaluation or prediction, or null without inputs.
   std::unique_ptr<Loader>
   makeLoader(const DataSet &data, std::int64_t count,
              std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
@@ -92,7 +92,6 @@ private:
   StepPrefetch &stepPrefetch() {
     return dynamic_cast<StepPrefetch &>(*prefetch);
   }
-  bool serves() const { return rank.index >= program.workers(); }
 
   const Program &program;
   Rank &rank;
@@ -102,9 +101,11 @@ private:
   const StepBatches batches;
   /// True if `step()` loads its batches itself, which is alike on all ranks.
   const bool isDivided;
+  /// False on servers, and on stages that get all they need from others.
+  const bool hasInputs;
   std::unique_ptr<RankProgram> rankProgram;
   std::vector<DeviceRange> inputs;
-  /// Null where inputs are copied when they are needed, and on servers.
+  /// Null where inputs are copied when they are needed, or there are none.
   std::unique_ptr<Prefetch> prefetch;
   /// The number of graphs that steps take in turn, or 0.
   std::int64_t graphs = 0;

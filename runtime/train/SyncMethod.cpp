@@ -125,8 +125,9 @@ std::vector<float> GossipSync::load(const Tensors &tensors) {
   float *next = values.data();
   for (const Tensor *tensor : tensors) {
     LocalShard shard = shardOf(program, *tensor, rank.index);
-    rank.device.copyOut(next, rank.arena + shard.offset,
-                        shard.range.size() * sizeof(float));
+    if (shard.range.size() > 0)
+      rank.device.copyOut(next, rank.arena + shard.offset,
+                          shard.range.size() * sizeof(float));
     next += shard.range.size();
   }
   return values;
@@ -137,8 +138,9 @@ void GossipSync::store(const Tensors &tensors,
   const float *next = values.data();
   for (const Tensor *tensor : tensors) {
     LocalShard shard = shardOf(program, *tensor, rank.index);
-    rank.device.copyIn(rank.arena + shard.offset, next,
-                       shard.range.size() * sizeof(float));
+    if (shard.range.size() > 0)
+      rank.device.copyIn(rank.arena + shard.offset, next,
+                         shard.range.size() * sizeof(float));
     next += shard.range.size();
   }
 }

@@ -21,64 +21,109 @@
 
 using namespace partita;
 
-void partita::loadVariables(const Program &program, const StartValues &values,
-                            int rank, Device &device, std::byte *arena) {
+std::int64_t partita::loadVariable(const Program &program,
+                                   const Variable &variable,
+                                   const TileReader &read, int rank,
+                                   Device &device, std::byte *arena) {
+  auto width = std::int64_t(sizeOf(variable.tensor.type));
+  std::int64_t bytes = 0;
   std::vector<std::byte> chunk;
-  for (const Variable &variable : program.variables) {
-    auto width = std::int64_t(sizeOf(variable.tensor.type));
-    for (LocalShard shard : shardsOf(program, variable.tensor, rank)) {
-      Tile tile = tileOf(program, variable.tensor, shard.worker);
-      for (std::int64_t at = shard.range.begin; at < shard.range.end;
-           at += kChunkBytes / width) {
-        Range range = shard.range.within({at, at + kChunkBytes / width});
-        chunk.resize(range.size() * width);
-        values.read(variable, tile, range, chunk.data());
-        device.copyIn(arena + shard.offset + (at - shard.range.begin) * width,
-                      chunk.data(), chunk.size());
-      }
+  for (LocalShard shard : shardsOf(program, variable.tensor, rank)) {
+    Tile tile = tileOf(program, variable.tensor, shard.worker);
+    for (std::int64_t at = shard.range.begin; at < shard.range.end;
+         at += kChunkBytes / width) {
+      Range range = shard.range.within({at, at + kChunkBytes / width});
+      chunk.resize(range.size() * width);
+      read(variable, tile, range, chunk.data());
+      device.copyIn(arena + shard.offset + (at - shard.range.begin) * width,
+                    chunk.data(), chunk.size());
     }
-    values.evict();
+    bytes += shard.range.size() * width;
   }
+  return bytes;
 }
 
-/// What a worker holds of a tensor.
-static std::vector<std::byte> copyOfShard(const Program &program,
-                                          const Tensor &tensor, int rank,
-                                          Device &device,
-                                          const std::byte *arena) {
+void partita::loadVariables(const Program &program, const StartValues &values,
+                            int rank, Device &device, std::byte *arena) {
+  auto read = [&](const Variable &variable, const Tile &tile, Range range,
+                  std::byte *out) { values.read(variable, tile, range, out); };
+  for (const Variable &variable : program.variables)
+    if (loadVariable(program, variable, read, rank, device, arena) > 0)
+      values.evict();
+}
+
+/// The elements of a worker's tile that it holds and that lie in `chunk`.
+static Range heldInChunk(const Program &program, const Tensor &tensor,
+                         Range chunk, int rank) {
+  return rangeInShard(tensor.dims, tileOf(program, tensor, rank), chunk)
+      .within(shardOf(program, tensor, rank).range);
+}
+
+/// What a worker holds of a range of a tensor.
+static std::vector<std::byte> copyOfPart(const Program &program,
+                                         const Tensor &tensor, Range chunk,
+                                         int rank, Device &device,
+                                         const std::byte *arena) {
+  auto width = std::int64_t(sizeOf(tensor.type));
   LocalShard shard = shardOf(program, tensor, rank);
-  std::vector<std::byte> dense(shard.range.size() * sizeOf(tensor.type));
-  device.copyOut(dense.data(), arena + shard.offset, dense.size());
+  Range range = heldInChunk(program, tensor, chunk, rank);
+  std::vector<std::byte> dense(range.size() * width);
+  if (!dense.empty())
+    device.copyOut(dense.data(),
+                   arena + shard.offset +
+                       (range.begin - shard.range.begin) * width,
+                   dense.size());
   return dense;
 }
 
-std::vector<std::byte> partita::gatherTensor(const Program &program,
-                                             const Tensor &tensor, World &world,
-                                             Device &device,
-                                             const std::byte *arena) {
-  std::vector<std::byte> dense;
-  if (ownsTile(program, tensor, world.rank))
-    dense = copyOfShard(program, tensor, world.rank, device, arena);
-  std::vector<std::vector<std::byte>> shards =
-      world.gather(dense.data(), dense.size());
+std::vector<std::byte> partita::copyOwnedPart(const Program &program,
+                                              const Tensor &tensor, Range chunk,
+                                              int rank, Device &device,
+                                              const std::byte *arena) {
+  if (!ownsTile(program, tensor, rank))
+    return {};
+  return copyOfPart(program, tensor, chunk, rank, device, arena);
+}
+
+std::vector<std::byte> partita::gatherParts(const Program &program,
+                                            const Tensor &tensor, Range chunk,
+                                            const std::vector<std::byte> &part,
+                                            World &world) {
+  std::vector<std::vector<std::byte>> parts =
+      world.gather(part.data(), part.size());
   if (world.rank != 0)
     return {};
   auto width = std::int64_t(sizeOf(tensor.type));
-  std::vector<std::byte> whole(elementsOf(tensor.dims) * width);
+  std::vector<std::byte> whole(chunk.size() * width);
   for (int rank = 0; rank < world.size; ++rank) {
-    if (!ownsTile(program, tensor, rank))
+    if (parts[rank].empty())
       continue;
-    Range range = shardOf(program, tensor, rank).range;
+    Range range = heldInChunk(program, tensor, chunk, rank);
     forRuns(
         tensor.dims, tileOf(program, tensor, rank),
         [&](std::int64_t global, std::int64_t local, std::int64_t count) {
-          std::memcpy(&whole[global * width],
-                      &shards[rank][(local - range.begin) * width],
+          std::memcpy(&whole[(global - chunk.begin) * width],
+                      &parts[rank][(local - range.begin) * width],
                       count * width);
         },
         range.begin, range.end);
   }
   return whole;
+}
+
+/// Gives `take` each chunk of a tensor on rank 0. All ranks call this.
+static void
+gatherChunks(const Program &program, const Tensor &tensor, World &world,
+             Device &device, const std::byte *arena,
+             const std::function<void(std::vector<std::byte> &)> &take) {
+  for (Range chunk : chunksOf(tensor)) {
+    std::vector<std::byte> whole = gatherParts(
+        program, tensor, chunk,
+        copyOwnedPart(program, tensor, chunk, world.rank, device, arena),
+        world);
+    if (world.rank == 0)
+      take(whole);
+  }
 }
 
 void partita::saveGradients(const Program &program, float factor,
@@ -88,21 +133,21 @@ void partita::saveGradients(const Program &program, float factor,
   gradients.reserve(program.gradients.size());
   for (const Tensor &gradient : program.gradients)
     gradients.push_back(&gradient);
-  SafetensorsWriter writer;
+  SafetensorsWriter writer =
+      announceTensors(program, gradients, "grad:", HostState());
   if (world.rank == 0)
-    writer = beginTensorFile(program, gradients, "grad:", path, HostState());
-  for (const Tensor *gradient : gradients) {
-    std::vector<std::byte> whole =
-        gatherTensor(program, *gradient, world, device, arena);
-    for (std::size_t at = 0; at < whole.size(); at += sizeof(float)) {
+    writer.begin(path);
+  auto write = [&](std::vector<std::byte> &chunk) {
+    for (std::size_t at = 0; at < chunk.size(); at += sizeof(float)) {
       float value = 0;
-      std::memcpy(&value, &whole[at], sizeof(value));
+      std::memcpy(&value, &chunk[at], sizeof(value));
       value *= factor;
-      std::memcpy(&whole[at], &value, sizeof(value));
+      std::memcpy(&chunk[at], &value, sizeof(value));
     }
-    if (world.rank == 0)
-      writer.append(whole.data(), whole.size());
-  }
+    writer.append(chunk.data(), chunk.size());
+  };
+  for (const Tensor *gradient : gradients)
+    gatherChunks(program, *gradient, world, device, arena, write);
   if (world.rank == 0)
     writer.commit();
 }
@@ -111,18 +156,19 @@ void partita::saveModel(const Program &program, const HostState &host,
                         std::int64_t step, const std::string &path,
                         World &world, Device &device, const std::byte *arena) {
   std::vector<const Tensor *> tensors = modelVariables(program, host);
-  SafetensorsWriter writer;
+  SafetensorsWriter writer = announceTensors(program, tensors, "", host);
   if (world.rank == 0)
-    writer = beginTensorFile(program, tensors, "", path, host);
+    writer.begin(path);
   for (const Tensor *tensor : tensors) {
-    if (!host.has(*tensor)) {
-      std::vector<std::byte> whole =
-          gatherTensor(program, *tensor, world, device, arena);
-      if (world.rank == 0)
-        writer.append(whole.data(), whole.size());
-    } else if (world.rank == 0) {
-      host.write(*tensor, step, writer, [] {});
-    }
+    if (!host.has(*tensor))
+      gatherChunks(program, *tensor, world, device, arena,
+                   [&](std::vector<std::byte> &chunk) {
+                     writer.append(chunk.data(), chunk.size());
+                   });
+    else if (world.rank == 0)
+      host.write(*tensor, step, [&](const std::byte *data, std::size_t bytes) {
+        writer.append(data, bytes);
+      });
   }
   if (world.rank == 0)
     writer.commit();
@@ -137,10 +183,14 @@ const Tensor *partita::findDifferingCopy(const Program &program, World &world,
   for (std::size_t i = 0; i < variables.size(); ++i) {
     if (!hasTile(program, variables[i].tensor, world.rank))
       continue;
-    std::vector<std::byte> shard =
-        copyOfShard(program, variables[i].tensor, world.rank, device, arena);
-    hashes[i] = std::hash<std::string_view>()(
-        {reinterpret_cast<const char *>(shard.data()), shard.size()});
+    for (Range chunk : chunksOf(variables[i].tensor)) {
+      std::vector<std::byte> part = copyOfPart(
+          program, variables[i].tensor, chunk, world.rank, device, arena);
+      hashes[i] =
+          hashes[i] * 31 +
+          std::hash<std::string_view>()(
+              {reinterpret_cast<const char *>(part.data()), part.size()});
+    }
   }
   std::vector<std::vector<std::byte>> all =
       world.gather(hashes.data(), hashes.size() * sizeof(std::uint64_t));

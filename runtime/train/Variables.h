@@ -7,7 +7,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Start values come from fill values and safetensors files; results are
-// gathered from the ranks' tiles into whole tensors.
+// gathered from the ranks' tiles, a chunk at a time.
 //
 //===----------------------------------------------------------------------===//
 
@@ -23,15 +23,32 @@
 
 namespace partita {
 
-/// Fills one rank's tiles of all variables.
+/// Writes a range of a tile of a variable to the buffer.
+using TileReader =
+    std::function<void(const Variable &, const Tile &, Range, std::byte *)>;
+
+/// Fills one rank's shards of a variable, and returns their bytes.
+std::int64_t loadVariable(const Program &program, const Variable &variable,
+                          const TileReader &read, int rank, Device &device,
+                          std::byte *arena);
+
+/// The same for the start values of all variables.
 void loadVariables(const Program &program, const StartValues &values, int rank,
                    Device &device, std::byte *arena);
 
-/// The whole tensor on rank 0, nothing on the others. All ranks call it, while
-/// their streams are idle.
-std::vector<std::byte> gatherTensor(const Program &program,
-                                    const Tensor &tensor, World &world,
-                                    Device &device, const std::byte *arena);
+/// Returns what this rank contributes to a range of a tensor; nothing where
+/// another rank owns its tile. Its streams are idle.
+std::vector<std::byte> copyOwnedPart(const Program &program,
+                                     const Tensor &tensor, Range chunk,
+                                     int rank, Device &device,
+                                     const std::byte *arena);
+
+/// Returns that range on rank 0, and nothing on the others. All ranks call it
+/// with their parts.
+std::vector<std::byte> gatherParts(const Program &program, const Tensor &tensor,
+                                   Range chunk,
+                                   const std::vector<std::byte> &part,
+                                   World &world);
 
 /// Writes gradients, which are multiplied by `factor`, to a file. All ranks
 /// call it, and rank 0 writes.

@@ -30,6 +30,14 @@ std::string partita::agreeOnText(World &world, std::string text) {
   return text;
 }
 
+std::string partita::concatenateTexts(World &world, const std::string &mine) {
+  std::string all;
+  for (const std::vector<std::byte> &each :
+       world.gather(mine.data(), mine.size()))
+    all.append(reinterpret_cast<const char *>(each.data()), each.size());
+  return all;
+}
+
 void Fault::note(std::int64_t at, Kind kind, const std::string &text) {
   if (at < step)
     *this = {at, {}};

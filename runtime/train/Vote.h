@@ -31,6 +31,9 @@ public:
 /// Returns the text of the lowest rank that has one, on all ranks.
 std::string agreeOnText(World &world, std::string text);
 
+/// Returns the texts of all ranks in their order on rank 0, and "" on others.
+std::string concatenateTexts(World &world, const std::string &mine);
+
 /// The reason why a step must not count.
 struct Fault {
   /// A file that cannot be read or written explains the other two kinds.

@@ -85,6 +85,11 @@ def all_pairs(h):
     expect_all_pairs(
         [build(h, f"plan{i}", plan) for i, plan in enumerate(plans)]
     )
+    for i in range(len(plans)):
+        remove("shared")
+        flags = f"{RECIPE} --steps 5 --checkpoint shared --snapshots shared"
+        train(flags, f"./plan{i}")
+        expect_same_state(newest("shared"), newest(f"plan{i}.5"))
     if h.target == "cpu":
         expect_bit_equal_resume(mpirun(3) + "./plan0", "processes")
 

@@ -68,6 +68,7 @@ def bad_steps(h):
         "--ranks 2 --micro-batch 2",
         "--ranks 2 --clip-norm 1",
         "--grid 2:model",
+        "--pipeline 2 --ranks 3 --micro-batch 1",
     ):
         h.compile(f"{ADAMW} {plan}")
         cases = [("./train", step) for step in (2, 5, 8)]

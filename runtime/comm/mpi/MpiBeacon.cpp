@@ -15,7 +15,6 @@
 #include "comm/mpi/MpiBeacon.h"
 
 #include <cstring>
-#include <mpi.h>
 
 using namespace partita;
 
@@ -89,13 +88,13 @@ private:
 
 } // namespace
 
-std::unique_ptr<Beacon> partita::makeMpiBeacon() {
+std::unique_ptr<Beacon> partita::makeMpiBeacon(MPI_Comm ranks) {
   int provided = MPI_THREAD_SINGLE, size = 0;
   MPI_Query_thread(&provided);
   if (provided < MPI_THREAD_MULTIPLE)
     return nullptr;
   MPI_Comm comm;
-  if (MPI_Comm_dup(MPI_COMM_WORLD, &comm) != MPI_SUCCESS)
+  if (MPI_Comm_dup(ranks, &comm) != MPI_SUCCESS)
     return nullptr;
   MPI_Comm_set_errhandler(comm, MPI_ERRORS_RETURN);
   MPI_Comm_size(comm, &size);

@@ -15,10 +15,12 @@
 
 #include "partita/backend.h"
 
+#include <mpi.h>
+
 namespace partita {
 
-/// See ProcessLauncher::makeBeacon.
-std::unique_ptr<Beacon> makeMpiBeacon();
+/// See ProcessLauncher::makeBeacon. `ranks` numbers the processes.
+std::unique_ptr<Beacon> makeMpiBeacon(MPI_Comm ranks);
 
 } // namespace partita
 

@@ -16,6 +16,7 @@
 #include "comm/mpi/MpiBeacon.h"
 
 #include <algorithm>
+#include <map>
 #include <numeric>
 
 using namespace partita;
@@ -28,7 +29,8 @@ public:
   MpiCommunicator(MPI_Comm comm, int rank, const std::vector<int> &nodeOf,
                   const Failure &failure)
       : TransferCommunicator(rank, static_cast<int>(nodeOf.size())),
-        channel(comm, failure), collectives(channel, rank, Nodes(nodeOf)) {}
+        channel(comm, failure), collectives(channel, rank, Nodes(nodeOf)),
+        nodeOf(nodeOf) {}
 
 private:
   std::int64_t perform(const Transfer &t) override {
@@ -43,6 +45,23 @@ private:
     else
       shareShards(t, elements);
     return channel.endCall(std::chrono::steady_clock::now() - start);
+  }
+
+  void doTransfer(const PeerMessages &messages) override {
+    std::vector<Lane> lanes;
+    // Receives are posted first, so that segments arrive in their places.
+    for (bool sends : {false, true}) {
+      std::map<int, std::deque<Message>> byPeer;
+      for (const PeerMessage &each : messages)
+        if (each.isSend == sends)
+          byPeer[each.peer].push_back({each.peer, each.data, each.bytes()});
+      for (auto &[peer, list] : byPeer)
+        lanes.push_back({sends,
+                         nodeOf[peer] == nodeOf[rank()] ? kSegmentInsideNode
+                                                        : kSegmentBetweenNodes,
+                         std::move(list)});
+    }
+    channel.stream(std::move(lanes), [this] { noteProgress(); });
   }
 
   void exchangeMessages(const Transfer &t) {
@@ -70,6 +89,7 @@ private:
 
   Channel channel;
   Collectives collectives;
+  const std::vector<int> nodeOf;
 };
 
 //===----------------------------------------------------------------------===//
@@ -172,9 +192,12 @@ std::vector<int> nodesOf(MPI_Comm comm, int rank, int size) {
   return nodes;
 }
 
+/// All processes, numbered by their ranks.
+MPI_Comm jobRanks = MPI_COMM_NULL;
+
 /// All MPI calls are made either by the rank's own thread, while its streams
 /// are idle, or by its comm stream's worker: never by two threads at once.
-std::unique_ptr<World> join(Failure &failure) {
+std::unique_ptr<World> joinAs(const std::vector<int> &ranks, Failure &failure) {
   int provided = MPI_THREAD_SINGLE;
   checkMpi(MPI_Init_thread(nullptr, nullptr, MPI_THREAD_MULTIPLE, &provided),
            "MPI_Init_thread");
@@ -182,14 +205,22 @@ std::unique_ptr<World> join(Failure &failure) {
     throw Error("this MPI library does not let threads take turns in calling "
                 "it, expected at least MPI_THREAD_SERIALIZED; use one that is "
                 "built with thread support, as Debian's Open MPI and MPICH");
-  MPI_Comm comm;
-  checkMpi(MPI_Comm_dup(MPI_COMM_WORLD, &comm), "MPI_Comm_dup");
   int rank = 0, size = 0;
-  checkMpi(MPI_Comm_rank(comm, &rank), "MPI_Comm_rank");
-  checkMpi(MPI_Comm_size(comm, &size), "MPI_Comm_size");
+  checkMpi(MPI_Comm_rank(MPI_COMM_WORLD, &rank), "MPI_Comm_rank");
+  checkMpi(MPI_Comm_size(MPI_COMM_WORLD, &size), "MPI_Comm_size");
+  if (int(ranks.size()) == size)
+    rank = ranks[rank];
+  checkMpi(MPI_Comm_split(MPI_COMM_WORLD, /*color=*/0, /*key=*/rank, &jobRanks),
+           "MPI_Comm_split");
+  MPI_Comm comm;
+  checkMpi(MPI_Comm_dup(jobRanks, &comm), "MPI_Comm_dup");
   return std::make_unique<MpiWorld>(comm, rank, nodesOf(comm, rank, size),
                                     failure);
 }
+
+std::unique_ptr<World> join(Failure &failure) { return joinAs({}, failure); }
+
+std::unique_ptr<Beacon> makeBeacon() { return makeMpiBeacon(jobRanks); }
 
 void leave() {
   int initialized = 0;
@@ -230,6 +261,6 @@ std::string library() {
 
 const ProcessLauncher &partita::mpiLauncher() {
   static const ProcessLauncher launcher{
-      join, leave, abortJob, localRank, localSize, makeMpiBeacon, library};
+      join, leave, abortJob, localRank, localSize, makeBeacon, library, joinAs};
   return launcher;
 }

@@ -208,6 +208,10 @@ struct ProcessLauncher {
   std::unique_ptr<Beacon> (*makeBeacon)();
   /// What it is, in a few words: "Open MPI v4.1.4".
   std::string (*library)();
+  /// Like `join`, but process i becomes rank `ranks[i]`, provided that there
+  /// are so many processes. May be null.
+  std::unique_ptr<World> (*joinAs)(const std::vector<int> &ranks,
+                                   Failure &failure) = nullptr;
 };
 
 /// What a rank has of its machine.

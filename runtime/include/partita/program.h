@@ -45,6 +45,9 @@ namespace partita {
 struct GridAxis {
   std::string name;
   int size = 1;
+  /// Where pipeline ranks differ in size, an axis exists only at these indices
+  /// of the first axis, and other ranks have index 0 on it. Empty: everywhere.
+  std::vector<int> on = {};
 };
 
 /// How one dimension of a tensor is cut over the grid. Not cut: no axes. Cut
@@ -97,7 +100,8 @@ struct Tensor {
   /// One entry per dimension; may be shorter, the rest is not cut.
   std::vector<Split> splits = {};
   /// Byte offset of the tile in the arena, one entry per rank class; the tile
-  /// is dense and row-major.
+  /// is dense and row-major. It is -1 in a class that has nothing of the
+  /// tensor, as where that belongs to other stages.
   std::vector<std::int64_t> offsets = {};
   /// Set where the tile lies in one of Program::shardedBuckets, of which a rank
   /// has its own shard only. `offsets` are then those of the shard.
@@ -242,7 +246,7 @@ struct Program {
   std::string name;
   /// "cpu" or "cuda".
   std::string target = "cpu";
-  /// The number of workers is the product of the axes' sizes.
+  /// Has a worker for each combination of indices; see GridAxis::on.
   std::vector<GridAxis> grid;
   /// Ranks that own parameters and do nothing else, behind the workers. Those
   /// that differ along some axes only are a group; groups over the same axes
@@ -268,7 +272,6 @@ struct Program {
   HyperParameters hyper;
 
   std::vector<Input> inputs;
-  /// Where a rank class has nothing of a variable, its offset is -1.
   std::vector<Variable> variables;
   std::vector<ServedVariable> served;
   /// Gradients, named as their parameters; kept until the next step.
@@ -333,7 +336,8 @@ struct Program {
   std::optional<Gossip> gossip;
 
   /// For each rank, its device in the machine that was planned for; empty: rank
-  /// i has device i.
+  /// i has device i. Processes are started in the ascending order of their
+  /// devices, and take their ranks from this list.
   std::vector<int> devices;
 
   /// Tensors of the model's state dict that no step reads. They have no place
@@ -353,6 +357,11 @@ struct Program {
   /// Whether updates follow Rank::openUnscale, so that a step with loss scaling
   /// can be issued before the last one is done.
   bool followsSkippedSteps = false;
+  /// For each stage of a pipeline, its pipeline rank: the index on the grid's
+  /// first axis of the ranks that run it. Empty without stages.
+  std::vector<int> placement;
+  /// With stages, the arithmetic of a step per rank class, in any unit.
+  std::vector<double> work;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
@@ -439,6 +448,7 @@ public:
   Communicator &peers(int phase) const;
 
 private:
+  friend class Pipe;
   friend class StepRunner;
 
   /// Makes the groups of all rounds of Program::gossip.

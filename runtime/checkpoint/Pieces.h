@@ -1,0 +1,41 @@
+//===- Pieces.h - Which rank snapshots which part of the state --*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_CHECKPOINT_PIECES_H
+#define PARTITA_RUNTIME_CHECKPOINT_PIECES_H
+
+#include "base/Tile.h"
+
+namespace partita {
+
+/// A range of the tile that `worker` has of Program::variables[variable]. It
+/// lies in the arena of `rank`, in the nth of that rank's shards.
+struct Piece {
+  std::int64_t variable = 0, shard = 0;
+  int rank = 0, worker = 0;
+  Range range;
+};
+
+/// Who snapshots state that several ranks of a replica hold.
+enum class Keeping {
+  /// Each of them keeps an equal part.
+  shared,
+  /// The first keeps all. It can then save without the others.
+  whole,
+  /// `whole` where that costs little and can help, and `shared` otherwise.
+  automatic
+};
+
+/// Given all that each rank holds, in the order of ranks, returns what each
+/// keeps. Of equal pieces, every element is kept once.
+std::vector<Piece> dividePieces(const Program &program,
+                                const std::vector<Piece> &held,
+                                Keeping keeping);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_CHECKPOINT_PIECES_H
