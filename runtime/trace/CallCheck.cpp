@@ -15,6 +15,7 @@
 
 #include "base/Grid.h"
 #include "base/ServerGroups.h"
+#include "comm/group/Messages.h"
 #include "device/stream/AtOnceStream.h"
 #include "trace/Timeline.h"
 
@@ -55,6 +56,8 @@ struct CallCheck::Group {
 /// The words that a rank shows: Fixed, the parts, what is awaited.
 struct CallCheck::Card {
   std::vector<std::int64_t> words;
+  /// A transfer has these instead.
+  PeerMessages messages;
 };
 
 CallCheck::CallCheck(int rank, int rankClass, Device &device,
@@ -111,7 +114,24 @@ static std::string textOf(const std::map<int, std::int64_t> &messages,
   return text.empty() ? "nothing" : text;
 }
 
+/// Returns the messages that are not empty, in words.
+static std::string textOf(const std::vector<ExpectedMessage> &messages) {
+  std::string text;
+  for (const ExpectedMessage &each : messages)
+    if (each.count > 0)
+      text += std::string(text.empty() ? "" : "; ") +
+              (each.isSend ? "sends " : "receives ") +
+              std::to_string(each.count) + " " + each.type + " on channel " +
+              std::to_string(each.channel) + " for micro-batch " +
+              std::to_string(each.batch) +
+              (each.isSend ? " to rank " : " from rank ") +
+              std::to_string(each.peer);
+  return text;
+}
+
 static std::string describe(const ExpectedCall &call) {
+  if (call.kind == "transfer")
+    return "a transfer (" + textOf(call.messages) + ")";
   std::string text = "call " + std::to_string(call.index) + " '" +
                      printable(call.label, 100) + "', " + call.kind + " of " +
                      std::to_string(call.count) + " " + call.type;
@@ -174,8 +194,13 @@ void CallCheck::checkExpected(const Communicator &group,
     if (call.awaited && (*call.awaited)[member] > 0)
       found.awaits[peer] = (*call.awaited)[member];
   }
+  if (call.messages)
+    for (const PeerMessage &each : *call.messages)
+      found.messages.push_back({each.isSend, each.channel, each.microBatch,
+                                group.members()[each.peer], nameOf(each.type),
+                                each.count});
   while (next < list->size() && (*list)[next].isSkipped &&
-         (*list)[next].index != found.index)
+         (call.messages || (*list)[next].index != found.index))
     advance();
   auto where = [&] {
     return "--debug-collectives: " + rankName(rank) +
@@ -195,6 +220,8 @@ void CallCheck::checkExpected(const Communicator &group,
                  found.count == wanted.count && found.parts == wanted.parts &&
                  found.sends == wanted.sends && found.awaits == wanted.awaits &&
                  found.peers == wanted.peers;
+  if (call.messages)
+    isEqual = describe(found) == describe(wanted);
   if (!isEqual)
     throw Error(where() + describe(wanted));
 }
@@ -206,7 +233,7 @@ void CallCheck::checkExpected(const Communicator &group,
 void CallCheck::issued(std::int64_t number, const Communicator &group,
                        const IssuedCall &call) {
   // Only calls of emitted programs have a place in the list.
-  if (list && call.site.index >= 0)
+  if (list && (call.site.index >= 0 || call.messages))
     checkExpected(group, call);
   std::lock_guard<std::mutex> lock(mutex);
   auto it = std::find_if(groups.begin(), groups.end(), [&](const auto &each) {
@@ -214,6 +241,10 @@ void CallCheck::issued(std::int64_t number, const Communicator &group,
   });
   if (it == groups.end())
     return;
+  if (call.messages) {
+    cards[number] = {it->get(), Card{{}, *call.messages}};
+    return;
+  }
   Fixed fixed;
   fixed.rankClass = rankClass;
   fixed.index = call.site.index;
@@ -278,6 +309,63 @@ static std::string difference(const Fixed &a, const Fixed &b,
   return "";
 }
 
+void CallCheck::compareMessages(Group &group, const PeerMessages &messages) {
+  // Both ends of a message tell each other of it, so ranks that both send first
+  // meet here as well.
+  struct Told {
+    std::int64_t isSend, type, count, channel, microBatch;
+  };
+  std::map<int, std::vector<const PeerMessage *>> byPeer;
+  for (const PeerMessage &each : messages)
+    byPeer[each.peer].push_back(&each);
+  auto swap = [&](std::map<int, std::vector<Told>> &out,
+                  std::map<int, std::vector<Told>> &in) {
+    PeerMessages both;
+    for (auto *side : {&out, &in})
+      for (auto &[peer, list] : *side)
+        both.push_back({side == &out, peer, list.data(), DType::u8,
+                        std::int64_t(list.size() * sizeof(Told))});
+    group.companion->transfer(*stream, both);
+  };
+  std::map<int, std::vector<Told>> ours, theirs;
+  for (const auto &[peer, list] : byPeer) {
+    ours[peer] = {{0, 0, std::int64_t(list.size()), 0, 0}};
+    theirs[peer].resize(1);
+  }
+  swap(ours, theirs);
+  for (const auto &[peer, list] : byPeer) {
+    theirs[peer].resize(std::size_t(theirs[peer][0].count));
+    ours[peer].clear();
+    for (const PeerMessage *each : list)
+      ours[peer].push_back({each->isSend, std::int64_t(each->type), each->count,
+                            each->channel, each->microBatch});
+  }
+  swap(ours, theirs);
+
+  // What a rank does in one direction, in words.
+  auto listOf = [](const std::vector<Told> &all, bool sends) {
+    std::string text;
+    for (const Told &each : all)
+      if (bool(each.isSend) == sends)
+        text += (text.empty() ? "" : " and ") +
+                contentOf({sends, 0, nullptr, DType(each.type), each.count,
+                           int(each.channel), each.microBatch});
+    return text.empty() ? "nothing" : text;
+  };
+  for (const auto &[peer, list] : ours)
+    for (bool sends : {true, false}) {
+      std::string sent = listOf(sends ? list : theirs[peer], /*sends=*/true);
+      std::string awaited =
+          listOf(sends ? theirs[peer] : list, /*sends=*/false);
+      int other = group.members[peer];
+      if (sent != awaited)
+        throw Error("--debug-collectives: in a transfer " +
+                    rankName(sends ? rank : other) + " sends " + sent + " to " +
+                    rankName(sends ? other : rank) + ", which expects " +
+                    awaited);
+    }
+}
+
 void CallCheck::compare(std::int64_t number) {
   Group *group;
   Card card;
@@ -290,6 +378,8 @@ void CallCheck::compare(std::int64_t number) {
     card = std::move(it->second.second);
     cards.erase(it);
   }
+  if (!card.messages.empty())
+    return compareMessages(*group, card.messages);
   auto width = static_cast<std::int64_t>(card.words.size());
   int size = group->companion->size(), self = group->companion->rank();
   std::vector<std::int64_t> all(static_cast<std::size_t>(width * size));

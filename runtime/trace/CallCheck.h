@@ -59,6 +59,9 @@ private:
   /// Moves on to the call that follows `next` in the schedule.
   void advance();
   void checkExpected(const Communicator &group, const IssuedCall &call);
+  /// Tells each peer of a transfer what it is sent, and compares what the peers
+  /// tell with what this rank receives.
+  void compareMessages(Group &group, const PeerMessages &messages);
   /// "rank 3", of a server "rank 5 (server 1)".
   std::string rankName(int of) const;
 

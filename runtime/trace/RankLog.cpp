@@ -21,6 +21,7 @@
 #include <cstdio>
 #include <cstring>
 #include <ctime>
+#include <set>
 
 using namespace partita;
 
@@ -79,6 +80,11 @@ RankStatus partita::statusOf(int rank, int workers) {
   return status;
 }
 
+std::string StagePlace::text() const {
+  return "stage " + std::to_string(stage) + ", micro-batch " +
+         std::to_string(microBatch);
+}
+
 std::string RankStatus::name() const { return rankName(rank, server); }
 
 std::string RankStatus::text() const {
@@ -87,15 +93,23 @@ std::string RankStatus::text() const {
     text += std::string(" to ") + peers;
   if (*phase)
     text += std::string(" in ") + phase + " " + std::to_string(step);
+  if (place.stage >= 0)
+    text += ", " + place.text();
   if (*layer)
     text += std::string(", ") + section + " of '" + layer + "'";
-  if (inCall) {
+  if (inCall && *messages) {
+    text += std::string(begun ? ", in a transfer ("
+                              : ", with a transfer queued (") +
+            messages + ")";
+  } else if (inCall) {
     text += begun ? ", in call " : ", with call ";
     if (index >= 0)
       text += std::to_string(index) + " ";
     text += std::string("'") + label + "' (";
     if (*callLayer)
       text += std::string("for '") + callLayer + "', ";
+    if (callPlace.stage >= 0)
+      text += callPlace.text() + ", ";
     text += std::string(kind) + " of " + std::to_string(count) + " " + type +
             ", " + std::to_string(bytes) + " bytes)";
     text += begun ? " with " : " queued, which needs ";
@@ -152,11 +166,28 @@ void RankLog::beginPhase(const char *name, std::int64_t number) {
   progressed();
 }
 
-void RankLog::endPhase() {
-  closeLayer();
-  layerName = "";
-  sectionName = "";
-  progressed();
+void RankLog::endPhase() { stage("", -1, -1); }
+
+void RankLog::stage(const char *pass, int stage, std::int64_t microBatch) {
+  layer("", "");
+  closeStage();
+  passName = pass;
+  place = StagePlace{stage, static_cast<std::int32_t>(microBatch)};
+  stageAt = layerAt;
+}
+
+void RankLog::closeStage() {
+  Event event;
+  event.place = place;
+  if (tracedSteps == 0 || event.place.stage < 0)
+    return;
+  event.kind = Span::Kind::stage;
+  event.name = passName;
+  event.detail = " of " + event.place.text();
+  event.step = step;
+  event.begin = stageAt;
+  event.end = layerAt;
+  add(stages, event);
 }
 
 void RankLog::layer(const char *name, const char *section) {
@@ -175,6 +206,7 @@ void RankLog::closeLayer() {
   event.kind = Span::Kind::layer;
   event.name = event.layer = name;
   event.section = sectionName;
+  event.place = place;
   event.step = step;
   event.begin = layerAt;
   event.end = Clock::now();
@@ -185,6 +217,37 @@ void RankLog::closeLayer() {
 // Collectives
 //===----------------------------------------------------------------------===//
 
+static int rankInJob(const Communicator &group, int member) {
+  return group.members().empty() ? member : group.members()[member];
+}
+
+/// Returns "sends 'fc1' of stage 0, micro-batch 3 to rank 1; receives ...",
+/// with a clause for each channel.
+static std::string describeMessages(const Communicator &group,
+                                    const PeerMessages &messages) {
+  std::string text;
+  for (auto next = messages.begin(); next != messages.end();) {
+    const PeerMessage &first = *next;
+    std::set<int> peers;
+    for (; next != messages.end() && next->channel == first.channel &&
+           next->isSend == first.isSend;
+         ++next)
+      peers.insert(rankInJob(group, next->peer));
+    text += std::string(text.empty() ? "" : "; ") +
+            (first.isSend ? "sends " : "receives ");
+    text += first.channel < 0 ? first.label
+                              : "'" + printable(first.label, 48) + "'";
+    if (first.stage >= 0)
+      text += (first.isSend ? " of " : " for ") +
+              StagePlace{first.stage, std::int32_t(first.microBatch)}.text();
+    else if (first.channel >= 0)
+      text += " for the update";
+    text += (first.isSend ? " to " : " from ") +
+            rankList({peers.begin(), peers.end()});
+  }
+  return text;
+}
+
 /// The other ranks that a call needs.
 static std::string peersOf(const Communicator &group, const IssuedCall &call,
                            int workers) {
@@ -192,9 +255,13 @@ static std::string peersOf(const Communicator &group, const IssuedCall &call,
   for (int member = 0; member < group.size(); ++member) {
     bool needed = !call.awaited || (*call.awaited)[member] > 0 ||
                   (*call.parts)[member] > 0;
+    if (call.messages)
+      needed = std::any_of(
+          call.messages->begin(), call.messages->end(),
+          [&](const PeerMessage &each) { return each.peer == member; });
     if (member == group.rank() || !needed)
       continue;
-    int peer = group.members().empty() ? member : group.members()[member];
+    int peer = rankInJob(group, member);
     (peer < workers ? peers : servers).push_back(peer);
   }
   std::string text = peers.empty() ? "" : rankList(peers);
@@ -212,6 +279,8 @@ RankLog::Record *RankLog::find(std::int64_t number) {
 std::int64_t RankLog::issued(const Communicator &group,
                              const IssuedCall &call) {
   std::string peers = peersOf(group, call, workers);
+  std::string messages =
+      call.messages ? describeMessages(group, *call.messages) : "";
   std::int64_t number;
   {
     std::lock_guard<std::mutex> lock(mutex);
@@ -228,7 +297,11 @@ std::int64_t RankLog::issued(const Communicator &group,
     record.section = sectionName;
     record.step = step;
     record.layer = layerName;
+    // A transfer stands between passes, and its messages name their own.
+    if (!call.messages)
+      record.place = place;
     record.peers = std::move(peers);
+    record.messages = std::move(messages);
     record.issuedAt = Clock::now();
   }
   if (checks)
@@ -276,6 +349,9 @@ void RankLog::finished(std::int64_t number, std::int64_t bytesSent,
     event.callKind = record->kind;
     event.index = record->site.index;
     event.bytes = bytesSent;
+    event.place = record->place;
+    if (tracedSteps > 0 && !record->messages.empty())
+      event.detail = ": " + record->messages;
   }
   if (tracedSteps > 0)
     add(laneOf(StreamRole::comm).events, event);
@@ -367,6 +443,7 @@ void RankLog::addWait(StreamRole role, Clock::time_point begin,
   event.end = end;
   event.name = "wait";
   if (role == StreamRole::compute) {
+    event.place = place;
     event.layer = layerName;
     event.section = sectionName;
     // What was done last is what has let it go on.
@@ -404,7 +481,8 @@ Span RankLog::spanOf(const Event &event) {
   span.kind = event.kind;
   span.onComm = event.onComm;
   span.name = std::string(event.prefix) +
-              (event.isNumbered ? std::to_string(event.step) : event.name);
+              (event.isNumbered ? std::to_string(event.step) : event.name) +
+              event.detail;
   span.layer = event.layer;
   span.section = event.section;
   span.step = event.step;
@@ -413,6 +491,8 @@ Span RankLog::spanOf(const Event &event) {
   span.callKind = event.callKind;
   span.index = event.index;
   span.bytes = event.bytes;
+  span.stage = event.place.stage;
+  span.microBatch = event.place.microBatch;
   return span;
 }
 
@@ -423,7 +503,7 @@ Timeline RankLog::timeline() const {
   // A stream that had nothing to do in the last steps still has older spans.
   std::int64_t oldest = step - tracedSteps + 1;
   for (const std::deque<Event> *events :
-       {&steps, &layers, &copies, &lanes[0].events, &lanes[1].events})
+       {&steps, &stages, &layers, &copies, &lanes[0].events, &lanes[1].events})
     for (const Event &event : *events)
       if (event.step >= oldest)
         timeline.spans.push_back(spanOf(event));
@@ -461,6 +541,7 @@ RankStatus RankLog::status() {
   }
   status.step = step;
   status.stepsDone = stepsDone;
+  status.place = place;
   copyText(status.phase, phase);
   copyText(status.section, sectionName);
   copyText(status.layer, layerName);
@@ -484,6 +565,8 @@ RankStatus RankLog::status() {
   copyText(status.label, current->site.label);
   copyText(status.callLayer, current->site.layer);
   copyText(status.peers, current->peers.c_str());
+  copyText(status.messages, current->messages.c_str());
+  status.callPlace = current->place;
   return status;
 }
 
@@ -531,6 +614,10 @@ std::string RankLog::callList() const {
             printable(record.site.label, 200) + "'";
     if (*record.site.layer)
       text += ", '" + printable(record.site.layer, 200) + "'";
+    if (record.place.stage >= 0)
+      text += ", " + record.place.text();
+    if (!record.messages.empty())
+      text += ": " + record.messages;
     text += "\n";
   }
   return text;

@@ -49,6 +49,15 @@ const char *textOf(Activity activity);
 /// Whether a rank that does this for long may be waiting for ever.
 bool mayHang(Activity activity);
 
+/// A stage of a pipeline at a micro-batch; the stage is -1 outside all stages.
+struct alignas(8) StagePlace {
+  std::int32_t stage = -1;
+  std::int32_t microBatch = -1;
+
+  /// "stage 1, micro-batch 3"
+  std::string text() const;
+};
+
 /// The sentence parts that say where a rank is, of fixed size: it travels
 /// between processes.
 struct RankStatus {
@@ -76,6 +85,10 @@ struct RankStatus {
   char callLayer[64] = "";
   /// The ranks it needs for that: "rank 1" or "ranks 0-2, 5".
   char peers[64] = "";
+  /// Where the rank's own thread is, and where it has issued the collective.
+  StagePlace place, callPlace;
+  /// If the call is a transfer, what it sends and receives.
+  char messages[240] = "";
 
   /// "rank 1", "rank 5 (server 1)"
   std::string name() const;
@@ -175,6 +188,8 @@ public:
   void hostWaitEnded() override;
   void prefetched(std::int64_t bytes, const DeviceTimes &times) override;
   void deviceIsBusy() override { progressed(); }
+  void stage(const char *pass, int stage, std::int64_t microBatch) override;
+  void moved() override { progressed(); }
 
 private:
   enum class State { issued, begun, done };
@@ -190,7 +205,10 @@ private:
     const char *section = "";
     std::int64_t step = 0;
     const char *layer = "";
+    StagePlace place;
     std::string peers;
+    /// Of a transfer only.
+    std::string messages;
     Clock::time_point issuedAt, begunAt, doneAt;
   };
 
@@ -211,12 +229,16 @@ private:
     const char *callKind = "";
     int index = -1;
     std::int64_t bytes = 0;
+    StagePlace place;
+    /// Follows the name. Only the spans of pipelines have such a text.
+    std::string detail;
   };
 
   static Span spanOf(const Event &event);
   Record *find(std::int64_t number);
   void add(std::deque<Event> &events, const Event &event);
   void closeLayer();
+  void closeStage();
   void addWait(StreamRole role, Clock::time_point begin, Clock::time_point end);
 
   std::atomic<std::uint64_t> progress{0};
@@ -227,6 +249,7 @@ private:
   Activity beforeWait = Activity::starting;
   std::atomic<std::int64_t> step{0}, stepsDone{0};
   std::atomic<const char *> phase{""}, layerName{""}, sectionName{""};
+  std::atomic<StagePlace> place{StagePlace()};
 
   mutable std::mutex mutex;
   /// Their numbers are consecutive.
@@ -256,8 +279,9 @@ private:
   };
   std::atomic<std::int64_t> tracedSteps{0};
   Lane lanes[2];
-  std::deque<Event> layers, steps, copies;
-  Clock::time_point layerAt, stepAt;
+  std::deque<Event> layers, stages, steps, copies;
+  Clock::time_point layerAt, stageAt, stepAt;
+  const char *passName = "";
   /// The step that has begun; 0 for none.
   std::int64_t openStep = 0;
   Lane &laneOf(StreamRole role) { return lanes[static_cast<int>(role)]; }

@@ -38,7 +38,8 @@ template <typename T> static auto fieldsOfRank(T &of) {
 
 template <typename T> static auto fieldsOfSpan(T &of) {
   return std::tie(of.kind, of.onComm, of.name, of.layer, of.section, of.step,
-                  of.begin, of.end, of.callKind, of.index, of.bytes);
+                  of.begin, of.end, of.callKind, of.index, of.bytes, of.stage,
+                  of.microBatch);
 }
 
 std::vector<std::byte> Timeline::pack() const {
@@ -219,13 +220,15 @@ static Json eventOf(const Span &span, std::int64_t rank, double origin) {
   // Category and track, in the order of Span::Kind.
   static constexpr std::pair<const char *, int> kKinds[] = {
       {"layer", 0}, {"kernel", 0}, {"communication", 1}, {"wait", 2},
-      {"wait", 3},  {"step", 4},   {"copy", 5}};
+      {"wait", 3},  {"step", 4},   {"copy", 5},          {"stage", 4}};
   auto [category, track] = kKinds[int(span.kind)];
   Json args = {{"step", span.step}};
   if (!span.section.empty())
     args["phase"] = span.section;
   if (!span.layer.empty())
     args["layer"] = span.layer;
+  if (span.stage >= 0)
+    args.update({{"stage", span.stage}, {"micro_batch", span.microBatch}});
   if (span.kind == Span::Kind::call)
     args.update({{"kind", span.callKind}, {"call", span.index}});
   if (span.kind == Span::Kind::call || span.kind == Span::Kind::copy)

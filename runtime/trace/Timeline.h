@@ -30,7 +30,8 @@ struct Span {
     wait,     ///< the compute stream waits for the comm stream
     commWait, ///< the comm stream waits for the compute stream
     step,     ///< a training step, with what the runtime does around it
-    copy      ///< samples travel to a GPU
+    copy,     ///< samples travel to a GPU
+    stage     ///< a pass of a pipeline's stage over a micro-batch
   };
 
   Kind kind = Kind::kernel;
@@ -53,6 +54,10 @@ struct Span {
 
   /// Bytes that this rank has sent in a call, or got in a copy.
   std::int64_t bytes = 0;
+
+  /// In a pipeline, the pass that has issued it; -1 for none.
+  int stage = -1;
+  std::int64_t microBatch = -1;
 };
 
 /// The spans of one rank.

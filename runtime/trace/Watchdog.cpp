@@ -54,9 +54,21 @@ static std::string secondsText(double seconds) {
   return text;
 }
 
+/// Whether a rank can go on only when another one does.
+static bool needsOthers(const RankStatus &rank) {
+  if (rank.activity == Activity::ranks || rank.activity == Activity::done)
+    return true;
+  return rank.begun &&
+         (rank.activity == Activity::comm || rank.activity == Activity::device);
+}
+
 std::string partita::describeHalt(std::vector<RankStatus> ranks,
                                   double seconds) {
-  constexpr std::size_t kMost = 4;
+  // Each stage of a pipeline waits for something else.
+  bool isPipeline =
+      std::any_of(ranks.begin(), ranks.end(),
+                  [](const RankStatus &rank) { return *rank.messages != 0; });
+  std::size_t most = isPipeline ? 16 : 4;
   // Who waits for no other rank is what the others wait for. Under gossip its
   // peers have stopped first.
   auto isWaiting = [](const RankStatus &rank) {
@@ -76,14 +88,19 @@ std::string partita::describeHalt(std::vector<RankStatus> ranks,
   for (const RankStatus &rank : ranks) {
     std::string where = std::string(rank.phase) + rank.label +
                         std::to_string(rank.index) +
-                        std::to_string(static_cast<int>(rank.activity));
-    if (told.size() < kMost && told.insert(where).second)
+                        std::to_string(static_cast<int>(rank.activity)) +
+                        rank.place.text() + rank.messages;
+    if (told.size() < most && told.insert(where).second)
       text += ". " + rank.text();
     else
       ++left;
   }
   if (left > 0)
     text += ". " + std::to_string(left) + " more wait as these";
+  if (isPipeline && std::all_of(ranks.begin(), ranks.end(), needsOthers))
+    text += ". No stage computes, so the pipeline is stuck: a link is down or "
+            "far too slow, or the ranks' transfers do not match, which "
+            "--debug-collectives shows";
   return text;
 }
 

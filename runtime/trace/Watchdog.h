@@ -11,7 +11,8 @@
 //
 //   - no rank has made progress for the watchdog time: each waits for another
 //     rank, for data or for its GPU. A kernel that uses the processor, a new
-//     layer, a finished kernel or collective and a new batch are progress;
+//     layer, a finished kernel or collective, a new batch and a segment of a
+//     transfer over MPI are progress;
 //   - a process has given no sign of life for that time, whatever the others
 //     do: it is stopped, or its machine is gone;
 //   - the process that started this one, as mpirun does, has ended.

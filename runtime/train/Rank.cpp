@@ -16,6 +16,9 @@
 #include "comm/group/SilentCommunicator.h"
 #include "train/RankParts.h"
 
+#include <algorithm>
+#include <numeric>
+
 using namespace partita;
 
 RankProgram::~RankProgram() = default;
@@ -50,12 +53,29 @@ int Rank::coordinate(int axis) const {
 }
 
 Communicator &Rank::communicator(std::initializer_list<const char *> axes) {
-  // All groups over some axes are of one size.
-  bool isServer = index >= parts.program.workers();
-  std::vector<int> members = groupOf(grid(), isServer ? 0 : index, axes);
-  if (members.size() > 1)
-    return make(isServer ? std::vector<int>{index} : members);
-  return alone();
+  // Groups are made together, so in a ragged grid a rank that lacks the axes
+  // takes part too, as a server does.
+  std::vector<int> indices = axisIndices(grid(), axes);
+  if (std::all_of(indices.begin(), indices.end(),
+                  [this](int axis) { return grid()[axis].size == 1; }))
+    return alone();
+  if (index >= parts.program.workers())
+    return make({index});
+  return make(groupAlong(grid(), index, indices));
+}
+
+static std::vector<int> firstRanks(int count) {
+  std::vector<int> ranks(count);
+  std::iota(ranks.begin(), ranks.end(), 0);
+  return ranks;
+}
+
+// One group of all ranks serves every pair. A backend connects only those that
+// exchange messages.
+Pipe::Pipe(Rank &rank)
+    : Pipe(rank.make(firstRanks(rank.parts.world.size)), rank.compute,
+           rank.comm, rank.arena, rank.observer) {
+  rank.parts.pipe = this;
 }
 
 Communicator &Rank::alone() {

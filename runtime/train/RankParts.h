@@ -14,6 +14,7 @@
 #define PARTITA_TRAIN_RANKPARTS_H
 
 #include "partita/backend.h"
+#include "partita/pipe.h"
 #include "trace/CallCheck.h"
 #include "trace/RankLog.h"
 
@@ -41,6 +42,8 @@ struct Rank::Parts {
   /// this rank alone.
   std::vector<Communicator *> peers = {};
   Communicator *resting = nullptr;
+  /// That of the emitted program; null without stages.
+  Pipe *pipe = nullptr;
 };
 
 } // namespace partita

@@ -73,6 +73,10 @@ static void scanLabels(RankContext &run) {
 void partita::runRank(RankContext &run, const Callbacks &callbacks,
                       const TargetChecks &checks) {
   const Job &job = run.job;
+  if (run.parts.pipe) {
+    RankLog::Doing doing(run.log, Activity::comm);
+    run.parts.pipe->connect();
+  }
   run.steps->prepare(run.world, allowsGraphs(run));
   notify(callbacks, &Callback::onRunBegin);
   run.steps->refresh();

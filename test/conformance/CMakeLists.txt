@@ -14,7 +14,8 @@ if(NOT TARGET GTest::gtest_main)
 endif()
 
 add_library(PartitaChannelCases STATIC
-  AlgorithmCases.cpp ChannelCases.cpp FieldCases.cpp ServerCases.cpp)
+  AlgorithmCases.cpp ChannelCases.cpp FieldCases.cpp ServerCases.cpp
+  TransferCases.cpp)
 target_link_libraries(PartitaChannelCases PUBLIC PartitaCommGroup)
 
 partita_add_unit_test(ThreadChannelTest ThreadChannelTest.cpp RUNTIME
@@ -59,7 +60,7 @@ if(TARGET PartitaCommMpi)
       COMMAND "${MPIEXEC_EXECUTABLE}" -n ${ranks}
         $<TARGET_FILE:MpiChannelTest> algorithms algorithmsOnLargeBuffers
         algorithmsInGroups automaticChoice algorithmsCountBytes
-        shardsAcrossNodes)
+        shardsAcrossNodes transferBothWays)
     set_tests_properties(${name} PROPERTIES
       LABELS unit TIMEOUT 120 PROCESSORS 2
       ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT};PARTITA_NODE_SIZE=${nodeSize}")

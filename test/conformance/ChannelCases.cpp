@@ -345,7 +345,8 @@ const std::vector<ChannelCase> &partita::channelCases() {
         {"trafficIsCounted", trafficIsCounted},
         {"worldCalls", worldCalls},
     };
-    for (const auto &more : {algorithmCases(), serverCases(), fieldCases()})
+    for (const auto &more :
+         {algorithmCases(), serverCases(), transferCases(), fieldCases()})
       all.insert(all.end(), more.begin(), more.end());
     return all;
   }();

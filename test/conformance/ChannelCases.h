@@ -66,6 +66,8 @@ const std::vector<ChannelCase> &channelCases();
 std::vector<ChannelCase> algorithmCases();
 /// Groups with servers.
 std::vector<ChannelCase> serverCases();
+/// Messages between two ranks, and the channels of pipelines.
+std::vector<ChannelCase> transferCases();
 /// What went wrong in other systems, named by the id of the report.
 std::vector<ChannelCase> fieldCases();
 

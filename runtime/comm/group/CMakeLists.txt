@@ -7,4 +7,5 @@
 
 partita_add_runtime_library(PartitaCommGroup
   Communicator.cpp
+  Pipe.cpp
   LINK PartitaDeviceStream)

@@ -139,6 +139,48 @@ void Communicator::startExchange(Stream &stream, const void *send,
   doExchange(stream, send, sendCounts, receive, receiveCounts, type, issued);
 }
 
+void Communicator::transfer(Stream &stream, PeerMessages messages) {
+  messages.erase(
+      std::remove_if(messages.begin(), messages.end(),
+                     [](const PeerMessage &each) { return each.count == 0; }),
+      messages.end());
+  if (messages.empty())
+    return;
+  IssuedCall issued{"transfer", DType::u8};
+  issued.site.label = issued.kind;
+  issued.messages = &messages;
+  std::int64_t sent = 0;
+  for (const PeerMessage &message : messages) {
+    if (message.peer < 0 || message.peer >= rankCount ||
+        message.peer == rankIndex)
+      throw Error("a transfer was given the peer " +
+                  std::to_string(message.peer) + " on rank " +
+                  std::to_string(rankIndex) +
+                  " of its group, expected another "
+                  "of the " +
+                  std::to_string(rankCount) + " ranks");
+    issued.count += message.bytes();
+    sent += message.isSend ? message.bytes() : 0;
+  }
+  communicate(stream, issued, [this, messages, sent] {
+    doTransfer(messages);
+    countSent(sent);
+  });
+}
+
+void Communicator::doTransfer(const PeerMessages & /*messages*/) {
+  throw Error("this communication backend cannot send messages between two "
+              "ranks, which a pipeline needs; implement "
+              "Communicator::doTransfer, or compile with --pipeline off");
+}
+
+void Communicator::noteProgress() {
+  if (observer)
+    observer->moved();
+  if (outer)
+    outer->noteProgress();
+}
+
 void TransferCommunicator::queue(Stream &stream, Transfer::Kind kind,
                                  const IssuedCall &call, void *data,
                                  void *received) {

@@ -83,10 +83,11 @@ static void rest(Microseconds time) {
   Turn::nap(std::chrono::duration_cast<std::chrono::microseconds>(time));
 }
 
+/// A look at MPI reads one piece from a socket, and only the next look tells
+/// what that has completed.
+static constexpr int kLooksAfterNap = 4;
+
 void Channel::await(Requests &requests) {
-  // A look at MPI reads one piece from a socket, and only the next look tells
-  // what that has completed.
-  constexpr int kLooksAfterNap = 4;
   std::vector<MPI_Request> &handles = requests.handles;
   std::vector<int> finished(handles.size());
   Microseconds message = speed.timeOf(requests.largestBytes);
@@ -123,6 +124,62 @@ void Channel::exchange(const std::vector<Message> &receives,
   for (const Message &message : sends)
     send(requests, message, MessageKind::exchange);
   await(requests);
+}
+
+// One large message each way would not use both directions of a TCP link: the
+// receiver's answer that lets the second begin queues behind the first.
+// Segments need no answer.
+void Channel::stream(std::vector<Lane> lanes,
+                     const std::function<void()> &moved) {
+  constexpr std::size_t kWindow = 16;
+  std::vector<MPI_Request> handles(lanes.size() * kWindow, MPI_REQUEST_NULL);
+  auto postNext = [&](std::size_t place) {
+    Lane &lane = lanes[place / kWindow];
+    if (lane.messages.empty())
+      return;
+    Message &left = lane.messages.front();
+    auto bytes = static_cast<int>(std::min(lane.segment, left.bytes));
+    auto tag = static_cast<int>(MessageKind::stream);
+    if (lane.sends)
+      checkMpi(MPI_Isend(left.data, bytes, MPI_BYTE, left.peer, tag, comm,
+                         &handles[place]),
+               "MPI_Isend");
+    else
+      checkMpi(MPI_Irecv(left.data, bytes, MPI_BYTE, left.peer, tag, comm,
+                         &handles[place]),
+               "MPI_Irecv");
+    left.data = static_cast<char *>(left.data) + bytes;
+    left.bytes -= bytes;
+    if (left.bytes == 0)
+      lane.messages.pop_front();
+  };
+  for (std::size_t place = 0; place < handles.size(); ++place)
+    postNext(place);
+
+  std::vector<int> finished(handles.size());
+  Turn::Clock::time_point lastNews = Turn::Clock::now();
+  SegmentPace pace;
+  for (int looks = kLooksAfterNap;;) {
+    int count = 0;
+    checkMpi(MPI_Testsome(static_cast<int>(handles.size()), handles.data(),
+                          &count, finished.data(), MPI_STATUSES_IGNORE),
+             "MPI_Testsome");
+    failure.check();
+    if (count == MPI_UNDEFINED)
+      return;
+    Turn::Clock::time_point now = Turn::Clock::now();
+    if (count > 0) {
+      for (int i = 0; i < count; ++i)
+        postNext(static_cast<std::size_t>(finished[i]));
+      moved();
+      pace.note(now - std::exchange(lastNews, now));
+      looks = kLooksAfterNap;
+    } else if (--looks == 0) {
+      Microseconds nap = pace.napAfter(now - lastNews, Turn::isAlone());
+      rest(nap);
+      looks = nap > Microseconds::zero() ? kLooksAfterNap : 1;
+    }
+  }
 }
 
 void Channel::allGather(const void *mine, void *all, std::int64_t bytes) {

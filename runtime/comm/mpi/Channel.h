@@ -17,6 +17,7 @@
 #include "comm/mpi/Patience.h"
 #include "partita/backend.h"
 
+#include <deque>
 #include <mpi.h>
 
 namespace partita {
@@ -27,13 +28,27 @@ void checkMpi(int code, const char *call);
 /// What messages are about. Between two ranks, messages of one kind arrive in
 /// the order in which they were sent; a rank may wait for different kinds in
 /// any order.
-enum class MessageKind { exchange = 17, toReduce, reduced };
+enum class MessageKind { exchange = 17, toReduce, reduced, stream };
 
 /// Bytes that go to, or come from, one rank.
 struct Message {
   int peer;
   void *data;
   std::int64_t bytes;
+};
+
+/// Bytes of a segment. Between nodes, that is just below what MPI sends over
+/// TCP without asking the receiver first (64 KB in Open MPI), so that no answer
+/// is waited for. Inside a node, it fits into the cache several times.
+constexpr std::int64_t kSegmentBetweenNodes = 48 << 10,
+                       kSegmentInsideNode = 256 << 10;
+
+/// The messages that go to one rank, or come from it, in their order.
+struct Lane {
+  bool sends = false;
+  /// Both ends cut the messages into segments of so many bytes.
+  std::int64_t segment = 0;
+  std::deque<Message> messages;
 };
 
 /// An MPI communicator of our own, with nonblocking calls that notice when the
@@ -69,6 +84,10 @@ public:
   /// Sends and receives all messages at once.
   void exchange(const std::vector<Message> &receives,
                 const std::vector<Message> &sends);
+
+  /// Works on all lanes at once, each at its own pace, and calls `moved`
+  /// whenever segments have left or arrived. Throws `JobEnded` after a failure.
+  void stream(std::vector<Lane> lanes, const std::function<void()> &moved);
 
   /// all[r] becomes rank r's `bytes` bytes, which must be few.
   void allGather(const void *mine, void *all, std::int64_t bytes);

@@ -79,11 +79,8 @@ std::vector<int> Collectives::everybody() const {
 }
 
 std::int64_t Collectives::segmentElements(const Elements &elements) const {
-  // Between nodes, just below what MPI sends over TCP without asking the
-  // receiver first (64 KB in Open MPI), so that no answer is waited for. Inside
-  // a node, what fits into the cache several times.
-  constexpr std::int64_t kBetweenNodes = 48 * 1024, kInsideNode = 256 * 1024;
-  std::int64_t bytes = nodes.count() > 1 ? kBetweenNodes : kInsideNode;
+  std::int64_t bytes =
+      nodes.count() > 1 ? kSegmentBetweenNodes : kSegmentInsideNode;
   return bytes / static_cast<std::int64_t>(sizeOf(elements.type));
 }
 

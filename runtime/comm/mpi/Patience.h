@@ -72,6 +72,34 @@ inline Microseconds napAfter(Microseconds waited, Microseconds message,
   return std::clamp(waited - spin, kShortest, most);
 }
 
+/// How fast the segments of one transfer follow each other. Whole transfers say
+/// nothing about the link, because most of them wait for a peer that computes.
+class SegmentPace {
+public:
+  /// Segments have left or arrived after a wait of `gap`.
+  void note(Microseconds gap) {
+    // One long gap must not slow down a fast link for long.
+    constexpr Microseconds kLongest{4000};
+    latest = std::min(std::max(gap, latest / 2), kLongest);
+    // A slow link keeps the rank waiting again and again, a late peer once.
+    if (gap > kPause && ++pauses < 2)
+      latest = {};
+  }
+
+  /// Returns how long to sleep when nothing has happened for `waited`.
+  Microseconds napAfter(Microseconds waited, bool isAlone) const {
+    // A stage may wait in a bubble for seconds, and should leave its core to
+    // others then even if its own rank has no use for it.
+    constexpr Microseconds kLongWait{8000};
+    return partita::napAfter(waited, latest / 2, isAlone && waited < kLongWait);
+  }
+
+private:
+  static constexpr Microseconds kPause{400};
+  Microseconds latest{};
+  int pauses = 0;
+};
+
 } // namespace partita
 
 #endif // PARTITA_COMM_MPI_PATIENCE_H

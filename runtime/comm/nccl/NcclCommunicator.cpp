@@ -112,6 +112,7 @@ public:
 private:
   std::int64_t perform(const Transfer &t) override;
   std::int64_t performInBf16(const Transfer &t) override;
+  void doTransfer(const PeerMessages &messages) override;
   /// Reduces up to `length` elements of each shard, from element `first` on.
   std::int64_t reduceShardsInBf16(const Transfer &t, std::int64_t first,
                                   std::int64_t length);
@@ -136,8 +137,23 @@ private:
       settle(call(), name);
   }
 
+  /// Calls part(i) for every i below `parts` as one group of NCCL.
+  template <typename Part>
+  void grouped(const char *call, int parts, const Part &part);
   /// Calls part(r) for every rank r of the group as one collective.
-  template <typename Part> void grouped(const char *call, const Part &part);
+  template <typename Part> void grouped(const char *call, const Part &part) {
+    grouped(call, size(), part);
+  }
+  /// Makes calls of NCCL. The first of each kind connects the ranks, and spins
+  /// while it waits for them: the watchdog must not take that for work.
+  template <typename Calls> void asWait(const Calls &calls) {
+    Observer *told = device.commFor("a collective").toldOf();
+    if (told)
+      told->hostWaitBegan();
+    calls();
+    if (told)
+      told->hostWaitEnded();
+  }
 
   /// Where all collectives run.
   cudaStream_t channel() const {
@@ -218,14 +234,14 @@ void NcclCommunicator::settle(ncclResult_t status, const char *call) {
 }
 
 template <typename Part>
-void NcclCommunicator::grouped(const char *call, const Part &part) {
+void NcclCommunicator::grouped(const char *call, int parts, const Part &part) {
   if (device.captured().isRepeating())
     return;
   check(ncclGroupStart(), "ncclGroupStart", comm);
   ncclResult_t status = ncclSuccess;
-  for (int peer = 0; peer < size(); ++peer)
+  for (int i = 0; i < parts; ++i)
     if (status == ncclSuccess || status == ncclInProgress)
-      status = part(peer);
+      status = part(i);
   ncclResult_t end = ncclGroupEnd();
   check(status, call, comm);
   settle(end, call);
@@ -373,15 +389,24 @@ std::int64_t NcclCommunicator::reduceShardsInBf16(const Transfer &t,
 
 std::int64_t NcclCommunicator::perform(const Transfer &t) {
   device.captured().noteCollective({comm, t.data, t.received, t.call.count});
-  // The first call of each kind connects the ranks, and spins while it waits
-  // for them: the watchdog must not take that for work.
-  Observer *told = device.commFor("a collective").toldOf();
-  if (told)
-    told->hostWaitBegan();
-  std::int64_t sent = issue(t);
-  if (told)
-    told->hostWaitEnded();
+  std::int64_t sent = 0;
+  asWait([&] { sent = issue(t); });
   return sent;
+}
+
+void NcclCommunicator::doTransfer(const PeerMessages &messages) {
+  for (const PeerMessage &each : messages)
+    device.captured().noteCollective({comm, each.isSend ? each.data : nullptr,
+                                      each.isSend ? nullptr : each.data,
+                                      each.bytes()});
+  asWait([&] {
+    grouped("ncclSend and ncclRecv", int(messages.size()), [&](int i) {
+      const PeerMessage &each = messages[i];
+      Transfer::Bytes bytes{static_cast<char *>(each.data), each.bytes()};
+      return each.isSend ? sendAndReceive(each.peer, bytes, {})
+                         : sendAndReceive(each.peer, {}, bytes);
+    });
+  });
 }
 
 std::int64_t NcclCommunicator::issue(const Transfer &t) {

@@ -27,12 +27,14 @@ public:
       : TransferCommunicator(host->rank(), host->size()), host(std::move(host)),
         atOnce(device) {
     this->host->setTraffic(&sent);
+    this->host->outer = this;
   }
 
 private:
   std::int64_t perform(const Transfer &t) override;
   /// The hosts downcast.
   std::int64_t performInBf16(const Transfer &t) override { return perform(t); }
+  void doTransfer(const PeerMessages &messages) override;
   /// The transfer among the hosts, with `copy` for its data.
   void forward(const Transfer &t, std::byte *copy);
 
@@ -78,6 +80,28 @@ std::int64_t StagedCommunicator::perform(const Transfer &t) {
   copy += t.kind == Transfer::exchange ? read.size : written.data - t.data;
   comm.copy(written.data, copy, written.size, cudaMemcpyHostToDevice);
   return sent.totalBytes() - before;
+}
+
+void StagedCommunicator::doTransfer(const PeerMessages &messages) {
+  auto &device = static_cast<CudaDevice &>(atOnce.device);
+  auto &comm = static_cast<HostComm &>(device.commFor("a transfer"));
+  std::int64_t bytes = 0;
+  for (const PeerMessage &each : messages)
+    bytes += each.bytes();
+  std::byte *copy = comm.staging(bytes);
+  PeerMessages onHost = messages;
+  for (PeerMessage &each : onHost) {
+    if (each.isSend)
+      comm.copy(copy, each.data, each.bytes(), cudaMemcpyDeviceToHost);
+    each.data = copy;
+    copy += each.bytes();
+  }
+  comm.settle();
+  host->transfer(atOnce, onHost);
+  for (std::size_t i = 0; i < messages.size(); ++i)
+    if (!messages[i].isSend)
+      comm.copy(messages[i].data, onHost[i].data, messages[i].bytes(),
+                cudaMemcpyHostToDevice);
 }
 
 void StagedCommunicator::forward(const Transfer &t, std::byte *copy) {

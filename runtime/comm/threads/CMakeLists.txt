@@ -5,5 +5,6 @@
 #
 #===----------------------------------------------------------------------===#
 
-partita_add_runtime_library(PartitaCommThreads Barrier.cpp ThreadWorld.cpp
+partita_add_runtime_library(PartitaCommThreads
+  Barrier.cpp Rendezvous.cpp ThreadWorld.cpp
   LINK PartitaCommCombine PartitaCommGroup)

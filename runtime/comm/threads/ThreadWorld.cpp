@@ -21,6 +21,7 @@
 #include "comm/combine/Patterns.h"
 #include "comm/group/Transfer.h"
 #include "comm/threads/Barrier.h"
+#include "comm/threads/Rendezvous.h"
 
 #include <algorithm>
 #include <cstring>
@@ -62,7 +63,8 @@ struct Group {
         const Failure &failure)
       : members(std::move(members)), nodes(pick(this->members, nodeOf)),
         turns{Turn(this->members.size()), Turn(this->members.size())},
-        barrier(static_cast<int>(this->members.size()), failure) {}
+        barrier(static_cast<int>(this->members.size()), failure),
+        rendezvous(this->members, failure) {}
 
   const std::vector<int> members;
   const Nodes nodes;
@@ -76,6 +78,7 @@ struct Group {
   };
   Turn turns[2];
   Barrier barrier;
+  Rendezvous rendezvous;
 
 private:
   static Nodes pick(const std::vector<int> &members,
@@ -95,6 +98,9 @@ public:
 
 private:
   std::int64_t perform(const Transfer &t) override;
+  void doTransfer(const PeerMessages &messages) override {
+    group->rendezvous.transfer(rank(), messages);
+  }
   std::int64_t reduceAll(const Transfer &t);
   /// Shows the transfer to the group, which will read `read` of its buffer, and
   /// returns when all have shown theirs.

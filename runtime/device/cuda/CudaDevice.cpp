@@ -195,6 +195,8 @@ void CudaDevice::poll() const {
   failure.check();
   if (comm)
     comm->tell();
+  if (comm && compute)
+    comm->tellOfComputing(*compute);
   for (Watched *watched : watchedOnes)
     watched->poll();
 }

@@ -72,6 +72,10 @@ public:
   /// Tells of the communication that the GPU has done meanwhile.
   virtual void tell();
 
+  /// Of the comm stream: tells that the GPU is busy if it computes while a
+  /// transfer waits for another stage.
+  void tellOfComputing(const CudaStream &compute) const;
+
   /// Whether the GPU has done all work. Throws `Error` when it has failed.
   bool isIdle();
 
@@ -89,7 +93,8 @@ private:
   /// From the arrival of this stream at a wait to the end of that wait.
   struct Wait {
     CudaEvent begin{/*withTime=*/true}, end{/*withTime=*/true};
-    bool isCaptured = false;
+    /// The graph that records the events, if one does.
+    std::optional<CapturedStep::Key> graph;
   };
 
   /// A communication of which somebody is to be told.
@@ -98,6 +103,7 @@ private:
     std::function<void(const DeviceTimes *)> told;
     /// The graph that records the events, if one does.
     std::optional<CapturedStep::Key> graph;
+    bool isTransfer = false;
   };
 
   /// What the graph of a step has of this stream.
@@ -112,7 +118,12 @@ private:
   void holdUp(CudaEvent &event);
   /// Begins a communication of which somebody is to be told.
   void beginCall();
-  bool isReached(const Issued &call, const CudaEvent &event) const;
+  /// `of` is the Wait or Issued that has the event.
+  template <typename Timed>
+  bool isReached(const Timed &of, const CudaEvent &event) const {
+    return of.graph ? isReachedInGraph(event, *of.graph) : event.isReached();
+  }
+  bool isReachedInGraph(const CudaEvent &event, CapturedStep::Key graph) const;
 
   CudaDevice &owner;
   cudaStream_t native = nullptr;

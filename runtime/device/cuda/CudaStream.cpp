@@ -13,6 +13,7 @@
 
 #include "device/cuda/CudaDevice.h"
 
+#include <string_view>
 #include <thread>
 
 using namespace partita;
@@ -73,7 +74,7 @@ void CudaStream::waitFor(CudaEvent &event) {
     return event.holdUp(native);
   if (step.isCapturing()) {
     Wait &wait = *captured().waits.emplace_back(std::make_shared<Wait>());
-    wait.isCaptured = true;
+    wait.graph = step.key();
     wait.begin.recordInGraph(native);
     event.holdUp(native);
     return wait.end.recordInGraph(native);
@@ -81,10 +82,11 @@ void CudaStream::waitFor(CudaEvent &event) {
   measureWait([&] { event.holdUp(native); });
 }
 
+/// Measuring more waits than this without a sync would cost more than the
+/// figure is worth.
+static constexpr std::size_t kMostWaits = 4096;
+
 void CudaStream::measureWait(const std::function<void()> &hold) {
-  // Measuring more waits than this without a sync would cost more than the
-  // figure is worth.
-  constexpr std::size_t kMostWaits = 4096;
   if (waits.size() >= kMostWaits)
     return hold();
   if (spareWaits.empty())
@@ -141,7 +143,7 @@ void CudaStream::countWaits(std::size_t number) {
     if (observer)
       observer->waited(role,
                        {owner.timeOf(wait->begin), owner.timeOf(wait->end)});
-    if (!wait->isCaptured)
+    if (!wait->graph)
       spareWaits.push_back(std::move(wait));
   }
 }
@@ -207,6 +209,7 @@ void CudaStream::whenDone(std::function<void(const DeviceTimes *)> told) {
   if (!queuing)
     return;
   queuing->told = std::move(told);
+  queuing->isTransfer = std::string_view(current) == "transfer";
   if (owner.captured().isCapturing())
     queuing->end.recordInGraph(native);
   else if (!owner.captured().isRepeating())
@@ -231,9 +234,25 @@ void CudaStream::forgetCaptured() {
     issued.pop_back();
 }
 
-bool CudaStream::isReached(const Issued &call, const CudaEvent &event) const {
-  return call.graph ? owner.captured().isReached(event, *call.graph)
-                    : event.isReached();
+bool CudaStream::isReachedInGraph(const CudaEvent &event,
+                                  CapturedStep::Key graph) const {
+  return owner.captured().isReached(event, graph);
+}
+
+// A pipeline posts a receive before the pass that it overlaps, so its comm
+// stream is nearly always inside a transfer. The compute stream waits for each
+// transfer within the step, and is busy until it arrives at its next wait.
+void CudaStream::tellOfComputing(const CudaStream &compute) const {
+  const CapturedStep &step = owner.captured();
+  if (!observer || step.isCapturing() || step.isRepeating() || issued.empty() ||
+      !issued.front()->isTransfer || compute.waits.size() >= kMostWaits)
+    return;
+  for (const std::shared_ptr<Wait> &wait : compute.waits) {
+    if (!isReached(*wait, wait->begin))
+      return observer->deviceIsBusy();
+    if (!isReached(*wait, wait->end))
+      return;
+  }
 }
 
 void CudaStream::tell() {

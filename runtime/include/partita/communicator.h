@@ -87,10 +87,35 @@ struct CallSite {
   bool downcasts = false;
 };
 
+/// Elements that go to, or come from, one other rank of a group.
+struct PeerMessage {
+  bool isSend = false;
+  /// The other rank, by its index in the group.
+  int peer = 0;
+  /// A send only reads it.
+  void *data = nullptr;
+  DType type = DType::f32;
+  std::int64_t count = 0;
+
+  /// The channel of a pipeline and the micro-batch, on which both ends agree;
+  /// -1 for none.
+  int channel = -1;
+  std::int64_t microBatch = -1;
+  /// The stage that sends or receives it on this rank; -1 for none.
+  int stage = -1;
+  /// What it is, for messages and traces; a string literal.
+  const char *label = "";
+
+  std::int64_t bytes() const {
+    return count * static_cast<std::int64_t>(sizeOf(type));
+  }
+};
+using PeerMessages = std::vector<PeerMessage>;
+
 /// A collective as its observer sees it.
 struct IssuedCall {
-  /// "allReduce", "allGather", "reduceScatter", "push", "fetch", "broadcast" or
-  /// "exchange"; a string literal.
+  /// "allReduce", "allGather", "reduceScatter", "push", "fetch", "broadcast",
+  /// "exchange" or "transfer"; a string literal.
   const char *kind = "";
   DType type = DType::f32;
   /// Elements of the buffer; of an exchange, those that this rank sends.
@@ -109,6 +134,8 @@ struct IssuedCall {
   /// Matters to a push and a fetch only.
   int workers = 0;
   CallSite site = {};
+  /// Those of a transfer, whose `count` is their bytes; null for other kinds.
+  const PeerMessages *messages = nullptr;
 };
 
 class Redistribution;
@@ -226,6 +253,14 @@ public:
                     DTypeOf<T>::value, site);
   }
 
+  /// Sends and receives messages of any element types, which progress together.
+  /// Unlike in a collective, only the two ranks of a message take part in it.
+  /// The nth message that a rank sends to another meets the nth that this one
+  /// receives from it. A send may block until then, so ranks that send to each
+  /// other must do both in one call. Empty messages are left out.
+  /// Equivalent to MPI_Isend and MPI_Irecv, followed by MPI_Waitall.
+  void transfer(Stream &stream, PeerMessages messages);
+
   /// Whether a graph of a GPU can hold its calls: they do nothing on the host.
   virtual bool fitsGraphs() const { return false; }
 
@@ -265,6 +300,10 @@ protected:
                           const Counts &receiveCounts, DType type,
                           const IssuedCall &issued) = 0;
 
+  /// Does the messages of `transfer`, none of which is empty. It is called as
+  /// the work of `communicate`. The default throws `Error`.
+  virtual void doTransfer(const PeerMessages &messages);
+
   /// Does `work()` as `stream.communicate` does, and tells the observer when
   /// the call is issued, begins and is done.
   void communicate(Stream &stream, const IssuedCall &issued,
@@ -272,6 +311,8 @@ protected:
 
   /// Counts `bytes` as sent now by this rank; called by `work`.
   void countSent(std::int64_t bytes);
+  /// Tells the watchdog that a long call is moving data; called by `work`.
+  void noteProgress();
 
 private:
   /// Moves tensors of any element type.
@@ -308,6 +349,8 @@ private:
   std::vector<int> memberRanks;
   /// Of the call that is being worked on.
   std::int64_t bytesOfCall = 0;
+  /// The communicator that hands its calls to this one, if there is one.
+  Communicator *outer = nullptr;
 };
 
 } // namespace partita

@@ -82,6 +82,15 @@ public:
   virtual void prefetched(std::int64_t bytes, const DeviceTimes &times) = 0;
   /// The host waits for a GPU, which is not waiting for other ranks.
   virtual void deviceIsBusy() = 0;
+
+  /// The work issued from now on is a pass of a pipeline's stage over a
+  /// micro-batch. `pass` is "forward", "backward" or "weights", a string
+  /// literal. A stage of -1 ends the last pass.
+  virtual void stage(const char * /*pass*/, int /*stage*/,
+                     std::int64_t /*microBatch*/) {}
+  /// A part of the call that has begun has left or arrived; told by the thread
+  /// that does the call.
+  virtual void moved() {}
 };
 
 } // namespace partita

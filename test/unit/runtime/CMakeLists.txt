@@ -12,6 +12,7 @@ partita_add_unit_test(RuntimeTest
   base/ServerGroupsTest.cpp
   base/TileTest.cpp
   comm/PatienceTest.cpp
+  comm/PipeTest.cpp
   data/DataTest.cpp
   data/SampleOrderTest.cpp
   device/StreamTest.cpp
@@ -26,6 +27,7 @@ partita_add_unit_test(RuntimeTest
   train/BalanceTest.cpp
   train/GridProgramTest.cpp
   train/OptionsTest.cpp
+  train/StagedStateTest.cpp
   train/VoteTest.cpp
   RUNTIME
   LINK PartitaCommThreads PartitaDeviceCpu PartitaMeasureCore

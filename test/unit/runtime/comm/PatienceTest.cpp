@@ -67,6 +67,24 @@ TEST(Patience, BacksOffFromALatePeerOnlyBesideComputation) {
   EXPECT_LE(waitFor(time, {}, /*isAlone=*/true).late.count(), 201);
 }
 
+TEST(SegmentPace, LeavesTheCoreInABubble) {
+  SegmentPace pace;
+  EXPECT_EQ(pace.napAfter(Microseconds(50), /*isAlone=*/true).count(), 0);
+  EXPECT_EQ(pace.napAfter(Microseconds(1e6), /*isAlone=*/true).count(), 2000);
+}
+
+TEST(SegmentPace, TellsASlowLinkFromALatePeer) {
+  SegmentPace pace;
+  pace.note(Microseconds(1e6));
+  EXPECT_EQ(pace.napAfter({}, /*isAlone=*/false).count(), 0);
+  Microseconds segment = timeAt(100, kSegment);
+  pace.note(segment);
+  EXPECT_EQ(pace.napAfter({}, /*isAlone=*/false), segment / 2);
+  for (int i = 0; i < 8; ++i)
+    pace.note(timeAt(10'000, kSegment));
+  EXPECT_EQ(pace.napAfter({}, /*isAlone=*/false).count(), 0);
+}
+
 TEST(LinkSpeed, IsThatOfTheFastestOfTheLastLargeCalls) {
   LinkSpeed speed;
   speed.note(kCall, timeAt(100, kCall));
