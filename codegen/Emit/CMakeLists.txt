@@ -1,4 +1,5 @@
 partita_add_library(PartitaCodegenEmit
+  Channels.cpp
   GeneratedKernels.cpp
   LibraryKernels.cpp
   Moves.cpp

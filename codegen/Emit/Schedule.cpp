@@ -38,13 +38,20 @@ SmallVector<Operation *> operationsOf(func::FuncOp function) {
   return ops;
 }
 
-/// The calls and loops of a function's schedule, without their numbers.
+/// The calls, transfers and loops of a function's schedule, without their
+/// micro-batches, slots and trips.
 std::string shapeOfSchedule(func::FuncOp function) {
   std::string shape;
   if (spmd::ScheduleOp schedule = spmd::scheduleOf(function))
     schedule.walk([&](Operation *op) {
       if (auto call = dyn_cast<spmd::CallOp>(op))
-        shape += spmd::fragmentName(call.getKind(), call.getLast());
+        shape += spmd::fragmentName(call.getKind(), call.getLast()) +
+                 std::to_string(call.getStage());
+      if (auto transfer = dyn_cast<spmd::TransferOp>(op))
+        for (auto message :
+             transfer.getMessages().getAsRange<spmd::MessageAttr>())
+          shape += stringifyEnum(message.getDirection()).str() +
+                   std::to_string(message.getChannel());
       shape += isa<spmd::RepeatOp>(op->getParentOp()) ? "," : ";";
     });
   return shape;
@@ -90,7 +97,8 @@ private:
           return x.getPurpose() == y.getPurpose() &&
                  x.getName() == y.getName() && x.getGlobal() == y.getGlobal() &&
                  x.getLayout() == y.getLayout() &&
-                 x.getGroup() == y.getGroup() &&
+                 x.getGroup() == y.getGroup() && x.getDepth() == y.getDepth() &&
+                 x.getChannel() == y.getChannel() &&
                  left.getRank() == right.getRank() &&
                  left.getElementType() == right.getElementType();
         })
@@ -217,8 +225,8 @@ LogicalResult checkFunction(func::FuncOp function) {
     return function.emitError(
         "is no scheduled function: expected one block without arguments");
   for (Operation *op : spmd::actionsOf(function))
-    if (!isa<spmd::LaunchOp, spmd::CommunicateOp, spmd::RecordOp, spmd::WaitOp>(
-            op))
+    if (!isa<spmd::LaunchOp, spmd::CommunicateOp, spmd::RecordOp, spmd::WaitOp,
+             spmd::TransferOp, spmd::AwaitOp>(op))
       return op->emitError("is not an operation of a scheduled program; "
                            "schedule the module before emitting it");
   if (spmd::phaseOf(function) == spmd::Phase::accumulate)
@@ -286,7 +294,10 @@ FailureOr<Schedule> Schedule::read(ModuleOp module) {
       return schedule.classes[c].emitError("has no function of phase 'step'");
     bool isServers = schedule.classes[c].getServers();
     auto group = llvm::find_if(schedule.groups, [&](const Group &each) {
+      // A text names its stages, so it serves one pipeline rank.
       return isServers == schedule.isServers(each) &&
+             schedule.classes[c].getPipeRank() ==
+                 schedule.classes[each.classes.front()].getPipeRank() &&
              matches(functions[each.classes.front()], functions[c]);
     });
     if (group == schedule.groups.end()) {

@@ -63,7 +63,7 @@ CommunicatorKey::CommunicatorKey(spmd::CommunicatorOp op)
 
 std::string RankPrinter::communicatorOf(const CommunicatorKey &key) const {
   for (const CommunicatorMember &each : communicators)
-    if (!(each.key < key) && !(key < each.key))
+    if (each.key == key)
       return each.name;
   return "";
 }
@@ -75,13 +75,17 @@ int64_t RankPrinter::workersOf(spmd::CommunicatorOp op) const {
   return workers;
 }
 
-void RankPrinter::collectCommunicators() {
+std::vector<CommunicatorKey> RankPrinter::usedCommunicators() const {
   std::vector<CommunicatorKey> used;
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions)
       if (auto call = dyn_cast<spmd::CommunicateOp>(action.op());
           call && call.getKind() != spmd::Collective::mix)
         used.emplace_back(call);
+  return used;
+}
+
+void RankPrinter::collectCommunicators() {
   auto add = [&](const CommunicatorKey &key) {
     if (!communicatorOf(key).empty())
       return;
@@ -96,17 +100,13 @@ void RankPrinter::collectCommunicators() {
       hint += std::to_string(key.group);
     communicators.push_back({key, names.make(hint)});
   };
-  if (!schedule.isServers(group)) {
-    llvm::for_each(used, add);
-    if (shared.communicators.empty())
-      for (const CommunicatorMember &each : communicators)
-        shared.communicators.push_back(each.key);
-    return;
-  }
+  std::vector<CommunicatorKey> served;
+  if (schedule.isServers(group))
+    served = usedCommunicators();
   // Every rank makes the groups of all ranks, those without it as well.
   for (const CommunicatorKey &made : shared.communicators) {
     add(made);
-    for (const CommunicatorKey &key : used)
+    for (const CommunicatorKey &key : served)
       if (made.hasServers && key.axes == made.axes)
         add(key);
   }

@@ -24,7 +24,7 @@ using spmd::Section;
 static std::string placeOf(const Buffer &buffer) {
   std::string place;
   llvm::raw_string_ostream os(place);
-  os << buffer.elementType;
+  os << buffer.elementType << "%" << buffer.op().getDepth();
   for (auto [offset, stride] : llvm::zip_equal(buffer.offset, buffer.stride))
     os << "/" << offset << "+" << stride;
   return place;
@@ -204,6 +204,7 @@ static spmd::CommunicateOp arrivalOf(const Phase &phase, size_t action,
 
 void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
   explainsLayers = phase.kind == spmd::Phase::step;
+  hasBatch = false;
   forgetLocals();
   if (phase.schedules.empty()) {
     os << "  void " << phase.name << "() override {\n";
@@ -211,19 +212,22 @@ void RankPrinter::printPhase(raw_ostream &os, const Phase &phase) {
     currentSection.reset();
     return printBody(os, phase, phase.fragments.front());
   }
-  StepPrinter step(phase, numbers);
+  StepPrinter step(phase, numbers, channels);
   step.printSchedule(os);
   for (Fragment fragment : phase.fragments) {
     if (!step.hasFunction(fragment))
       continue;
     spmd::FragmentKind kind = fragment.op.getKind();
     // The last micro-batch uses the names of the others again.
-    if (kind == spmd::FragmentKind::forward)
+    if (step.beginsBatch(fragment))
       forgetLocals();
     os << '\n';
     isFirstLine = !step.printHead(os, fragment);
+    hasBatch = step.takesBatch(fragment);
     // The function's name already says with which section it begins.
-    currentSection = spmd::symbolizeSection(stringifyEnum(kind));
+    currentSection = kind == spmd::FragmentKind::weights
+                         ? Section::backward
+                         : spmd::symbolizeSection(stringifyEnum(kind));
     printBody(os, phase, fragment);
   }
 }
@@ -287,6 +291,13 @@ void RankPrinter::printBody(raw_ostream &os, const Phase &phase,
       printLaunch(os, phase, i);
     if (isa<spmd::CommunicateOp>(op))
       printCommunicate(os, phase, i);
+    if (auto transfer = dyn_cast<spmd::TransferOp>(op))
+      channels.printTransfer(os, 4, phase, transfer, [&](size_t k) {
+        return std::to_string(
+            cast<spmd::MessageAttr>(transfer.getMessages()[k]).getBatch());
+      });
+    if (auto await = dyn_cast<spmd::AwaitOp>(op))
+      channels.printAwait(os, phase, await, hasBatch ? "batch" : "0");
     if (auto record = dyn_cast<spmd::RecordOp>(op))
       os << "    " << stringifyStream(record.getStream()) << ".record("
          << eventNames[{&phase, record.getEvent()}] << ");\n";

@@ -36,6 +36,17 @@ std::string describeRanks(ArrayRef<int64_t> ranks) {
   return (ranks.size() == 1 ? "rank " : "ranks ") + text;
 }
 
+std::string describeStages(spmd::ClassOp rankClass) {
+  auto pipeline = dist::PipelineAttr::of(rankClass);
+  if (!pipeline)
+    return "";
+  SmallVector<int64_t> stages = pipeline.getStagesOf(rankClass.getPipeRank());
+  std::string text = stages.size() == 1 ? "stage " : "stages ";
+  llvm::raw_string_ostream os(text);
+  llvm::interleaveComma(stages, os);
+  return text;
+}
+
 using spmd::Section;
 
 bool isLong(const Group &group) {
@@ -45,7 +56,14 @@ bool isLong(const Group &group) {
     bool isDoubled = llvm::any_of(phase.fragments, [](Fragment each) {
       return each.op && each.op.getLast();
     });
-    return phase.actions.size() > (isDoubled ? 2 : 1) * kMostActions;
+    size_t actions = phase.actions.size();
+    // Each pipeline rank has a text of about this length, and its own schedule.
+    spmd::ScheduleOp order =
+        phase.schedules.empty() ? nullptr : phase.schedules.front();
+    if (auto pipeline = order ? dist::PipelineAttr::of(order) : nullptr)
+      actions = (actions + order.getBody()->getOperations().size()) *
+                size_t(pipeline.getNumPipeRanks());
+    return actions > (isDoubled ? 2 : 1) * kMostActions;
   });
 }
 
@@ -55,10 +73,11 @@ RankPrinter::RankPrinter(const Schedule &schedule, const Group &group,
     : schedule(schedule), group(group), shared(shared), number(number),
       className(modelName + number), typeName("Sizes" + number),
       tableName("kSizes" + number), numbers(group.classes.size()),
-      moves(schedule.grid, shared.splits, shared.generated.halves) {
+      moves(schedule.grid, shared.splits, shared.generated.halves),
+      channels(schedule, group, numbers) {
   for (const Phase &phase : group.phases)
     shared.names.reserve(callTable(phase));
-  StepPrinter::reserveNames(shared.names);
+  StepPrinter::reserveNames(group, shared.names);
 }
 
 //===----------------------------------------------------------------------===//
@@ -66,6 +85,10 @@ RankPrinter::RankPrinter(const Schedule &schedule, const Group &group,
 //===----------------------------------------------------------------------===//
 
 LogicalResult RankPrinter::chooseGenerated() {
+  if (!schedule.isServers(group))
+    for (const CommunicatorKey &key : usedCommunicators())
+      if (!llvm::is_contained(shared.communicators, key))
+        shared.communicators.push_back(key);
   for (const Phase &phase : group.phases) {
     std::vector<Choice> &list = choices[&phase];
     int sites = 0;
@@ -96,6 +119,8 @@ LogicalResult RankPrinter::prepare() {
         numbers.nameSize("batch", buffer.shape.front());
   // Members must not hide the functions that the class calls.
   names = shared.names;
+  if (failed(channels.collect(names)))
+    return failure();
   collectMembers();
   collectCommunicators();
   collectShares();
@@ -155,6 +180,7 @@ static bool becomesGradient(const Phase &phase, Value value) {
 }
 
 LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
+  bool sharesObjects = isLong(group);
   for (auto [action, choice] :
        llvm::zip_equal(phase.actions, choices[&phase])) {
     if (isPartOfMove(action.op())) {
@@ -175,15 +201,15 @@ LogicalResult RankPrinter::chooseKernels(const Phase &phase) {
       return failure();
     // Phases share the objects of a layer, and in a long program so do layers.
     SmallVector<StringRef> nodes;
-    if (!isLong(group))
+    if (!sharesObjects)
       nodes = nodeNames(op.getLoc());
     std::string key =
         kernel->className + "/" + llvm::join(kernel->arguments, ",") + "/" +
         llvm::join(nodes, "/") + "/" + stringifyStream(op.getStream()).str();
     auto [it, isNew] = objectIndex.insert({key, 0});
     if (isNew) {
-      std::string suffix = isLong(group) ? "Kernel" : kernel->suffix;
-      if (!isLong(group) && kernel->className == "Matmul" &&
+      std::string suffix = sharesObjects ? "Kernel" : kernel->suffix;
+      if (!sharesObjects && kernel->className == "Matmul" &&
           op.getSection() == Section::backward)
         suffix = becomesGradient(phase, op.getOutputs()[0]) ? "WeightGrad"
                                                             : "InputGrad";
@@ -288,8 +314,12 @@ std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
   // Temporaries share memory, so that their offsets have no good names.
   std::string hint = isMember ? name.str() + "At" : "t";
   std::string offset = numbers.offset(buffer.offset, hint);
-  if (buffer.hasSlots())
+  int64_t depth = buffer.op().getDepth();
+  if (buffer.hasSlots() && depth == 0)
     offset += " + slot * " + numbers.count(buffer.stride, "stride");
+  else if (buffer.hasSlots() && depth > 1 && hasBatch)
+    offset += " + batch % " + std::to_string(depth) + " * " +
+              numbers.count(buffer.stride, "stride");
   return type + " *" + (isMember ? "const " : "") + name.str() + " = at<" +
          type + ">(" + offset + ");";
 }
@@ -326,6 +356,10 @@ void RankPrinter::print(raw_ostream &os) {
   }
 
   printCalls(os);
+  if (std::string stages =
+          describeStages(schedule.classes[group.classes.front()]);
+      !stages.empty())
+    printComment(os, "Runs " + stages + " of the pipeline.", 0, "/// ");
   printComment(
       os,
       schedule.isServers(group)
@@ -393,6 +427,7 @@ void RankPrinter::printMembers(raw_ostream &os) {
       printWithComment(os, declaration(buffer, member.name), comment, 2);
     }
   printCommunicators(os);
+  channels.printMembers(os);
   std::vector<std::string> events;
   for (const std::string &event : eventList)
     events.push_back(event + "{device}");

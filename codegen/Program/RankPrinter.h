@@ -14,6 +14,7 @@
 #ifndef PARTITA_CODEGEN_PROGRAM_RANKPRINTER_H
 #define PARTITA_CODEGEN_PROGRAM_RANKPRINTER_H
 
+#include "codegen/Emit/Channels.h"
 #include "codegen/Emit/GeneratedKernels.h"
 #include "codegen/Emit/LibraryKernels.h"
 #include "codegen/Emit/Moves.h"
@@ -40,6 +41,9 @@ struct CommunicatorKey {
     return std::tie(axes, hasServers, group) <
            std::tie(other.axes, other.hasServers, other.group);
   }
+  bool operator==(const CommunicatorKey &other) const {
+    return !(*this < other) && !(other < *this);
+  }
 };
 
 /// What all groups of a program share.
@@ -52,8 +56,8 @@ struct SharedText {
   Names names;
   GeneratedKernels generated;
   SplitTables splits;
-  /// The communicators of the grid's ranks in the order of their first use,
-  /// which is the order in which all ranks make theirs, servers too.
+  /// The communicators that any rank of the grid uses, in the order of their
+  /// first use. All ranks make all of them in this order, servers too.
   std::vector<CommunicatorKey> communicators;
 };
 
@@ -79,8 +83,9 @@ public:
   RankPrinter(const Schedule &schedule, const Group &group, SharedText &shared,
               const std::string &modelName, const std::string &number);
 
-  /// Chooses the generated kernels, which the groups share. Must have been
-  /// called for all groups before `prepare`. Errors are diagnostics.
+  /// Chooses the generated kernels and the communicators, which the groups
+  /// share. Must have been called for all groups before `prepare`. Errors are
+  /// diagnostics.
   mlir::LogicalResult chooseGenerated();
   /// Chooses library kernels and names. Errors are diagnostics.
   mlir::LogicalResult prepare();
@@ -119,6 +124,8 @@ private:
     int site = -1; ///< The place among the phase's communications.
   };
   void collectMembers();
+  /// The communicators of this group's collectives, with repetitions.
+  std::vector<CommunicatorKey> usedCommunicators() const;
   void collectCommunicators();
   void collectShares();
   void printCommunicators(llvm::raw_ostream &os) const;
@@ -176,6 +183,7 @@ private:
 
   std::vector<LibraryObject> objects;
   MoveObjects moves;
+  ChannelObjects channels;
   std::map<std::string, int> objectIndex;
   std::vector<SharesMember> shares;
   std::vector<Member> members;
@@ -199,7 +207,12 @@ private:
   llvm::SmallVector<llvm::StringRef> currentNodes;
   bool isFirstLine = true;
   bool explainsLayers = true;
+  /// True if the current function has the parameter `batch`.
+  bool hasBatch = false;
 };
+
+/// "stage 1" or "stages 0, 3" for a class of a pipeline, else empty.
+std::string describeStages(spmd::ClassOp rankClass);
 
 /// "rank 0" or "ranks 1-2, 5"
 std::string describeRanks(llvm::ArrayRef<int64_t> ranks);

@@ -38,6 +38,8 @@ static void printHead(const Schedule &schedule, StringRef name,
        llvm::zip_equal(schedule.grid.getAxes(), schedule.grid.getSizes()))
     grid += (grid.empty() ? "" : ", ") + commentText(axis.getValue()) + " = " +
             std::to_string(size);
+  if (schedule.grid.isRagged())
+    grid += ", not all axes in all pipeline ranks";
   os << "//   grid        " << grid << "\n";
   if (auto batch = module->getAttrOfType<IntegerAttr>("partita.batch"))
     os << "//   batch       " << batch.getInt() << " samples per step\n";
@@ -49,8 +51,10 @@ static void printHead(const Schedule &schedule, StringRef name,
     os << "//   semantics   " << semantics << "\n";
   for (auto [c, op] : llvm::enumerate(schedule.classes)) {
     spmd::ClassOp each = op;
+    std::string stages = describeStages(each);
     os << "//   class " << c << "     " << describeRanks(each.getRanks())
-       << (each.getServers() ? ", servers" : "") << ": an arena of "
+       << (each.getServers() ? ", servers" : "")
+       << (stages.empty() ? "" : ", " + stages) << ": an arena of "
        << *each.getArenaBytes() << " bytes\n";
   }
   os << '\n';
@@ -154,6 +158,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   os << "#include \"partita/kernels.h\"\n";
   if (launches({"nn.dequantize"}))
     os << "#include \"partita/nf4.h\"\n";
+  if (dist::PipelineAttr::of(schedule.module))
+    os << "#include \"partita/pipe.h\"\n";
   if (llvm::any_of(printers, [](const auto &each) { return each->hasMoves(); }))
     os << "#include \"partita/redistribution.h\"\n";
   if (hasHalves)

@@ -16,10 +16,6 @@ namespace partita::codegen {
 
 using spmd::FragmentKind;
 
-static std::string functionName(FragmentKind kind, bool isLast) {
-  return camelCase(spmd::fragmentName(kind, isLast));
-}
-
 /// Applies `get` to the operation of each class.
 template <typename OpT, typename Get>
 static Number numberOf(ArrayRef<Operation *> ops, Get get) {
@@ -29,33 +25,51 @@ static Number numberOf(ArrayRef<Operation *> ops, Get get) {
   return number;
 }
 
-StepPrinter::StepPrinter(const Phase &step, NumberTable &numbers)
-    : step(step), numbers(numbers),
+StepPrinter::StepPrinter(const Phase &step, NumberTable &numbers,
+                         const ChannelObjects &channels)
+    : step(step), numbers(numbers), channels(channels),
       isDivided(dist::MicroStepsAttr::of(
-          step.schedules.front()->getParentOfType<ModuleOp>())) {}
+          step.schedules.front()->getParentOfType<ModuleOp>())) {
+  step.schedules.front()->walk([&](spmd::CallOp call) {
+    if (call.getKind() != FragmentKind::forward)
+      return WalkResult::advance();
+    firstStage = call.getStage();
+    return WalkResult::interrupt();
+  });
+}
 
-void StepPrinter::reserveNames(Names &names) {
-  for (unsigned kind = 0; kind <= spmd::getMaxEnumValForFragmentKind(); ++kind)
+void StepPrinter::reserveNames(const Group &group, Names &names) {
+  for (FragmentKind kind : {FragmentKind::prologue, FragmentKind::forward,
+                            FragmentKind::backward, FragmentKind::update})
     for (bool isLast : {false, true})
-      names.reserve(functionName(FragmentKind(kind), isLast));
+      names.reserve(camelCase(spmd::fragmentName(kind, isLast)));
+  for (const Phase &phase : group.phases)
+    for (const Fragment &fragment : phase.fragments)
+      if (fragment.op)
+        names.reserve(functionName(fragment.op));
   names.reserve("batch");
   names.reserve("slot");
 }
 
+bool StepPrinter::beginsBatch(Fragment fragment) const {
+  return fragment.op.getKind() == FragmentKind::forward &&
+         fragment.op.getStage() == firstStage;
+}
+
 bool StepPrinter::hasFunction(Fragment fragment) const {
-  return fragment.begin < fragment.end ||
-         (isDivided && fragment.op.getKind() == FragmentKind::forward);
+  return fragment.begin < fragment.end || (isDivided && beginsBatch(fragment));
 }
 
 bool StepPrinter::takesBatch(Fragment fragment) const {
-  return isDivided && (fragment.op.getKind() == FragmentKind::forward ||
-                       fragment.op.getKind() == FragmentKind::backward);
+  return (isDivided || !channels.pipe().empty()) &&
+         spmd::takesMicroBatch(fragment.op.getKind());
 }
 
 bool StepPrinter::takesSlot(Fragment fragment) const {
   for (size_t i = fragment.begin; i < fragment.end; ++i)
     for (Value operand : step.actions[i].op()->getOperands())
-      if (step.buffer(operand).hasSlots())
+      if (const Buffer &buffer = step.buffer(operand);
+          buffer.hasSlots() && buffer.op().getDepth() == 0)
         return true;
   return false;
 }
@@ -66,13 +80,22 @@ bool StepPrinter::printHead(raw_ostream &os, Fragment fragment) const {
     parameters.push_back("std::int64_t batch");
   if (takesSlot(fragment))
     parameters.push_back("std::int64_t slot");
-  os << "  void " << functionName(fragment.op.getKind(), fragment.op.getLast())
-     << "(" << llvm::join(parameters, ", ") << ") {\n";
+  os << "  void " << functionName(fragment.op) << "("
+     << llvm::join(parameters, ", ") << ") {\n";
+  FragmentKind kind = fragment.op.getKind();
+  const std::string &pipe = channels.pipe();
+  if (!pipe.empty() && kind == FragmentKind::update) {
+    os << "    " << pipe << ".leaveStages();\n";
+    return true;
+  }
   if (!takesBatch(fragment))
     return false;
-  os << (fragment.op.getKind() == FragmentKind::forward
-             ? "    rank.loadBatch(batch);\n"
-             : "    rank.selectBatch(batch);\n");
+  if (!pipe.empty())
+    os << "    " << pipe << ".begin(\"" << stringifyEnum(kind)
+       << "\", /*stage=*/" << fragment.op.getStage() << ", batch);\n";
+  if (isDivided)
+    os << (beginsBatch(fragment) ? "    rank.loadBatch(batch);\n"
+                                 : "    rank.selectBatch(batch);\n");
   return true;
 }
 
@@ -94,7 +117,25 @@ void StepPrinter::printBlocks(raw_ostream &os, ArrayRef<Operation *> parents) {
   }
 }
 
+std::string StepPrinter::batchIn(Operation *op, const Number &first) {
+  std::string batch = numbers.count(first, "microBatch");
+  auto repeat = dyn_cast<spmd::RepeatOp>(op->getParentOp());
+  if (!repeat)
+    return batch;
+  int64_t stride = repeat.getStride();
+  return (stride == 1 ? "i" : std::to_string(stride) + " * i") +
+         (batch == "0" ? "" : " + " + batch);
+}
+
 void StepPrinter::print(raw_ostream &os, ArrayRef<Operation *> ops) {
+  unsigned indent = isa<spmd::RepeatOp>(ops.front()->getParentOp()) ? 6 : 4;
+  if (auto transfer = dyn_cast<spmd::TransferOp>(ops.front()))
+    return channels.printTransfer(os, indent, step, transfer, [&](size_t i) {
+      return batchIn(
+          transfer, numberOf<spmd::TransferOp>(ops, [i](spmd::TransferOp op) {
+            return cast<spmd::MessageAttr>(op.getMessages()[i]).getBatch();
+          }));
+    });
   auto call = dyn_cast<spmd::CallOp>(ops.front());
   if (!call) {
     Number trips =
@@ -107,30 +148,23 @@ void StepPrinter::print(raw_ostream &os, ArrayRef<Operation *> ops) {
   }
   auto fragment = llvm::find_if(step.fragments, [&](Fragment each) {
     return each.op.getKind() == call.getKind() &&
-           each.op.getLast() == call.getLast();
+           each.op.getLast() == call.getLast() &&
+           each.op.getStage() == call.getStage();
   });
   if (fragment == step.fragments.end() || !hasFunction(*fragment))
     return;
-  auto repeat = dyn_cast<spmd::RepeatOp>(call->getParentOp());
   SmallVector<std::string> args;
-  if (takesBatch(*fragment)) {
-    std::string batch = numbers.count(
-        numberOf<spmd::CallOp>(ops, [](auto op) { return *op.getBatch(); }),
-        "microBatch");
-    if (repeat) {
-      int64_t stride = repeat.getStride();
-      batch = (stride == 1 ? "i" : std::to_string(stride) + " * i") +
-              (batch == "0" ? "" : " + " + batch);
-    }
-    args.push_back(batch);
-  }
+  if (takesBatch(*fragment))
+    args.push_back(batchIn(call, numberOf<spmd::CallOp>(ops, [](auto op) {
+                             return *op.getBatch();
+                           })));
   if (takesSlot(*fragment))
     args.push_back("/*slot=*/" +
                    numbers.count(numberOf<spmd::CallOp>(
                                      ops, [](auto op) { return op.getSlot(); }),
                                  "slot"));
-  os.indent(repeat ? 6 : 4) << functionName(call.getKind(), call.getLast())
-                            << "(" << llvm::join(args, ", ") << ");\n";
+  os.indent(indent) << functionName(fragment->op) << "("
+                    << llvm::join(args, ", ") << ");\n";
 }
 
 //===----------------------------------------------------------------------===//
@@ -157,7 +191,8 @@ LogicalResult printStepTables(raw_ostream &os, const Schedule &schedule,
       launches +=
           run.times *
           llvm::count_if(run.actions,
-                         llvm::IsaPred<spmd::LaunchOp, spmd::CommunicateOp>);
+                         llvm::IsaPred<spmd::LaunchOp, spmd::CommunicateOp,
+                                       spmd::TransferOp>);
     mostLaunches = std::max(mostLaunches, launches);
     overlaps |= spmd::overlapsSteps(step);
   }
