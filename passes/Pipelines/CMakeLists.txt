@@ -6,4 +6,4 @@ partita_add_passes(Pipelines
   Settings.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPlan PartitaPartition
        PartitaAutoPlan PartitaRecompute PartitaSchedule PartitaVerify
-       PartitaRuntimeIO)
+       PartitaPipelineSchedule PartitaStages PartitaRuntimeIO)

@@ -46,9 +46,10 @@ LogicalResult verifyFits(ModuleOp module) {
   LogicalResult fits =
       cost::verifyRanks(context, *machine, cost::ranksOf(module));
   if (ArrayRef<int64_t> devices = cost::devicesOf(module);
-      !devices.empty() && devices.back() >= machine->devices())
+      !devices.empty() && *llvm::max_element(devices) >= machine->devices())
     return emitError(UnknownLoc::get(context))
-           << "--machine: the plan puts a rank on device " << devices.back()
+           << "--machine: the plan puts a rank on device "
+           << *llvm::max_element(devices)
            << ", expected one of the devices 0 to " << machine->devices() - 1
            << "; plan again for this machine, or remove \"devices\" from the "
               "plan file";
@@ -60,7 +61,10 @@ LogicalResult verifyFits(ModuleOp module) {
            << overflow.device->name
            << "'; try more ranks, a smaller batch, or splits of the layers "
               "with the largest parameters (model) or activations (batch, "
-              "domain), or --micro-batch, --zero or --recompute";
+              "domain), or --micro-batch, --zero or --recompute"
+           << (cost::ranksOf(module) > 1 && !dist::PipelineAttr::of(module)
+                   ? ", or --pipeline"
+                   : "");
   return fits;
 }
 

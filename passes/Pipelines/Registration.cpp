@@ -20,12 +20,14 @@
 #include "passes/AutoPlan/Selection/Passes.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Partition/Passes.h"
+#include "passes/PipelineSchedule/Passes.h"
 #include "passes/Pipelines/Passes.h"
 #include "passes/Pipelines/Pipelines.h"
 #include "passes/Plan/Passes.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Simplify/Passes.h"
+#include "passes/Stages/Passes.h"
 #include "passes/Train/Passes.h"
 #include "passes/Verify/Passes.h"
 #include "runtime/io/NumberList.h"
@@ -74,13 +76,9 @@ private:
     add<Option<T>>(name, help, [&field](const T &value) { field = value; });
   }
   template <typename Enum> void bindChoice(StringRef name, Enum &field) {
-    add<Option<std::string>>(
-        name, choicesOf(field), [=, &field](StringRef text) {
-          if (!parseChoice(text, field))
-            faults.push_back(
-                (name + ": found '" + text + "', expected " + choicesOf(field))
-                    .str());
-        });
+    bindText(name, choicesOf(field), [&field](StringRef text) {
+      return parseChoice(text, field) ? "" : choicesOf(field).str();
+    });
   }
   void bindRules(StringRef name,
                  llvm::Error (plan::PlanOptions::*addRule)(StringRef),
@@ -90,6 +88,15 @@ private:
         faults.push_back(
             ("--" + name + " '" + text + "': " + toString(std::move(error)))
                 .str());
+    });
+  }
+  /// `set` returns "" or what it expected.
+  void bindText(StringRef name, StringRef help,
+                const std::function<std::string(StringRef)> &set) {
+    add<Option<std::string>>(name, help, [=](StringRef text) {
+      if (std::string expected = set(text); !expected.empty())
+        faults.push_back(
+            (name + ": found '" + text + "', expected " + expected).str());
     });
   }
   /// Rules contain commas, so they are no list option.
@@ -164,6 +171,22 @@ private:
     bind("state-shares", values.stateShares, "N,N,... by rank");
     bind("recompute", values.recompute,
          "PATTERN, auto or off; may be repeated");
+    bindPipeline(values.pipeline);
+  }
+
+  void bindPipeline(dist::PipelineChoice &choice) {
+    bindText("pipeline", "the number of stages, auto or off",
+             [&choice](StringRef text) { return choice.setStages(text); });
+    bindText("stage", "PATTERN=K; may be repeated",
+             [&choice](StringRef text) { return choice.addRule(text); });
+    bindText("pipeline-placement", "a name, or N,N,... by stage",
+             [&choice](StringRef text) { return choice.setPlacement(text); });
+    bind("pipeline-widths", choice.widths, "N,N,... by pipeline rank");
+    StringRef orders = choicesOf(dist::PipelineOrder());
+    bindText("pipeline-schedule", orders, [&choice, orders](StringRef text) {
+      return parseChoice(text, choice.order.emplace()) ? "" : orders.str();
+    });
+    bind("pipeline-warmup", choice.warmup, "forward passes per later stage");
   }
 
   void bindSearch() {
@@ -218,7 +241,9 @@ void partita::registerAllPartitaPasses() {
   registerFusePasses();
   registerPlanPasses();
   registerRecomputePasses();
+  registerStagesPasses();
   registerPartitionPasses();
+  registerPipelineSchedulePasses();
   registerSchedulePasses();
   registerVerifyPasses();
   registerCSEPass();

@@ -622,14 +622,16 @@ struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
   /// Returns the grid of --grid or of the plan, else all ranks on one axis.
   static llvm::Expected<GridText> chooseGrid(const PlanOptions &options,
                                              const Plan &planned) {
-    llvm::Expected<GridText> named = options.gridOver(planned);
-    if (!named || !named->axes.empty())
-      return named;
-    if (options.ranks <= 0)
+    llvm::Expected<Arrangement> arranged = options.arrange(planned);
+    if (!arranged)
+      return arranged.takeError();
+    if (!arranged->grid.axes.empty())
+      return arranged->grid;
+    if (arranged->gridRanks <= 0)
       return llvm::createStringError("there is no grid to split over; give "
                                      "--grid such as pr=2,pc=2, or --ranks");
-    GridText line{{{"data", options.ranks}}, GridStyle::batch};
-    if (llvm::Error error = checkGrid(line, options.ranks))
+    GridText line{{{"data", arranged->gridRanks}}, GridStyle::batch};
+    if (llvm::Error error = checkGrid(line, arranged->gridRanks))
       return error;
     return line;
   }

@@ -12,4 +12,4 @@ partita_add_passes(Plan
   SyncText.cpp
   TensorParallel.cpp
   LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts
-       PartitaRecompute PartitaRuntimeIO PartitaRuntimeText)
+       PartitaRecompute PartitaStages PartitaRuntimeIO PartitaRuntimeText)

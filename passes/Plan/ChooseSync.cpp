@@ -285,6 +285,15 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
       return signalPassFailure();
     // The faults of a file have been reported when its splits were read.
     Plan planned = options->merged();
+    if (planned.pipeline.hasStages()) {
+      llvm::Expected<Arrangement> arranged = options->arrange(planned);
+      if (!arranged) {
+        emitError(UnknownLoc::get(&getContext()),
+                  toString(arranged.takeError()));
+        return signalPassFailure();
+      }
+      planned.pipeline = arranged->pipeline;
+    }
     if (failed(planned.writeTo(module)))
       return signalPassFailure();
     Choices choices(module, planned.defaultMethod(module));

@@ -10,6 +10,7 @@
 #include "passes/Plan/Passes.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Recompute/Recomputation.h"
+#include "passes/Stages/Passes.h"
 
 using namespace mlir;
 
@@ -75,23 +76,79 @@ FailureOr<Plan> PlanOptions::merged(MLIRContext *context) const {
   return merge(*this, std::move(plan));
 }
 
-llvm::Expected<GridText> PlanOptions::gridOver(const Plan &plan) const {
-  if (grid.empty()) {
+/// Returns the grid of the flags or of the plan, which must have `ranks` ranks
+/// unless that is 0.
+static llvm::Expected<GridText> namedGrid(const std::string &flag,
+                                          const Plan &plan, int64_t ranks) {
+  if (flag.empty()) {
     if (llvm::Error error =
             checkGrid(plan.grid, plan.grid.axes.empty() ? 0 : ranks))
       return error;
     return plan.grid;
   }
-  llvm::Expected<GridText> parsed = parseGrid(grid, ranks);
+  llvm::Expected<GridText> parsed = parseGrid(flag, ranks);
   if (parsed)
     return parsed;
-  return llvm::createStringError("--grid " + grid + ": " +
+  return llvm::createStringError("--grid " + flag + ": " +
                                  toString(parsed.takeError()));
+}
+
+llvm::Expected<Arrangement> PlanOptions::arrange(const Plan &plan) const {
+  bool hasStages = plan.pipeline.hasStages();
+  // The size of this shorthand follows from the arrangement.
+  bool isOpen = hasStages && grid == "batch";
+  llvm::Expected<GridText> named =
+      isOpen ? GridText() : namedGrid(grid, plan, hasStages ? 0 : ranks);
+  if (!named)
+    return named.takeError();
+  int64_t count = named->axes.empty() ? ranks : named->numRanks();
+  if (!hasStages)
+    return Arrangement{*named, count, count, {}};
+
+  if (llvm::is_contained(llvm::make_first_range(named->axes),
+                         dist::PipelineAttr::kAxis))
+    return llvm::createStringError(
+        "the grid has an axis 'pipe', which is the name of the axis that "
+        "--pipeline adds; give the grid of one pipeline rank, without it");
+  dist::PlanSettings settings = plan;
+  auto sizes = llvm::to_vector(llvm::make_second_range(named->axes));
+  llvm::Expected<int64_t> widest = settings.pipeline.arrange(ranks, sizes);
+  if (!widest)
+    return widest.takeError();
+  if (std::string conflict = settings.conflictWithPipeline(); !conflict.empty())
+    return llvm::createStringError(conflict);
+  Arrangement made{*named, *widest, 0, settings.pipeline};
+  if (isOpen)
+    made.grid = {{{"data", *widest}}, GridStyle::batch};
+  const std::vector<int64_t> &widths = made.pipeline.widths;
+  for (int64_t width : widths)
+    made.ranks += *widest / *llvm::max_element(widths) * width;
+  if (widths.empty())
+    made.ranks = *widest * made.pipeline.numPipeRanks();
+  return made;
+}
+
+llvm::Expected<GridText> PlanOptions::gridOver(const Plan &plan) const {
+  llvm::Expected<Arrangement> arranged = arrange(plan);
+  if (!arranged)
+    return arranged.takeError();
+  return arranged->grid;
+}
+
+int64_t PlanOptions::fixedRanks() const {
+  if (ranks > 0)
+    return ranks;
+  Plan plan = merged();
+  std::optional<Arrangement> arranged = llvm::expectedToOptional(arrange(plan));
+  return arranged &&
+                 (!arranged->grid.axes.empty() || !plan.pipeline.widths.empty())
+             ? arranged->ranks
+             : 0;
 }
 
 bool PlanOptions::hasRules() const {
   return !splits.empty() || !syncs.empty() || !planFile.empty() ||
-         extraRanks() > 0 || changesAlgorithm();
+         extraRanks() > 0 || changesAlgorithm() || pipeline.hasStages();
 }
 
 bool PlanOptions::sharesWork() const {
@@ -122,18 +179,44 @@ std::vector<std::string> PlanOptions::shrinkTo(int64_t slots) {
     dropped.emplace_back("--zero-group");
     zeroGroup = 0;
   }
+  // Stages that no longer have a pipeline rank each are cut again.
+  pipeline.stages = pipeline.numStages();
+  drop("--pipeline-widths", pipeline.widths);
+  if (pipeline.numPipeRanks() > ranks) {
+    drop("--stage", pipeline.rules);
+    if (pipeline.style || !pipeline.placement.empty())
+      dropped.emplace_back("--pipeline-placement");
+    dropped.emplace_back("--pipeline");
+    pipeline.style.reset();
+    pipeline.placement.clear();
+    pipeline.stages = ranks;
+  }
+  if (pipeline.hasStages() &&
+      llvm::errorToBool(arrange(merged()).takeError())) {
+    if (!llvm::is_contained(dropped, "--pipeline"))
+      dropped.emplace_back("--pipeline");
+    pipeline = {};
+  }
   return dropped;
 }
 
 void addPlanPasses(OpPassManager &manager, const PlanOptions &options) {
-  if (options.decisions || !options.grid.empty() || !options.splits.empty() ||
-      !options.planFile.empty())
+  Plan plan = options.merged();
+  // partita-assign-splits reports why there is no arrangement.
+  std::optional<Arrangement> arranged =
+      llvm::expectedToOptional(options.arrange(plan));
+  bool hasStages = arranged && plan.pipeline.hasStages();
+  // Before splits are chosen, since it may change the gradients.
+  if (hasStages && plan.microBatch.empty())
+    manager.addPass(createPreparePipeline());
+  if (!arranged || options.decisions || !options.grid.empty() ||
+      !options.splits.empty() || !options.planFile.empty())
     manager.addPass(createAssignSplits(options));
   // Reductions and point-wise operations say how their shards are reduced.
   manager.addPass(createExpandCoupled());
   // Whatever nobody chose follows its operands.
   PropagateSplitsOptions propagate;
-  propagate.ranks = std::max<int64_t>(options.ranks, 1);
+  propagate.ranks = std::max<int64_t>(arranged ? arranged->gridRanks : 0, 1);
   propagate.group = options.zeroGroup;
   manager.addPass(createPropagateSplits(propagate));
   // The scheduler takes --bucket-size itself and keeps to it exactly, whereas
@@ -141,10 +224,17 @@ void addPlanPasses(OpPassManager &manager, const PlanOptions &options) {
   PlanOptions recorded = options;
   recorded.bucketBytes = 0;
   manager.addPass(createChooseSync(recorded));
-  std::vector<std::string> patterns = options.merged().recompute;
+  std::vector<std::string> patterns = plan.recompute;
   llvm::erase(patterns, recompute::kAuto);
   if (!patterns.empty())
     manager.addPass(createChooseRecomputation({patterns}));
+  // Last, since cuts depend on all that the other passes have decided.
+  if (hasStages) {
+    std::vector<std::string> rules;
+    llvm::transform(plan.pipeline.rules, std::back_inserter(rules),
+                    std::mem_fn(&dist::StageRule::str));
+    manager.addPass(createAssignStages({plan.pipeline.firstLayers, rules}));
+  }
 }
 
 } // namespace partita::plan

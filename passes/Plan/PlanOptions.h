@@ -13,12 +13,25 @@
 
 namespace partita::plan {
 
+/// How the ranks are divided among pipeline ranks.
+struct Arrangement {
+  /// That of one pipeline rank. It has no axes if nobody has named any.
+  GridText grid;
+  /// The ranks of that grid, and of all pipeline ranks together; 0 if nothing
+  /// says how many there are.
+  int64_t gridRanks = 0, ranks = 0;
+  /// Has been arranged if it has stages.
+  dist::PipelineChoice pipeline;
+};
+
 /// What the flags say. They win over the plan that they name.
 struct PlanOptions : dist::PlanSettings {
-  /// The number of ranks; 0: as the grid says, and one without a grid.
+  /// The number of ranks in all pipeline ranks; 0: as grid and stages say, and
+  /// one without either.
   int64_t ranks = 0;
-  /// Axes or a shorthand (SplitText.h). This stays text because its meaning
-  /// depends on `ranks`, which a launcher or a sweep may set later.
+  /// The grid of one pipeline rank: axes or a shorthand (SplitText.h). This
+  /// stays text because its meaning depends on `ranks`, which a launcher or a
+  /// sweep may set later.
   std::string grid;
   /// Later rules win over earlier ones.
   std::vector<SplitRule> splits;
@@ -37,6 +50,8 @@ struct PlanOptions : dist::PlanSettings {
     decisions = std::make_shared<const Plan>(std::move(plan));
     ranks = 0;
     grid.clear();
+    if (!decisions->pipeline.placement.empty())
+      pipeline.style.reset();
   }
 
   /// Returns the plan in memory or in the file, if there is a sound one.
@@ -49,6 +64,12 @@ struct PlanOptions : dist::PlanSettings {
   /// Returns the grid of the flags, else that of `plan`, which may have no
   /// axes.
   llvm::Expected<GridText> gridOver(const Plan &plan) const;
+  /// Returns that grid, and the stages of `plan` placed on the ranks. `plan` is
+  /// the result of `merged`.
+  llvm::Expected<Arrangement> arrange(const Plan &plan) const;
+  /// Returns the number of all ranks if --ranks, a grid or the widths of a
+  /// pipeline fix it, else 0.
+  int64_t fixedRanks() const;
   mlir::Location locate(mlir::MLIRContext *context, PlanPosition at) const {
     return mlir::FileLineColLoc::get(context, planFile, at.line, at.column);
   }
@@ -63,8 +84,8 @@ struct PlanOptions : dist::PlanSettings {
   std::vector<std::string> shrinkTo(int64_t slots);
 };
 
-/// Appends the passes that give every operation its split and every parameter
-/// its sync method.
+/// Appends the passes that give every operation its split and its stage, and
+/// every parameter its sync method.
 void addPlanPasses(mlir::OpPassManager &manager, const PlanOptions &options);
 
 } // namespace partita::plan

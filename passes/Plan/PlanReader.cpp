@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanReader.h"
+#include "passes/Plan/Choices.h"
 #include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
@@ -104,8 +105,21 @@ public:
           [&](auto &e) {
             plan.mixEvery = bounded(e, 1, dist::GossipAttr::kMostPhases);
           }},
-         {"recompute", [&](auto &e) { readRecompute(e); }},
+         {"recompute", [&](auto &e) { plan.recompute = strings(e); }},
          {"devices", [&](auto &e) { plan.devices = perRank(e, 0, INT32_MAX); }},
+         {"pipeline", [&](auto &e) { readStages(e); }},
+         {"first_layers",
+          [&](auto &e) { plan.pipeline.firstLayers = strings(e); }},
+         {"stage", [&](auto &e) { readStageRules(e); }},
+         {"pipeline_placement", [&](auto &e) { readPlacement(e); }},
+         {"pipeline_widths",
+          [&](auto &e) { plan.pipeline.widths = perRank(e, 1, kMaxRanks); }},
+         {"pipeline_schedule", [&](auto &e) { readSchedule(e); }},
+         {"pipeline_warmup",
+          [&](auto &e) {
+            plan.pipeline.warmup =
+                bounded(e, 1, dist::PipelineAttr::kMostMicroBatches);
+          }},
          {"semantics", [&](auto &e) { string(e); }},
          {"layers", [&](auto &e) { readEach(e, &Reader::readLayer); }},
          {"parameters", [&](auto &e) { readEach(e, &Reader::readParameter); }},
@@ -288,11 +302,50 @@ private:
       plan.microBatch.push_back(positive(size, "samples"));
   }
 
-  void readRecompute(const Entry &entry) {
+  /// A list of strings, or one.
+  std::vector<std::string> strings(const Entry &entry) {
     if (!entry.value.is_array())
-      return plan.recompute.push_back(string(entry).value_or(""));
-    for (const Entry &pattern : children(entry))
-      plan.recompute.push_back(string(pattern).value_or(""));
+      return {string(entry).value_or("")};
+    std::vector<std::string> texts;
+    for (const Entry &text : children(entry))
+      texts.push_back(string(text).value_or(""));
+    return texts;
+  }
+
+  /// Hands a string to the setter of a flag of the pipeline.
+  void readAsFlag(const Entry &entry,
+                  std::string (dist::PipelineChoice::*set)(StringRef)) {
+    if (std::optional<std::string> text = string(entry))
+      if (std::string expected = (plan.pipeline.*set)(*text); !expected.empty())
+        fail(entry, "found " + plan::quoted(*text) + ", expected " + expected);
+  }
+
+  void readStages(const Entry &entry) {
+    if (entry.value.is_string())
+      return readAsFlag(entry, &dist::PipelineChoice::setStages);
+    plan.pipeline.stages = bounded(entry, 1, dist::PipelineAttr::kMostStages);
+  }
+
+  void readStageRules(const Entry &entry) {
+    for (const Entry &rule :
+         entry.value.is_array() ? children(entry) : std::vector{entry})
+      readAsFlag(rule, &dist::PipelineChoice::addRule);
+  }
+
+  void readPlacement(const Entry &entry) {
+    if (entry.value.is_string())
+      return readAsFlag(entry, &dist::PipelineChoice::setPlacement);
+    if (expect(entry, entry.value.is_array(),
+               "a name, or a list with the pipeline rank of each stage"))
+      plan.pipeline.placement =
+          perRank(entry, 0, dist::PipelineAttr::kMostStages - 1);
+  }
+
+  void readSchedule(const Entry &entry) {
+    std::optional<std::string> text = string(entry);
+    if (text && !parseChoice(*text, plan.pipeline.order.emplace()))
+      fail(entry, "found " + plan::quoted(*text) + ", expected " +
+                      choicesOf(dist::PipelineOrder()));
   }
 
   void readGrid(const Entry &entry) {

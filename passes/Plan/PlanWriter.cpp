@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/PlanWriter.h"
+#include "passes/Plan/Choices.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/StringExtras.h"
@@ -37,17 +38,35 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
   };
   std::optional<dist::Topology> topology =
       plan.gossip.value_or(GossipChoice()).topology;
-  return {{"servers", plan.servers, plan.servers > 0},
-          optional("bucket_bytes", plan.bucketBytes > 0, plan.bucketBytes),
-          optional("micro_batch", !plan.microBatch.empty(), plan.microBatch),
-          {"zero", plan.zeroStage(), plan.zero > 0},
-          optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
-          optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
-          optional("gossip", plan.gossip.has_value(),
-                   topology ? stringifyEnum(*topology) : "auto"),
-          {"mix_every", std::max<int64_t>(plan.mixEvery, 1), plan.mixEvery > 1},
-          optional("recompute", !plan.recompute.empty(), plan.recompute),
-          optional("devices", !plan.devices.empty(), plan.devices)};
+  dist::PipelineChoice pipeline =
+      plan.pipeline.stages == 1 ? dist::PipelineChoice() : plan.pipeline;
+  std::vector<std::string> rules;
+  llvm::transform(pipeline.rules, std::back_inserter(rules),
+                  std::mem_fn(&dist::StageRule::str));
+  return {
+      {"servers", plan.servers, plan.servers > 0},
+      optional("bucket_bytes", plan.bucketBytes > 0, plan.bucketBytes),
+      optional("micro_batch", !plan.microBatch.empty(), plan.microBatch),
+      {"zero", plan.zeroStage(), plan.zero > 0},
+      optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
+      optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
+      optional("gossip", plan.gossip.has_value(),
+               topology ? stringifyEnum(*topology) : "auto"),
+      {"mix_every", std::max<int64_t>(plan.mixEvery, 1), plan.mixEvery > 1},
+      optional("recompute", !plan.recompute.empty(), plan.recompute),
+      optional("devices", !plan.devices.empty(), plan.devices),
+      optional("pipeline", pipeline.stages > 0, pipeline.stages),
+      optional("first_layers", !pipeline.firstLayers.empty(),
+               pipeline.firstLayers),
+      optional("stage", !rules.empty(), rules),
+      optional("pipeline_placement",
+               pipeline.style || !pipeline.placement.empty(),
+               pipeline.style ? llvm::json::Value(spellingOf(*pipeline.style))
+                              : llvm::json::Value(pipeline.placement)),
+      optional("pipeline_widths", !pipeline.widths.empty(), pipeline.widths),
+      optional("pipeline_schedule", pipeline.order.has_value(),
+               spellingOf(pipeline.order.value_or(dist::PipelineOrder()))),
+      optional("pipeline_warmup", pipeline.warmup > 0, pipeline.warmup)};
 }
 
 static std::string textOf(const llvm::json::Value &value) {

@@ -6,7 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Recompute/Blocks.h"
-#include "dialects/Dist/Interfaces/Refusal.h"
+#include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NamePatterns.h"
@@ -116,13 +117,13 @@ static std::vector<LayerBlock> nodeBlocks(const ForwardPass &forward,
   return {blocks.begin(), blocks.end()};
 }
 
-FailureOr<std::vector<LayerBlock>> blocksMatching(const ForwardPass &forward,
-                                                  StringRef pattern,
-                                                  MLIRContext *context) {
-  for (auto *find : {moduleBlocks, nodeBlocks})
-    if (std::vector<LayerBlock> blocks = find(forward, pattern);
-        !blocks.empty())
-      return blocks;
+std::vector<LayerBlock> findBlocks(const ForwardPass &forward,
+                                   StringRef pattern) {
+  std::vector<LayerBlock> blocks = moduleBlocks(forward, pattern);
+  return blocks.empty() ? nodeBlocks(forward, pattern) : blocks;
+}
+
+std::string describeNoMatch(const ForwardPass &forward, StringRef pattern) {
   llvm::SetVector<StringRef> modules;
   for (const Layer &layer : forward.getLayers())
     for (nn::VariableOp weight : layer.weights) {
@@ -137,11 +138,8 @@ FailureOr<std::vector<LayerBlock>> blocksMatching(const ForwardPass &forward,
       if (std::string node = spmd::locationName(layer.op->getLoc());
           names.empty() || names.back() != node)
         names.push_back(node);
-  dist::emitRefusal(UnknownLoc::get(context))
-      << "--recompute '" << pattern << "': no module or node matches; "
-      << nn::nearNames(modules.empty() ? "nodes" : "modules", pattern, names)
-      << "; '*' chooses the checkpoints by itself";
-  return failure();
+  return "no module or node matches; " +
+         nn::nearNames(modules.empty() ? "nodes" : "modules", pattern, names);
 }
 
 //===----------------------------------------------------------------------===//
@@ -188,17 +186,9 @@ static bool hasShardedClasses(const Layer &head) {
   return split && split.find("n") >= 0;
 }
 
-/// With saved(i, j) for what the backward pass reads of the layers [i, j), and
-/// kept(i, j) for their results that cross cut j, the smallest peak of the
-/// layers from i on is
-///
-///     peak(i) = min over j > i of max(saved(i, j), kept(i, j) + peak(j)).
-///
-/// Earlier blocks come out longer, since fewer checkpoints are left when they
-/// are recomputed. The peak grows with the root of the depth (Chen et al.,
-/// "Training Deep Nets with Sublinear Memory Cost", 2016).
-std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
-                                                 func::FuncOp step) {
+/// Returns by layer what recomputing it holds for the backward pass.
+static std::vector<int64_t> savedByLayers(const ForwardPass &forward,
+                                          func::FuncOp step, int head) {
   int count = static_cast<int>(forward.getLayers().size());
   int64_t shards = activationShards(step);
   std::vector<int64_t> saved;
@@ -212,41 +202,98 @@ std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
               .shardsValue())
         saved.back() += shards * nn::byteSize(weight.getTensorType());
   }
-  // The head and the loss stay together in the last block.
-  int head = headOf(forward);
   if (head < count && !hasShardedClasses(forward.getLayers()[head]))
     for (int i = head; i < count; ++i)
       saved[i] -= forward.getLayers()[i].savedBytes;
+  return saved;
+}
+
+/// Appends the blocks of one stage, which has the increasing `layers` and keeps
+/// checkpoints for `inFlight` micro-batches. The layers from `head` on stay
+/// together, and are not recomputed.
+///
+/// With saved(i, j) for what the backward pass reads of the layers [i, j), and
+/// kept(i, j) for their results that cross cut j, the smallest peak of the
+/// layers from i on is
+///
+///     peak(i) = min over j > i of max(saved(i, j), kept(i, j) + peak(j)).
+///
+/// Earlier blocks come out longer, since fewer checkpoints are left when they
+/// are recomputed. The peak grows with the root of the depth (Chen et al.,
+/// "Training Deep Nets with Sublinear Memory Cost", 2016). The checkpoints of
+/// the other micro-batches are added to it when j is chosen.
+static void addBlocksOfStage(const ForwardPass &forward, ArrayRef<int> layers,
+                             ArrayRef<int64_t> saved, int head,
+                             int64_t inFlight,
+                             std::vector<LayerBlock> &blocks) {
+  int count = static_cast<int>(layers.size());
+  auto placeOf = [&](int layer) {
+    return static_cast<int>(llvm::lower_bound(layers, layer) - layers.begin());
+  };
+  head = placeOf(head);
   std::vector<SmallVector<ForwardPass::Activation, 1>> made(count);
   for (const ForwardPass::Activation &each : forward.getActivations())
-    if (each.first >= 0)
-      made[each.first].push_back(each);
+    if (int i = placeOf(each.first); i < count && layers[i] == each.first)
+      made[i].push_back({each.bytes, i, placeOf(each.last)});
 
-  std::vector<int64_t> peak(count + 1, 0);
+  std::vector<int64_t> peak(count + 1, 0), allKept(count + 1, 0);
   std::vector<int> next(count);
   // By layer, how it changes kept(i, j) for the present i.
-  std::vector<int64_t> change(count, 0);
+  std::vector<int64_t> change(count + 1, 0);
   for (int i = count - 1; i >= 0; --i) {
     for (const ForwardPass::Activation &each : made[i]) {
       change[i] += each.bytes;
       change[each.last] -= each.bytes;
     }
-    peak[i] = INT64_MAX;
-    int64_t inBlock = 0, kept = 0;
-    for (int j = i + 1; j <= count && inBlock <= peak[i]; ++j) {
-      inBlock += saved[j - 1];
+    int64_t least = INT64_MAX, inBlock = 0, kept = 0;
+    for (int j = i + 1; j <= count && inBlock <= least; ++j) {
+      inBlock += saved[layers[j - 1]];
       kept += change[j - 1];
       if (j > head && j < count)
         continue;
-      if (int64_t most = std::max(inBlock, kept + peak[j]); most <= peak[i]) {
+      int64_t most = std::max(inBlock, kept + peak[j]);
+      if (int64_t all = most + (inFlight - 1) * (kept + allKept[j]);
+          all <= least) {
+        least = all;
         peak[i] = most;
+        allKept[i] = kept + allKept[j];
         next[i] = j;
       }
     }
   }
+  for (int i = 0; i < head && (next[i] < count || inFlight > 1); i = next[i]) {
+    LayerBlock &block = blocks.emplace_back();
+    for (int layer : layers.slice(i, std::min(next[i], head) - i))
+      block.layers.push_back(forward.getLayers()[layer].op);
+  }
+}
+
+std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
+                                                 func::FuncOp step) {
+  // What each stage computes from the inputs alone is small, and is kept.
+  std::map<std::optional<int64_t>, std::vector<int>> stages;
+  for (auto [i, layer] : llvm::enumerate(forward.getLayers()))
+    stages[dist::stageOf(layer.op)].push_back(static_cast<int>(i));
+  if (stages.size() > 1)
+    stages.erase(std::nullopt);
+  auto pipeline = dist::PipelineAttr::of(step);
+  auto sizes = step->getParentOp()->getAttrOfType<DenseI64ArrayAttr>(
+      dist::kMicroBatchAttr);
+  int64_t microBatches =
+      sizes ? llvm::divideCeilSigned(nn::batchOf(step).value_or(1),
+                                     *llvm::max_element(sizes.asArrayRef()))
+            : 1;
+  int head = headOf(forward);
+  std::vector<int64_t> saved = savedByLayers(forward, step, head);
   std::vector<LayerBlock> blocks;
-  for (int i = 0; i < count && next[i] < count; i = next[i])
-    blocks.push_back(blockBetween(forward, i, next[i]));
+  for (const auto &[stage, layers] : stages)
+    addBlocksOfStage(forward, layers, saved, head,
+                     pipeline && stage
+                         ? dist::microBatchesInFlight(
+                               pipeline.getOrder(), pipeline.getWarmup(),
+                               pipeline.getPlacement(), *stage, microBatches)
+                         : 1,
+                     blocks);
   return blocks;
 }
 

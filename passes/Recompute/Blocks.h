@@ -21,14 +21,18 @@ struct LayerBlock {
 };
 
 /// The blocks of the modules whose name matches `pattern`; if there are none,
-/// of the nodes. Fails after an error if neither matches.
-mlir::FailureOr<std::vector<LayerBlock>>
-blocksMatching(const ForwardPass &forward, llvm::StringRef pattern,
-               mlir::MLIRContext *context);
+/// of the nodes.
+std::vector<LayerBlock> findBlocks(const ForwardPass &forward,
+                                   llvm::StringRef pattern);
+
+/// Returns "no module or node matches", with names that come near.
+std::string describeNoMatch(const ForwardPass &forward,
+                            llvm::StringRef pattern);
 
 /// The blocks between the checkpoints that make the peak of saved activations
 /// smallest. What follows the last checkpoint is in no block: the backward pass
-/// begins there.
+/// begins there. Each stage of a pipeline has checkpoints of its own, and also
+/// a last block if other micro-batches run before its backward pass.
 std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
                                                  mlir::func::FuncOp step);
 

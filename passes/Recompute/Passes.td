@@ -51,7 +51,8 @@ def Recompute : Pass<"partita-recompute", "::mlir::ModuleOp"> {
     `@step` to where the backward pass first reads their results. A matching
     module is recomputed from its inputs and keeps its outputs; `*` chooses the
     checkpoints that give the lowest peak. Reductions and variables are never
-    copied, so batch norm updates its statistics once.
+    copied, so batch norm updates its statistics once. In a pipeline, what one
+    stage gives to another is kept, and `*` chooses for each stage.
 
     Needs: `@step` with its gradients, planned or not, before it is divided into
     micro-steps. Without `dist.recompute`, or run again, it does nothing.

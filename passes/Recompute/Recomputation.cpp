@@ -6,6 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Recompute/Recomputation.h"
+#include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Recompute/Blocks.h"
@@ -29,6 +31,15 @@ static bool isAlwaysKept(Operation *op) {
              op) ||
          !isPure(op) || mayBeContracted(op) ||
          llvm::any_of(op->getUsers(), llvm::IsaPred<func::ReturnOp>);
+}
+
+/// What another stage reads is a checkpoint. To compute it again, that stage
+/// would need the weights of this one.
+static bool leavesStage(Value value) {
+  std::optional<int64_t> stage = dist::stageOf(value.getDefiningOp());
+  return stage && llvm::any_of(value.getUsers(), [&](Operation *user) {
+           return dist::stageOf(user) != stage;
+         });
 }
 
 /// The results that the blocks do not keep.
@@ -63,7 +74,8 @@ static DenseSet<Value> droppedBy(ArrayRef<LayerBlock> blocks,
     if (!block || isAlwaysKept(op))
       continue;
     for (Value result : op->getResults())
-      if (llvm::all_of(blocksUsing(result.getUsers()), [&](auto *user) {
+      if (!leavesStage(result) &&
+          llvm::all_of(blocksUsing(result.getUsers()), [&](auto *user) {
             return user == block || (!user && !block->keepsOutputs);
           }))
         dropped.insert(result);
@@ -78,13 +90,15 @@ Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
   for (StringRef pattern : patterns) {
     if (pattern == kAuto || pattern == kOff)
       continue;
-    FailureOr<std::vector<LayerBlock>> found =
-        pattern == kEverything
-            ? blocksBetweenCheckpoints(forward, step)
-            : blocksMatching(forward, pattern, step.getContext());
-    if (failed(found))
-      return failure();
-    llvm::append_range(blocks, *found);
+    std::vector<LayerBlock> found =
+        pattern == kEverything ? blocksBetweenCheckpoints(forward, step)
+                               : findBlocks(forward, pattern);
+    if (found.empty() && pattern != kEverything)
+      return dist::emitRefusal(UnknownLoc::get(step.getContext()))
+             << "--recompute '" << pattern
+             << "': " << describeNoMatch(forward, pattern)
+             << "; '*' chooses the checkpoints by itself";
+    llvm::append_range(blocks, found);
   }
   Recomputation made;
   made.step = step;

@@ -22,9 +22,11 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/PlanWriter.h"
+#include "passes/Stages/Passes.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/lib/Sweep/PlanReport.h"
+#include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/JSON.h"
 
@@ -156,6 +158,12 @@ int Compilation::run(const frontend::Model &model) {
       return kFailure;
   for (const std::string &line : describeAccumulation(module))
     say() << "batch     " << line << '\n';
+  if (const PipelineOptions &pipeline = options.pipeline;
+      last >= Phase::schedule && !quiet && !machines.empty() &&
+      pipeline.machine)
+    sweep::warnOfWaiting(
+        say(),
+        sweep::describeWaiting(module, *pipeline.machine, pipeline.jitter));
   if (last == Phase::source)
     return writeProgram();
   FailureOr<std::string> text = emit == "certificate" ? prove()
@@ -171,8 +179,11 @@ bool Compilation::advance(Phase phase) {
                  << " failed; nothing was written\n";
     return false;
   }
-  if (phase == Phase::plan)
+  if (phase == Phase::plan) {
     planJson = plan::planAsJson(module);
+    for (const std::string &line : describeStages(module))
+      say() << "pipeline  " << line << '\n';
+  }
   return saveTemps.empty() ||
          (makeDirectory(saveTemps) &&
           writeFile(formatv("{0}/{1}-{2}.mlir", saveTemps, int(phase) + 1,

@@ -280,7 +280,8 @@ void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
   line.option(
       "--micro-batch", "N[,N...]",
       "accumulate gradients over micro-batches of N samples per rank, to save "
-      "activation memory; a list has one size per batch shard",
+      "activation memory; a list has one size per batch shard (default in a "
+      "pipeline: about four micro-batches for each pipeline rank)",
       setNumbers(pipeline.microBatch, INT32_MAX,
                  "a positive number of samples, or one per batch shard, for "
                  "example 8 or 8,8,2"));
@@ -399,7 +400,8 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
   line.heading("Parallel execution");
   line.integer("--ranks", "N",
                "world size (default: that of the grid or plan file, else the "
-               "devices of --machine for a search, ZeRO or gossip, else 1)",
+               "devices of --machine for a search, ZeRO, gossip or a pipeline, "
+               "else 1 for each stage)",
                pipeline.ranks, 1);
   line.text("--grid", "GRID",
             "the device mesh: named axes (pr=2,pc=2), or a shorthand that also "
@@ -501,6 +503,63 @@ void addPlanOptions(ModelCommand &line, PipelineOptions &pipeline) {
              pipeline.overlapHalos);
 }
 
+void addStageOptions(Command &line, dist::PipelineChoice &choice) {
+  line.heading("Pipeline parallelism");
+  line.option(
+      "--pipeline", "N|auto|off",
+      "divide the model into N stages of consecutive layers. --ranks is "
+      "divided among them, and --grid is the grid of one pipeline "
+      "rank; auto (default): as the plan says or the search chooses",
+      [&](StringRef given) { return choice.setStages(given); });
+  line.option("--stage", "PATTERN=K",
+              "put the modules or ONNX nodes that match into stage K, counted "
+              "from 0, for example layers.8=1; other layers join the one "
+              "before them; may be repeated, later ones win",
+              [&](StringRef given) { return choice.addRule(given); });
+  addChoice(
+      line, "--pipeline-schedule", choicesOf(dist::PipelineOrder()).data(),
+      "gpipe: all forward passes first; 1f1b (default): forward and "
+      "backward passes in turn; zero-bubble: weight gradients also wait "
+      "for idle time",
+      [&](StringRef given) { parseChoice(given, choice.order.emplace()); });
+  line.integer("--pipeline-warmup", "N",
+               "forward passes that a stage runs ahead for each later stage; "
+               "more hide slow links, and take more memory (default 1)",
+               choice.warmup, 1, dist::PipelineAttr::kMostMicroBatches);
+  line.option("--pipeline-placement", "linear|interleaved|v|ends|LIST",
+              "the pipeline rank of each stage. On three of them: linear "
+              "0,1,2; interleaved 0,1,2,0,1,2; v 0,1,2,2,1,0; ends 0,1,2,0, "
+              "which keeps tied embeddings together (default: linear, or "
+              "interleaved if there are fewer ranks than stages)",
+              [&](StringRef given) { return choice.setPlacement(given); });
+  line.option("--pipeline-widths", "N,N...",
+              "the size of the grid's first axis in each pipeline rank "
+              "(default: --ranks divided evenly)",
+              setNumbers(choice.widths, dist::kMaxRanks,
+                         "a positive number for each pipeline rank, for "
+                         "example 2,1"));
+}
+
+/// What is wrong with options of a pipeline that has no stages, or "".
+std::string checkStageless(const PipelineOptions &options) {
+  const dist::PipelineChoice &choice = options.pipeline;
+  if (choice.hasStages() || (choice.stages == 0 && !options.planFile.empty()))
+    return "";
+  bool mayBeSearched =
+      choice.numStages() == 0 && planner::leavesPlanOpen(options);
+  for (auto [flag, isGiven] :
+       {std::pair("--stage", !choice.rules.empty()),
+        std::pair("--pipeline-placement",
+                  choice.style || !choice.placement.empty()),
+        std::pair("--pipeline-widths", !choice.widths.empty()),
+        std::pair("--pipeline-schedule", choice.order.has_value()),
+        std::pair("--pipeline-warmup", choice.warmup > 0)})
+    if (isGiven && !mayBeSearched)
+      return flag +
+             std::string(" needs at least two stages; give --pipeline N");
+  return "";
+}
+
 void addInspectionOptions(Command &line, Inspection &inspection) {
   auto addPassTo = [](std::vector<std::string> &passes) {
     return [&passes](StringRef given) {
@@ -534,6 +593,7 @@ void ModelCommand::addModelOptions() {
   addTrainingOptions(*this, options);
   addFineTuningOptions(*this, options.pipeline);
   addPlanOptions(*this, options.pipeline);
+  addStageOptions(*this, options.pipeline.pipeline);
   options.pipeline.inspection = std::make_shared<Inspection>();
   addInspectionOptions(*this, *options.pipeline.inspection);
 }
@@ -578,10 +638,17 @@ std::string ModelCommand::check() const {
            "gossip";
   if (!ruleError.empty())
     return ruleError;
+  if (std::string error = checkStageless(pipeline); !error.empty())
+    return error;
+  if (pipeline.pipeline.order == dist::PipelineOrder::gpipe &&
+      pipeline.pipeline.warmup > 1)
+    return "--pipeline-warmup belongs to 1f1b and zero-bubble; gpipe runs all "
+           "forward passes first";
   PipelineOptions checked = pipeline;
   if (comparesMachines) {
     checked.grid.clear();
     checked.ranks = 1;
+    checked.pipeline = {};
   }
   return frontend::checkPlanOptions(checked);
 }

@@ -1,6 +1,8 @@
 partita_add_library(PartitaLayouts
   Downcasts.cpp
   Layouts.cpp
+  Messages.cpp
+  PipelineChoice.cpp
   PlanSettings.cpp
   Replicas.cpp
   ShardingRules.cpp

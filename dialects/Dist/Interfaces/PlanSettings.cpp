@@ -6,12 +6,15 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "llvm/ADT/StringExtras.h"
+#include <set>
 
 using namespace mlir;
 
@@ -33,6 +36,10 @@ constexpr std::pair<StringLiteral, std::vector<int64_t> PlanSettings::*>
                 {kDevicesAttr, &PlanSettings::devices}};
 
 void PlanSettings::overrideWith(const PlanSettings &other) {
+  int64_t pipeRanks = pipeline.numPipeRanks();
+  pipeline.overrideWith(other.pipeline);
+  if (pipeline.numPipeRanks() != pipeRanks)
+    devices.clear();
   for (auto field : {&PlanSettings::servers, &PlanSettings::bucketBytes,
                      &PlanSettings::zeroGroup, &PlanSettings::mixEvery})
     if (other.*field != 0)
@@ -67,6 +74,7 @@ PlanSettings PlanSettings::of(ModuleOp module) {
   if (auto patterns = module->getAttrOfType<ArrayAttr>(kRecomputeAttr))
     for (StringRef pattern : patterns.getAsValueRange<StringAttr>())
       settings.recompute.push_back(pattern.str());
+  settings.pipeline = PipelineChoice::of(module);
   return settings;
 }
 
@@ -86,9 +94,47 @@ LogicalResult PlanSettings::verify(MLIRContext *context) const {
   return success();
 }
 
-static LogicalResult verifyOnGrid(const PlanSettings &settings, GridAttr grid) {
+std::string PlanSettings::conflictWithPipeline() const {
+  if (!pipeline.hasStages())
+    return "";
+  if (servers > 0)
+    return "--servers does not work with the stages of a pipeline; leave it "
+           "out, and the ranks of each stage own its parameters";
+  if (pipeline.widths.empty())
+    return "";
+  for (auto [what, isGiven] :
+       {std::pair("--micro-batch with several sizes", microBatch.size() > 1),
+        std::pair("--zero-group", zeroGroup > 0),
+        std::pair("--state-shares", !stateShares.empty()),
+        std::pair("--sync gossip", gossip.has_value())})
+    if (isGiven)
+      return what +
+             (" needs pipeline ranks of equal width, but the widths are " +
+              llvm::join(llvm::map_range(pipeline.widths, llvm::itostr), ",")) +
+             "; make --ranks a multiple of " +
+             std::to_string(pipeline.widths.size()) +
+             ", without unequal --pipeline-widths";
+  return "";
+}
+
+/// Sets `dist.pipeline`, so that the module tells how many ranks there are.
+static LogicalResult writePipeline(const PlanSettings &settings,
+                                   ModuleOp module) {
+  if (!settings.pipeline.hasStages())
+    return success();
+  if (std::string conflict = settings.conflictWithPipeline(); !conflict.empty())
+    return optionError(module.getContext()) << conflict;
+  PipelineAttr pipeline = settings.pipeline.toAttr(module.getContext());
+  if (pipeline)
+    module->setAttr(PipelineAttr::kKey, pipeline);
+  return success(pipeline != nullptr);
+}
+
+static LogicalResult verifyOnGrid(const PlanSettings &settings,
+                                  ModuleOp module) {
+  GridAttr grid = gridOf(module);
   auto error = [&] { return optionError(grid.getContext()); };
-  int64_t ranks = grid.getNumRanks();
+  int64_t ranks = fullGridOf(module).getNumRanks();
   if (settings.servers < 0 || settings.servers > kMaxRanks - ranks)
     return error() << "--servers: found " << settings.servers
                    << ", expected a number from 0 to " << kMaxRanks - ranks
@@ -98,12 +144,11 @@ static LogicalResult verifyOnGrid(const PlanSettings &settings, GridAttr grid) {
   if (ArrayRef<int64_t> devices = settings.devices;
       !devices.empty() &&
       (int64_t(devices.size()) != ranks + settings.servers ||
-       !llvm::is_sorted(devices) ||
-       std::adjacent_find(devices.begin(), devices.end()) != devices.end()))
+       std::set(devices.begin(), devices.end()).size() != devices.size()))
     return error() << "\"devices\" of the plan: expected a device for each of "
                       "the "
                    << ranks + settings.servers
-                   << " ranks, in ascending order; without the key, ranks take "
+                   << " ranks, and none twice; without the key, ranks take "
                       "the first devices";
   if (int64_t group = settings.zeroGroup;
       group > 0 && (group < 2 || firstAxisOfGroup(grid, group) < 0))
@@ -114,17 +159,19 @@ static LogicalResult verifyOnGrid(const PlanSettings &settings, GridAttr grid) {
                    << "; choose a divisor of --ranks, or end --grid with the "
                       "axes inside a node";
   if (ArrayRef<int64_t> shares = settings.stateShares;
-      !shares.empty() &&
-      (int64_t(shares.size()) != ranks || *llvm::min_element(shares) < 1 ||
-       *llvm::max_element(shares) > kMostStateShare))
+      !shares.empty() && (int64_t(shares.size()) != grid.getNumRanks() ||
+                          *llvm::min_element(shares) < 1 ||
+                          *llvm::max_element(shares) > kMostStateShare))
     return error() << "--state-shares: found " << shares
                    << ", expected a number from 1 to " << kMostStateShare
-                   << " for each of the " << ranks << " ranks";
+                   << " for each of the " << grid.getNumRanks() << " ranks"
+                   << (PipelineAttr::of(module) ? " of a pipeline rank" : "");
   return success();
 }
 
 LogicalResult PlanSettings::writeTo(ModuleOp module) const {
-  if (failed(verifyOnGrid(*this, gridOf(module))) ||
+  if (failed(writePipeline(*this, module)) ||
+      failed(verifyOnGrid(*this, module)) ||
       failed(verify(module.getContext())))
     return failure();
   Builder builder(module);
@@ -168,6 +215,12 @@ LogicalResult PlanSettings::verifyEffect(ModuleOp module) const {
   if (zero > 0 && GossipAttr::of(module) && !hasShardedReplicas(module))
     return error() << "--zero shards inside a replica, and under this gossip "
                       "each has one rank; give --zero-group N";
+  if (PipelineAttr::of(module) && gridOf(module).getNumRanks() == 1 &&
+      (zero > 0 || gossip))
+    emitWarning(UnknownLoc::get(module.getContext()))
+        << (gossip ? "--sync gossip" : "--zero")
+        << " changes nothing, because each stage has one rank; give more "
+           "--ranks than stages";
   auto isServed = [](Operation &op) {
     auto sync = op.getAttrOfType<SyncAttr>(kSyncAttr);
     return sync && !sync.getAxes().empty() &&

@@ -18,6 +18,7 @@
 #define PARTITA_DIALECTS_DIST_INTERFACES_PLANSETTINGS_H
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "mlir/IR/BuiltinOps.h"
 #include <optional>
 #include <string>
@@ -48,6 +49,7 @@ struct PlanSettings {
   int64_t mixEvery = 0;
   std::vector<std::string> recompute;
   std::vector<int64_t> devices;
+  PipelineChoice pipeline;
 
   /// Takes every setting that `other` has decided.
   void overrideWith(const PlanSettings &other);
@@ -58,9 +60,13 @@ struct PlanSettings {
 
   /// Reports settings that conflict whatever the model and the grid are.
   mlir::LogicalResult verify(mlir::MLIRContext *context) const;
+  /// Returns "" or why the settings do not suit their pipeline, which has been
+  /// arranged.
+  std::string conflictWithPipeline() const;
   /// Checks the settings against a module whose splits are complete, and
-  /// records them there. The stage and the patterns are left to the passes that
-  /// apply them to parameters and layers.
+  /// records them there. A pipeline must have been arranged. The ZeRO stage and
+  /// the patterns are left to the passes that apply them to parameters and
+  /// layers.
   mlir::LogicalResult writeTo(mlir::ModuleOp module) const;
   /// Returns the method of the parameters that name none, after `writeTo`.
   /// Nothing means that they stay as they are.
@@ -79,7 +85,9 @@ struct PlanSettings {
     mixEvery = 0;
   }
   /// True if the settings make sense for several ranks only.
-  bool needsSeveralRanks() const { return zero > 0 || zeroGroup > 0 || gossip; }
+  bool needsSeveralRanks() const {
+    return zero > 0 || zeroGroup > 0 || gossip || pipeline.hasStages();
+  }
   /// True if they say which ranks shard state together, or in which proportion.
   /// That holds for one number of ranks only.
   bool placesShards() const { return zeroGroup > 0 || !stateShares.empty(); }

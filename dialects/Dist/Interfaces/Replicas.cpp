@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/Interfaces/Replicas.h"
 #include "dialects/Dist/IR/Gossip.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
@@ -28,18 +29,21 @@ static bool shardsBatch(func::FuncOp step, StringAttr axis) {
 }
 
 /// How many consecutive replicas begin on each node of the module's machine.
+/// Whole pipelines are on one node if each of their stages is.
 static SmallVector<int64_t> replicasOfNodes(ModuleOp module,
                                             ArrayRef<Attribute> axes) {
   GridAttr grid = gridOf(module);
   std::optional<cost::Machine> machine = cost::figuresOf(module);
-  std::vector<int64_t> devices =
-      cost::devicesOfRanks(grid.getNumRanks(), cost::devicesOf(module));
-  auto nodeOf = [&](int64_t rank) {
-    return machine ? cost::placeOf(*machine, devices[rank]).node
-                   : devices[rank];
+  std::vector<int64_t> devices = cost::devicesOfRanks(
+      fullGridOf(module).getNumRanks(), cost::devicesOf(module));
+  auto nodesOf = [&](int64_t rank) {
+    SmallVector<int64_t> found;
+    for (; rank < int64_t(devices.size()); rank += grid.getNumRanks())
+      found.push_back(machine ? cost::placeOf(*machine, devices[rank]).node
+                              : devices[rank]);
+    return found;
   };
-  SmallVector<int64_t> nodes;
-  int64_t last = -1;
+  SmallVector<int64_t> nodes, last;
   for (int64_t rank : llvm::seq(grid.getNumRanks())) {
     bool isFirst =
         llvm::all_of(llvm::seq<int>(grid.getAxes().size()), [&](int i) {
@@ -48,7 +52,7 @@ static SmallVector<int64_t> replicasOfNodes(ModuleOp module,
         });
     if (!isFirst)
       continue;
-    if (int64_t node = nodeOf(rank); std::exchange(last, node) != node)
+    if (auto own = nodesOf(rank); std::exchange(last, own) != own)
       nodes.push_back(0);
     ++nodes.back();
   }

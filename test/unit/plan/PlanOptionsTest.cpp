@@ -7,6 +7,7 @@
 
 #include "passes/Plan/PlanOptions.h"
 #include "passes/Plan/PlanWriter.h"
+#include "llvm/Support/FormatVariadic.h"
 #include "gtest/gtest.h"
 
 using namespace partita;
@@ -61,6 +62,58 @@ TEST(PlanOptions, AutoLeavesRecomputationToThePlan) {
   PlanOptions options = withPlan();
   options.recompute = {"auto"};
   EXPECT_EQ(options.merged().recompute, std::vector<std::string>{"a"});
+}
+
+/// Returns "placement / widths / ranks of the grid / all ranks", or the error.
+std::string arranged(int64_t ranks, const char *grid, const char *stages,
+                     const char *placement = nullptr,
+                     std::vector<int64_t> widths = {}) {
+  PlanOptions options;
+  options.ranks = ranks;
+  options.grid = grid;
+  options.pipeline.setStages(stages);
+  if (placement)
+    options.pipeline.setPlacement(placement);
+  options.pipeline.widths = std::move(widths);
+  llvm::Expected<Arrangement> made = options.arrange(options.merged());
+  if (!made)
+    return toString(made.takeError());
+  return llvm::formatv("{0:$[]} / {1:$[]} / {2} / {3}",
+                       llvm::iterator_range(made->pipeline.placement),
+                       llvm::iterator_range(made->pipeline.widths),
+                       made->gridRanks, made->ranks);
+}
+
+TEST(PlanOptions, RanksAreDividedAmongStages) {
+  EXPECT_EQ(arranged(0, "", "3"), "012 /  / 1 / 3");
+  EXPECT_EQ(arranged(3, "", "2"), "01 / 21 / 2 / 3");
+  EXPECT_EQ(arranged(2, "", "5"), "01010 /  / 1 / 2");
+  EXPECT_EQ(arranged(6, "batch", "2"), "01 /  / 3 / 6");
+  EXPECT_EQ(arranged(0, "2x2", "2"), "01 /  / 4 / 8");
+  EXPECT_EQ(arranged(8, "2x2", "4"), "0101 /  / 4 / 8");
+  EXPECT_EQ(arranged(6, "data=2,model=2", "2"), "01 / 21 / 4 / 6");
+  EXPECT_EQ(arranged(6, "", "6", "v"), "012210 /  / 2 / 6");
+  EXPECT_EQ(arranged(2, "", "6", "v"), "011001 /  / 1 / 2");
+  EXPECT_EQ(arranged(0, "", "4", "interleaved"), "0101 /  / 1 / 2");
+  EXPECT_EQ(arranged(3, "", "4", "ends"), "0120 /  / 1 / 3");
+  EXPECT_EQ(arranged(0, "", "auto", "1,0,1", {1, 3}), "101 / 13 / 3 / 4");
+  EXPECT_EQ(arranged(4, "", "off"), " /  / 4 / 4");
+}
+
+TEST(PlanOptions, OtherStagesReplaceTheCutsOfThePlan) {
+  PlanOptions options;
+  options.planText = R"({"version": 1, "first_layers": ["b", "c"],
+    "pipeline_placement": [0, 1, 0], "pipeline_schedule": "gpipe",
+    "devices": [1, 0]})";
+  EXPECT_EQ(planAsJson(options.merged()), planAsJson(*options.givenPlan()));
+  options.pipeline.stages = 3;
+  EXPECT_EQ(options.merged().pipeline.firstLayers.size(), 2u);
+  EXPECT_EQ(options.merged().devices.size(), 2u);
+  options.pipeline.stages = 4;
+  Plan plan = options.merged();
+  EXPECT_TRUE(plan.pipeline.firstLayers.empty() && plan.devices.empty());
+  EXPECT_EQ(plan.pipeline.numPipeRanks(), 4);
+  EXPECT_EQ(plan.pipeline.order, dist::PipelineOrder::gpipe);
 }
 
 } // namespace

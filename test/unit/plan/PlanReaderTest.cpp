@@ -89,7 +89,9 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "10:3 key 'layer': there is no such key; the keys here are "
           "'version', 'grid', 'axis_order', 'servers', 'bucket_bytes', "
           "'micro_batch', 'zero', 'zero_group', 'state_shares', 'gossip', "
-          "'mix_every', 'recompute', 'devices', 'semantics', "
+          "'mix_every', 'recompute', 'devices', 'pipeline', 'first_layers', "
+          "'stage', 'pipeline_placement', 'pipeline_widths', "
+          "'pipeline_schedule', 'pipeline_warmup', 'semantics', "
           "'layers', 'parameters', 'rewrites'",
           "11:24 key 'sync' of 'parameters' / 'w': found 'all_gather', "
           "expected a method: all_reduce, parameter_server, "

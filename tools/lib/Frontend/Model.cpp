@@ -18,7 +18,10 @@ using namespace mlir;
 namespace partita::frontend {
 
 std::string checkPlanOptions(const PipelineOptions &pipeline) {
-  if (!pipeline.grid.empty())
+  if (pipeline.planFile.empty() && pipeline.pipeline.hasStages())
+    return toString(pipeline.arrange(pipeline.merged()).takeError());
+  // The plan phase checks a grid against the stages of a plan file.
+  if (!pipeline.grid.empty() && !pipeline.merged().pipeline.hasStages())
     if (llvm::Error error =
             plan::parseGrid(pipeline.grid, pipeline.ranks).takeError())
       return "option --grid: " + toString(std::move(error));

@@ -1,0 +1,42 @@
+//===- Defaults.h - Cuts and micro-batches by default -----------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_STAGES_DEFAULTS_H
+#define PARTITA_PASSES_STAGES_DEFAULTS_H
+
+#include "passes/Stages/Cuts.h"
+#include "passes/Stages/LayerChain.h"
+
+namespace partita::stages {
+
+/// Marks a module whose step can be accumulated, and whose `dist.micro_batch`
+/// is still to be chosen.
+constexpr llvm::StringLiteral kOpenMicroBatchAttr = "partita.open_micro_batch";
+
+/// Returns the number of parts into which the planned grid splits the batch, on
+/// a pipeline rank whose first axis has `width` ranks; 0: as that of the grid.
+int64_t batchShardsOf(mlir::func::FuncOp step, int64_t width = 0);
+
+/// Returns the samples of a micro-batch of a planned step, on all ranks of a
+/// pipeline rank together.
+int64_t microBatchSamplesOf(mlir::func::FuncOp step);
+
+/// Returns the number of micro-batches of a planned step.
+int64_t countMicroBatches(mlir::func::FuncOp step);
+
+/// Returns the sizes of a micro-batch that may be taken by default, the best
+/// one first. The others need less memory.
+std::vector<int64_t> defaultMicroBatches(mlir::func::FuncOp step);
+
+/// Describes the pipeline ranks of a planned step on a machine, which has a
+/// device for each rank.
+CutProblem cutProblemOf(mlir::func::FuncOp step, const LayerChain &chain,
+                        const cost::Machine &machine);
+
+} // namespace partita::stages
+
+#endif // PARTITA_PASSES_STAGES_DEFAULTS_H
