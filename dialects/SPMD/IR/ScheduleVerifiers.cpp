@@ -5,22 +5,23 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 
 using namespace mlir;
 using namespace partita::spmd;
+using partita::dist::PipelineAttr;
 
 namespace {
-
-bool takesMicroBatch(FragmentKind kind) {
-  return kind == FragmentKind::forward || kind == FragmentKind::backward;
-}
 
 /// Follows the micro-batches of a step through their slots.
 class SlotTracker {
 public:
   LogicalResult add(const FragmentRun &run) {
     CallOp call = run.call;
+    if (!call || run.stage != 0 || run.kind == FragmentKind::weights) // C8
+      return (call ? call.getOperation() : run.actions.front())
+          ->emitOpError("needs a module with stages");
     bool isForward = run.kind == FragmentKind::forward;
     Progress &pass = isForward ? forward : backward;
     if (pass.hasEnded) // C4
@@ -76,6 +77,149 @@ private:
   llvm::SmallDenseMap<int64_t, int64_t> slots;
 };
 
+/// Follows the micro-batches of a step through the stages of a pipeline rank.
+class StageTracker {
+public:
+  StageTracker(ArrayRef<int64_t> stages, bool hasWeights, bool hasLastCalls)
+      : hasLastCalls(hasLastCalls) {
+    for (int64_t stage : stages)
+      series.push_back({FragmentKind::forward, stage});
+    for (int64_t stage : llvm::reverse(stages))
+      series.push_back({FragmentKind::backward, stage});
+    if (hasWeights)
+      for (int64_t stage : llvm::reverse(stages))
+        series.push_back({FragmentKind::weights, stage});
+  }
+
+  LogicalResult add(const FragmentRun &run) {
+    CallOp call = run.call;
+    if (!call)
+      return add(cast<TransferOp>(run.actions.front()), run.microBatch);
+    if (run.slot != 0) // C8
+      return call.emitOpError("names a slot, but a pipeline has rings instead");
+    Series *own = find(call.getKind(), run.stage);
+    if (own == series.end())
+      return call.emitOpError() << "runs stage " << run.stage
+                                << ", which is on another pipeline rank";
+    if (own->hasEnded) // C4
+      return call.emitOpError("follows the last call of its kind and stage");
+    if (run.microBatch != own->next) // C2
+      return call.emitOpError() << "takes micro-batch " << run.microBatch
+                                << ", expected " << own->next;
+    // C7. Only the last micro-batch has all backward calls before its weights.
+    Series *before = own == series.begin() ? nullptr : own - 1;
+    if (own->kind == FragmentKind::weights) {
+      Series *backward = find(FragmentKind::backward, run.stage);
+      bool isLast = call.getLast() || !hasLastCalls;
+      if (backward->next <= run.microBatch ||
+          (before->kind == FragmentKind::backward && !isLast))
+        before = backward;
+    }
+    if (before && before->next <= run.microBatch)
+      return call.emitOpError()
+             << "must follow the " << stringifyEnum(before->kind)
+             << " call of stage " << before->stage << " for micro-batch "
+             << run.microBatch;
+    ++own->next;
+    own->hasEnded = call.getLast();
+    return success();
+  }
+
+  LogicalResult finish(ScheduleOp schedule) const {
+    const Series &first = series.front();
+    for (const Series &each : series) {
+      if (each.next == 0 || each.next != first.next)
+        return schedule.emitOpError()
+               << "has " << each.next << " " << stringifyEnum(each.kind)
+               << " calls of stage " << each.stage
+               << ", expected one for every micro-batch";
+      if (each.hasEnded != first.hasEnded)
+        return schedule.emitOpError(
+            "needs a last call of each kind and stage, or none");
+    }
+    if (first.next > PipelineAttr::kMostMicroBatches)
+      return schedule.emitOpError()
+             << "runs " << first.next << " micro-batches, expected at most "
+             << PipelineAttr::kMostMicroBatches;
+    return success();
+  }
+
+private:
+  /// The calls of one kind and stage.
+  struct Series {
+    FragmentKind kind;
+    int64_t stage;
+    int64_t next = 0;
+    bool hasEnded = false;
+  };
+
+  Series *find(FragmentKind kind, int64_t stage) {
+    return llvm::find_if(series, [&](const Series &each) {
+      return each.kind == kind && each.stage == stage;
+    });
+  }
+
+  LogicalResult add(TransferOp transfer, int64_t shift) { // C9
+    for (auto message : transfer.getMessages().getAsRange<MessageAttr>()) {
+      int64_t batch = message.getBatch() + shift;
+      auto &[direction, next] =
+          channels
+              .try_emplace(message.getChannel(), message.getDirection(), batch)
+              .first->second;
+      if (direction != message.getDirection())
+        return transfer.emitOpError()
+               << "uses channel " << message.getChannel()
+               << " in the other direction than an earlier transfer";
+      if (batch != next)
+        return transfer.emitOpError()
+               << "has micro-batch " << batch << " on channel "
+               << message.getChannel() << ", expected " << next;
+      ++next;
+    }
+    return success();
+  }
+
+  bool hasLastCalls;
+  /// In the order in which they work on a micro-batch.
+  SmallVector<Series> series;
+  /// The direction and the next micro-batch of each channel.
+  std::map<int64_t, std::pair<Direction, int64_t>> channels;
+};
+
+LogicalResult verifySlots(ScheduleOp schedule, ArrayRef<FragmentRun> runs) {
+  SlotTracker tracker;
+  for (const FragmentRun &run : runs) {
+    if (failed(tracker.add(run)))
+      return failure();
+    if (run.times > 1 && !run.call->getNextNode())
+      tracker.skip(run.call->getParentOfType<RepeatOp>(), run.times - 1);
+  }
+  return tracker.finish(schedule);
+}
+
+LogicalResult verifyStages(ScheduleOp schedule, ClassOp rankClass,
+                           ArrayRef<FragmentRun> runs) {
+  SmallVector<int64_t> stages;
+  ArrayRef<int64_t> ranks = rankClass.getRanks();
+  if (partita::dist::isCutIntoStages(schedule) && !ranks.empty() &&
+      ranks.front() < partita::dist::gridOf(schedule).getNumRanks())
+    stages = PipelineAttr::of(schedule).getStagesOf(rankClass.getPipeRank());
+  if (stages.empty())
+    return schedule.emitOpError("belongs to a class without a stage; the grid "
+                                "must begin with the pipeline ranks");
+  bool hasWeights = false, hasLast = false;
+  for (const FragmentRun &run : runs) {
+    CallOp call = run.call;
+    hasWeights |= run.kind == FragmentKind::weights;
+    hasLast |= call && call.getLast();
+  }
+  StageTracker tracker(stages, hasWeights, hasLast);
+  for (const FragmentRun &run : runs)
+    if (failed(tracker.add(run)))
+      return failure();
+  return tracker.finish(schedule);
+}
+
 /// Returns the record or wait before `op` in its function, or null.
 Operation *previousEventOp(Operation *op) {
   auto isEventOp = llvm::IsaPred<RecordOp, WaitOp>;
@@ -128,7 +272,8 @@ LogicalResult verifyEvents(Operation *first) {
 } // namespace
 
 LogicalResult CallOp::verify() {
-  bool hasOperands = getBatch() || getSlot() != 0 || getLast();
+  bool hasOperands =
+      getBatch() || getSlot() != 0 || getStage() != 0 || getLast();
   if (takesMicroBatch(getKind()) ? !getBatch() : hasOperands) // C1
     return emitOpError("must name a micro-batch if it is a forward or backward "
                        "call, and none otherwise");
@@ -139,18 +284,27 @@ LogicalResult CallOp::verify() {
 }
 
 LogicalResult RepeatOp::verifyRegions() {
-  constexpr uint64_t kMostTrips = uint64_t(1) << 31;
-  if (getTrips() > kMostTrips) // C1
-    return emitOpError() << "trips must lie in [0, " << kMostTrips << "]";
-  int64_t calls = 0;
+  bool hasStages = static_cast<bool>(PipelineAttr::of(*this));
+  uint64_t mostTrips =
+      hasStages ? PipelineAttr::kMostMicroBatches : uint64_t(1) << 31;
+  if (getTrips() > mostTrips) // C1
+    return emitOpError() << "trips must lie in [0, " << mostTrips << "]";
+  std::map<std::pair<FragmentKind, int64_t>, int64_t> counts;
   for (Operation &op : *getBody()) { // C2
+    if (hasStages && isa<TransferOp>(op))
+      continue;
     auto call = dyn_cast<CallOp>(op);
     if (!call || !takesMicroBatch(call.getKind()) || call.getLast())
       return op.emitOpError("cannot be repeated");
-    ++calls;
+    ++counts[{call.getKind(), call.getStage()}];
   }
-  if (calls != 2 * getStride())
+  int64_t stride = getStride();
+  bool isEven = llvm::all_of(
+      counts, [&](const auto &count) { return count.second == stride; });
+  if (!hasStages && (!isEven || counts.size() == 1))
     return emitOpError("needs as many backward calls as forward calls");
+  if (!isEven)
+    return emitOpError("needs equally many calls of each kind and stage");
   return success();
 }
 
@@ -161,24 +315,20 @@ LogicalResult ScheduleOp::verifyRegions() {
     return emitOpError() << "must be the only schedule of a class, found "
                          << getRankClassAttr();
   for (Operation &op : *getBody())
-    if (!isa<CallOp, RepeatOp>(op))
+    if (!isa<CallOp, RepeatOp, TransferOp>(op))
       return op.emitOpError("cannot stand in a schedule");
   // Slots hold the same after the second trip of a loop as after any later one.
   std::vector<FragmentRun> runs = unroll(*this, /*mostTrips=*/2);
   if (runs.empty() || runs.back().kind != FragmentKind::update) // C5
     return emitOpError("must end with a call of the update");
-  SlotTracker tracker;
-  for (auto [i, run] : llvm::enumerate(runs)) {
-    if (takesMicroBatch(run.kind)) {
-      if (failed(tracker.add(run)))
-        return failure();
-      if (run.times > 1 && !run.call->getNextNode())
-        tracker.skip(run.call->getParentOfType<RepeatOp>(), run.times - 1);
-    } else if (i != (run.kind == FragmentKind::update ? runs.size() - 1 : 0)) {
-      return run.call.emitOpError("must not stand between other calls");
-    }
-  }
-  if (failed(tracker.finish(*this)))
+  ArrayRef<FragmentRun> between = ArrayRef(runs).drop_back();
+  if (!between.empty() && between.front().kind == FragmentKind::prologue)
+    between = between.drop_front();
+  for (const FragmentRun &run : between)
+    if (run.kind && !takesMicroBatch(*run.kind))
+      return run.call->emitOpError("must not stand between other calls");
+  if (failed(PipelineAttr::of(*this) ? verifyStages(*this, rankClass, between)
+                                     : verifySlots(*this, between)))
     return failure();
   func::FuncOp step = rankClass.getFunction(Phase::step);
   WalkResult missing = walk([&](CallOp call) -> WalkResult { // C6
@@ -195,7 +345,8 @@ LogicalResult FragmentOp::verify() {
       return op.emitOpError("must stand in one of the function's fragments");
     auto other = dyn_cast<FragmentOp>(op);
     if (other && other->isBeforeInBlock(*this) &&
-        other.getKindAttr() == getKindAttr() && other.getLast() == getLast())
+        other.getKindAttr() == getKindAttr() && other.getLast() == getLast() &&
+        other.getStage() == getStage())
       return emitOpError("is defined twice");
   }
   return success();

@@ -35,22 +35,35 @@ ScheduleOp scheduleOf(func::FuncOp function) {
 FragmentOp findFragment(func::FuncOp step, CallOp call) {
   for (auto fragment : step.getOps<FragmentOp>())
     if (fragment.getKind() == call.getKind() &&
-        fragment.getLast() == call.getLast())
+        fragment.getLast() == call.getLast() &&
+        fragment.getStage() == call.getStage())
       return fragment;
   return {};
 }
 
 bool overlapsSteps(func::FuncOp function) {
+  SmallVector<WaitOp> waits = actionsOf<WaitOp>(function);
+  llvm::erase_if(waits, [](WaitOp wait) { return !wait.getPrevious(); });
+  if (waits.empty())
+    return false;
   // An event of an earlier call than these is waited for within the step.
   std::vector<FragmentRun> runs = unroll(function, /*mostTrips=*/1);
   llvm::SmallDenseSet<IntegerAttr> late;
-  for (const FragmentRun &run : ArrayRef(runs).take_back(2))
+  size_t lateRuns = dist::PipelineAttr::of(function) ? runs.size() : 2;
+  for (const FragmentRun &run : ArrayRef(runs).take_back(lateRuns))
     for (Operation *op : run.actions)
       if (auto record = dyn_cast<RecordOp>(op))
         late.insert(record.getEventAttr());
-  return llvm::any_of(actionsOf<WaitOp>(function), [&](WaitOp wait) {
-    return wait.getPrevious() && late.contains(wait.getEventAttr());
-  });
+  return llvm::any_of(
+      waits, [&](WaitOp wait) { return late.contains(wait.getEventAttr()); });
+}
+
+Mailboxes mailboxesOf(func::FuncOp function) {
+  Mailboxes mailboxes;
+  for (auto buffer : function.getOps<BufferOp>())
+    if (std::optional<uint64_t> channel = buffer.getChannel())
+      mailboxes[int64_t(*channel)].push_back(buffer);
+  return mailboxes;
 }
 
 std::string fragmentName(FragmentKind kind, bool isLast) {
@@ -59,25 +72,39 @@ std::string fragmentName(FragmentKind kind, bool isLast) {
 
 std::vector<FragmentRun> unroll(ScheduleOp schedule, int64_t mostTrips) {
   std::vector<FragmentRun> runs;
-  auto add = [&](CallOp call) -> FragmentRun & {
+  if (dist::PipelineAttr::of(schedule))
+    mostTrips = dist::PipelineAttr::kMostMicroBatches;
+  std::optional<int64_t> firstStage;
+  auto add = [&](Operation &op) -> FragmentRun & {
     FragmentRun &run = runs.emplace_back();
-    run.call = call;
-    run.kind = call.getKind();
-    run.microBatch = int64_t(call.getBatch().value_or(0));
-    run.slot = call.getSlot();
+    run.call = dyn_cast<CallOp>(op);
+    if (!run.call) {
+      run.kind.reset();
+      run.loadsInputs = false;
+      run.actions = {&op};
+      return run;
+    }
+    run.kind = run.call.getKind();
+    run.microBatch = int64_t(run.call.getBatch().value_or(0));
+    run.slot = run.call.getSlot();
+    run.stage = run.call.getStage();
+    bool isForward = run.kind == FragmentKind::forward;
+    if (isForward && !firstStage)
+      firstStage = run.stage;
+    run.loadsInputs = isForward && run.stage == firstStage;
     return run;
   };
   for (Operation &op : *schedule.getBody()) {
     auto repeat = dyn_cast<RepeatOp>(op);
     if (!repeat) {
-      add(cast<CallOp>(op));
+      add(op);
       continue;
     }
     auto trips = int64_t(repeat.getTrips());
     int64_t listed = std::min(trips, mostTrips), stride = repeat.getStride();
     for (int64_t trip = 0; trip < listed; ++trip)
-      for (auto call : repeat.getOps<CallOp>()) {
-        FragmentRun &run = add(call);
+      for (Operation &repeated : *repeat.getBody()) {
+        FragmentRun &run = add(repeated);
         run.microBatch += trip * stride;
         run.trip = trip;
         run.times = trip + 1 == listed ? trips - trip : 1;
@@ -94,19 +121,31 @@ std::vector<FragmentRun> unroll(func::FuncOp function, int64_t mostTrips) {
     return {whole};
   }
   std::vector<FragmentRun> runs = unroll(schedule, mostTrips);
-  for (FragmentRun &run : runs)
-    if (FragmentOp fragment = findFragment(function, run.call))
+  // A pipeline calls a fragment thousands of times. This has its first run, by
+  // kind, `last` and stage.
+  std::map<std::tuple<FragmentKind, bool, int64_t>, const FragmentRun *> first;
+  for (FragmentRun &run : runs) {
+    if (!run.call)
+      continue;
+    auto [known, isNew] = first.try_emplace(
+        {run.call.getKind(), run.call.getLast(), run.stage}, &run);
+    if (!isNew)
+      run.actions = known->second->actions;
+    else if (FragmentOp fragment = findFragment(function, run.call))
       appendActions(*fragment.getBody(), run.actions);
+  }
   return runs;
 }
 
 CallOp buildCall(OpBuilder &builder, Location loc, FragmentKind kind,
-                 bool isLast, std::optional<int64_t> microBatch) {
+                 bool isLast, std::optional<int64_t> microBatch,
+                 int64_t stage) {
   return builder.create<CallOp>(
       loc, builder.getAttr<FragmentKindAttr>(kind),
       isLast ? builder.getUnitAttr() : nullptr,
       microBatch ? builder.getI64IntegerAttr(*microBatch) : nullptr,
-      /*slot=*/IntegerAttr());
+      /*slot=*/IntegerAttr(),
+      stage ? builder.getI64IntegerAttr(stage) : nullptr);
 }
 
 ScheduleOp buildSequentialSchedule(ClassOp rankClass,
@@ -131,9 +170,18 @@ ScheduleOp buildSequentialSchedule(ClassOp rankClass,
 }
 
 int64_t RepeatOp::getStride() {
-  return llvm::count_if(getOps<CallOp>(), [](CallOp call) {
-    return call.getKind() == FragmentKind::forward;
-  });
+  if (auto calls = getOps<CallOp>(); !calls.empty()) {
+    CallOp first = *calls.begin();
+    return llvm::count_if(calls, [&](CallOp call) {
+      return call.getKind() == first.getKind() &&
+             call.getStage() == first.getStage();
+    });
+  }
+  SmallVector<int64_t> channels;
+  for (auto transfer : getOps<TransferOp>())
+    for (auto message : transfer.getMessages().getAsRange<MessageAttr>())
+      channels.push_back(message.getChannel());
+  return channels.empty() ? 0 : llvm::count(channels, channels.front());
 }
 
 int64_t ScheduleOp::getNumSlots() {
@@ -145,7 +193,7 @@ int64_t ScheduleOp::getNumSlots() {
 int64_t ScheduleOp::getNumMicroBatches() {
   int64_t count = 0;
   for (const FragmentRun &run : unroll(*this, /*mostTrips=*/1))
-    count += run.kind == FragmentKind::forward ? run.times : 0;
+    count += run.loadsInputs ? run.times : 0;
   return count;
 }
 

@@ -107,7 +107,9 @@ static void mergeIntoStep(func::FuncOp loop, func::FuncOp step) {
 void upgradeSchedules(ModuleOp module) {
   for (ClassOp rankClass : llvm::to_vector(module.getOps<ClassOp>())) {
     func::FuncOp step = rankClass.getFunction(Phase::step);
-    if (!step || !step.getBody().hasOneBlock() || rankClass.getSchedule())
+    // No release had pipelines, whose schedules come from a pass of their own.
+    if (!step || !step.getBody().hasOneBlock() || rankClass.getSchedule() ||
+        dist::PipelineAttr::of(rankClass))
       continue;
     func::FuncOp loop = rankClass.getFunction(Phase::accumulate);
     std::optional<int64_t> trips;

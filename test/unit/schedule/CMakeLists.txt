@@ -2,3 +2,7 @@ partita_add_unit_test(PartitaScheduleTests
   ArenaPlannerTest.cpp
   OverlapTest.cpp
   LINK PartitaSchedule)
+
+partita_add_unit_test(PartitaPipelineScheduleTests
+  PipelineScheduleTest.cpp
+  LINK PartitaPipelineOrders)
