@@ -4,5 +4,6 @@ if(TARGET PartitaReport)
     PrinterTest.cpp
     ReportTest.cpp
     ScaleTest.cpp
+    SchedulePictureTest.cpp
     LINK PartitaReport)
 endif()

@@ -7,6 +7,7 @@ partita_add_library(PartitaReport
   Pictures.cpp
   Printer.cpp
   Scale.cpp
+  SchedulePicture.cpp
   TimelinePicture.cpp
   TrainingReport.cpp
   LINK PartitaRuntimeIO PartitaRuntimeText)
