@@ -127,6 +127,8 @@ static std::string microBatchText(int stage, std::int64_t batch) {
 
 std::string Phase::describe(const FragmentCall &call) const {
   const Fragment &fragment = fragments[call.fragment];
+  if (isPipelined && fragment.kind == FragmentKind::update)
+    return "update after micro-batch " + std::to_string(microBatches - 1);
   if (fragment.name.empty() || !fragment.takesMicroBatch())
     return fragment.name;
   return fragment.name + microBatchText(fragment.stage, call.batch);

@@ -27,6 +27,8 @@ using AxisSet = std::uint32_t;
 
 constexpr int kMaxAxes = 31;
 constexpr std::int64_t kMaxRanks = std::int64_t(1) << 20;
+/// The limit of slots, and of the micro-batches of a pipeline.
+constexpr std::int64_t kMaxSlots = 4096;
 /// Two queues of work: 0 computes, 1 communicates.
 constexpr int kStreams = 2;
 constexpr const char *kStreamNames[kStreams] = {"compute", "comm"};
@@ -436,6 +438,8 @@ struct Phase {
   /// The samples of all forward runs together; a name may occur several times.
   std::vector<InputShare> inputs;
   std::int64_t microBatches = 1;
+  /// Whether it is the step of a pipeline.
+  bool isPipelined = false;
   std::map<std::int64_t, Channel> channels;
   /// After unrolling, the stated actions followed by the load of the inputs,
   /// and the calls that issue them.

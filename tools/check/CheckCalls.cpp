@@ -445,6 +445,12 @@ private:
                : -1;
   }
 
+  /// The nth collectives of two pipeline ranks may be of different kinds.
+  bool hasTable(std::size_t n, std::int64_t rank, bool ofParts) const {
+    int table = tableOf(n, classOf[rank]);
+    return table >= 0 && certificate.tables[table].isParts == ofParts;
+  }
+
   void checkNumbers(std::size_t n) {
     bool hasParts = false, hasMessages = false;
     for (int c = 0; c < static_cast<int>(calls.size()); ++c) {
@@ -563,7 +569,7 @@ private:
     std::set<std::pair<int, const TableEntry *>> checked;
     for (std::int64_t r = 0; r < certificate.gridRanks(); ++r) {
       int c = classOf[r];
-      if (tableOf(n, c) < 0)
+      if (!hasTable(n, r, /*ofParts=*/true))
         continue;
       const TableEntry *own = entryOf(n, r);
       const TableEntry *leader =
@@ -602,7 +608,7 @@ private:
     bool isKnown = isShared && !mutual.insert(tableOf(n, 0)).second;
     std::vector<Message> sent, received;
     for (std::int64_t r = 0; r < certificate.gridRanks(); ++r) {
-      if (tableOf(n, classOf[r]) < 0)
+      if (!hasTable(n, r, /*ofParts=*/false))
         continue;
       const TableEntry *entry = entryOf(n, r);
       if (!entry || !checkStaging(n, r, *entry))

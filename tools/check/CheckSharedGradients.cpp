@@ -9,6 +9,10 @@
 // gradient, and messages bring these sums together. This proof treats a value
 // as a formal sum of such terms, and follows it through additions and messages.
 //
+// A holder may only read the parameter and have no terms. That is accepted if
+// no holder's gradient has any of them, and no value of that size is left
+// unread.
+//
 //===----------------------------------------------------------------------===//
 
 #include "Checks.h"
@@ -16,6 +20,7 @@
 
 #include <algorithm>
 #include <tuple>
+#include <utility>
 
 namespace partita::check {
 
@@ -76,6 +81,16 @@ struct SentSums {
   std::map<std::tuple<int, Communicator, int>,
            std::map<std::size_t, GradientSum>>
       collectives;
+  /// The pairs of a parameter and a holder whose terms some update has, in this
+  /// round and in the one before.
+  std::set<std::pair<int, int>> contributors, knownContributors;
+  /// The elements of values that are computed or received, but never read.
+  std::set<std::int64_t> lostSizes;
+
+  bool operator==(const SentSums &other) const {
+    return messages == other.messages && collectives == other.collectives &&
+           contributors == other.contributors && lostSizes == other.lostSizes;
+  }
 };
 
 class SharedGradientCheck {
@@ -99,6 +114,7 @@ public:
       const Action &action = step.actions[at];
       if (step.runOf(at).isInLoop)
         continue;
+      noteUnread(action);
       if (action.kind == ActionKind::launch)
         visitLaunch(action);
       else if (action.kind == ActionKind::call)
@@ -106,9 +122,30 @@ public:
       else if (action.kind == ActionKind::transfer)
         visitTransfer(action);
     }
+    for (auto [begin, count] : unread)
+      sent.lostSizes.insert(count);
   }
 
 private:
+  void noteUnread(const Action &action) {
+    auto take = [&](int buffer, bool isLost) {
+      const Bytes &bytes = step.buffers[buffer].bytes;
+      for (auto it = unread.lower_bound(bytes.begin);
+           it != unread.end() && it->first < bytes.end; it = unread.erase(it))
+        if (isLost)
+          sent.lostSizes.insert(it->second);
+    };
+    for (int buffer : action.reads)
+      take(buffer, /*isLost=*/false);
+    for (std::size_t w = 0; w < action.writes.size(); ++w) {
+      const Buffer &buffer = step.buffers[action.writes[w]];
+      take(action.writes[w], /*isLost=*/!action.addsTo(w));
+      if (buffer.count > 0 && !action.isLoad() &&
+          (buffer.isOfOneMicroBatch() || action.addsTo(w)))
+        unread[buffer.bytes.begin] = buffer.count;
+    }
+  }
+
   GradientSum sumIn(int buffer) const {
     GradientSum sum;
     if (const Bytes &bytes = step.buffers[buffer].bytes; bytes.size() > 0)
@@ -215,10 +252,19 @@ private:
   void checkUpdate(const ParameterUse &use) {
     if (use.gradient.size() == 0)
       return;
+    const Parameter &parameter = certificate.parameters[use.parameter];
+    bool isAnyLost =
+        sent.lostSizes.count(use.gradient.size() / widthOf(parameter.type));
     for (const auto &piece : sums.in(use.gradient))
-      for (int holder : certificate.parameters[use.parameter].holders)
-        if (int times = piece.value->timesOf(holder); times != 1)
-          return refuse(use, holder, times);
+      for (int holder : parameter.holders) {
+        int times = piece.value->timesOf(holder);
+        if (times > 0)
+          sent.contributors.emplace(use.parameter, holder);
+        if (times > 1 ||
+            (times == 0 && (isAnyLost || sent.knownContributors.count(
+                                             {use.parameter, holder}))))
+          refuse(use, holder, times);
+      }
     if (sums.firstGap(use.gradient) < use.gradient.end)
       refuse(use, in.pipeRank, 0);
   }
@@ -247,6 +293,8 @@ private:
   int at = 0;
   ByteMap<GradientSum> sums;
   std::map<Communicator, int> numCalls;
+  /// The elements of the values that nothing has read yet, by first byte.
+  std::map<std::int64_t, std::int64_t> unread;
 };
 
 } // namespace
@@ -262,12 +310,12 @@ void checkSharedGradients(const Certificate &certificate,
   Report found;
   for (int round = 0; round < 4 * certificate.stages + 64; ++round) {
     SentSums before = sent;
+    sent.knownContributors = std::exchange(sent.contributors, {});
     found = {};
     for (std::size_t c = certificate.classes.size(); c-- > 0;)
       if (const Phase *step = certificate.classes[c].findPhase("step"))
         SharedGradientCheck(certificate, c, *step, meetings, sent, found).run();
-    if (sent.messages == before.messages &&
-        sent.collectives == before.collectives)
+    if (sent == before)
       return report.add(found);
   }
   report.add({"the certificate is too large to check", "the shared parameters",

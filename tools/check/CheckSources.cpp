@@ -46,9 +46,9 @@ public:
   }
 
 private:
-  /// All additions count as one source, since their order does not matter.
-  static constexpr int kAddition = -1;
-  static int receiveInto(int mailbox) { return -2 - mailbox; }
+  /// All additions count as one source, since their order does not matter. So
+  /// do all receives into a mailbox.
+  static constexpr int kAddition = -1, kReceive = -2;
 
   /// The write that some bytes have seen last.
   struct Write {
@@ -58,13 +58,15 @@ private:
     std::int64_t begin = 0;
     /// The micro-batch that the bytes belong to, or -1.
     std::int64_t owner = -1;
-    /// The number of the stated action, `kAddition` or `receiveInto`.
+    /// The number of the stated action, `kAddition` or `kReceive`.
     int source = 0;
+    /// The written buffer; -1 for an addition.
+    int buffer = 0;
   };
 
-  /// A part of an operand: its first byte in the operand and in the written
-  /// buffer, its size, and the source of the write.
-  using Part = std::tuple<std::int64_t, std::int64_t, std::int64_t, int>;
+  /// A part of an operand: the source and the buffer of its write, its first
+  /// byte in the operand and in that buffer, and its size.
+  using Part = std::tuple<int, int, std::int64_t, std::int64_t, std::int64_t>;
   using Sources = std::vector<Part>;
 
   void walk(bool wholeSchedule) {
@@ -126,14 +128,14 @@ private:
         if (message.isSend)
           read(mailbox.buffer, mailbox.buffer, /*mustBeOwn=*/true);
         else
-          write(mailbox.buffer, receiveInto(mailbox.buffer), /*isOwned=*/true);
+          write(mailbox.buffer, kReceive, /*isOwned=*/true);
     }
   }
 
   void write(int index, int source, bool isOwned) {
     Bytes bytes = phase.buffers[index].bytesFor(batch, 0);
-    writes.write(bytes,
-                 {action, call, bytes.begin, isOwned ? owner : -1, source});
+    writes.write(bytes, {action, call, bytes.begin, isOwned ? owner : -1,
+                         source, source == kAddition ? -1 : index});
   }
 
   /// Returns whether some of what is read belongs to a micro-batch.
@@ -149,8 +151,8 @@ private:
       // in a gap, since gaps only serve alignment.
       if (buffer.purpose == Purpose::bucket && piece.begin != last.begin)
         return;
-      sources.emplace_back(piece.begin - bytes.begin, piece.begin - last.begin,
-                           piece.size(), last.source);
+      sources.emplace_back(last.source, last.buffer, piece.begin - bytes.begin,
+                           piece.begin - last.begin, piece.size());
       isOwned |= last.owner >= 0;
       if (isWhole && isGood)
         checkWrite(buffer, last, mustBeOwn);
@@ -180,14 +182,14 @@ private:
 
   void refuseSources(const Buffer &buffer, const std::set<Sources> &listed) {
     // The culprit is a write that no listed micro-batch has seen here.
-    std::set<int> usual;
+    std::set<std::pair<int, int>> usual;
     for (const Sources &each : listed)
       for (const Part &part : each)
-        usual.insert(std::get<int>(part));
+        usual.emplace(std::get<0>(part), std::get<1>(part));
     const Write *culprit = nullptr;
     writes.forEach(buffer.bytesFor(batch, 0),
                    [&](const Bytes &, const Write &last) {
-                     if (!culprit || !usual.count(last.source))
+                     if (!culprit || !usual.count({last.source, last.buffer}))
                        culprit = &last;
                    });
     refuse(culprit ? "a buffer is read after it was overwritten"

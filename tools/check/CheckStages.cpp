@@ -30,10 +30,6 @@ public:
   bool run() {
     if (!expand() || !checkEnds())
       return false;
-    step.microBatches = 0;
-    for (const FragmentCall &call : step.issued)
-      if (step.fragments[call.fragment].takesMicroBatch())
-        step.microBatches = std::max(step.microBatches, call.batch + 1);
     for (const FragmentCall &call : step.issued)
       if (step.fragments[call.fragment].takesMicroBatch() && !add(call))
         return false;
@@ -47,19 +43,26 @@ private:
     std::int64_t calls = 0;
     for (const CallGroup &group : step.schedule)
       calls += group.trips * static_cast<std::int64_t>(group.calls.size());
-    if (calls > kMaxIssuedCalls) {
-      report.add({"the certificate is too large to check", placeOf(in, &step),
-                  std::to_string(calls) + " calls and transfers",
-                  "at most 2^22", "use fewer micro-batches"});
-      return false;
-    }
+    if (calls > kMaxIssuedCalls)
+      return refuseSize(std::to_string(calls) + " calls and transfers", "2^22");
+    step.microBatches = 0;
     for (const CallGroup &group : step.schedule)
       for (std::int64_t trip = 0; trip < group.trips; ++trip)
         for (FragmentCall call : group.calls) {
           call.batch += trip * group.stride;
           step.issued.push_back(call);
+          if (step.fragments[call.fragment].takesMicroBatch())
+            step.microBatches = std::max(step.microBatches, call.batch + 1);
         }
-    return true;
+    return step.microBatches <= kMaxSlots ||
+           refuseSize(std::to_string(step.microBatches) + " micro-batches",
+                      std::to_string(kMaxSlots));
+  }
+
+  bool refuseSize(const std::string &found, const std::string &limit) {
+    report.add({"the certificate is too large to check", placeOf(in, &step),
+                found, "at most " + limit, "use fewer micro-batches"});
+    return false;
   }
 
   /// Only transfers come before the prologue, and nothing after the update.

@@ -137,6 +137,7 @@ private:
 
 void readSchedule(Members &members, const RankClass &of,
                   const InputReader &readInputs, Phase &phase) {
+  phase.isPipelined = !of.stages.empty();
   ScheduleReader reader(of, phase);
   reader.readFragments(members.take("fragments"), readInputs);
   for (const Json &entry : members.list("schedule"))

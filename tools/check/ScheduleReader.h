@@ -16,8 +16,6 @@
 namespace partita::check {
 
 constexpr std::int64_t kMaxTrips = std::int64_t(1) << 31;
-/// The limit of slots, and of the micro-batches of a pipeline.
-constexpr std::int64_t kMaxSlots = 4096;
 
 using InputReader =
     std::function<std::vector<InputShare>(const std::vector<Json> &)>;

@@ -269,13 +269,12 @@ bool unrollPhases(Certificate &certificate, Report &report) {
   std::size_t copiedBytes = 0;
   for (RankClass &in : certificate.classes)
     for (Phase &phase : in.phases) {
-      bool isPipeline = certificate.hasStages() && phase.isStep();
-      if (isPipeline ? !expandPipeline(in, phase, report)
-                     : !ScheduleCheck(in, phase, report).run())
+      if (phase.isPipelined ? !expandPipeline(in, phase, report)
+                            : !ScheduleCheck(in, phase, report).run())
         return false;
       copiedBytes += phase.issued.size() * sizeof(FragmentCall);
       Unroller unroller(phase, copiedBytes);
-      if (isPipeline)
+      if (phase.isPipelined)
         unroller.listMicroBatches();
       else
         unroller.unrollLoops();

@@ -43,6 +43,11 @@ def load(path):
     return cert
 
 
+def name_of(fragment: dict) -> str:
+    """Returns forward, or in a pipeline forward and the stage."""
+    return f"{fragment['fragment']} {fragment.get('stage', '')}".rstrip()
+
+
 def fragments_of(phase):
     """The actions of each fragment, by its name."""
     found, actions = {}, []
@@ -52,7 +57,7 @@ def fragments_of(phase):
             continue
         # What was put in front of the first fragment belongs to that.
         actions = [] if found else actions
-        found[action["fragment"]] = actions
+        found[name_of(action)] = actions
     return found
 
 
@@ -62,7 +67,7 @@ def number_fragments(phase):
     phase["actions"] = []
     for fragment in phase["fragments"]:
         begin = len(phase["actions"])
-        phase["actions"] += actions[fragment["fragment"]]
+        phase["actions"] += actions[name_of(fragment)]
         fragment["actions"] = [begin, len(phase["actions"])]
 
 

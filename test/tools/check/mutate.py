@@ -7,20 +7,22 @@
 """Breaks certificates in every known way and counts what the checker rejects.
 
     mutate.py partita-check OUT CERTIFICATE... [--variants N] [--fault NAME]
-              [--zero | --gossip | --copies]
+              [--zero | --gossip | --copies | --pipeline]
 
 From the certificates, which must be right, others are made that must be
 right too: updates behind the next step's begin, owners and servers of
 parameters, calls on both streams. Each fault is then made N times or more,
 at places that a seed picks, and the checker must reject every one.
 With --zero the programs have shards, with --gossip replicas that mix, with
---copies 16-bit copies of weights, and the message must fit the fault.
+--copies 16-bit copies of weights, with --pipeline stages, and the message must
+fit the fault.
 """
 
 import argparse
 import hashlib
 import pathlib
 import random
+import re
 import subprocess
 import sys
 
@@ -28,6 +30,7 @@ import certificates
 import copy_faults
 import faults
 import gossip_faults
+import pipeline_faults
 import zero_faults
 
 
@@ -88,14 +91,17 @@ def first_message(stderr):
     return errors[0] if errors else "nothing"
 
 
-def misnamed(stderr, files, expected):
-    """(file, message) where the first error is none of those expected."""
+def misnamed(stderr, files, expected, details=None):
+    """(file, message) where the first error is none of those expected, or
+    lacks the `details`."""
     first = {}
-    for line in stderr.splitlines():
-        name, _, message = line.partition(": error: ")
+    for error in re.split(r"\n(?! )", stderr):
+        name, _, message = error.partition(": error: ")
         first.setdefault(name, message)
     found = [(path, first.get(str(path), "no finding")) for path in files]
-    return [each for each in found if not each[1].startswith(expected)]
+    return [(path, message) for path, message in found
+            if not message.startswith(expected)
+            or (details and not details.search(message))]
 
 
 def variants(fault, programs, wanted):
@@ -136,15 +142,18 @@ def main():
     parser.add_argument("--copies", dest="family", action="store_const",
                         const=copy_faults,
                         help="the faults of programs with mixed precision")
+    parser.add_argument("--pipeline", dest="family", action="store_const",
+                        const=pipeline_faults,
+                        help="the faults of programs with stages")
     parser.add_argument("--keep", action="store_true",
                         help="keep the broken certificates")
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
     programs = {p.stem: certificates.load(p) for p in options.certificates}
     kinds = (options.family or faults).FAULTS
+    other = getattr(options.family, "other_program", zero_faults.on_one_stream)
     others = more_programs(programs) if not options.family else {
-        name + "-serial": zero_faults.on_one_stream(cert)
-        for name, cert in programs.items()}
+        name + "-other": other(cert) for name, cert in programs.items()}
     files = [write(options.out, name, cert)
              for name, cert in (programs | others).items()]
     if not options.family:
@@ -175,8 +184,9 @@ def main():
         for path in wrong:
             print(f"  accepted: {path}")
         if options.family:
-            for path, message in misnamed(messages, broken,
-                                          options.family.MESSAGES[name]):
+            for path, message in misnamed(
+                    messages, broken, options.family.MESSAGES[name],
+                    getattr(options.family, "DETAILS", None)):
                 print(f"  {path}: {message}")
                 wrong.append(path)
         if not options.keep:
