@@ -116,7 +116,9 @@ bool partita::isBucketed(spmd::AllReduceOp reduce) {
 }
 
 bool partita::isReturnedOnly(spmd::AllReduceOp reduce) {
-  return reduce.getX().hasOneUse() && !reduce.getY().use_empty() &&
+  // In a pipeline some classes also send the loss, and all must treat it alike.
+  return !dist::PipelineAttr::of(reduce) && reduce.getX().hasOneUse() &&
+         !reduce.getY().use_empty() &&
          llvm::all_of(reduce.getY().getUsers(), [](Operation *user) {
            return isa<func::ReturnOp>(user);
          });

@@ -75,6 +75,23 @@ static void printMessages(OpAsmPrinter &printer, Operation *,
       });
 }
 
+/// An optional attribute would swallow the location that may follow.
+static ParseResult parseOptionalChannel(OpAsmParser &parser,
+                                        IntegerAttr &channel) {
+  int64_t number = 0;
+  OptionalParseResult parsed = parser.parseOptionalInteger(number);
+  if (!parsed.has_value())
+    return success();
+  channel = parser.getBuilder().getI64IntegerAttr(number);
+  return *parsed;
+}
+
+static void printOptionalChannel(OpAsmPrinter &printer, Operation *,
+                                 IntegerAttr channel) {
+  if (channel)
+    printer << ' ' << channel.getInt();
+}
+
 /// The check that `attr-dict` makes, after the upgrade of old attributes.
 template <typename OpT>
 static ParseResult checkParsed(OpAsmParser &parser, NamedAttrList &attributes) {

@@ -247,7 +247,11 @@ def SPMD_ScheduleOp : SPMD_Op<"schedule", [NoTerminator, SingleBlock,
     final call; (C6) once the class is scheduled, each called fragment exists;
     (C7) in a pipeline a micro-batch passes the stages forward in increasing
     order, then backward in decreasing order, and reaches `weights` after the
-    backward call of that stage.
+    backward call of that stage. Its weights calls go in decreasing order too,
+    those of the last micro-batch after all its backward calls; (C8) only
+    pipelines have stages, weights calls and transfers, and they have no slots;
+    (C9) the messages of a channel have one direction and consecutive
+    micro-batches.
   }];
   let arguments = (ins FlatSymbolRefAttr:$rank_class);
   let regions = (region SizedRegion<1>:$calls);
@@ -265,13 +269,15 @@ def SPMD_RepeatOp : SPMD_Op<"repeat", [NoTerminator, SingleBlock,
                                        HasParent<"ScheduleOp">]> {
   let summary = "a group of calls that runs several times";
   let description = [{
-    The calls name the micro-batches of the first trip. Each further trip adds
-    the number of the group's forward calls of one stage to them, and to the
-    micro-batches of its transfers. Slots stay the same.
+    The calls and transfers name the micro-batches of the first trip. Each
+    further trip adds the stride to them: the number of the group's calls of one
+    kind and stage or, without calls, of its messages on one channel. Slots stay
+    the same.
 
-    Constraints: (C1) `trips` lies in [0, 2^31]; (C2) the group has transfers
-    and calls that take a micro-batch, equally many of each kind and stage, and
-    no `last` call.
+    Constraints: (C1) `trips` lies in [0, 2^31], and in a pipeline in [0, 4096];
+    (C2) the group has transfers and calls that take a micro-batch, no `last`
+    call, and equally many calls of each kind and stage that it has; without
+    stages it has forward and backward calls.
   }];
   let arguments = (ins I64Attr:$trips);
   let regions = (region SizedRegion<1>:$calls);
@@ -432,7 +438,7 @@ def SPMD_AwaitOp : SPMD_Op<"await", []> {
     what was sent. Without a channel it waits for all transfers.
   }];
   let arguments = (ins OptionalAttr<I64Attr>:$channel);
-  let assemblyFormat = "($channel^)? attr-dict";
+  let assemblyFormat = "`` custom<OptionalChannel>($channel) attr-dict";
 }
 
 //===----------------------------------------------------------------------===//
