@@ -139,10 +139,8 @@ private:
     if (!error.empty())
       return module.emitError(error);
     if (!machine) {
-      // The same cuts then serve both targets.
-      machine =
-          cost::nominalMachine(cost::ranksOf(module), cost::DeviceType::cpu);
-      machine->groups.front().kind.memory = HUGE_VAL;
+      choice.firstLayers = chain.namesOf(cutWithoutMachine(step, chain));
+      return success();
     }
     Cuts cuts = findCuts(chain, cutProblemOf(step, chain, *machine));
     for (size_t i = 1; i < sizes.size() && !cuts.fits(); ++i) {

@@ -98,7 +98,8 @@ private:
                                      figures.once);
     };
     return {figures.compute + figures.delay,
-            slowness(figures.period(), figures.bytes()),
+            slowness(figures.periodOn(problem.ranks[problem.placement[stage]]),
+                     figures.bytes()),
             slowness(figures.compute, figures.held + figures.working)};
   }
 

@@ -10,8 +10,8 @@
 //
 //     the sum of all stages and messages + (m - 1) * the slowest pipeline rank
 //
-// Messages overlap computation, so a pipeline rank is as slow as the longer of
-// the two. Tied weights add the exchange of their gradients, once in a step.
+// Where messages overlap computation, a pipeline rank is as slow as the longer
+// of the two. Tied weights add the exchange of their gradients, once in a step.
 //
 //===----------------------------------------------------------------------===//
 
@@ -39,6 +39,8 @@ struct PipeRank {
   /// Seconds that it spends once in a step for each byte of gradient that its
   /// layers have, to reduce and apply it.
   double secondsPerGradientByte = 0;
+  /// False if its passes have collectives, which cannot run beside a message.
+  bool overlapsMessages = true;
 };
 
 struct CutProblem {

@@ -9,6 +9,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PlanSettings.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include <map>
@@ -158,6 +159,8 @@ CutProblem cutProblemOf(func::FuncOp step, const LayerChain &chain,
 
   std::map<std::pair<size_t, int64_t>, std::vector<LayerSeconds>> known;
   std::vector<NodeSet> nodes(pipeline.getNumPipeRanks());
+  // Under a model split, each rank of a batch shard receives all of it.
+  SmallVector<double> copies;
   for (int64_t index = 0; index < pipeline.getNumPipeRanks(); ++index) {
     int64_t width = pipeline.getWidths() ? pipeline.getWidths()[index] : 0;
     int64_t ranks = grid.getSubGrid(index).getNumRanks();
@@ -186,6 +189,9 @@ CutProblem cutProblemOf(func::FuncOp step, const LayerChain &chain,
       layer = {share * layer.forward, share * layer.inputGradient,
                share * layer.weightGradient};
     rank.samples = share * double(own);
+    rank.overlapsMessages =
+        ranks == shards && (ranks == 1 || settings.zeroStage() < 2);
+    copies.push_back(double(ranks) / double(shards));
     double held = parameterShareOf(module, width);
     double sharded = held / double(settings.zeroGroup > 0
                                        ? std::min(settings.zeroGroup, shards)
@@ -199,12 +205,40 @@ CutProblem cutProblemOf(func::FuncOp step, const LayerChain &chain,
         2 * held * link.cost.beta * double(shards - 1) / double(shards);
   }
   double wire = module->hasAttr(dist::kDowncastAttr) ? 0.5 : 1;
-  problem.link = [&machine, nodes, wire](int64_t from, int64_t to) {
+  problem.link = [&machine, nodes, copies, wire](int64_t from, int64_t to) {
     cost::AlphaBeta link = linkBetweenNodes(machine, nodes[from], nodes[to]);
-    link.beta *= wire;
+    link.beta *= wire * copies[to];
     return link;
   };
   return problem;
+}
+
+std::vector<int> cutWithoutMachine(func::FuncOp step, const LayerChain &chain) {
+  constexpr double kTolerance = 1.1;
+  cost::Machine machine = cost::nominalMachine(
+      cost::ranksOf(step->getParentOfType<ModuleOp>()), cost::DeviceType::cpu);
+  machine.groups.front().kind.memory = HUGE_VAL;
+  CutProblem nominal = cutProblemOf(step, chain, machine), slow = nominal;
+  Cuts balanced = findCuts(chain, nominal);
+  double busiest = *llvm::max_element(balanced.linkSeconds),
+         slowest = *llvm::max_element(balanced.computeSeconds);
+  std::vector<int> first = balanced.firstLayers;
+  // These links take so many times as long as the stages of the balanced cuts.
+  for (double ratio : {1.25, 2.0, 4.0}) {
+    if (busiest <= 0 || busiest >= ratio * slowest)
+      continue;
+    slow.link = [&](int64_t from, int64_t to) {
+      cost::AlphaBeta link = nominal.link(from, to);
+      link.beta *= ratio * slowest / busiest;
+      return link;
+    };
+    std::vector<int> tried = findCuts(chain, slow).firstLayers;
+    if (evaluateCuts(chain, nominal, tried).seconds >
+        kTolerance * balanced.seconds)
+      break;
+    first = std::move(tried);
+  }
+  return first;
 }
 
 } // namespace partita::stages

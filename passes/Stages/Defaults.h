@@ -37,6 +37,12 @@ std::vector<int64_t> defaultMicroBatches(mlir::func::FuncOp step);
 CutProblem cutProblemOf(mlir::func::FuncOp step, const LayerChain &chain,
                         const cost::Machine &machine);
 
+/// Returns the first layers of the stages for equal CPUs with unknown links.
+/// The same cuts then serve both targets. A little balance is given up where
+/// that saves traffic.
+std::vector<int> cutWithoutMachine(mlir::func::FuncOp step,
+                                   const LayerChain &chain);
+
 } // namespace partita::stages
 
 #endif // PARTITA_PASSES_STAGES_DEFAULTS_H

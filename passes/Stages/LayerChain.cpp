@@ -33,10 +33,8 @@ struct LayerChain::Details {
 static DenseSet<Value> findWeightGradients(func::FuncOp step) {
   DenseSet<Value> gradients;
   for (Operation &op : llvm::reverse(step.front()))
-    if (nn::isUpdate(&op) ||
-        (isa<nn::AddOp, nn::DivOp, nn::ReshapeOp, nn::TransposeOp, nn::ConcatOp,
-             nn::PadOp, nn::CastOp>(op) &&
-         !nn::isForward(&op) && gradients.contains(op.getResult(0))))
+    if (nn::isUpdate(&op) || (passesTermsOn(&op) && !nn::isForward(&op) &&
+                              gradients.contains(op.getResult(0))))
       gradients.insert(op.operand_begin(), op.operand_end());
   return gradients;
 }

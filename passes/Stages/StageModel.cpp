@@ -176,9 +176,9 @@ Cuts StageModel::evaluate(std::vector<int> firstLayers) const {
     cuts.bytes.push_back(total.bytes());
     cuts.fullness = std::max(cuts.fullness, total.bytes() / rank.memory);
     cuts.seconds += total.compute + total.delay;
-    slowest =
-        std::max(slowest, double(problem.microBatches - 1) * total.period() +
-                              total.once);
+    slowest = std::max(slowest,
+                       double(problem.microBatches - 1) * total.periodOn(rank) +
+                           total.once);
   }
   cuts.seconds += slowest;
   return cuts;

@@ -28,7 +28,11 @@ public:
     /// messages, and of what its backward pass needs for a moment.
     double held = 0, mailboxes = 0, working = 0;
 
-    double period() const { return std::max({compute, sending, receiving}); }
+    /// Returns the seconds between two micro-batches.
+    double periodOn(const PipeRank &rank) const {
+      double link = std::max(sending, receiving);
+      return rank.overlapsMessages ? std::max(compute, link) : compute + link;
+    }
     double bytes() const { return held + mailboxes + working; }
   };
 

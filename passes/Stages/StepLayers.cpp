@@ -21,6 +21,11 @@ bool isUpcast(Operation *op) {
              nn::byteSize(nn::tensorType(op->getOperand(0)));
 }
 
+bool passesTermsOn(Operation *op) {
+  return isa<nn::AddOp, nn::DivOp, nn::ReshapeOp, nn::TransposeOp, nn::ConcatOp,
+             nn::PadOp, nn::CastOp>(op);
+}
+
 static bool isCastOrReshape(Operation *op) {
   return isa<nn::CastOp, nn::ReshapeOp>(op);
 }
@@ -237,7 +242,7 @@ void StepLayers::findStates() {
 
 void StepLayers::placeBackward() {
   // By operation, the last layer of the forward values and weights that it or
-  // its users read, and the parameter whose gradient alone it leads to.
+  // its users read, and the parameter whose gradient it is a term of.
   DenseMap<Operation *, int> floors;
   DenseMap<Operation *, nn::VariableOp> targets;
   for (Operation *op : backward) {
@@ -254,9 +259,6 @@ void StepLayers::placeBackward() {
       else
         readsGradient = true;
     }
-    for (nn::VariableOp variable : sources.variablesOf(op))
-      if (isParameter(variable) && !usersOf(variable).empty())
-        floor = std::max(floor, usersOf(variable).front());
     floors[op] = floor;
     if (!readsGradient &&
         (op->hasAttr(nn::kRematerializedAttr) || nn::isRecomputed(op)) &&
@@ -272,13 +274,18 @@ void StepLayers::placeBackward() {
       floor = std::max(floor, floors.lookup(user));
       reached.push_back(nn::isUpdate(user) ? symbols.lookup<nn::VariableOp>(
                                                  nn::updatedVariable(user))
-                                           : targets.lookup(user));
+                        : passesTermsOn(user) ? targets.lookup(user)
+                                              : nullptr);
     }
-    if (!reached.empty() && llvm::all_equal(reached) && reached.front()) {
-      targets[op] = reached.front();
-      if (ArrayRef<int> readers = usersOf(reached.front()); !readers.empty())
-        floor = std::max(floor, readers.front());
-    }
+    auto raiseToReader = [&](nn::VariableOp variable) {
+      ArrayRef<int> readers = layersBetween(usersOf(variable), floor, size());
+      floor = readers.empty() ? floor : readers.front();
+    };
+    for (nn::VariableOp variable : sources.variablesOf(op))
+      if (isParameter(variable))
+        raiseToReader(variable);
+    if (!reached.empty() && llvm::all_equal(reached) && reached.front())
+      raiseToReader(targets[op] = reached.front());
     floors[op] = floor;
   }
 

@@ -28,6 +28,10 @@ namespace partita::stages {
 /// Whether `op` converts to a type with more bits.
 bool isUpcast(mlir::Operation *op);
 
+/// Whether the operands of `op` are terms of a parameter's gradient if its
+/// result is one.
+bool passesTermsOn(mlir::Operation *op);
+
 class StepLayers {
 public:
   explicit StepLayers(mlir::func::FuncOp step);

@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
+#include "dialects/SPMD/IR/LayerNames.h"
 #include "passes/Plan/Choices.h"
 #include "passes/Stages/Defaults.h"
 #include "passes/Stages/Passes.h"
@@ -63,14 +64,15 @@ std::vector<std::string> describeStages(ModuleOp module) {
     int64_t pipeRank = pipeline.getPlacement()[stage];
     int64_t first = grid.getFirstRank(pipeRank),
             last = grid.getFirstRank(pipeRank + 1) - 1;
+    std::string end = spmd::locationName(layers.headOf(content.last)->getLoc());
     lines.push_back(llvm::formatv(
         "stage {0} on {1}: '{2}'{3}, {4} with {5}", stage,
         first == last ? "rank " + std::to_string(first)
                       : llvm::formatv("ranks {0}-{1}", first, last).str(),
         layers.nameOf(content.first),
-        content.last == content.first
+        end.empty() || end == layers.nameOf(content.first)
             ? ""
-            : " to '" + layers.nameOf(content.last) + "'",
+            : " to '" + end + "'",
         counted(int64_t(content.parameters.size()), "parameter", "parameters"),
         counted(content.elements, "element", "elements")));
   }

@@ -182,7 +182,9 @@ struct FactorBroadcast : SyncDefinition {
     if (!module->hasAttr(kMicroBatchAttr))
       return "";
     return "with micro-batches the factors would be sent in every micro-step; "
-           "use all_reduce or parameter_server, or leave out --micro-batch";
+           "use all_reduce or parameter_server, or leave out " +
+           std::string(PipelineAttr::of(module) ? "--pipeline and " : "") +
+           "--micro-batch";
   }
 
   std::string whyIllegalAt(const SyncSite &site) const override {

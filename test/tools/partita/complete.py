@@ -22,6 +22,7 @@ TYPED = [
     "plan --micro",
     "compile --optimizer sg",
     "compile --target=cu",
+    "compile --pipeline-schedule z",
     "compile mod",
     "check --q",
 ]

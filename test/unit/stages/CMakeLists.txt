@@ -1,0 +1,5 @@
+if(TARGET PartitaStages)
+  partita_add_unit_test(PartitaStagesTests
+    CutsTest.cpp
+    LINK PartitaStages)
+endif()
