@@ -43,6 +43,12 @@ struct Meeting::Segment {
   int arrived;
 };
 
+/// What leads from one rank to another.
+struct Meeting::Way {
+  Connection connection;
+  Mailbox mailbox;
+};
+
 struct Meeting::Seat {
   bool isTaken;
   char gpu[16];
@@ -164,7 +170,7 @@ Meeting::Meeting(const std::string &name, int ranks, int rank)
     : name(name), ranks(ranks), rank(rank) {
   auto count = static_cast<std::size_t>(ranks);
   bytes = aligned(sizeof(Segment)) + aligned(count * sizeof(Seat)) +
-          aligned(count * count * sizeof(Mailbox)) + count * kShownBytes +
+          aligned(count * count * sizeof(Way)) + count * kShownBytes +
           count * count * kLetterBytes;
   open();
   if (segment->ranks != ranks)
@@ -255,10 +261,16 @@ Meeting::Seat &Meeting::seat(int of) {
 CallText &Meeting::shown(int of) { return seat(of).shown; }
 char *Meeting::gpu(int of) { return seat(of).gpu; }
 
-Mailbox &Meeting::mailbox(int from, int to) {
+Mailbox &Meeting::mailbox(int from, int to) { return way(from, to).mailbox; }
+
+Connection &Meeting::connection(int from, int to) {
+  return way(from, to).connection;
+}
+
+Meeting::Way &Meeting::way(int from, int to) {
   std::byte *first = memory + aligned(sizeof(Segment)) +
                      aligned(static_cast<std::size_t>(ranks) * sizeof(Seat));
-  return reinterpret_cast<Mailbox *>(first)[from * ranks + to];
+  return reinterpret_cast<Way *>(first)[from * ranks + to];
 }
 
 std::byte *Meeting::board(int of) {

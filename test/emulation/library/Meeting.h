@@ -42,6 +42,11 @@ struct Mailbox {
   std::uint64_t captured;
 };
 
+/// Which ends have asked for the connection from one rank to another.
+struct Connection {
+  bool hasSender, hasReceiver;
+};
+
 /// One rank's seat.
 class Meeting {
 public:
@@ -81,6 +86,7 @@ public:
   char *gpu(int of);
 
   Mailbox &mailbox(int from, int to);
+  Connection &connection(int from, int to);
   std::byte *letter(int from, int to);
   /// Runs `change` while nobody else looks at the mailboxes, then wakes all.
   void change(const std::function<void()> &change);
@@ -97,11 +103,13 @@ public:
 private:
   struct Segment;
   struct Seat;
+  struct Way;
   class Lock;
 
   void open();
   void initialize();
   Seat &seat(int of);
+  Way &way(int from, int to);
 
   std::atomic<bool> aborted{false};
   std::byte *memory = nullptr;

@@ -389,16 +389,29 @@ static ncclResult_t submit(Group group) {
                  ? comm.capturedCollectives
                  : comm.capturedMessages[{each.text.kind, each.text.peer}]);
   comm.begin();
+  // NCCL connects a pair of ranks at its first message in each direction, and
+  // queues nothing until the peer has come with the other end. That is done by
+  // a thread of its own (ncclP2PPreconnectFunc in group.cc), also during a
+  // capture.
+  bool isConnected = false;
+  {
+    Unseen unseen;
+    isConnected = askToConnect(comm.meeting, group.calls);
+    if (!isConnected && comm.blocks)
+      isConnected = awaitConnections(comm.meeting, group.calls);
+  }
   // As NCCL does when it has to set something up first.
   bool isLate =
       !comm.blocks && settings().seed != 0 && comm.random.below(2) == 0;
-  if (!isLate) {
+  if (isConnected && !isLate) {
     issue(comm, stream, group.calls);
     return ncclSuccess;
   }
   std::uint64_t delay = comm.random.below(500);
   return comm.inBackground([&comm, stream, calls = group.calls, delay] {
     std::this_thread::sleep_for(std::chrono::microseconds(delay));
+    if (!awaitConnections(comm.meeting, calls))
+      return comm.end();
     {
       Seen seen;
       issue(comm, stream, calls);

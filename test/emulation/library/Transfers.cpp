@@ -446,7 +446,8 @@ static void runMessages(Meeting &meeting, const std::vector<Call> &group) {
     return std::all_of(lanes.begin(), lanes.end(),
                        [](auto &lane) { return lane.second.empty(); });
   };
-  while (!isDone()) {
+  // An abort may have skipped a message, which the next one must not meet.
+  while (!isDone() && !meeting.isAborted()) {
     std::deque<Message> *messages = nullptr;
     if (!meeting.wait([&] { return (messages = next()) != nullptr; }))
       return;
@@ -454,6 +455,49 @@ static void runMessages(Meeting &meeting, const std::vector<Call> &group) {
       messages->pop_front();
     noteProgress();
   }
+}
+
+static Connection &connectionOf(Meeting &meeting, const CallText &call) {
+  return call.kind == CallKind::send
+             ? meeting.connection(meeting.rank, call.peer)
+             : meeting.connection(call.peer, meeting.rank);
+}
+
+/// The first message whose peer has not asked for the connection, or null.
+/// Asked while nobody changes anything.
+static const Call *firstUnconnected(Meeting &meeting,
+                                    const std::vector<Call> &group) {
+  for (const Call &call : group)
+    if (isMessage(call.text.kind))
+      if (Connection &both = connectionOf(meeting, call.text);
+          !both.hasSender || !both.hasReceiver)
+        return &call;
+  return nullptr;
+}
+
+bool emulation::askToConnect(Meeting &meeting, const std::vector<Call> &group) {
+  bool isConnected = false;
+  meeting.change([&] {
+    for (const Call &call : group)
+      if (call.text.kind == CallKind::send)
+        connectionOf(meeting, call.text).hasSender = true;
+      else if (call.text.kind == CallKind::receive)
+        connectionOf(meeting, call.text).hasReceiver = true;
+    isConnected = !firstUnconnected(meeting, group);
+  });
+  return isConnected;
+}
+
+bool emulation::awaitConnections(Meeting &meeting,
+                                 const std::vector<Call> &group) {
+  Waiting waiting([&] {
+    const Call *call = nullptr;
+    meeting.change([&] { call = firstUnconnected(meeting, group); });
+    return "the host waits for the connection of its first " +
+           describe((call ? *call : group.front()).text) + " " +
+           meeting.explain();
+  });
+  return meeting.wait([&] { return !firstUnconnected(meeting, group); });
 }
 
 void emulation::transfer(Meeting &meeting, const std::vector<Call> &group) {

@@ -69,6 +69,12 @@ std::size_t bytesOf(ncclDataType_t type);
 std::size_t sendBytes(const Call &call, int ranks, int rank);
 std::size_t receiveBytes(const Call &call, int ranks, int rank);
 
+/// Asks for a connection for each message of a group. Returns whether the peers
+/// have asked for all of them, in this call or an earlier one.
+bool askToConnect(Meeting &meeting, const std::vector<Call> &group);
+/// Returns when they have, or false after Meeting::abort.
+bool awaitConnections(Meeting &meeting, const std::vector<Call> &group);
+
 /// Carries out the calls of one group: collectives in their order, then all
 /// messages at once. Returns early after Meeting::abort. Faults when ranks
 /// disagree.

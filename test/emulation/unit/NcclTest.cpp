@@ -496,21 +496,102 @@ TEST(NcclFault, a_message_that_one_side_captures) {
       "ncclSend of 8 ncclInt32 to rank 1, in a graph");
 }
 
+/// Each of two ranks sends to the other and then receives from it.
+ncclResult_t sendThenReceive(Rank &self, int *data, bool asGroup) {
+  int peer = 1 - self.rank;
+  if (asGroup)
+    ncclGroupStart();
+  self.issued(ncclSend(data, 8, ncclInt32, peer, self.comms[0], self.stream));
+  ncclResult_t status =
+      ncclRecv(data + 8, 8, ncclInt32, peer, self.comms[0], self.stream);
+  return asGroup ? ncclGroupEnd() : status;
+}
+
+TEST(Nccl, the_first_message_waits_for_the_peer_and_later_ones_do_not) {
+  std::promise<void> hasLooked, hasSentAgain;
+  onRanks(2, [&](Rank &self) {
+    Array<int> data(std::vector<int>(8, self.rank + 1));
+    if (self.rank == 1) {
+      hasLooked.get_future().wait();
+      self.issued(sendEight(self, data.data()));
+      hasSentAgain.get_future().wait();
+      self.issued(sendEight(self, data.data()));
+      EXPECT_EQ(data.get(self.stream), std::vector<int>(8, 1));
+      return;
+    }
+    EXPECT_EQ(ncclInProgress, sendEight(self, data.data()));
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
+    ncclResult_t status = ncclSuccess;
+    EXPECT_NCCL(ncclCommGetAsyncError(self.comms[0], &status));
+    EXPECT_EQ(ncclInProgress, status);
+    hasLooked.set_value();
+    self.issued(status);
+    // The host goes on now, but the stream waits for the receive.
+    self.issued(sendEight(self, data.data()));
+    EXPECT_EQ(cudaErrorNotReady, cudaStreamQuery(self.stream));
+    hasSentAgain.set_value();
+    self.stream.sync();
+  });
+}
+
+TEST(Nccl, ranks_that_both_send_first_in_a_group) {
+  onRanks(2, [](Rank &self) {
+    Array<int> data(std::vector<int>(16, self.rank));
+    self.issued(sendThenReceive(self, data.data(), /*asGroup=*/true));
+    std::vector<int> expected(8, self.rank);
+    expected.resize(16, 1 - self.rank);
+    EXPECT_EQ(data.get(self.stream), expected);
+  });
+}
+
+TEST(NcclFault, ranks_that_both_send_first) {
+  expectFault(
+      [] {
+        makeCalls(
+            2,
+            [](Rank &self, int *data) {
+              self.issued(sendThenReceive(self, data, /*asGroup=*/true));
+              return sendThenReceive(self, data, /*asGroup=*/false);
+            },
+            "300");
+      },
+      "all streams: nothing has moved for 0.3 s\n"
+      "  stream 1 of device 0: ncclSend of 8 ncclInt32 to rank 1 .*rank 1 is "
+      "in call 2, ncclSend of 8 ncclInt32 to rank 0");
+}
+
+TEST(NcclFault, a_connection_serves_one_direction) {
+  expectFault(
+      [] {
+        makeCalls(
+            2,
+            [](Rank &self, int *data) {
+              self.issued(sendEight(self, data));
+              return self.rank == 0 ? ncclSuccess
+                                    : ncclSend(data, 8, ncclInt32, 0,
+                                               self.comms[0], self.stream);
+            },
+            "300");
+      },
+      "all streams: .*"
+      "the host waits for the connection of its first ncclSend of 8 ncclInt32 "
+      "to rank 0 as rank 1 of 2");
+}
+
 TEST(NcclFault, a_message_that_nobody_receives) {
   expectFault(
       [] {
         makeCalls(
             2,
             [](Rank &self, int *data) {
-              return self.rank == 0 ? ncclSend(data, 8, ncclInt32, 1,
-                                               self.comms[0], self.stream)
-                                    : ncclSuccess;
+              self.issued(sendEight(self, data));
+              return self.rank == 0 ? sendEight(self, data) : ncclSuccess;
             },
             "500");
       },
       "all streams: nothing has moved for 0.5 s\n"
       "  stream 1 of device 0: ncclSend of 8 ncclInt32 to rank 1 as rank 0 of "
-      "2 of the communicator .*rank 1 has made 0 calls");
+      "2 of the communicator .*rank 1 has made 1 calls");
 }
 
 TEST(NcclFault, two_communicators_in_different_orders) {
