@@ -77,7 +77,8 @@ static std::string readEvent(const Json &event, Trace &trace) {
   if (!event.is_object())
     return "holds an event that is no object";
   // Names of processes and threads have no times.
-  if (textOf(event, "ph") != "X")
+  // The span of a stage only frames those of its layers.
+  if (textOf(event, "ph") != "X" || textOf(event, "cat") == "stage")
     return "";
   const Json &args = memberOf(event, "args");
   std::optional<int64_t> track = integerOf(memberOf(event, "tid")),
