@@ -374,8 +374,10 @@ void ValueCheck::checkParameterWrite(
           "update",
           "buffer '" + buffer.name + "' lies on the value of " + nameOf(use),
           use.update >= 0
-              ? "action " + std::to_string(phase.actions[use.update].number) +
-                    " only"
+              ? "action " +
+                    std::to_string(
+                        in.findPhase("step")->actions[use.update].number) +
+                    " of the step only"
               : std::string("a fetch only"),
           "each parameter has one update per step");
   }
