@@ -193,6 +193,19 @@ def third_is_cut_off():
         assert "planning again for 2 ranks, without --plan" in said, said
 
 
+def stages_are_cut_again() -> None:
+    """Three hosts run two stages, and rank 0 is on the one that is lost."""
+    emit = "partita compile net.onnx --pipeline 2 --ranks 3 --search off"
+    network.run(*emit.split(), "--emit", "plan-file", "-o", "plan.json")
+    plan = json.loads(Path("plan.json").read_text())
+    Path("plan.json").write_text(json.dumps({**plan, "devices": [2, 0, 1]}))
+    flags = ["--plan", "plan.json", "--search", "off"]
+    with Hosts() as hosts:
+        said = finish_without(hosts, hosts.destroy, 3, *flags)
+        assert f"mirroring {hosts.address(3)}:" in said, said
+    assert "for 2 ranks in 2 stages, without --plan" in said, said
+
+
 def stops():
     with Hosts() as hosts:
         with hosts.job("--data", "missing") as job:
@@ -216,21 +229,23 @@ def stops():
         assert metric("step") == list(range(1, step + 2))
 
 
-def leave_weights_in_hub():
+def leave_weights_in_hub(file_of=lambda name: "model.safetensors"):
     """Gives the model the form that partita-torch export writes."""
     model = onnx.load("net.onnx")
     weights = {
         w.name: numpy_helper.to_array(w) for w in model.graph.initializer
     }
     os.mkdir("hub")
-    save_file(weights, "hub/model.safetensors")
+    for file in set(map(file_of, weights)):
+        part = {k: v for k, v in weights.items() if file_of(k) == file}
+        save_file(part, f"hub/{file}")
     model.graph.input.extend(
         helper.make_tensor_value_info(w.name, w.data_type, w.dims)
         for w in model.graph.initializer
     )
     del model.graph.initializer[:]
     source = {"folder": os.path.abspath("hub"), "config": {}}
-    places = {name: ["model.safetensors", name] for name in weights}
+    places = {name: [file_of(name), name] for name in weights}
     metadata = {"partita.source": source, "partita.weights": places}
     helper.set_model_props(
         model, {k: json.dumps(v) for k, v in metadata.items()}
@@ -251,6 +266,24 @@ def pretrained_weights():
         assert copy + hosts.address(1) in said, said
         assert copy + hosts.address(2) not in said, said
     runs.expect_same_training(RUN, "copied", 1e-5)
+    runs.write_model()
+
+
+def weights_of_stages() -> None:
+    """The host of the second stage gets no weights of the first."""
+    train("--steps", 20, run="unstaged")
+    shutil.rmtree("hub", ignore_errors=True)
+    leave_weights_in_hub(lambda name: f"{name}.safetensors")
+    with Hosts() as hosts:
+        with hosts.job("--steps", 20, "--pipeline", 2, hosts=(1, 2)) as job:
+            said = job.ends()
+        copies = [
+            f"{name}.safetensors to {hosts.address(host)}" in said
+            for host in (1, 2)
+            for name in ("w1", "w2")
+        ]
+        assert copies == [True, True, False, True], said
+    runs.expect_same_training(RUN, "unstaged", 1e-5)
     runs.write_model()
 
 

@@ -77,4 +77,42 @@ TEST_F(PlacementTest, AGivenPlanChoosesItsHosts) {
   EXPECT_EQ(printHosts(placement.hosts), "a:2,b:4");
 }
 
+TEST_F(PlacementTest, RanksFollowTheOrderOfTheirDevices) {
+  options.usePlan(planOn({7, 0, 6}));
+  ASSERT_EQ(assignSlots(hosts, options), "");
+  Placement placement = placeRanks(hosts, options);
+  plan::Plan compiled = placement.options.givenPlan().value_or(plan::Plan());
+  EXPECT_EQ(compiled.devices, std::vector<int64_t>({2, 0, 1}));
+  HostList used = hostsFor(placement, compiled);
+  ASSERT_EQ(printHosts(used), "a:1,c:2");
+  EXPECT_EQ(used[0].ranks, std::vector<int64_t>({1}));
+  EXPECT_EQ(used[1].ranks, std::vector<int64_t>({2, 0}));
+}
+
+TEST_F(PlacementTest, FewerRanksGetFewerStages) {
+  options.machine.reset();
+  options.pipeline.stages = 5;
+  ASSERT_EQ(assignSlots(hosts, options), "");
+  EXPECT_EQ(printHosts(hosts), "a:2,b:2,c:1");
+  hosts.erase(hosts.begin());
+  Placement placement = placeRanks(hosts, options);
+  EXPECT_EQ(placement.options.ranks, 3);
+  EXPECT_EQ(placement.options.pipeline.stages, 3);
+}
+
+TEST_F(PlacementTest, AGivenPipelineIsCutAgain) {
+  plan::Plan plan = planOn({0});
+  plan.devices = {2, 0, 6};
+  plan.pipeline.stages = 3;
+  options.usePlan(plan);
+  ASSERT_EQ(parseHosts("a:1,b:1,c:1", hosts), "");
+  ASSERT_EQ(assignSlots(hosts, options), "");
+  EXPECT_EQ(placeRanks(hosts, options).options.merged().pipeline.stages, 3);
+  hosts.pop_back();
+  // The search is free to choose.
+  EXPECT_EQ(placeRanks(hosts, options).options.merged().pipeline.stages, 0);
+  options.search = planner::SearchMode::off;
+  EXPECT_EQ(placeRanks(hosts, options).options.merged().pipeline.stages, 2);
+}
+
 } // namespace

@@ -13,6 +13,7 @@
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
+#include "runtime/io/Json.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Mirror.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -20,6 +21,7 @@
 #include "llvm/Support/Program.h"
 #include <filesystem>
 #include <list>
+#include <nlohmann/json.hpp>
 #include <unistd.h>
 
 namespace partita::launch {
@@ -101,6 +103,13 @@ void requireProgram(const std::string &name, const std::string &package) {
                 ")");
 }
 
+const HostSlots &hostOfRankZero(const HostList &placement) {
+  for (const HostSlots &host : placement)
+    if (llvm::is_contained(host.ranks, 0))
+      return host;
+  return placement.front();
+}
+
 class MpiLauncher : public Launcher {
 public:
   MpiLauncher(const Training &training, const RunDirectory &run);
@@ -116,8 +125,8 @@ private:
   }
   void connect(const HostSlots &host);
   void stageInput(const Flag &flag);
-  void copyProgram(Connection &host, const std::string &program);
-  void stageProgram(Connection &host, const Flags &flags);
+  void copyProgram(const HostSlots &slots, const std::string &program);
+  void stageProgram(const HostSlots &slots, const Flags &flags);
   /// Runs a script, given by its path from the working directory, in each slot.
   Words mpirun(const HostList &placement, const std::string &script);
   void tryMpi(const HostSlots &host);
@@ -221,13 +230,29 @@ std::string MpiLauncher::cpuArch() {
   return commonLevel(cpus);
 }
 
-void MpiLauncher::copyProgram(Connection &host, const std::string &program) {
+/// Whether the ranks of a host read a file of pretrained weights. Those of a
+/// pipeline read their own stages', and rank 0 saves the frozen weights of all.
+bool readsWeights(const HostSlots &host, const fs::path &link) {
+  std::string path = link.parent_path() / "readers.json";
+  Json readers;
+  if (host.ranks.empty() || llvm::is_contained(host.ranks, 0) ||
+      !fileExists(path) || parseJson(MappedFile(path).text(), readers))
+    return true;
+  const Json &ranks = memberOf(readers, link.filename().string());
+  return !ranks.is_array() || llvm::any_of(ranks, [&](const Json &rank) {
+    return llvm::is_contained(host.ranks, integerOf(rank).value_or(0));
+  });
+}
+
+void MpiLauncher::copyProgram(const HostSlots &slots,
+                              const std::string &program) {
+  Connection &host = connectionTo(slots);
   host.push({program, program + ".src"}, ".",
             {"--checksum", "--exclude=weights-*.safetensors"});
   // Pretrained weights are large, and the host may have them or an earlier
   // copy.
   for (const auto &link : fs::directory_iterator(program + ".src")) {
-    if (!link.is_symlink())
+    if (!link.is_symlink() || !readsWeights(slots, link.path()))
       continue;
     std::string weights = fs::read_symlink(link);
     std::string copy = shellQuote("train.src" / link.path().filename());
@@ -242,12 +267,13 @@ void MpiLauncher::copyProgram(Connection &host, const std::string &program) {
   }
 }
 
-void MpiLauncher::stageProgram(Connection &host, const Flags &flags) {
+void MpiLauncher::stageProgram(const HostSlots &slots, const Flags &flags) {
+  Connection &host = connectionTo(slots);
   std::string program = directory.program();
   if (host.isLocal)
     host.run("ln -sf " + shellQuote(program) + " train");
   else
-    copyProgram(host, program);
+    copyProgram(slots, program);
   // A trial start finds missing libraries and instructions.
   host.run("printf %s " + shellQuote(startScript(flags)) +
            " > start && sh ./start --help > /dev/null && rm pids");
@@ -362,13 +388,14 @@ int MpiLauncher::run(const HostList &placement, Flags flags) {
   fs::remove(directory.mirrorMark());
   try {
     std::optional<Mirror> mirror;
-    if (Connection &first = connectionTo(placement.front()); !first.isLocal) {
+    if (Connection &first = connectionTo(hostOfRankZero(placement));
+        !first.isLocal) {
       training.say("mirroring", first.name + ":" + first.directory +
                                     "/outputs to this host");
       mirror.emplace(first, flags, directory).begin(flags);
     }
     for (const HostSlots &host : placement)
-      stageProgram(connectionTo(host), flags);
+      stageProgram(host, flags);
     int code = supervise(placement, mirror);
     if (code != kSuccess)
       dropLostHosts();

@@ -58,7 +58,8 @@ static int64_t slotsOf(const HostList &hosts) {
 static int64_t fixedWorkers(const PipelineOptions &options) {
   std::optional<plan::Plan> plan = options.givenPlan();
   bool isFixed = options.ranks || llvm::any_of(options.grid, llvm::isDigit) ||
-                 (plan && !plan->grid.axes.empty());
+                 (plan && !plan->grid.axes.empty()) ||
+                 !options.merged().pipeline.widths.empty();
   return isFixed ? planner::ranksAskedFor(options) : 0;
 }
 
@@ -90,7 +91,8 @@ std::string assignSlots(HostList &hosts, PipelineOptions &options) {
         hosts.size(), machine->nodes());
   int64_t workers = fixedWorkers(options),
           extra = options.merged().extraRanks();
-  int64_t ranks = std::max<int64_t>(workers, 1) + extra;
+  int64_t fewest = workers ? workers : options.merged().pipeline.numPipeRanks();
+  int64_t ranks = std::max<int64_t>(fewest, 1) + extra;
   int64_t open =
       llvm::count_if(hosts, [](const HostSlots &host) { return !host.slots; });
   int64_t taken = 0;
@@ -157,12 +159,33 @@ static std::optional<HostList> hostsOf(llvm::ArrayRef<int64_t> devices,
                                                   : std::nullopt;
 }
 
+/// For each of `devices`, its place among them in ascending order.
+static std::vector<int64_t> placesAmong(llvm::ArrayRef<int64_t> devices) {
+  std::vector<int64_t> sorted = devices, places;
+  llvm::sort(sorted);
+  places.reserve(devices.size());
+  for (int64_t device : devices)
+    places.push_back(llvm::lower_bound(sorted, device) - sorted.begin());
+  return places;
+}
+
 HostList hostsFor(const Placement &placement, const plan::Plan &compiled) {
-  if (compiled.devices.empty())
-    return placement.hosts;
+  HostList hosts = placement.hosts;
   // The machine of a placement has a device for each slot, and no other.
-  return hostsOf(compiled.devices, placement.hosts, /*machine=*/nullptr)
-      .value_or(placement.hosts);
+  if (!compiled.devices.empty())
+    hosts =
+        hostsOf(compiled.devices, hosts, /*machine=*/nullptr).value_or(hosts);
+  // Processes start in the order of the devices; see Program::devices.
+  auto rankAt = llvm::to_vector(llvm::seq(slotsOf(hosts)));
+  if (compiled.devices.size() == rankAt.size())
+    for (auto [rank, place] : llvm::enumerate(placesAmong(compiled.devices)))
+      rankAt[place] = int64_t(rank);
+  auto next = rankAt.begin();
+  for (HostSlots &host : hosts) {
+    host.ranks.assign(next, next + host.slots);
+    next += host.slots;
+  }
+  return hosts;
 }
 
 Placement placeRanks(const HostList &all, const PipelineOptions &options) {
@@ -173,8 +196,12 @@ Placement placeRanks(const HostList &all, const PipelineOptions &options) {
   std::optional<plan::Plan> plan = options.givenPlan();
   bool choseDevices = plan && !plan->devices.empty();
   if (choseDevices) {
-    hosts = hostsOf(std::exchange(plan->devices, {}), all,
+    hosts = hostsOf(plan->devices, all,
                     options.machine ? &*options.machine : nullptr);
+    // The machine is about to lose all other devices.
+    plan->devices = placesAmong(plan->devices);
+    if (llvm::is_sorted(plan->devices))
+      plan->devices.clear();
     if (hosts)
       placement.options.decisions = std::make_shared<plan::Plan>(*plan);
   }
@@ -182,6 +209,11 @@ Placement placeRanks(const HostList &all, const PipelineOptions &options) {
   if (!hosts || ranks > slotsOf(*hosts)) {
     hosts = all;
     ranks = slotsOf(all);
+    // Without the search, nobody would cut the model of a plan file again.
+    if (dist::PipelineChoice &stages = placement.options.pipeline;
+        plan && options.search == planner::SearchMode::off &&
+        stages.numStages() == 0 && plan->pipeline.hasStages())
+      stages.stages = plan->pipeline.numPipeRanks();
     placement.dropped = placement.options.shrinkTo(ranks);
     if (!placement.dropped.empty() &&
         options.search == planner::SearchMode::automatic)

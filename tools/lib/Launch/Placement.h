@@ -22,6 +22,8 @@ struct HostSlots {
   std::vector<int64_t> devices = {};
   /// Which of its own devices the ranks take; empty: the first ones.
   std::vector<int64_t> taken = {};
+  /// The ranks of a compiled program that it runs, in the order of its devices.
+  std::vector<int64_t> ranks = {};
 };
 using HostList = std::vector<HostSlots>;
 
@@ -46,7 +48,7 @@ struct Placement {
 Placement placeRanks(const HostList &hosts, const PipelineOptions &options);
 
 /// The hosts of a placement for the program that was compiled from it, whose
-/// plan may leave devices out.
+/// plan may leave devices out or order them.
 HostList hostsFor(const Placement &placement, const plan::Plan &compiled);
 
 } // namespace partita::launch

@@ -48,6 +48,19 @@ std::string outcomeIn(const std::string &status) {
   return stringOrEmpty(memberOf(json, "outcome"));
 }
 
+std::string describeShrinking(const Placement &placement) {
+  const PipelineOptions &options = placement.options;
+  std::string text =
+      llvm::formatv("planning again for {0} ranks", options.ranks);
+  Words dropped = placement.dropped;
+  if (options.pipeline.hasStages()) {
+    text += llvm::formatv(" in {0} stages", options.pipeline.numStages()).str();
+    llvm::erase(dropped, "--pipeline");
+  }
+  return dropped.empty() ? text
+                         : text + ", without " + llvm::join(dropped, " and ");
+}
+
 class Supervisor {
 public:
   Supervisor(const Training &training, mlir::ModuleOp model);
@@ -93,9 +106,7 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
 
 void Supervisor::provideProgram(const Placement &placement) {
   if (!placement.dropped.empty())
-    training.warn(llvm::formatv("planning again for {0} ranks, without {1}",
-                                placement.options.ranks,
-                                llvm::join(placement.dropped, " and ")));
+    training.warn(describeShrinking(placement));
   CacheKey key = inputs;
   key.add(placement);
   key.add(build);
