@@ -56,7 +56,7 @@ std::vector<Piece> partita::dividePieces(const Program &program,
   }
 
   constexpr std::int64_t kMostWholeBytes = 32 << 20;
-  bool isWhole = keeping == Keeping::whole ||
+  bool isWhole = keeping == Keeping::first ||
                  (keeping == Keeping::automatic && program.placement.empty() &&
                   allBytes <= kMostWholeBytes);
   std::vector<Piece> kept;

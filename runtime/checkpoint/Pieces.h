@@ -25,8 +25,8 @@ enum class Keeping {
   /// Each of them keeps an equal part.
   shared,
   /// The first keeps all. It can then save without the others.
-  whole,
-  /// `whole` where that costs little and can help, and `shared` otherwise.
+  first,
+  /// `first` where that costs little and can help, and `shared` otherwise.
   automatic
 };
 

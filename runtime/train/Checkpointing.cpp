@@ -89,7 +89,7 @@ void Checkpointing::onTrainBegin() {
     return;
   RankLog::Doing doing(run.log, Activity::files);
   Keeping keeping = options.snapshots == "shared"  ? Keeping::shared
-                    : options.snapshots == "whole" ? Keeping::whole
+                    : options.snapshots == "first" ? Keeping::first
                                                    : Keeping::automatic;
   Snapshot snapshot(program, run.rank, run.steps->emitted().ownedShards(),
                     keeping, run.world);

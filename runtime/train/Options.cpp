@@ -102,12 +102,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             "continue from the newest intact checkpoint in DIR; auto: from "
             "that of --checkpoint, if it has one",
             o.resume, Path::input);
-  line.choice("--snapshots", {"auto", "shared", "whole"},
-              "shared: ranks with the same state each keep a part of it for "
-              "saving; whole: the first keeps all, and can save it when the "
-              "others are lost; auto: whole up to 32 MiB, unless there are "
-              "stages (default auto)",
-              o.snapshots);
+  line.choice(
+      "--snapshots", {"auto", "shared", "first"},
+      "shared: ranks with the same state each keep a shard of it for "
+      "saving; first: one keeps all, and can save it when the others are "
+      "lost; auto: first for up to 32 MiB without stages (default auto)",
+      o.snapshots);
   line.choice("--shared-files", {"auto", "off"},
               "auto: ranks that see the files of rank 0 write and read their "
               "own shards of checkpoints; off: only rank 0 does (default auto)",

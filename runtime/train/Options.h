@@ -74,7 +74,7 @@ struct Options {
   /// "on", "off" or "auto": whether files hold frozen weights that the model
   /// has.
   std::string saveFrozen = "on";
-  /// "auto", "shared" or "whole": who keeps state that several ranks hold.
+  /// "auto", "shared" or "first": who keeps state that several ranks hold.
   std::string snapshots = "auto";
   /// "auto" or "off": whether ranks other than 0 use checkpoint files.
   std::string sharedFiles = "auto";

@@ -188,7 +188,7 @@ TEST_F(StagedState, RanksKeepTheirSharesAndWriteTheFilesOfOneRank) {
             hashOf("one/step-000000002/parameters.safetensors"));
 
   run(stagedProgram(true), {"--steps", "2", "--checkpoint", path("first"),
-                            "--snapshots", "whole", "--shared-files", "off"});
+                            "--snapshots", "first", "--shared-files", "off"});
   EXPECT_EQ(ofRanks("snapshot_bytes"),
             Bytes({9600, 0, 120, 4 * kRows, 4 * kRows * (kColumns - 1)}));
   expectSameState("first/step-000000002", "one/step-000000002");
