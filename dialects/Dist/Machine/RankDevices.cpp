@@ -10,6 +10,7 @@
 #include "dialects/Dist/Machine/GpuEfficiency.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include "llvm/ADT/MapVector.h"
 #include <set>
 
 using namespace mlir;
@@ -23,8 +24,9 @@ ArrayRef<int64_t> devicesOf(ModuleOp module) {
 
 std::vector<int64_t> devicesOfRanks(int64_t ranks, ArrayRef<int64_t> devices) {
   std::vector<int64_t> all = devices.take_front(size_t(ranks));
+  int64_t next = all.empty() ? 0 : *llvm::max_element(all) + 1;
   while (int64_t(all.size()) < ranks)
-    all.push_back(all.empty() ? 0 : all.back() + 1);
+    all.push_back(next++);
   return all;
 }
 
@@ -45,24 +47,34 @@ Machine selectDevices(const Machine &machine, ArrayRef<int64_t> devices) {
   Machine selected = machine;
   if (!devices.empty())
     selected.groups.clear();
+  // For each node, its group and how many of its devices are selected.
+  llvm::MapVector<int64_t, std::pair<size_t, int64_t>> nodes;
+  for (int64_t device : devices) {
+    DevicePlace place = placeOf(machine, device);
+    nodes[place.node].first = place.group;
+    ++nodes[place.node].second;
+  }
   const DeviceGroup *previous = nullptr;
-  while (!devices.empty()) {
-    DevicePlace place = placeOf(machine, devices.front());
-    size_t count = devices
-                       .take_while([&](int64_t device) {
-                         return placeOf(machine, device).node == place.node;
-                       })
-                       .size();
-    devices = devices.drop_front(count);
-    const DeviceGroup &group = machine.groups[place.group];
-    if (&group != previous || selected.groups.back().devices != int64_t(count))
+  for (auto [index, count] : llvm::make_second_range(nodes)) {
+    const DeviceGroup &group = machine.groups[index];
+    if (&group != previous || selected.groups.back().devices != count)
       selected.groups.emplace_back(group).nodes = 0;
     DeviceGroup &last = selected.groups.back();
-    last.devices = int64_t(count);
+    last.devices = count;
     last.containers = std::min(group.containers, ++last.nodes);
     previous = &group;
   }
   return selected;
+}
+
+DevicesInUse::DevicesInUse(ModuleOp module, const Machine &all)
+    : ofRanks(devicesOfRanks(ranksOf(module))) {
+  ArrayRef<int64_t> devices = devicesOf(module);
+  std::vector<int64_t> sorted = devices;
+  llvm::sort(sorted);
+  machine = selectDevices(all, sorted);
+  for (auto [number, device] : llvm::zip(ofRanks, devices))
+    number = llvm::lower_bound(sorted, device) - sorted.begin();
 }
 
 /// The memory of a GPU that gossip needs for NCCL communicators: one for each

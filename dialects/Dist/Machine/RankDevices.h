@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 //
 // Devices are numbered through the machine file, node by node. Rank i has
-// device i, unless the plan leaves devices out.
+// device i, unless the plan leaves devices out or takes them in another order.
 //
 //===----------------------------------------------------------------------===//
 
@@ -33,9 +33,19 @@ struct DevicePlace {
 /// Devices beyond the machine are in its last group, as if that had more nodes.
 DevicePlace placeOf(const Machine &machine, int64_t device);
 
-/// The machine of just these devices, which are in ascending order. All of it
-/// for an empty list.
+/// The machine of just these devices; all of it for an empty list. Its nodes
+/// are in the order in which the list first names them.
 Machine selectDevices(const Machine &machine, llvm::ArrayRef<int64_t> devices);
+
+/// The devices that the ranks of a module run on.
+struct DevicesInUse {
+  DevicesInUse(mlir::ModuleOp module, const Machine &all);
+
+  /// Just these devices, in the order of the machine file.
+  Machine machine;
+  /// The number of each rank's device in `machine`.
+  std::vector<int64_t> ofRanks;
+};
 
 /// A class of a scheduled module, and a device of its ranks that is too small.
 struct Overflow {

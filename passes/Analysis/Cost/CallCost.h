@@ -48,6 +48,15 @@ struct Placement {
 Placement placementOf(llvm::ArrayRef<int64_t> sizes,
                       llvm::ArrayRef<int64_t> axes, int64_t devices);
 
+/// The two ends of a message, which is priced as an exchange. `senders` ranks
+/// of a node send or receive such a message at the same time.
+inline Placement placementOfMessage(bool isBetweenNodes, int64_t senders = 1) {
+  Placement place{/*ranks=*/2, /*perNode=*/1, /*groupsPerNode=*/senders};
+  if (!isBetweenNodes)
+    place.onNodes = {2};
+  return place;
+}
+
 enum class CallKind {
   /// `bytes` on every rank become their sum on every rank.
   all_reduce,

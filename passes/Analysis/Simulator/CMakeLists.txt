@@ -1,7 +1,11 @@
 partita_add_library(PartitaSimulator
   Cohorts.cpp
   CollectiveCost.cpp
+  IssueList.cpp
+  LaunchPrices.cpp
+  MeanStep.cpp
   MemoryCurve.cpp
+  PipelineOrder.cpp
   ProgramCost.cpp
   RankPlaces.cpp
   Shares.cpp
@@ -9,5 +13,6 @@ partita_add_library(PartitaSimulator
   Simulator.cpp
   SteadyState.cpp
   StepSketch.cpp
+  Waiting.cpp
   WhatIf.cpp
   LINK PartitaCost)

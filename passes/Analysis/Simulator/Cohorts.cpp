@@ -9,6 +9,7 @@
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/SPMD/IR/StepOrder.h"
 #include <cmath>
 #include <map>
 #include <numeric>
@@ -38,7 +39,7 @@ std::vector<RankGroups> mixingGroupsOf(ModuleOp module) {
   return rounds;
 }
 
-std::vector<size_t> cohortsOf(ModuleOp module, const Machine &machine,
+std::vector<size_t> cohortsOf(ModuleOp module, const DevicesInUse &devices,
                               bool hasJitter) {
   // Every cohort is played, so this bounds time and memory.
   constexpr int64_t kMostReplicas = 64;
@@ -49,7 +50,7 @@ std::vector<size_t> cohortsOf(ModuleOp module, const Machine &machine,
     return cohorts;
   auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
   SmallVector<int64_t> all = llvm::to_vector(llvm::seq(int64_t(ranks)));
-  RankPlaces places(machine, {all});
+  RankPlaces places(devices, {all});
   std::vector<std::vector<int64_t>> traits(ranks);
   if (hasJitter)
     for (int64_t rank : all)
@@ -65,6 +66,40 @@ std::vector<size_t> cohortsOf(ModuleOp module, const Machine &machine,
   for (auto [cohort, own] : llvm::zip(cohorts, traits))
     cohort = known.try_emplace(own, known.size()).first->second;
   return cohorts;
+}
+
+void separateByPeers(ModuleOp module, const DevicesInUse &devices,
+                     std::vector<size_t> &numbers) {
+  if (!dist::PipelineAttr::of(module))
+    return;
+  std::vector<SmallVector<size_t>> peers(numbers.size());
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    if (func::FuncOp step = classOp.getFunction(spmd::Phase::step))
+      for (auto buffer : step.getOps<spmd::BufferOp>())
+        for (auto [rank, peer] :
+             llvm::zip(classOp.getRanks(),
+                       buffer.getPeers().value_or(ArrayRef<int64_t>())))
+          if (size_t(peer) < numbers.size())
+            peers[size_t(rank)].push_back(size_t(peer));
+  auto nodeOf = [&](size_t rank) {
+    return placeOf(devices.machine, devices.ofRanks[rank]).node;
+  };
+  // Each round carries a difference one stage further.
+  for (size_t count = 0;;) {
+    std::map<std::vector<size_t>, size_t> known;
+    std::vector<size_t> refined;
+    refined.reserve(numbers.size());
+    for (auto [rank, own] : llvm::enumerate(peers)) {
+      std::vector<size_t> traits = {numbers[rank]};
+      for (size_t peer : own)
+        llvm::append_values(traits, numbers[peer],
+                            size_t(nodeOf(peer) == nodeOf(rank)));
+      refined.push_back(known.try_emplace(traits, known.size()).first->second);
+    }
+    numbers = std::move(refined);
+    if (std::exchange(count, known.size()) == known.size())
+      return;
+  }
 }
 
 /// Normal numbers by Box and Muller, as the library's differ between systems.

@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Ranks of a class have the same program. Under gossip they still differ in
-// where their peers are, and with jitter each has a pace of its own. A cohort
-// is the ranks of a class that can be played as one.
+// where their peers are, in a pipeline too, and with jitter each has a pace of
+// its own. A cohort is the ranks of a class that can be played as one.
 //
 //===----------------------------------------------------------------------===//
 
@@ -25,8 +25,13 @@ std::vector<RankGroups> mixingGroupsOf(mlir::ModuleOp module);
 /// By rank a number, equal for those whose groups lie alike on the nodes in
 /// every round. With jitter replicas drift apart and have numbers of their own,
 /// up to a limit. Without gossip all are 0.
-std::vector<size_t> cohortsOf(mlir::ModuleOp module, const Machine &machine,
-                              bool hasJitter);
+std::vector<size_t> cohortsOf(mlir::ModuleOp module,
+                              const DevicesInUse &devices, bool hasJitter);
+
+/// Refines a number for each rank until ranks with the same number have, for
+/// each mailbox, peers with the same number behind the same level of links.
+void separateByPeers(mlir::ModuleOp module, const DevicesInUse &devices,
+                     std::vector<size_t> &numbers);
 
 /// Factors on the compute time of ranks that wait for each other, for a
 /// multiple of `period` steps: in each that of the slowest. Those of one rank

@@ -38,6 +38,21 @@ find(ArrayRef<RankPlaces::Communicator> list, const std::string &name,
   return {name, Placement()};
 }
 
+static SimTraffic trafficOf(spmd::CommunicateOp call) {
+  if (call.getKind() == spmd::Collective::mix)
+    return SimTraffic::gossip;
+  switch (call.getPurpose()) {
+  case spmd::Payload::values:
+    return SimTraffic::activations;
+  case spmd::Payload::gradients:
+    return SimTraffic::gradients;
+  case spmd::Payload::parameters:
+    return SimTraffic::parameters;
+  default:
+    return SimTraffic::other;
+  }
+}
+
 CollectiveCost::CollectiveCost(ModuleOp module, const Machine &machine,
                                const RankPlaces &places)
     : module(module), machine(machine), withoutLatency(machine),
@@ -86,6 +101,8 @@ SimAction CollectiveCost::of(spmd::CommunicateOp call, const Issuer &issuer,
   action.name = call.getLabel().str();
   action.layer = spmd::layerName(call);
   action.index = number;
+  action.traffic = trafficOf(call);
+  action.collective = stringifyEnum(call.getKind());
   double bytes =
       double(spmd::bufferBytes(call.getBuffer())) * dist::wireShareOf(call);
   if (call.getKind() == spmd::Collective::mix) {
@@ -112,6 +129,32 @@ SimAction CollectiveCost::of(spmd::CommunicateOp call, const Issuer &issuer,
   if (shape.kind == CallKind::exchange)
     shape.bytes = bytes / 2;
   price(action, shape, issuer);
+  return action;
+}
+
+SimAction CollectiveCost::message(int64_t channel, SimDirection direction,
+                                  double bytes, int64_t peer,
+                                  const Issuer &issuer) const {
+  bool sends = direction == SimDirection::send;
+  size_t other = places.classOfRank(peer);
+  SimAction action;
+  action.kind = SimAction::Kind::call;
+  action.stream = SimStream::comm;
+  action.direction = direction;
+  action.traffic = SimTraffic::stages;
+  action.name = (sends ? "send " : "receive ") + std::to_string(channel);
+  action.communicator = "channel " + std::to_string(channel) + " from " +
+                        std::to_string(sends ? issuer.index : other) + " to " +
+                        std::to_string(sends ? other : issuer.index);
+  bool isBetween = !places.shareNode(places.firstRankOf(issuer.index), peer);
+  price(action,
+        {CallKind::exchange, "", bytes,
+         placementOfMessage(isBetween, places.mostOnNode(issuer.index))},
+        issuer);
+  // In an exchange a rank both sends and receives, and here it does one.
+  action.cpuSeconds /= 2;
+  if (!sends)
+    action.bytes = 0;
   return action;
 }
 

@@ -14,7 +14,8 @@
 
 namespace partita::cost {
 
-/// Turns the collectives of a scheduled module into actions of the simulator.
+/// Turns the collectives and messages of a scheduled module into actions of the
+/// simulator.
 class CollectiveCost {
 public:
   /// The simulated class that issues a collective.
@@ -33,6 +34,11 @@ public:
 
   /// `number` is the place of `call` in its class's list of collectives.
   SimAction of(spmd::CommunicateOp call, const Issuer &issuer, int64_t number);
+  /// One end of a message, in which each rank of the issuer sends `bytes` to a
+  /// rank of the class of `peer`, or receives them. `peer` is that of the
+  /// issuer's first rank.
+  SimAction message(int64_t channel, SimDirection direction, double bytes,
+                    int64_t peer, const Issuer &issuer) const;
   /// The runtime's all-reduce after each step, if the next step waits for it.
   std::optional<SimAction> signals(const Issuer &issuer) const;
   /// The number of steps after which every rank has the same peers again.

@@ -10,6 +10,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "llvm/ADT/MapVector.h"
 #include <map>
 #include <numeric>
 
@@ -164,22 +165,28 @@ public:
   /// read after their collective, and gradients written before theirs.
   Placed *holding(spmd::BufferOp buffer, int64_t offset, size_t action) {
     spmd::Purpose purpose = buffer.getPurpose();
-    Placed *nearest = nullptr;
-    size_t least = SIZE_MAX;
-    for (auto [bucket, call] : llvm::zip(placed, calls)) {
-      auto [at, whole] = call;
-      bool holds = (buffer == whole && bucket.begin == offset) ||
-                   (bucket.begin <= offset && offset < bucket.end &&
-                    (bucket.purpose == kGatherBuffer
-                         ? purpose == spmd::Purpose::gathered && at < action
-                         : purpose == spmd::Purpose::unreduced && at > action));
-      if (size_t distance = std::max(at, action) - std::min(at, action);
-          holds && distance < least) {
-        nearest = &bucket;
-        least = distance;
-      }
+    auto holds = [&](size_t i) {
+      auto [at, whole] = calls[i];
+      const Placed &bucket = placed[i];
+      return (buffer == whole && bucket.begin == offset) ||
+             (bucket.begin <= offset && offset < bucket.end &&
+              (bucket.purpose == kGatherBuffer
+                   ? purpose == spmd::Purpose::gathered && at < action
+                   : purpose == spmd::Purpose::unreduced && at > action));
+    };
+    // A deep model has thousands of buckets, so look at the nearest first.
+    size_t after = size_t(
+        llvm::partition_point(
+            calls, [&](const auto &call) { return call.first < action; }) -
+        calls.begin());
+    for (size_t before = after; before > 0 || after < calls.size();) {
+      bool goesBack = after == calls.size() ||
+                      (before > 0 && action - calls[before - 1].first <=
+                                         calls[after].first - action);
+      if (size_t i = goesBack ? --before : after++; holds(i))
+        return &placed[i];
     }
-    return nearest;
+    return nullptr;
   }
 
   std::vector<Placed> placed;
@@ -226,7 +233,8 @@ std::vector<Placed> placedOf(func::FuncOp step, ArrayRef<RunAction> actions,
       if (!buffer)
         continue;
       Placed *bucket =
-          buffer.getPurpose() == spmd::Purpose::temporary
+          buffer.getPurpose() == spmd::Purpose::temporary ||
+                  purposes.lasts(buffer)
               ? nullptr
               : buckets.holding(buffer, each.run->offsetOf(buffer), action);
       Placed &placed = bucket ? *bucket : valueOf(buffer, *each.run);
@@ -245,6 +253,122 @@ std::vector<Placed> placedOf(func::FuncOp step, ArrayRef<RunAction> actions,
   llvm::append_range(buffers, buckets.placed);
   return buffers;
 }
+
+/// The buffers of a pipeline rank with their lifetimes. To keep thousands of
+/// micro-batches cheap, a buffer lives for whole calls and messages, and of the
+/// buffers that only one fragment uses, those at its own peak are listed.
+class PlacedByCalls {
+public:
+  PlacedByCalls(func::FuncOp step, const Purposes &purposes)
+      : purposes(purposes), mailboxes(spmd::mailboxesOf(step)) {
+    for (auto buffer : step.getOps<spmd::BufferOp>())
+      if (purposes.lasts(buffer))
+        placed.push_back(
+            place(buffer, int64_t(buffer.getOffset()), purposes.of(buffer)));
+    for (auto fragment : step.getOps<spmd::FragmentOp>())
+      held[{stringifyEnum(fragment.getKind()), fragment.getStage(),
+            fragment.getLast()}] = heldBy(fragment);
+  }
+
+  std::vector<Placed> take(const Simulation &simulation, size_t inClass,
+                           int64_t microBatches) {
+    for (const SimFragment &call : simulation.fragments) {
+      if (call.inClass != inClass)
+        continue;
+      bool isLast = call.microBatch == microBatches - 1 &&
+                    held.count({call.kind, call.stage, true});
+      std::string name = call.kind.str();
+      if (call.microBatch >= 0)
+        name += " stage " + std::to_string(call.stage) + ", micro-batch " +
+                std::to_string(call.microBatch);
+      for (spmd::BufferOp buffer : held[{call.kind, call.stage, isLast}])
+        use(buffer, call.microBatch, call.begin, call.end, name);
+    }
+    for (const SimMessage &message : simulation.messages)
+      if (message.inClass == inClass)
+        for (spmd::BufferOp mailbox : mailboxes[message.channel])
+          use(mailbox, message.microBatch, message.begin, message.end,
+              "transfer");
+    return std::move(placed);
+  }
+
+private:
+  SmallVector<spmd::BufferOp> heldBy(spmd::FragmentOp fragment) {
+    // By buffer, the first and the last action that uses it.
+    llvm::MapVector<Operation *, std::pair<size_t, size_t>> uses;
+    SmallVector<spmd::BufferOp> buffers;
+    for (auto [i, op] : llvm::enumerate(*fragment.getBody())) {
+      if (auto await = dyn_cast<spmd::AwaitOp>(op))
+        if (std::optional<uint64_t> channel = await.getChannel())
+          llvm::append_range(buffers, mailboxes[int64_t(*channel)]);
+      for (Value operand : op.getOperands())
+        if (auto buffer = operand.getDefiningOp<spmd::BufferOp>();
+            buffer && !purposes.lasts(buffer))
+          uses.insert({buffer, {i, i}}).first->second.second = i;
+    }
+    auto isLocal = [&](spmd::BufferOp buffer) {
+      return buffer.getDepth() == 0 &&
+             llvm::all_of(buffer->getUsers(), [&](Operation *user) {
+               return user->getParentOp() == fragment;
+             });
+    };
+    std::map<size_t, int64_t> changes;
+    for (auto [op, range] : uses) {
+      auto buffer = cast<spmd::BufferOp>(op);
+      if (!spmd::takesMicroBatch(fragment.getKind()))
+        ofWholeStep.insert(op);
+      if (!isLocal(buffer))
+        continue;
+      changes[range.first] += spmd::bufferBytes(buffer.getBuffer());
+      changes[range.second + 1] -= spmd::bufferBytes(buffer.getBuffer());
+    }
+    size_t peak = 0;
+    int64_t now = 0, most = 0;
+    for (auto [action, change] : changes)
+      if ((now += change) > most) {
+        most = now;
+        peak = action;
+      }
+    for (auto [op, range] : uses)
+      if (auto buffer = cast<spmd::BufferOp>(op);
+          !isLocal(buffer) || (range.first <= peak && peak <= range.second))
+        buffers.push_back(buffer);
+    return buffers;
+  }
+
+  void use(spmd::BufferOp buffer, int64_t microBatch, double from, double to,
+           const std::string &name) {
+    if (purposes.lasts(buffer))
+      return;
+    int64_t offset = spmd::offsetOf(buffer, std::max<int64_t>(microBatch, 0));
+    auto [known, isNew] = values.try_emplace(
+        {buffer, ofWholeStep.contains(buffer) ? -1 : microBatch},
+        placed.size());
+    Placed &value =
+        isNew ? placed.emplace_back(place(buffer, offset, purposes.of(buffer)))
+              : placed[known->second];
+    value.isUsed = true;
+    if (isNew || from < value.from) {
+      value.from = from;
+      value.firstLayer = name;
+    }
+    if (isNew || to > value.to) {
+      value.to = to;
+      value.lastLayer = name;
+    }
+  }
+
+  const Purposes &purposes;
+  spmd::Mailboxes mailboxes;
+  /// By the kind, stage and `last` of a fragment.
+  std::map<std::tuple<StringRef, int64_t, bool>, SmallVector<spmd::BufferOp>>
+      held;
+  /// The buffers of the prologue and the update, which have one value a step.
+  llvm::DenseSet<Operation *> ofWholeStep;
+  /// By buffer and micro-batch, the entry of `placed`.
+  llvm::DenseMap<std::pair<Operation *, int64_t>, size_t> values;
+  std::vector<Placed> placed;
+};
 
 /// The most bytes that temporary buckets of one purpose take at once.
 double peakOf(ArrayRef<Placed> buffers, StringRef purpose) {
@@ -302,10 +426,15 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
   func::FuncOp step = all[inClass].getFunction(spmd::Phase::step);
   if (!step)
     return curve;
+  Purposes purposes(all[inClass]);
+  bool hasStages = !classes[inClass].order.empty();
   std::vector<Placed> buffers =
-      placedOf(step, flatten(simulatedRunsOf(step)),
-               ActionTimes(classes[inClass], simulation, inClass),
-               Purposes(all[inClass]));
+      hasStages ? PlacedByCalls(step, purposes)
+                      .take(simulation, inClass,
+                            all[inClass].getSchedule().getNumMicroBatches())
+                : placedOf(step, flatten(simulatedRunsOf(step)),
+                           ActionTimes(classes[inClass], simulation, inClass),
+                           purposes);
   // What begins or ends when; ends first, as their places are free then.
   struct Change {
     double at;
@@ -350,7 +479,7 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
   }
   // Skipped trips are drawn at the peak of the simulated ones.
   for (const SimSpan &span : simulation.spans)
-    if (span.inClass == inClass && span.times == 0) {
+    if (!hasStages && span.inClass == inClass && span.times == 0) {
       MemoryStep level{span.begin, 0, span.layer};
       auto it = curve.steps.begin();
       for (; it != curve.steps.end() && it->at <= span.begin; ++it)
@@ -369,7 +498,7 @@ MemoryUse memoryUseOf(ModuleOp module, size_t inClass) {
   func::FuncOp step = classOp.getFunction(spmd::Phase::step);
   if (!step)
     return use;
-  std::vector<spmd::FragmentRun> runs = spmd::unroll(step, /*mostTrips=*/1);
+  std::vector<spmd::FragmentRun> runs = firstRunsOf(step, /*mostTrips=*/1);
   std::vector<RunAction> actions = flatten(runs);
   std::vector<Placed> buffers =
       placedOf(step, actions, ActionTimes(actions.size()), Purposes(classOp));

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
@@ -18,7 +19,8 @@
 #include "passes/Analysis/Cost/OpCost.h"
 #include "passes/Analysis/Simulator/Cohorts.h"
 #include "passes/Analysis/Simulator/CollectiveCost.h"
-#include "llvm/ADT/StringMap.h"
+#include "passes/Analysis/Simulator/LaunchPrices.h"
+#include "passes/Analysis/Simulator/PipelineOrder.h"
 #include <cmath>
 #include <numeric>
 
@@ -83,15 +85,56 @@ std::vector<ClassPart> divide(ArrayRef<ClassPart> parts,
   return cohorts;
 }
 
-/// The operations of the matmuls and convolutions among `actions`.
-double flopsOf(ArrayRef<Operation *> actions) {
-  double flops = 0;
-  for (Operation *op : actions)
-    if (auto launch = dyn_cast<spmd::LaunchOp>(op);
-        launch && isContraction(launch.getKernel()))
-      flops += launchShapeOf(launch).operations;
-  return flops;
+/// Divides each part into the cohorts that can be simulated as one.
+std::vector<ClassPart> divideParts(ModuleOp module, const DevicesInUse &devices,
+                                   ArrayRef<ClassPart> parts, bool hasJitter) {
+  std::vector<size_t> numbers = cohortsOf(module, devices, hasJitter);
+  for (auto [i, part] : llvm::enumerate(parts))
+    for (int64_t rank : part.ranks)
+      numbers[size_t(rank)] = numbers[size_t(rank)] * parts.size() + i;
+  separateByPeers(module, devices, numbers);
+  return divide(parts, numbers);
 }
+
+/// The actions of a step that run for the earlier micro-batches, and those that
+/// run once: the final micro-batch has fragments of its own if there are
+/// several.
+std::array<std::vector<Operation *>, 2> byMicroBatch(func::FuncOp step) {
+  bool hasLast =
+      llvm::any_of(step.getOps<spmd::FragmentOp>(),
+                   [](spmd::FragmentOp each) { return each.getLast(); });
+  std::array<std::vector<Operation *>, 2> lists;
+  for (Operation *op : spmd::actionsOf(step)) {
+    auto fragment = dyn_cast<spmd::FragmentOp>(op->getParentOp());
+    bool isEarlier = hasLast && !fragment.getLast() &&
+                     fragment.getKind() != spmd::FragmentKind::update;
+    lists[isEarlier ? 0 : 1].push_back(op);
+  }
+  return lists;
+}
+
+/// Whether a launch belongs to the passes that a profile measures.
+bool isProfiled(spmd::LaunchOp launch) {
+  return launch.getStream() == spmd::Stream::compute &&
+         launch.getSection() != spmd::Section::update &&
+         launch.getKernel() != "nn.accumulate";
+}
+
+/// The operations of matmuls and convolutions, and the modelled seconds of the
+/// launches that a profile measures.
+struct Work {
+  double flops = 0, seconds = 0;
+
+  void add(ArrayRef<Operation *> actions, double times, LaunchPrices &prices) {
+    for (Operation *op : actions)
+      if (auto launch = dyn_cast<spmd::LaunchOp>(op);
+          launch && hasCost(launch.getKernel())) {
+        LaunchPrices::Price price = prices.of(launch);
+        flops += times * price.flops;
+        seconds += isProfiled(launch) ? times * price.calm.seconds : 0;
+      }
+  }
+};
 
 /// Gives each record an event of its own, and each wait that of the latest
 /// record before it, which may belong to the previous step.
@@ -114,11 +157,13 @@ void resolveEvents(MutableArrayRef<SimAction> actions) {
 /// What the classes of a program have in common.
 class ProgramCost {
 public:
-  ProgramCost(ModuleOp module, const Machine &all, ArrayRef<ClassPart> parts)
-      : module(module), machine(selectDevices(all, devicesOf(module))),
-        places(machine, membersOf(parts)), collectives(module, machine, places),
+  ProgramCost(ModuleOp module, const DevicesInUse &devices,
+              ArrayRef<ClassPart> parts)
+      : module(module), machine(devices.machine),
+        places(devices, membersOf(parts)), collectives(module, machine, places),
         overlapsSteps(
-            llvm::any_of(module.getOps<func::FuncOp>(), spmd::overlapsSteps)) {
+            llvm::any_of(module.getOps<func::FuncOp>(), spmd::overlapsSteps)),
+        hasStages(dist::PipelineAttr::of(module)) {
     for (size_t c = 0; c < parts.size(); ++c) {
       SimClass placed;
       places.place(c, placed);
@@ -144,8 +189,15 @@ public:
     return classes;
   }
 
-  /// The samples of the unsharded model that are as much work as `actions`.
-  double samplesOf(ArrayRef<Operation *> actions) {
+  LaunchPrices &pricesOn(const DeviceKind &device, Load alone, Load crowded) {
+    return prices
+        .try_emplace({&device, alone.threads, crowded.busyRanks}, device, alone,
+                     crowded)
+        .first->second;
+  }
+
+  /// The samples of the unsharded model that take `flops` operations.
+  double samplesOf(double flops, LaunchPrices &known) {
     auto samples = module->getAttrOfType<IntegerAttr>("partita.batch");
     double batch = samples ? double(samples.getInt()) : 1;
     if (auto given = module->getAttrOfType<FloatAttr>(kSampleFlopsAttr))
@@ -153,31 +205,49 @@ public:
     // A program that was planned without a profile: as if nothing were done
     // twice.
     if (!sampleFlops) {
-      sampleFlops = 0;
+      Work all;
       for (auto classOp : module.getOps<spmd::ClassOp>())
-        if (func::FuncOp step = classOp.getFunction(spmd::Phase::step)) {
-          double flops = 0;
-          for (const spmd::FragmentRun &run : spmd::unroll(step, 1))
-            flops += double(run.times) * flopsOf(run.actions);
-          *sampleFlops += double(classOp.getRanks().size()) / batch * flops;
-        }
+        if (func::FuncOp step = classOp.getFunction(spmd::Phase::step))
+          for (const spmd::FragmentRun &run : firstRunsOf(step, 1))
+            all.add(run.actions,
+                    double(run.times) * double(classOp.getRanks().size()),
+                    known);
+      sampleFlops = all.flops / batch;
     }
     return *sampleFlops > 0
-               ? flopsOf(actions) / *sampleFlops
+               ? flops / *sampleFlops
                : batch / double(dist::gridOf(module).getNumRanks());
+  }
+
+  /// The work of each pipeline rank's ranks together, in one of the lists of
+  /// `byMicroBatch`, if all of them had the device of `known`.
+  const std::map<int64_t, Work> &stageWorkOf(size_t list, LaunchPrices &known) {
+    auto [it, isNew] = stageWork.try_emplace({list, &known});
+    if (isNew)
+      for (auto classOp : module.getOps<spmd::ClassOp>())
+        if (func::FuncOp step = classOp.getFunction(spmd::Phase::step))
+          it->second[classOp.getPipeRank()].add(
+              byMicroBatch(step)[list], double(classOp.getRanks().size()),
+              known);
+    return it->second;
   }
 
   ModuleOp module;
   /// The devices in use.
-  Machine machine;
+  const Machine &machine;
   RankPlaces places;
   CollectiveCost collectives;
-  bool overlapsSteps;
+  bool overlapsSteps, hasStages;
 
 private:
   /// By machine.
   std::map<int64_t, double> threadsOn;
   std::optional<double> sampleFlops;
+  /// By device, threads of a rank, and ranks that fill the cores.
+  std::map<std::tuple<const DeviceKind *, int64_t, int64_t>, LaunchPrices>
+      prices;
+  std::map<std::pair<size_t, LaunchPrices *>, std::map<int64_t, Work>>
+      stageWork;
 };
 
 class ClassCost {
@@ -185,7 +255,8 @@ public:
   ClassCost(ProgramCost &program, ClassPart &part, size_t index)
       : program(program), part(part), index(index), device(part.group->kind),
         alone(program.places.aloneOf(index)),
-        crowded(program.places.crowdedOf(index)) {}
+        crowded(program.places.crowdedOf(index)),
+        prices(program.pricesOn(device, alone, crowded)) {}
 
   void addTo(SimClass &made, func::FuncOp step) {
     program.places.place(index, made);
@@ -199,6 +270,10 @@ public:
     if (isHost)
       made.loaderSeconds = made.borderSeconds =
           2 * inputBytesOf(step) / device.bandwidth;
+    findMisses(step);
+    priceActions(step, made.pipeRank);
+    if (program.hasStages && spmd::scheduleOf(step))
+      return addStages(made, step);
     addRuns(made, step);
     resolveEvents(made.step);
     lastEvent = int64_t(made.step.size());
@@ -250,7 +325,7 @@ private:
     // A step without its loops fills the caches. Of the next step, the last run
     // of each action counts.
     for (int64_t trips : {0, 2})
-      for (const spmd::FragmentRun &run : spmd::unroll(step, trips))
+      for (const spmd::FragmentRun &run : firstRunsOf(step, trips))
         for (Operation *op : run.actions)
           if (isa<spmd::LaunchOp, spmd::CommunicateOp>(op))
             misses[op] = missesOf(*op, run, *calm, *busy, stack);
@@ -282,26 +357,40 @@ private:
     return sum;
   }
 
-  /// Costs each action once, and lists it once for each simulated run.
-  void addRuns(SimClass &made, func::FuncOp step) {
-    findMisses(step);
-    // The final micro-batch has fragments of its own if there are several.
-    bool hasLast =
-        llvm::any_of(step.getOps<spmd::FragmentOp>(),
-                     [](spmd::FragmentOp each) { return each.getLast(); });
-    std::vector<Operation *> earlier, final;
+  void priceActions(func::FuncOp step, int64_t pipeRank) {
     SmallVector<Operation *> ops = spmd::actionsOf(step);
     costs.reserve(ops.size());
-    for (Operation *op : ops) {
+    for (Operation *op : ops)
       costs[op] = actionOf(op);
-      auto fragment = dyn_cast<spmd::FragmentOp>(op->getParentOp());
-      bool isEarlier = hasLast && !fragment.getLast() &&
-                       fragment.getKind() != spmd::FragmentKind::update;
-      (isEarlier ? earlier : final).push_back(op);
-    }
-    followProfile(earlier);
-    followProfile(final);
+    if (part.group->profile.points.empty() ||
+        spmd::ClassOp(part.op).getServers())
+      return;
+    std::array<std::vector<Operation *>, 2> lists = byMicroBatch(step);
+    for (auto [list, own] : llvm::enumerate(lists))
+      followProfile(own, list, pipeRank);
+  }
 
+  /// Lists each action once, and the order in which the calls repeat them.
+  void addStages(SimClass &made, func::FuncOp step) {
+    // The runtime gives transfers to a thread even where all cores compute.
+    made.overlaps = true;
+    // Several stages on a node must not seem to share the ports of its devices.
+    made.ownsInsidePort = program.machine.inside.sharing == Sharing::device;
+    made.ownsBetweenPort = program.machine.between.sharing == Sharing::device;
+    made.step.reserve(costs.size());
+    for (Operation *op : spmd::actionsOf(step))
+      lastEvent = std::max(lastEvent,
+                           made.step.emplace_back(std::move(costs[op])).event);
+    nameWaits(made.step);
+    addPipelineOrder(made, step, program.places, program.collectives,
+                     {index, &device, isHost, turns}, lastEvent);
+    size_t border = made.step.size();
+    addBorder(made.step);
+    made.order.push_back({border, made.step.size()});
+  }
+
+  /// Lists each action once for each simulated run.
+  void addRuns(SimClass &made, func::FuncOp step) {
     std::vector<spmd::FragmentRun> runs = simulatedRunsOf(step);
     size_t size = kBorderActions;
     for (const spmd::FragmentRun &run : runs)
@@ -334,33 +423,51 @@ private:
     if (auto record = dyn_cast<spmd::RecordOp>(op))
       return mark(SimAction::Kind::record, streamOf(record.getStream()),
                   int64_t(record.getEvent()));
-    auto wait = cast<spmd::WaitOp>(op);
+    // What an await waits for depends on the micro-batch (PipelineOrder.h).
+    auto wait = dyn_cast<spmd::WaitOp>(op);
+    if (!wait)
+      return mark(SimAction::Kind::wait, SimStream::compute, -1);
     return mark(SimAction::Kind::wait, streamOf(wait.getStream()),
                 int64_t(wait.getEvent()));
   }
 
   /// Scales the launches of a micro-batch so that its forward and backward pass
-  /// take the measured time.
-  void followProfile(ArrayRef<Operation *> ops) {
-    if (part.group->profile.points.empty() ||
-        spmd::ClassOp(part.op).getServers())
-      return;
+  /// take the measured time. A profile is of the whole model, of which a
+  /// pipeline rank takes its share by the modelled seconds.
+  void followProfile(ArrayRef<Operation *> ops, size_t list, int64_t pipeRank) {
     auto actions = llvm::map_range(
         ops, [&](Operation *op) -> SimAction & { return costs[op]; });
     auto isLaunch = [](const SimAction &action) {
       return action.kind == SimAction::Kind::launch;
     };
     double modelled = 0;
-    for (const SimAction &action : llvm::make_filter_range(actions, isLaunch))
-      if (action.stream == SimStream::compute && action.section != "update" &&
-          action.name != "nn.accumulate")
-        modelled += action.seconds;
-    double samples = program.samplesOf(ops);
-    if (!(modelled > 0 && samples > 0))
+    for (Operation *op : ops)
+      if (auto launch = dyn_cast<spmd::LaunchOp>(op);
+          launch && isProfiled(launch))
+        modelled += costs[op].seconds;
+    if (!(modelled > 0))
+      return;
+    Work own;
+    own.add(ops, 1, prices);
+    double flops = own.flops, share = 1;
+    if (program.hasStages) {
+      Work all;
+      const std::map<int64_t, Work> &work = program.stageWorkOf(list, prices);
+      for (const Work &each : llvm::make_second_range(work)) {
+        all.flops += each.flops;
+        all.seconds += each.seconds;
+      }
+      const Work &stage = work.at(pipeRank);
+      share = stage.seconds / all.seconds;
+      flops = all.flops * (stage.flops > 0 ? own.flops / stage.flops
+                                           : own.seconds / stage.seconds);
+    }
+    double samples = program.samplesOf(flops, prices);
+    if (!(samples > 0))
       return;
     // The profile was taken while all ranks computed, and took turns.
-    double factor =
-        measuredSeconds(part.group->profile, samples) / modelled / turns;
+    double factor = share * measuredSeconds(part.group->profile, samples) /
+                    modelled / turns;
     for (SimAction &action : llvm::make_filter_range(actions, isLaunch)) {
       action.seconds *= factor;
       action.crowdedSeconds = 0;
@@ -441,7 +548,7 @@ private:
       return action;
     }
     double share = shareOf(launch);
-    const auto &[calm, busy] = estimate(wholeShapeOf(launch));
+    const auto [calm, busy, flops] = prices.of(launch);
     Misses more = misses.lookup(launch);
     action.seconds = share * (calm.seconds + more.calm);
     action.crowdedSeconds = isHost ? share * (busy.seconds + more.busy) : 0;
@@ -449,40 +556,11 @@ private:
     return action;
   }
 
-  /// Alone, and while all cores are busy.
-  std::pair<Estimate, Estimate> estimate(const LaunchShape &shape) {
-    // The roofline knows no load, and is quicker than a look-up.
-    if (!device.curves) {
-      Estimate nominal = estimateLaunch(shape, device);
-      return {nominal, nominal};
-    }
-    auto [it, isNew] = known.try_emplace(signatureOf(shape));
-    if (isNew)
-      it->second = {estimateLaunch(shape, device, alone),
-                    estimateLaunch(shape, device, crowded)};
-    return it->second;
-  }
-
   static int64_t sumOf(ArrayRef<int64_t> parts) {
     return std::accumulate(parts.begin(), parts.end(), int64_t(0));
   }
 
-  /// A launch on parts as if it were on all of them.
-  static LaunchShape wholeShapeOf(spmd::LaunchOp op) {
-    LaunchShape shape = launchShapeOf(op);
-    if (!op.getPartsAttr())
-      return shape;
-    auto widen = [&](ValueRange buffers, MutableArrayRef<TensorShape> shapes) {
-      for (auto [buffer, each] : llvm::zip(buffers, shapes))
-        if (spmd::shardOf(buffer))
-          each.dims = {sumOf(op.getPartsAttr())};
-    };
-    widen(op.getInputs(), shape.inputs);
-    widen(op.getOutputs(), shape.outputs);
-    return launchShape(shape.kernel, shape.inputs, shape.outputs, shape.params);
-  }
-
-  /// Of that, the largest share that a rank of the class has.
+  /// The largest share of a launch on parts that a rank of the class has.
   double shareOf(spmd::LaunchOp op) const {
     ArrayRef<int64_t> parts = op.getParts().value_or(ArrayRef<int64_t>());
     if (sumOf(parts) == 0)
@@ -503,12 +581,12 @@ private:
   size_t index;
   const DeviceKind &device;
   Load alone, crowded;
+  LaunchPrices &prices;
   bool isHost = false;
   double turns = 1;
   int64_t lastEvent = -1, calls = 0;
   llvm::DenseMap<Operation *, Misses> misses;
   llvm::DenseMap<Operation *, SimAction> costs;
-  llvm::StringMap<std::pair<Estimate, Estimate>> known;
 };
 
 /// The micro-batches at which the loops of a schedule begin, with their trips
@@ -516,8 +594,8 @@ private:
 std::vector<std::array<int64_t, 3>> loopsOf(spmd::ScheduleOp schedule) {
   std::vector<std::array<int64_t, 3>> loops;
   for (const spmd::FragmentRun &run : spmd::unroll(schedule, 1))
-    if (run.trip)
-      loops.push_back({run.microBatch, run.times, int64_t(run.kind)});
+    if (run.trip && run.kind)
+      loops.push_back({run.microBatch, run.times, int64_t(*run.kind)});
   return loops;
 }
 
@@ -539,19 +617,48 @@ std::vector<spmd::FragmentRun> simulatedRunsOf(func::FuncOp step) {
   return spmd::unroll(step, communicates ? kMostTrips : kFewTrips);
 }
 
+std::vector<spmd::FragmentRun> firstRunsOf(func::FuncOp step,
+                                           int64_t mostTrips) {
+  spmd::ScheduleOp schedule = spmd::scheduleOf(step);
+  if (!schedule || !dist::PipelineAttr::of(step))
+    return spmd::unroll(step, mostTrips);
+  std::vector<spmd::FragmentRun> runs;
+  // By kind and stage, the latest run that is listed.
+  std::map<std::pair<spmd::FragmentKind, int64_t>, size_t> latest;
+  for (spmd::FragmentRun &run : spmd::unroll(schedule, mostTrips)) {
+    if (!run.kind)
+      continue;
+    std::pair key(*run.kind, run.stage);
+    if (run.call.getBatch() && !run.call.getLast() &&
+        run.microBatch >= mostTrips) {
+      if (auto listed = latest.find(key); listed != latest.end())
+        ++runs[listed->second].times;
+      continue;
+    }
+    if (spmd::FragmentOp fragment = spmd::findFragment(step, run.call))
+      for (Operation &op : *fragment.getBody())
+        run.actions.push_back(&op);
+    latest[key] = runs.size();
+    runs.push_back(std::move(run));
+  }
+  return runs;
+}
+
 std::vector<SimClass> simulationOf(ModuleOp module, const Machine &machine,
                                    double jitter) {
   std::vector<ClassPart> parts = partsOf(module, machine);
+  DevicesInUse devices(module, machine);
   std::vector<ClassPart> cohorts =
-      divide(parts, cohortsOf(module, selectDevices(machine, devicesOf(module)),
-                              /*hasJitter=*/jitter > 0));
-  ProgramCost program(module, machine, cohorts);
+      divideParts(module, devices, parts, /*hasJitter=*/jitter > 0);
+  ProgramCost program(module, devices, cohorts);
   std::vector<std::vector<SimClass>> played(parts.size());
   for (auto [i, cohort] : llvm::enumerate(cohorts)) {
     SimClass &made = played[cohort.whole].emplace_back();
     made.name = cohort.name;
     made.ranks = int64_t(cohort.ranks.size());
     made.members.assign(cohort.ranks.begin(), cohort.ranks.end());
+    made.pipeRank = cohort.op.getPipeRank();
+    made.isServer = cohort.op.getServers();
     made.pace = paceOf(cohort.ranks, jitter, program.collectives.period());
     if (func::FuncOp step = cohort.op.getFunction(spmd::Phase::step))
       ClassCost(program, cohort, i).addTo(made, step);

@@ -27,9 +27,15 @@ namespace partita::cost {
 std::vector<SimClass> simulationOf(mlir::ModuleOp module,
                                    const Machine &machine, double jitter = 0);
 
-/// The runs of a step that are simulated. A class's `SimClass::step` begins
-/// with one action for each of theirs.
+/// The runs of a step without stages that are simulated. A class's
+/// `SimClass::step` begins with one action for each of theirs.
 std::vector<spmd::FragmentRun> simulatedRunsOf(mlir::func::FuncOp step);
+
+/// The calls of a step like `spmd::unroll`, without transfers. A pipeline too
+/// has only `mostTrips` runs of each fragment besides the `last` ones, and the
+/// final one of these stands for the rest.
+std::vector<spmd::FragmentRun> firstRunsOf(mlir::func::FuncOp step,
+                                           int64_t mostTrips);
 
 } // namespace partita::cost
 

@@ -32,10 +32,10 @@ struct Count {
 
 } // namespace
 
-RankPlaces::RankPlaces(const Machine &machine,
+RankPlaces::RankPlaces(const DevicesInUse &devices,
                        std::vector<llvm::SmallVector<int64_t>> given)
-    : machine(machine), classes(std::move(given)), nodes(classes.size()),
-      hosts(classes.size()) {
+    : machine(devices.machine), classes(std::move(given)), most(classes.size()),
+      nodes(classes.size()), hosts(classes.size()) {
   size_t ranks = 0;
   for (const auto &list : classes)
     ranks += list.size();
@@ -43,30 +43,30 @@ RankPlaces::RankPlaces(const Machine &machine,
   for (auto [c, list] : llvm::enumerate(classes))
     for (int64_t rank : list)
       classOf[size_t(rank)] = c;
-  // What does not fit goes to the last group, as if it had more nodes.
+  // Nodes and machines are numbered as the ranks reach them. What does not fit
+  // goes to the last group, as if it had more nodes.
   std::vector<Count> onNode, onMachine;
-  std::vector<size_t> machineOf;
-  size_t group = 0;
-  int64_t inGroup = 0;
-  for (size_t rank = 0; rank < ranks; ++rank, ++inGroup) {
-    while (group + 1 < machine.groups.size() &&
-           inGroup == machine.groups[group].size()) {
-      ++group;
-      inGroup = 0;
-    }
-    const DeviceGroup &devices = machine.groups[group];
-    if (inGroup % devices.devices == 0) {
-      if (inGroup % (devices.devices * devices.containers) == 0)
-        onMachine.emplace_back().group = group;
-      onNode.emplace_back().group = group;
-      ranksOn.push_back(0);
-      machineOf.push_back(onMachine.size() - 1);
-    }
-    groups.push_back(group);
-    nodeOf.push_back(onNode.size() - 1);
-    ++ranksOn.back();
-    ++onNode.back().ranks[classOf[rank]];
-    ++onMachine.back().ranks[classOf[rank]];
+  std::map<int64_t, size_t> nodeNumbers, machineNumbers;
+  std::vector<int64_t> firstNodes = {0};
+  for (const DeviceGroup &group : machine.groups)
+    firstNodes.push_back(firstNodes.back() + group.nodes);
+  for (size_t rank = 0; rank < ranks; ++rank) {
+    DevicePlace place = placeOf(machine, devices.ofRanks[rank]);
+    auto count = [&](std::map<int64_t, size_t> &numbers,
+                     std::vector<Count> &counts, int64_t key) {
+      auto [it, isNew] = numbers.try_emplace(key, counts.size());
+      if (isNew)
+        counts.emplace_back().group = place.group;
+      ++counts[it->second].ranks[classOf[rank]];
+      return it->second;
+    };
+    groups.push_back(place.group);
+    nodeOf.push_back(count(nodeNumbers, onNode, place.node));
+    count(machineNumbers, onMachine,
+          place.node - (place.node - firstNodes[place.group]) %
+                           machine.groups[place.group].containers);
+    ranksOn.resize(onNode.size());
+    ++ranksOn[nodeOf.back()];
   }
   // Nodes that share a machine are not alike for their links.
   std::map<Count, int64_t> nodeKinds, machineKinds;
@@ -75,8 +75,10 @@ RankPlaces::RankPlaces(const Machine &machine,
   for (const Count &count : onMachine)
     machineKinds.try_emplace(count, int64_t(machineKinds.size()));
   for (const auto &[count, number] : nodeKinds)
-    for (auto [c, present] : count.ranks)
+    for (auto [c, present] : count.ranks) {
       nodes[c].push_back(number);
+      most[c] = std::max(most[c], present);
+    }
   for (const auto &[count, number] : machineKinds)
     if (machine.groups[count.group].isHost())
       for (auto [c, present] : count.ranks)
@@ -163,10 +165,10 @@ RankGroups groupsOver(dist::GridAttr grid, mlir::ArrayAttr axes) {
   std::map<int64_t, size_t> known;
   RankGroups groups;
   for (int64_t rank = 0; rank < ranks; ++rank) {
-    int64_t others = rank, stride = 1;
-    for (size_t d = sizes.size(); d-- > 0; stride *= sizes[d])
-      if (llvm::is_contained(axes, grid.getAxes()[d]))
-        others -= rank / stride % sizes[d] * stride;
+    int64_t others = 0;
+    for (auto [d, axis] : llvm::enumerate(grid.getAxes()))
+      if (!llvm::is_contained(axes, axis))
+        others = others * sizes[d] + grid.getCoordinate(rank, int(d));
     auto [it, isNew] = known.emplace(others, groups.size());
     if (isNew)
       groups.emplace_back();

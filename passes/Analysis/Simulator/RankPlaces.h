@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Ranks are placed node by node, one on each device. Nodes with equally many
-// ranks of every class are alike and stand for each other.
+// Each rank has a device. Nodes with equally many ranks of every class are
+// alike and stand for each other.
 //
 //===----------------------------------------------------------------------===//
 
@@ -14,6 +14,7 @@
 #define PARTITA_PASSES_ANALYSIS_SIMULATOR_RANKPLACES_H
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Analysis/Cost/CallCost.h"
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "llvm/ADT/SmallVector.h"
@@ -23,7 +24,7 @@ namespace partita::cost {
 class RankPlaces {
 public:
   /// `classes` has the ranks of each class; every rank is in one of them.
-  RankPlaces(const Machine &machine,
+  RankPlaces(const DevicesInUse &devices,
              std::vector<llvm::SmallVector<int64_t>> classes);
 
   /// The devices of a class, which must be equally fast.
@@ -36,6 +37,14 @@ public:
   /// others as well.
   Load aloneOf(size_t inClass) const;
   Load crowdedOf(size_t inClass) const;
+
+  size_t classOfRank(int64_t rank) const { return classOf[size_t(rank)]; }
+  int64_t firstRankOf(size_t inClass) const { return classes[inClass].front(); }
+  bool shareNode(int64_t a, int64_t b) const {
+    return nodeOf[size_t(a)] == nodeOf[size_t(b)];
+  }
+  /// Returns the most ranks that a class has on one node.
+  int64_t mostOnNode(size_t inClass) const { return most[inClass]; }
 
   /// Groups of ranks that communicate with each other, and all groups that some
   /// classes connect; `groups` has the members of each group.
@@ -59,6 +68,7 @@ private:
   std::vector<size_t> classOf, groups, nodeOf;
   /// Ranks on each node.
   std::vector<int64_t> ranksOn;
+  std::vector<int64_t> most;
   /// Of each class nodes that are not alike, and machines with the ranks it has
   /// there.
   std::vector<std::vector<int64_t>> nodes;

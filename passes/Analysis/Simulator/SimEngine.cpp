@@ -29,7 +29,7 @@ static constexpr double kAwakeSeconds = 50e-6;
 SimEngine::SimEngine(const std::vector<SimClass> &classes, Options options)
     : classes(classes), options(options), players(classes.size()) {
   std::map<std::string, size_t> known;
-  std::map<int64_t, size_t> machineIndex, nodeIndex;
+  std::map<int64_t, size_t> machineIndex;
   auto addCall = [&](size_t c, const SimAction &action) {
     auto [it, isNew] = known.emplace(action.communicator, calls.size());
     if (isNew)
@@ -39,15 +39,20 @@ SimEngine::SimEngine(const std::vector<SimClass> &classes, Options options)
     if (call.lastClass != c)
       ++call.classes;
     call.lastClass = c;
+    // A message has two ends, also if no class issues the other one.
+    if (action.direction != SimDirection::both)
+      call.classes = 2;
   };
   for (auto [c, program] : llvm::enumerate(classes)) {
+    players[c].list.fill(program);
+    players[c].recorded.assign(size_t(players[c].list.events), -1);
     for (const SimAction &action : program.step) {
-      if (action.kind == SimAction::Kind::record)
-        players[c].recorded[action.event] = -1;
       if (action.kind == SimAction::Kind::call)
         addCall(c, action);
       for (const SimAction &round : action.rounds)
         addCall(c, round);
+      for (const SimAction &message : action.messages)
+        addCall(c, message);
     }
     for (const SimHost &host : program.hosts) {
       auto [it, isNew] = machineIndex.emplace(host.machine, machines.size());
@@ -57,18 +62,41 @@ SimEngine::SimEngine(const std::vector<SimClass> &classes, Options options)
       machines[it->second].users.push_back({c, host.ranks});
       players[c].machines.push_back(it->second);
     }
-    for (int64_t node : program.nodes) {
-      auto [it, isNew] = nodeIndex.emplace(node, links[0].size());
-      for (std::vector<Resource> &level : links) {
-        if (isNew)
-          level.emplace_back().capacity = 1;
-        level[it->second].users.push_back({c, 1});
-      }
-      players[c].nodes.push_back(it->second);
-    }
   }
   flows.resize(classes.size() * kFlowsOfClass + calls.size());
+  addLinks();
   groupLoops();
+}
+
+void SimEngine::addLinks() {
+  // Without messages, both directions of a link always have the same load.
+  llvm::SmallVector<SimDirection, 2> directions = {SimDirection::send};
+  if (llvm::any_of(classes, [](auto &each) { return !each.messages.empty(); }))
+    directions.push_back(SimDirection::receive);
+  std::map<std::tuple<int64_t, SimLink, SimDirection>, size_t> known;
+  auto add = [&](size_t c, int64_t port, SimLink level) {
+    for (SimDirection direction : directions) {
+      auto [it, isNew] =
+          known.try_emplace({port, level, direction}, links.size());
+      Resource &link = isNew ? links.emplace_back() : links[it->second];
+      link.capacity = 1;
+      link.link = level;
+      link.direction = direction;
+      link.users.push_back({c, 1});
+      players[c].links.push_back(it->second);
+    }
+  };
+  for (auto [c, program] : llvm::enumerate(classes))
+    for (SimLink level : {SimLink::inside, SimLink::between}) {
+      // Negative numbers keep these ports apart from those of nodes.
+      if (level == SimLink::inside ? program.ownsInsidePort
+                                   : program.ownsBetweenPort) {
+        add(c, -1 - int64_t(c), level);
+        continue;
+      }
+      for (int64_t node : program.nodes)
+        add(c, node, level);
+    }
 }
 
 double SimEngine::beginOf(size_t c) const {
@@ -116,11 +144,10 @@ std::string SimEngine::run() {
 std::string SimEngine::complaint() const {
   for (size_t c = 0; c < classes.size(); ++c)
     for (size_t call : players[c].calls)
-      if (call != kNone)
-        for (const Member &member : calls[call].members)
-          if (member.inClass == c)
-            return "class " + classes[c].name + " waits for others in '" +
-                   member.action->name + "', which they do not issue";
+      for (const Member &member : calls[call].members)
+        if (member.inClass == c)
+          return "class " + classes[c].name + " waits for others in '" +
+                 member.action->name + "', which they do not issue";
   for (size_t c = 0; c < classes.size(); ++c)
     if (!isDone(c))
       return "class " + classes[c].name +
@@ -165,7 +192,7 @@ bool SimEngine::issue(size_t c) {
       player.step == options.steps)
     return false;
   bool isComputeIdle = player.queues[0].items.empty();
-  if (player.next == program.step.size()) {
+  if (player.next == player.list.issues.size()) {
     // Nothing comes next in the end.
     player.isCommPostponed &= player.step + 1 < options.steps;
     wakeComm(c);
@@ -181,7 +208,7 @@ bool SimEngine::issue(size_t c) {
   }
   if (program.isInline && !isComputeIdle)
     return false;
-  const SimAction &action = program.step[player.next];
+  const SimAction &action = *player.list.issues[player.next].action;
   if (action.hostSeconds > 0 && !player.hasPaid) {
     player.hasPaid = true;
     startHost(c, action.hostSeconds);
@@ -197,16 +224,20 @@ bool SimEngine::issue(size_t c) {
   }
   if (action.stream == SimStream::comm)
     player.isCommPostponed &= action.isPostponed;
-  queue.items.push_back({player.next, player.step});
+  queue.items.push_back({uint32_t(player.next), player.step});
+  // Another stage waits for a transfer, so it does not wait for the host.
+  if (action.kind == SimAction::Kind::transfer)
+    wakeComm(c);
   ++player.next;
   return true;
 }
 
-bool SimEngine::isReached(size_t c, const SimAction &wait, int step) const {
-  int needed = wait.isPrevious ? step - 1 : step;
-  auto it = players[c].recorded.find(wait.event);
+bool SimEngine::isReached(size_t c, const Issued &wait) const {
+  const Issue &issue = issueOf(c, wait);
+  int needed = issue.isPrevious ? wait.step - 1 : wait.step;
   // An event that nobody records holds nobody.
-  return it == players[c].recorded.end() || it->second >= needed;
+  return issue.event == Issue::kNever ||
+         players[c].recorded[size_t(issue.event)] >= needed;
 }
 
 /// Whether a class waits for its comm stream.
@@ -217,8 +248,7 @@ bool SimEngine::isAwaited(size_t c) const {
     return player.step == options.steps;
   const Issued &item = compute.items.front();
   const SimAction &action = actionOf(c, item);
-  return action.kind == SimAction::Kind::wait &&
-         !isReached(c, action, item.step);
+  return action.kind == SimAction::Kind::wait && !isReached(c, item);
 }
 
 /// The host has something else to do than the comm stream's work.
@@ -241,8 +271,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
       return isMoving;
     Issued item = queue.items.front();
     const SimAction &action = actionOf(c, item);
-    bool isHeld = action.kind == SimAction::Kind::wait &&
-                  !isReached(c, action, item.step);
+    bool isHeld = action.kind == SimAction::Kind::wait && !isReached(c, item);
     if (queue.wakeSeconds > 0 && !isHeld) {
       double seconds = std::exchange(queue.wakeSeconds, 0);
       bool isAwake = !classes[c].hosts.empty() && queue.since >= 0 &&
@@ -254,14 +283,18 @@ bool SimEngine::pump(size_t c, size_t stream) {
       }
     }
     bool takesTime =
-        action.kind == SimAction::Kind::call ||
+        action.kind == SimAction::Kind::call || !action.messages.empty() ||
         (action.kind == SimAction::Kind::launch && action.seconds > 0);
     if (takesTime) {
       queue.isRunning = true;
       queue.since = now;
       queue.waited = waitedBy(c);
       if (action.kind == SimAction::Kind::call) {
-        arrive(c, stream);
+        arrive(c, stream, action);
+      } else if (action.kind == SimAction::Kind::transfer) {
+        player.transfer = {};
+        for (const SimAction &message : action.messages)
+          arrive(c, stream, message);
       } else {
         if (stream == size_t(SimStream::compute))
           wakeComm(c);
@@ -272,7 +305,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
       return isMoving;
     }
     if (action.kind == SimAction::Kind::record)
-      player.recorded[action.event] = item.step;
+      player.recorded[size_t(issueOf(c, item).event)] = item.step;
     if (action.kind == SimAction::Kind::wait) {
       if (isHeld) {
         if (queue.since < 0)
@@ -297,7 +330,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
 /// Removes the first item of a stream, which has ended.
 void SimEngine::pop(size_t c, size_t stream) {
   Queue &queue = players[c].queues[stream];
-  size_t action = queue.items.front().action;
+  size_t action = queue.items.front().issue;
   queue.items.pop_front();
   queue.isRunning = false;
   queue.since = -1;
@@ -305,11 +338,9 @@ void SimEngine::pop(size_t c, size_t stream) {
 }
 
 /// A class has come to a call, which begins with the last one.
-void SimEngine::arrive(size_t c, size_t stream) {
-  const Issued &item = players[c].queues[stream].items.front();
-  const SimAction &action = actionOf(c, item);
+void SimEngine::arrive(size_t c, size_t stream, const SimAction &action) {
   size_t number = communicators.lookup(&action);
-  players[c].calls[stream] = number;
+  players[c].calls.push_back(number);
   Call &call = calls[number];
   call.members.push_back({c, stream, &action, action.wireSeconds});
   if (call.members.size() < call.classes)
@@ -322,8 +353,15 @@ void SimEngine::arrive(size_t c, size_t stream) {
         {call.seconds, member.action->seconds, member.action->cpuSeconds});
   spendSavings(call);
   start(flowOfCall(number), call.seconds);
-  for (const Member &member : call.members)
+  touchLinks(call);
+  for (const Member &member : call.members) {
     touch(member.inClass);
+    Progress &transfer = players[member.inClass].transfer;
+    if (action.direction != SimDirection::both && transfer.underWay++ == 0) {
+      transfer.since = now;
+      transfer.waited = waitedBy(member.inClass);
+    }
+  }
 }
 
 /// Shortens a call that begins by what its links let pass at once: as much as
@@ -333,10 +371,10 @@ void SimEngine::spendSavings(Call &call) {
   double free = kEnough, busy = 0;
   auto forLinks = [&](auto visit) {
     for (const Member &member : call.members)
-      for (size_t level : {0, 1})
-        if (member.action->burstSeconds > 0 && usesLink(member, level))
-          for (size_t node : players[member.inClass].nodes)
-            visit(links[level][node], *member.action);
+      if (member.action->burstSeconds > 0)
+        for (size_t link : players[member.inClass].links)
+          if (usesLink(member, links[link]))
+            visit(links[link], *member.action);
   };
   forLinks([&](Resource &link, const SimAction &action) {
     link.saved = std::min(action.burstSeconds,
@@ -360,16 +398,8 @@ void SimEngine::spendSavings(Call &call) {
 void SimEngine::finish(size_t flow) {
   flows[flow].isActive = false;
   ++flows[flow].version;
-  if (flow >= flowOfCall(0)) {
-    Call &call = calls[flow - flowOfCall(0)];
-    for (const Member &member : call.members) {
-      finishAction(member.inClass, member.stream, call.met);
-      toProgress.push_back(member.inClass);
-      players[member.inClass].calls[member.stream] = kNone;
-    }
-    call.members.clear();
-    return;
-  }
+  if (flow >= flowOfCall(0))
+    return finishCall(flow - flowOfCall(0));
   size_t c = flow / kFlowsOfClass, kind = flow % kFlowsOfClass;
   toProgress.push_back(c);
   if (kind == loaderFlow)
@@ -383,6 +413,39 @@ void SimEngine::finish(size_t flow) {
   else
     return finishAction(c, kind, queue.since);
   touch(c);
+}
+
+void SimEngine::finishCall(size_t number) {
+  Call &call = calls[number];
+  touchLinks(call);
+  for (const Member &member : call.members) {
+    llvm::erase(players[member.inClass].calls, number);
+    toProgress.push_back(member.inClass);
+    if (member.action->direction == SimDirection::both)
+      finishAction(member.inClass, member.stream, call.met);
+    else
+      finishMessage(member, call.met);
+  }
+  call.members.clear();
+}
+
+/// The last message to end also ends its transfer.
+void SimEngine::finishMessage(const Member &member, double met) {
+  size_t c = member.inClass;
+  Player &player = players[c];
+  const Queue &queue = player.queues[member.stream];
+  if (const Issued &item = queue.items.front(); isMeasured(item.step))
+    options.onDone(
+        {c, issueOf(c, item).place, member.action, queue.since, met, now, 0});
+  Progress &transfer = player.transfer;
+  if (--transfer.underWay == 0) {
+    transfer.seconds += now - transfer.since;
+    transfer.exposed += waitedBy(c) - transfer.waited;
+  }
+  if (++transfer.ended == actionOf(c, queue.items.front()).messages.size())
+    finishAction(c, member.stream, now - transfer.seconds);
+  else
+    touch(c);
 }
 
 void SimEngine::finishAction(size_t c, size_t stream, double met) {
@@ -406,9 +469,15 @@ void SimEngine::note(size_t c, size_t stream, double met) {
   const Issued &item = queue.items.front();
   if (!isMeasured(item.step))
     return;
-  bool isComm = stream == size_t(SimStream::comm);
-  options.onDone({c, item.action, &actionOf(c, item), queue.since, met, now,
-                  isComm ? waitedBy(c) - queue.waited : 0});
+  const SimAction &action = actionOf(c, item);
+  double exposed = 0;
+  if (action.kind == SimAction::Kind::transfer)
+    exposed = players[c].transfer.exposed;
+  else if (stream == size_t(SimStream::comm))
+    exposed = waitedBy(c) - queue.waited;
+  const Issue &issue = issueOf(c, item);
+  options.onDone({c, issue.place, &action, queue.since, met, now, exposed,
+                  &issue, item.step});
 }
 
 //===----------------------------------------------------------------------===//
@@ -446,7 +515,8 @@ void SimEngine::reschedule(size_t flow, double rate, double from) {
 // Shares
 //===----------------------------------------------------------------------===//
 
-void SimEngine::touchMachines(size_t c) {
+/// Something of a class has begun or ended, which may change who gets cores.
+void SimEngine::touch(size_t c) {
   for (size_t machine : players[c].machines) {
     if (!machines[machine].isDirty)
       dirtyMachines.push_back(machine);
@@ -454,28 +524,25 @@ void SimEngine::touchMachines(size_t c) {
   }
 }
 
-/// Something of a class has begun or ended.
-void SimEngine::touch(size_t c) {
-  touchMachines(c);
-  for (size_t level : {0, 1})
-    for (size_t node : players[c].nodes) {
-      Resource &link = links[level][node];
-      if (!link.isDirty)
-        dirtyLinks[level].push_back(node);
-      link.isDirty = true;
-    }
+/// A call has begun or ended.
+void SimEngine::touchLinks(const Call &call) {
+  for (const Member &member : call.members)
+    for (size_t number : players[member.inClass].links)
+      if (usesLink(member, links[number]) &&
+          !std::exchange(links[number].isDirty, true))
+        dirtyLinks.push_back(number);
 }
 
-bool SimEngine::usesLink(const Member &member, size_t level) {
-  return member.wireSeconds > 0 &&
-         member.action->link ==
-             (level == 0 ? SimLink::inside : SimLink::between);
+bool SimEngine::usesLink(const Member &member, const Resource &link) {
+  const SimAction &action = *member.action;
+  return member.wireSeconds > 0 && action.link == link.link &&
+         (action.direction == SimDirection::both ||
+          action.direction == link.direction);
 }
 
 /// Finds how the calls of a node share one of its links. Those that use it are
 /// appended to `seen`.
-void SimEngine::settleLink(size_t level, size_t node) {
-  Resource &link = links[level][node];
+void SimEngine::settleLink(Resource &link) {
   link.isDirty = false;
   requests.clear();
   size_t before = seen.size();
@@ -489,7 +556,7 @@ void SimEngine::settleLink(size_t level, size_t node) {
       auto member = llvm::find_if(call.members, [&](const Member &each) {
         return each.inClass == user.inClass;
       });
-      if (isCounted || !usesLink(*member, level))
+      if (isCounted || !usesLink(*member, link))
         continue;
       seen.push_back(number);
       requests.push_back({member->wireSeconds / call.seconds, 1});
@@ -567,23 +634,20 @@ double SimEngine::callRate(const Call &call) const {
 /// could carry more because the cores are the limit is not given to others.
 void SimEngine::settle() {
   seen.clear();
-  for (size_t level : {0, 1}) {
-    for (size_t node : dirtyLinks[level])
-      settleLink(level, node);
-    dirtyLinks[level].clear();
-  }
+  for (size_t link : dirtyLinks)
+    settleLink(links[link]);
+  dirtyLinks.clear();
   for (size_t number : seen) {
     Call &call = calls[number];
     double rate = 1;
     for (const Member &member : call.members)
-      for (size_t level : {0, 1})
-        if (usesLink(member, level))
-          for (size_t node : players[member.inClass].nodes)
-            rate = std::min(rate, links[level][node].level * call.seconds /
-                                      member.wireSeconds);
+      for (size_t link : players[member.inClass].links)
+        if (usesLink(member, links[link]))
+          rate = std::min(rate, links[link].level * call.seconds /
+                                    member.wireSeconds);
     if (rate != call.linkRate)
       for (const Member &member : call.members)
-        touchMachines(member.inClass);
+        touch(member.inClass);
     call.linkRate = rate;
   }
   std::vector<size_t> &affected = seen;

@@ -7,18 +7,21 @@
 //
 // Plays the classes of Simulator.h. Three things of a class can be under way at
 // the same time: a launch on the compute stream, a launch on the comm stream,
-// and the host that issues; and each communicator has one call at most. These
-// are the flows; a flow's rate says how fast its seconds go by.
+// and the host that issues; and each communicator has one call at most,
+// which may be a message. These are the flows; a flow's rate says how fast its
+// seconds go by.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMENGINE_H
 #define PARTITA_PASSES_ANALYSIS_SIMULATOR_SIMENGINE_H
 
+#include "passes/Analysis/Simulator/IssueList.h"
 #include "passes/Analysis/Simulator/Shares.h"
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "llvm/ADT/DenseMap.h"
 #include "llvm/ADT/STLFunctionalExtras.h"
+#include "llvm/ADT/SmallVector.h"
 #include <array>
 #include <cstddef>
 #include <deque>
@@ -35,11 +38,14 @@ public:
   struct Done {
     size_t inClass, place;
     /// Null for the skipped trips of a loop, whose `place` is its number plus
-    /// the size of the step.
+    /// the size of the step. Messages are reported before their transfer.
     const SimAction *action;
     double begin, met, end;
     /// Its seconds in which the compute stream only waited.
     double exposed;
+    /// Null for skipped trips and for messages.
+    const Issue *issue = nullptr;
+    int step = 0;
   };
   struct Options {
     /// Steps [measured, measured + period) are measured. Those before fill the
@@ -75,7 +81,8 @@ private:
   };
 
   struct Issued {
-    size_t action;
+    /// Its place in the class's IssueList.
+    uint32_t issue;
     int step;
   };
   /// What a stream of a class has been given and not done.
@@ -111,7 +118,15 @@ private:
     /// The longest of the laps that have ended.
     double tripSeconds = 0;
   };
+  /// The time in which messages of the current transfer have been under way.
+  struct Progress {
+    size_t underWay = 0, ended = 0;
+    double seconds = 0, exposed = 0;
+    /// When the messages under way began, and what the class had waited then.
+    double since = 0, waited = 0;
+  };
   struct Player {
+    IssueList list;
     size_t next = 0;
     int step = 0;
     bool hasPaid = false, isHostBusy = false, isLoading = false;
@@ -122,16 +137,17 @@ private:
     bool isCommLeft = false, isCommPostponed = false, isHelping = false;
     std::array<Queue, 2> queues;
     /// The last step that has recorded an event; -1 before the first.
-    llvm::DenseMap<int64_t, int> recorded;
+    std::vector<int> recorded;
     std::vector<Lap> laps;
     double pauseSeconds = 0;
     std::vector<double> begins = {0};
     /// Seconds of the waits that its compute stream has left behind.
     double waited = 0;
-    /// The communicator of the call in which a stream is; kNone for none.
-    std::array<size_t, 2> calls = {kNone, kNone};
-    /// Machines and nodes by their place in the lists.
-    std::vector<size_t> machines, nodes;
+    /// The calls that its streams are in. A transfer has one for each message.
+    llvm::SmallVector<size_t, 2> calls;
+    Progress transfer;
+    /// Machines and links by their place in the lists.
+    std::vector<size_t> machines, links;
   };
   struct Flow {
     bool isActive = false;
@@ -166,10 +182,16 @@ private:
     bool isDirty = false;
     /// Of a shaped link: seconds of sending that it had saved up at a time.
     double saved = kEnough, savedAt = 0;
+    /// Which link it is, and which of its directions.
+    SimLink link = SimLink::none;
+    SimDirection direction = SimDirection::both;
   };
 
+  const Issue &issueOf(size_t c, const Issued &item) const {
+    return players[c].list.issues[item.issue];
+  }
   const SimAction &actionOf(size_t c, const Issued &item) const {
-    return classes[c].step[item.action].inStep(item.step);
+    return issueOf(c, item).action->inStep(item.step);
   }
   bool isMeasured(int step) const {
     return options.onDone && step >= options.measured &&
@@ -182,20 +204,23 @@ private:
     return classes.size() * kFlowsOfClass + call;
   }
   bool isUnderWay(size_t call) const {
-    return call != kNone && flows[flowOfCall(call)].isActive;
+    return flows[flowOfCall(call)].isActive;
   }
   bool isDone(size_t c) const;
+  void addLinks();
 
   void progress(size_t c);
   bool issue(size_t c);
   bool pump(size_t c, size_t stream);
   void wakeComm(size_t c);
-  bool isReached(size_t c, const SimAction &wait, int step) const;
+  bool isReached(size_t c, const Issued &wait) const;
   bool isAwaited(size_t c) const;
   void beginStep(size_t c);
   void pop(size_t c, size_t stream);
   void startHost(size_t c, double seconds);
-  void arrive(size_t c, size_t stream);
+  void arrive(size_t c, size_t stream, const SimAction &action);
+  void finishCall(size_t number);
+  void finishMessage(const Member &member, double met);
   void spendSavings(Call &call);
   double waitedBy(size_t c) const;
   void note(size_t c, size_t stream, double met);
@@ -214,10 +239,10 @@ private:
   void push(size_t flow);
 
   void touch(size_t c);
-  void touchMachines(size_t c);
+  void touchLinks(const Call &call);
   void settle();
-  static bool usesLink(const Member &member, size_t level);
-  void settleLink(size_t level, size_t node);
+  static bool usesLink(const Member &member, const Resource &link);
+  void settleLink(Resource &link);
   void settleMachine(size_t machine);
   double launchRate(size_t c, size_t kind) const;
   double callRate(const Call &call) const;
@@ -232,11 +257,8 @@ private:
   std::vector<LoopGroup> loopGroups;
   /// Of each call its place in `calls`.
   llvm::DenseMap<const SimAction *, size_t> communicators;
-  std::vector<Resource> machines;
-  /// Links inside, then between.
-  std::array<std::vector<Resource>, 2> links;
-  std::vector<size_t> dirtyMachines;
-  std::array<std::vector<size_t>, 2> dirtyLinks;
+  std::vector<Resource> machines, links;
+  std::vector<size_t> dirtyMachines, dirtyLinks;
   std::vector<size_t> toProgress;
   /// Of the last settlement; kept for its memory.
   std::vector<Request> requests;

@@ -6,186 +6,30 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Simulator/Simulator.h"
-#include "passes/Analysis/Simulator/SimEngine.h"
+#include "passes/Analysis/Simulator/MeanStep.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringMap.h"
 #include "llvm/Support/JSON.h"
 #include "llvm/Support/raw_ostream.h"
 #include <algorithm>
 #include <cmath>
 #include <map>
-#include <numeric>
 
 namespace partita::cost {
 
-namespace {
-
-double totalOf(const SimSpan &span) {
-  return double(span.times) * (span.end - span.begin);
-}
-
 /// The runtime's own calls are left out, as in the tables of programs.
-bool isCall(const SimSpan &span) {
-  return span.lane == SimSpan::Lane::comm && span.bytes > 0 &&
-         span.layer.rfind('(', 0) != 0;
+static bool isCall(const SimSpan &span) {
+  return span.isTransfer || (span.lane == SimSpan::Lane::comm &&
+                             span.bytes > 0 && span.layer.rfind('(', 0) != 0);
 }
 
-/// After how many steps all is as it was.
-int periodOf(const std::vector<SimClass> &classes) {
-  size_t period = 1;
-  for (const SimClass &each : classes) {
-    period = std::lcm(period, std::max<size_t>(each.pace.size(), 1));
-    for (const SimAction &action : each.step)
-      if (!action.rounds.empty())
-        period = std::lcm(period, size_t(action.every) * action.rounds.size());
-  }
-  return int(period);
+std::vector<size_t> leadingClassesOf(const std::vector<SimClass> &classes) {
+  std::map<int64_t, size_t> first;
+  for (auto [c, each] : llvm::enumerate(classes))
+    first.try_emplace(each.pipeRank, c);
+  auto leaders = llvm::make_second_range(first);
+  return {leaders.begin(), leaders.end()};
 }
-
-struct Send {
-  double begin, end, bytes;
-};
-
-/// The most bytes per second that a rank sends in a tenth of a step.
-double peakOf(std::vector<Send> &sends, double step) {
-  double window = step / 10, peak = 0;
-  if (window <= 0)
-    return 0;
-  llvm::sort(sends,
-             [](const Send &a, const Send &b) { return a.begin < b.begin; });
-  // A peak begins where something begins. What began earlier may still go on,
-  // but calls of a rank come one after the other.
-  for (size_t first = 0; first < sends.size(); ++first) {
-    double end = sends[first].begin + window, bytes = 0;
-    for (size_t i = first; i < sends.size() && sends[i].begin < end; ++i) {
-      const Send &send = sends[i];
-      bytes += send.bytes * (std::min(send.end, end) - send.begin) /
-               (send.end - send.begin);
-    }
-    peak = std::max(peak, bytes / window);
-  }
-  return peak;
-}
-
-/// Averages what is played over the steps of a period and over the cohorts of
-/// each class.
-class MeanStep {
-public:
-  explicit MeanStep(const std::vector<SimClass> &classes) : classes(classes) {
-    bool hasCohorts = llvm::any_of(
-        classes, [](const SimClass &each) { return !each.cohorts.empty(); });
-    for (auto [c, each] : llvm::enumerate(classes)) {
-      places.emplace_back(each.step.size() + each.loops.size(), kNone);
-      for (const SimClass &cohort : each.cohorts.empty()
-                                        ? llvm::ArrayRef(each)
-                                        : llvm::ArrayRef(each.cohorts)) {
-        players.push_back({c, double(cohort.ranks) / double(each.ranks)});
-        if (hasCohorts)
-          cohorts.push_back(cohort);
-      }
-    }
-    result.period = periodOf(played());
-  }
-
-  const std::vector<SimClass> &played() const {
-    return cohorts.empty() ? classes : cohorts;
-  }
-  int period() const { return result.period; }
-
-  void add(const SimEngine::Done &done) {
-    Player &player = players[done.inClass];
-    double weight = player.share / period();
-    SimSpan &span = spanOf(player.inClass, done);
-    span.begin += weight * done.begin;
-    span.met += weight * done.met;
-    span.end += weight * done.end;
-    span.exposed += weight * done.exposed;
-    if (!done.action)
-      return addSkippedSends(player, done);
-    if (done.action->bytes <= 0)
-      return;
-    span.bytes += weight * done.action->bytes;
-    result.mixedBytes += weight * double(classes[player.inClass].ranks) *
-                         done.action->networkBytes;
-    if (done.end > done.met)
-      player.sends.push_back({done.met, done.end, done.action->bytes});
-  }
-
-  Simulation finish(const SimEngine &engine) {
-    double begin = 0;
-    for (auto [p, player] : llvm::enumerate(players)) {
-      if (player.inClass == 0)
-        begin += player.share * engine.beginOf(p);
-      result.stepSeconds =
-          std::max(result.stepSeconds, engine.stepSecondsOf(p));
-    }
-    for (Player &player : players)
-      result.networkPeak = std::max(result.networkPeak,
-                                    peakOf(player.sends, result.stepSeconds));
-    llvm::erase_if(result.spans,
-                   [](const SimSpan &span) { return span.end <= span.begin; });
-    for (SimSpan &span : result.spans)
-      for (double *time : {&span.begin, &span.met, &span.end})
-        *time -= begin;
-    return std::move(result);
-  }
-
-private:
-  static constexpr size_t kNone = SIZE_MAX;
-
-  struct Player {
-    size_t inClass;
-    /// Of the ranks of its class.
-    double share;
-    std::vector<Send> sends = {};
-  };
-
-  /// What skipped trips send is spread evenly over them.
-  void addSkippedSends(Player &player, const SimEngine::Done &done) const {
-    const SimClass &program = classes[player.inClass];
-    const SimLoop &loop = program.loops[done.place - program.step.size()];
-    double bytes = 0;
-    for (size_t i = loop.begin; i < loop.end; ++i)
-      bytes += double(loop.skipped) * program.step[i].bytes;
-    if (bytes > 0 && done.end > done.begin)
-      player.sends.push_back({done.begin, done.end, bytes});
-  }
-
-  SimSpan &spanOf(size_t c, const SimEngine::Done &done) {
-    size_t &place = places[c][done.place];
-    if (place != kNone)
-      return result.spans[place];
-    place = result.spans.size();
-    SimSpan &span = result.spans.emplace_back();
-    span.inClass = c;
-    span.action = done.place;
-    if (!done.action) {
-      size_t loop = done.place - classes[c].step.size();
-      span.name =
-          std::to_string(classes[c].loops[loop].skipped) + " more micro-steps";
-      span.layer = "(accumulation)";
-      span.times = 0;
-      return span;
-    }
-    const SimAction &action = classes[c].step[done.place];
-    span.lane = action.kind == SimAction::Kind::wait ? SimSpan::Lane::wait
-                : action.stream == SimStream::comm   ? SimSpan::Lane::comm
-                                                     : SimSpan::Lane::compute;
-    span.name = action.name;
-    span.layer = action.layer;
-    span.section = action.section;
-    span.times = classes[c].timesOf(done.place);
-    return span;
-  }
-
-  const std::vector<SimClass> &classes;
-  std::vector<SimClass> cohorts;
-  std::vector<Player> players;
-  /// By class and action, where its span is.
-  std::vector<std::vector<size_t>> places;
-  Simulation result;
-};
-
-} // namespace
 
 double Simulation::totalSeconds() const {
   double sum = 0;
@@ -217,7 +61,7 @@ std::vector<SimLayer> Simulation::layersOf(size_t inClass) const {
     if (isNew)
       layers.push_back({span->layer, span->section});
     SimLayer &layer = layers[it->second];
-    double seconds = totalOf(*span);
+    double seconds = span->total();
     if (span->lane == SimSpan::Lane::wait) {
       layer.waited += seconds;
     } else if (isCall(*span)) {
@@ -248,8 +92,10 @@ Simulation simulate(const std::vector<SimClass> &classes) {
   SimEngine::Options options;
   options.period = mean.period();
   options.measured += std::min(options.period - 1, kSpreading);
-  // A long loop fills the pipeline within its own step.
-  if (llvm::any_of(classes, [](const SimClass &c) { return !c.loops.empty(); }))
+  // Many micro-batches fill the streams within their own step.
+  if (llvm::any_of(classes, [](const SimClass &c) {
+        return !c.loops.empty() || !c.order.empty();
+      }))
     --options.measured;
   options.steps = options.measured + options.period + 1;
   options.onDone = onDone;
@@ -261,20 +107,20 @@ Simulation simulate(const std::vector<SimClass> &classes) {
   result.utilisation.resize(classes.size());
   for (const SimSpan &span : result.spans)
     if (span.lane == SimSpan::Lane::compute && result.stepSeconds > 0)
-      result.utilisation[span.inClass] += totalOf(span) / result.stepSeconds;
+      result.utilisation[span.inClass] += span.total() / result.stepSeconds;
+  llvm::StringMap<size_t> rows;
   for (const SimSpan &span : result.spans) {
     if (span.inClass != 0 || !isCall(span))
       continue;
-    auto it = llvm::find_if(result.calls, [&](const SimCall &call) {
-      return call.name == span.name;
-    });
-    if (it == result.calls.end())
-      it = result.calls.insert(it, {span.name, 0, 0, 0, 0, span.layer, 0});
-    it->calls += span.times;
-    it->bytes += double(span.times) * span.bytes;
-    it->total += totalOf(span);
-    it->met += double(span.times) * (span.end - span.met);
-    it->exposed += double(span.times) * span.exposed;
+    auto [row, isNew] = rows.try_emplace(span.name, result.calls.size());
+    if (isNew)
+      result.calls.push_back({span.name, 0, 0, 0, 0, span.layer, 0});
+    SimCall &call = result.calls[row->second];
+    call.calls += span.times;
+    call.bytes += double(span.times) * span.bytes;
+    call.total += span.total();
+    call.met += double(span.times) * (span.end - span.met);
+    call.exposed += double(span.times) * span.exposed;
   }
   return result;
 }
@@ -306,7 +152,9 @@ std::string traceOf(const std::vector<SimClass> &classes,
         for (size_t lane = 0; lane < 3; ++lane)
           name("thread_name", i, lane, kLanes[lane]);
       }
-      for (const SimSpan &span : simulation.spans)
+      auto isDrawn = [](const SimSpan &span) { return !span.isMean; };
+      for (const SimSpan &span :
+           llvm::make_filter_range(simulation.spans, isDrawn))
         json.object([&] {
           json.attribute("ph", "X");
           json.attribute("name", span.name);

@@ -12,6 +12,8 @@
 //   launch   occupies its stream for its seconds
 //   call     begins on its stream when that is free; what is communicated
 //            begins when all classes have begun it and ends for all at once
+//   transfer begins on the comm stream; each of its messages moves when both
+//            ends have begun it, and the transfer ends with the last
 //   record   notes when its stream has come there
 //   wait     holds its stream until the event, of this run or of the previous
 //
@@ -19,7 +21,8 @@
 // what is still on its way on the comm stream goes on. Where steps differ, in
 // who mixes with whom or by jitter, they repeat after a period, and the result
 // is the mean step of one period. Of a long loop only the first trips are
-// simulated, and the others are extrapolated (SteadyState.cpp).
+// simulated, and the others are extrapolated (SteadyState.cpp). A pipeline is
+// simulated micro-batch by micro-batch, but lists each fragment only once.
 //
 // Seconds of launches and calls are those of a machine that does nothing else.
 // What goes on at the same time slows each other down. Everything that runs is
@@ -34,7 +37,8 @@
 //   memory   Where the other cores of a machine are busy, a launch takes its
 //            crowded seconds, in proportion to how many are.
 //   links    A call asks its links for its wire seconds / its seconds; calls
-//            of other communicators on the same node share alike.
+//            of other communicators on the same node share alike. Links are
+//            full duplex, and a message takes one direction at each end.
 //
 // Max-min fairness: Bertsekas and Gallager, "Data Networks", 1992, 6.5.2.
 //
@@ -55,8 +59,24 @@ enum class SimStream { compute, comm };
 /// Which of a node's links a call takes.
 enum class SimLink { none, inside, between };
 
+/// The direction in which a call uses its link. Collectives use both.
+enum class SimDirection : uint8_t { both, send, receive };
+
+/// What a call carries.
+enum class SimTraffic : uint8_t {
+  other,
+  /// Values of layers that are split over ranks.
+  activations,
+  gradients,
+  /// Parameters that are gathered from shards or fetched from servers.
+  parameters,
+  gossip,
+  /// Messages between stages.
+  stages
+};
+
 struct SimAction {
-  enum class Kind { launch, call, record, wait };
+  enum class Kind { launch, call, record, wait, transfer };
 
   Kind kind = Kind::launch;
   SimStream stream = SimStream::compute;
@@ -89,6 +109,7 @@ struct SimAction {
   /// "forward", "loss", "backward" or "update".
   std::string name, layer, section;
   /// Of a call its place in the class's list of calls; -1 for the runtime's.
+  /// For a message it is the place in `SimClass::messages`.
   int64_t index = -1;
   /// What `seconds` rests on.
   Basis basis = Basis::preset;
@@ -99,6 +120,14 @@ struct SimAction {
   /// the steps with step % every == phase. In the others it is this one.
   std::vector<SimAction> rounds = {};
   int every = 1, phase = 0;
+
+  /// The messages of a transfer. Each is a call with a direction, and has its
+  /// communicator in common with the other end.
+  std::vector<SimAction> messages = {};
+  SimDirection direction = SimDirection::both;
+  SimTraffic traffic = SimTraffic::other;
+  /// The kind of a collective, such as "all_reduce".
+  llvm::StringRef collective = {};
 
   /// Steps count from 0.
   const SimAction &inStep(int step) const {
@@ -123,6 +152,37 @@ struct SimLoop {
   /// The number of further trips. Classes that share a collective in the loop
   /// must agree on it.
   int64_t skipped = 0;
+};
+
+/// One call of a fragment in a pipeline.
+struct SimFragment {
+  size_t inClass = 0;
+  int64_t pipeRank = 0;
+  /// "prologue", "forward", "backward", "weights" or "update".
+  llvm::StringRef kind;
+  /// The micro-batch is -1 for a prologue and an update.
+  int64_t stage = 0, microBatch = -1;
+  /// It begins when the transfers that it awaits have ended.
+  double begin = 0, end = 0;
+};
+
+/// One end of a message between pipeline ranks.
+struct SimMessage {
+  size_t inClass = 0;
+  int64_t pipeRank = 0, peerPipeRank = 0;
+  bool isSend = false;
+  int64_t channel = 0, microBatch = 0;
+  /// The bytes of one rank.
+  double bytes = 0;
+  /// The time in which the bytes move.
+  double begin = 0, end = 0;
+};
+
+/// The actions [begin, end) of a step. Two pieces are equal or disjoint.
+struct SimPiece {
+  size_t begin = 0, end = 0;
+  /// The entry of `SimClass::fragments` that it belongs to, or -1.
+  int64_t fragment = -1;
 };
 
 struct SimClass {
@@ -168,17 +228,26 @@ struct SimClass {
   /// do. They are played in its place, and its results are their mean.
   std::vector<SimClass> cohorts = {};
 
+  /// The order in which a pipeline issues the actions of `step`, with
+  /// repetitions. A wait is then for the latest record of its event. If this is
+  /// empty, each action is issued once, in turn.
+  std::vector<SimPiece> order = {};
+  /// The calls and messages of a pipeline in the order of issue, without times.
+  std::vector<SimFragment> fragments = {};
+  std::vector<SimMessage> messages = {};
+  int64_t pipeRank = 0;
+  /// Whether it shares no port with other classes, on the link inside nodes and
+  /// on the link between them.
+  bool ownsInsidePort = false, ownsBetweenPort = false;
+  bool isServer = false;
+
   double paceOf(int number) const {
     return pace.empty() ? 1 : pace[size_t(number) % pace.size()];
   }
-  /// How often an action runs in a step.
-  int64_t timesOf(size_t action) const {
-    for (const SimLoop &loop : loops)
-      if (action >= loop.begin && action < loop.end)
-        return 1 + loop.skipped;
-    return 1;
-  }
 };
+
+/// Returns the first class of each pipeline rank; just 0 without stages.
+std::vector<size_t> leadingClassesOf(const std::vector<SimClass> &classes);
 
 /// Something that took time, of the mean step.
 struct SimSpan {
@@ -199,6 +268,21 @@ struct SimSpan {
   int64_t times = 1;
   /// Its seconds in which the compute stream only waited.
   double exposed = 0;
+  /// Whether it is the mean of the `times` runs of an action in a pipeline, and
+  /// so has no place in a timeline. Spans with `times` 0 cover these runs.
+  bool isMean = false;
+  /// For a transfer, `end - met` is the time in which a message moved, and only
+  /// that can be exposed. The rest is spent waiting for other stages.
+  bool isTransfer = false;
+
+  /// The seconds of all its runs.
+  double total() const {
+    return double(times) * (end - (isTransfer ? met : begin));
+  }
+  /// The seconds in which bytes moved while the compute stream only waited.
+  double exposedMoving() const {
+    return double(times) * (exposed < end - met ? exposed : end - met);
+  }
 };
 
 /// The calls of one purpose.
@@ -235,6 +319,10 @@ struct Simulation {
   /// Of the first class, in the order of their first begin.
   std::vector<SimCall> calls;
   std::vector<SimSpan> spans;
+  /// The calls and messages of a pipeline, class by class in the order of
+  /// issue. Calls that take no time are left out.
+  std::vector<SimFragment> fragments;
+  std::vector<SimMessage> messages;
   /// Bytes per second that a rank sends at most in a tenth of a step.
   double networkPeak = 0;
   /// Bytes that the mixes of all ranks send to other nodes in a step.

@@ -97,11 +97,14 @@ void SimEngine::pause(size_t c, const LoopGroup &group) {
     player.queues[stream].isPaused = true;
     delay(flowOf(c, stream));
     // The first member of a collective delays it for all.
-    if (size_t call = player.calls[stream];
-        isUnderWay(call) && flows[flowOfCall(call)].updated <= now) {
-      calls[call].met += seconds;
-      delay(flowOfCall(call));
-    }
+    for (size_t call : player.calls)
+      if (isUnderWay(call) && flows[flowOfCall(call)].updated <= now &&
+          llvm::any_of(calls[call].members, [&](const Member &member) {
+            return member.inClass == c && member.stream == stream;
+          })) {
+        calls[call].met += seconds;
+        delay(flowOfCall(call));
+      }
   }
   player.pauseSeconds = seconds;
   start(flowOf(c, skipFlow), seconds);

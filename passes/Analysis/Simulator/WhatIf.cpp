@@ -116,6 +116,7 @@ std::vector<SimClass> withMore(std::vector<SimClass> classes, Resource resource,
     for (SimAction &action : program.step) {
       hasten(action);
       llvm::for_each(action.rounds, hasten);
+      llvm::for_each(action.messages, hasten);
     }
   }
   return classes;

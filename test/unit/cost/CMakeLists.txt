@@ -11,6 +11,7 @@ if(TARGET PartitaCost)
     MeasuredMachineTest.cpp
     MemoryCurveTest.cpp
     OffersTest.cpp
+    PipelineTest.cpp
     SimulatorTest.cpp
     WhatIfTest.cpp
     LINK PartitaCalibration PartitaSimulator)
