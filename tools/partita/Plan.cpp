@@ -11,6 +11,7 @@
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/LayerSplits.h"
 #include "tools/lib/Sweep/OtherMachines.h"
+#include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -59,7 +60,7 @@ int PlanCommand::search() {
     return fail("one rank has nothing to split; expected --ranks N, --grid, or "
                 "a --machine with several devices");
   PipelineOptions searched = pipeline;
-  searched.weighsGossip = weighsGossip;
+  searched.weighsGossip = searched.weighsStages = weighsGossip;
   found = searchPlan(*trained, searched);
   if (!found && isReserved)
     llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
@@ -163,6 +164,13 @@ int runPlan(const Words &words) {
     return kFailure;
 
   sweep::StepSimulator simulator(line.context, line.operands[0]);
+  // Only the program tells the cause, so a plan that waits is scheduled again.
+  if (!line.machines.empty() && sweep::mayWaitMostly(chosen))
+    if (ModuleOp module =
+            simulator.schedule(sweep::withPlan(line.options, found)))
+      sweep::warnOfWaiting(
+          llvm::errs(), sweep::describeWaiting(module, *found.machine,
+                                               line.options.pipeline.jitter));
   answerWhatIfs(whatIfs, line.options, *line.trained, found, simulator);
   for (const sweep::WhatIf &whatIf : whatIfs)
     printWhatIf(out, whatIf, chosen.seconds());

@@ -27,6 +27,10 @@ std::vector<size_t> launchesOf(const cost::SimClass &program,
           program.step[i].stream == stream)
         launches.push_back(i);
   };
+  for (const cost::SimPiece &piece : program.order)
+    add(piece.begin, piece.end);
+  if (!program.order.empty())
+    return launches;
   size_t done = 0;
   for (const cost::SimLoop &loop : program.loops) {
     add(std::exchange(done, loop.end), loop.end);

@@ -101,13 +101,16 @@ public:
   Comparer(ModuleOp module, const std::vector<SimClass> &classes,
            const Simulation &simulation, const Trace &trace, std::string &error)
       : ranks(module), peers(module), classes(classes), simulation(simulation),
-        trace(trace), error(error), rowOf(classes.size()) {
+        trace(trace), error(error), rowOf(classes.size()),
+        transfers(classes.size()) {
     for (auto [c, program] : llvm::enumerate(classes)) {
       rowOf[c].resize(program.step.size(), kNone);
       for (auto [i, action] : llvm::enumerate(program.step))
         if (action.kind == SimAction::Kind::call)
           actionOfCall[{c, action.index, action.index < 0 ? action.name : ""}] =
               i;
+        else if (action.kind == SimAction::Kind::transfer)
+          transfers[c].push_back(i);
     }
   }
 
@@ -147,7 +150,7 @@ private:
     row.layer = acts.layer;
     row.section = acts.section;
     row.isOnComm = acts.stream == SimStream::comm;
-    if (acts.kind == SimAction::Kind::call)
+    if (acts.kind != SimAction::Kind::launch)
       row.call = acts.name;
     auto [it, isNew] =
         places.insert({{row.call, row.layer,
@@ -266,10 +269,11 @@ private:
     double share = 1 / double(trace.ranks);
     // When the last rank has begun, by group and how manieth call of it.
     std::map<std::pair<std::string, int64_t>, double> met;
+    // A transfer has a key for each message, and moves from the first on.
     struct Call {
       const TraceSpan *span;
       size_t row;
-      std::pair<std::string, int64_t> key;
+      SmallVector<std::pair<std::string, int64_t>, 1> keys;
     };
     std::vector<Call> calls;
     for (int64_t rank = 0; rank < trace.ranks; ++rank) {
@@ -286,6 +290,24 @@ private:
       MutableArrayRef<spmd::CommunicateOp> ops = ranks.callsOf(c);
       for (const TraceSpan *call :
            trace.select(rank, step, TraceSpan::Kind::call)) {
+        if (call->call < 0 && StringRef(call->name).starts_with("transfer")) {
+          auto number = size_t(counts["transfer"]++);
+          if (number >= transfers[c].size()) {
+            reason = "rank " + std::to_string(rank) + " has more than the " +
+                     std::to_string(transfers[c].size()) +
+                     " transfers of a step";
+            return false;
+          }
+          size_t action = transfers[c][number];
+          calls.push_back({call, rowOf[c][action], {}});
+          for (const SimAction &end : classes[c].step[action].messages) {
+            const SimMessage &message = classes[c].messages[size_t(end.index)];
+            calls.back().keys.emplace_back("channel " +
+                                               std::to_string(message.channel),
+                                           message.microBatch);
+          }
+          continue;
+        }
         if (call->call >= int64_t(ops.size())) {
           reason = "rank " + std::to_string(rank) + " has a collective " +
                    std::to_string(call->call) + " '" + call->name +
@@ -299,15 +321,17 @@ private:
                                                 std::max<int64_t>(step - 1, 0));
         auto it = actionOfCall.find({c, number, number < 0 ? call->name : ""});
         size_t row = it == actionOfCall.end() ? kNone : rowOf[c][it->second];
-        calls.push_back({call, row, {group, counts[group]++}});
-        double &last = met[calls.back().key];
-        last = std::max(last, call->begin);
+        calls.push_back({call, row, {{group, counts[group]++}}});
       }
     }
     for (const Call &call : calls)
+      for (const auto &key : call.keys)
+        met[key] = std::max(met[key], call.span->begin);
+    for (const Call &call : calls)
       if (size_t at = call.row; at != kNone) {
-        double from =
-            std::clamp(met[call.key], call.span->begin, call.span->end);
+        double from = call.span->end;
+        for (const auto &key : call.keys)
+          from = std::min(from, met[key]);
         sums.seconds[at] += share * (call.span->end - from);
         sums.waits[at] += share * (from - call.span->begin);
       }
@@ -413,6 +437,8 @@ private:
   std::map<std::tuple<size_t, int64_t, std::string>, size_t> actionOfCall;
   /// By class and action.
   std::vector<std::vector<size_t>> rowOf;
+  /// By class, the actions that are transfers, in the order of issue.
+  std::vector<std::vector<size_t>> transfers;
 };
 
 } // namespace

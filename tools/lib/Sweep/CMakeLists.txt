@@ -3,11 +3,15 @@ partita_add_library(PartitaSweep
   DeviceReport.cpp
   DeviceUse.cpp
   OtherMachines.cpp
+  PipelineReport.cpp
+  PipelineUse.cpp
   PlanDiff.cpp
   PlanReport.cpp
+  StageReport.cpp
   StepReport.cpp
   StepSimulator.cpp
   Sweep.cpp
   SweepKeys.cpp
   SweepReport.cpp
+  WaitingAdvice.cpp
   LINK PartitaFrontend PartitaReport PartitaSimulator)

@@ -106,8 +106,11 @@ static Facts deviceFacts(const DeviceUse &use) {
 }
 
 void printDevices(const Printer &out, const DeviceUse &use) {
-  out.line("device groups, simulated: shares of the group, the rest per rank");
-  out.table(loadTable(use));
+  if (use.hasShares) {
+    out.line(
+        "device groups, simulated: shares of the group, the rest per rank");
+    out.table(loadTable(use));
+  }
   for (const Fact &fact : deviceFacts(use).facts)
     out.line(fact.name + ": " + fact.value);
   if (use.allocations.empty())
@@ -117,7 +120,9 @@ void printDevices(const Printer &out, const DeviceUse &use) {
 }
 
 Section deviceSection(const DeviceUse &use) {
-  Section section{"Devices", "", {deviceFacts(use), loadTable(use)}};
+  Section section{"Devices", "", {deviceFacts(use)}};
+  if (use.hasShares)
+    section.parts.emplace_back(loadTable(use));
   if (use.allocations.empty())
     return section;
   Bars bars{"Allocations",
@@ -154,24 +159,32 @@ std::string describeBuckets(const cost::MemoryUse &memory) {
   return llvm::join(kinds, ", ");
 }
 
-Bars memoryBars(const DeviceUse &use) {
+Bars memoryBars(const DeviceUse &use, const PipelineUse &pipeline) {
   Bars bars{"Memory by purpose",
-            "The largest arena of each device group. Gather buffers and "
-            "unreduced gradients are temporary, and shown at their largest.",
+            formatv("The largest arena of each {0}. Gather buffers and "
+                    "unreduced gradients are temporary, and shown at their "
+                    "largest.",
+                    pipeline.hasStages() ? "pipeline rank" : "device group"),
             Origin::planned,
             {"memory", Unit::bytes},
             {"parameters", "gradients", "optimizer state", "gather buffers",
              "unreduced gradients", "activations and others"}};
-  for (auto [group, memory] : llvm::zip(use.groups, use.memory)) {
+  auto add = [&](const std::string &label, const cost::MemoryUse &memory,
+                 double capacity) {
     double temporary = memory.arena - memory.state();
     // The two kinds of buckets may take turns in the same bytes.
     double unreduced = std::min(memory.unreduced, temporary - memory.gathered);
     bars.bars.push_back(
-        {group.device,
+        {label,
          {memory.parameters, memory.gradients, memory.optimizer,
           memory.gathered, unreduced, temporary - memory.gathered - unreduced},
-         "of " + formatBytes(group.capacity)});
-  }
+         "of " + formatBytes(capacity)});
+  };
+  for (auto [number, own] : llvm::enumerate(pipeline.pipeRanks))
+    add(formatv("{0}: {1}", number, own.devices), own.memory, own.capacity);
+  if (!pipeline.hasStages())
+    for (auto [group, memory] : llvm::zip(use.groups, use.memory))
+      add(group.device, memory, group.capacity);
   return bars;
 }
 

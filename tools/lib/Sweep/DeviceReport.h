@@ -10,6 +10,7 @@
 
 #include "tools/lib/Report/Printer.h"
 #include "tools/lib/Sweep/DeviceUse.h"
+#include "tools/lib/Sweep/PipelineUse.h"
 
 namespace partita::sweep {
 
@@ -21,8 +22,8 @@ report::Section deviceSection(const DeviceUse &use);
 std::string describeState(const cost::MemoryUse &memory);
 /// The same of the temporary buckets of ZeRO; "" if there are none.
 std::string describeBuckets(const cost::MemoryUse &memory);
-/// The arena of each group by purpose.
-report::Bars memoryBars(const DeviceUse &use);
+/// The arena of each pipeline rank, or else of each group, by purpose.
+report::Bars memoryBars(const DeviceUse &use, const PipelineUse &pipeline);
 
 } // namespace partita::sweep
 

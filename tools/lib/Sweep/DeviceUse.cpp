@@ -82,7 +82,8 @@ DeviceUse deviceUseOf(const planner::FoundPlan &found) {
 static std::vector<std::pair<int64_t, int64_t>>
 batchesOf(spmd::ClassOp classOp) {
   func::FuncOp step = classOp.getFunction(spmd::Phase::step);
-  if (!step)
+  // All pipeline ranks work on the same samples.
+  if (!step || dist::PipelineAttr::of(step))
     return {};
   // An input is declared for `forward`, and then again for `last forward`.
   SmallVector<int64_t, 2> rows;
@@ -118,6 +119,7 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
   use.savings.microBatch.clear();
   if (auto planned = dist::MicroStepsAttr::of(module))
     use.savings.microBatch = planned.getSizes().asArrayRef();
+  use.hasShares = !dist::PipelineAttr::of(module);
   std::vector<int64_t> devices =
       cost::devicesOfRanks(cost::ranksOf(module), cost::devicesOf(module));
   std::vector<double> idle(devices.size(), 0);

@@ -33,6 +33,8 @@ struct Allocation {
 
 struct DeviceUse {
   std::vector<planner::GroupLoad> groups;
+  /// False if the groups divide the layers among them, and not the batch.
+  bool hasShares = true;
   /// Of each group's largest arena; empty without a scheduled program.
   std::vector<cost::MemoryUse> memory;
   dist::PlanSettings savings;

@@ -7,6 +7,7 @@
 
 #include "tools/lib/Sweep/StepReport.h"
 #include "tools/lib/Sweep/DeviceReport.h"
+#include "tools/lib/Sweep/PipelineReport.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -50,7 +51,7 @@ std::string throughputChange(const StepResult &step, const Variant &other) {
 }
 
 double hiddenPercent(double total, double exposed) {
-  return total > 0 ? 100 * (1 - exposed / total) : 100;
+  return total > 0 ? 100 * std::max(0.0, 1 - exposed / total) : 100;
 }
 
 Facts resultsOf(const Step &step, int64_t samples) {
@@ -59,6 +60,8 @@ Facts resultsOf(const Step &step, int64_t samples) {
             formatv("{0:F3} ms simulated, {1:F1} samples/s on {2} ranks",
                     1e3 * step.seconds, step.samplesPerSecond(), step.ranks));
   facts.add("plan", step.search.empty() ? step.grid : step.search);
+  if (step.pipeline.hasStages())
+    facts.add("pipeline", describePipeline(step.pipeline), Origin::simulated);
   for (const std::string &line : step.accumulation)
     facts.add("accumulation", line);
   if (!step.gossip.empty())
@@ -69,10 +72,11 @@ Facts resultsOf(const Step &step, int64_t samples) {
               Origin::given);
   for (auto [program, share] :
        llvm::zip(step.classes, step.simulation.utilisation))
-    facts.add("class " + program.name,
-              formatv("{0} of {1} ranks, computes {2:F1} % of the step",
-                      program.ranks, step.ranks, 100 * share),
-              Origin::simulated);
+    if (!step.pipeline.hasStages())
+      facts.add("class " + program.name,
+                formatv("{0} of {1} ranks, computes {2:F1} % of the step",
+                        program.ranks, step.ranks, 100 * share),
+                Origin::simulated);
   if (!step.simulation.calls.empty())
     facts.add(
         "overlap efficiency",
@@ -125,7 +129,10 @@ std::map<std::string, LayerSums> layerSums(const Step &step) {
       name = name.rsplit(" + ").first;
     return sums[name.str()].of;
   };
-  for (const cost::SimLayer &layer : step.simulation.layersOf(0)) {
+  std::vector<cost::SimLayer> layers;
+  for (size_t leader : cost::leadingClassesOf(step.classes))
+    llvm::append_range(layers, step.simulation.layersOf(leader));
+  for (const cost::SimLayer &layer : layers) {
     auto &sum = sumsOf(layer.layer);
     bool isForward = layer.section == "forward" || layer.section == "loss";
     sum[isForward ? LayerSums::forward : LayerSums::backward] +=
@@ -144,8 +151,10 @@ std::map<std::string, LayerSums> layerSums(const Step &step) {
 }
 
 Table layerCosts(const Step &step) {
-  Table table{"Layers", "Times of one rank of class " +
-                            step.classes.front().name +
+  Table table{"Layers", "Times of one rank of " +
+                            (step.pipeline.hasStages()
+                                 ? "each pipeline rank"
+                                 : "class " + step.classes.front().name) +
                             ". A fused kernel counts for its first layer; "
                             "gradient buckets are listed at the end."};
   table.columns = {
@@ -234,11 +243,11 @@ Timeline timelineOf(const Step &step) {
       timeline.lanes.push_back({group, lane});
   }
   for (const cost::SimSpan &span : step.simulation.spans) {
-    if (span.inClass >= shown)
+    if (span.inClass >= shown || span.isMean)
       continue;
     Span drawn;
     drawn.lane = 3 * span.inClass + size_t(span.lane);
-    drawn.begin = span.begin;
+    drawn.begin = span.isTransfer ? span.met : span.begin;
     drawn.end = span.end;
     auto section = llvm::find(timeline.categories, span.section);
     drawn.category = section == timeline.categories.end()
@@ -246,7 +255,7 @@ Timeline timelineOf(const Step &step) {
                          : size_t(section - timeline.categories.begin());
     if (span.lane == cost::SimSpan::Lane::wait)
       drawn.category = 5;
-    else if (span.bytes > 0)
+    else if (span.bytes > 0 || span.isTransfer)
       drawn.category = 4;
     bool isLaunch = span.bytes <= 0 && !span.layer.empty() &&
                     span.lane != cost::SimSpan::Lane::wait;
@@ -311,7 +320,7 @@ Section memorySection(const Step &step) {
   return {"Memory",
           "Buffers are allocated at compile time, so sizes are exact; times "
           "are simulated.",
-          {memoryBars(step.devices), steps, table}};
+          {memoryBars(step.devices, step.pipeline), steps, table}};
 }
 
 } // namespace
@@ -319,6 +328,8 @@ Section memorySection(const Step &step) {
 void printStep(const Printer &out, const Step &step, int64_t samples) {
   for (const Fact &fact : resultsOf(step, samples).facts)
     out.fact(fact);
+  if (step.pipeline.hasStages())
+    printPipeline(out, step);
   if (step.devices.isNotable())
     printDevices(out, step.devices);
   if (step.simulation.calls.empty())
@@ -349,6 +360,8 @@ void printVariants(const Printer &out, const StepResult &step,
 Facts factsOf(const Step &step, int64_t samples) {
   const cost::Machine &machine = step.machine;
   Facts facts = resultsOf(step, samples);
+  if (!step.warning.empty())
+    facts.add("warning", step.warning, Origin::simulated);
   facts.add("global batch", std::to_string(step.batch), Origin::given);
   if (samples > 0)
     facts.add("samples per epoch", std::to_string(samples), Origin::given);
@@ -387,6 +400,8 @@ Bars gainBars(const StepResult &step, llvm::ArrayRef<Variant> gains) {
 }
 
 void addDetails(Report &page, const Step &step) {
+  if (step.pipeline.hasStages())
+    page.sections.push_back(pipelineSection(step));
   page.sections.push_back({"Timeline", "", {timelineOf(step)}});
   if (!step.simulation.calls.empty())
     page.sections.back().parts.emplace_back(collectiveTable(step));

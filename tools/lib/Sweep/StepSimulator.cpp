@@ -20,6 +20,7 @@
 #include "passes/Plan/PlanWriter.h"
 #include "passes/Plan/SyncText.h"
 #include "runtime/text/Quantity.h"
+#include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
@@ -46,9 +47,14 @@ auto stopwatch(StepSimulator::Timing &timing) {
 std::string gridText(ModuleOp module) {
   std::string text;
   if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
-    for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
+    for (auto [i, axis, size] :
+         llvm::enumerate(grid.getAxes(), grid.getSizes())) {
       text += (text.empty() ? "" : ", ") + axis.getValue().str() + " = " +
               std::to_string(size);
+      if (grid.isRagged() && !grid.getOn()[i].empty())
+        text += formatv(" on [{0:$[, ]}]",
+                        llvm::iterator_range(grid.getOn()[i].asArrayRef()));
+    }
   if (int64_t servers = dist::serversOf(module))
     text += ", " + std::to_string(servers) + " servers";
   return text;
@@ -168,9 +174,8 @@ std::string machineKey(const cost::Machine &machine) {
 
 std::string describePlan(const planner::FoundPlan &found) {
   const planner::Candidate &chosen = found.result.chosen;
-  std::string text =
-      formatv("{0:F3} ms per step simulated on {1}", 1e3 * chosen.seconds(),
-              chosen.grid->shape().text());
+  std::string text = formatv("{0:F3} ms per step simulated on {1}",
+                             1e3 * chosen.seconds(), chosen.gridText());
   const planner::Candidate *baseline = found.result.dataParallel();
   if (chosen.name == "data parallel")
     text += ", data parallel";
@@ -196,18 +201,21 @@ const Variant *StepResult::bottleneck() const {
 StepSimulator::Keys StepSimulator::keysOf(const ModelOptions &options) {
   const PipelineOptions &pipeline = options.pipeline;
   std::string machine = machineKey(*pipeline.machine);
-  // Without a search, planning only asks for enough devices and memory.
+  // Without a search or stages, which are cut by the speed of the devices,
+  // planning only asks for enough devices and memory.
+  bool needsSpeeds =
+      planner::wantsSearch(pipeline) || pipeline.merged().pipeline.hasStages();
   std::string room = std::to_string(pipeline.machine->devices());
   for (const cost::DeviceGroup &group : pipeline.machine->groups)
     room += " " + std::to_string(group.kind.memory);
   std::string plan =
-      formatv("{0};{1};{2};{3};{4};{5}", pipeline.grid, pipeline.ranks,
+      formatv("{0};{1};{2};{3};{4};{5};{6}", pipeline.grid, pipeline.ranks,
               llvm::join(llvm::map_range(pipeline.splits,
                                          std::mem_fn(&plan::SplitRule::text)),
                          " "),
               pipeline.planFile,
               pipeline.decisions ? plan::planAsJson(*pipeline.decisions) : "",
-              planner::wantsSearch(pipeline) ? machine : room);
+              needsSpeeds ? machine : room, pipeline.pipeline.stages);
   return {std::to_string(options.import.batch), plan, machine};
 }
 
@@ -272,8 +280,7 @@ OwningOpRef<ModuleOp> StepSimulator::build(StageKind kind,
   return nullptr;
 }
 
-Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
-  Step step;
+ModuleOp StepSimulator::compile(const ModelOptions &options, Step &step) {
   step.machine = *options.pipeline.machine;
   step.hourPrice = step.machine.price();
   step.batch = options.import.batch;
@@ -289,16 +296,22 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
     if (!stages[kind].module) {
       step.reason = stages[kind].reason;
       step.errors = stages[kind].errors;
-      return step;
+      return nullptr;
     }
     // Without --batch it is the file's, also if a later stage fails.
     if (auto batch = stages[kind].module.get()->getAttrOfType<IntegerAttr>(
             "partita.batch"))
       step.batch = batch.getInt();
   }
+  return *stages.back().module;
+}
 
+Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
+  Step step;
+  ModuleOp module = compile(options, step);
+  if (!module)
+    return step;
   auto watch = stopwatch(timings["simulate"]);
-  ModuleOp module = *stages.back().module;
   step.ranks = cost::ranksOf(module);
   step.grid = gridText(module);
   step.search = search;
@@ -328,6 +341,7 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
   step.exposed = simulation.exposedSeconds();
   step.networkPeak = simulation.networkPeak;
   step.gossip = describeGossip(module, step.machine, simulation);
+  step.pipeline = pipelineUseOf(module, step.machine, step.classes, simulation);
   for (cost::Resource resource : cost::resourcesOf(step.machine)) {
     cost::Machine better = cost::withMore(step.machine, resource, 2);
     cost::Simulation other = cost::simulate(cost::withMore(
@@ -341,6 +355,8 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
       cost::memoryCurveOf(module, step.classes, simulation, step.largestClass);
   step.devices = deviceUseOf(module, step.machine, step.classes, simulation);
   step.devices.explainBy(searched);
+  step.warning =
+      describeWaiting(module, step.machine, step.classes, simulation);
   return step;
 }
 

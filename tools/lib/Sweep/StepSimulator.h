@@ -18,6 +18,7 @@
 #include "passes/Analysis/Simulator/Simulator.h"
 #include "tools/lib/Frontend/Model.h"
 #include "tools/lib/Sweep/DeviceUse.h"
+#include "tools/lib/Sweep/PipelineUse.h"
 #include "llvm/ADT/MapVector.h"
 #include <array>
 
@@ -68,6 +69,7 @@ struct StepResult {
   /// The same of gossip.
   std::string gossip;
   double jitter = 0;
+  PipelineUse pipeline;
 
   bool fits() const { return reason.empty(); }
   double samplesPerSecond() const { return double(batch) / seconds; }
@@ -94,6 +96,8 @@ struct Step : StepResult {
   /// The class with the largest arena, and its use of it.
   size_t largestClass = 0;
   cost::MemoryCurve memoryCurve;
+  /// Why the devices wait for most of the step, or "" (WaitingAdvice.h).
+  std::string warning;
 };
 
 class StepSimulator {
@@ -120,6 +124,13 @@ public:
     return run(options, /*withDetails=*/false);
   }
 
+  /// Returns the scheduled program without simulating it, or null if there is
+  /// none. It lives until the next query.
+  mlir::ModuleOp schedule(const ModelOptions &options) {
+    Step step;
+    return compile(options, step);
+  }
+
   /// Whether the last query failed on the model itself, whatever the machine.
   bool isHopeless() const { return stages.size() == 1; }
   const auto &getTimings() const { return timings; }
@@ -134,6 +145,7 @@ private:
     std::string reason, errors;
   };
 
+  mlir::ModuleOp compile(const ModelOptions &options, Step &step);
   Step run(const ModelOptions &options, bool withDetails);
   mlir::OwningOpRef<mlir::ModuleOp> build(StageKind kind, ModelOptions options);
   bool partition(mlir::ModuleOp module, PipelineOptions &options);

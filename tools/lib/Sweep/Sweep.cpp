@@ -68,7 +68,7 @@ std::string resolve(PipelineOptions &pipeline) {
   // Without a grid or a plan file every device trains, unless the search finds
   // it harmful.
   if (pipeline.ranks == 0 && pipeline.planFile.empty() &&
-      (grid.empty() || star != grid.npos)) {
+      pipeline.pipeline.widths.empty() && (grid.empty() || star != grid.npos)) {
     pipeline.ranks = workers;
     pipeline.ranksAreLimit = grid.empty();
   }
@@ -77,10 +77,14 @@ std::string resolve(PipelineOptions &pipeline) {
                                 /*ranks=*/0);
     if (!rest)
       return "grid " + grid + ": " + toString(rest.takeError());
-    if (pipeline.ranks == 0 || pipeline.ranks % rest->numRanks() != 0)
+    // The grid is that of one pipeline rank.
+    int64_t others = rest->numRanks();
+    if (pipeline.pipeline.hasStages())
+      others *= pipeline.pipeline.numPipeRanks();
+    if (pipeline.ranks == 0 || pipeline.ranks % others != 0)
       return formatv("grid {0}: {1} ranks are not a multiple of {2}", grid,
-                     pipeline.ranks, rest->numRanks());
-    grid.replace(star, 1, std::to_string(pipeline.ranks / rest->numRanks()));
+                     pipeline.ranks, others);
+    grid.replace(star, 1, std::to_string(pipeline.ranks / others));
   }
   return frontend::checkPlanOptions(pipeline);
 }
@@ -195,6 +199,7 @@ std::vector<Variant> simulateBaselines(StepSimulator &simulator,
   uniform.pipeline.ranks = 0;
   uniform.pipeline.splits.clear();
   uniform.pipeline.planFile.clear();
+  uniform.pipeline.pipeline = {};
   uniform.pipeline.search = planner::SearchMode::off;
   auto simulate = [&](const std::string &grid) {
     uniform.pipeline.grid = grid;

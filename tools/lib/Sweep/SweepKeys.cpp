@@ -172,6 +172,11 @@ std::string applyGrid(const SweepValue &value, ModelOptions &options) {
   return "";
 }
 
+std::string applyStages(const SweepValue &value, ModelOptions &options) {
+  std::string expected = options.pipeline.pipeline.setStages(value.text);
+  return expected.empty() ? "" : "--pipeline: expected " + expected;
+}
+
 } // namespace
 
 llvm::ArrayRef<SweepKey> sweepKeys() {
@@ -191,7 +196,9 @@ llvm::ArrayRef<SweepKey> sweepKeys() {
        Unit::bitsPerSecond, parseRate, applyLink<&cost::Machine::inside>},
       {"batch", "global batch size: 32,64", Unit::none, parseCount, applyBatch},
       {"grid", "grids, where * fills the machine: *:batch,2x*:paper",
-       std::nullopt, checkGrid, applyGrid}};
+       std::nullopt, checkGrid, applyGrid},
+      {"pipeline", "stages, where 1 means no pipeline: 1,2,4", Unit::none,
+       parseCount, applyStages}};
   return kKeys;
 }
 

@@ -91,6 +91,12 @@ std::vector<Metric> metricsOf(const StepResult &step, double samples) {
         std::pair("unreduced_gradient_bytes_planned", use.unreduced)})
     add(name, Format::csv, numberColumn("", Origin::planned),
         numberCell(bytes, Unit::bytes));
+  const PipelineUse &pipeline = step.pipeline;
+  add("stages_planned", Format::text, numberColumn("stages", Origin::planned),
+      numberCell(double(pipeline.stages)), pipeline.hasStages());
+  add("bubble_share_simulated", Format::text, numberColumn("bubbles %"),
+      {fixedCell(100 * pipeline.bubbles(), 1).text, pipeline.bubbles()},
+      pipeline.hasStages());
   return metrics;
 }
 
