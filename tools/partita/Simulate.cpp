@@ -8,6 +8,7 @@
 #include "ModelCommand.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "tools/lib/Sweep/Sweep.h"
+#include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -114,6 +115,7 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
     out.line("this plan and baselines, simulated");
     printVariants(out, step, plans);
   }
+  sweep::warnOfWaiting(llvm::errs(), step.warning);
   auto writeTrace = [&](auto &os) {
     os << traceOf(step.classes, step.simulation);
   };
