@@ -22,6 +22,12 @@ With --to-loss, DDP also trains with Adam on real data (Debian's
 dataset-fashion-mnist or perl-doc), and the others until they are at its lowest
 validation loss; under gossip with AccumAdam. Evaluation is not timed.
 
+With --pipeline, two hosts train a language model with AdamW instead. Partita
+profiles them and plans from that alone, and takes turns with PyTorch's FSDP and
+torch.distributed.pipelining, and with one rank. Then the second host is slowed
+down and profiled again. The defaults become --rate 100mbit --hosts 2 --batch 8
+--steps 1 --warm-up 1 --rounds 1 --straggler 3; FSDP does not warm up.
+
 Needs root, iproute2 and Open MPI. Everything is removed in the end, and what a
 killed run has left behind at the start of the next.
 """
@@ -37,6 +43,7 @@ import subprocess
 import sys
 
 import cluster_nets
+import cluster_pipeline
 import network
 import real_data
 
@@ -67,30 +74,45 @@ CONFIGURATIONS = [
 ]
 
 
+# The defaults of options, without and with --pipeline.
+DEFAULTS = {
+    "rate": (["1gbit", "100mbit"], ["100mbit"]), "straggler": (1, 3),
+    "hosts": (4, cluster_pipeline.HOSTS), "batch": (16, 8), "steps": (8, 1),
+    "warm_up": (2, 1), "rounds": (3, 1)}
+
+
 def add_options(parser):
+    parser.add_argument("--pipeline", nargs="?", metavar="MODEL",
+                        const="HuggingFaceTB/SmolLM2-135M-Instruct",
+                        help="compare pipelines of a Llama from the Hugging "
+                        "Face Hub or a folder (default %(const)s)")
+    parser.add_argument("--length", type=int, default=64,
+                        help="with --pipeline, tokens of a sample (default 64)")
+    parser.add_argument("--profile-minutes", type=float, default=0.5,
+                        help="with --pipeline, the limit of each profile")
     parser.add_argument("--nets", nargs="+", default=list(cluster_nets.NETS),
                         choices=list(cluster_nets.NETS))
-    parser.add_argument("--rate", nargs="+", default=["1gbit", "100mbit"],
+    parser.add_argument("--rate", nargs="+",
                         help="rates of the links, default 1gbit 100mbit; 80%% "
                         "is the rate at which the weights take that share of a "
                         "step without communication")
     parser.add_argument("--delay", metavar="MS[+JITTER]",
                         help="delay of every link in each direction; a packet "
                         "passes two links")
-    parser.add_argument("--straggler", type=float, default=1, metavar="FACTOR",
+    parser.add_argument("--straggler", type=float, metavar="FACTOR",
                         help="slow the last host down by this factor")
     parser.add_argument("--to-loss", type=int, default=0, metavar="STEPS",
                         help="also measure the time to the validation loss "
                         "that DDP reaches in so many steps")
-    parser.add_argument("--hosts", type=int, default=4,
+    parser.add_argument("--hosts", type=int,
                         help="hosts, each with one rank (default 4)")
-    parser.add_argument("--batch", type=int, default=16,
+    parser.add_argument("--batch", type=int,
                         help="samples per rank and step (default 16)")
-    parser.add_argument("--steps", type=int, default=8,
+    parser.add_argument("--steps", type=int,
                         help="measured steps in a round (default 8)")
-    parser.add_argument("--warm-up", type=int, default=2,
+    parser.add_argument("--warm-up", type=int,
                         help="steps before those (default 2)")
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int)
     parser.add_argument("--rows", nargs="+", metavar="NAME",
                         choices=[name for name, _, _ in CONFIGURATIONS],
                         help="only these of the usual list: %(choices)s")
@@ -194,11 +216,8 @@ class Program(Side):
 
     @staticmethod
     def launch(bench, cluster, command, hosts, metrics, **streams):
-        if slow := bench.prefix(hosts - 1):
-            command = ["sh", "-c", f"[ $OMPI_COMM_WORLD_RANK != {hosts - 1} ] "
-                       f'|| exec {shlex.join(slow)} "$@"; exec "$@"', "sh",
-                       *command]
         return [cluster.start_mpi(command + ["--metrics", str(metrics)],
+                                  last_prefix=bench.prefix(hosts - 1),
                                   **streams)]
 
 
@@ -448,6 +467,16 @@ def chosen(arguments):
 
 
 def check_arguments(arguments):
+    for name, defaults in DEFAULTS.items():
+        if getattr(arguments, name) is None:
+            setattr(arguments, name, defaults[bool(arguments.pipeline)])
+    if arguments.pipeline and (
+            arguments.hosts != cluster_pipeline.HOSTS or arguments.to_loss or
+            arguments.rows or any(map(SHARE.fullmatch, arguments.rate))):
+        fail("--pipeline runs on two hosts, and takes no --rows, --to-loss or "
+             "rate in per cent")
+    if arguments.pipeline and (arguments.batch % 2 or arguments.length < 2):
+        fail("--pipeline needs an even --batch, and a --length of at least 2")
     for name, least in [("hosts", 2), ("batch", 1), ("steps", 1),
                         ("warm_up", 1), ("rounds", 1), ("straggler", 1)]:
         if not getattr(arguments, name) >= least:
@@ -495,12 +524,17 @@ def run_all(arguments):
     if arguments.delay:
         print(f"every link delays by {arguments.delay} ms in each direction")
     if arguments.straggler != 1:
-        print(f"the last host is {arguments.straggler:g} times slower")
+        which = "a slowed host" if arguments.pipeline else "the last host"
+        print(f"{which} is {arguments.straggler:g} times slower")
     results = []
     with network.Cluster(arguments.hosts, keep=arguments.keep) as cluster:
         if arguments.delay:
             cluster.delay(arguments.delay)
-        for net in arguments.nets:
+        for rate in arguments.rate if arguments.pipeline else []:
+            given = chosen(arguments) if arguments.configuration else []
+            results += cluster_pipeline.run(arguments, cluster, rate,
+                                            [row[:2] for row in given])
+        for net in [] if arguments.pipeline else arguments.nets:
             bench = Bench(net, arguments)
             race = Race(net, arguments) if arguments.to_loss else None
             results += bench.run_alone(cluster)

@@ -22,6 +22,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -286,10 +287,17 @@ class Cluster:
         self.children.append(child)
         return child
 
-    def start_mpi(self, command, ranks_per_host=1, hosts=None, **options):
+    def start_mpi(self, command, ranks_per_host=1, hosts=None, last_prefix=(),
+                  **options):
         """Starts mpirun on host 0, with some ranks on each of the first hosts
-        (all, where it is not said), in blocks."""
+        (all, where it is not said), in blocks. `last_prefix` precedes the
+        command of the last rank."""
         hosts = hosts or self.hosts
+        if last_prefix:
+            last = hosts * ranks_per_host - 1
+            command = ["sh", "-c", f"[ $OMPI_COMM_WORLD_RANK != {last} ] || "
+                       f'exec {shlex.join(last_prefix)} "$@"; exec "$@"', "sh",
+                       *command]
         if len(self.cores) != hosts:
             self.share_cores(hosts)
         (self.folder / "hosts").write_text("".join(

@@ -1,6 +1,11 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Saves a tiny Llama with a chat template. Usage: tiny_chat_model.py FOLDER"""
+"""Saves a tiny Llama with a chat template.
+
+usage: tiny_chat_model.py FOLDER [BLOCKS]
+
+With BLOCKS, it has so many and a tied embedding.
+"""
 
 import string
 import sys
@@ -26,7 +31,8 @@ config = transformers.LlamaConfig(
     vocab_size=len(WORDS),
     hidden_size=16,
     intermediate_size=32,
-    num_hidden_layers=1,
+    num_hidden_layers=int(sys.argv[2]) if sys.argv[2:] else 1,
+    tie_word_embeddings=bool(sys.argv[2:]),
     num_attention_heads=2,
     eos_token_id=0,
     initializer_range=0.3,
