@@ -72,8 +72,7 @@ std::vector<Call> interleavedOrder(const Problem &problem, int64_t rank) {
   int64_t chunks = int64_t(problem.placement.size()) / ranks;
   int64_t total = chunks * problem.microBatches;
   int64_t ahead =
-      (chunks - 1) * ranks + 2 * (ranks - 1 - rank) * problem.warmup;
-  ahead = std::min(ahead, total);
+      std::min((chunks - 1) * ranks + 2 * (ranks - 1 - rank), total);
   OrderWriter writer(problem, rank);
   for (int64_t i = 0; i < total + ahead; ++i) {
     if (i < total)
@@ -181,7 +180,7 @@ std::optional<CallOrders> publishedOrders(const Problem &problem) {
   auto stages = int64_t(problem.placement.size());
   bool isInterleaved = stages > ranks && stages % ranks == 0 &&
                        problem.order == Order::oneFOneB &&
-                       problem.microBatches % ranks == 0;
+                       problem.warmup == 1 && problem.microBatches % ranks == 0;
   bool isV = stages == 2 * ranks && problem.order == Order::zeroBubble &&
              problem.microBatches >= stages - 1;
   for (int64_t stage : llvm::seq(stages)) {

@@ -33,8 +33,7 @@ int64_t positionOf(const Problem &problem, const Call &call);
 CallOrders periodicOrders(const Problem &problem);
 
 /// Returns Megatron's interleaved 1F1B (Narayanan et al., SC'21) or ZB-V (Qi et
-/// al., NeurIPS'24), if the problem has the placement, the order and the
-/// micro-batches for one of them.
+/// al., NeurIPS'24), if the problem has the settings for one of them.
 std::optional<CallOrders> publishedOrders(const Problem &problem);
 
 } // namespace partita::pipeline

@@ -78,6 +78,17 @@ void keepIfFaster(std::optional<Schedule> &best, std::optional<Schedule> next,
     best = std::move(next);
 }
 
+/// The problem with equal stages and short messages. Its calls end together on
+/// neighbouring ranks, so its transfers lie where both are between calls.
+Problem inLockstep(Problem problem, StageSeconds seconds) {
+  problem.stages.assign(problem.stages.size(), seconds);
+  for (Channel &channel : problem.channels) {
+    channel.seconds = seconds.forward / 64;
+    channel.latency = 0;
+  }
+  return problem;
+}
+
 /// The fastest schedule of given orders or, without them, of greedy ones.
 std::optional<Schedule> fastestOf(const Problem &problem,
                                   const CallOrders *orders,
@@ -90,6 +101,12 @@ std::optional<Schedule> fastestOf(const Problem &problem,
       return std::nullopt;
     keepIfFaster(best, project(problem, *order), /*share=*/1);
   }
+  // An order is valid whatever times it was made for.
+  if (orders && llvm::is_contained(problem.hasCollectives, true))
+    for (StageSeconds seconds : {StageSeconds{1, 1, 1}, StageSeconds{2, 1, 1}})
+      if (std::optional<std::vector<Entry>> order = listSchedule(
+              inLockstep(problem, seconds), orders, {}, /*cycle=*/nullptr))
+        keepIfFaster(best, project(problem, *order), kClearGain);
   return best;
 }
 

@@ -141,6 +141,17 @@ TEST(PipelineSchedule, DoesNotOverlapTransfersWithCollectives) {
       EXPECT_GE(actions[i].begin, actions[i - 1].end);
 }
 
+// The ideal step is (m + (p - 1) / v) (F + B). Ranks that drift apart by a
+// little would each wait for most of a call of the other.
+TEST(PipelineSchedule, KeepsRanksWithCollectivesInStep) {
+  Numbers placement = kInterleaved;
+  llvm::append_range(placement, kLinear);
+  Problem problem = chainOf(placement, {45}, Order::oneFOneB, 1, 28, 0.3);
+  problem.stages.assign(12, {15.75, 14.625, 14.625});
+  problem.hasCollectives.assign(4, true);
+  EXPECT_LE(stepOf(problem), 1.05 * 29 * 135);
+}
+
 TEST(PipelineSchedule, NamesTheCallsThatWaitForEachOther) {
   Problem problem = chainOf({0, 1}, {3}, Order::oneFOneB, 1, 2);
   constexpr Kind kF = Kind::forward, kB = Kind::backward;
