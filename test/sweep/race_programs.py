@@ -99,6 +99,18 @@ PROGRAMS += [
     ]
 ]
 
+# Mailboxes and rings, also between stages of unequal width.
+PROGRAMS += [
+    (model, ranks, target + ["--ranks", str(ranks), "--micro-batch", "1",
+                             "--search", "off"] + options)
+    for target in ([], CUDA)
+    for model, ranks, options in [
+        ("mlp", 4, ["--pipeline", "2", "--optimizer", "adamw"]),
+        ("gpt_tiny", 3, ["--class-axis=-1", "--pipeline", "2", "--clip-norm",
+                         "1", "--pipeline-schedule", "zero-bubble"]),
+    ]
+]
+
 # Programs for GPUs whose ranks share one and communicate through the host.
 SHARED = [
     ("mlp", 5, CUDA + ["--ranks", "3", "--sync", "parameter_server",
