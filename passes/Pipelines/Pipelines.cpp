@@ -18,6 +18,7 @@
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Partition/Passes.h"
+#include "passes/PipelineSchedule/Passes.h"
 #include "passes/Pipelines/Passes.h"
 #include "passes/Pipelines/Settings.h"
 #include "passes/Recompute/Passes.h"
@@ -69,7 +70,7 @@ bool namesDimensions(const plan::SplitRule &rule) {
 /// Faults of the options are left to the plan phase, which reports them.
 void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   plan::GridStyle style =
-      llvm::expectedToOptional(plan::parseGrid(options.grid, options.ranks))
+      llvm::expectedToOptional(plan::parseGrid(options.grid, /*ranks=*/0))
           .value_or(plan::GridText())
           .style;
   bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
@@ -182,7 +183,11 @@ void addPartition(OpPassManager &manager) {
   // When every operation that draws the masks of a dropout exists.
   manager.addPass(createRestrictFastAttention());
   manager.addPass(createSplitMicroBatches());
+  // On micro-batches, so that it is known which values are sent only once.
+  manager.addPass(createCutStages());
   manager.addPass(createPartitionProgram());
+  // When the shards, and so the times of the stages, are known.
+  manager.addPass(createOrderCalls());
 }
 
 //===----------------------------------------------------------------------===//
@@ -191,6 +196,7 @@ void addPartition(OpPassManager &manager) {
 
 void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // After the partition has been verified as that of one exact step.
+  manager.addPass(createLowerTransfers());
   manager.addPass(createLocalizeReplicas());
   // While casts are operations of their own, which fusion then takes in.
   manager.addPass(createHoistWeightCasts());
@@ -224,6 +230,8 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   if (options.linkLatency > 0)
     schedule.linkLatency = options.linkLatency;
   schedule.overlapSteps = options.overlap && options.overlapSteps;
+  // Before buffers are assigned, since the depth of mailboxes follows from it.
+  manager.addPass(createPlaceTransfers());
   manager.addPass(createScheduleProgram(schedule));
   // Each part of a schedule waits for what it needs itself, and does not know
   // what others have waited for.

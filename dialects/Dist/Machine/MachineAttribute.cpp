@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include <cmath>
 
@@ -109,7 +110,7 @@ std::optional<Machine> figuresOf(ModuleOp module) {
 }
 
 int64_t ranksOf(ModuleOp module) {
-  auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
+  dist::GridAttr grid = dist::fullGridOf(module);
   return (grid ? grid.getNumRanks() : 1) + dist::serversOf(module);
 }
 

@@ -24,7 +24,7 @@ TensorShape tensorShapeOf(Value value) {
 /// Whether `op` takes no time of the compute stream.
 static bool isFree(Operation *op) {
   return llvm::none_of(op->getResultTypes(), llvm::IsaPred<TensorType>) ||
-         isa<nn::ReadOp, nn::ReshapeOp, nn::ConstantOp>(op) ||
+         isa<nn::ReadOp, nn::ReshapeOp, nn::ConstantOp, spmd::ReceiveOp>(op) ||
          spmd::isCollective(op);
 }
 
