@@ -91,6 +91,14 @@ OPTIONS = {
         "--grid 2x2",
         "--grid 2x2:paper",
     ],
+    # Each has two pipeline ranks, the wider of which is as "ranks" says.
+    "pipeline": [
+        "",
+        "--pipeline 2",
+        "--pipeline 4 --pipeline-placement v --pipeline-schedule zero-bubble",
+        "--pipeline 3 --pipeline-placement ends --pipeline-schedule gpipe",
+        "--stage dense=1 --pipeline-warmup 2 --pipeline-widths {width},1",
+    ],
     "sync": [
         "",
         "--sync all_reduce:ring --sync blocks.*=all_reduce:tree",
@@ -129,6 +137,7 @@ PLANNED = [
     "micro-batches",
     "recomputation",
     "ranks",
+    "pipeline",
     "sync",
     "zero",
     "state shares",
@@ -168,7 +177,8 @@ links: {inside: nvlink-3, between: infiniband-100}
 
 CLASS_OPTIONS = "--label-smoothing|--class-weights|--ignore-index"
 CONTRASTIVE, GOSSIP = "in_batch|symmetric", "--sync gossip"
-ALL_DEVICES = "ranks: $", "--machine"
+ALL_DEVICES = "ranks: $", "--machine", "pipeline: $"
+STAGES, UNEQUAL = "pipeline: .", ("--pipeline-widths", "ranks: .")
 OWN_STATISTICS = "model: cnn", GOSSIP, "batch norm: (?!.*frozen)"
 
 # What the compiler says, and the options that together make it say so. Each is
@@ -205,6 +215,33 @@ REFUSALS = [
         "--state-shares",
         *ALL_DEVICES,
         "--ties|gossip|zero ?[123]",
+    ),
+    ("--servers does not work with the stages", STAGES, "--servers"),
+    ("in every micro-step", "factor_broadcast", STAGES),
+    ("equal width", *UNEQUAL, f"{GOSSIP}|--state-shares"),
+    ("equal width", "--pipeline-widths", "--zero-group|d=2"),
+    ("equal width", "--pipeline-widths", "--ranks|2x2", "{sizes}"),
+    (
+        "belong to a shared parameter",
+        "model: transformer",
+        "--pipeline-widths",
+        "2:model|2x2",
+    ),
+    ("at most the 6 devices", "--pipeline [234]", "--ranks 4|2x2", "--machine"),
+    (
+        "3 ranks of a pipeline rank",
+        "--pipeline [234]",
+        "ranks: $",
+        "--machine",
+        "--state-shares",
+    ),
+    (
+        "inside a replica",
+        GOSSIP,
+        "--zero [123]",
+        "--pipeline [234]",
+        "ranks: $",
+        "--machine",
     ),
 ]
 
@@ -260,7 +297,11 @@ def flags_of(row, model, without=()):
     """The words of a row, which has an option of each group."""
     ranks, shards = count_ranks(row["ranks"])
     text = " ".join(row[group] for group in OPTIONS if group not in without)
+    if row["pipeline"]:
+        others = 1 if "--pipeline-widths" in row["pipeline"] else ranks
+        text = text.replace(f"--ranks {ranks}", f"--ranks {ranks + others}")
     return text.format(
+        width=2 if "2x2" in row["ranks"] else ranks,
         usual_loss=model.usual_loss,
         most=int(row["batch"].split()[1]) - 3,
         weights=",".join("3121"[:ranks]),

@@ -169,7 +169,8 @@ def left_out() -> None:
     for devices, error in [
         ([0, 1], "expected at most the 1 KB of 'g5'"),
         ([1, 3], "a rank on device 3, expected one of the devices 0 to 2"),
-        ([2, 1], "in ascending order"),
+        ([1, 1], "none twice"),
+        ([3, 1], "a rank on device 3, expected one of the devices 0 to 2"),
         ([1], "a device for each of the 2 ranks"),
     ]:
         Path("given.json").write_text(json.dumps(made.plan | {"devices": devices}))
