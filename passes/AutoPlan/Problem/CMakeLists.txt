@@ -7,6 +7,7 @@ partita_add_library(PartitaPlanner
   GridPlan.cpp
   GridProblem.cpp
   Planner.cpp
+  Recipes.cpp
   Remedy.cpp
   SetupCost.cpp
   StepGraph.cpp

@@ -240,4 +240,15 @@ Footprint::Footprint(std::shared_ptr<GridProblem> problem,
   findCurves(*this, inventory);
 }
 
+std::vector<double> Footprint::secondsOf(const Inventory &inventory,
+                                         const DeviceCost &device,
+                                         int64_t samples) const {
+  RankKind kind{&device, kinds.front().fractions};
+  return Shards(*this, kind).secondsOf(inventory, samples);
+}
+
+double Footprint::bytesOf(const Inventory::Stored &stored) const {
+  return Shards(*this, kinds.front()).bytesOf(stored);
+}
+
 } // namespace partita::planner

@@ -63,6 +63,15 @@ struct Footprint {
   Footprint(std::shared_ptr<GridProblem> grid, search::Choice choice,
             bool followsSpeed);
 
+  /// The seconds of each launch of an inventory of these splits, all `count`
+  /// together, on a rank that has `samples` samples and the first kind's
+  /// shards.
+  std::vector<double> secondsOf(const Inventory &inventory,
+                                const DeviceCost &device,
+                                int64_t samples) const;
+  /// The bytes of a tensor on such a rank; for each sample, if it has samples.
+  double bytesOf(const Inventory::Stored &stored) const;
+
   std::shared_ptr<GridProblem> grid;
   search::Choice choice;
   Axes batchAxes = 0;

@@ -316,18 +316,25 @@ double GridProblem::simulate(ChosenStep &step, int64_t bucketBytes,
 Inventory GridProblem::inventoryOf(const search::Choice &choice) {
   Inventory made;
   ChosenStep step = stepOf(choice, nullptr);
-  std::map<std::tuple<int, unsigned, LayoutId>, double> counts;
+  std::map<std::tuple<int, unsigned, LayoutId>, std::vector<size_t>> alike;
+  made.uses.resize(graph.operations.size());
   for (auto [i, operation] : llvm::enumerate(graph.operations))
     if (const Evaluations *each = plans.evaluationsOf(int(i))) {
-      ++counts[{operation.signature, operation.fused,
-                each->evaluated.front()->split}];
-      made.reshardSeconds += each->costs.front().moves.blocking;
+      alike[{operation.signature, operation.fused,
+             each->evaluated.front()->split}]
+          .push_back(i);
+      made.uses[i].reshardSeconds = each->costs.front().moves.blocking;
+      made.reshardSeconds += made.uses[i].reshardSeconds;
     } else if (const Evaluated *decoding = decodingOf(operation)) {
-      ++counts[{operation.signature, operation.fused, decoding->split}];
+      alike[{operation.signature, operation.fused, decoding->split}].push_back(
+          i);
     }
-  for (auto [key, count] : counts) {
+  for (const auto &[key, operations] : alike) {
     auto [signature, fused, split] = key;
-    made.launches.push_back({signature, fused, cost.layout(split), count});
+    for (size_t operation : operations)
+      made.uses[operation].launch = int(made.launches.size());
+    made.launches.push_back(
+        {signature, fused, cost.layout(split), double(operations.size())});
   }
 
   auto stored = [&](int tensor) {
@@ -341,6 +348,7 @@ Inventory GridProblem::inventoryOf(const search::Choice &choice) {
   double most = 0;
   for (auto [i, tensor] : llvm::enumerate(graph.tensors)) {
     const Table *layouts = plans.layoutsOf(int(i));
+    made.layouts.push_back(layouts ? layouts->values.front() : kOpen);
     if (!layouts)
       continue;
     if (takesMemory(tensor) || (tensor.producer < 0 && tensor.batchDim >= 0))

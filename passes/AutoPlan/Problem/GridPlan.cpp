@@ -125,8 +125,9 @@ plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
            options[anchor.decision][choice[anchor.decision]].items,
            {}});
   for (auto [p, parameter] : llvm::enumerate(graph.parameters)) {
-    // The search has chosen its methods for an exact step.
-    if (setup.changesAlgorithm() && !isSyncGiven[p])
+    // The search has chosen its methods for an exact step without stages.
+    if ((setup.changesAlgorithm() || setup.pipeline.hasStages()) &&
+        !isSyncGiven[p])
       continue;
     dist::SyncMethod method = syncOf(choice, int(p));
     if (!isSyncGiven[p])

@@ -133,7 +133,9 @@ SplitOption GridProblem::givenOption(const Operation &operation,
 }
 
 /// Every axis is used for one dimension, or for none.
-std::vector<SplitOption> GridProblem::freeOptions(const Operation &operation) {
+std::vector<SplitOption> GridProblem::freeOptions(const Anchor &anchor,
+                                                  bool isTensorParallel) {
+  const Operation &operation = graph.operations[anchor.operation];
   const nn::IterationSpace &space = *graph.spaceOf(operation);
   std::vector<std::pair<int, std::string>> uses = {{-1, "-"}};
   for (auto [i, dim] : llvm::enumerate(space.dims)) {
@@ -168,12 +170,27 @@ std::vector<SplitOption> GridProblem::freeOptions(const Operation &operation) {
         legal.push_back(std::move(made));
       }
   }
-  // A list of micro-batch sizes has one for each batch shard.
-  auto differs = [&](const Partial &made) {
-    return made.batchShards != graph.microBatch.size();
+  // A demand that no option meets is dropped.
+  auto demand = [&](auto holds) {
+    if (llvm::any_of(legal, holds))
+      llvm::erase_if(legal, std::not_fn(holds));
   };
-  if (graph.microBatch.size() > 1 && !llvm::all_of(legal, differs))
-    llvm::erase_if(legal, differs);
+  // A list of micro-batch sizes has one for each batch shard.
+  if (graph.microBatch.size() > 1)
+    demand([&](const Partial &made) {
+      return made.batchShards == graph.microBatch.size();
+    });
+  if (isTensorParallel) {
+    size_t last = shape().sizes.size() - 1;
+    demand([&](const Partial &made) {
+      return made.roles[last] != "batch" &&
+             size_t(llvm::count(made.roles, "batch")) == last;
+    });
+    demand([&](const Partial &made) {
+      return anchor.modelLoop >= 0 &&
+             (made.split.dims[anchor.modelLoop] >> last & 1);
+    });
+  }
   llvm::stable_sort(legal, [](auto &a, auto &b) { return a.rank < b.rank; });
 
   std::vector<SplitOption> list;
@@ -202,7 +219,7 @@ void GridProblem::listOptions(const Constraints &constraints) {
   for (const Anchor &anchor : graph.anchors)
     if (options[anchor.decision].empty())
       options[anchor.decision] =
-          freeOptions(graph.operations[anchor.operation]);
+          freeOptions(anchor, constraints.isTensorParallel);
 }
 
 void GridProblem::listSyncs(const Constraints &constraints) {

@@ -32,6 +32,9 @@ struct Constraints : dist::PlanSettings {
   llvm::StringMap<plan::SplitItems> splits;
   /// By parameter.
   llvm::StringMap<dist::SyncMethod> syncs;
+  /// Only the last axis shards the model, as Megatron does where the model has
+  /// attention, and all others shard the batch.
+  bool isTensorParallel = false;
 };
 
 /// What is decided beside the splits and sync methods.
@@ -78,7 +81,17 @@ struct Inventory {
     bool hasCopy = false;
   };
 
+  /// What an operation of the graph adds to the step.
+  struct Use {
+    /// Its place in `launches`, or -1 if it is never launched.
+    int launch = -1;
+    double reshardSeconds = 0;
+  };
+
   std::vector<Launch> launches;
+  std::vector<Use> uses;
+  /// By tensor of the graph; kOpen where no operation needs it.
+  std::vector<LayoutId> layouts;
   /// What the backward pass reads, and the largest activation of all.
   std::vector<Stored> saved;
   Stored largest;
@@ -259,7 +272,8 @@ private:
   void listOptions(const Constraints &constraints);
   SplitOption givenOption(const Operation &operation,
                           const plan::SplitItems &items);
-  std::vector<SplitOption> freeOptions(const Operation &operation);
+  std::vector<SplitOption> freeOptions(const Anchor &anchor,
+                                       bool isTensorParallel);
   void listSyncs(const Constraints &constraints);
   search::Problem build(MemoryShares shares);
   /// The first of each set of parameters that cost the same under every choice,

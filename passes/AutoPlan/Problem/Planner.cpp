@@ -137,47 +137,6 @@ double quickBound(const search::Problem &problem) {
   return sum.seconds();
 }
 
-/// The solver's bound holds for estimates only: fusion makes a scheduled step
-/// shorter than the sum of its operations. This one counts only the work that
-/// no pass removes.
-///
-/// A step is no shorter than any weighted mean of the ranks' busy times. With
-/// weights by speed, each operation adds least to that on some kind of device.
-double lowerBoundOf(const StepGraph &graph, const RankCosts &devices) {
-  std::vector<double> counts(graph.signatures.size(), 0);
-  for (const Operation &operation : graph.operations)
-    ++counts[operation.signature];
-  std::vector<double> least(graph.signatures.size(), HUGE_VAL);
-  double speed = 0;
-  for (const DeviceCost &device : devices.kinds) {
-    double perSample = HUGE_VAL;
-    for (auto [samples, seconds] : device.group.profile.points)
-      perSample = std::min(perSample, seconds / double(samples));
-    // The simulator takes turns on a core out of measured times.
-    if (device.coresOfRank > 0)
-      perSample *=
-          std::min(1.0, device.coresOfRank / double(device.load.threads));
-    std::vector<double> seconds;
-    for (auto [count, each] : llvm::zip(counts, graph.signatures)) {
-      double &own = seconds.emplace_back(0);
-      if (!cost::isContraction(each.kernel))
-        continue;
-      cost::LaunchShape shape = cost::launchShape(
-          each.kernel, each.operands, each.results, each.attributes);
-      own = count * (std::isinf(perSample)
-                         ? cost::unavoidableSeconds(shape, device.group.kind)
-                         : perSample * shape.operations / graph.sampleFlops);
-    }
-    double whole = std::accumulate(seconds.begin(), seconds.end(), 0.0);
-    if (!(whole > 0))
-      return 0;
-    speed += double(device.ranks) / whole;
-    for (auto [share, own] : llvm::zip(least, seconds))
-      share = std::min(share, own / whole);
-  }
-  return std::accumulate(least.begin(), least.end(), 0.0) / speed;
-}
-
 /// Every use of the axes that is the same for all layers.
 void tryUniform(const std::shared_ptr<GridProblem> &problem,
                 const PlannerOptions &options, Candidate &dataParallel,
@@ -219,6 +178,79 @@ void tryUniform(const std::shared_ptr<GridProblem> &problem,
 }
 
 } // namespace
+
+int64_t Candidate::numRanks() const {
+  int64_t ranks = 0;
+  for (const PipeRankLoad &each : pipeRanks)
+    ranks += int64_t(each.devices.size());
+  return pipeRanks.empty() ? grid->shape().numRanks() : ranks;
+}
+
+std::string Candidate::gridText() const {
+  std::string text = grid->shape().text();
+  if (pipeRanks.empty())
+    return text;
+  if (const std::vector<int64_t> &widths = setup.pipeline.widths;
+      !widths.empty())
+    text += llvm::formatv(" (widths {0:$[,]})", llvm::iterator_range(widths));
+  return "pipe = " + std::to_string(pipeRanks.size()) + ", " + text;
+}
+
+/// The solver's bound holds for estimates only: fusion makes a scheduled step
+/// shorter than the sum of its operations. This one counts only the work that
+/// no pass removes.
+///
+/// A step is no shorter than any weighted mean of the ranks' busy times. With
+/// weights by speed, each operation adds least to that on some kind of device.
+double lowerBoundOf(const StepGraph &graph, const RankCosts &devices) {
+  std::vector<double> counts(graph.signatures.size(), 0);
+  for (const Operation &operation : graph.operations)
+    ++counts[operation.signature];
+  std::vector<double> least(graph.signatures.size(), HUGE_VAL);
+  double speed = 0;
+  for (const DeviceCost &device : devices.kinds) {
+    double perSample = HUGE_VAL;
+    for (auto [samples, seconds] : device.group.profile.points)
+      perSample = std::min(perSample, seconds / double(samples));
+    // The simulator takes turns on a core out of measured times.
+    if (device.coresOfRank > 0)
+      perSample *=
+          std::min(1.0, device.coresOfRank / double(device.load.threads));
+    std::vector<double> seconds;
+    for (auto [count, each] : llvm::zip(counts, graph.signatures)) {
+      double &own = seconds.emplace_back(0);
+      if (!cost::isContraction(each.kernel))
+        continue;
+      cost::LaunchShape shape = cost::launchShape(
+          each.kernel, each.operands, each.results, each.attributes);
+      own = count * (std::isinf(perSample)
+                         ? cost::unavoidableSeconds(shape, device.group.kind)
+                         : perSample * shape.operations / graph.sampleFlops);
+    }
+    double whole = std::accumulate(seconds.begin(), seconds.end(), 0.0);
+    if (!(whole > 0))
+      return 0;
+    speed += double(device.ranks) / whole;
+    for (auto [share, own] : llvm::zip(least, seconds))
+      share = std::min(share, own / whole);
+  }
+  return std::accumulate(least.begin(), least.end(), 0.0) / speed;
+}
+
+GridShape tensorParallelGrid(int64_t ranks, int64_t modelRanks) {
+  if (modelRanks == ranks)
+    return {{"model"}, {ranks}};
+  return {{"data", "model"}, {ranks / modelRanks, modelRanks}};
+}
+
+search::Choice searchFastestSplits(GridProblem &grid) {
+  search::Problem problem = withoutOverlap(grid.problem());
+  problem.memoryLimit = HUGE_VAL;
+  search::Choice choice =
+      search::solveByElimination(problem, limitsOf(problem, 1)).choice;
+  std::fill(choice.begin() + grid.step().numDecisions, choice.end(), 0);
+  return choice;
+}
 
 std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode) {
   std::vector<GridShape> grids;

@@ -39,7 +39,9 @@ struct Savings {
   /// Its loss divides by a count, so that micro-steps sum their gradients
   /// outside the buckets, and these are reduced after the last.
   bool defersDivisor = false;
-  std::optional<Recomputing> everything;
+  /// Recomputation between automatic checkpoints, and that of each module in a
+  /// list of modules, such as the blocks of a transformer.
+  std::optional<Recomputing> everything, blocks;
 };
 
 /// What scheduled programs have shown the estimate to miss.
@@ -100,6 +102,32 @@ struct GroupLoad {
   double idle = 0;
 };
 
+/// What a stage of a pipeline does for one micro-batch.
+struct StageLoad {
+  int64_t pipeRank = 0;
+  /// Its first and last layer, or "" where rules of the user decide.
+  std::string layers;
+  /// Including recomputation and the collectives inside its pipeline rank.
+  double forwardSeconds = 0, backwardSeconds = 0;
+  /// What one of its ranks sends to the next stage, and how long that takes.
+  double sentBytes = 0, sendSeconds = 0;
+  /// The micro-batches whose activations it keeps at once.
+  int64_t inFlight = 0;
+  /// The share of its forward pass that it runs again.
+  double recomputed = 0;
+};
+
+/// What the ranks of a pipeline rank do in a step.
+struct PipeRankLoad {
+  /// Their devices in the machine, and the name of the slowest.
+  std::vector<int64_t> devices;
+  std::string device;
+  /// As in GroupLoad.
+  double memory = 0, persistent = 0, capacity = 0, idle = 0;
+  /// How long the port of a rank sends messages to other pipeline ranks.
+  double linkSeconds = 0;
+};
+
 /// A plan with its simulated step.
 struct Candidate {
   /// "data parallel", "model parallel", "best uniform grid", "searched".
@@ -113,6 +141,8 @@ struct Candidate {
   bool fits = true;
   /// Of a step of the scheduled program, where somebody has played it.
   std::optional<double> scheduledSeconds;
+  /// Whether those seconds and its memory come from steps with fewer blocks.
+  bool isExtrapolated = false;
   Setup setup;
   /// Whether the estimate is the allocator's, not that of balanced shards.
   bool isAllocated = false;
@@ -122,7 +152,14 @@ struct Candidate {
   std::vector<GroupLoad> groups;
   /// Of the devices in use; 0 if unknown.
   double hourPrice = 0;
+  /// Empty without a pipeline. With one, `grid` is that of a pipeline rank.
+  std::vector<StageLoad> stages;
+  std::vector<PipeRankLoad> pipeRanks;
 
+  /// The ranks of all pipeline ranks, without servers.
+  int64_t numRanks() const;
+  /// "pipe = 4, data = 2".
+  std::string gridText() const;
   /// The best that is known of a step.
   double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
   plan::Plan plan() const { return grid->planOf(choice, setup, bucketBytes); }
@@ -148,6 +185,12 @@ struct PlanResult {
   /// data-sheet FLOP/s", "fast devices alone" and, if some are left out, "all
   /// devices". Each has the best stage and micro-batches; some may not fit.
   std::vector<Candidate> allocations;
+  /// Where memory is short, the best "FSDP", "HSDP" and "tensor parallel" among
+  /// those that were worth simulating.
+  std::vector<Candidate> byHand;
+  /// The best plan without stages if the chosen one has some, and the best
+  /// pipeline if it has none. Either is missing if it was not searched for.
+  std::optional<Candidate> withoutStages, withStages;
   std::vector<LeftOut> leftOut;
   /// Whether more memory could change the plan.
   bool isShortOfMemory = false;
@@ -183,6 +226,16 @@ SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> grids,
 /// The best splits of a grid if every saving is made.
 search::Choice searchLeanSplits(GridProblem &grid, MemoryShares shares,
                                 size_t grids);
+
+/// The fastest splits of a grid whatever memory they take, with the default
+/// sync method for all parameters.
+search::Choice searchFastestSplits(GridProblem &grid);
+
+/// The grid of `ranks` ranks on which `modelRanks` neighbours share a model.
+GridShape tensorParallelGrid(int64_t ranks, int64_t modelRanks);
+
+/// See PlanResult::lowerBound.
+double lowerBoundOf(const StepGraph &graph, const RankCosts &devices);
 
 /// The grids of so many ranks that a search tries.
 std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode);

@@ -17,6 +17,7 @@
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
+#include "passes/Plan/TensorParallel.h"
 #include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/DenseMap.h"
 #include "llvm/ADT/Hashing.h"
@@ -69,12 +70,20 @@ public:
     findParameters();
     findFrozen();
     tie(ties);
+    plan::ModelLoops loops = plan::findTensorParallelLoops(step);
+    for (Anchor &anchor : graph.anchors)
+      if (auto loop = loops.find(sources[anchor.operation]);
+          loop != loops.end())
+        anchor.modelLoop = loop->second.dim;
+    graph.sources = std::move(sources);
     return std::move(graph);
   }
 
 private:
-  int add(Value value) {
+  /// `batchDim` counts if nn::BatchFactors has lost track of the samples.
+  int add(Value value, int batchDim = -1) {
     Tensor tensor;
+    tensor.batchDim = batchDim;
     tensor.shape = cost::tensorShapeOf(value);
     if (std::optional<nn::Factor> samples = batches.of(value))
       tensor.batchDim = samples->dim;
@@ -129,8 +138,16 @@ private:
       if (!made.isForward && isMadeForward(tensor))
         graph.tensors[tensor].isSaved = true;
     }
-    for (Value result : op->getResults()) {
-      int tensor = add(result);
+    const Signature &signature = graph.signatures[made.signature];
+    for (auto [result, map] :
+         llvm::zip(op->getResults(), signature.space->results)) {
+      // The gradients of keys and values are further results of one operation.
+      int batchDim = -1;
+      for (auto [dim, index] : llvm::enumerate(map))
+        if (!made.isForward && !isGenerated && index.dim >= 0 &&
+            index.dim == signature.sampleLoop)
+          batchDim = int(dim);
+      int tensor = add(result, batchDim);
       graph.tensors[tensor].producer = index;
       graph.tensors[tensor].isGenerated =
           isGenerated && op->getNumResults() == 1;
@@ -207,10 +224,16 @@ private:
          llvm::zip(op->getOperands(), made.space->operands))
       if (!samples && (samples = batches.of(operand)))
         samples->dim = map[samples->dim].dim;
-    if (!samples)
+    if (samples) {
+      made.sampleLoop = samples->dim;
+      made.hasSamplesFirst = samples->outer == 1;
       return;
-    made.sampleLoop = samples->dim;
-    made.hasSamplesFirst = samples->outer == 1;
+    }
+    for (auto [operand, map] :
+         llvm::zip(op->getOperands(), made.space->operands))
+      if (int dim = graph.tensors[numbers.lookup(operand)].batchDim;
+          dim >= 0 && made.sampleLoop < 0)
+        made.sampleLoop = map[dim].dim;
   }
 
   //===--------------------------------------------------------------------===//

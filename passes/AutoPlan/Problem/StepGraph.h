@@ -132,11 +132,15 @@ struct Anchor {
   /// Anchors with the same number are one decision: operations of the same
   /// kind, sizes and neighbourhood, as in repeated blocks.
   int decision = 0;
+  /// The loop that Megatron's tensor parallelism shards, or -1.
+  int modelLoop = -1;
 };
 
 struct StepGraph {
   std::vector<Tensor> tensors;
   std::vector<Operation> operations;
+  /// The IR of each operation. It is valid only during the search.
+  std::vector<mlir::Operation *> sources;
   std::vector<Signature> signatures;
   std::vector<Anchor> anchors;
   std::vector<Parameter> parameters;

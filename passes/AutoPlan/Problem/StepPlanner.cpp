@@ -146,7 +146,8 @@ void StepPlanner::describe(Candidate &candidate,
 std::vector<Candidate>
 StepPlanner::candidatesOf(const std::string &name, const Grid &grid,
                           const search::Choice &choice, ShareRule rule,
-                          const Corrections &corrections) {
+                          const Corrections &corrections,
+                          const PlannerOptions *narrowed) {
   Candidate base;
   base.name = name;
   base.isAllocated = true;
@@ -160,7 +161,8 @@ StepPlanner::candidatesOf(const std::string &name, const Grid &grid,
   std::vector<Candidate> list;
   for (bool followsSpeed : {false, true}) {
     const Footprint &footprint = footprintOf(grid, choice, followsSpeed);
-    Allocations made = allocate(footprint, options, corrections, rule);
+    Allocations made =
+        allocate(footprint, narrowed ? *narrowed : options, corrections, rule);
     isShortOfMemory |= made.isShortOfMemory && name == "data parallel";
     size_t first = list.size();
     for (const Allocated &allocated : made.list) {
@@ -178,6 +180,17 @@ StepPlanner::candidatesOf(const std::string &name, const Grid &grid,
   return list;
 }
 
+StepPlanner::Grid StepPlanner::gridByNodes() {
+  int64_t perNode = selected.devicesOfNode();
+  if (!byNodes && !options.grid && options.constraints.zeroGroup == 0 &&
+      perNode > 1 && options.ranks > perNode && options.ranks % perNode == 0)
+    byNodes = std::make_shared<GridProblem>(
+        graph, selected,
+        GridShape{{"node", "data"}, {options.ranks / perNode, perNode}},
+        options.constraints);
+  return byNodes;
+}
+
 std::vector<Candidate>
 StepPlanner::dataParallelPlans(ShareRule rule, const Corrections &corrections) {
   auto plansOn = [&](const Grid &grid) {
@@ -185,16 +198,8 @@ StepPlanner::dataParallelPlans(ShareRule rule, const Corrections &corrections) {
                         corrections);
   };
   std::vector<Candidate> list = plansOn(grids.front());
-  int64_t perNode = selected.devicesOfNode();
-  if (!isShortOfMemory || options.grid || options.constraints.zero ||
-      options.constraints.zeroGroup > 0 || perNode == 1 ||
-      options.ranks <= perNode || options.ranks % perNode != 0)
+  if (!isShortOfMemory || options.constraints.zero || !gridByNodes())
     return list;
-  if (!byNodes)
-    byNodes = std::make_shared<GridProblem>(
-        graph, selected,
-        GridShape{{"node", "data"}, {options.ranks / perNode, perNode}},
-        options.constraints);
   for (Candidate &each : plansOn(byNodes))
     if (each.fits && each.setup.zeroGroup > 0) {
       list.push_back(std::move(each));

@@ -35,6 +35,22 @@ public:
   /// layers.
   Candidate quickPlan(const Corrections &corrections = {});
 
+  /// Splits, with options that leave the allocator only some of its choices.
+  struct Recipe {
+    std::string name;
+    std::shared_ptr<GridProblem> grid;
+    search::Choice choice;
+    PlannerOptions options;
+    /// False for the splits of the search.
+    bool isByHand = true;
+  };
+  /// Returns the plans that people write where memory is short, as far as the
+  /// options allow them: FSDP, HSDP and Megatron's tensor parallelism, each
+  /// with and without recomputation. The splits of `chosen` also get the
+  /// recomputation of blocks, which the allocator does not try by itself.
+  std::vector<Recipe> recipesByHand(const Candidate &chosen);
+  Candidate follow(const Recipe &recipe, const Corrections &corrections);
+
   /// Gives a balanced plan its groups. Returns whether they may fit.
   bool describeBalanced(Candidate &candidate,
                         const Corrections &corrections = {});
@@ -54,7 +70,11 @@ private:
   std::vector<Candidate> candidatesOf(const std::string &name, const Grid &grid,
                                       const search::Choice &choice,
                                       ShareRule rule,
-                                      const Corrections &corrections);
+                                      const Corrections &corrections,
+                                      const PlannerOptions *narrowed = nullptr);
+  /// Returns the grid of nodes and of the ranks inside them, if ZeRO groups may
+  /// be chosen and the nodes are alike.
+  Grid gridByNodes();
   std::vector<Candidate> dataParallelPlans(ShareRule rule,
                                            const Corrections &corrections);
   std::vector<std::pair<Grid, search::Choice>> uniformChoices() const;
@@ -70,6 +90,7 @@ private:
   std::vector<Grid> grids;
   /// Data parallelism over an axis of nodes and one inside them.
   Grid byNodes;
+  std::optional<std::vector<std::pair<Grid, search::Choice>>> tensorParallel;
   std::optional<SplitSearch> splits;
   std::optional<std::vector<std::pair<Grid, search::Choice>>> leanChoices;
   std::map<std::tuple<const GridProblem *, search::Choice, bool>, Footprint>

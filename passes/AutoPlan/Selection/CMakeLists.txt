@@ -4,8 +4,11 @@ partita_add_passes(AutoPlan
   Finalists.cpp
   GossipSearch.cpp
   Lowered.cpp
+  PipelineSearch.cpp
+  RepeatedBlocks.cpp
   Savings.cpp
   Search.cpp
+  ShortTrials.cpp
   Trials.cpp
   LINK PartitaPlanner PartitaCalibration PartitaPartition PartitaRecompute
-       PartitaSimulator PartitaVerify)
+       PartitaSimulator PartitaStaging PartitaVerify)

@@ -16,6 +16,8 @@ namespace {
 /// Operations of all finalists together: a count and not a time, so that the
 /// same question has the same answer.
 constexpr int64_t kMostOperations = 12000;
+/// What the estimate of transient memory may be off by, either way.
+constexpr double kDoubt = 3;
 
 /// Whether a plan fits if the estimate of its transient memory is off by
 /// `factor`.
@@ -63,17 +65,71 @@ Candidate withBestBuckets(Candidate best, Trials &trials) {
 
 } // namespace
 
-int64_t Finalists::budgetFor(const Candidate &candidate) const {
-  int64_t operations = std::max(found.graph->numOperations, 1);
+double busySecondsOf(const Candidate &plan) {
+  double busy = 0, ranks = 0;
+  for (const GroupLoad &group : plan.groups) {
+    busy += double(group.ranks) * (1 - group.idle);
+    ranks += double(group.ranks);
+  }
+  return ranks > 0 ? plan.seconds() * busy / ranks : plan.estimate.compute;
+}
+
+/// How many plans like this one fit the budget, if the step has so many
+/// operations.
+static int64_t plansWithin(const Candidate &candidate, int64_t operations) {
   // Each rank class has its own copy of the step, and of the micro-step.
   if (candidate.isAllocated)
-    operations *= int64_t(candidate.groups.size()) *
-                  (candidate.setup.microBatch.empty() ? 1 : 2);
-  return std::min<int64_t>(options.finalists, kMostOperations / operations);
+    operations *=
+        (candidate.stages.empty() ? int64_t(candidate.groups.size()) : 1) *
+        (candidate.setup.microBatch.empty() ? 1 : 2);
+  return kMostOperations / std::max<int64_t>(operations, 1);
+}
+
+int64_t Finalists::budgetFor(const Candidate &candidate) const {
+  return std::min<int64_t>(options.finalists,
+                           plansWithin(candidate, found.graph->numOperations));
+}
+
+bool Finalists::isShortened(const Candidate &candidate) {
+  if (!isShortening || plansWithin(candidate, found.graph->numOperations) > 1)
+    return false;
+  if (shorten)
+    shortened = std::exchange(shorten, nullptr)();
+  return shortened != nullptr;
+}
+
+Trials &Finalists::trialsOf(const Candidate &candidate) {
+  return !trials.knows(candidate) && isShortened(candidate)
+             ? shortened->trials()
+             : trials;
+}
+
+int64_t Finalists::affordable(const Candidate &candidate) {
+  if (!isShortened(candidate))
+    return budgetFor(candidate);
+  return std::min<int64_t>(
+      options.finalists,
+      std::max<int64_t>(plansWithin(candidate, shortened->numOperations()), 2));
+}
+
+void Finalists::simulate(ArrayRef<Candidate *> candidates) {
+  std::vector<Candidate *> whole, large;
+  for (Candidate *each : candidates)
+    (&trialsOf(*each) == &trials ? whole : large).push_back(each);
+  if (!large.empty())
+    llvm::append_range(whole, shortened->simulate(large));
+  if (!whole.empty())
+    trials.simulate(whole);
+}
+
+bool Finalists::confirm(Candidate &candidate) {
+  if (candidate.isExtrapolated && !fitsWith(candidate, kDoubt))
+    trials.simulate(&candidate);
+  return candidate.fits;
 }
 
 void Finalists::compare(PlanResult &result) {
-  int64_t budget = budgetFor(result.chosen);
+  int64_t budget = affordable(result.chosen);
   std::vector<Candidate *> finalists = {&result.chosen};
   auto add = [&](Candidate &candidate) {
     if (candidate.fits && int64_t(finalists.size()) < budget)
@@ -89,15 +145,15 @@ void Finalists::compare(PlanResult &result) {
   for (Candidate &other : result.allocations)
     if (other.fits && budget > 1)
       finalists.push_back(&other);
-  trials.simulate(finalists);
+  simulate(finalists);
   // Beyond the budget: what costs nothing, and data parallelism if the choice
   // has turned out to be slower than its estimate.
   for (Candidate &baseline : result.baselines)
     if (baseline.isAllocated && baseline.fits &&
-        (trials.knows(baseline) ||
+        (trialsOf(baseline).knows(baseline) ||
          (&baseline == result.dataParallel() &&
           baseline.estimate.seconds < result.chosen.seconds())))
-      trials.simulate(finalists.emplace_back(&baseline));
+      simulate(finalists.emplace_back(&baseline));
 
   auto secondsOf = [](const Candidate *candidate) {
     return candidate->scheduledSeconds.value_or(HUGE_VAL);
@@ -106,7 +162,8 @@ void Finalists::compare(PlanResult &result) {
       finalists, [&](auto *a, auto *b) { return secondsOf(a) < secondsOf(b); });
   if (trials.foundBug() || !best.scheduledSeconds)
     return;
-  if (budget > 1 && options.bucketBytes == 0 && options.planFile.empty())
+  if (budgetFor(result.chosen) > 1 && !best.isExtrapolated &&
+      options.bucketBytes == 0 && options.planFile.empty())
     best = withBestBuckets(best, trials);
   if (const Candidate *simple = result.dataParallel();
       simple && secondsOf(simple) <= best.seconds() * (1 + found.worthwhile) &&
@@ -119,12 +176,12 @@ void Finalists::compare(PlanResult &result) {
 
 /// Makes the estimate of a simulated plan agree with its schedule.
 void Finalists::learn(const Candidate &estimated, Corrections &corrections) {
-  if (trials.isRefused(estimated))
+  if (trialsOf(estimated).isRefused(estimated))
     return corrections.refused.push_back(
         {estimated.grid.get(), estimated.choice});
   corrections.areMeasured = true;
   Candidate scheduled = estimated;
-  trials.simulate(&scheduled);
+  simulate(&scheduled);
   constexpr double kLeast = 0.25;
   double factor = kLeast;
   for (auto [before, after] : llvm::zip(estimated.groups, scheduled.groups)) {
@@ -132,7 +189,7 @@ void Finalists::learn(const Candidate &estimated, Corrections &corrections) {
         std::max(factor, (after.memory - before.persistent) /
                              std::max(before.memory - before.persistent, 1.0));
     corrections.isLockstep |= before.trips != estimated.groups.front().trips &&
-                              trials.isInLockstep(estimated);
+                              trialsOf(estimated).isInLockstep(estimated);
   }
   corrections.transient[!estimated.setup.recompute.empty()] *= factor;
 
@@ -156,8 +213,6 @@ void Finalists::learn(const Candidate &estimated, Corrections &corrections) {
 FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
                                         bool saysWhatFits) {
   constexpr int kRounds = 6;
-  // What the estimate of transient memory may be off by, either way.
-  constexpr double kDoubt = 3;
   // The share of the step that another round must promise.
   constexpr double kWorthwhile = 0.97;
   Corrections corrections;
@@ -170,7 +225,7 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     result.searchSeconds = searchSeconds += result.searchSeconds;
     Candidate first = result.chosen;
     // One correction is worth a try unless lowering takes long.
-    if (best && (!first.fits || trials.knows(first) ||
+    if (best && (!first.fits || trialsOf(first).knows(first) ||
                  ((round > 1 || budgetFor(first) < 2) &&
                   first.estimate.seconds >
                       kWorthwhile * best->chosen.estimate.seconds)))
@@ -179,7 +234,8 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     if (!isGuess && !fitsWith(first, round == 0 ? 1 / kDoubt : 1))
       break;
     if (budgetFor(first) < 2 && round == 0 && !result.isShortOfMemory &&
-        (isGuess || (first.fits && fitsWith(first, kDoubt))))
+        (isGuess ||
+         (first.fits && fitsWith(first, kDoubt) && !isShortened(first))))
       return result;
     compare(result);
     if (trials.foundBug())
@@ -187,7 +243,7 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     if (result.chosen.scheduledSeconds &&
         (!best || result.chosen.seconds() < best->chosen.seconds()))
       best = result;
-    if (trials.isRefused(first) && !refused)
+    if (trialsOf(first).isRefused(first) && !refused)
       refused = first;
     // A balanced plan stands unless memory has decided for it.
     const Candidate *simple = result.dataParallel();
@@ -205,7 +261,7 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     best->searchSeconds = searchSeconds;
     if (best->chosen.groups.empty()) {
       planner.describeBalanced(best->chosen);
-      trials.simulate(&best->chosen);
+      simulate(&best->chosen);
     }
     return std::move(*best);
   }
@@ -214,9 +270,10 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     return failure();
   }
   // What was learned from other splits need not hold for the closest ones.
-  if (corrections.areMeasured && !trials.knows(result.chosen) &&
+  if (corrections.areMeasured &&
+      !trialsOf(result.chosen).knows(result.chosen) &&
       fitsWith(result.chosen, 1 / kDoubt)) {
-    trials.simulate(&result.chosen);
+    simulate(&result.chosen);
     if (result.chosen.scheduledSeconds)
       return result;
   }
@@ -224,6 +281,73 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
   if (saysWhatFits)
     result.error = planner.whatIsMissing(result.chosen, corrections);
   return result;
+}
+
+void Finalists::challenge(StepPlanner &planner, PlanResult &result,
+                          double limit) {
+  // A simulated step may take this share of what is expected.
+  constexpr double kLuck = 0.9;
+  constexpr double kWorthwhile = 0.005;
+  constexpr int kRounds = 3, kMostPlans = 10, kMostLargePlans = 2;
+  if (!result.isShortOfMemory || !planner.knowsMemory())
+    return;
+  // Fusion shortens their computation as it has that of the chosen plan.
+  double fused = std::clamp(busySecondsOf(result.chosen) /
+                                std::max(result.chosen.estimate.compute, 1e-15),
+                            0.5, 1.0);
+  auto leastOf = [&](const Estimate &estimate) {
+    return kLuck * std::max(estimate.seconds - (1 - fused) * estimate.compute,
+                            std::min(estimate.gradients, estimate.seconds));
+  };
+  // Recipes are ranked by what they would take if their activations were half
+  // as large as estimated.
+  Corrections hopeful;
+  hopeful.transient = {0.5, 0.5};
+  std::vector<StepPlanner::Recipe> recipes =
+      planner.recipesByHand(result.chosen);
+  std::vector<std::pair<double, size_t>> order;
+  for (auto [i, recipe] : llvm::enumerate(recipes))
+    if (Candidate made = planner.follow(recipe, hopeful); made.fits)
+      order.emplace_back(leastOf(made.estimate), i);
+  llvm::sort(order);
+  int64_t budget = affordable(result.chosen) > 1 ? kMostPlans : kMostLargePlans;
+  Candidate &chosen = result.chosen;
+  for (auto [least, index] : order) {
+    Corrections corrections;
+    for (int round = 0; round < kRounds && budget > 0; ++round) {
+      Candidate estimated = planner.follow(recipes[index], corrections);
+      if (chosen.fits)
+        limit = std::min(limit, chosen.seconds());
+      bool isKnown = trialsOf(estimated).knows(estimated);
+      if (round == 0 ? least > limit
+                     : isKnown || !estimated.fits ||
+                           leastOf(estimated.estimate) > limit)
+        break;
+      budget -= !isKnown;
+      Candidate made = estimated;
+      simulate(&made);
+      if (trials.foundBug())
+        return;
+      learn(estimated, corrections);
+      if (!made.scheduledSeconds)
+        continue;
+      auto same = llvm::find_if(result.byHand, [&](const Candidate &other) {
+        return other.name == made.name;
+      });
+      if (same != result.byHand.end() && made.seconds() < same->seconds())
+        *same = made;
+      else if (same == result.byHand.end() && recipes[index].isByHand)
+        result.byHand.push_back(made);
+      bool leavesSimple =
+          chosen.name == "data parallel" && made.estimate.activations > 0;
+      if (chosen.fits && made.seconds() * (1 + (leavesSimple ? found.worthwhile
+                                                             : kWorthwhile)) >=
+                             chosen.seconds())
+        continue;
+      chosen = std::move(made);
+      result.error.clear();
+    }
+  }
 }
 
 } // namespace partita::planner

@@ -74,10 +74,11 @@ Candidate withModelOver(size_t axis, Candidate plan) {
 
 } // namespace
 
-GossipSearch::GossipSearch(FoundPlan &found, const SearchOptions &options,
-                           Trials &trials, const Finalists &finalists)
+GossipSearch::GossipSearch(FoundPlan &found, PlanResult onAllDevices,
+                           const SearchOptions &options, Trials &trials,
+                           const Finalists &finalists)
     : found(found), options(options), trials(trials), finalists(finalists),
-      onAllDevices(found.result) {}
+      onAllDevices(std::move(onAllDevices)) {}
 
 /// The plans that may be the fastest once gradients need not be waited for.
 std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
@@ -105,7 +106,8 @@ std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
   // An exact plan may shard anything over any axis, and the options may rule
   // out data parallelism over all axes.
   size_t axes = onAllDevices.chosen.grid->shape().sizes.size();
-  if (axes > 1 && !fastestOf(plans).scheduledSeconds)
+  if (axes > 1 && onAllDevices.chosen.stages.empty() &&
+      !fastestOf(plans).scheduledSeconds)
     for (size_t axis = 0; axis < axes; ++axis)
       simulate(plans.emplace_back(withModelOver(axis, onAllDevices.chosen)));
   return plans;
@@ -147,6 +149,9 @@ void GossipSearch::weigh(const dist::PlanSettings &given) {
   Candidate exact = found.result.chosen;
   if (given.extraRanks() > 0)
     gain.reason = "it has no parameter servers";
+  else if (onAllDevices.chosen.stages.size() > 1 &&
+           onAllDevices.chosen.grid->shape().numRanks() == 1)
+    gain.reason = "there is one replica";
   else if (!onAllDevices.error.empty())
     gain.reason = "no plan for all devices fits in memory";
   else if (!options.allowsGossip && finalists.budgetFor(exact) < 2)

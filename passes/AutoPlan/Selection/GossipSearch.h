@@ -20,9 +20,10 @@ namespace partita::planner {
 
 class GossipSearch {
 public:
-  /// `found` has the plans for all devices: replicas do not wait for a slow
-  /// link as an exact step does, for which devices may be left out later.
-  GossipSearch(FoundPlan &found, const SearchOptions &options, Trials &trials,
+  /// Gossip is put on the plans for all devices: replicas do not wait for a
+  /// slow link as an exact step does, for which `found` may leave some out.
+  GossipSearch(FoundPlan &found, PlanResult onAllDevices,
+               const SearchOptions &options, Trials &trials,
                const Finalists &finalists);
 
   /// If `given` asks for gossip, chooses the fastest plan with it. Otherwise,

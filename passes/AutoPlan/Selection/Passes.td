@@ -18,7 +18,8 @@ def AutoPlan : Pass<"partita-auto-plan", "::mlir::ModuleOp"> {
     nominal one. The best few plans are lowered on copies of the module, by the
     two pipelines of the options, and simulated. `partita-plan-pipeline` runs
     this pass with a user's grid and rules as constraints; where these leave
-    nothing to search, the pass only applies them.
+    nothing to search, the pass only applies them. On a known machine the plan
+    may cut the model into stages.
 
     Needs: `@step`, as the train phase makes it.
 

@@ -10,6 +10,7 @@
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/AutoPlan/Selection/Lowered.h"
+#include "passes/AutoPlan/Staging/StepChain.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
 #include "passes/Recompute/Recomputation.h"
@@ -47,12 +48,32 @@ FailureOr<Recomputing> recomputingOf(ModuleOp trained,
   return made;
 }
 
+/// Returns the names of the lists of modules, as "model.layers".
+static std::vector<std::string> listsOfModules(func::FuncOp step) {
+  std::vector<std::string> lists;
+  for (auto read : step.getOps<nn::ReadOp>())
+    if (StringRef list = blockOfWeight(read.getVariable()).rsplit('.').first;
+        !list.empty() && !llvm::is_contained(lists, list))
+      lists.push_back(list.str());
+  return lists;
+}
+
 Savings savingsOf(ModuleOp trained, const cost::DeviceKind &device) {
   Savings savings;
   Recomputing everything =
       *recomputingOf(trained, recompute::kEverything.str(), device);
   if (everything.memory < 1)
     savings.everything = everything;
+  if (std::vector<std::string> lists = listsOfModules(stepOf(trained));
+      !lists.empty() && savings.everything) {
+    // A list whose weights no layer reads matches nothing, which is no error of
+    // the user's.
+    ScopedDiagnosticHandler ignore(trained.getContext(),
+                                   [](Diagnostic &) { return success(); });
+    std::optional<Recomputing> blocks = recomputingOf(trained, lists, device);
+    if (blocks && blocks->memory < 1)
+      savings.blocks = blocks;
+  }
 
   Lowered copy{trained.clone()};
   copy.module.get()->setAttr(dist::kMicroBatchAttr,

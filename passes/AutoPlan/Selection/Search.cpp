@@ -10,6 +10,7 @@
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/AutoPlan/Selection/DeviceChoice.h"
 #include "passes/AutoPlan/Selection/GossipSearch.h"
+#include "passes/AutoPlan/Selection/PipelineSearch.h"
 #include "passes/AutoPlan/Selection/Savings.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Recompute/Recomputation.h"
@@ -73,24 +74,115 @@ static bool countsRanks(const PlannerOptions &problem, const StepGraph &graph) {
 }
 
 int64_t ranksAskedFor(const SearchOptions &options) {
-  if (options.ranks > 0)
-    return options.ranks;
-  if (auto grid = llvm::expectedToOptional(options.gridOver(options.merged()));
-      grid && !grid->axes.empty())
-    return grid->numRanks();
-  return options.machine ? options.machine->devices() : 1;
+  if (int64_t ranks = options.fixedRanks())
+    return ranks;
+  return options.machine ? options.machine->devices()
+                         : options.merged().pipeline.numPipeRanks();
 }
 
 bool leavesPlanOpen(const SearchOptions &options) {
   if (options.search == SearchMode::off || options.decisions)
     return false;
+  // On a known machine, a number of stages leaves the rest to the search.
+  plan::PlanOptions flags = options;
+  if (options.machine && flags.pipeline.rules.empty())
+    flags.pipeline = {};
   return options.search == SearchMode::on || options.allowsGossip ||
-         (options.grid.empty() && !options.hasRules() &&
+         (options.grid.empty() && !flags.hasRules() &&
           (options.zeroGroup == 0 || options.machine));
 }
 
 bool wantsSearch(const SearchOptions &options) {
   return leavesPlanOpen(options) && ranksAskedFor(options) > 1;
+}
+
+/// Returns the ranks of each pipeline rank of an arrangement with stages.
+static std::vector<int64_t> sizesOf(const plan::Arrangement &arranged) {
+  const std::vector<int64_t> &widths = arranged.pipeline.widths;
+  std::vector<int64_t> sizes(arranged.pipeline.numPipeRanks(),
+                             arranged.gridRanks);
+  for (auto [size, width] : llvm::zip(sizes, widths))
+    size = size / *llvm::max_element(widths) * width;
+  return sizes;
+}
+
+/// Searches with the stages that the user asks for.
+static LogicalResult searchWithStages(ModuleOp module, FoundPlan &found,
+                                      const SearchOptions &options,
+                                      PlannerOptions problem,
+                                      const plan::Plan &given,
+                                      Finalists &finalists, Trials &trials) {
+  plan::PlanOptions counted = options;
+  counted.ranks = problem.ranks;
+  llvm::Expected<plan::Arrangement> arranged = counted.arrange(given);
+  if (!arranged)
+    return emitError(UnknownLoc::get(module.getContext()),
+                     toString(arranged.takeError()));
+  problem.constraints.gossip = given.gossip;
+  FailureOr<PlanResult> result =
+      planStages(module, found, problem, sizesOf(*arranged), finalists, trials);
+  if (failed(result))
+    return failure();
+  found.result = std::move(*result);
+  if (options.weighsStages && !problem.grid && !given.changesAlgorithm()) {
+    problem.constraints.pipeline = {};
+    problem.constraints.devices.clear();
+    found.result.withoutStages =
+        StepPlanner(*found.graph, *found.machine, problem).plan().chosen;
+  }
+  return success();
+}
+
+/// Searches without stages, then on fewer devices and with stages as far as
+/// the options allow. `onAllDevices` gets the result of the first.
+static LogicalResult searchFreely(ModuleOp module, FoundPlan &found,
+                                  const SearchOptions &options,
+                                  const PlannerOptions &problem,
+                                  bool mayChooseDevices, Finalists &finalists,
+                                  Trials &trials, PlanResult &onAllDevices) {
+  // Extrapolated plans that turn out not to fit, before whole steps decide.
+  constexpr int kMostMisses = 2;
+  PlannerOptions flat = problem;
+  flat.constraints.pipeline = {};
+  StepPlanner planner(*found.graph, *found.machine, flat);
+  PlanResult &result = found.result;
+  std::optional<Candidate> pipeline;
+  for (int misses = 0;; ++misses) {
+    if (misses == kMostMisses)
+      finalists.stopShortening();
+    FailureOr<PlanResult> selected =
+        finalists.select(planner, /*saysWhatFits=*/true);
+    if (failed(selected))
+      return failure();
+    result = std::move(*selected);
+    auto isSimulated = [&] { return pipeline && pipeline->scheduledSeconds; };
+    if (!isSimulated() && allowsStages(options, problem))
+      pipeline =
+          tryStages(module, found, problem, result.chosen, finalists, trials);
+    double limit =
+        isSimulated() ? pipeline->seconds() * (1 + found.worthwhile) : HUGE_VAL;
+    if (!trials.foundBug())
+      finalists.challenge(planner, result, limit);
+    onAllDevices = result;
+    if (trials.foundBug() ||
+        (mayChooseDevices &&
+         failed(chooseDevices(found, flat,
+                              options.ranks == 0 || options.ranksAreLimit,
+                              finalists, trials))))
+      return failure();
+    if (isSimulated() &&
+        (!result.chosen.fits || result.chosen.seconds() > limit)) {
+      result.withoutStages = std::exchange(result.chosen, *pipeline);
+      result.allocations.clear();
+      result.leftOut.clear();
+      result.error.clear();
+      return success();
+    }
+    result.withStages = pipeline;
+    if (!result.error.empty() || !result.chosen.isExtrapolated ||
+        finalists.confirm(result.chosen))
+      return failure(trials.foundBug());
+  }
 }
 
 std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
@@ -152,6 +244,9 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
   found.graph = std::make_shared<StepGraph>(readStep(module, options.ties));
   found.worthwhile = problem.worthwhile;
   problem.constraints = constraintsOf(options, *given, module, *found.graph);
+  // Gossip is put on a pipeline only if the user asks for both.
+  if (given->changesAlgorithm() && !given->pipeline.hasStages())
+    problem.constraints.pipeline.stages = 1;
   if (int64_t(given->devices.size()) != problem.ranks + given->extraRanks())
     problem.constraints.devices.clear();
   const cost::DeviceKind &device = found.machine->groups.front().kind;
@@ -166,30 +261,37 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
   };
 
   Trials trials(module, options, lowering, *found.machine);
-  Finalists finalists(trials, options, found);
-  StepPlanner planner(*found.graph, *found.machine, problem);
-  FailureOr<PlanResult> result =
-      finalists.select(planner, /*saysWhatFits=*/true);
-  if (failed(result))
+  Finalists finalists(trials, options, found, [&] {
+    return ShortTrials::create(module, options, lowering, *found.machine);
+  });
+  bool hasStages = given->pipeline.hasStages();
+  bool mayChooseDevices = found.machine->groups.size() > 1 &&
+                          !given->changesAlgorithm() &&
+                          !countsRanks(problem, *found.graph);
+  PlanResult onAllDevices;
+  if (failed(hasStages ? searchWithStages(module, found, options, problem,
+                                          *given, finalists, trials)
+                       : searchFreely(module, found, options, problem,
+                                      mayChooseDevices, finalists, trials,
+                                      onAllDevices)))
     return std::nullopt;
-  found.result = std::move(*result);
-  GossipSearch decentralized(found, options, trials, finalists);
-  if (found.machine->groups.size() > 1 && !given->changesAlgorithm() &&
-      !countsRanks(problem, *found.graph) &&
-      failed(chooseDevices(found, problem,
-                           options.ranks == 0 || options.ranksAreLimit,
-                           finalists, trials)))
-    return std::nullopt;
+  GossipSearch decentralized(found, hasStages ? found.result : onAllDevices,
+                             options, trials, finalists);
   if (!found.result.error.empty())
     return fail(found.result.error);
   if (failed(decentralized.run(*given, context)))
     return std::nullopt;
   // The pipeline verifies the plan too, but cannot blame the search.
   const Candidate &chosen = found.result.chosen;
-  if (chosen.scheduledSeconds && finalists.budgetFor(chosen) > 1)
+  if (chosen.scheduledSeconds && !chosen.isExtrapolated &&
+      finalists.budgetFor(chosen) > 1)
     trials.verify(chosen);
   found.simulated = trials.simulated();
   found.simulatedSeconds = trials.seconds();
+  if (ShortTrials *shortened = finalists.shortTrials()) {
+    found.simulated += shortened->trials().simulated();
+    found.simulatedSeconds += shortened->seconds();
+  }
   return trials.foundBug() ? std::nullopt : std::optional(std::move(found));
 }
 

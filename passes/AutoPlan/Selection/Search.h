@@ -69,6 +69,8 @@ struct SearchOptions : plan::PlanOptions {
   /// The search may choose gossip, which changes the algorithm; and it finds
   /// out what that would gain.
   bool allowsGossip = false, weighsGossip = false;
+  /// Also estimates the best plan without stages if the user asks for some.
+  bool weighsStages = false;
   /// See cost::simulationOf.
   double jitter = 0;
   /// Called by the pass, before it applies the plan.
@@ -83,7 +85,8 @@ struct Lowering {
   std::function<void(mlir::OpPassManager &)> partition, schedule;
 };
 
-/// The ranks of the options, else of their grid, else of their machine, else 1.
+/// The ranks that the options fix, else those of their machine, else one for
+/// each pipeline rank.
 int64_t ranksAskedFor(const SearchOptions &options);
 
 /// Whether the options leave the plan to the search.

@@ -9,7 +9,9 @@
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "mlir/IR/Threading.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Plan/LayerSplits.h"
 #include "passes/Verify/Passes.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
@@ -42,10 +44,43 @@ static std::error_code writeTemporary(StringRef text,
   return error;
 }
 
+/// The share of a device above which the other functions decide whether a plan
+/// fits, since they keep a few variables of their own.
+constexpr double kNearlyFull = 0.95;
+
+void Outcome::describe(Candidate &candidate,
+                       const cost::Machine &machine) const {
+  candidate.scheduledSeconds = seconds;
+  candidate.fits = fits;
+  std::vector<int64_t> devices =
+      cost::devicesOfRanks(candidate.numRanks(), candidate.setup.devices);
+  auto sumUp = [&](auto &load, auto has) {
+    double memory = 0, idle = 0, count = 0;
+    for (auto [rank, device] : llvm::enumerate(devices)) {
+      if (!has(device))
+        continue;
+      memory = std::max(memory, arenas[rank]);
+      idle += seconds ? std::max(0.0, 1 - utilisation[rank]) : load.idle;
+      ++count;
+    }
+    load.memory = memory;
+    load.idle = idle / std::max(count, 1.0);
+  };
+  for (GroupLoad &group : candidate.groups)
+    sumUp(group, [&](int64_t device) {
+      return cost::placeOf(machine, device).group == group.group;
+    });
+  for (PipeRankLoad &rank : candidate.pipeRanks)
+    sumUp(rank, [&](int64_t device) {
+      return llvm::is_contained(rank.devices, device);
+    });
+}
+
 Trials::Trials(ModuleOp trained, const SearchOptions &options,
-               const Lowering &lowering, const cost::Machine &machine)
+               const Lowering &lowering, const cost::Machine &machine,
+               bool isShortened)
     : context(trained.getContext()), options(options), lowering(lowering),
-      machine(machine), trained(trained) {}
+      machine(machine), trained(trained), isShortened(isShortened) {}
 
 void Trials::simulate(ArrayRef<Candidate *> candidates) {
   auto watch = stopwatch(elapsed);
@@ -68,18 +103,29 @@ void Trials::simulate(ArrayRef<Candidate *> candidates) {
       newSchedules.push_back(each);
   }
   parallelForEach(context, newPlans, [&](Candidate *each) {
-    trialOf(*each).partitioned = partition(*each, *step);
+    Trial &trial = trialOf(*each);
+    // Stages are cut to fill their devices, and are better lowered only once.
+    trial.isComplete =
+        isShortened || llvm::any_of(each->pipeRanks, [](const auto &rank) {
+          return rank.memory > kNearlyFull * rank.capacity;
+        });
+    trial.partitioned = partition(*each, trial.isComplete ? trained : *step);
   });
   parallelForEach(context, newSchedules,
                   [&](Candidate *each) { measure(*each); });
   count += int(newSchedules.size());
   for (Candidate *each : newSchedules) {
     reportBug(*each, scheduleOf(*each).lowered);
-    if (options.verifiesAll && scheduleOf(*each).seconds)
+    if (const auto &outcome = outcomeOf(*each);
+        options.verifiesAll && outcome && outcome->seconds)
       verify(*each);
   }
-  for (Candidate *each : candidates)
-    describe(*each);
+  for (Candidate *each : candidates) {
+    each->scheduledSeconds.reset();
+    each->isExtrapolated = false;
+    if (const auto &outcome = outcomeOf(*each))
+      outcome->describe(*each, machine);
+  }
 }
 
 bool Trials::knows(const Candidate &candidate) const {
@@ -116,8 +162,22 @@ bool Trials::isInLockstep(const Candidate &candidate) {
 
 Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
   auto given = static_cast<const plan::PlanOptions &>(options);
-  given.usePlan(withoutBuckets(candidate));
+  plan::Plan plan = withoutBuckets(candidate);
+  if (isShortened) {
+    plan::Layers layers = plan::layersOf(from);
+    SymbolTable variables(from);
+    llvm::erase_if(plan.layers, [&](const plan::PlanLayer &layer) {
+      return !layers.count(layer.name);
+    });
+    llvm::erase_if(plan.parameters, [&](const plan::PlanParameter &parameter) {
+      return !variables.lookup(parameter.name);
+    });
+  }
+  given.usePlan(std::move(plan));
   Lowered made{from.clone()};
+  // Stages are cut and their calls ordered by the speed of their devices.
+  if (!candidate.stages.empty())
+    cost::setMachine(*made.module, machine);
   made.run([&](OpPassManager &manager) {
     addPlanPassesFor(*made.module, manager, given);
   });
@@ -148,7 +208,6 @@ Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
 }
 
 void Trials::measure(const Candidate &candidate) {
-  constexpr double kNearlyFull = 0.95;
   Schedule &made = scheduleOf(candidate);
   Lowered &lowered = made.lowered;
   lowered = schedule(candidate, trialOf(candidate).partitioned.clone());
@@ -156,49 +215,33 @@ void Trials::measure(const Candidate &candidate) {
     return lowered.error.empty() &&
            cost::overflowsOf(*lowered.module, machine, share).empty();
   };
-  // The other functions keep a few variables of their own.
-  if (fits(1) && !fits(kNearlyFull))
+  if (!trialOf(candidate).isComplete && fits(1) && !fits(kNearlyFull))
     lowered = schedule(candidate, partition(candidate, trained));
-  int64_t ranks = cost::ranksOf(*lowered.module);
-  if (!fits(1) || ranks > machine.devices())
+  if (!lowered.error.empty())
     return;
-  std::vector<cost::SimClass> classes =
-      cost::simulationOf(*lowered.module, machine, options.jitter);
-  cost::Simulation simulation = cost::simulate(classes);
-  lowered.error = simulation.error;
-  if (!simulation.error.empty())
-    return;
-  made.seconds = simulation.stepSeconds;
-  made.utilisation.resize(size_t(ranks));
-  for (auto [each, share] : llvm::zip(classes, simulation.utilisation))
-    for (int64_t rank : each.members)
-      made.utilisation[size_t(rank)] = share;
-}
-
-void Trials::describe(Candidate &candidate) {
-  Schedule &made = scheduleOf(candidate);
-  candidate.scheduledSeconds = made.seconds;
-  if (!made.lowered.error.empty())
-    return;
-  ModuleOp module = *made.lowered.module;
-  candidate.fits = cost::overflowsOf(module, machine).empty();
-  std::vector<double> arenas(size_t(cost::ranksOf(module)));
+  ModuleOp module = *lowered.module;
+  int64_t ranks = cost::ranksOf(module);
+  Outcome outcome;
+  outcome.fits = fits(1);
+  outcome.arenas.resize(size_t(ranks));
   for (auto classOp : module.getOps<spmd::ClassOp>())
     for (int64_t rank : classOp.getRanks())
-      arenas[size_t(rank)] = double(classOp.getArenaBytes().value_or(0));
-  size_t first = 0;
-  for (GroupLoad &group : candidate.groups) {
-    auto ofGroup = [&](ArrayRef<double> byRank) {
-      return byRank.slice(first, size_t(group.ranks));
-    };
-    group.memory = *llvm::max_element(ofGroup(arenas));
-    if (made.seconds) {
-      group.idle = 0;
-      for (double share : ofGroup(made.utilisation))
-        group.idle += std::max(0.0, 1 - share) / double(group.ranks);
-    }
-    first += size_t(group.ranks);
+      outcome.arenas[size_t(rank)] =
+          double(classOp.getArenaBytes().value_or(0));
+  if (outcome.fits && ranks <= machine.devices()) {
+    std::vector<cost::SimClass> classes =
+        cost::simulationOf(module, machine, options.jitter);
+    cost::Simulation simulation = cost::simulate(classes);
+    lowered.error = simulation.error;
+    if (!simulation.error.empty())
+      return;
+    outcome.seconds = simulation.stepSeconds;
+    outcome.utilisation.resize(size_t(ranks));
+    for (auto [each, share] : llvm::zip(classes, simulation.utilisation))
+      for (int64_t rank : each.members)
+        outcome.utilisation[size_t(rank)] = share;
   }
+  made.outcome = std::move(outcome);
 }
 
 InFlightDiagnostic Trials::emitErrorAt(const Lowered &lowered) const {
@@ -206,12 +249,12 @@ InFlightDiagnostic Trials::emitErrorAt(const Lowered &lowered) const {
 }
 
 void Trials::reportBug(const Candidate &candidate, const Lowered &lowered) {
-  if (lowered.error.empty() || lowered.isRefused || std::exchange(hasBug, true))
+  if (lowered.error.empty() || lowered.isRefused || isShortened ||
+      std::exchange(hasBug, true))
     return;
   InFlightDiagnostic error = emitErrorAt(lowered);
   error << "compiler bug: the candidate '" << candidate.name << "' on "
-        << candidate.grid->shape().text()
-        << " cannot be compiled: " << lowered.error
+        << candidate.gridText() << " cannot be compiled: " << lowered.error
         << "; please report it, and pass --search off or --grid meanwhile";
   Diagnostic &note = error.attachNote(UnknownLoc::get(context));
   SmallString<128> path;

@@ -12,12 +12,28 @@
 
 namespace partita::planner {
 
+/// What the schedule of a plan has shown.
+struct Outcome {
+  /// By rank: the bytes of its arena, and the share of the step in which it
+  /// computes. The latter is empty without `seconds`.
+  std::vector<double> arenas, utilisation;
+  bool fits = false;
+  /// Only a plan that fits is simulated.
+  std::optional<double> seconds;
+
+  /// Sets these figures in a candidate, its groups and its pipeline ranks.
+  void describe(Candidate &candidate, const cost::Machine &machine) const;
+};
+
 /// Lowers and simulates plans, each of them once. A plan that fails a pass or a
 /// verifier is a bug of the compiler, and an error.
 class Trials {
 public:
+  /// With `isShortened`, the module lacks some of the layers and parameters
+  /// that plans name, and no failure is reported.
   Trials(mlir::ModuleOp trained, const SearchOptions &options,
-         const Lowering &lowering, const cost::Machine &machine);
+         const Lowering &lowering, const cost::Machine &machine,
+         bool isShortened = false);
 
   /// For the candidates that can be lowered: sets whether they fit and the
   /// memory of their groups, and for those that do, seconds and idle times.
@@ -37,6 +53,10 @@ public:
   const Lowered &loweredOf(const Candidate &candidate) {
     return scheduleOf(candidate).lowered;
   }
+  /// Nothing if it cannot be lowered.
+  const std::optional<Outcome> &outcomeOf(const Candidate &candidate) {
+    return scheduleOf(candidate).outcome;
+  }
   void reportRefusal(const Candidate &candidate);
   /// Whether all its ranks make the same number of trips, and more than one.
   bool isInLockstep(const Candidate &candidate);
@@ -49,12 +69,12 @@ public:
 private:
   struct Schedule {
     Lowered lowered;
-    std::optional<double> seconds;
-    /// By rank: the share of the step in which it computes.
-    std::vector<double> utilisation;
+    std::optional<Outcome> outcome;
   };
   struct Trial {
     Lowered partitioned;
+    /// Whether that has the other functions too.
+    bool isComplete = false;
     /// By bucket size, which changes nothing before the schedule.
     std::map<int64_t, Schedule> schedules;
   };
@@ -73,7 +93,6 @@ private:
   Lowered partition(const Candidate &candidate, mlir::ModuleOp from) const;
   Lowered schedule(const Candidate &candidate, Lowered made) const;
   void measure(const Candidate &candidate);
-  void describe(Candidate &candidate);
   mlir::InFlightDiagnostic emitErrorAt(const Lowered &lowered) const;
   void reportBug(const Candidate &candidate, const Lowered &lowered);
 
@@ -87,7 +106,7 @@ private:
   std::map<std::string, Trial> plans;
   int count = 0;
   double elapsed = 0;
-  bool hasBug = false;
+  bool isShortened, hasBug = false;
 };
 
 } // namespace partita::planner

@@ -212,7 +212,7 @@ def profiles() -> None:
 
 def memory() -> None:
     """With less and less memory, plans fit, and save more and more."""
-    model = [*small_llama(), "--batch", 24]
+    model = [*small_llama(), "--batch", 24, "--pipeline", "off"]
     ample, short, least = (
         planned(*model, *machine(device(3, size, 2), device(1, size, 2)), "--ranks", 4)
         for size in ("1 GB", "8 MB", "1.2 MB")

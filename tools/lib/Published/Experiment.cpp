@@ -89,6 +89,8 @@ Step Experiments::run(const Network &network, int64_t batch,
     options.ranks = machine.devices() - options.servers;
   options.forGpus = machine.slowest().kind.type == cost::DeviceType::cuda;
   options.checks = false;
+  // None of the published systems has pipelines.
+  options.pipeline.stages = 1;
   mlir::OwningOpRef<mlir::ModuleOp> module = import(network, batch);
   if (!module || failed(runPhases(*module, Phase::schedule, options))) {
     error = llvm::formatv("{0} on {1} ranks: {2}", network.name, options.ranks,
@@ -114,6 +116,7 @@ Experiments::search(const Network &network, int64_t batch,
     return std::nullopt;
   options.machine = machine;
   options.ranks = machine.devices();
+  options.pipeline.stages = 1;
   mlir::OwningOpRef<mlir::ModuleOp> module = import(network, batch);
   if (!module || failed(runPhases(*module, Phase::train, options)))
     return std::nullopt;

@@ -117,11 +117,11 @@ void answerWhatIfs(llvm::MutableArrayRef<WhatIf> whatIfs,
     std::optional<planner::FoundPlan> again = searchPlan(trained, other);
     // The search simulates few of many schedules, and may miss the original.
     whatIf.seconds = whatIf.unchangedSeconds.value_or(HUGE_VAL);
-    whatIf.grid = original.grid->shape().text();
+    whatIf.grid = original.gridText();
     if (again && again->result.chosen.seconds() < whatIf.seconds) {
       const planner::Candidate &better = again->result.chosen;
       whatIf.seconds = better.seconds();
-      whatIf.grid = better.grid->shape().text();
+      whatIf.grid = better.gridText();
       whatIf.differences = differencesOf(original.estimate, better.estimate);
     } else if (!whatIf.unchangedSeconds) {
       whatIf.reason = errors.reason();

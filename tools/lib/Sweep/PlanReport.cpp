@@ -8,6 +8,7 @@
 #include "tools/lib/Sweep/PlanReport.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "tools/lib/Sweep/DeviceReport.h"
+#include "tools/lib/Sweep/StageReport.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -141,16 +142,24 @@ struct CostTable : Table {
   }
 };
 
-/// The chosen plan, then the baselines.
+/// The chosen plan, its rival with or without stages, then the baselines.
 std::vector<Candidate> plansOf(const FoundPlan &found) {
   std::vector<Candidate> plans = {found.result.chosen};
   plans.front().name = "chosen (" + plans.front().name + ")";
+  for (auto [other, name] :
+       {std::pair(&found.result.withoutStages, "best without stages"),
+        std::pair(&found.result.withStages, "best pipeline")})
+    if (*other)
+      plans.emplace_back(**other).name = name;
   llvm::append_range(plans, found.result.baselines);
+  llvm::append_range(plans, found.result.byHand);
   return plans;
 }
 
 std::string bottleneckOf(const FoundPlan &found) {
   const planner::Candidate &chosen = found.result.chosen;
+  if (!chosen.stages.empty())
+    return bottleneckOfStages(chosen);
   bool crossesNodes = found.machine->nodes() > 1;
   const cost::LinkKind &link =
       crossesNodes ? found.machine->between : found.machine->inside;
@@ -241,11 +250,10 @@ Bars planBars(const FoundPlan &found) {
     double waits = plan.seconds() - compute;
     double known = plan.estimate.activations + plan.estimate.exposed;
     double share = known > 0 ? plan.estimate.activations / known : 0;
-    bars.bars.push_back(
-        {plan.name,
-         {compute, waits * share, waits * (1 - share)},
-         plan.grid->shape().text() + (plan.fits ? "" : ", out of memory"),
-         bars.bars.empty()});
+    bars.bars.push_back({plan.name,
+                         {compute, waits * share, waits * (1 - share)},
+                         plan.gridText() + (plan.fits ? "" : ", out of memory"),
+                         bars.bars.empty()});
   }
   return bars;
 }
@@ -263,7 +271,8 @@ std::string describeIdleRanks(const FoundPlan &found) {
   int64_t ranks = chosen.grid->shape().numRanks();
   // Data parallelism duplicates nothing.
   const Candidate *ideal = found.result.dataParallel();
-  if (!ideal || ideal->estimate.compute <= 0 || found.graph->batch < ranks)
+  if (!ideal || ideal->estimate.compute <= 0 || found.graph->batch < ranks ||
+      !chosen.stages.empty())
     return "";
   double factor = chosen.estimate.compute / ideal->estimate.compute;
   if (factor < 1.2)
@@ -300,7 +309,7 @@ void printPlan(const Printer &out, const FoundPlan &found) {
                   "times");
   for (const Candidate &plan : plansOf(found)) {
     double step = plan.seconds();
-    plans.add({plan.name, plan.grid->shape().text(),
+    plans.add({plan.name, plan.gridText(),
                plan.fits ? millisecondsCell(step) : "",
                plan.fits ? fixedCell(double(found.graph->batch) / step, 1) : "",
                millisecondsCell(plan.estimate.seconds)},
@@ -309,7 +318,16 @@ void printPlan(const Printer &out, const FoundPlan &found) {
                         : "does not fit");
   }
   out.table(plans, /*indent=*/0);
-  if (DeviceUse use = deviceUseOf(found); use.isNotable()) {
+  if (llvm::any_of(plansOf(found), std::mem_fn(&Candidate::isExtrapolated)))
+    out.line(result.chosen.isExtrapolated
+                 ? "step times are extrapolated from schedules with two and "
+                   "four of the repeated blocks"
+                 : "other step times are extrapolated from schedules with two "
+                   "and four of the repeated blocks");
+  if (!result.chosen.stages.empty()) {
+    out.blankLine();
+    printStages(out, result.chosen);
+  } else if (DeviceUse use = deviceUseOf(found); use.isNotable()) {
     out.blankLine();
     printDevices(out, use);
   }
@@ -341,7 +359,7 @@ void printAlternatives(const Printer &out, const FoundPlan &found,
   double step = chosen.estimate.seconds;
   out.line(formatv("{0} on {1}, {2:F3} ms per step simulated; for each split, "
                    "the other layers are planned again",
-                   layer, chosen.grid->shape().text(), 1e3 * step));
+                   layer, chosen.gridText(), 1e3 * step));
   Table table;
   table.columns = {{"split"},
                    {"sync"},
@@ -395,6 +413,9 @@ Report planReport(const std::string &model, const FoundPlan &found,
               describePlan(found),
               {{"Summary", "", {facts, planBars(found)}},
                {"Decisions", "", {decisions}}}};
+  if (!found.result.chosen.stages.empty())
+    page.sections.back().parts.insert(page.sections.back().parts.begin(),
+                                      stageTable(found.result.chosen));
   DeviceUse searched = deviceUseOf(found);
   DeviceUse use = step.fits() ? step.devices : searched;
   use.explainBy(searched);
