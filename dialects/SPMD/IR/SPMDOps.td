@@ -355,7 +355,7 @@ def SPMD_BeginOp : SPMD_Op<"begin", [MemoryEffects<[MemWrite]>,
         spmd.begin backward stage 1
   }];
   let arguments = (ins SPMD_FragmentKindAttr:$kind, SPMD_Count:$stage);
-  let assemblyFormat = "$kind (`stage` $stage^)? attr-dict";
+  let assemblyFormat = "`` $kind (`stage` $stage^)? attr-dict";
 }
 
 include "dialects/SPMD/IR/SPMDMessageOps.td"
