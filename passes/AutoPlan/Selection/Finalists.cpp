@@ -287,7 +287,7 @@ void Finalists::challenge(StepPlanner &planner, PlanResult &result,
                           double limit) {
   // A simulated step may take this share of what is expected.
   constexpr double kLuck = 0.9;
-  constexpr double kWorthwhile = 0.005;
+  constexpr double kWorthwhile = 0.005, kNearly = 0.8;
   constexpr int kRounds = 3, kMostPlans = 10, kMostLargePlans = 2;
   if (!result.isShortOfMemory || !planner.knowsMemory())
     return;
@@ -295,9 +295,12 @@ void Finalists::challenge(StepPlanner &planner, PlanResult &result,
   double fused = std::clamp(busySecondsOf(result.chosen) /
                                 std::max(result.chosen.estimate.compute, 1e-15),
                             0.5, 1.0);
+  // The allocator prices gradients in f32, and they are half of what ZeRO
+  // sends.
+  double luck = kLuck * (1 + found.graph->wireShare) / 2;
   auto leastOf = [&](const Estimate &estimate) {
-    return kLuck * std::max(estimate.seconds - (1 - fused) * estimate.compute,
-                            std::min(estimate.gradients, estimate.seconds));
+    return luck * std::max(estimate.seconds - (1 - fused) * estimate.compute,
+                           std::min(estimate.gradients, estimate.seconds));
   };
   // Recipes are ranked by what they would take if their activations were half
   // as large as estimated.
@@ -307,7 +310,8 @@ void Finalists::challenge(StepPlanner &planner, PlanResult &result,
       planner.recipesByHand(result.chosen);
   std::vector<std::pair<double, size_t>> order;
   for (auto [i, recipe] : llvm::enumerate(recipes))
-    if (Candidate made = planner.follow(recipe, hopeful); made.fits)
+    if (Candidate made = planner.follow(recipe, hopeful);
+        fitsWith(made, 2 / kDoubt))
       order.emplace_back(leastOf(made.estimate), i);
   llvm::sort(order);
   int64_t budget = affordable(result.chosen) > 1 ? kMostPlans : kMostLargePlans;
@@ -326,6 +330,9 @@ void Finalists::challenge(StepPlanner &planner, PlanResult &result,
       budget -= !isKnown;
       Candidate made = estimated;
       simulate(&made);
+      // Extrapolation is not close enough to rule out a plan at the limit.
+      if (made.isExtrapolated && !made.fits && fitsWith(made, kNearly))
+        trials.simulate(&made);
       if (trials.foundBug())
         return;
       learn(estimated, corrections);

@@ -345,7 +345,7 @@ def remedies() -> None:
 def llama_7b() -> None:
     groups = (f"nodes: 1, devices: 4, kind: {k}" for k in ("a100-80", "l40s"))
     options = [*llama(), "--init", "zeros", "--batch", 64, *machine(*groups)]
-    made = searched(*options)
+    made = searched(*options, "--pipeline", "off")
     assert made.stage >= 2 and "devices" not in made.plan
     states = made.plan["state_shares"]
     assert made.shares[0] < made.shares[-1] and states[0] > states[-1]
