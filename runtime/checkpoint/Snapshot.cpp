@@ -55,7 +55,7 @@ static std::vector<Piece> agreeOnPieces(const Program &program,
 Snapshot::Snapshot(const Program &program, const Rank &rank,
                    const std::vector<OwnedShard> &owned, Keeping keeping,
                    World &world)
-    : program(program), device(rank.device), knowsAll(rank.index == 0) {
+    : device(rank.device), knowsAll(rank.index == 0) {
   std::vector<LocalShard> shards;
   std::vector<Piece> held;
   for (const Variable &variable : program.variables) {

@@ -77,7 +77,6 @@ private:
     std::int64_t bytes, offset;
   };
 
-  const Program &program;
   Device &device;
   std::vector<Copy> copies;
   std::int64_t copiedBytes = 0;
