@@ -80,7 +80,7 @@ RankStatus partita::statusOf(int rank, int workers) {
   return status;
 }
 
-std::string StagePlace::text() const {
+std::string StageBatch::text() const {
   return "stage " + std::to_string(stage) + ", micro-batch " +
          std::to_string(microBatch);
 }
@@ -172,7 +172,7 @@ void RankLog::stage(const char *pass, int stage, std::int64_t microBatch) {
   layer("", "");
   closeStage();
   passName = pass;
-  place = StagePlace{stage, static_cast<std::int32_t>(microBatch)};
+  place = StageBatch{stage, static_cast<std::int32_t>(microBatch)};
   stageAt = layerAt;
 }
 
@@ -239,7 +239,7 @@ static std::string describeMessages(const Communicator &group,
                               : "'" + printable(first.label, 48) + "'";
     if (first.stage >= 0)
       text += (first.isSend ? " of " : " for ") +
-              StagePlace{first.stage, std::int32_t(first.microBatch)}.text();
+              StageBatch{first.stage, std::int32_t(first.microBatch)}.text();
     else if (first.channel >= 0)
       text += " for the update";
     text += (first.isSend ? " to " : " from ") +

@@ -50,7 +50,7 @@ const char *textOf(Activity activity);
 bool mayHang(Activity activity);
 
 /// A stage of a pipeline at a micro-batch; the stage is -1 outside all stages.
-struct alignas(8) StagePlace {
+struct alignas(8) StageBatch {
   std::int32_t stage = -1;
   std::int32_t microBatch = -1;
 
@@ -86,7 +86,7 @@ struct RankStatus {
   /// The ranks it needs for that: "rank 1" or "ranks 0-2, 5".
   char peers[64] = "";
   /// Where the rank's own thread is, and where it has issued the collective.
-  StagePlace place, callPlace;
+  StageBatch place, callPlace;
   /// If the call is a transfer, what it sends and receives.
   char messages[240] = "";
 
@@ -205,7 +205,7 @@ private:
     const char *section = "";
     std::int64_t step = 0;
     const char *layer = "";
-    StagePlace place;
+    StageBatch place;
     std::string peers;
     /// Of a transfer only.
     std::string messages;
@@ -229,7 +229,7 @@ private:
     const char *callKind = "";
     int index = -1;
     std::int64_t bytes = 0;
-    StagePlace place;
+    StageBatch place;
     /// Follows the name. Only the spans of pipelines have such a text.
     std::string detail;
   };
@@ -249,7 +249,7 @@ private:
   Activity beforeWait = Activity::starting;
   std::atomic<std::int64_t> step{0}, stepsDone{0};
   std::atomic<const char *> phase{""}, layerName{""}, sectionName{""};
-  std::atomic<StagePlace> place{StagePlace()};
+  std::atomic<StageBatch> place{StageBatch()};
 
   mutable std::mutex mutex;
   /// Their numbers are consecutive.
