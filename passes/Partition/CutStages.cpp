@@ -326,11 +326,8 @@ private:
     PipeRanksByName readers;
     for (WholeFunction &whole : functions)
       for (BlockArgument input : whole.function.getArguments())
-        for (Operation *user : input.getUsers())
-          for (StagePlace place :
-               isa<func::ReturnOp>(user)
-                   ? whole.places.ofResult(input)
-                   : llvm::to_vector_of<StagePlace>(whole.places.of(user)))
+        for (OpOperand &use : input.getUses())
+          for (StagePlace place : whole.places.ofUse(use))
             readers[nameOfInput(input)].insert(place.pipeRank);
     return readers;
   }

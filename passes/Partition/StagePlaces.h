@@ -49,6 +49,8 @@ public:
     return places.find(op)->second;
   }
   llvm::SmallVector<StagePlace> ofResult(mlir::Value result) const;
+  /// Returns whichever of the two applies to the owner of `use`.
+  llvm::SmallVector<StagePlace> ofUse(mlir::OpOperand &use) const;
 
   /// Whether every stage that uses a result of `op` computes it for itself.
   bool isRepeated(mlir::Operation *op) const { return repeated.contains(op); }
@@ -72,7 +74,6 @@ private:
   const StagePlace *sourceOf(mlir::Value value) const;
   /// Lets the stage of `user` compute `value` if that has no stage of its own.
   void require(mlir::Value value, StagePlace user);
-  llvm::SmallVector<StagePlace> ofUse(mlir::OpOperand &use) const;
 
   mlir::func::FuncOp function;
   dist::PipelineAttr pipeline;

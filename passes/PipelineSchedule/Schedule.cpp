@@ -159,17 +159,4 @@ std::optional<Schedule> placeTransfers(const Problem &problem,
   return fastestOf(withExactTimes(problem), &orders, cycle);
 }
 
-double peakActivations(const Problem &problem, llvm::ArrayRef<Call> calls,
-                       llvm::ArrayRef<double> sizes) {
-  Kind frees =
-      problem.order == Order::zeroBubble ? Kind::weights : Kind::backward;
-  double held = 0, peak = 0;
-  for (const Call &call : calls) {
-    held += sizes[call.stage] *
-            ((call.kind == Kind::forward) - (call.kind == frees));
-    peak = std::max(peak, held);
-  }
-  return peak;
-}
-
 } // namespace partita::pipeline

@@ -135,12 +135,6 @@ std::optional<Schedule> placeTransfers(const Problem &problem,
                                        const CallOrders &orders,
                                        std::vector<Blocked> *cycle = nullptr);
 
-/// The most activations that a rank holds at once, if one micro-batch of stage
-/// s takes `sizes[s]`. Its stages need not peak together, but the compiler
-/// gives each stage a ring of its own, which takes `mostLive[s] * sizes[s]`.
-double peakActivations(const Problem &problem, llvm::ArrayRef<Call> calls,
-                       llvm::ArrayRef<double> sizes);
-
 } // namespace partita::pipeline
 
 #endif // PARTITA_PASSES_PIPELINESCHEDULE_SCHEDULE_H

@@ -37,13 +37,6 @@ spmd::FragmentKind fragmentKindOf(Kind kind) {
   return kKinds[size_t(kind)];
 }
 
-Order orderOf(dist::PipelineOrder order) {
-  if (order == dist::PipelineOrder::gpipe)
-    return Order::gpipe;
-  return order == dist::PipelineOrder::zero_bubble ? Order::zeroBubble
-                                                   : Order::oneFOneB;
-}
-
 /// Collects what the functions of all classes say about a step.
 class StepReader {
 public:

@@ -24,6 +24,13 @@ struct StepProblem {
   bool hasLastCalls = false;
 };
 
+inline Order orderOf(dist::PipelineOrder order) {
+  if (order == dist::PipelineOrder::gpipe)
+    return Order::gpipe;
+  return order == dist::PipelineOrder::zero_bubble ? Order::zeroBubble
+                                                   : Order::oneFOneB;
+}
+
 /// Whether a module has stages, and classes with a training step.
 bool needsPipelineSchedule(mlir::ModuleOp module);
 

@@ -204,7 +204,7 @@ CutProblem cutProblemOf(func::FuncOp step, const LayerChain &chain,
     rank.secondsPerGradientByte =
         2 * held * link.cost.beta * double(shards - 1) / double(shards);
   }
-  double wire = module->hasAttr(dist::kDowncastAttr) ? 0.5 : 1;
+  double wire = dist::wireShareOf(module);
   problem.link = [&machine, nodes, copies, wire](int64_t from, int64_t to) {
     cost::AlphaBeta link = linkBetweenNodes(machine, nodes[from], nodes[to]);
     link.beta *= wire * copies[to];

@@ -41,7 +41,6 @@ public:
   void reorder(llvm::ArrayRef<int> order);
 
   mlir::func::FuncOp getStep() const { return step; }
-  const mlir::SymbolTable &getSymbols() const { return symbols; }
   const Sources &getSources() const { return sources; }
   int size() const { return int(heads.size()); }
   /// The forward operation that a layer is formed around.

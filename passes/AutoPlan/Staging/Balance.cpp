@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Staging/Balance.h"
+#include "passes/PipelineSchedule/StepProblem.h"
 #include "passes/Stages/Cuts.h"
 
 using partita::dist::PipelineOrder;
@@ -285,10 +286,7 @@ PipelineEstimate estimatePipeline(RankLoads &loads, const Boundaries &cuts) {
 
   pipeline::Problem problem;
   problem.placement = *shape.placement;
-  problem.order = shape.order == PipelineOrder::gpipe ? pipeline::Order::gpipe
-                  : shape.order == PipelineOrder::zero_bubble
-                      ? pipeline::Order::zeroBubble
-                      : pipeline::Order::oneFOneB;
+  problem.order = pipeline::orderOf(shape.order);
   problem.warmup = shape.warmup;
   problem.microBatches = shape.microBatches;
   problem.stages = made.stages.seconds;

@@ -42,6 +42,21 @@ Problem chainOf(const Numbers &placement, const Reals &totals, Order order,
   return problem;
 }
 
+/// The most activations that a rank holds at once, if one micro-batch of stage
+/// s takes `sizes[s]`.
+double peakActivations(const Problem &problem, llvm::ArrayRef<Call> calls,
+                       llvm::ArrayRef<double> sizes) {
+  Kind frees =
+      problem.order == Order::zeroBubble ? Kind::weights : Kind::backward;
+  double held = 0, peak = 0;
+  for (const Call &call : calls) {
+    held += sizes[call.stage] *
+            ((call.kind == Kind::forward) - (call.kind == frees));
+    peak = std::max(peak, held);
+  }
+  return peak;
+}
+
 double stepOf(const Problem &problem) {
   return schedule(problem).value().seconds;
 }
