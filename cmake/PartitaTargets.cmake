@@ -141,6 +141,7 @@ function(partita_add_unit_test name)
   # The cases are listed when ctest starts, so that building runs nothing.
   gtest_discover_tests(${name}
     TEST_PREFIX "${name}."
+    NO_PRETTY_VALUES
     DISCOVERY_MODE PRE_TEST
     DISCOVERY_TIMEOUT 60
     PROPERTIES

@@ -50,6 +50,7 @@ add_library(PartitaEmulation STATIC
   library/Runtime.cpp
   library/Settings.cpp
   library/Streams.cpp
+  library/Threads.cpp
   library/Transfers.cpp)
 target_compile_features(PartitaEmulation PUBLIC cxx_std_17)
 # As the headers of CUDA.

@@ -18,6 +18,7 @@
 #include "Mishaps.h"
 #include "Runtime.h"
 #include "Sanitizers.h"
+#include "Threads.h"
 #include "Transfers.h"
 
 #include "nccl.h"
@@ -99,13 +100,13 @@ public:
   template <typename Work> ncclResult_t inBackground(Work work) {
     set(ncclInProgress);
     begin();
-    std::thread([this, work] {
+    startDetached([this, work] {
       {
         Unseen unseen;
         work();
       }
       end();
-    }).detach();
+    });
     return blocks ? settle() : ncclInProgress;
   }
 

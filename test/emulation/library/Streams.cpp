@@ -17,6 +17,7 @@
 #include "Graphs.h"
 #include "Memory.h"
 #include "Sanitizers.h"
+#include "Threads.h"
 
 #include <algorithm>
 #include <atomic>
@@ -281,11 +282,11 @@ std::shared_ptr<Stream> Stream::make(int device) {
     stream.reset(new Stream(device, ++handles().counts[device]));
     handles().running[device].push_back(stream);
   }
-  std::thread([stream]() mutable {
+  startDetached([stream]() mutable {
     Unseen unseen;
     stream->serve();
     stream.reset();
-  }).detach();
+  });
   return stream;
 }
 
