@@ -69,7 +69,7 @@ CheckpointReader::CheckpointReader(const Program &program,
                      ", expected " + program.hyper.optimizer);
   for (const Variable *variable : allVariables(program)) {
     const Tensor &tensor = variable->tensor;
-    if (variable->role == Role::constant)
+    if (variable->role == Role::constant || variable->role == Role::metric)
       continue;
     bool isOptimizers = variable->role == Role::optimizer;
     std::optional<StoredValue> value =

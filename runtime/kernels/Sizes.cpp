@@ -195,6 +195,17 @@ void kernels::checkElements(const char *kernel, DType type, bool hasF16) {
                      ", expected f32, bf16 or, on a GPU, f16");
 }
 
+void kernels::checkRouted(const char *kernel, const RoutedSizes &sizes,
+                          bool hasF16) {
+  checkShape(kernel, {sizes.tokens, sizes.choices, sizes.k});
+  checkShape(kernel, {sizes.tokens, sizes.choices, sizes.n});
+  checkShape(kernel, {sizes.experts, sizes.k, sizes.n});
+  checkElements(kernel, sizes.factors, hasF16);
+  checkResult(kernel, sizes.factors, sizes.result);
+  if (sizes.choices == 0 || sizes.k == 0 || sizes.n == 0)
+    refuse(kernel, "found no choices or no features, expected at least one");
+}
+
 void kernels::checkStore(const char *kernel, Store store, bool canAdd) {
   if (store == Store::add && !canAdd)
     refuse(kernel, "found a call that adds to its output, expected one that "

@@ -14,6 +14,7 @@
 #ifndef PARTITA_KERNELS_SIZES_H
 #define PARTITA_KERNELS_SIZES_H
 
+#include "partita/experts.h"
 #include "partita/kernels.h"
 
 #include <string>
@@ -31,6 +32,7 @@ Dims rowMajorStrides(const Dims &shape);
 void checkConv(const char *kernel, const ConvSizes &sizes);
 void checkPool(const char *kernel, const PoolSizes &sizes);
 void checkMatmul(const char *kernel, const MatmulSizes &sizes);
+void checkRouted(const char *kernel, const RoutedSizes &sizes, bool hasF16);
 
 /// Refuses `Store::add` unless the kernel `canAdd`.
 void checkStore(const char *kernel, Store store, bool canAdd);

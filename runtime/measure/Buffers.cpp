@@ -82,7 +82,9 @@ Image imageOfIndices(const TensorSpec &tensor, std::int64_t rows) {
 
 Image imageOf(const LaunchSpec &launch, std::size_t index) {
   const TensorSpec &tensor = launch.inputs[index];
-  if (index == 1 && launch.code->indexLimit)
+  // A routed matmul has both its factors before the indices.
+  std::size_t ofIndices = launch.kernel.rfind("nn.routed", 0) == 0 ? 2 : 1;
+  if (index == ofIndices && launch.code->indexLimit)
     return imageOfIndices(tensor, launch.code->indexLimit);
   bool isLookUp = index == 1 && (launch.kernel == "nn.gather" ||
                                  launch.kernel == "nn.scatter_add");

@@ -10,6 +10,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Checkpointing.cpp
   CheckpointLoading.cpp
   Evaluation.cpp
+  ExpertLoad.cpp
   GradientGuard.cpp
   GradientInspection.cpp
   Identity.cpp

@@ -114,6 +114,7 @@ void notify(const Callbacks &callbacks, Hook hook, Arguments &&...arguments) {
 std::unique_ptr<Callback> makeBalance(RankContext &run);
 std::unique_ptr<Callback> makeCheckpointing(RankContext &run);
 std::unique_ptr<Callback> makeEvaluation(RankContext &run);
+std::unique_ptr<Callback> makeExpertLoad(RankContext &run);
 std::unique_ptr<Callback> makeGradientInspection(RankContext &run);
 std::unique_ptr<Callback> makeLogging(RankContext &run);
 std::unique_ptr<Callback> makeReplicaChecks(RankContext &run);

@@ -17,7 +17,8 @@
 using namespace partita;
 
 static bool belongsToModel(const Variable &variable) {
-  return variable.role != Role::optimizer && variable.role != Role::constant;
+  return variable.role != Role::optimizer && variable.role != Role::constant &&
+         variable.role != Role::metric;
 }
 
 const std::string &ModelValues::digestOf(const StoredValue &value,

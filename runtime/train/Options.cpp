@@ -193,6 +193,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
             Path::outputFile);
   line.toggle("--grad-norm", "add the global gradient norm to --metrics",
               o.gradientNorm);
+  line.integer("--expert-load-every", "N",
+               "add the tokens of each expert to --metrics every N steps and "
+               "after the last; 0 for never (default 10)",
+               o.expertLoadEvery, 0);
   line.text("--trace", "FILE",
             "write a timeline of all ranks for ui.perfetto.dev, and print how "
             "much communication overlaps computation",

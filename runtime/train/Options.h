@@ -65,6 +65,8 @@ struct Options {
   bool eval = false;
   /// Both are 0 for none.
   std::int64_t evalEvery = 0, topK = 0;
+  /// Steps between two lines on the load of experts; 0 for none.
+  std::int64_t expertLoadEvery = 10;
   std::string keepBest;
   /// A .npy file or a folder, or empty.
   std::string predict;

@@ -19,7 +19,7 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   Callbacks callbacks;
   for (auto make :
        {makeGradientInspection, makeBalance, makeTraceFile, makeReplicaChecks,
-        makeEvaluation, makeLogging, makeCheckpointing})
+        makeExpertLoad, makeEvaluation, makeLogging, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;
 }

@@ -120,6 +120,23 @@ void Metrics::consensus(std::int64_t step, double distance) {
   line(std::move(figures));
 }
 
+void Metrics::expertLoad(std::int64_t step, const std::vector<Load> &layers) {
+  Json figures = {{"expert_load_after_step", step}};
+  double imbalance = 0;
+  for (const auto &[layer, tokens] : layers) {
+    double all = 0, most = 0;
+    for (float count : tokens) {
+      figures["expert_load"][layer].push_back(std::llround(count));
+      all += count;
+      most = std::max<double>(most, count);
+    }
+    if (all > 0)
+      imbalance = std::max(imbalance, most * double(tokens.size()) / all);
+  }
+  add(figures, "expert_imbalance", "train/expert_imbalance", step, imbalance);
+  line(std::move(figures));
+}
+
 void Metrics::closing(const Closing &figures) {
   Json ranks = Json::array();
   for (const RankLoad &load : figures.loads)

@@ -64,6 +64,13 @@ public:
 
   void consensus(std::int64_t step, double distance);
 
+  /// The tokens that each expert of a layer has got in one step.
+  struct Load {
+    std::string layer;
+    std::vector<float> tokens;
+  };
+  void expertLoad(std::int64_t step, const std::vector<Load> &layers);
+
   struct Closing;
   void closing(const Closing &figures);
 

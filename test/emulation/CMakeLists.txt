@@ -171,6 +171,7 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/NormalizeTest.cpp"
   "${kernels}/PoolTest.cpp"
   "${kernels}/RecurrentTest.cpp"
+  "${kernels}/RoutedTest.cpp"
   "${kernels}/SoftmaxTest.cpp"
   unit/CudnnAttentionTest.cpp
   unit/SettingsForKernels.cpp

@@ -143,7 +143,8 @@ enum class Role {
   optimizer, ///< moments and the like
   constant,  ///< never changed
   frozen,    ///< a parameter that is saved but not trained
-  buffer     ///< never changed, but saved; weights files may lack it
+  buffer,    ///< never changed, but saved; weights files may lack it
+  metric     ///< written by each step for the log, and never saved
 };
 
 /// A tensor that lives from step to step.

@@ -43,6 +43,7 @@ set(sources
   Recurrent.cpp
   Reduce.cpp
   Rotary.cpp
+  RoutedMatmul.cpp
   Slice.cpp
   Softmax.cpp
   Tiles.cpp

@@ -43,6 +43,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   Reduction.cpp
   Relayout.cu
   Rotary.cu
+  RoutedMatmul.cu
   Slice.cu
   Softmax.cu
   TopK.cu
@@ -52,7 +53,7 @@ partita_add_runtime_library(PartitaKernelsCuda
 target_include_directories(PartitaKernelsCuda SYSTEM PRIVATE
   "${PARTITA_CUDNN_INCLUDE_DIR}")
 target_link_libraries(PartitaKernelsCuda PRIVATE
-  "${PARTITA_CUDNN_LIBRARY}" CUDA::cublasLt)
+  "${PARTITA_CUDNN_LIBRARY}" CUDA::cublas CUDA::cublasLt)
 if(PARTITA_CUDNN_FRONTEND_FOUND)
   set_source_files_properties(CudnnAttention.cpp PROPERTIES
     COMPILE_DEFINITIONS PARTITA_HAVE_CUDNN_FRONTEND

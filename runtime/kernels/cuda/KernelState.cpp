@@ -58,8 +58,11 @@ struct Lanes final : CudaDevice::Extension {
   ~Lanes() override {
     if (cublasLt)
       cublasLtDestroy(cublasLt);
+    if (cublas)
+      cublasDestroy(cublas);
   }
 
+  cublasHandle_t cublas = nullptr;
   cublasLtHandle_t cublasLt = nullptr;
   Lane compute, comm;
 };
@@ -114,6 +117,21 @@ cublasLtHandle_t kernels::cublasLtOf(Device &device) {
   if (!lanes.cublasLt)
     PARTITA_CHECK(cublasLtCreate(&lanes.cublasLt));
   return lanes.cublasLt;
+}
+
+void kernels::prepareCublas(Device &device) {
+  Lanes &lanes = lanesOf(device);
+  if (!lanes.cublas)
+    PARTITA_CHECK(cublasCreate(&lanes.cublas));
+}
+
+cublasHandle_t kernels::cublasOf(Stream &stream, void *workspace,
+                                 std::size_t bytes) {
+  cublasHandle_t handle = lanesOf(stream.device).cublas;
+  // Setting the stream resets the workspace, so it comes first.
+  PARTITA_CHECK(cublasSetStream(handle, cuda::nativeStream(stream)));
+  PARTITA_CHECK(cublasSetWorkspace(handle, workspace, bytes));
+  return handle;
 }
 
 cudnnHandle_t kernels::cudnnOf(Stream &stream) {

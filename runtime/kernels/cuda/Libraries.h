@@ -17,6 +17,7 @@
 #include "partita/cuda.h"
 
 #include <cublasLt.h>
+#include <cublas_v2.h>
 #include <cudnn.h>
 
 namespace partita::cuda {
@@ -29,6 +30,17 @@ namespace partita::kernels {
 
 /// The handle for work on all streams of the device, made at the first call.
 cublasLtHandle_t cublasLtOf(Device &device);
+
+/// The handle of cuBLAS itself, set to this stream and workspace. Constructors
+/// prepare it, since it cannot be made while a graph is captured.
+cublasHandle_t cublasOf(Stream &stream, void *workspace, std::size_t bytes);
+void prepareCublas(Device &device);
+
+inline cudaDataType_t cudaTypeOf(DType type) {
+  return type == DType::f32    ? CUDA_R_32F
+         : type == DType::bf16 ? CUDA_R_16BF
+                               : CUDA_R_16F;
+}
 
 /// The handle for work on this stream, made at the first call.
 cudnnHandle_t cudnnOf(Stream &stream);

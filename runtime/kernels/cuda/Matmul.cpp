@@ -39,12 +39,6 @@ struct MatmulState final : Kernel::State {
 };
 } // namespace
 
-static cudaDataType_t typeOf(DType type) {
-  return type == DType::f32    ? CUDA_R_32F
-         : type == DType::bf16 ? CUDA_R_16BF
-                               : CUDA_R_16F;
-}
-
 static std::unique_ptr<Kernel::State>
 prepare(Device &device, const MatmulSizes &given, Epilogue epilogue,
         DType factors = DType::f32, DType result = DType::f32) {
@@ -74,13 +68,13 @@ prepare(Device &device, const MatmulSizes &given, Epilogue epilogue,
                            ", expected sizes below 2^31; split the tensors "
                            "over more ranks");
   cublasLtHandle_t handle = cublasLtOf(device);
-  state->product =
-      LtProduct::make(handle, sizes, epilogue, typeOf(factors), typeOf(result));
+  state->product = LtProduct::make(handle, sizes, epilogue, cudaTypeOf(factors),
+                                   cudaTypeOf(result));
   if (state->product)
     state->rest = Epilogue::none;
   else if (epilogue != Epilogue::none)
     state->product = LtProduct::make(handle, sizes, Epilogue::none,
-                                     typeOf(factors), typeOf(result));
+                                     cudaTypeOf(factors), cudaTypeOf(result));
   if (!state->product)
     refuse("matmul", "cuBLASLt has no algorithm for " + what +
                          "; split the tensors over more ranks, or take another "

@@ -6,8 +6,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Implements cublasLt.h. A matrix stored by column is, by row, its transpose:
-// the product asked for is computed as c' = op(b)' op(a)'.
+// Implements cublasLt.h and cublas_v2.h. A matrix stored by column is, by row,
+// its transpose: the product asked for is computed as c' = op(b)' op(a)'.
 //
 // An algorithm knows what it was found for, and cannot be run for anything
 // else. It needs a workspace wherever one is allowed.
@@ -25,6 +25,7 @@
 #include "Settings.h"
 
 #include "cublasLt.h"
+#include "cublas_v2.h"
 
 #include <algorithm>
 #include <array>
@@ -549,6 +550,118 @@ cublasLtMatmul(cublasLtHandle_t handle, cublasLtMatmulDesc_t product,
       std::memset(workspace, 0xFF, workspaceBytes);
     }
     compute(request, alphaNow, a, b, betaNow, d);
+  });
+  return CUBLAS_STATUS_SUCCESS;
+}
+
+//===----------------------------------------------------------------------===//
+// cuBLAS itself
+//===----------------------------------------------------------------------===//
+
+namespace {
+struct BlasHandle : LibraryHandle {
+  using LibraryHandle::LibraryHandle;
+  void *workspace = nullptr;
+  std::size_t workspaceBytes = 0;
+};
+} // namespace
+
+static HandleTable<BlasHandle> &blasHandles() {
+  static auto *only = new HandleTable<BlasHandle>("the cuBLAS handle");
+  return *only;
+}
+
+cublasStatus_t cublasCreate(cublasHandle_t *handle) {
+  *handle = blasHandles().make<cublasHandle_t>(currentDevice());
+  return CUBLAS_STATUS_SUCCESS;
+}
+
+cublasStatus_t cublasDestroy(cublasHandle_t handle) {
+  blasHandles().drop("cublasDestroy", handle);
+  return CUBLAS_STATUS_SUCCESS;
+}
+
+cublasStatus_t cublasSetStream(cublasHandle_t handle, cudaStream_t stream) {
+  blasHandles()
+      .at("cublasSetStream", handle)
+      .setStream("cublasSetStream", stream);
+  return cublasSetWorkspace(handle, nullptr, 0);
+}
+
+cublasStatus_t cublasSetWorkspace(cublasHandle_t handle, void *workspace,
+                                  std::size_t bytes) {
+  BlasHandle &own = blasHandles().at("cublasSetWorkspace", handle);
+  own.workspace = workspace;
+  own.workspaceBytes = bytes;
+  return CUBLAS_STATUS_SUCCESS;
+}
+
+/// Describes one product of a batch, with the checks of cuBLASLt's descriptors.
+static Request batchedRequest(const char *call, const Product &product,
+                              cublasComputeType_t computeType,
+                              const std::array<cudaDataType_t, 3> &types,
+                              const std::array<std::array<int, 3>, 3> &shapes) {
+  std::array<cublasLtMatrixLayout_t, 3> made{};
+  for (std::size_t i = 0; i < made.size(); ++i)
+    cublasLtMatrixLayoutCreate(&made[i], types[i], shapes[i][0], shapes[i][1],
+                               shapes[i][2]);
+  cublasLtMatmulDesc_t description = nullptr;
+  cublasLtMatmulDescCreate(&description, computeType, CUDA_R_32F);
+  products().at(call, description).opA = product.opA;
+  products().at(call, description).opB = product.opB;
+  Request request =
+      requestOf(call, description, made[0], made[1], made[2], made[2]);
+  cublasLtMatmulDescDestroy(description);
+  for (cublasLtMatrixLayout_t layout : made)
+    cublasLtMatrixLayoutDestroy(layout);
+  return request;
+}
+
+cublasStatus_t cublasGemmBatchedEx(
+    cublasHandle_t handle, cublasOperation_t opA, cublasOperation_t opB, int m,
+    int n, int k, const void *alpha, const void *const *a, cudaDataType_t aType,
+    int aLeading, const void *const *b, cudaDataType_t bType, int bLeading,
+    const void *beta, void *const *c, cudaDataType_t cType, int cLeading,
+    int batch, cublasComputeType_t computeType,
+    cublasGemmAlgo_t /*algorithm*/) {
+  const char *call = "cublasGemmBatchedEx";
+  if (fails(call))
+    return CUBLAS_STATUS_EXECUTION_FAILED;
+  BlasHandle own = blasHandles().at(call, handle);
+  int device = currentDevice();
+  std::shared_ptr<Stream> queue = own.stream(call, device);
+  bool turnsA = opA == CUBLAS_OP_T, turnsB = opB == CUBLAS_OP_T;
+  Request request =
+      batchedRequest(call, {opA, opB}, computeType, {aType, bType, cType},
+                     {{{turnsA ? k : m, turnsA ? m : k, aLeading},
+                       {turnsB ? n : k, turnsB ? k : n, bLeading},
+                       {m, n, cLeading}}});
+  // Without a workspace the library allocates one, which a graph would repeat.
+  checkWorkspace(call, own.workspace, own.workspaceBytes, /*needed=*/1, device);
+  std::size_t listBytes = sizeof(void *) * batch;
+  for (const void *list :
+       {static_cast<const void *>(a), static_cast<const void *>(b),
+        static_cast<const void *>(c)})
+    checkDeviceRange({call, "a list of matrices", list, listBytes}, device);
+  float alphaNow = *static_cast<const float *>(alpha);
+  float betaNow = *static_cast<const float *>(beta);
+  // The library's manual asks this of the matrices of a batch.
+  std::uint32_t alignment = k % 8 == 0 ? 16 : k % 2 == 0 ? 4 : 1;
+  queue->push(call, [=] {
+    std::vector<void *> results(c, c + batch);
+    std::sort(results.begin(), results.end());
+    if (std::adjacent_find(results.begin(), results.end()) != results.end())
+      fault(call,
+            "found a matrix twice in c, expected results that do not overlap");
+    for (int i = 0; i < batch; ++i) {
+      checkTensor(call, "a[i]", a[i], request.a.reach(1), request.a.type,
+                  alignment, device);
+      checkTensor(call, "b[i]", b[i], request.b.reach(1), request.b.type,
+                  alignment, device);
+      checkTensor(call, "c[i]", c[i], request.d.reach(1), request.d.type,
+                  alignment, device);
+      compute(request, alphaNow, a[i], b[i], betaNow, c[i]);
+    }
   });
   return CUBLAS_STATUS_SUCCESS;
 }

@@ -13,6 +13,7 @@
 
 #include <cstdio>
 #include <cublasLt.h>
+#include <cublas_v2.h>
 #include <cuda_runtime.h>
 #include <cudnn.h>
 #include <nccl.h>
@@ -69,6 +70,7 @@ int main() {
   SHOW(CUBLAS_STATUS_NOT_INITIALIZED);
   SHOW(CUBLAS_STATUS_ALLOC_FAILED);
   SHOW(CUBLAS_STATUS_NOT_SUPPORTED);
+  SHOW(CUBLAS_GEMM_DEFAULT);
   SHOW(CUBLAS_OP_N);
   SHOW(CUBLAS_OP_T);
   SHOW(CUBLASLT_REDUCTION_SCHEME_COMPUTE_TYPE);

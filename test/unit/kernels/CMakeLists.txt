@@ -17,6 +17,7 @@ partita_add_unit_test(PartitaKernelTests
   NormalizeTest.cpp
   PoolTest.cpp
   RecurrentTest.cpp
+  RoutedTest.cpp
   SoftmaxTest.cpp
   ThreadsTest.cpp
   VectorMathTest.cpp

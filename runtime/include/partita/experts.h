@@ -1,0 +1,64 @@
+//===- experts.h - Kernels of mixture-of-experts layers ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The rows are sorted by expert, stably, and each expert's rows go to a
+// library's matmul. No row is dropped, and results are the same in every run.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_EXPERTS_H
+#define PARTITA_EXPERTS_H
+
+#include "partita/kernels.h"
+
+namespace partita {
+
+/// Each of `tokens` has chosen `choices` experts, and each such pair is a row.
+/// This rank holds the matrices of `experts` experts, from number `first` on.
+struct RoutedSizes {
+  std::int64_t tokens = 0;
+  std::int64_t choices = 1;
+  std::int64_t experts = 0;
+  std::int64_t first = 0;
+  /// The input and the output features.
+  std::int64_t k = 0;
+  std::int64_t n = 0;
+  /// Whether x is [tokens, choices, k] rather than [tokens, k].
+  bool xPerChoice = false;
+  /// Whether y is [tokens, choices, n] rather than their sum, [tokens, n].
+  bool yPerChoice = true;
+  /// Whether w is [experts, n, k] rather than [experts, k, n].
+  bool transW = false;
+  /// The type of x and w, and for the gradient that of x and dy.
+  DType factors = DType::f32;
+  /// The type of y, which is f32 or that of the factors.
+  DType result = DType::f32;
+  /// As of ConvSizes.
+  bool tf32 = false;
+};
+
+/// Multiplies each row by the matrix of its expert. `chosen` is [tokens,
+/// choices]. Rows of experts that are held elsewhere give zeros.
+class RoutedMatmul : public Kernel {
+public:
+  RoutedMatmul(Device &device, const RoutedSizes &sizes);
+  void operator()(Stream &stream, const void *x, const void *w,
+                  const std::int64_t *chosen, void *y) const;
+};
+
+/// The gradient of RoutedMatmul by w, which is zero for an expert without rows.
+class RoutedMatmulGrad : public Kernel {
+public:
+  RoutedMatmulGrad(Device &device, const RoutedSizes &sizes);
+  void operator()(Stream &stream, const void *x, const void *dy,
+                  const std::int64_t *chosen, float *dw,
+                  Store store = Store::overwrite) const;
+};
+
+} // namespace partita
+
+#endif // PARTITA_EXPERTS_H

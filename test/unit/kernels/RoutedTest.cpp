@@ -1,0 +1,144 @@
+//===- RoutedTest.cpp - Matmuls with the matrices of experts --------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Compares both kernels with their definition in double precision.
+//
+//===----------------------------------------------------------------------===//
+
+#include "Halves.h"
+#include "kernels/cuda/RoutedTiles.h"
+#include "partita/experts.h"
+
+using namespace partita;
+using namespace partita::testing;
+
+namespace routed {
+namespace {
+
+/// Calls visit(element of x, of w, of y) for each product of the definition.
+template <typename Visit>
+void forEachProduct(const RoutedSizes &s, const Dims &chosen,
+                    const Visit &visit) {
+  for (std::int64_t row = 0; row < s.tokens * s.choices; ++row) {
+    std::int64_t expert = chosen[row] - s.first, token = row / s.choices;
+    if (expert < 0 || expert >= s.experts)
+      continue;
+    for (std::int64_t k = 0; k < s.k; ++k)
+      for (std::int64_t n = 0; n < s.n; ++n)
+        visit((s.xPerChoice ? row : token) * s.k + k,
+              expert * s.k * s.n + (s.transW ? n * s.k + k : k * s.n + n),
+              (s.yPerChoice ? row : token) * s.n + n);
+  }
+}
+
+Dims randomChoices(const RoutedSizes &s, std::int64_t limit) {
+  std::mt19937 random(7);
+  Dims chosen(s.tokens * s.choices);
+  for (std::int64_t &expert : chosen)
+    expert = std::int64_t(random() % limit);
+  return chosen;
+}
+
+class Routed : public KernelTest {
+protected:
+  template <typename Factor = float>
+  void check(const RoutedSizes &s, const Dims &chosen,
+             double tolerance = 1e-5) {
+    SCOPED_TRACE(toString({s.tokens, s.choices, s.experts, s.first, s.k, s.n,
+                           s.xPerChoice, s.yPerChoice, s.transW}));
+    Halves<Factor> x(
+        randomFloats(s.tokens * (s.xPerChoice ? s.choices : 1) * s.k, 1));
+    Halves<Factor> w(randomFloats(s.experts * s.k * s.n, 2));
+    Halves<Factor> dy(
+        randomFloats(s.tokens * (s.yPerChoice ? s.choices : 1) * s.n, 3));
+    Doubles y(dy.exact.size()), dw(w.exact.size());
+    forEachProduct(s, chosen, [&](auto ofX, auto ofW, auto ofY) {
+      y[ofY] += x.exact[ofX] * w.exact[ofW];
+      dw[ofW] += x.exact[ofX] * dy.exact[ofY];
+    });
+    TypedOutput<Factor> found(y.size(), s.result);
+    RoutedMatmul(device, s)(stream, x.data.data(), w.data.data(), chosen.data(),
+                            found.data());
+    expectClose(found.get(), y, tolerance);
+
+    Output gradient(dw.size());
+    RoutedMatmulGrad kernel(device, s);
+    kernel(stream, x.data.data(), dy.data.data(), chosen.data(),
+           gradient.data());
+    expectClose(gradient.get(), dw, 1e-5);
+    kernel(stream, x.data.data(), dy.data.data(), chosen.data(),
+           gradient.data(), Store::add);
+    for (double &sum : dw)
+      sum *= 2;
+    expectClose(gradient.get(), dw, 1e-5);
+  }
+
+  /// Checks each form of x, y and w.
+  void checkForms(RoutedSizes s, const Dims &chosen) {
+    for (int form = 0; form < 8; ++form) {
+      s.xPerChoice = (form & 1) != 0;
+      s.yPerChoice = (form & 2) != 0;
+      s.transW = (form & 4) != 0;
+      check(s, chosen);
+    }
+  }
+};
+
+TEST_F(Routed, FewRows) { checkForms({3, 2, 3, 0, 4, 8}, {2, 0, 2, 1, 0, 2}); }
+
+TEST_F(Routed, OddSizes) {
+  for (const RoutedSizes &s : {RoutedSizes{37, 3, 5, 0, 7, 3},
+                               {70, 1, 2, 0, 1, 1},
+                               {1, 2, 9, 0, 19, 6}})
+    checkForms(s, randomChoices(s, s.experts));
+}
+
+TEST_F(Routed, OneExpertGetsEveryRow) {
+  for (std::int64_t expert : {0, 3})
+    checkForms({300, 2, 4, 0, 4, 4}, Dims(600, expert));
+}
+
+TEST_F(Routed, ExpertsHeldElsewhereGiveZeros) {
+  for (const RoutedSizes &s : {RoutedSizes{40, 2, 3, 2, 8, 5},
+                               {40, 2, 0, 2, 8, 4},
+                               {0, 2, 3, 2, 8, 4}})
+    checkForms(s, randomChoices(s, 8));
+  checkForms({5, 2, 2, 4, 4, 4}, Dims(10, 1));
+}
+
+TEST_F(Routed, HalfFactors) {
+  forEachHalf([&](auto half) {
+    using Half = decltype(half);
+    RoutedSizes s{33, 2, 4, 0, 12, 20};
+    s.factors = HalfType<Half>::type;
+    for (bool yPerChoice : {false, true}) {
+      s.yPerChoice = yPerChoice;
+      s.result = DType::f32;
+      check<Half>(s, randomChoices(s, 4));
+      s.result = s.factors;
+      check<Half>(s, randomChoices(s, 4), HalfType<Half>::step);
+    }
+  });
+}
+
+TEST(RoutedTiles, HoldEveryRouting) {
+  for (std::int64_t tokens : {1, 100, 2048, 100000})
+    for (std::int64_t experts : {1, 8, 128}) {
+      kernels::RoutedTiles tiles(tokens, 8, experts, 2048, 1536, 2);
+      // The worst routing gives all experts but one a single row.
+      std::int64_t rows = tiles.chunkTokens * 8,
+                   single = std::min(experts, rows) - 1;
+      EXPECT_GE(tiles.count,
+                single + (rows - single + tiles.rows - 1) / tiles.rows);
+      EXPECT_GE(tiles.chunks * tiles.chunkTokens, tokens);
+      EXPECT_LE(tiles.count * tiles.rows,
+                std::max(rows * 3 / 2, rows + 16 * experts));
+    }
+}
+
+} // namespace
+} // namespace routed
