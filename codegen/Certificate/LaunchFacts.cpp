@@ -12,7 +12,7 @@
 #include "codegen/Certificate/LaunchFacts.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/Kernels/Terms.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "mlir/IR/Matchers.h"
@@ -138,6 +138,25 @@ public:
     }
   }
 
+  /// Reads the layout by which the kernel finds its experts, not the split.
+  std::optional<ExpertFacts> findExperts() {
+    auto layout = op->getAttrOfType<dist::LayoutAttr>("layout");
+    if (!nn::isRouted(op) || !layout || layout.getDims().empty())
+      return std::nullopt;
+    dist::DimCut cut = dist::toLayout(grid, layout).dims.front();
+    if (cut.axes.empty())
+      return std::nullopt;
+    ExpertFacts experts;
+    for (int axis : cut.axes)
+      experts.over.push_back(grid.getAxes()[axis]);
+    for (dist::Range range :
+         dist::rangesOf(dist::toGrid(grid), cut,
+                        op->getAttrOfType<IntegerAttr>("limit").getInt()))
+      experts.shards.push_back(range.size());
+    experts.keepsOwnRows = op->hasAttr("own_rows");
+    return experts;
+  }
+
   /// The loss itself, and the gradient of the cross entropy: the two that say
   /// how much a sample counts.
   std::optional<MeanFacts> findMean() {
@@ -222,6 +241,7 @@ LaunchFacts factsOf(spmd::LaunchOp launch, dist::GridAttr grid,
   facts.isLinear = dist::worksOnPartials(op);
   Facts found(launch, grid, op);
   found.findPartial(facts);
+  facts.experts = found.findExperts();
   if (isMeanStep)
     facts.mean = found.findMean();
   return facts;

@@ -25,6 +25,15 @@ struct MeanFacts {
   llvm::SmallVector<mlir::StringAttr> over;
 };
 
+/// How the experts of a routed matmul are sharded.
+struct ExpertFacts {
+  llvm::SmallVector<mlir::StringAttr> over;
+  /// The number of experts in each shard.
+  llvm::SmallVector<int64_t> shards;
+  /// Whether the result is right only in the rows of this rank's experts.
+  bool keepsOwnRows = false;
+};
+
 struct LaunchFacts {
   /// Per output the axes over which it is one of several parts.
   llvm::SmallVector<llvm::SmallVector<mlir::StringAttr>> partial;
@@ -36,6 +45,7 @@ struct LaunchFacts {
   /// this number does not change; else empty.
   llvm::StringRef neutral;
   std::optional<MeanFacts> mean;
+  std::optional<ExpertFacts> experts;
 };
 
 /// By which combination a number changes nothing: "sum", "prod", "max", "min",

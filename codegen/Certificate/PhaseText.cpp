@@ -378,6 +378,12 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
         [&](ArrayRef<StringAttr> axes) { os << axesText(axes); }, ",");
     os << "],\"by\":\"" << facts.by << "\"";
   }
+  if (facts.experts) {
+    os << ",\"experts\":{\"over\":" << axesText(facts.experts->over)
+       << ",\"shards\":[";
+    llvm::interleave(facts.experts->shards, os, ",");
+    os << (facts.experts->keepsOwnRows ? "],\"own_rows\":true}" : "]}");
+  }
   if (facts.isLinear)
     os << ",\"linear\":true";
   if (launch.getFinite())

@@ -152,6 +152,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   };
   if (launches({"nn.attention"}))
     os << "#include \"partita/attention.h\"\n";
+  if (launches({"nn.routed_matmul"}))
+    os << "#include \"partita/experts.h\"\n";
   if (launches({"nn.layer_norm", "nn.group_mean", "nn.recurrent", "nn.rotary",
                 "nn.linear_cross_entropy"}))
     os << "#include \"partita/fused.h\"\n";

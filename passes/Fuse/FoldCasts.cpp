@@ -58,7 +58,7 @@ void concatInFloats(ConcatOp concat) {
 
 void foldCasts(Operation *op) {
   auto factors = [&] { return tensorType(op->getOperand(0)).getElementType(); };
-  if (isa<MatmulOp, ConvOp, ConvInputGradOp>(op)) {
+  if (isa<MatmulOp, RoutedMatmulOp, ConvOp, ConvInputGradOp>(op)) {
     foldIntoProducer(op->getResult(0), factors());
   } else if (auto head = dyn_cast<LinearCrossEntropyOp>(op)) {
     foldIntoProducer(head.getDx(), factors());

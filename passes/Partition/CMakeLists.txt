@@ -1,6 +1,7 @@
 partita_add_passes(Partition
   ClassProgram.cpp
   CutStages.cpp
+  KeepExpertRows.cpp
   MicroBatches.cpp
   MicroStep.cpp
   PartitionProgram.cpp

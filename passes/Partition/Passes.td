@@ -229,4 +229,36 @@ def PartitionProgram : Pass<"partita-partition-program", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::spmd::SPMDDialect"];
 }
 
+def KeepExpertRows : Pass<"partita-keep-expert-rows", "::mlir::ModuleOp"> {
+  let summary = "send nothing between the projections of sharded experts";
+  let description = [{
+    What: sets `own_rows` on a routed matmul whose experts are sharded, if its
+    rows reach nothing but operations on single rows and routed operations with
+    the same shards, all in its stage. Any other result stays a partial sum and
+    is reduced. A routed matmul with ones is erased where experts are not
+    sharded.
+
+    Needs: the plan phase.
+
+    Holds afterwards: a layer of experts with one split gathers its tokens and
+    reduces its result, and has no other collective in the forward pass.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 2>} {
+      func.func @step(%x: tensor<8x16xf32>, %up: tensor<4x16x32xf32>, %down: tensor<4x32x16xf32>, %top: tensor<8x2xi64>) -> tensor<8x16xf32> {
+        %0 = nn.routed_matmul %x, %up, %top {dist.split = #dist.split<expert = [data]>, limit = 4 : i64} : tensor<8x16xf32>, tensor<4x16x32xf32>, tensor<8x2xi64> -> tensor<8x2x32xf32>
+        %1 = nn.routed_matmul %0, %down, %top {dist.split = #dist.split<expert = [data]>, limit = 4 : i64} : tensor<8x2x32xf32>, tensor<4x32x16xf32>, tensor<8x2xi64> -> tensor<8x16xf32>
+        return %1 : tensor<8x16xf32>
+      }
+    }
+    ```
+    gives `%0` the attribute.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 #endif // PARTITA_PASSES_PARTITION_PASSES_TD

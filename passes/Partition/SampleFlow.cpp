@@ -8,7 +8,7 @@
 #include "passes/Partition/SampleFlow.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Experts.h"
 
 using namespace mlir;
 using namespace partita;
@@ -88,8 +88,9 @@ static LogicalResult refuseMixing(Operation *op, StringRef how) {
   return error;
 }
 
-static bool isBatchNormStatistic(Operation *op) {
+static bool isStatistic(Operation *op) {
   return isa<nn::VarianceOp>(op) || op->hasAttr("local") ||
+         op->hasAttr(nn::kStatisticAttr) ||
          llvm::any_of(op->getUsers(), llvm::IsaPred<nn::VarianceOp>);
 }
 
@@ -153,9 +154,9 @@ LogicalResult SampleFlow::visitSamples(OpOperand &sampled, int64_t batch) {
   for (auto [result, axis] : llvm::zip(op->getResults(), found->results))
     if (axis)
       values[result] = axis;
-  operations[op] = found->results.front()     ? Dependence::sample
-                   : isBatchNormStatistic(op) ? Dependence::statistic
-                                              : Dependence::partial;
+  operations[op] = found->results.front() ? Dependence::sample
+                   : isStatistic(op)      ? Dependence::statistic
+                                          : Dependence::partial;
   axes[op] = std::move(*found);
   return success();
 }

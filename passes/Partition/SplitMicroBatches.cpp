@@ -189,9 +189,13 @@ private:
                   "last micro-batch has one sample; choose another "
                   "--micro-batch or --batch";
     }
+    bool hasStatistics =
+        llvm::any_of(step.function.front(), [&](Operation &op) {
+          return step.flow.of(&op) == Dependence::statistic;
+        });
     getOperation()->setAttr(
         "partita.semantics",
-        builder.getStringAttr(norms.empty() && !GossipAttr::of(getOperation())
+        builder.getStringAttr(!hasStatistics && !GossipAttr::of(getOperation())
                                   ? "exact up to reduction order"
                                   : "changes the algorithm"));
     return success();

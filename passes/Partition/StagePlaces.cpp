@@ -84,7 +84,7 @@ static SmallVector<Operation *> weightGradientOf(nn::AccumulateOp sum) {
     Operation *op = chain.emplace_back(term.getDefiningOp());
     if (!op || nn::isForward(op))
       break;
-    if (isa<nn::MatmulOp, nn::ConvFilterGradOp>(op))
+    if (isa<nn::MatmulOp, nn::RoutedMatmulGradOp, nn::ConvFilterGradOp>(op))
       return chain;
     if (!isa<nn::ReshapeOp, nn::TransposeOp, nn::CastOp>(op))
       break;

@@ -11,6 +11,7 @@
 
 #include "passes/Pipelines/Pipelines.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -63,8 +64,29 @@ const PhaseEntry &entryOf(Phase phase) {
 /// was exported.
 bool namesDimensions(const plan::SplitRule &rule) {
   return !llvm::all_of(rule.items, [](const plan::SplitItem &item) {
-    return plan::isRole(item.what) && item.sizes.empty();
+    return plan::isRole(item.what) &&
+           (item.sizes.empty() || item.what == nn::kExpertDim);
   });
+}
+
+/// Adds a rewrite if the plan file lists it, or without a file by default.
+void addRewrite(OpPassManager &manager, const std::optional<plan::Plan> &file,
+                std::unique_ptr<Pass> pass, bool byDefault) {
+  if (file ? StringRef(file->rewrites).contains(pass->getArgument())
+           : byDefault)
+    manager.addPass(std::move(pass));
+}
+
+/// No real model fits without this rewrite, so only a rule that names a loop of
+/// the exported graph prevents it.
+void addRouting(OpPassManager &manager, const PipelineOptions &options) {
+  auto hasRoles = [](const plan::SplitRule &rule) {
+    return llvm::all_of(rule.items, [](const plan::SplitItem &item) {
+      return plan::isRole(item.what);
+    });
+  };
+  addRewrite(manager, options.givenPlan(), createRouteExperts(),
+             llvm::all_of(options.splits, hasRoles));
 }
 
 /// Faults of the options are left to the plan phase, which reports them.
@@ -84,9 +106,7 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       });
   std::optional<plan::Plan> file = options.givenPlan();
   auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
-    if (file ? StringRef(file->rewrites).contains(pass->getArgument())
-             : byDefault)
-      manager.addPass(std::move(pass));
+    addRewrite(manager, file, std::move(pass), byDefault);
   };
   add(createFoldTransposes(), mayRewrite);
   add(createSplitProjections(), splits);
@@ -127,6 +147,8 @@ void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
 
 void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createDowncastDoubles());
+  // Before adapters and storage types, which take stacked experts for layers.
+  addRouting(manager, options);
   // Before the rewrites, so that variables and masks do not depend on the plan.
   addFineTuning(manager, options);
   manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
@@ -142,6 +164,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   loss.classWeights = options.classWeights;
   loss.huberDelta = options.huberDelta.value_or(loss.huberDelta);
   manager.addPass(createAppendLoss(loss));
+  manager.addPass(createBalanceExperts({options.balancingLoss}));
   // Training statistics and masks before gradients are taken of them.
   manager.addPass(createExpandTraining());
   BuildGradientsOptions gradients;
@@ -178,6 +201,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
 //===----------------------------------------------------------------------===//
 
 void addPartition(OpPassManager &manager) {
+  // Before activations are recomputed, since the copies read other choices.
+  manager.addPass(createKeepExpertRows());
   // After planning, so that a copy is split as its original.
   manager.addPass(createRecompute());
   // When every operation that draws the masks of a dropout exists.

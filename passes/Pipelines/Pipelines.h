@@ -68,6 +68,8 @@ struct PipelineOptions : planner::SearchOptions {
   /// As the arguments of PyTorch's cross_entropy; no weights: all are 1.
   double labelSmoothing = 0;
   std::vector<double> classWeights;
+  /// The factor of the loss that balances the load of experts.
+  double balancingLoss = 0;
   /// Where the Huber loss turns linear; none: 1.
   std::optional<double> huberDelta;
   /// The rules of --freeze, --unfreeze, --lora, --group and --dropout.

@@ -120,6 +120,8 @@ private:
     bind("class-axis", values.classAxis, "class dimension of the output");
     bind("ignore-index", values.ignoreIndex, "the label that is ignored");
     bind("label-smoothing", values.labelSmoothing, "label smoothing");
+    bind("balancing-loss", values.balancingLoss,
+         "the factor of the balancing loss of experts");
     add<Option<std::string>>(
         "class-weights", "X,X,... or a file", [this](const std::string &given) {
           // partita-append-loss refuses NaN.

@@ -38,6 +38,7 @@ std::vector<std::string> trainingSettings(const PipelineOptions &options) {
   add("--class-weights",
       llvm::join(llvm::map_range(options.classWeights, formatShortest), ","));
   addNumber("--huber-delta", options.huberDelta, 1);
+  addNumber("--balancing-loss", options.balancingLoss, 0);
 
   addNumber("--lr", options.lr);
   if (const nn::Optimizer *optimizer = nn::findOptimizer(options.optimizer))

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Encodings.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Plan/LayerSplits.h"
 #include "passes/Plan/Passes.h"
@@ -63,7 +64,7 @@ SplitItems shorthandItems(GridStyle style, const GridText &grid, Operation *op,
   StringRef name = op->getName().stripDialect();
   bool hasWindow = name.starts_with("conv") || name.contains("pool");
   if (!hasWindow && name != "matmul" && name != "attention" &&
-      name != "gather" && !hasModelLoop)
+      name != "gather" && name != "routed_matmul" && !hasModelLoop)
     return {};
   std::vector<std::string> all;
   for (const auto &[axis, size] : grid.axes)
@@ -93,6 +94,9 @@ public:
       : module(module), grid(std::move(grid)), layers(layersOf(module)) {
     for (const auto &[name, layer] : layers)
       names.push_back(name);
+    for (auto function : module.getOps<func::FuncOp>())
+      for (Operation *op : firstOfExpertLayers(function.front()))
+        firstRouted.insert(op);
     if (llvm::is_contained({GridStyle::model, GridStyle::modelAndBatch},
                            this->grid.style))
       for (auto function : module.getOps<func::FuncOp>())
@@ -438,6 +442,9 @@ private:
   /// Splits what can be split and has enough elements; says what is left out.
   void assignShorthand(const Layer &layer, StringRef shorthand) {
     for (const LayerOp &op : layer.ops) {
+      // The rest of a layer of experts is split as its first matmul is.
+      if (isRouted(op.op) && !firstRouted.contains(op.op))
+        continue;
       SplitItems items =
           shorthandItems(grid.style, grid, op.op, modelLoops.contains(op.op));
       SmallVector<Cut> cuts;
@@ -552,6 +559,7 @@ private:
       if (auto split = splits.find(&op); split != splits.end())
         gradients.note(&op, split->second);
       else if (dist::SplitAttr followed = gradients.find(&op)) {
+        gradients.note(&op, followed);
         op.setAttr(dist::kSplitAttr, followed);
         ++count;
       }
@@ -564,6 +572,7 @@ private:
   Layers layers;
   std::vector<std::string> names;
   ModelLoops modelLoops;
+  DenseSet<Operation *> firstRouted;
   std::vector<Choice> choices;
   /// By node name, in the order of the file.
   llvm::MapVector<std::string, Choice, std::map<std::string, unsigned>>

@@ -11,6 +11,7 @@
 
 #include "passes/Plan/LayerSplits.h"
 #include "dialects/NN/IR/Encodings.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/LayerNames.h"
@@ -60,6 +61,8 @@ StringRef familyOf(Operation *op) {
     return "normalize";
   if (isa<GatherOp, ScatterAddOp>(op))
     return "gather";
+  if (isRouted(op))
+    return "routed_matmul";
   StringRef layer = name.ends_with("_grad") ? name.drop_back(5) : name;
   if (layer.contains("pool") || layer == "softmax" || layer == "log_softmax" ||
       layer == "cross_entropy" || layer == "lrn" || layer == "matmul" ||
@@ -94,6 +97,22 @@ std::optional<SmallVector<int, 6>> alignProduct(MatmulOp gradient,
       return dims;
     }
   return std::nullopt;
+}
+
+/// The dimensions of one routed operation in another: tokens and experts, and
+/// the features too if both are about the same matrices.
+SmallVector<int, 6> alignRouted(Operation *op, Operation *forward,
+                                bool hasSameMatrices) {
+  IterationSpace space = cast<PartitionableOp>(op).getIterationSpace();
+  IterationSpace other = cast<PartitionableOp>(forward).getIterationSpace();
+  TensorMap matrices =
+      isa<RoutedMatmulOp>(op) ? space.operands[1] : space.results[0];
+  if (!hasSameMatrices)
+    matrices.truncate(1);
+  SmallVector<int, 6> dims(space.dims.size(), -1);
+  alignMaps(matrices, other.operands[1], dims);
+  alignMaps(space.operands[2], other.operands[2], dims);
+  return dims;
 }
 
 /// Whether `gradient` adds up the rows that `forward` took from a variable.
@@ -253,6 +272,8 @@ int partita::plan::findDim(const IterationSpace &space, StringRef what) {
   auto any = [](const IterationDim &) { return true; };
   if (what == "batch")
     return findRole(space, DimRole::batch, any);
+  if (int experts = space.find(kExpertDim); experts >= 0 && what == "model")
+    return experts;
   if (what == "model")
     return findRole(space, DimRole::model, [](const IterationDim &dim) {
       return dim.kind == DimKind::parallel || dim.kind == DimKind::coupled;
@@ -384,12 +405,16 @@ void GradientForwards::note(Operation *op) {
     return;
   SmallVector<Operation *, 1> &noted =
       forward[{layerName(op->getLoc()), family.str()}];
-  if (noted.empty() || isa<MatmulOp>(op))
+  if (noted.empty() || isa<MatmulOp, RoutedMatmulOp>(op))
     noted.push_back(op);
+  if (isRouted(op))
+    firstRouted.try_emplace(routingOf(op), op);
 }
 
 std::optional<GradientForwards::Match>
 GradientForwards::find(Operation *op) const {
+  if (isRouted(op))
+    return findRouted(op);
   if (isForward(op))
     return std::nullopt;
   auto found = forward.find({layerName(op->getLoc()), familyOf(op).str()});
@@ -405,6 +430,18 @@ GradientForwards::find(Operation *op) const {
     if (auto dims = alignProduct(product, cast<MatmulOp>(other)))
       return Match{other, *dims};
   return std::nullopt;
+}
+
+std::optional<GradientForwards::Match>
+GradientForwards::findRouted(Operation *op) const {
+  auto own = forward.find({layerName(op->getLoc()), familyOf(op).str()});
+  if (!isForward(op) && own != forward.end() && own->second.size() == 1)
+    return Match{own->second.front(), alignRouted(op, own->second.front(),
+                                                  /*hasSameMatrices=*/true)};
+  Operation *first = firstRouted.lookup(routingOf(op));
+  if (!first || first == op)
+    return std::nullopt;
+  return Match{first, alignRouted(op, first, /*hasSameMatrices=*/false)};
 }
 
 void GradientSplits::note(Operation *op, dist::SplitAttr split) {

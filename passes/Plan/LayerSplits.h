@@ -80,7 +80,8 @@ void assignBatchRole(nn::IterationSpace &space,
 
 /// The dimension that `what` means for an operation, or -1: the first with
 /// role batch or domain, the first parallel or coupled one with role model, the
-/// first reduction with role model (model.in), else the one of that name.
+/// first reduction with role model (model.in), else the one of that name. For a
+/// routed matmul, model means its experts.
 int findDim(const nn::IterationSpace &space, llvm::StringRef what);
 
 /// An item of a split applied to a dimension of an operation.
@@ -113,7 +114,8 @@ std::optional<SplitItems> describeLayer(const Layer &layer);
 
 /// The forward operations of gradient operations: of convolutions, products,
 /// pools, normalisations, softmax and losses, whose gradients run over the same
-/// dimensions.
+/// dimensions. The later routed matmuls of a layer of experts are matched with
+/// its first in the same way, so that the layer is one decision.
 class GradientForwards {
 public:
   struct Match {
@@ -130,6 +132,10 @@ public:
   std::optional<Match> find(mlir::Operation *op) const;
 
 private:
+  std::optional<Match> findRouted(mlir::Operation *op) const;
+
+  /// By the choices of experts that it reads.
+  llvm::DenseMap<mlir::Value, mlir::Operation *> firstRouted;
   /// By node and kind of layer.
   std::map<std::pair<std::string, std::string>,
            llvm::SmallVector<mlir::Operation *, 1>>

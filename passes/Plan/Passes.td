@@ -61,7 +61,7 @@ def AssignSplits : Pass<"partita-assign-splits", "::mlir::ModuleOp"> {
     --split, a plan file or the shorthand of --grid names their split. For one
     layer the last --split that matches its node's name counts, else the plan
     file, else the shorthand. A split names dimensions of the operation (`n`,
-    `co`, `h`, `d0`) or roles: `batch`, `model`, `model.in`, `domain`,
+    `co`, `h`, `d0`) or roles: `batch`, `model`, `model.in`, `expert`, `domain`,
     `domain.h`; SplitText.h has the grammar. Operations that follow their
     operands (point-wise ones, reshapes, ...) are split only where a dimension
     is named that no other operation of the node has. Gradients of

@@ -52,7 +52,7 @@ Expected<SplitItem> parseItem(StringRef text) {
   if (!isWhat(item.what))
     return createStringError(
         "found " + quoted(what) + " before ':' in " + quoted(text) +
-        ", expected the name of a dimension, batch, model, model.in, "
+        ", expected the name of a dimension, batch, model, model.in, expert, "
         "domain or domain.NAME");
   StringRef axes = rest.take_until([](char c) { return c == '@' || c == '='; });
   StringRef parts = rest.drop_front(axes.size());
@@ -287,5 +287,5 @@ std::string partita::plan::describeAxes(const GridText &grid) {
 
 bool partita::plan::isRole(StringRef what) {
   return what == "batch" || what == "model" || what == "model.in" ||
-         what == "domain" || what.starts_with("domain.");
+         what == "expert" || what == "domain" || what.starts_with("domain.");
 }

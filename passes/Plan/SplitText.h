@@ -15,7 +15,7 @@
 //          WHAT:AXES@N              parts of whole blocks of N elements
 //          WHAT:AXES=N(/N)*         the size of every part
 //   WHAT   a dimension of the operation (n, co, h, d0, ...), or a role:
-//          batch, model, model.in, domain, domain.NAME
+//          batch, model, model.in, expert, domain, domain.NAME
 //   grid   AXIS=N(,AXIS=N)* | N | batch | N:STYLE | RxC | RxC:STYLE
 //   STYLE  batch, model, domain; for RxC also model+batch (unless said
 //          otherwise), domain+batch, paper
@@ -105,8 +105,8 @@ std::string printSplit(const SplitItems &items);
 /// "pr = 2, pc = 2".
 std::string describeAxes(const GridText &grid);
 
-/// Whether `what` is a role (batch, model, model.in, domain, domain.NAME) and
-/// not the name of a dimension.
+/// Whether `what` is a role (batch, model, model.in, expert, domain,
+/// domain.NAME) and not the name of a dimension.
 bool isRole(llvm::StringRef what);
 
 } // namespace partita::plan

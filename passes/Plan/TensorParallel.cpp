@@ -14,6 +14,7 @@
 
 #include "passes/Plan/TensorParallel.h"
 #include "dialects/NN/IR/Adapters.h"
+#include "dialects/NN/IR/Experts.h"
 #include "passes/Plan/LayerSplits.h"
 #include "llvm/ADT/IntEqClasses.h"
 #include <numeric>
@@ -47,6 +48,8 @@ public:
     for (auto op : function.getOps<PartitionableOp>())
       if (isForward(op))
         add(op);
+    for (RoutedMatmulOp layer : firstOfExpertLayers(function.front()))
+      routers.insert(routerOf(layer));
     classes.resize(count);
     for (const Loops &loops : all)
       describe(loops);
@@ -63,8 +66,9 @@ public:
         classOf(loops, loops.space.find("n")).isResidual = true;
     ModelLoops found;
     for (const Loops &loops : all)
-      if (isa<MatmulOp, AttentionOp, GatherOp, ConvOp, ConvInputGradOp,
-              CrossEntropyOp, CorrectOp, LabelRankOp, LogSoftmaxOp>(loops.op))
+      if (isa<MatmulOp, RoutedMatmulOp, AttentionOp, GatherOp, ConvOp,
+              ConvInputGradOp, CrossEntropyOp, CorrectOp, LabelRankOp,
+              LogSoftmaxOp>(loops.op))
         if (std::optional<ModelLoop> loop = choose(loops))
           found[loops.op] = *loop;
     return found;
@@ -130,6 +134,11 @@ private:
   }
 
   std::optional<ModelLoop> choose(const Loops &loops) {
+    // Every rank needs all scores to choose, and then runs its own experts.
+    if (routers.contains(loops.op))
+      return std::nullopt;
+    if (isRouted(loops.op))
+      return ModelLoop{loops.space.find(kExpertDim)};
     // Gathering the logits of every position would dwarf all other traffic.
     if (isa<CrossEntropyOp, CorrectOp, LabelRankOp, LogSoftmaxOp>(loops.op)) {
       int dim = findDim(loops.space, "model");
@@ -152,6 +161,7 @@ private:
   }
 
   llvm::DenseSet<Value> activations;
+  llvm::DenseSet<Operation *> routers;
   std::vector<Loops> all;
   unsigned count = 0;
   llvm::IntEqClasses sets;

@@ -17,7 +17,7 @@ static bool canBeAdded(OpResult result) {
   return llvm::TypeSwitch<Operation *, bool>(result.getOwner())
       .Case([](nn::MatmulOp op) { return !op.getBias() && !op.getRelu(); })
       .Case([](nn::ReduceOp op) { return op.getKind() == nn::ReduceKind::sum; })
-      .Case([](nn::ScatterAddOp) { return true; })
+      .Case<nn::ScatterAddOp, nn::RoutedMatmulGradOp>([](auto) { return true; })
       .Case([&](nn::LinearCrossEntropyOp op) {
         return result == op.getDw() || result == op.getDbias();
       })

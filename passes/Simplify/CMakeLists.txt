@@ -8,6 +8,7 @@ partita_add_passes(Simplify
   NormPattern.cpp
   Rewrites.cpp
   RotaryPattern.cpp
+  RouteExperts.cpp
   SplitProjections.cpp
   StaticElements.cpp
   StaticValues.cpp

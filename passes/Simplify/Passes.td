@@ -201,4 +201,33 @@ def CrossPassCSE : Pass<"partita-cross-pass-cse", "::mlir::ModuleOp"> {
   }];
 }
 
+def RouteExperts : Pass<"partita-route-experts", "::mlir::ModuleOp"> {
+  let summary = "turn gathered matrices of experts into routed matmuls";
+  let description = [{
+    What: a matmul of vectors with the matrices that a top-k has picked becomes
+    `nn.routed_matmul`. It takes in the repetition of each token for its
+    choices, and the weighted sum over them; the weights then scale its input.
+    A gathered bias becomes a routed matmul with ones.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%scores: tensor<8x4xf32>, %x: tensor<8x2x1x16xf32>, %w: tensor<4x16x32xf32>) -> tensor<8x2x1x32xf32> {
+      %top = nn.top_k %scores {axis = 1 : i64} : tensor<8x4xf32> -> tensor<8x2xi64>
+      %0 = nn.gather %w, %top {axis = 0 : i64, limit = 4 : i64} : tensor<4x16x32xf32>, tensor<8x2xi64>
+      %1 = nn.matmul %x, %0 : tensor<8x2x1x16xf32>, tensor<8x2x16x32xf32>
+      return %1 : tensor<8x2x1x32xf32>
+    }
+    ```
+    becomes one routed matmul between two reshapes.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 #endif // PARTITA_PASSES_SIMPLIFY_PASSES_TD

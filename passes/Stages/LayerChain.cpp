@@ -166,7 +166,7 @@ static double widthOf(const ChainLayer &layer) {
 static nn::VariableOp largeWeightOf(const StepLayers &fine, int layer) {
   Operation *op = fine.headOf(layer);
   if (isa<nn::MatmulOp, nn::ConvOp, nn::ConvInputGradOp, nn::GatherOp,
-          nn::RecurrentOp>(op))
+          nn::RecurrentOp, nn::RoutedMatmulOp>(op))
     for (nn::VariableOp variable : fine.getSources().variablesOf(op))
       if (isParameter(variable))
         return variable;

@@ -57,6 +57,8 @@ struct Readers {
   /// Whether a matmul or convolution takes the weight as [out, in].
   bool hasOutputsFirst = false;
   bool areLookUps = true, hasLookUps = false;
+  /// Whether the weight is a stack of the matrices of experts.
+  bool areRouted = false;
 
 private:
   void add(Value view, bool isTransposed, Scope scope = Scope::all) {
@@ -70,6 +72,8 @@ private:
     unsigned index = use.getOperandNumber();
     if (auto conv = dyn_cast<ConvOp>(op))
       return addLayer(conv, true) && index == 1 && conv.getGroups() == 1;
+    if (auto routed = dyn_cast<RoutedMatmulOp>(op))
+      return addLayer(op, routed.getTransposeW()) && index == 1;
     if (shapeOf(use.get()).size() != 2)
       return false;
     if (auto matmul = dyn_cast<MatmulOp>(op)) {
@@ -92,6 +96,7 @@ private:
   /// False for a layer that multiplies the weight with itself.
   bool addLayer(Operation *op, bool outputsFirst) {
     areLookUps = false;
+    areRouted |= isa<RoutedMatmulOp>(op);
     hasOutputsFirst |= outputsFirst;
     return layers.insert(op).second;
   }
@@ -132,7 +137,7 @@ public:
             addTo(each, each.getB() == view ? rightOf(each, factors)
                                             : leftOf(each, factors));
           })
-          .Case<GatherOp, ConvOp>(
+          .Case<GatherOp, ConvOp, RoutedMatmulOp>(
               [&](auto each) { addTo(each, beside(each, factors)); });
     }
   }
@@ -232,6 +237,17 @@ private:
         pads(2 * ones.size(), 0);
     return builder.create<ConvOp>(up(op), scaled(hidden), factors[0].value,
                                   Value(), ones, ones, pads);
+  }
+
+  /// Each expert has factors of its own.
+  Value beside(RoutedMatmulOp op, const LowRank &factors) {
+    bool isAFirst = factors[0].dim == 1;
+    Value hidden = builder.create<RoutedMatmulOp>(
+        down(op), dropped(op, op.getX()), factors[!isAFirst].value,
+        op.getExperts(), /*transposeW=*/true, /*combines=*/false);
+    return builder.create<RoutedMatmulOp>(
+        up(op), scaled(hidden), factors[isAFirst].value, op.getExperts(),
+        /*transposeW=*/true, op.combines());
   }
 
   OpBuilder builder;
@@ -371,10 +387,16 @@ private:
     Readers readers(reads, scope);
     RankedTensorType type = weight.getTensorType();
     bool isTransposed = !readers.hasOutputsFirst;
-    SmallVector<int64_t> shapeA(type.getShape()), shapeB(type.getRank(), 1);
+    ArrayRef<int64_t> matrix = type.getShape().drop_front(readers.areRouted);
+    SmallVector<int64_t> shapeA(matrix), shapeB(matrix.size(), 1);
     shapeA[0] = shapeB[1] = rank;
-    shapeA[1] = type.getDimSize(!isTransposed);
-    shapeB[0] = type.getDimSize(isTransposed);
+    shapeA[1] = matrix[!isTransposed];
+    shapeB[0] = matrix[isTransposed];
+    auto fanIn = static_cast<double>(
+        ShapedType::getNumElements(ArrayRef(shapeA).drop_front()));
+    if (readers.areRouted)
+      for (auto *shape : {&shapeA, &shapeB})
+        shape->insert(shape->begin(), type.getDimSize(0));
 
     OpBuilder builder(&getContext());
     builder.setInsertionPointAfter(weight);
@@ -396,8 +418,6 @@ private:
         add(isTransposed ? kAdapterScaleTransposed : kAdapterScale,
             Role::frozen, {}, alpha / static_cast<double>(rank));
     // One factor stays 0, so that training starts from the model as it is.
-    auto fanIn = static_cast<double>(
-        ShapedType::getNumElements(ArrayRef(shapeA).drop_front()));
     if (readers.areLookUps)
       b.setInitialAttr(
           randomValues(&getContext(), "normal", 1, seed, b.getSymName()));

@@ -39,7 +39,7 @@ bool isSumOfMatmuls(Value value) {
   Operation *op = value.getDefiningOp();
   while (isa_and_nonnull<ReshapeOp, TransposeOp, AddOp>(op))
     op = op->getOperand(0).getDefiningOp();
-  return isa_and_nonnull<MatmulOp>(op);
+  return isa_and_nonnull<MatmulOp, RoutedMatmulOp>(op);
 }
 
 /// The gradient of the loss by every value that depends on a parameter.

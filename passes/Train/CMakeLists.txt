@@ -1,6 +1,7 @@
 partita_add_passes(Train
   AddAdapters.cpp
   AppendLoss.cpp
+  BalanceExperts.cpp
   BuildGradients.cpp
   ChooseStorage.cpp
   CompressWeights.cpp

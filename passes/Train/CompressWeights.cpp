@@ -267,14 +267,14 @@ private:
 //===----------------------------------------------------------------------===//
 
 bool isFactor(const Use &use) {
-  return isa<MatmulOp>(use.operand->getOwner()) &&
+  return isa<MatmulOp, RoutedMatmulOp>(use.operand->getOwner()) &&
          use.operand->getOperandNumber() < 2;
 }
 
 /// If training multiplies a weight in 16 bits, lets the other functions do so.
 void multiplyAsInTraining(ArrayRef<ReadOp> reads) {
   Type half;
-  SmallVector<MatmulOp> others;
+  SmallVector<Operation *> others;
   for (ReadOp read : reads)
     for (const Use &use : usesOf(read)) {
       if (!isFactor(use))
@@ -282,16 +282,18 @@ void multiplyAsInTraining(ArrayRef<ReadOp> reads) {
       if (Type element = elementOf(use.operand->get()); !element.isF32())
         half = element;
       else if (read->getParentOfType<func::FuncOp>().getName() != "step")
-        others.push_back(cast<MatmulOp>(use.operand->getOwner()));
+        others.push_back(use.operand->getOwner());
     }
-  for (MatmulOp matmul : others) {
-    if (!half || matmul.getWide())
+  for (Operation *matmul : others) {
+    if (!half || !elementOf(matmul->getOperand(0)).isF32())
       continue;
     OpBuilder builder(matmul);
     for (OpOperand &factor : matmul->getOpOperands().take_front(2))
-      factor.set(builder.create<CastOp>(
-          matmul.getLoc(), tensorType(factor.get()).clone(half), factor.get()));
-    matmul.setWide(true);
+      factor.set(builder.create<CastOp>(matmul->getLoc(),
+                                        tensorType(factor.get()).clone(half),
+                                        factor.get()));
+    if (auto plain = dyn_cast<MatmulOp>(matmul))
+      plain.setWide(true);
   }
 }
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Train/LinearLayers.h"
+#include "dialects/NN/IR/Experts.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 
 using namespace mlir;
@@ -38,6 +39,8 @@ public:
         for (ReadOp read : weights.readsOf(weight))
           ofWeights.insert(read);
     for (auto function : module.getOps<func::FuncOp>()) {
+      for (RoutedMatmulOp layer : firstOfExpertLayers(function.front()))
+        routers.insert(routerOf(layer));
       activations.insert(function.args_begin(), function.args_end());
       for (Operation &op : function.front())
         if (readsAny(op, activations))
@@ -70,7 +73,7 @@ public:
       if (isa<SliceOp>(op))
         return addLayers(op->getResult(0), isTransposed, layers);
       if (!isa<MatmulOp>(op) || !activations.contains(op->getResult(0)) ||
-          feedsRecurrence(op))
+          feedsRecurrence(op) || routers.contains(op))
         return false;
       if (contractedDim(use) != int(isTransposed))
         layers.inputDim = 1;
@@ -86,7 +89,17 @@ private:
   }
 
   DenseSet<Value> activations, ofWeights, hidden;
+  DenseSet<Operation *> routers;
 };
+
+bool holdsExperts(ArrayRef<ReadOp> reads) {
+  auto isMatrices = [](OpOperand &use) {
+    return isa<RoutedMatmulOp>(use.getOwner()) && use.getOperandNumber() == 1;
+  };
+  return !reads.empty() && llvm::all_of(reads, [&](ReadOp read) {
+    return !read->use_empty() && llvm::all_of(read->getUses(), isMatrices);
+  });
+}
 
 } // namespace
 
@@ -102,6 +115,8 @@ SmallVector<LinearWeight> hiddenLinearWeights(ModuleOp module,
     if (weight.getTensorType().getRank() == 2 &&
         llvm::all_of(weights.readsOf(weight), isLinear) && layers.areHidden)
       found.push_back({weight, layers.inputDim});
+    else if (holdsExperts(weights.readsOf(weight)))
+      found.push_back({weight, /*inputDim=*/2});
   }
   return found;
 }

@@ -23,14 +23,15 @@ bool feedsRecurrence(mlir::Operation *matmul);
 struct LinearWeight {
   nn::VariableOp variable;
   /// The dimension of the input features: 1 for nn.Linear, 0 for GPT-2's
-  /// Conv1D.
+  /// Conv1D. Stacked experts are quantised along their last, which is 2.
   int inputDim = 1;
 };
 
 /// Returns the matrices that only matmuls with activations read, without those
 /// of output heads. A head is a layer behind which no weight but a bias
 /// follows. These are the layers that PEFT calls all-linear and that
-/// transformers quantises.
+/// transformers quantises. Stacked experts are added, and their routers left
+/// out.
 llvm::SmallVector<LinearWeight> hiddenLinearWeights(mlir::ModuleOp module,
                                                     const Parameters &weights);
 

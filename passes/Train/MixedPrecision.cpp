@@ -153,7 +153,8 @@ private:
   bool staysF32(Operation *op) const { return inFloat32.contains(op); }
 
   bool usesTensorCores(Operation *op) const {
-    if (!isa<MatmulOp, ConvOp, ConvInputGradOp, ConvFilterGradOp>(op) ||
+    if (!isa<MatmulOp, ConvOp, ConvInputGradOp, ConvFilterGradOp,
+             RoutedMatmulOp, RoutedMatmulGradOp>(op) ||
         staysF32(op))
       return false;
     // A matmul with a constant interpolates: its factors are weights of a mean,
@@ -200,7 +201,7 @@ private:
         continue;
       Value y = afterEpilogue(op.getResult(0));
       // Gradients may be partial sums, which are added before they are reduced.
-      bool isTerm = isa<MatmulOp>(op) && !isForward(&op) &&
+      bool isTerm = isa<MatmulOp, RoutedMatmulOp>(op) && !isForward(&op) &&
                     llvm::any_of(y.getUsers(), llvm::IsaPred<AddOp>);
       if (!isTerm && isReadInHalves(y))
         rounded.insert(y);

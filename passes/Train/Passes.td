@@ -553,4 +553,39 @@ def Rematerialize : Pass<"partita-rematerialize", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def BalanceExperts : Pass<"partita-balance-experts", "::mlir::ModuleOp"> {
+  let summary = "count the tokens of each expert, and add the balancing loss";
+  let description = [{
+    What: each layer of experts in `@step` gets a variable LAYER.load, to which
+    the step writes how many unpadded tokens chose each expert. With a weight,
+    the balancing loss of transformers is added to the step's loss. Its counts
+    are marked `nn.statistic`: they are summed over all ranks, but each
+    micro-batch has its own.
+
+    Needs: `@step` with its loss and without gradients.
+
+    Holds afterwards: the new variables have the role `metric`.
+
+    Example:
+
+    ```mlir
+    func.func @step(%scores: tensor<8x4xf32>, %x: tensor<8x16xf32>, %w: tensor<4x16x32xf32>) -> tensor<f32> {
+      %top = nn.top_k %scores {axis = 1 : i64} : tensor<8x4xf32> -> tensor<8x2xi64>
+      %0 = nn.routed_matmul %x, %w, %top {limit = 4 : i64} : tensor<8x16xf32>, tensor<4x16x32xf32>, tensor<8x2xi64> -> tensor<8x32xf32>
+      %1 = nn.reduce sum %0 {axes = array<i64: 0, 1>} : tensor<8x32xf32>
+      return %1 : tensor<f32>
+    }
+    ```
+    gains an `nn.scatter_add` of ones by `%top`, and its assignment.
+
+    Refuses: a weight for a model without experts, with routers that take no
+    softmax, or with layers of different sizes.
+  }];
+  let options = [
+    Option<"weight", "weight", "double", "0.0",
+           "the factor of the balancing loss; 0 for none">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 #endif // PARTITA_PASSES_TRAIN_PASSES_TD

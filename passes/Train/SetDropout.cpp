@@ -73,7 +73,8 @@ private:
     SmallVector<OpOperand *> inputs;
     for (VariableOp weight : weights)
       for (OpOperand *use : parameters.usesOf(weight))
-        if (isa<MatmulOp, ConvOp, ConvInputGradOp>(use->getOwner()) &&
+        if (isa<MatmulOp, RoutedMatmulOp, ConvOp, ConvInputGradOp>(
+                use->getOwner()) &&
             use->getOperandNumber() < 2)
           inputs.push_back(
               &use->getOwner()->getOpOperand(1 - use->getOperandNumber()));

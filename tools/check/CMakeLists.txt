@@ -18,6 +18,7 @@ add_library(PartitaCheck STATIC
   CheckValues.cpp
   CheckWeights.cpp
   CopyValues.cpp
+  ExpertValues.cpp
   Json.cpp
   LaunchValues.cpp
   LinkActions.cpp

@@ -280,6 +280,11 @@ struct Action {
   /// Axes over which each of `writes` is partial; empty: none is.
   std::vector<AxisSet> partial;
   Reduction partialBy = Reduction::none;
+  /// Of a routed matmul whose experts are sharded, an index into
+  /// Certificate::expertShards; else -1.
+  int expertShards = -1;
+  /// Its result is right only in the rows of this rank's experts.
+  bool keepsOwnRows = false;
   /// A fused kernel whose sum of results is the result of the sums.
   bool isLinear = false;
   /// Only whether the result is finite is of interest.
@@ -520,6 +525,16 @@ struct Gossip {
   std::int64_t every = 1;
 };
 
+/// How many experts the ranks along some axes hold, in their order.
+struct ExpertShards {
+  std::vector<int> axes;
+  std::vector<std::int64_t> sizes;
+
+  bool operator==(const ExpertShards &other) const {
+    return axes == other.axes && sizes == other.sizes;
+  }
+};
+
 struct Certificate {
   std::string program;
   /// Samples of a step, and of one run of evaluation or prediction.
@@ -535,6 +550,8 @@ struct Certificate {
   std::int64_t servers = 0;
   Gossip gossip;
   std::vector<Parameter> parameters;
+  /// No two are equal.
+  std::vector<ExpertShards> expertShards;
   std::vector<Table> tables;
   std::vector<RankClass> classes;
 

@@ -31,8 +31,11 @@ void ValueCheck::run() {
     for (std::size_t i = 0; i < phase.actions.size() && isGood; ++i) {
       at = static_cast<int>(i);
       const Action &action = phase.actions[i];
+      int ownRows = followOwnRows(action);
+      if (!isGood)
+        break;
       if (action.kind == ActionKind::launch)
-        visitLaunch(action);
+        visitLaunch(action, ownRows);
       else if (action.kind == ActionKind::call)
         visitCall(action);
       else if (action.kind == ActionKind::transfer)

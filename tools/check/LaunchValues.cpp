@@ -109,7 +109,7 @@ void ValueCheck::visitSquares(const Action &launch) {
   values.write(phase.buffers[sum.buffer].bytes, sum);
 }
 
-void ValueCheck::visitLaunch(const Action &launch) {
+void ValueCheck::visitLaunch(const Action &launch, int ownRows) {
   if (launch.name == kSquaresKernel)
     return visitSquares(launch);
   if (launch.name == kDowncastKernel)
@@ -125,6 +125,7 @@ void ValueCheck::visitLaunch(const Action &launch) {
                                                      : visitSumToShard(launch);
   bool isEndOfMove = launch.name == "spmd.unpack";
   Value result;
+  result.ownRows = ownRows;
   bool isFirst = true, allNeutral = true;
   for (int index : launch.reads) {
     for (const Values::Piece &piece : read(index)) {

@@ -630,6 +630,22 @@ private:
     phase.actions.push_back(std::move(action));
   }
 
+  void readExperts(const Json &value, Action &action) {
+    Members members(value, "\"experts\" of a launch");
+    ExpertShards shards;
+    for (const Json &axis : members.list("over"))
+      shards.axes.push_back(readAxis(axis));
+    for (const Json &size : members.list("shards"))
+      shards.sizes.push_back(readNumber(size, "a number of experts"));
+    action.keepsOwnRows = members.flag("own_rows");
+    members.finish();
+    std::vector<ExpertShards> &known = certificate.expertShards;
+    auto found = std::find(known.begin(), known.end(), shards);
+    action.expertShards = static_cast<int>(found - known.begin());
+    if (found == known.end())
+      known.push_back(std::move(shards));
+  }
+
   void readLaunch(Members &members, const Phase &phase, Action &action) {
     action.name = members.string("launch");
     action.layer = members.stringOr("layer", "");
@@ -662,6 +678,8 @@ private:
              action.name + " reads one buffer and writes one");
     if (action.name == kScaleMixedKernel)
       readMix(members, MixStage::scaled, action);
+    if (const Json *experts = members.optional("experts"))
+      readExperts(*experts, action);
     action.isLinear = members.flag("linear");
     action.isAskedFinite = members.flag("finite");
     action.neutral = readReduction(members.optional("neutral"));

@@ -81,7 +81,10 @@ private:
                  const Buffer &buffer) const;
   /// Nobody but the owner of a part may read what has not been fetched.
   void checkWhole(const Value &value, const Action &action, int index);
-  void visitLaunch(const Action &launch);
+  /// Follows values that are right only in the rows of this rank's experts.
+  /// Returns `Value::ownRows` of what the action writes.
+  int followOwnRows(const Action &action);
+  void visitLaunch(const Action &launch, int ownRows);
   /// What a sum of squares is made of is left to checkNorm.
   void visitSquares(const Action &launch);
   /// Adds what an operand says of the result.

@@ -46,6 +46,9 @@ struct Value {
   int shard = -1;
   /// The bucket of parameters of which it is the copy to be mixed, or -1.
   int mixOf = -1;
+  /// If it is right only in the rows of this rank's experts, their index in
+  /// Certificate::expertShards; else -1.
+  int ownRows = -1;
   /// That of a constant which nothing has overwritten.
   double number = 0;
   /// Given away to servers: nobody may read it.

@@ -43,6 +43,7 @@ splits (--split PATTERN=SPLIT, plan files):
   WHAT        batch         samples
               model         output channels, features, heads, vocabulary
               model.in      input channels and features (partial sums)
+              expert        the experts of a mixture-of-experts layer
               domain        the first spatial or sequence dimension
               domain.h      the spatial dimension h
               n, co, d0 ... a dimension of the operation by name; the error

@@ -232,6 +232,10 @@ void addTrainingOptions(Command &line, frontend::ModelOptions &options) {
   line.number("--label-smoothing", "X",
               "label smoothing of cross_entropy and causal_lm (default 0)",
               pipeline.labelSmoothing, 0.0, 1.0);
+  line.number("--balancing-loss", "X",
+              "add X times the load-balancing loss of a mixture of experts, as "
+              "router_aux_loss_coef in transformers (default 0)",
+              pipeline.balancingLoss, 0.0, 1e6);
   line.option("--class-weights", "FILE",
               "the weight of each class in cross_entropy and causal_lm: a .npy "
               "or text file, or a list such as 1,2.5,1",

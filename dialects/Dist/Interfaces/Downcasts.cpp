@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/Interfaces/Downcasts.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/Factors.h"
 
 using namespace mlir;
@@ -41,7 +42,9 @@ static bool makesActivation(Operation &op) {
                            read, read.getVariableAttr())
                            .getRole());
   }
-  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::AttentionOp>(op);
+  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::AttentionOp>(op) ||
+         (isa<nn::RoutedMatmulOp>(op) &&
+          !nn::isRowMask(cast<nn::RoutedMatmulOp>(op)));
 }
 
 DenseSet<Value> valuesSentInBf16(func::FuncOp function) {

@@ -71,6 +71,17 @@ std::string weightOf(const TrainedModel &model, const std::string &owner) {
   return owner;
 }
 
+/// Returns the adapter of one expert of a stack.
+Adapter adapterOfExpert(const Adapter &stack, int64_t expert) {
+  Adapter one = stack;
+  for (StoredTensor *tensor : {&one.weight, &one.a, &one.b}) {
+    size_t bytes = tensor->bytes.size() / tensor->shape.front();
+    tensor->bytes = tensor->bytes.substr(expert * bytes, bytes);
+    tensor->shape.erase(tensor->shape.begin());
+  }
+  return one;
+}
+
 void takeAdapter(TrainedModel &model, const std::string &owner,
                  StringRef scaleSuffix, Reporter &reporter) {
   mlir::MLIRContext *context = reporter.getContext();
@@ -82,11 +93,12 @@ void takeAdapter(TrainedModel &model, const std::string &owner,
   Adapter adapter{weight ? *weight : StoredTensor(), take(kAdapterA),
                   take(kAdapterB), 0, scaleSuffix == kAdapterScaleTransposed};
   StoredTensor scale = take(scaleSuffix);
-  auto [rank, in] = sizesOf(context, adapter.a);
-  auto [out, rankOfB] = sizesOf(context, adapter.b);
+  Adapter one = adapter.experts() > 0 ? adapterOfExpert(adapter, 0) : adapter;
+  auto [rank, in] = sizesOf(context, one.a);
+  auto [out, rankOfB] = sizesOf(context, one.b);
   if (rank == 0 || rank != rankOfB ||
       sizesOf(context, scale) != std::pair<int64_t, int64_t>(1, 1) ||
-      sizesOf(context, adapter.weight) !=
+      sizesOf(context, one.weight) !=
           (adapter.isTransposed ? std::pair(in, out) : std::pair(out, in)))
     return reporter.error(
         "the LoRA adapter of " + quote(owner) +
@@ -119,6 +131,12 @@ void noteMerge(const TrainedModel &model, Reporter &reporter) {
 }
 
 std::string mergeAdapter(mlir::MLIRContext *context, const Adapter &adapter) {
+  if (adapter.experts() > 0) {
+    std::string merged;
+    for (int64_t expert = 0; expert < adapter.experts(); ++expert)
+      merged += mergeAdapter(context, adapterOfExpert(adapter, expert));
+    return merged;
+  }
   Matrix weight(context, adapter.weight);
   Matrix left(context, adapter.b, adapter.isTransposed),
       right(context, adapter.a, adapter.isTransposed);

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/PeftAdapter.h"
+#include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
@@ -58,7 +59,7 @@ public:
               {"task_type", task},
               {"base_model_name_or_path", source ? Json(source->name) : Json()},
               {"inference_mode", true},
-              {"r", first.a.shape.front()},
+              {"r", first.rank()},
               {"lora_alpha", alphaOf(first)},
               {"bias", "none"},
               {"fan_in_fan_out", false},
@@ -83,8 +84,7 @@ private:
   }
 
   static Json alphaOf(const Adapter &adapter) {
-    return roundedJson(double(adapter.scale) * double(adapter.a.shape.front()),
-                       7);
+    return roundedJson(double(adapter.scale) * double(adapter.rank()), 7);
   }
 
   /// Tells whether Gather nodes read a weight, and whether others do.
@@ -104,7 +104,49 @@ private:
     return {isLookedUp, isMultiplied};
   }
 
+  void noteRankAndAlpha(const std::string &target, const Adapter &adapter) {
+    std::string pattern = "^" + Regex::escape(target);
+    if (config["r"] != adapter.rank())
+      config["rank_pattern"][pattern] = adapter.rank();
+    if (config["lora_alpha"] != alphaOf(adapter))
+      config["alpha_pattern"][pattern] = alphaOf(adapter);
+  }
+
+  /// Returns the index of the first node that reads a weight.
+  ptrdiff_t firstReaderOf(const std::string &weight) const {
+    return find_if(graph.node(),
+                   [&](const onnx::NodeProto &node) {
+                     return is_contained(node.input(), weight);
+                   }) -
+           graph.node().begin();
+  }
+
+  /// PEFT wraps a module once for each adapted parameter, the first innermost.
+  /// Its A is [experts * rank, in] and its B [out, rank * experts].
+  void addExperts(const std::string &name, const Adapter &adapter) {
+    std::string key = kPeftPrefix.str() + ownerOf(name);
+    for (const std::string &other : make_first_range(model.adapters))
+      if (ownerOf(other) == ownerOf(name) &&
+          firstReaderOf(other) > firstReaderOf(name))
+        key += ".base_layer";
+    mlir::RankedTensorType a = typeOf(reporter.getContext(), adapter.a),
+                           b = typeOf(reporter.getContext(), adapter.b);
+    int64_t ranks = adapter.experts() * adapter.rank();
+    tensors[key + ".lora_A.weight"] = {a.clone({ranks, a.getDimSize(2)}),
+                                       adapter.a.bytes};
+    tensors[key + ".lora_B.weight"] = {b.clone({b.getDimSize(1), ranks}),
+                                       model.owned.emplace_back(transposeBytes(
+                                           adapter.b.bytes, adapter.experts(),
+                                           b.getElementTypeBitWidth() / 8))};
+    config["target_parameters"].push_back(name);
+    noteRankAndAlpha(name, adapter);
+  }
+
   Error add(const std::string &name, const Adapter &adapter) {
+    if (adapter.experts() > 0 && !ownerOf(name).empty()) {
+      addExperts(name, adapter);
+      return Error::success();
+    }
     if (!StringRef(name).ends_with(".weight"))
       return refuse(quote(name) + " is not the weight of a layer of its own");
     bool isHead = name != adapter.weight.name;
@@ -131,11 +173,7 @@ private:
       tensors[key + (isTable ? ".lora_embedding_B" : ".lora_B.weight")] =
           entryOf(adapter.b);
       config["target_modules"].push_back(owner);
-      std::string pattern = "^" + Regex::escape(owner);
-      if (config["r"] != adapter.a.shape.front())
-        config["rank_pattern"][pattern] = adapter.a.shape.front();
-      if (config["lora_alpha"] != alphaOf(adapter))
-        config["alpha_pattern"][pattern] = alphaOf(adapter);
+      noteRankAndAlpha(owner, adapter);
     }
     if (adapter.isTransposed && !isTable)
       config["fan_in_fan_out"] = true;

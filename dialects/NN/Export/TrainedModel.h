@@ -42,6 +42,18 @@ std::unique_ptr<SafetensorsFile> openWeights(mlir::MLIRContext *context,
 
 /// A LoRA adapter; see Adapters.h.
 struct Adapter {
+  /// Returns 0 unless the weight is a stack of experts, each with its factors.
+  int64_t experts() const {
+    // The B of a convolution is [out, rank, 1], and its A begins with the rank.
+    bool isStack = a.shape.size() == 3 && b.shape.size() == 3 &&
+                   weight.shape.size() == 3 && a.shape[0] == weight.shape[0] &&
+                   b.shape[0] == weight.shape[0] && a.shape[1] == b.shape[2] &&
+                   a.shape[2] == weight.shape[isTransposed ? 1 : 2] &&
+                   b.shape[1] == weight.shape[isTransposed ? 2 : 1];
+    return isStack ? weight.shape[0] : 0;
+  }
+  int64_t rank() const { return a.shape[experts() > 0 ? 1 : 0]; }
+
   StoredTensor weight, a, b;
   float scale = 0;
   bool isTransposed = false;

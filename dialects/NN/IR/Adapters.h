@@ -7,8 +7,8 @@
 //
 // An adapted weight W stands for W + scale * B A, or for W + scale * (B A)^T
 // where it is stored [in, out]. A is [rank, in, kernel...] and B [out,
-// rank, 1...], as in PEFT. The names of variables say all that an export needs
-// to merge them.
+// rank, 1...], as in PEFT; for stacked experts both begin with the expert. The
+// names of variables say all that an export needs to merge them.
 //
 //===----------------------------------------------------------------------===//
 

@@ -18,6 +18,7 @@ partita_add_library(PartitaNN
   AttentionOps.cpp
   AxisOps.cpp
   Encodings.cpp
+  ExpertOps.cpp
   Factors.cpp
   FusedOp.cpp
   GatherOps.cpp

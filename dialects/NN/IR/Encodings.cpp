@@ -27,14 +27,16 @@ LogicalResult partita::nn::verifyEncoding(VariableOp variable) {
   auto saved = variable->getAttrOfType<DenseI64ArrayAttr>(kSavedShapeAttr);
   if (variable.getRole() != Role::frozen ||
       !variable->getAttrOfType<StringAttr>(kSourceAttr) || !saved ||
-      saved.size() != 2 || saved[0] < 0 || saved[1] < 0)
+      saved.size() < 2 || *llvm::min_element(saved.asArrayRef()) < 0)
     return variable.emitOpError()
            << "is encoded, so it must be frozen and name a matrix by "
            << kSourceAttr << " and " << kSavedShapeAttr;
   RankedTensorType type = variable.getTensorType();
   bool isCodes = encoding == kNf4Codes;
-  int64_t count = llvm::divideCeilSigned(saved[0] * saved[1], kNf4Block) *
-                  (isCodes ? kNf4Block / 2 : 1);
+  int64_t count =
+      llvm::divideCeilSigned(ShapedType::getNumElements(saved.asArrayRef()),
+                             kNf4Block) *
+      (isCodes ? kNf4Block / 2 : 1);
   if (type.getNumElements() == count &&
       (isCodes ? type.getElementType().isInteger(8)
                : isa<FloatType>(type.getElementType())))

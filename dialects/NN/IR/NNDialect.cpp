@@ -56,6 +56,8 @@ LogicalResult NNDialect::verifyOperationAttribute(Operation *op,
                                                              "an #nn.pass")) ||
                  failed(verifyKind<RecomputedAttrHelper, UnitAttr>(
                      op, attribute, "a unit")) ||
+                 failed(verifyKind<StatisticAttrHelper, UnitAttr>(op, attribute,
+                                                                  "a unit")) ||
                  failed(verifyKind<RematerializedAttrHelper, IntegerAttr>(
                      op, attribute, "an integer")) ||
                  failed(verifyKind<DecodedAttrHelper, IntegerAttr>(

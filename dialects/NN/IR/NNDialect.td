@@ -47,6 +47,7 @@ def NN_Dialect : Dialect {
     | `nn.rematerialized` | a copy of a cheap operation, to be fused with its users |
     | `nn.decoded` | turns a stored weight into what one user reads |
     | `nn.unbiased` | the count in the Bessel correction of a running variance |
+    | `nn.statistic` | a sum over the samples that each micro-batch takes for itself |
 
     The numbers of `nn.rematerialized` and `nn.decoded` keep CSE from merging
     the copies.
@@ -55,7 +56,8 @@ def NN_Dialect : Dialect {
                               "::mlir::UnitAttr":$recomputed,
                               "::mlir::IntegerAttr":$rematerialized,
                               "::mlir::IntegerAttr":$decoded,
-                              "::mlir::FloatAttr":$unbiased);
+                              "::mlir::FloatAttr":$unbiased,
+                              "::mlir::UnitAttr":$statistic);
   let hasOperationAttrVerify = 1;
   let useDefaultAttributePrinterParser = 1;
   let dependentDialects = [
@@ -81,7 +83,8 @@ def NN_Role : I32EnumAttr<"Role", "what a variable is to the training program", 
     I32EnumAttrCase<"optimizer", 2>,  // moments
     I32EnumAttrCase<"constant", 3>,   // never written
     I32EnumAttrCase<"frozen", 4>,     // never written, but saved as parameters are
-    I32EnumAttrCase<"buffer", 5>]> {  // a constant that belongs to the state dict
+    I32EnumAttrCase<"buffer", 5>,     // a constant that belongs to the state dict
+    I32EnumAttrCase<"metric", 6>]> {  // written by each step for the log, never saved
   let cppNamespace = "::partita::nn";
   let genSpecializedAttr = 0;
 }

@@ -51,16 +51,27 @@ struct HubShard : safetensors::Contents {
   std::unique_ptr<MemoryBuffer> buffer;
 };
 
+bool isPlainName(StringRef name) { return sys::path::filename(name) == name; }
+
 class HubWeights {
 public:
   explicit HubWeights(HubSource source) : source(std::move(source)) {}
 
-  /// Fills `tensor` for the input that `place`, a file and a key, stands for.
+  /// Fills `tensor` for the input that `place`, a file and a key, stands for. A
+  /// third entry names a folder beside the model that has the file.
   Error attach(ModelFile &file, const onnx::ValueInfoProto &input,
                const Json &place, onnx::TensorProto &tensor) {
-    if (!place.is_array() || place.size() != 2)
+    if (!place.is_array() || place.size() < 2 || place.size() > 3 ||
+        (place.size() == 3 && !isPlainName(stringOrEmpty(place[2]))))
       return refuse("the place of " + quote(input.name()) + " is malformed");
-    Expected<const HubShard *> shard = open(stringOrEmpty(place[0]));
+    SmallString<128> folder(source.folder);
+    if (place.size() == 3) {
+      folder = sys::path::parent_path(file.getPath());
+      sys::path::append(folder, stringOrEmpty(place[2]));
+      (void)sys::fs::make_absolute(folder);
+    }
+    Expected<const HubShard *> shard =
+        open(folder.str().str(), stringOrEmpty(place[0]));
     if (!shard)
       return shard.takeError();
     std::string key = stringOrEmpty(place[1]);
@@ -98,13 +109,13 @@ private:
   }
 
   /// A model can name any folder, so nothing but safetensors is read there.
-  Expected<const HubShard *> open(const std::string &name) {
-    HubShard &shard = shards[name];
+  Expected<const HubShard *> open(const std::string &folder,
+                                  const std::string &name) {
+    HubShard &shard = shards[folder + "/" + name];
     if (shard.buffer)
       return &shard;
-    shard.path = source.folder + "/" + name;
-    if (sys::path::filename(name) != name ||
-        !StringRef(name).ends_with(".safetensors") ||
+    shard.path = folder + "/" + name;
+    if (!isPlainName(name) || !StringRef(name).ends_with(".safetensors") ||
         StringRef(shard.path).contains('\0') ||
         !sys::fs::is_regular_file(shard.path))
       return refuse("there is no safetensors file " + quote(shard.path));

@@ -1,4 +1,5 @@
 partita_add_library(PartitaNNKernels
+  ExpertKernels.cpp
   FusedLayerKernels.cpp
   GroupNormKernels.cpp
   Kernel.cpp

@@ -111,8 +111,8 @@ template <typename... Ops> static SmallVector<StringRef> pointwiseNames() {
 static llvm::StringMap<KernelDefinition> allKernels() {
   llvm::StringMap<KernelDefinition> all;
   for (const auto &family :
-       {layerKernels(), fusedLayerKernels(), groupNormKernels(),
-        recurrentKernels(), tensorKernels()})
+       {layerKernels(), expertKernels(), fusedLayerKernels(),
+        groupNormKernels(), recurrentKernels(), tensorKernels()})
     for (const KernelDefinition &kernel : family)
       all[kernel.name] = kernel;
   auto add = [&](ArrayRef<StringRef> names, const KernelCost &cost,

@@ -150,6 +150,7 @@ inline constexpr int64_t kFewestChannelsLast = 16;
 inline constexpr llvm::StringLiteral kSumOfSquares = "sum_of_squares";
 
 std::vector<KernelDefinition> layerKernels();
+std::vector<KernelDefinition> expertKernels();
 std::vector<KernelDefinition> fusedLayerKernels();
 std::vector<KernelDefinition> groupNormKernels();
 std::vector<KernelDefinition> recurrentKernels();

@@ -82,7 +82,7 @@ struct KernelCall {
   std::vector<Arg> constructor;
   /// The call's arguments after the stream: by default inputs, then outputs.
   std::vector<Arg> arguments;
-  /// If not 0, the second input holds indices below this.
+  /// If not 0, the input that holds indices has none but those below this.
   int64_t indexLimit = 0;
 };
 

@@ -12,6 +12,7 @@
 
 #include "passes/Analysis/Cost/GpuCost.h"
 #include "passes/Analysis/Cost/AttentionRoute.h"
+#include "runtime/kernels/cuda/RoutedTiles.h"
 #include "llvm/ADT/STLExtras.h"
 #include <cmath>
 
@@ -144,6 +145,40 @@ double GpuCost::matmulSeconds(const LaunchShape &shape) const {
       !(isAligned(a) && isAligned(b) && isAligned(y)))
     curve.rate *= kUnalignedShare;
   return productSeconds(product, curve);
+}
+
+/// All tiles are multiplied whatever the routing, so a shard of the experts
+/// takes as long for its rows as all experts would. Around the matmuls, four
+/// small kernels sort the rows and two copy them.
+double GpuCost::routedSeconds(const LaunchShape &shape) const {
+  bool isGrad = shape.kernel == "nn.routed_matmul_grad";
+  const TensorShape &x = shape.operand(0), &chosen = shape.operand(2);
+  const TensorShape &w = shape.operand(isGrad ? kResult : 1),
+                    &y = shape.operand(isGrad ? 1 : kResult);
+  double k = x.dim(-1), n = y.dim(-1);
+  if (std::min({chosen.dim(0), chosen.dim(1), w.dim(0), k, n}) < 1)
+    return kLaunch;
+  kernels::RoutedTiles tiles(int64_t(chosen.dim(0)), int64_t(chosen.dim(1)),
+                             int64_t(w.dim(0)), int64_t(k), int64_t(n),
+                             x.elementBytes);
+  auto count = double(tiles.count), rows = double(tiles.rows);
+  double tileBytes = rows * (k * double(x.elementBytes) +
+                             n * double(isGrad ? y.elementBytes : 4));
+  double seconds = 6 * kLaunch + streamSeconds(count * tileBytes);
+  ProductCurve curve = matmulCurve(shape);
+  if (isGrad) {
+    // Each tile reads and writes a whole matrix of the gradient.
+    auto batch = double(tiles.gradientBatch);
+    seconds += count / batch *
+               (kLaunch + productSeconds({batch, k, n, rows,
+                                          batch * (tileBytes + 8 * k * n)},
+                                         curve));
+  } else {
+    seconds += productSeconds(
+        {count, rows, n, k, count * tileBytes + w.bytes()}, curve);
+  }
+  return double(tiles.chunks) * seconds +
+         streamSeconds(x.bytes() + y.bytes() + (isGrad ? w.bytes() : 0));
 }
 
 /// Each pass is priced as the forward pass's implicit matmul: a row for each
@@ -287,6 +322,8 @@ double GpuCost::seconds(const LaunchShape &shape) const {
   if (shape.operations > 0) {
     if (kernel == "nn.matmul")
       return matmulSeconds(shape);
+    if (kernel.starts_with("nn.routed_matmul"))
+      return routedSeconds(shape);
     if (isConv(kernel))
       return convSeconds(shape);
     if (isAttention(kernel))

@@ -37,6 +37,7 @@ private:
   ProductCurve convCurve(const LaunchShape &shape) const;
 
   double matmulSeconds(const LaunchShape &shape) const;
+  double routedSeconds(const LaunchShape &shape) const;
   double convSeconds(const LaunchShape &shape) const;
   double lossSeconds(const LaunchShape &shape) const;
   double recurrentSeconds(const LaunchShape &shape) const;

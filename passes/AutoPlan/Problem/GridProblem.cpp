@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/AutoPlan/Problem/GridProblem.h"
+#include "dialects/NN/IR/Experts.h"
 #include "passes/Plan/LayerSplits.h"
 #include "llvm/ADT/StringExtras.h"
 #include <algorithm>
@@ -146,7 +147,9 @@ std::vector<SplitOption> GridProblem::freeOptions(const Anchor &anchor,
         role = inherited;
     if (dim.kind == nn::DimKind::parallel || dim.kind == nn::DimKind::reduction)
       if (dim.size > 1)
-        uses.emplace_back(i, roleName(role, dim.kind));
+        // A tie between the experts and the features goes to the former.
+        uses.insert(dim.name == nn::kExpertDim ? uses.begin() : uses.end(),
+                    {int(i), roleName(role, dim.kind)});
   }
   struct Partial {
     BitLayout split;

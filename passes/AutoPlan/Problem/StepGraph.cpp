@@ -13,7 +13,7 @@
 #include "dialects/Dist/Interfaces/Downcasts.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
-#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Plan/LayerSplits.h"
@@ -39,7 +39,7 @@ constexpr int kTieDistance = 3;
 bool isDecision(mlir::Operation *op) {
   // A transposed convolution is the gradient of one, going forward.
   return isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
-             nn::GatherOp>(op);
+             nn::GatherOp, nn::RoutedMatmulOp>(op);
 }
 
 class StepReader {
@@ -187,6 +187,12 @@ private:
       copied.insert(weight.getVariable());
       key.push_back(nullptr);
     }
+    // partita-keep-expert-rows will drop the reduction of these rows.
+    SmallVector<mlir::Operation *> readers;
+    auto routed = dyn_cast<nn::RoutedMatmulOp>(op);
+    bool keepsRows = routed && nn::collectReadersOfRows(routed, readers);
+    if (keepsRows)
+      key.push_back(nullptr);
     auto [it, isNew] = signatures.try_emplace(
         std::vector<const void *>(key.begin(), key.end()),
         int(graph.signatures.size()));
@@ -195,6 +201,8 @@ private:
     Signature made;
     made.kernel = op->getName().getStringRef().str();
     nn::IterationSpace space = partitionable.getIterationSpace();
+    if (keepsRows)
+      space.dims[space.find(nn::kExpertDim)].kind = nn::DimKind::parallel;
     plan::assignBatchRole(space, batches.inLoopsOf(op));
     made.space = std::make_shared<const nn::IterationSpace>(std::move(space));
     findSampleLoop(op, made);
@@ -246,11 +254,8 @@ private:
     for (auto [i, op] : llvm::enumerate(sources))
       indices[op] = int(i);
     for (auto [i, op] : llvm::enumerate(sources)) {
-      if (graph.operations[i].isForward) {
-        forwards.note(op);
-        continue;
-      }
       std::optional<plan::GradientForwards::Match> match = forwards.find(op);
+      forwards.note(op);
       if (!match)
         continue;
       Pin &pin = graph.operations[i].pin;
@@ -297,7 +302,9 @@ private:
                     graph.signatures[operation.signature].isPointwise;
       // What is made of constants is no layer that a plan could name.
       bool isGenerated = graph.tensors[operation.results[0]].isGenerated;
-      if ((isDecision(sources[i]) && !isGenerated) || isJoin) {
+      if (operation.pin.forward >= 0) {
+        from = {graph.operations[operation.pin.forward].anchor};
+      } else if ((isDecision(sources[i]) && !isGenerated) || isJoin) {
         operation.anchor = int(graph.anchors.size());
         Anchor anchor;
         anchor.operation = int(i);

@@ -121,11 +121,17 @@ void Walk::settle(int index, TableId wanted) {
   }
 }
 
+/// Whether a plan states the split of `operation`, or that of the layer of
+/// experts which it belongs to.
+static bool isStated(const Operation &operation) {
+  return operation.anchor >= 0 || operation.pin.forward >= 0;
+}
+
 void Walk::noteKey(const Operation &operation, int decision, TableId forward) {
   constexpr int kSeveral = -1;
   int pin = operation.pin.forward;
   key = {operation.signature, int(operation.fused), decision, forward,
-         int(pin >= 0 && graph.operations[pin].anchor >= 0)};
+         int(pin >= 0 && isStated(graph.operations[pin]))};
   if (decision >= 0)
     key.push_back(options[decision].size() == 1 ? options[decision].front()
                                                 : kSeveral);
@@ -182,7 +188,7 @@ LayoutId Walk::givenSplit(const Operation &operation, int decision,
   LayoutId given = cost.pinned(operation, tables[forward].values[mine]);
   // A plan says of anchors that they are whole, and gradients obey. Others are
   // whole because they follow, and so do their gradients.
-  bool isSaid = graph.operations[operation.pin.forward].anchor >= 0;
+  bool isSaid = isStated(graph.operations[operation.pin.forward]);
   bool isWhole = llvm::all_of(cost.layout(given).dims,
                               [](Axes axes) { return axes == 0; });
   return !isSaid && isWhole ? kOpen : given;

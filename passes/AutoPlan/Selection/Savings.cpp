@@ -93,9 +93,12 @@ Savings savingsOf(ModuleOp trained, const cost::DeviceKind &device) {
   };
   savings.defersDivisor = divisions(step) > divisions(stepOf(trained));
   SampleFlow flow = *SampleFlow::compute(step, batch, /*layouts=*/nullptr);
-  savings.isExact = llvm::none_of(step.front(), [&](mlir::Operation &op) {
-    return flow.of(&op) == Dependence::statistic;
-  });
+  // The balancing loss is taken per micro-batch everywhere, so only batch norm
+  // keeps the search from accumulating.
+  savings.isExact =
+      llvm::none_of(step.getOps<nn::VarianceOp>(), [&](mlir::Operation *op) {
+        return flow.of(op) == Dependence::statistic;
+      });
   return savings;
 }
 

@@ -1,0 +1,235 @@
+//===- BalanceExperts.cpp - The load of experts, and its loss -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The loss is that of the Switch Transformer (Fedus et al., JMLR 2022), as
+// transformers takes it over the unpadded rows of all layers together: E times
+// the sum over the experts of their choices per row times their mean
+// probability. Only the probabilities have a gradient.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/Experts.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "mlir/IR/ImplicitLocOpBuilder.h"
+#include "passes/Simplify/Rewrites.h"
+#include "passes/Train/Parameters.h"
+#include "passes/Train/Passes.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::nn;
+
+namespace partita {
+#define GEN_PASS_DEF_BALANCEEXPERTS
+#include "passes/Train/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// Builds at the end of a layer's routing, or wherever it is moved.
+class LoadBuilder : public ImplicitLocOpBuilder {
+public:
+  LoadBuilder(RoutedMatmulOp layer, StringRef suffix)
+      : ImplicitLocOpBuilder(
+            sublayerOf(routingOf(layer).getDefiningOp(), suffix), layer),
+        layer(layer), tokens(shapeOf(layer.getExperts())[0]) {}
+
+  Value number(double value) {
+    return scalarConstant(*this, getLoc(), getF32Type(), value);
+  }
+  Value reshaped(Value x, ArrayRef<int64_t> shape) {
+    return simplify::reshaped(*this, getLoc(), x, shape);
+  }
+
+  /// Returns [tokens], 0 for padding and else 1; null without an attention
+  /// mask.
+  Value unpadded() {
+    auto step = layer->getParentOfType<func::FuncOp>();
+    for (auto [i, mask] : llvm::enumerate(step.getArguments()))
+      if (auto name = step.getArgAttrOfType<StringAttr>(i, "nn.name");
+          name && name == "attention_mask" &&
+          tensorType(mask).getNumElements() == tokens)
+        return create<CastOp>(RankedTensorType::get({tokens}, getF32Type()),
+                              reshaped(mask, {tokens}));
+    return {};
+  }
+
+  /// Returns how many unpadded tokens have chosen each expert.
+  Value counts() {
+    Value mask = unpadded();
+    Value terms =
+        create<BroadcastOp>(tensorType(layer.getExperts()).clone(getF32Type()),
+                            mask ? reshaped(mask, {tokens, 1}) : number(1));
+    auto experts = static_cast<int64_t>(layer.getLimit());
+    return create<ScatterAddOp>(
+        RankedTensorType::get({experts}, getF32Type()), terms,
+        layer.getExperts(), getI64IntegerAttr(0), getI64IntegerAttr(experts),
+        getI64IntegerAttr(0), Attribute(), IntegerAttr());
+  }
+
+  /// Returns [tokens, experts], or null if the choices are not the largest of
+  /// the router's softmax.
+  Value probabilities() {
+    auto top = routingOf(layer).getDefiningOp<TopKOp>();
+    MatmulOp router = routerOf(layer);
+    if (!top || top.getSmallest() || !router)
+      return {};
+    auto isLogits = [&](Value x) {
+      x = simplify::withoutReshapes(x);
+      auto biased = x.getDefiningOp<AddOp>();
+      return x == router || (biased && llvm::is_contained(biased->getOperands(),
+                                                          router.getY()));
+    };
+    Value scores = reshaped(top.getX(), {tokens, shapeOf(top.getX()).back()});
+    if (isLogits(scores))
+      return create<SoftmaxOp>(scores, /*axis=*/1);
+    auto softmax = simplify::withoutReshapes(scores).getDefiningOp<SoftmaxOp>();
+    return softmax && isLogits(softmax.getX()) ? scores : Value();
+  }
+
+  Value statistic(Value sum) {
+    sum.getDefiningOp()->setAttr(kStatisticAttr, getUnitAttr());
+    return sum;
+  }
+
+  RoutedMatmulOp layer;
+  const int64_t tokens;
+};
+
+/// Returns the module that holds the layer's matrices, or else its node.
+std::string nameOfLayer(RoutedMatmulOp layer) {
+  auto read = layer.getW().getDefiningOp<ReadOp>();
+  if (read && read.getVariable().contains('.'))
+    return read.getVariable().rsplit('.').first.str();
+  return cast<NameLoc>(sublayerOf(layer, "")).getName().str();
+}
+
+struct BalanceExpertsPass
+    : partita::impl::BalanceExpertsBase<BalanceExpertsPass> {
+  using BalanceExpertsBase::BalanceExpertsBase;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    if (failed(verifyFunctions(module)))
+      return signalPassFailure();
+    auto step = module.lookupSymbol<func::FuncOp>("step");
+    if (!step || step.getNumResults() != 1)
+      return;
+    SmallVector<RoutedMatmulOp> layers = firstOfExpertLayers(step.front());
+    for (RoutedMatmulOp layer : layers)
+      recordLoad(layer);
+    if (weight != 0.0 && failed(addLoss(step, layers)))
+      signalPassFailure();
+  }
+
+private:
+  LogicalResult refuse(Location loc, StringRef why) const {
+    return emitError(loc) << "--balancing-loss: " << why;
+  }
+
+  void recordLoad(RoutedMatmulOp layer) {
+    LoadBuilder b(layer, "/load");
+    Value counts = b.counts();
+    // Layers may share their matrices, and with them a name.
+    std::string name = nameOfLayer(layer);
+    while (getOperation().lookupSymbol(name + ".load"))
+      name += "_";
+    auto variable = OpBuilder(layer->getParentOp())
+                        .create<VariableOp>(b.getLoc(), name + ".load",
+                                            Role::metric, tensorType(counts),
+                                            b.getZeroAttr(counts.getType()));
+    b.create<AssignOp>(FlatSymbolRefAttr::get(variable), counts);
+  }
+
+  LogicalResult addLoss(func::FuncOp step, ArrayRef<RoutedMatmulOp> layers) {
+    Location unknown = UnknownLoc::get(&getContext());
+    if (!(weight > 0) || !std::isfinite(weight))
+      return refuse(unknown, "expected a number that is not negative");
+    if (layers.empty())
+      return refuse(unknown,
+                    "the model has no layer of experts; leave the option out");
+    RoutedMatmulOp first = layers.front();
+    // Sums run along the layers, so that each stage of a pipeline adds its own.
+    Value counts, probabilities;
+    for (RoutedMatmulOp layer : layers) {
+      LoadBuilder b(layer, "/balance");
+      Value own = b.probabilities();
+      if (!own)
+        return refuse(
+            layer.getLoc(),
+            "these experts are not chosen by a softmax, and transformers has "
+            "no such loss for them; leave the option out");
+      if (layer.getExperts().getType() != first.getExperts().getType() ||
+          layer.getLimit() != first.getLimit())
+        return refuse(layer.getLoc(),
+                      "all layers must have the same tokens, experts and "
+                      "choices; leave the option out");
+      probabilities = probabilities ? b.create<AddOp>(probabilities, own) : own;
+      own = b.statistic(b.counts());
+      counts = counts ? b.create<AddOp>(counts, own) : own;
+    }
+    LoadBuilder b(first, "");
+    b.setLoc(NameLoc::get(b.getStringAttr("balancing_loss")));
+    b.setInsertionPoint(step.front().getTerminator());
+    addToMean(b, step.front().getTerminator()->getOpOperand(0),
+              lossOfTokens(b, counts, probabilities, layers.size()),
+              batchOf(step).value_or(0));
+    return success();
+  }
+
+  /// Returns a number for each token, whose mean is the weighted loss.
+  Value lossOfTokens(LoadBuilder &b, Value counts, Value probabilities,
+                     size_t layers) const {
+    // A batch of padding alone has no counts, and then no loss.
+    auto dividedBy = [&](Value x, Value total) -> Value {
+      return b.create<DivOp>(x, b.create<MaxOp>(total, b.number(1e-12)));
+    };
+    // The counts of all experts add up to the rows times the choices.
+    double factor = weight * double(b.layer.getLimit()) *
+                    double(shapeOf(b.layer.getExperts())[1]) / double(layers);
+    Value shares = dividedBy(counts, b.create<ReduceOp>(ReduceKind::sum, counts,
+                                                        ArrayRef<int64_t>{0}));
+    shares = b.create<MulOp>(shares, b.number(factor));
+    Value terms = b.create<ReduceOp>(ReduceKind::sum,
+                                     b.create<MulOp>(probabilities, shares),
+                                     ArrayRef<int64_t>{1});
+    Value mask = b.unpadded();
+    if (!mask)
+      return terms;
+    Value filled = b.statistic(b.create<ReduceOp>(
+        ReduceKind::sum, mask, ArrayRef<int64_t>{0}, 1 / double(b.tokens)));
+    return b.create<MulOp>(terms, dividedBy(mask, filled));
+  }
+
+  /// Adds the mean of `terms` to the loss. Where that is a mean over samples,
+  /// they join it before the sum, as accumulation and the checker expect.
+  static void addToMean(LoadBuilder &b, OpOperand &loss, Value terms,
+                        int64_t batch) {
+    auto mean = loss.get().getDefiningOp<ReduceOp>();
+    SmallVector<int64_t> shape(mean ? shapeOf(mean.getX())
+                                    : ArrayRef<int64_t>());
+    if (shape.empty() || shape[0] != batch || b.tokens % batch != 0 ||
+        mean.getKind() != ReduceKind::sum) {
+      Value own = b.create<ReduceOp>(
+          ReduceKind::sum, terms, ArrayRef<int64_t>{0}, 1 / double(b.tokens));
+      return loss.set(b.create<AddOp>(loss.get(), own));
+    }
+    int64_t positions = b.tokens / batch;
+    double scale = 1 / (mean.getScale().convertToDouble() *
+                        double(ShapedType::getNumElements(shape)));
+    std::fill(shape.begin() + 1, shape.end(), 1);
+    Value ofSamples = b.create<ReduceOp>(
+        ReduceKind::sum, b.reshaped(terms, {batch, positions}),
+        ArrayRef<int64_t>{1}, 1 / double(positions));
+    ofSamples = b.create<MulOp>(ofSamples, b.number(scale));
+    mean.getXMutable().assign(
+        b.create<AddOp>(mean.getX(), b.reshaped(ofSamples, shape)));
+    mean->moveBefore(loss.getOwner());
+  }
+};
+
+} // namespace
