@@ -1,8 +1,8 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Takes an 8B Llama from its folder to a linked CUDA program in little memory.
+"""Takes a large model from its folder to a linked CUDA program in little memory.
 
-usage: large_model.py WORKDIR
+usage: large_model.py WORKDIR [llama|experts]
 
 The weights are holes in sparse files. `partita` must be on the path, and
 partita_torch importable.
@@ -22,23 +22,51 @@ import transformers
 
 LIMIT = 4e9
 SHARDS = 4
+MODELS = {
+    # Llama 3 8B on one card.
+    "llama": (
+        transformers.LlamaConfig(
+            vocab_size=128256,
+            hidden_size=4096,
+            intermediate_size=14336,
+            num_hidden_layers=32,
+            num_attention_heads=32,
+            num_key_value_heads=8,
+            max_position_embeddings=8192,
+            architectures=["LlamaForCausalLM"],
+            dtype="bfloat16",
+        ),
+        "devices: 1",
+        "",
+    ),
+    # Qwen3-30B-A3B on two. Its experts are stored stacked, since the export
+    # would fill the holes as it stacks them.
+    "experts": (
+        transformers.Qwen3MoeConfig(
+            vocab_size=151936,
+            hidden_size=2048,
+            moe_intermediate_size=768,
+            num_hidden_layers=48,
+            num_attention_heads=32,
+            num_key_value_heads=4,
+            head_dim=128,
+            num_experts=128,
+            num_experts_per_tok=8,
+            norm_topk_prob=True,
+            architectures=["Qwen3MoeForCausalLM"],
+            dtype="bfloat16",
+        ),
+        "devices: 2",
+        "--frozen-type nf4 --balancing-loss 0.001",
+    ),
+}
 
 
-def write_sparse_llama(folder):
-    config = transformers.LlamaConfig(
-        vocab_size=128256,
-        hidden_size=4096,
-        intermediate_size=14336,
-        num_hidden_layers=32,
-        num_attention_heads=32,
-        num_key_value_heads=8,
-        max_position_embeddings=8192,
-        architectures=["LlamaForCausalLM"],
-        dtype="bfloat16",
-    )
+def write_sparse(config, folder):
     config.save_pretrained(folder)
     with torch.device("meta"):
-        state = transformers.LlamaForCausalLM(config).state_dict()
+        model = transformers.AutoModelForCausalLM.from_config(config)
+    state = model.state_dict()
     files = {}
     for shard in range(SHARDS):
         name = f"model-{shard + 1:05}-of-{SHARDS:05}.safetensors"
@@ -85,14 +113,16 @@ def run_within_limit(*command):
 def main():
     Path(sys.argv[1], "hub").mkdir(parents=True)
     os.chdir(sys.argv[1])
-    write_sparse_llama(Path("hub"))
+    config, cards, flags = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
+    write_sparse(config, Path("hub"))
     export = "-m partita_torch export hub --sequence-length 2048 --pack-samples"
     run_within_limit(sys.executable, *export.split(), "-o", "model.onnx")
-    Path("card.yaml").write_text("groups: [{devices: 1, kind: rtx-4090}]\n")
+    Path("card.yaml").write_text(f"groups: [{{{cards}, kind: rtx-4090}}]\n")
     run_within_limit(
         *"partita compile model.onnx --target cuda --machine card.yaml".split(),
         *"--batch 8 --lora all-linear=8 --precision bf16".split(),
         *"--optimizer adamw --clip-norm 1 -o train".split(),
+        *flags.split(),
     )
     assert b"libcublasLt" in Path("train").read_bytes()
     written = sum(each.lstat().st_blocks * 512 for each in Path().rglob("*"))

@@ -247,13 +247,10 @@ def test_stochastic_depth_acts_in_training_only():
     np.testing.assert_allclose(found[0], expected, atol=1e-5)
 
 
-def test_the_remedy_for_experts_applies():
-    with pytest.raises(InputError, match="grouped_mm.*batched_mm"):
-        export(tiny("mixtral", "CausalLM"), tokens(), "m.onnx")
-    tiny("mixtral", "CausalLM").save_pretrained("hub")
-    file = Path("hub/config.json")
-    config = json.loads(file.read_text())
-    file.write_text(
-        json.dumps(config | {"experts_implementation": "batched_mm"})
-    )
+def test_experts_export_with_their_defaults():
+    model = tiny("mixtral", "CausalLM")
+    before = model.config._experts_implementation
+    export(model, tokens(), "m.onnx")
+    assert model.config._experts_implementation == before
+    model.save_pretrained("hub")
     export(load_pretrained("hub"), tokens(), "m.onnx")

@@ -198,3 +198,46 @@ def test_other_kinds_beyond_peft():
     assert not Path("model.run/adapter").exists()
     expect_logits(load("model.run/model"), logits, 2e-2)
     assert "use --format hf" in export_as("peft", "adapter", status=1)
+
+
+EXPERTS = {
+    "mixtral": {"num_local_experts": 3, "num_key_value_heads": 2},
+    "gpt_oss": {
+        "num_local_experts": 3,
+        "num_experts_per_tok": 2,
+        "num_key_value_heads": 2,
+        "head_dim": 8,
+    },
+}
+
+
+def experts_and_back(kind, *flags):
+    save_pretrained(kind, **EXPERTS[kind])
+    export()
+    rules = "--lora", "all-linear=2", "--lora", "down_proj=3"
+    logits = train(*rules, "--lr", 0.1, *flags)
+    rows = Path("model.run/metrics.jsonl").read_text().splitlines()
+    loss = load("hub")(IDS, labels=IDS).loss.item()
+    assert json.loads(rows[0])["loss"] == pytest.approx(loss, rel=1e-5)
+    factors = load_file("model.run/adapter/adapter_model.safetensors")
+    moved = [name for name, value in factors.items() if value.any()]
+    assert sum("experts" in name for name in moved) == 4
+    adapted = peft.PeftModel.from_pretrained(load("hub"), "model.run/adapter")
+    expect_logits(adapted, logits)
+    export_as("hf", "tuned")
+    merged = adapted.merge_and_unload().bfloat16().state_dict()
+    for name, value in load("tuned").bfloat16().state_dict().items():
+        torch.testing.assert_close(value, merged[name], atol=0, rtol=2**-7)
+
+
+def test_experts_from_the_hub_and_back():
+    """The checkpoint has a tensor for each expert, which the export stacks."""
+    experts_and_back("mixtral")
+    assert len(list(Path("model.onnx.experts").iterdir())) == 2
+    shutil.rmtree("model.onnx.experts")
+    assert "export again" in run("partita", "lint", "model.onnx", status=1)
+
+
+def test_other_kinds_of_experts():
+    split = "--split", "*.experts.*=expert:data"
+    experts_and_back("gpt_oss", "--ranks", 2, *split)

@@ -196,8 +196,11 @@ def _export(flags: argparse.Namespace) -> None:
         size = inputs["pixel_values"].shape[2:]
         if options := image_options(flags.model, module, size):
             metadata["partita.image_options"] = options
+    from .experts import write_stacked
     from .exporter import export
 
+    stacked = [tensor for tensor in places.values() if tensor.parts]
+    beside = flags.output.with_name(f"{flags.output.name}.experts")
     with contextlib.ExitStack() as undo:
         if flags.pack_samples:
             require_packable(task)
@@ -214,20 +217,27 @@ def _export(flags: argparse.Namespace) -> None:
             dropout=not flags.no_dropout,
             dynamic_batch=not flags.batch,
             metadata=metadata,
-            stored={name: (t.file.name, t.key) for name, t in places.items()},
+            stored={
+                name: (t.file.name, t.key, *([beside.name] if t.parts else []))
+                for name, t in places.items()
+            },
         )
+    if stacked:
+        write_stacked(stacked, beside)
     count = sum(parameter.numel() for parameter in module.parameters())
     print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
     if places:
-        folder = next(iter(places.values())).file.parent
+        folder = next(iter(tensors.values())).file.parent
         print(f"weights   stay in {folder}; --copy-weights copies them")
+    if stacked:
+        print(f"experts   are stacked in {beside}")
     for name, value in inputs.items():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
     if "partita.image_options" in metadata:
         print(f"images    {metadata['partita.image_options']}")
     if task:
-        print(f"compile   with {pretrained.LOSSES[task]}")
+        print(f"compile   with {pretrained.loss_flags(module, task)}")
 
 
 def _tokenize(flags: argparse.Namespace) -> None:

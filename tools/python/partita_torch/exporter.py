@@ -21,6 +21,7 @@ from .autocast import mark_autocast
 from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .errors import InputError, summary
 from .evaluation import drawing_modules, draws_in_training_only, is_draw
+from .experts import static_experts
 from .failures import explaining_trace, explaining_translation
 from .gradients import custom_backwards
 from .names import name_interface
@@ -43,7 +44,7 @@ def export(
     dynamic_batch: bool = True,
     keep_modes: bool = False,
     metadata: Mapping[str, str] | None = None,
-    stored: Mapping[str, tuple[str, str]] | None = None,
+    stored: Mapping[str, tuple[str, ...]] | None = None,
 ) -> None:
     """Writes `module` to `path`, and its weights to `path` + ".data".
 
@@ -64,7 +65,8 @@ def export(
             mode, such as a frozen batch norm, stay so.
         metadata: Further entries of the ONNX model's metadata.
         stored: For parameters that stay in the safetensors files of the folder
-            that `metadata` names, the file and the key. They become inputs.
+            that `metadata` names, the file and the key. They become inputs. A
+            third entry names a folder beside `path` that has the file instead.
 
     Raises:
         InputError: The module cannot be exported with these inputs.
@@ -72,7 +74,11 @@ def export(
     path = Path(path)
     if path.is_dir():
         raise InputError(f"{path} is a folder; try {path / 'model.onnx'}")
-    with torch.inference_mode(False), _training(module, keep_modes):
+    with (
+        torch.inference_mode(False),
+        _training(module, keep_modes),
+        static_experts(module),
+    ):
         args, kwargs = _examples(module, inputs, dynamic_batch)
         translate = functools.partial(
             _translate, module, args, kwargs, output_names, dynamic_batch
@@ -171,7 +177,7 @@ def _add_evaluation(
 
 
 def _leave_in_files(
-    model: ir.Model, stored: Mapping[str, tuple[str, str]]
+    model: ir.Model, stored: Mapping[str, tuple[str, ...]]
 ) -> None:
     """Turns initializers into inputs, as ONNX has no data outside its folder."""
     places = {}

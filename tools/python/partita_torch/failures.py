@@ -131,10 +131,7 @@ def _translation_failure(
         if f".{operator.rpartition('.')[2]}." in str(node.target)
     )
     frames = re.findall(r'File "(.*)", line (\d+).*\n *(.*)', next(traces, ""))
-    remedy = "replace it by other operations"
-    if "grouped_mm" in operator:
-        remedy = (
-            'load the model with experts_implementation="batched_mm", or add '
-            '"experts_implementation": "batched_mm" to its config.json'
-        )
-    return f"ONNX has no operator for {operator}{_place(frames)}; {remedy}"
+    return (
+        f"ONNX has no operator for {operator}{_place(frames)}; replace it by "
+        "other operations"
+    )

@@ -29,11 +29,12 @@ def load_hollow(
 ) -> Pretrained | None:
     """Returns the module, and where the values of its parameters lie.
 
-    Returns None if transformers computes parameters from stored tensors, as
-    when it stacks experts. `options` are those of `kind.from_pretrained`,
-    with `output_loading_info`.
+    Returns None if transformers computes parameters from stored tensors.
+    `options` are those of `kind.from_pretrained`, with `output_loading_info`.
     """
-    shapes = collections.Counter(tensor.shape for tensor in tensors.values())
+    shapes = collections.Counter(
+        tensor.shape for tensor in tensors.values() if not tensor.parts
+    )
     state = {
         key: _placeholder(tensor, 1 < shapes[tensor.shape] <= _MOST_TIES)
         if _is_weight(tensor)

@@ -28,6 +28,8 @@ class StoredTensor:
     key: str
     dtype: str
     shape: tuple[int, ...]
+    # Stacked experts are the rows of these tensors, until `file` is written.
+    parts: tuple[StoredTensor, ...] = ()
 
 
 @dataclasses.dataclass

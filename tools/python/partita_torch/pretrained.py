@@ -35,6 +35,15 @@ LOSSES = dict.fromkeys(TASKS, "--loss cross_entropy --class-axis -1") | {
 }
 
 
+def loss_flags(module: Any, task: str) -> str:
+    """The flags of `partita compile` for the loss that transformers takes."""
+    config = getattr(module, "config", None)
+    weight = getattr(config, "router_aux_loss_coef", 0)
+    if weight and getattr(config, "output_router_logits", False):
+        return f"{LOSSES[task]} --balancing-loss {weight}"
+    return LOSSES[task]
+
+
 def load_pretrained(
     name: str,
     *,
@@ -244,6 +253,7 @@ def _load_transformers(
     import torch
     import transformers
 
+    from .experts import with_stacked_experts
     from .hollow import load_hollow
 
     config = transformers.AutoConfig.from_pretrained(
@@ -270,6 +280,7 @@ def _load_transformers(
             empty = auto.from_config(
                 copy.deepcopy(config), trust_remote_code=False
             )
+        stored = with_stacked_experts(empty, stored)
         hollow = load_hollow(
             type(empty), stored, config=empty.config, **options
         )
