@@ -1,10 +1,10 @@
-# ===- models - three small models with the same module names --------------===#
+# ===- models - small models with the same module names --------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""A CNN, a causal transformer and a model with losses of its own.
+"""A CNN, a causal transformer, a model with its own losses and one with experts.
 
 All have the modules stem, blocks.0 (with norm, mix and out), dense and head, so
 that one pattern serves for all. They are smooth, so that rounding flips nothing.
@@ -124,4 +124,57 @@ class OwnLoss(nn.Module):
         return {"query": query, "document": document, "tags": tags}
 
 
-MODELS = {"cnn": Cnn, "transformer": Transformer, "own": OwnLoss}
+class Moe(nn.Module):
+    """Each token takes two of five experts, spelled as transformers does."""
+
+    def __init__(self):
+        super().__init__()
+        self.stem = nn.Parameter(0.3 * torch.randn(5, 2 * WIDTH, WIDTH))
+        self.out = nn.Parameter(0.3 * torch.randn(5, WIDTH, WIDTH))
+
+    def forward(self, x, probabilities):
+        weights, chosen = probabilities.topk(2)
+        rows = x.repeat_interleave(2, 0).unsqueeze(-1)
+        up = torch.bmm(self.stem[chosen.flatten()], rows).squeeze(-1)
+        hidden = F.silu(up[:, :WIDTH]) * up[:, WIDTH:]
+        y = torch.bmm(self.out[chosen.flatten()], hidden.unsqueeze(-1))
+        return (y.view(-1, 2, WIDTH) * weights.unsqueeze(-1)).sum(1)
+
+
+class Experts(nn.Module):
+    usual_loss, outputs = "--loss causal_lm", ["logits"]
+    inputs = staticmethod(Transformer.inputs)
+
+    def __init__(self):
+        super().__init__()
+        self.stem = nn.Embedding(CLASSES, WIDTH)
+        nn.init.normal_(self.stem.weight, 0, 0.3)
+        mix, out = nn.Linear(WIDTH, WIDTH), nn.Linear(WIDTH, WIDTH)
+        self.blocks = nn.Sequential(Block(nn.LayerNorm(WIDTH), mix, out))
+        self.router = nn.Linear(WIDTH, 5, bias=False)
+        nn.init.normal_(self.router.weight, 0, 0.02)
+        # These margins keep rounding from changing a choice.
+        margins = [torch.randperm(5).float() for _ in range(CLASSES)]
+        self.register_buffer("margins", torch.stack(margins))
+        self.moe = Moe()
+        self.drop = nn.Dropout(0.1)
+        self.dense = nn.Linear(WIDTH, WIDTH)
+        self.head = nn.Linear(WIDTH, CLASSES)
+
+    def forward(self, input_ids):
+        x = self.blocks(self.stem(input_ids))
+        rows, margins = x.flatten(0, 1), self.margins[input_ids.flatten()]
+        probabilities = (self.router(rows) + margins).softmax(-1)
+        x = x + self.moe(rows, probabilities).view_as(x)
+        return {
+            "logits": self.head(self.drop(self.dense(x).tanh())),
+            "probabilities": probabilities.view(*input_ids.shape, -1),
+        }
+
+
+MODELS = {
+    "cnn": Cnn,
+    "transformer": Transformer,
+    "own": OwnLoss,
+    "experts": Experts,
+}

@@ -33,6 +33,7 @@ OPTIONS = {
     "smoothing": ["", "--label-smoothing 0.1"],
     "class weights": ["", "--class-weights 1,2,0.5,1,3,1,0.25"],
     "ignored class": ["", "--ignore-index 2"],
+    "balancing": ["", "--balancing-loss 0.5"],
     "optimizer": [
         "--optimizer sgd --lr 0.1",
         "--lr 0.05 --momentum 0.8 --nesterov --weight-decay 0.1",
@@ -84,6 +85,7 @@ OPTIONS = {
         "--ranks 2",
         "",
         "--ranks 3",
+        "--ranks 3 --split moe.*=expert:data=2/1/2",
         "--ranks 4 --zero-group 2",
         "--grid d=2 --split *=batch:d={most}/3",
         "--grid 2:model",
@@ -185,7 +187,10 @@ OWN_STATISTICS = "model: cnn", GOSSIP, "batch norm: (?!.*frozen)"
 # a regular expression for "GROUP: FLAGS" or "model: NAME". Rows avoid these
 # combinations, so that they hide no other pair; they are compiled on their own.
 REFUSALS = [
-    ("has no output", "model: (cnn|transformer)", "--loss output:"),
+    ("has no output", "model: (cnn|transformer|experts)", "--loss output:"),
+    ("no layer of experts", "model: (?!experts)", "--balancing-loss"),
+    ("no node matches", "model: (?!experts)", "=expert"),
+    ("along which the replicas lie", "model: experts", "=expert", GOSSIP),
     ("belongs to --loss", "--loss (?!cross)", CLASS_OPTIONS),
     ("belongs to --loss", "model: own", "usual_loss", CLASS_OPTIONS),
     ("--target cuda", "tf32|fp16", "target: $"),
@@ -256,7 +261,7 @@ FIXED_ROWS = [
     ("model: own", "gossip$", "d=2", "micro-batch 2"),
     # The labels of in-batch negatives are constants, which no plan shards.
     ("model: own", "in_batch", "search: $"),
-    ("model: own", "symmetric", "11$", "--ranks 3", "--machine", "search: $"),
+    ("model: own", "symmetric", "11$", "--ranks 3$", "--machine", "search: $"),
     # Neither data parallelism nor the best exact plan leaves replicas here.
     (
         "model: cnn",

@@ -29,6 +29,7 @@ def parse(flags):
         "--ignore-index": -100,
         "--label-smoothing": 0.0,
         "--class-weights": "",
+        "--balancing-loss": 0.0,
         "--huber-delta": 1.0,
         "--optimizer": "sgd",
         "--lr": 0.01,
@@ -231,8 +232,11 @@ class Reference:
             return weight
         halves = {"bf16": torch.bfloat16, "fp16": torch.half}
         kind = halves.get(o.precision, torch.float32)
+        if name.startswith("moe."):
+            return through_nf4(weight, kind)
         module = self.model.get_submodule(name.removesuffix(".weight"))
-        if isinstance(module, torch.nn.Linear) and name != "head.weight":
+        is_hidden = name not in ("head.weight", "router.weight")
+        if isinstance(module, torch.nn.Linear) and is_hidden:
             return through_nf4(weight, kind)
         return weight.float().to(kind).double()
 
@@ -246,7 +250,8 @@ class Reference:
     def merged(self, tensors):
         state = {n: t for n, t in tensors.items() if ".lora_" not in n}
         for name, scale in self.scales.items():
-            a, b = (tensors[f"{name}.lora_{f}"].flatten(1) for f in "AB")
+            first = 2 if name.startswith("moe.") else 1
+            a, b = (tensors[f"{name}.lora_{f}"].flatten(first) for f in "AB")
             is_transposed = f"{name}.lora_scale_transposed" in self.start
             update = (b @ a).T if is_transposed else b @ a
             state[name] = state[name] + scale * update.view_as(state[name])
@@ -288,6 +293,16 @@ class Reference:
             label_smoothing=o.label_smoothing,
         )
         return total / weights[labels[labels != o.ignore_index]].sum()
+
+    def balancing_loss(self, probabilities, rows):
+        """Each micro-batch counts the choices of its own tokens."""
+        total = 0
+        steps = [self.placement.micro_step[row] for row in rows]
+        for part in indices_by_key(steps):
+            own = probabilities[part].flatten(0, 1)
+            chosen = F.one_hot(own.topk(2).indices, 5).sum((0, 1)) / len(own)
+            total += len(part) * 5 * (chosen * own.mean(0)).sum()
+        return self.options.balancing_loss * total / self.options.batch
 
     def forward(self, tensors, inputs, mode):
         tensors = self.as_stored(tensors)
@@ -344,6 +359,8 @@ class Reference:
                 continue
             outputs = self.forward_training(tensors, inputs, rows, number)
             loss = self.loss(outputs, labels, rows)
+            if self.options.balancing_loss:
+                loss += self.balancing_loss(outputs["probabilities"], rows)
             total += loss.item()
             (len(self.replicas) * loss).backward()
             torch.nn.utils.clip_grad_norm_(trained, self.options.clip_norm)
