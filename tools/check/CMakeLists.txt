@@ -19,6 +19,7 @@ add_library(PartitaCheck STATIC
   CheckWeights.cpp
   CopyValues.cpp
   ExpertValues.cpp
+  GridReader.cpp
   Json.cpp
   LaunchValues.cpp
   LinkActions.cpp

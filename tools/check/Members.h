@@ -52,6 +52,22 @@ inline const std::string &readText(const Json &value, const std::string &what) {
   return require(value, Json::Kind::string, what).string;
 }
 
+/// Pairs and more of integers: [[first, last], ...].
+inline std::vector<std::int64_t> readTuple(const Json &value, std::size_t least,
+                                           std::size_t most,
+                                           const std::string &what,
+                                           std::int64_t smallest = 0) {
+  require(value, Json::Kind::array, what);
+  if (value.elements.size() < least || value.elements.size() > most)
+    refuse(value, what + " must have " + std::to_string(least) +
+                      (most > least ? " to " + std::to_string(most) : "") +
+                      " numbers");
+  std::vector<std::int64_t> numbers;
+  for (const Json &entry : value.elements)
+    numbers.push_back(readNumber(entry, what, smallest));
+  return numbers;
+}
+
 inline int readIndex(const Json &value, const std::string &what,
                      std::size_t size) {
   std::int64_t index = readNumber(value, "the number of a " + what);

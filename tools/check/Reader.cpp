@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "GridReader.h"
 #include "Members.h"
 #include "ScheduleReader.h"
 #include "Upgrade.h"
@@ -19,8 +20,6 @@
 namespace partita::check {
 
 namespace {
-
-constexpr std::size_t kMaxStages = 1024;
 
 class Reader {
 public:
@@ -47,8 +46,8 @@ public:
     }
     if (const Json *pipeline =
             version > 1 ? members.optional("pipeline") : nullptr)
-      readPlacement(*pipeline);
-    readGrid(members);
+      readPlacement(*pipeline, certificate);
+    readGrid(members, certificate);
     if (const Json *gossip = members.optional("gossip"))
       readGossip(*gossip);
     for (const Json &entry : members.list("parameters"))
@@ -62,94 +61,6 @@ public:
   }
 
 private:
-  void readPlacement(const Json &value) {
-    Members members(value, "\"pipeline\"");
-    const Json &list = members.take("placement");
-    auto placement = readTuple(list, 2, kMaxStages, "the placement");
-    std::vector<PipeRank> &pipeRanks = certificate.pipeRanks;
-    certificate.stages = static_cast<int>(placement.size());
-    for (int stage = 0; stage < certificate.stages; ++stage) {
-      std::size_t pipeRank =
-          readIndex(list.elements[stage], "pipeline rank", placement.size());
-      pipeRanks.resize(std::max(pipeRanks.size(), pipeRank + 1));
-      pipeRanks[pipeRank].stages.push_back(stage);
-    }
-    for (PipeRank &each : pipeRanks) {
-      if (each.stages.empty() || pipeRanks.size() < 2)
-        refuse(list, "stages must use the pipeline ranks 0, 1 and so on "
-                     "without a gap");
-      each.axes &= ~certificate.pipeAxis();
-    }
-    members.finish();
-  }
-
-  std::vector<int> readPipeRanks(const Json &list, const std::string &what) {
-    std::vector<int> pipeRanks;
-    for (const Json &entry : require(list, Json::Kind::array, what).elements)
-      pipeRanks.push_back(
-          readIndex(entry, "pipeline rank", certificate.pipeRanks.size()));
-    if (pipeRanks.empty() ||
-        std::adjacent_find(pipeRanks.begin(), pipeRanks.end(),
-                           std::greater_equal<>()) != pipeRanks.end())
-      refuse(list, what + " must list pipeline ranks in increasing order");
-    return pipeRanks;
-  }
-
-  void readGrid(Members &members) {
-    std::vector<Axis> &grid = certificate.grid;
-    for (const Json &entry : members.list("grid")) {
-      require(entry, Json::Kind::array, "an axis");
-      bool isRagged = entry.elements.size() == 3 && certificate.hasStages() &&
-                      !grid.empty();
-      if (entry.elements.size() != 2 && !isRagged)
-        refuse(entry, "an axis must be [name, size]");
-      Axis axis;
-      axis.name = readText(entry.elements[0], "the name of an axis");
-      axis.size = readNumber(entry.elements[1], "the size of an axis", 1);
-      for (const Axis &other : grid)
-        if (other.name == axis.name)
-          refuse(entry, "axis \"" + axis.name + "\" is given twice");
-      if (grid.size() == kMaxAxes)
-        refuse(entry, "the grid has more than 31 axes");
-      if (isRagged)
-        restrictAxis(entry.elements[2], AxisSet(1) << grid.size());
-      grid.push_back(axis);
-      if (axis.size > kMaxRanks || numberRanks() > kMaxRanks)
-        refuse(entry, "the grid has more than " + std::to_string(kMaxRanks) +
-                          " ranks");
-    }
-    auto pipeRanks = static_cast<std::int64_t>(certificate.pipeRanks.size());
-    if (certificate.hasStages() && (grid.empty() || grid[0].size != pipeRanks))
-      refuse(members.take("grid"), "the first axis must count the " +
-                                       std::to_string(pipeRanks) +
-                                       " pipeline ranks");
-    certificate.servers = members.number("servers");
-    if (certificate.allRanks() > kMaxRanks)
-      refuse(members.take("servers"),
-             "there are more than " + std::to_string(kMaxRanks) + " ranks");
-    if (certificate.hasStages() && certificate.servers > 0)
-      refuse(members.take("servers"), "a pipeline has no servers");
-  }
-
-  /// Takes an axis from the pipeline ranks that are not in the list `on`.
-  void restrictAxis(const Json &on, AxisSet axis) {
-    std::vector<int> listed = readPipeRanks(on, "the end of an axis");
-    for (PipeRank &each : certificate.pipeRanks)
-      each.axes &= ~axis;
-    for (int pipeRank : listed)
-      certificate.pipeRanks[pipeRank].axes |= axis;
-  }
-
-  /// Numbers the ranks over the axes read so far, and returns their count.
-  std::int64_t numberRanks() {
-    certificate.workers = 0;
-    for (PipeRank &each : certificate.pipeRanks) {
-      each.first = certificate.workers;
-      certificate.workers += certificate.groupSize(each.axes);
-    }
-    return certificate.workers;
-  }
-
   void readGossip(const Json &value) {
     Members members(value, "\"gossip\"");
     Gossip &gossip = certificate.gossip;
@@ -206,21 +117,6 @@ private:
         return each;
     refuse(*value, "unknown reduction \"" + name +
                        "\"; expected sum, max, min or prod");
-  }
-
-  /// Pairs and more of integers: [[first, last], ...].
-  std::vector<std::int64_t> readTuple(const Json &value, std::size_t least,
-                                      std::size_t most, const std::string &what,
-                                      std::int64_t smallest = 0) {
-    require(value, Json::Kind::array, what);
-    if (value.elements.size() < least || value.elements.size() > most)
-      refuse(value, what + " must have " + std::to_string(least) +
-                        (most > least ? " to " + std::to_string(most) : "") +
-                        " numbers");
-    std::vector<std::int64_t> numbers;
-    for (const Json &entry : value.elements)
-      numbers.push_back(readNumber(entry, what, smallest));
-    return numbers;
   }
 
   RankSet readRanks(const std::vector<Json> &list) {
@@ -331,7 +227,8 @@ private:
     if (parameter.cut.size() != parameter.shape.size())
       refuse(members.take("cut"), "\"cut\" must have one entry per dimension");
     if (certificate.hasStages())
-      parameter.holders = readPipeRanks(members.take("held_by"), "\"held_by\"");
+      parameter.holders =
+          readPipeRanks(members.take("held_by"), "\"held_by\"", certificate);
     members.finish();
     certificate.parameters.push_back(std::move(parameter));
   }
