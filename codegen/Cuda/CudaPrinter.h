@@ -27,6 +27,7 @@ public:
   void printIncludes(llvm::raw_ostream &os,
                      const GeneratedKernels &kernels) const override;
   llvm::StringRef helperQualifier() const override { return "__device__"; }
+  bool hasDevicePass() const override { return true; }
   void printKernel(llvm::raw_ostream &os,
                    const GeneratedKernel &kernel) const override;
 };

@@ -169,6 +169,8 @@ public:
                             const GeneratedKernels & /*kernels*/) const {}
   /// What precedes "inline" for functions that kernels call.
   virtual llvm::StringRef helperQualifier() const = 0;
+  /// Whether the compiler reads the source a second time, for the device.
+  virtual bool hasDevicePass() const { return false; }
   /// Definitions that the kernels of this program share.
   virtual void printShared(llvm::raw_ostream & /*os*/,
                            const GeneratedKernels & /*kernels*/) const {}

@@ -173,6 +173,11 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   target.printIncludes(os, shared.generated);
   os << "#include <cstdint>\n#include <memory>\n#include <vector>\n\n";
   target.printGlobals(os, shared.generated);
+  bool isUnoptimised = llvm::any_of(schedule.groups, isLong);
+  bool hidesHostCode = isUnoptimised && target.hasDevicePass();
+  if (hidesHostCode)
+    os << "// The device's pass does not see who calls the kernels.\n"
+          "#ifdef __CUDA_ARCH__\n#pragma nv_diag_suppress 177\n#endif\n\n";
   os << "using namespace partita;\n\nnamespace {\n\n";
 
   std::string differences;
@@ -204,7 +209,10 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     printGeneratedKernels(shared.generated, target, os);
   }
 
-  bool isUnoptimised = llvm::any_of(schedule.groups, isLong);
+  if (hidesHostCode)
+    os << "} // namespace\n\n// Parsing the rest for the device could take "
+          "minutes and gigabytes.\n"
+          "#ifndef __CUDA_ARCH__\nnamespace {\n\n";
   constexpr StringLiteral kIfGcc =
       "#if defined(__GNUC__) && !defined(__clang__) && !defined(__NVCC__)\n";
   if (isUnoptimised)
@@ -233,6 +241,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   os << "  return runProgram(argc, argv, p);\n}\n";
   if (isUnoptimised)
     os << '\n' << kIfGcc << "#pragma GCC pop_options\n#endif\n";
+  if (hidesHostCode)
+    os << "#endif\n";
   return success();
 }
 

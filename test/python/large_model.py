@@ -36,7 +36,7 @@ MODELS = {
             architectures=["LlamaForCausalLM"],
             dtype="bfloat16",
         ),
-        "devices: 1",
+        "groups: [{devices: 1, kind: rtx-4090}]",
         "",
     ),
     # Qwen3-30B-A3B on two. Its experts are stored stacked, since the export
@@ -56,7 +56,7 @@ MODELS = {
             architectures=["Qwen3MoeForCausalLM"],
             dtype="bfloat16",
         ),
-        "devices: 2",
+        "groups: [{devices: 2, kind: rtx-4090}]\nlinks: {inside: pcie-4}",
         "--frozen-type nf4 --balancing-loss 0.001",
     ),
 }
@@ -113,11 +113,11 @@ def run_within_limit(*command):
 def main():
     Path(sys.argv[1], "hub").mkdir(parents=True)
     os.chdir(sys.argv[1])
-    config, cards, flags = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
+    config, machine, flags = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
     write_sparse(config, Path("hub"))
     export = "-m partita_torch export hub --sequence-length 2048 --pack-samples"
     run_within_limit(sys.executable, *export.split(), "-o", "model.onnx")
-    Path("card.yaml").write_text(f"groups: [{{{cards}, kind: rtx-4090}}]\n")
+    Path("card.yaml").write_text(machine)
     run_within_limit(
         *"partita compile model.onnx --target cuda --machine card.yaml".split(),
         *"--batch 8 --lora all-linear=8 --precision bf16".split(),
