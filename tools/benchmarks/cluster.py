@@ -90,6 +90,9 @@ def add_options(parser):
                         help="with --pipeline, tokens of a sample (default 64)")
     parser.add_argument("--profile-minutes", type=float, default=0.5,
                         help="with --pipeline, the limit of each profile")
+    parser.add_argument("--memory", type=int, default=1300, metavar="MB",
+                        help="with --pipeline, the memory that plans may use "
+                             "on each of the even hosts (default 1300)")
     parser.add_argument("--nets", nargs="+", default=list(cluster_nets.NETS),
                         choices=list(cluster_nets.NETS))
     parser.add_argument("--rate", nargs="+",

@@ -262,6 +262,9 @@ class Comparison:
         self.write_model_and_data()
         (self.folder / "log").write_text("")
         machine = self.profile("even", slowed=False)
+        # The search would otherwise spend spare memory on shorter bubbles.
+        limit = rf"\1 {self.arguments.memory} MB"
+        machine.write_text(re.sub("( memory:).*", limit, machine.read_text()))
         plans = [
             self.add_partita(name, options, machine, slowed=False)
             for name, options in configurations

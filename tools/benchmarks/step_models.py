@@ -184,6 +184,29 @@ def pretrained(name: str, batch: int, classes: int | None = None) -> Job:
     return Job(module.eval(), inputs, labels)
 
 
+def mixture(experts: int, batch: int = 16) -> Job:
+    """A Qwen3 whose tokens take four narrow experts each, or without experts
+    one layer that is four times as wide."""
+    import transformers
+
+    config = transformers.AutoConfig.for_model(
+        "qwen3_moe" if experts else "qwen3",
+        vocab_size=8192,
+        hidden_size=512,
+        num_hidden_layers=2,
+        num_attention_heads=8,
+        num_key_value_heads=4,
+        head_dim=64,
+        intermediate_size=4 * 384,
+        moe_intermediate_size=384,
+        num_experts=experts,
+        num_experts_per_tok=4,
+        use_cache=False,
+    )
+    module = transformers.AutoModelForCausalLM.from_config(config)
+    return Job(module, {"input_ids": torch.randint(8192, (batch, 256))})
+
+
 MODELS: dict[str, Callable[[], Job]] = {
     "resnet18": lambda: vision("resnet18", 8),
     "resnet50": lambda: vision("resnet50", 8),
@@ -202,6 +225,8 @@ MODELS: dict[str, Callable[[], Job]] = {
         "distilbert/distilbert-base-uncased", 8, classes=2
     ),
     "smollm2": lambda: pretrained("HuggingFaceTB/SmolLM2-135M-Instruct", 4),
+    "moe_32": lambda: mixture(32),
+    "moe_dense": lambda: mixture(0),
 }
 # Only timed when named: checks the benchmark itself in seconds.
 SMALL: dict[str, Callable[[], Job]] = {

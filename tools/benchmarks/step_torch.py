@@ -53,6 +53,10 @@ def attention_flops(
     return int((2 if is_causal else 4) * math.prod(query) * key[-2])
 
 
+def grouped_flops(rows: Any, matrices: Any, *_: Any, **_others: Any) -> int:
+    return int(2 * math.prod(rows) * matrices[-1])
+
+
 def export(name: str, folder: Path) -> dict[str, Any]:
     job = step_models.create(name)
     # An export that exists is kept: it takes long.
@@ -65,9 +69,11 @@ def export(name: str, folder: Path) -> dict[str, Any]:
     job.inputs = {name: value[:2] for name, value in job.inputs.items()}
     job.labels = None if job.labels is None else job.labels[:2]
     attention = torch.ops.aten._scaled_dot_product_flash_attention_for_cpu
-    counter = FlopCounterMode(
-        display=False, custom_mapping={attention: attention_flops}
-    )
+    formulas = {
+        attention: attention_flops,
+        torch.ops.aten._grouped_mm: grouped_flops,
+    }
+    counter = FlopCounterMode(display=False, custom_mapping=formulas)
     # The counter does not know oneDNN's LSTM.
     with torch.no_grad(), torch.backends.mkldnn.flags(enabled=False), counter:
         job.loss(job.module)
