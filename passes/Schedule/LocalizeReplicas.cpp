@@ -9,6 +9,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/Dist/Interfaces/Replicas.h"
+#include "dialects/NN/IR/Experts.h"
 #include "passes/Schedule/Moves.h"
 #include "passes/Schedule/Overlap.h"
 #include "passes/Schedule/Passes.h"
@@ -167,7 +168,11 @@ private:
         return failure();
     if (llvm::all_of(reduce->getUses(), staysPart))
       return success();
-    bool isOfStep = rootOf(reduce.getX()).getDefiningOp<nn::AccumulateOp>();
+    Operation *root = rootOf(reduce.getX()).getDefiningOp();
+    // Only the samples of the micro-batch read such a sum, and there are none.
+    if (fraction == 0 && root && root->hasAttr(nn::kStatisticAttr))
+      return success();
+    bool isOfStep = isa_and_nonnull<nn::AccumulateOp>(root);
     if (!isOfStep && fraction == 0)
       return dist::emitRefusal(reduce.getLoc())
              << "--sync gossip: a replica has no samples for the statistics of "

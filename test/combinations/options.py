@@ -225,6 +225,7 @@ REFUSALS = [
     ("in every micro-step", "factor_broadcast", STAGES),
     ("equal width", *UNEQUAL, f"{GOSSIP}|--state-shares"),
     ("equal width", "--pipeline-widths", "--zero-group|d=2"),
+    ("equal width", "model: experts", "--pipeline-widths", "=expert"),
     ("equal width", "--pipeline-widths", "--ranks|2x2", "{sizes}"),
     (
         "belong to a shared parameter",
@@ -259,6 +260,8 @@ FIXED_ROWS = [
     # So does all that a model's own loss computes from sums over the batch.
     ("model: own", "output:means", "gossip$", "d=2"),
     ("model: own", "gossip$", "d=2", "micro-batch 2"),
+    # A replica has no samples for the balancing loss of its last micro-batch.
+    ("model: experts", "--balancing", "gossip$", "d=2", "micro-batch 2", "11$"),
     # The labels of in-batch negatives are constants, which no plan shards.
     ("model: own", "in_batch", "search: $"),
     ("model: own", "symmetric", "11$", "--ranks 3$", "--machine", "search: $"),

@@ -20,8 +20,8 @@ from pathlib import Path
 import torch
 import transformers
 
-LIMIT = 4e9
 SHARDS = 4
+# The configuration, the machine, more flags, and the bytes a process may take.
 MODELS = {
     # Llama 3 8B on one card.
     "llama": (
@@ -38,6 +38,7 @@ MODELS = {
         ),
         "groups: [{devices: 1, kind: rtx-4090}]",
         "",
+        4e9,
     ),
     # Qwen3-30B-A3B on two. Its experts are stored stacked, since the export
     # would fill the holes as it stacks them.
@@ -58,6 +59,8 @@ MODELS = {
         ),
         "groups: [{devices: 2, kind: rtx-4090}]\nlinks: {inside: pcie-4}",
         "--frozen-type nf4 --balancing-loss 0.001",
+        # This is a tenth of the checkpoint. Most of it goes to nvcc's parser.
+        6e9,
     ),
 }
 
@@ -100,25 +103,26 @@ def anonymous_bytes(pid):
     return max(sizes)
 
 
-def run_within_limit(*command):
+def run_within(limit, *command):
     peak = 0
     with subprocess.Popen(command) as process:
         while process.poll() is None:
             peak = max(peak, anonymous_bytes(process.pid))
             time.sleep(0.1)
     print(f"{' '.join(command)}: {peak / 1e9:.2f} GB", flush=True)
-    assert process.returncode == 0 and 0 < peak < LIMIT
+    assert process.returncode == 0 and 0 < peak < limit
 
 
 def main():
     Path(sys.argv[1], "hub").mkdir(parents=True)
     os.chdir(sys.argv[1])
-    config, machine, flags = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
+    config, machine, flags, limit = MODELS[sys.argv[2] if sys.argv[2:] else "llama"]
     write_sparse(config, Path("hub"))
     export = "-m partita_torch export hub --sequence-length 2048 --pack-samples"
-    run_within_limit(sys.executable, *export.split(), "-o", "model.onnx")
+    run_within(limit, sys.executable, *export.split(), "-o", "model.onnx")
     Path("card.yaml").write_text(machine)
-    run_within_limit(
+    run_within(
+        limit,
         *"partita compile model.onnx --target cuda --machine card.yaml".split(),
         *"--batch 8 --lora all-linear=8 --precision bf16".split(),
         *"--optimizer adamw --clip-norm 1 -o train".split(),

@@ -177,6 +177,11 @@ def test_no_name_occurs_twice(path):
             torch.ones(2, 3),
             r"no operator for \w+.digamma at .*modules.py",
         ),
+        (
+            Net(lambda _, x: torch.polar(x, x).unsqueeze(1).real),
+            torch.ones(2, 3),
+            "complex numbers",
+        ),
     ],
 )
 def test_a_refusal_changes_nothing(path, module, inputs, message):

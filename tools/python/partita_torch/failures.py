@@ -122,6 +122,11 @@ def _translation_failure(
             f"forward() was traced, but its translation to ONNX fails: "
             f"{_sentence(error)}; spell that operation in another way"
         )
+    if "complex-valued" in str(_root(error)):
+        return (
+            "forward() computes with complex numbers, which ONNX does not "
+            "have; compute with their real and imaginary parts"
+        )
     operator = missing[1]
     traces = (
         node.meta.get("stack_trace", "")
