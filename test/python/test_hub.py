@@ -15,7 +15,7 @@ import pytest
 import torch
 import transformers
 from partita_torch.cli import main
-from safetensors.torch import load_file
+from safetensors.torch import load_file, save_file
 
 IDS = torch.randint(3, 40, (4, 8), generator=torch.Generator().manual_seed(0))
 
@@ -43,7 +43,6 @@ def save_pretrained(kind, task="CausalLM", **settings):
     config = transformers.AutoConfig.for_model(
         kind,
         vocab_size=40,
-        hidden_size=16,
         num_hidden_layers=1,
         num_attention_heads=2,
         intermediate_size=32,
@@ -51,7 +50,7 @@ def save_pretrained(kind, task="CausalLM", **settings):
         pad_token_id=0,
         bos_token_id=1,
         eos_token_id=2,
-        **settings,
+        **{"hidden_size": 16} | settings,
     )
     model = getattr(transformers, "AutoModelFor" + task).from_config(config)
     model.bfloat16().save_pretrained("hub", max_shard_size=2000)
@@ -241,3 +240,29 @@ def test_experts_from_the_hub_and_back():
 def test_other_kinds_of_experts():
     split = "--split", "*.experts.*=expert:data"
     experts_and_back("gpt_oss", "--ranks", 2, *split)
+
+
+def test_other_kinds_of_storage():
+    """GPT-OSS is published with its experts in MXFP4."""
+    save_pretrained("gpt_oss", **EXPERTS["gpt_oss"], hidden_size=32)
+    tensors = load("hub").bfloat16().state_dict()
+    for name in [name for name in tensors if name.endswith("_proj")]:
+        experts, inputs, outputs = tensors.pop(name).shape
+        blocks = experts, outputs, inputs // 32
+        tensors[f"{name}_blocks"] = torch.randint(256, (*blocks, 16)).byte()
+        tensors[f"{name}_scales"] = torch.full(blocks, 123).byte()
+    for file in Path("hub").glob("model*"):
+        file.unlink()
+    save_file(tensors, "hub/model.safetensors")
+    config = json.loads(Path("hub/config.json").read_text())
+    config["quantization_config"] = {"quant_method": "mxfp4"}
+    Path("hub/config.json").write_text(json.dumps(config))
+    export()
+    logits = train("--lora", "all-linear=2", "--lr", 0.1)
+    adapted = peft.PeftModel.from_pretrained(
+        load("hub").float(), "model.run/adapter"
+    )
+    expect_logits(adapted, logits)
+    export_as("hf", "tuned")
+    assert "quantization_config" not in Path("tuned/config.json").read_text()
+    expect_logits(load("tuned"), logits, 5e-2)

@@ -108,6 +108,9 @@ PROGRAMS += [
         ("mlp", 4, ["--pipeline", "2", "--optimizer", "adamw"]),
         ("gpt_tiny", 3, ["--class-axis=-1", "--pipeline", "2", "--clip-norm",
                          "1", "--pipeline-schedule", "zero-bubble"]),
+        ("../exports/mixtral", 4, [
+            "--class-axis=-1", "--pipeline", "2", "--balancing-loss", "0.1",
+            "--split", "*.experts.*=expert:data"]),
     ]
 ]
 

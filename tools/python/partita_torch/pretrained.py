@@ -275,7 +275,11 @@ def _load_transformers(
         "output_loading_info": True,
         "ignore_mismatched_sizes": num_labels is not None,
     }
-    if stored and not getattr(config, "quantization_config", None):
+    quantization = getattr(config, "quantization_config", None) or {}
+    # With a GPU, transformers would keep these formats in kernels of its own.
+    if quantization.get("quant_method") in ("mxfp4", "fp8"):
+        quantization["dequantize"] = True
+    if stored and not quantization:
         with torch.device("meta"), torch.random.fork_rng(devices=[]):
             empty = auto.from_config(
                 copy.deepcopy(config), trust_remote_code=False
