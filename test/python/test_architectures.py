@@ -16,7 +16,7 @@ import timm
 import torch
 import transformers
 from modules import Dropouts, PartlyTrained
-from partita_torch import InputError, export, load_pretrained
+from partita_torch import export, load_pretrained
 from torch import nn
 
 BATCH, STEPS, RATE = 5, 3, 0.05
