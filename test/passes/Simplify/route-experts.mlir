@@ -1,5 +1,17 @@
 // RUN: partita-opt %s -split-input-file -partita-route-experts | FileCheck %s
 
+// CHECK-LABEL: func.func @forward
+// CHECK-NOT: nn.gather
+// CHECK: nn.routed_matmul {{.*}} : tensor<8x2x16xf32>, tensor<4x16x32xf32>, tensor<8x2xi64> -> tensor<8x2x32xf32>
+func.func @forward(%scores: tensor<8x4xf32>, %x: tensor<8x2x1x16xf32>, %w: tensor<4x16x32xf32>) -> tensor<8x2x1x32xf32> {
+  %top = nn.top_k %scores {axis = 1 : i64} : tensor<8x4xf32> -> tensor<8x2xi64>
+  %0 = nn.gather %w, %top {axis = 0 : i64, limit = 4 : i64} : tensor<4x16x32xf32>, tensor<8x2xi64>
+  %1 = nn.matmul %x, %0 : tensor<8x2x1x16xf32>, tensor<8x2x16x32xf32>
+  return %1 : tensor<8x2x1x32xf32>
+}
+
+// -----
+
 // The repetition of tokens and the weighted sum vanish into the two matmuls.
 // CHECK: partita.rewrites = "partita-route-experts"
 // CHECK-LABEL: func.func @forward
