@@ -12,6 +12,7 @@
 #include "passes/Partition/ClassProgram.h"
 #include "dialects/Dist/Interfaces/Downcasts.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
@@ -434,6 +435,8 @@ LogicalResult ClassProgram::replaceEmpty(OpBuilder &builder, Operation *op,
              builder.getNamedAttr("of",
                                   TypeAttr::get(op->getResult(i).getType())),
              builder.getNamedAttr("layout", layouts.of(op).computed[i])}));
+    if (op->hasAttr(nn::kStatisticAttr))
+      value.getDefiningOp()->setAttr(nn::kStatisticAttr, builder.getUnitAttr());
     results.push_back(value);
   };
   for (Type type : types) {

@@ -71,6 +71,18 @@ public:
         getI64IntegerAttr(0), Attribute(), IntegerAttr());
   }
 
+  /// Returns [tokens, experts], 1 where a token has chosen an expert and else
+  /// 0.
+  Value chosen() {
+    Value ones = create<BroadcastOp>(
+        tensorType(layer.getExperts()).clone(getF32Type()), number(1));
+    auto experts = static_cast<int64_t>(layer.getLimit());
+    return create<ScatterAddOp>(
+        RankedTensorType::get({tokens, experts}, getF32Type()), ones,
+        layer.getExperts(), getI64IntegerAttr(1), getI64IntegerAttr(experts),
+        getI64IntegerAttr(0), Attribute(), getI64IntegerAttr(1));
+  }
+
   /// Returns [tokens, experts], or null if the choices are not the largest of
   /// the router's softmax.
   Value probabilities() {
@@ -91,9 +103,12 @@ public:
     return softmax && isLogits(softmax.getX()) ? scores : Value();
   }
 
-  Value statistic(Value sum) {
-    sum.getDefiningOp()->setAttr(kStatisticAttr, getUnitAttr());
-    return sum;
+  /// Returns the mean over the tokens, which each micro-batch takes for itself.
+  Value statistic(Value x) {
+    auto mean = create<ReduceOp>(ReduceKind::sum, x, ArrayRef<int64_t>{0},
+                                 1 / double(tokens));
+    mean->setAttr(kStatisticAttr, getUnitAttr());
+    return mean;
   }
 
   RoutedMatmulOp layer;
@@ -154,7 +169,7 @@ private:
                     "the model has no layer of experts; leave the option out");
     RoutedMatmulOp first = layers.front();
     // Sums run along the layers, so that each stage of a pipeline adds its own.
-    Value counts, probabilities;
+    Value chosen, probabilities;
     for (RoutedMatmulOp layer : layers) {
       LoadBuilder b(layer, "/balance");
       Value own = b.probabilities();
@@ -169,40 +184,34 @@ private:
                       "all layers must have the same tokens, experts and "
                       "choices; leave the option out");
       probabilities = probabilities ? b.create<AddOp>(probabilities, own) : own;
-      own = b.statistic(b.counts());
-      counts = counts ? b.create<AddOp>(counts, own) : own;
+      own = b.chosen();
+      chosen = chosen ? b.create<AddOp>(chosen, own) : own;
     }
     LoadBuilder b(first, "");
     b.setLoc(NameLoc::get(b.getStringAttr("balancing_loss")));
     b.setInsertionPoint(step.front().getTerminator());
     addToMean(b, step.front().getTerminator()->getOpOperand(0),
-              lossOfTokens(b, counts, probabilities, layers.size()),
+              lossOfTokens(b, chosen, probabilities, layers.size()),
               batchOf(step).value_or(0));
     return success();
   }
 
   /// Returns a number for each token, whose mean is the weighted loss.
-  Value lossOfTokens(LoadBuilder &b, Value counts, Value probabilities,
+  Value lossOfTokens(LoadBuilder &b, Value chosen, Value probabilities,
                      size_t layers) const {
-    // A batch of padding alone has no counts, and then no loss.
-    auto dividedBy = [&](Value x, Value total) -> Value {
-      return b.create<DivOp>(x, b.create<MaxOp>(total, b.number(1e-12)));
-    };
-    // The counts of all experts add up to the rows times the choices.
-    double factor = weight * double(b.layer.getLimit()) *
-                    double(shapeOf(b.layer.getExperts())[1]) / double(layers);
-    Value shares = dividedBy(counts, b.create<ReduceOp>(ReduceKind::sum, counts,
-                                                        ArrayRef<int64_t>{0}));
-    shares = b.create<MulOp>(shares, b.number(factor));
-    Value terms = b.create<ReduceOp>(ReduceKind::sum,
-                                     b.create<MulOp>(probabilities, shares),
-                                     ArrayRef<int64_t>{1});
-    Value mask = b.unpadded();
-    if (!mask)
-      return terms;
-    Value filled = b.statistic(b.create<ReduceOp>(
-        ReduceKind::sum, mask, ArrayRef<int64_t>{0}, 1 / double(b.tokens)));
-    return b.create<MulOp>(terms, dividedBy(mask, filled));
+    if (Value mask = b.unpadded()) {
+      // A batch of padding alone has no loss.
+      Value filled = b.create<MaxOp>(b.statistic(mask), b.number(1e-12));
+      Value weights = b.create<DivOp>(b.reshaped(mask, {b.tokens, 1}), filled);
+      chosen = b.create<MulOp>(chosen, weights);
+      probabilities = b.create<MulOp>(probabilities, weights);
+    }
+    double factor =
+        weight * double(b.layer.getLimit()) / double(layers * layers);
+    Value shares = b.create<MulOp>(b.statistic(chosen), b.number(factor));
+    return b.create<ReduceOp>(ReduceKind::sum,
+                              b.create<MulOp>(probabilities, shares),
+                              ArrayRef<int64_t>{1});
   }
 
   /// Adds the mean of `terms` to the loss. Where that is a mean over samples,

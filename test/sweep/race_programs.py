@@ -184,10 +184,10 @@ def main():
             command += ["--channel", "threads"]
         if "cuda" in options:
             command += ["--graphs", "on" if i % 2 else "off"]
-        # Its 64 batches would take many minutes on the emulation; the others
-        # evaluate there, once.
-        evaluation = [] if "cuda" in options and model == "gpt_tiny" else [
-            "--eval"]
+        # A transformer's 64 batches would take many minutes on the emulation;
+        # the others evaluate there, once.
+        is_slow = "cuda" in options and "--class-axis=-1" in options
+        evaluation = [] if is_slow else ["--eval"]
         # A step with micro-batches repeats its graphs from the fifth on.
         steps = "7" if "--micro-batch" in options else "4"
         for seed in range(1, max(arguments.seeds, 1) + 1):

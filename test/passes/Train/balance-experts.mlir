@@ -16,7 +16,7 @@ func.func @step(%scores: tensor<8x4xf32>, %x: tensor<8x16xf32>, %w: tensor<4x16x
 
 // The router's logits choose, so the loss takes their softmax itself.
 // LOSS: nn.softmax
-// LOSS: nn.scatter_add {{.*}} nn.statistic
+// LOSS: nn.reduce {{.*}} nn.statistic, scale = 1.250000e-01
 // LOSS: %[[SUM:.*]] = nn.add {{.*}} : tensor<f32>, tensor<f32>
 // LOSS-NEXT: return %[[SUM]]
 nn.variable @router parameter : tensor<16x4xf32> = dense<1.0> : tensor<16x4xf32>
