@@ -276,6 +276,7 @@ private:
     SplitItems balanced = choice.items;
     std::deque<SplitItem> inRows;
     countRowsOfSamples(layer, cuts, inRows);
+    keepRowsWithSamples(layer, cuts, inRows);
     confineTables(layer, choice.items, balanced, cuts);
     for (const SplitItem &item : choice.items)
       if (!llvm::is_contained(unused, &item))
@@ -316,6 +317,31 @@ private:
         cut.item = &inRows.emplace_back(item);
         for (int64_t &size : inRows.back().sizes)
           size *= rows / samples;
+      }
+  }
+
+  /// Returns the block in which rows that are merged with the batch stay with
+  /// their sample, or 1 if even shards do that or would leave a rank idle.
+  int64_t blockOfSamples(const LayerOp &op, int dim,
+                         const SplitItem &item) const {
+    bool isUneven = op.batch && op.batch->dim == dim &&
+                    op.batch->size > partsOf(item) &&
+                    op.batch->size % partsOf(item) != 0;
+    return isUneven ? op.batch->inner : 1;
+  }
+
+  void keepRowsWithSamples(const Layer &layer,
+                           MutableArrayRef<SmallVector<Cut>> cuts,
+                           std::deque<SplitItem> &inRows) const {
+    for (auto [op, list] : llvm::zip(layer.ops, cuts))
+      for (Cut &cut : list) {
+        const SplitItem &item = *cut.item;
+        int64_t block = blockOfSamples(op, static_cast<int>(cut.dim), item);
+        if (block == 1 || item.what != "batch" || !item.sizes.empty() ||
+            item.block != 1)
+          continue;
+        cut.item = &inRows.emplace_back(item);
+        inRows.back().block = block;
       }
   }
 
@@ -459,11 +485,8 @@ private:
             leaveOut(layer, op, dim, shorthand, whyWhole(op.op));
           continue;
         }
-        // Rows that are merged with the batch stay with their sample.
-        if (op.batch && op.batch->dim == dim &&
-            op.batch->size > partsOf(item) &&
-            op.batch->size % partsOf(item) != 0)
-          item.block = op.batch->inner;
+        if (int64_t block = blockOfSamples(op, dim, item); block > 1)
+          item.block = block;
         // With fewer heads than ranks, some ranks idle during attention.
         if (op.space.dims[dim].size >= partsOf(item) ||
             (!isRole(item.what) && isa<MatmulOp, AttentionOp>(op.op)))

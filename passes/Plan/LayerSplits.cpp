@@ -195,11 +195,24 @@ bool saysWhatIsThere(const Layer &layer, const SplitItems &items) {
 bool partita::plan::followsOperands(Operation *op) {
   return isa<PointwiseOpInterface, DropoutOp, DropoutMaskOp, ConstantOp,
              BroadcastOp, ReshapeOp, TransposeOp, SliceOp, PadOp, ConcatOp,
-             RotaryOp, DequantizeOp>(op);
+             RotaryOp, DequantizeOp, TopKOp>(op);
 }
 
 bool Layer::follows() const {
   return llvm::all_of(ops, [](const LayerOp &op) { return op.follows; });
+}
+
+/// Finds the batch in the loops of a sum whose result has lost it.
+static std::optional<Factor> summedBatchOf(const LayerOp &sum,
+                                           const BatchFactors &batches) {
+  for (auto [operand, map] :
+       llvm::zip(sum.op->getOperands(), sum.space.operands))
+    if (std::optional<Factor> batch = batches.of(operand);
+        batch && batch->inner > 1 && map[batch->dim].dim >= 0) {
+      batch->dim = map[batch->dim].dim;
+      return batch;
+    }
+  return std::nullopt;
 }
 
 Layers partita::plan::layersOf(ModuleOp module) {
@@ -227,6 +240,8 @@ Layers partita::plan::layersOf(ModuleOp module) {
       if (LayerOp &added = layer.ops.back(); !added.follows) {
         added.batch = batches.inLoopsOf(&op);
         assignBatchRole(added.space, added.batch);
+        if (!added.batch && isa<ScatterAddOp, ReduceOp>(op))
+          added.batch = summedBatchOf(added, batches);
       }
     }
   }

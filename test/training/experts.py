@@ -127,6 +127,9 @@ def gpt_oss(h):
 
 def deepseek_v3(h):
     train_family(h, "deepseek_v3", f"--ranks 2 {SPLIT}")
+    # Uneven batch shards keep each token on the rank of its sample.
+    for flags in "--grid d=2 --split *=batch:d", "--ranks 2 --search on":
+        h.lower(f"--batch 5 --loss causal_lm --sync gossip {flags}")
     said = h.lower("--batch 2 --loss causal_lm --balancing-loss 0.1", status=1)
     expect_text(said, "not chosen by a softmax")
 

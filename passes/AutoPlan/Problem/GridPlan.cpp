@@ -136,7 +136,9 @@ plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
     made.parameters.push_back(
         {parameter.name, plan::SyncChoice{method}, {}, {}});
   }
-  if (setup.batchShares.empty() && setup.fractions.empty())
+  auto allAxes = Axes((1U << cost.shape().names.size()) - 1);
+  if (setup.batchShares.empty() && setup.fractions.empty() &&
+      graph.batch % cost.partsOf(allAxes) == 0)
     return made;
 
   llvm::StringMap<llvm::SmallVector<const Signature *, 2>> operationsOf;
@@ -153,9 +155,14 @@ plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
         tables.note(*loop);
         loops.emplace_back(&item, *loop);
       }
-  for (auto &[item, loop] : loops)
+  for (auto &[item, loop] : loops) {
     if (item->sizes.empty())
       item->sizes = tables.tableOf(loop);
+    // Rows that are merged with the batch stay with their sample.
+    if (item->sizes.empty() && loop.hasSamples && loop.size > graph.batch &&
+        graph.batch % cost.partsOf(loop.axes) != 0)
+      item->block = loop.size / graph.batch;
+  }
   return made;
 }
 
