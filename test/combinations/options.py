@@ -233,6 +233,14 @@ REFUSALS = [
         "--pipeline-widths",
         "2:model|2x2",
     ),
+    # Queries and documents go through the same layers.
+    (
+        "belong to a shared parameter",
+        "model: own",
+        "--loss output:",
+        "--pipeline-widths",
+        "2:model|2x2",
+    ),
     ("at most the 6 devices", "--pipeline [234]", "--ranks 4|2x2", "--machine"),
     (
         "3 ranks of a pipeline rank",
