@@ -76,17 +76,17 @@ private:
       auto value = module->getAttrOfType<StringAttr>(attribute);
       return quoted(value ? value.getValue() : "");
     };
-    auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
+
     size_t servers = 0;
     for (spmd::ClassOp classOp : classes)
       servers += classOp.getServers() ? classOp.getRanks().size() : 0;
     os << "{\n\"format\": \"partita-certificate\",\n\"version\": " << version
        << ",\n\"program\": " << quoted(module.getName().value_or("model"))
-       << ",\n\"model\": " << nameOf("nn.model")
+       << ",\n\"model\": " << nameOf(nn::kModelAttr)
        << ",\n\"loss\": " << nameOf("partita.loss")
        << ",\n\"optimizer\": " << nameOf("partita.optimizer")
        << ",\n\"semantics\": " << nameOf("partita.semantics")
-       << ",\n\"batch\": " << (batch ? batch.getInt() : 0);
+       << ",\n\"batch\": " << nn::globalBatchOf(module).value_or(0);
     if (auto steps = dist::MicroStepsAttr::of(module))
       os << ",\n\"micro_batch\": " << steps.getSamples(/*ofStep=*/false);
     if (auto limit = module->getAttrOfType<FloatAttr>(nn::kClipNormAttr))

@@ -280,8 +280,7 @@ void PhaseText::printFragments(llvm::raw_ostream &os) {
 }
 
 void PhaseText::printInputs(bool isLast, llvm::raw_ostream &os) const {
-  auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
-  int64_t samples = batch ? batch.getInt() : -1;
+  int64_t samples = nn::globalBatchOf(module).value_or(-1);
   if (auto steps = dist::MicroStepsAttr::of(module))
     samples = steps.getSamples(isLast);
   int64_t rank = spmd::classOf(function).getRanks().front();

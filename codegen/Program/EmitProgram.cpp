@@ -35,7 +35,7 @@ namespace {
 std::string programName(ModuleOp module, const EmitOptions &options) {
   if (!options.name.empty())
     return options.name;
-  if (auto model = module->getAttrOfType<StringAttr>("nn.model"))
+  if (auto model = module->getAttrOfType<StringAttr>(nn::kModelAttr))
     return model.getValue().str();
   return "model";
 }

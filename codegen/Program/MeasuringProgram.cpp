@@ -283,8 +283,7 @@ LogicalResult printProfilingProgram(ArrayRef<ModuleOp> modules,
         for (Value operand : operands)
           numbers.push_back(std::to_string(offsetInPass(step.buffer(operand))));
     }
-    int64_t samples =
-        module->getAttrOfType<IntegerAttr>("partita.batch").getInt();
+    int64_t samples = nn::globalBatchOf(module).value_or(0);
     std::string name = "kPass" + std::to_string(samples);
     printList(tableText, "constexpr std::int64_t " + name + "[] = {", numbers,
               "};\n", 4);

@@ -41,8 +41,8 @@ static void printHead(const Schedule &schedule, StringRef name,
   if (schedule.grid.isRagged())
     grid += ", not all axes in all pipeline ranks";
   os << "//   grid        " << grid << "\n";
-  if (auto batch = module->getAttrOfType<IntegerAttr>("partita.batch"))
-    os << "//   batch       " << batch.getInt() << " samples per step\n";
+  if (std::optional<int64_t> batch = nn::globalBatchOf(module))
+    os << "//   batch       " << *batch << " samples per step\n";
   if (std::string loss = text("partita.loss"); !loss.empty())
     os << "//   loss        " << loss << "\n";
   if (std::string optimizer = text("partita.optimizer"); !optimizer.empty())

@@ -321,7 +321,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     auto value = module->getAttrOfType<StringAttr>(attribute);
     return value ? value.getValue() : fallback;
   };
-  auto batch = module->getAttrOfType<IntegerAttr>("partita.batch");
+  std::optional<int64_t> batch = nn::globalBatchOf(module);
   if (!batch)
     return module.emitError("has no attribute partita.batch; schedule the "
                             "module before emitting it");
@@ -341,7 +341,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   }
   printList(os, "  p.grid = {", axes, "};", 12);
   printStageTables(os, schedule);
-  os << "  p.globalBatch = " << batch.getInt() << ";\n";
+  os << "  p.globalBatch = " << *batch << ";\n";
   std::vector<std::string> numbers;
   for (int c : schedule.classOfRank)
     numbers.push_back(std::to_string(c));

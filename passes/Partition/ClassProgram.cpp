@@ -199,7 +199,7 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
     body->getArgument(i).setLoc(argument.getLoc());
     mapping.map(argument, body->getArgument(i));
     copy.setArgAttrs(i, function.getArgAttrDict(i));
-    copy.setArgAttr(i, "spmd.global", TypeAttr::get(argument.getType()));
+    copy.setArgAttr(i, spmd::kGlobalAttr, TypeAttr::get(argument.getType()));
     copy.setArgAttr(i, kLayoutAttr, layouts.of(argument));
   }
   auto exit =
@@ -220,7 +220,7 @@ func::FuncOp ClassProgram::build(OpBuilder &builder, StringRef name,
   nn::hoistIntoUsersPass(*body);
   for (auto [i, value] : llvm::enumerate(terminator->getOperands())) {
     copy.setResultAttrs(i, function.getResultAttrDict(i));
-    copy.setResultAttr(i, "spmd.global", TypeAttr::get(value.getType()));
+    copy.setResultAttr(i, spmd::kGlobalAttr, TypeAttr::get(value.getType()));
     copy.setResultAttr(i, kLayoutAttr, withoutPartial(layouts.of(value)));
   }
   return copy;

@@ -37,13 +37,6 @@ LogicalResult refuseWidths(Location loc) {
             "all stages as many ranks, or choose another split";
 }
 
-std::string nameOfInput(BlockArgument input) {
-  auto function = cast<func::FuncOp>(input.getOwner()->getParentOp());
-  auto name =
-      function.getArgAttrOfType<StringAttr>(input.getArgNumber(), "nn.name");
-  return name ? name.str() : std::to_string(input.getArgNumber());
-}
-
 /// A planned function, with what is known about it as a whole.
 struct WholeFunction {
   func::FuncOp function;
@@ -73,7 +66,7 @@ public:
       copy->setAttr(spmd::kPhaseAttr, function.getSymNameAttr());
     builder.createBlock(&copy.getBody());
     for (BlockArgument input : function.getArguments())
-      if (failed(addInput(copy, input, readers.lookup(nameOfInput(input)))))
+      if (failed(addInput(copy, input, readers.lookup(nn::nameOfInput(input)))))
         return failure();
 
     std::map<StagePlace, SmallVector<Operation *>> operations;
@@ -328,7 +321,7 @@ private:
       for (BlockArgument input : whole.function.getArguments())
         for (OpOperand &use : input.getUses())
           for (StagePlace place : whole.places.ofUse(use))
-            readers[nameOfInput(input)].insert(place.pipeRank);
+            readers[nn::nameOfInput(input)].insert(place.pipeRank);
     return readers;
   }
 
@@ -344,7 +337,8 @@ private:
             operand = view.getX();
           if (auto input = dyn_cast<BlockArgument>(operand);
               input && !isa<nn::ReshapeOp>(op))
-            names.insert(StringAttr::get(op.getContext(), nameOfInput(input)));
+            names.insert(
+                StringAttr::get(op.getContext(), nn::nameOfInput(input)));
         }
     module->setAttr(kInputOrderAttr,
                     ArrayAttr::get(module.getContext(), names.getArrayRef()));

@@ -15,7 +15,6 @@
 #include "passes/Partition/MicroStep.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/NN/IR/OneSample.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/IRMapping.h"
 #include <numeric>

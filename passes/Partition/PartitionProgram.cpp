@@ -310,14 +310,13 @@ private:
     // Statistics of a replica count its samples.
     if (auto gossip = GossipAttr::of(function))
       for (BlockArgument input : function.getArguments())
-        if (auto dim = function.getArgAttrOfType<IntegerAttr>(
-                input.getArgNumber(), "nn.batch_dim")) {
+        if (std::optional<int> dim = nn::batchDimOf(input)) {
           std::vector<int> axes;
           for (StringRef axis : gossip.getAxes().getAsValueRange<StringAttr>())
             axes.push_back(gridAttr.findAxis(axis));
           signatures.add(axes, [&](int64_t rank) {
             return fractionOfReplica(gossip, gridAttr, values.of(input),
-                                     nn::tensorType(input), dim.getInt(), rank);
+                                     nn::tensorType(input), *dim, rank);
           });
         }
     for (auto [type, layout] : values.all())

@@ -13,15 +13,6 @@
 using namespace mlir;
 using namespace partita;
 
-static SampleAxis axisOfArgument(func::FuncOp function,
-                                 BlockArgument argument) {
-  auto dim = function.getArgAttrOfType<IntegerAttr>(argument.getArgNumber(),
-                                                    "nn.batch_dim");
-  if (!dim || dim.getInt() >= nn::tensorType(argument).getRank())
-    return {};
-  return {static_cast<int>(dim.getInt()), 1};
-}
-
 /// A reshape keeps the distance between samples. Unlike a shard, a micro-batch
 /// need not be contiguous, so [sequence * batch] is fine.
 static SampleAxis reshapeAxis(ArrayRef<int64_t> from, SampleAxis axis,
@@ -98,8 +89,8 @@ FailureOr<SampleFlow> SampleFlow::compute(func::FuncOp function, int64_t batch,
                                           const dist::ValueLayouts *layouts) {
   SampleFlow flow;
   for (BlockArgument argument : function.getArguments())
-    if (SampleAxis axis = axisOfArgument(function, argument))
-      flow.values[argument] = axis;
+    if (std::optional<int> dim = nn::batchDimOf(argument))
+      flow.values[argument] = {*dim, 1};
   for (Operation &op : function.front().without_terminator())
     if (failed(flow.visit(&op, batch, layouts)))
       return failure();

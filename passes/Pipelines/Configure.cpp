@@ -103,7 +103,7 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
                      setting.split('=').second);
     if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
       if (std::optional<int64_t> batch = nn::batchOf(forward))
-        module->setAttr("partita.batch",
+        module->setAttr(nn::kBatchAttr,
                         Builder(module).getI64IntegerAttr(*batch));
     noteSampleFlops(module);
     // No operation has changed, so none needs to be verified again.

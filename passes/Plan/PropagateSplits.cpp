@@ -47,14 +47,12 @@ public:
       : function(function), context(function.getContext()), gridAttr(grid),
         grid(toGrid(grid)), shared(shared), batchAxes(batchAxes) {}
 
-  LogicalResult run() {
-    for (unsigned i = 0; i < function.getNumArguments(); ++i)
-      if (failed(visitArgument(i)))
-        return failure();
+  void run() {
+    for (BlockArgument argument : function.getArguments())
+      visitArgument(argument);
     for (Operation &op :
          llvm::make_early_inc_range(function.front().without_terminator()))
-      if (failed(visit(&op)))
-        return failure();
+      visit(&op);
     // What nobody needed in parts is whole.
     for (Value argument : function.getArguments())
       settle(argument);
@@ -63,7 +61,6 @@ public:
         settle(result);
     for (auto [i, argument] : llvm::enumerate(function.getArguments()))
       function.setArgAttr(i, kLayoutAttr, layouts.lookup(argument));
-    return success();
   }
 
 private:
@@ -71,48 +68,32 @@ private:
   // Arguments and variables
   //===--------------------------------------------------------------------===//
 
-  std::string argumentName(unsigned i) {
-    auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
-    return name ? name.str() : "arg" + std::to_string(i);
-  }
-
-  LogicalResult visitArgument(unsigned i) {
-    Value argument = function.getArgument(i);
-    RankedTensorType type = nn::tensorType(argument);
-    auto dim = function.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    if (dim && (dim.getInt() < 0 || dim.getInt() >= type.getRank()))
-      return function.emitError()
-             << "argument " << i << " has nn.batch_dim " << dim.getInt()
-             << ", which is no dimension of " << type;
-    if (auto it = shared.arguments.find(argumentName(i));
+  void visitArgument(BlockArgument argument) {
+    if (auto it = shared.arguments.find(nn::nameOfInput(argument));
         it != shared.arguments.end()) {
       layouts[argument] = it->second;
-      return success();
+      return;
     }
+    std::optional<int> dim = nn::batchDimOf(argument);
     if (!dim || batchAxes.empty())
-      return success();
-    Layout layout = Layout::replicated(type.getRank());
-    layout.dims[dim.getInt()].axes.assign(batchAxes.begin(), batchAxes.end());
+      return;
+    Layout layout = Layout::replicated(nn::shapeOf(argument).size());
+    layout.dims[*dim].axes.assign(batchAxes.begin(), batchAxes.end());
     fix(argument, toAttr(context, gridAttr, layout));
-    return success();
   }
 
   /// Gives an argument or a variable's value its layout, for all functions.
   void fix(Value value, LayoutAttr layout) {
     layout = tilingOf(gridAttr, layout, nn::tensorType(value));
     if (auto argument = dyn_cast<BlockArgument>(value)) {
-      StringRef name = keep(argumentName(argument.getArgNumber()));
-      layout = shared.arguments.try_emplace(name, layout).first->second;
+      layout = shared.arguments.try_emplace(nn::nameOfInput(argument), layout)
+                   .first->second;
     } else {
       auto read = cast<nn::ReadOp>(value.getDefiningOp());
       layout = shared.variables.try_emplace(read.getVariable(), layout)
                    .first->second;
     }
     layouts[value] = layout;
-  }
-
-  StringRef keep(const std::string &name) {
-    return StringAttr::get(context, name).getValue();
   }
 
   //===--------------------------------------------------------------------===//
@@ -138,19 +119,19 @@ private:
     });
   }
 
-  LogicalResult visit(Operation *op) {
+  void visit(Operation *op) {
     if (auto read = dyn_cast<nn::ReadOp>(op)) {
       auto it = shared.variables.find(read.getVariable());
       if (it != shared.variables.end())
         layouts[read.getValue()] = it->second;
-      return success();
+      return;
     }
     auto partitionable = dyn_cast<nn::PartitionableOp>(op);
     if (!partitionable) {
       // Updates and assignments take the layout of their variable.
       for (Value result : op->getResults())
         layouts[result] = replicated(result);
-      return success();
+      return;
     }
     auto split = op->getAttrOfType<SplitAttr>(kSplitAttr);
     if (!split)
@@ -162,23 +143,23 @@ private:
               nn::tensorType(op->getResult(0)).getElementType().isIntOrIndex());
     });
     if (!split && allOpen && canStayOpen(op))
-      return success();
+      return;
     nn::IterationSpace space = partitionable.getIterationSpace();
     if (!split)
       split = follow(op, space);
-    return apply(op, space, split);
+    apply(op, space, split);
   }
 
   /// Gives `op` its split, makes its open operands accordingly and notes the
   /// layouts of its results.
-  LogicalResult apply(Operation *op, const nn::IterationSpace &space,
-                      SplitAttr split) {
+  void apply(Operation *op, const nn::IterationSpace &space, SplitAttr split) {
     if (addsBiasAfterwards(op, split)) {
       Operation *sum = plan::separateBias(cast<nn::ConvOp>(op));
       Operation *bias = sum->getOperand(1).getDefiningOp();
-      return failure(
-          failed(apply(op, cast<nn::ConvOp>(op).getIterationSpace(), split)) ||
-          failed(visit(bias)) || failed(visit(sum)));
+      apply(op, cast<nn::ConvOp>(op).getIterationSpace(), split);
+      visit(bias);
+      visit(sum);
+      return;
     }
     if (split) {
       op->setAttr(kSplitAttr, split);
@@ -193,7 +174,6 @@ private:
     // Partial values are combined where they are first needed whole.
     for (auto [result, layout] : llvm::zip(op->getResults(), derived.results))
       layouts[result] = withoutPartial(layout);
-    return success();
   }
 
   /// Whether a convolution sums over its input channels in parts: the bias must
@@ -270,7 +250,7 @@ private:
     nn::IterationSpace space =
         cast<nn::PartitionableOp>(producer).getIterationSpace();
     Cuts cuts = splitProducing(space, toLayout(gridAttr, want).dims);
-    (void)apply(producer, space, makeSplit(context, gridAttr, space, cuts));
+    apply(producer, space, makeSplit(context, gridAttr, space, cuts));
   }
 
   void settle(Value value) {
@@ -328,8 +308,7 @@ struct PropagateSplitsPass
       return a.getName() == "step" && b.getName() != "step";
     });
     for (func::FuncOp function : functions)
-      if (failed(FunctionSplits(function, grid, shared, batchAxes).run()))
-        return signalPassFailure();
+      FunctionSplits(function, grid, shared, batchAxes).run();
     setVariableLayouts(module, shared);
     module.walk([&](Operation *op) { numSplit += op->hasAttr(kSplitAttr); });
     plan::setSynchronisation(module, grid);

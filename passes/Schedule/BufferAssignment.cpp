@@ -304,7 +304,7 @@ void FunctionMemory::joinCollectives() {
          llvm::none_of(run, [&](spmd::AllReduceOp other) {
            return storageOf(other.getX()) == storageOf(reduce.getX());
          }));
-    if (!matches || reduce->hasAttr(kAloneAttr))
+    if (!matches || reduce->hasAttr(spmd::kAloneAttr))
       close();
     run.push_back(reduce);
   }
@@ -390,7 +390,7 @@ void FunctionMemory::bindTargets() {
                          hasOneReader(gradient));
   Operation *terminator = function.front().getTerminator();
   for (auto [i, value] : llvm::enumerate(terminator->getOperands())) {
-    auto name = function.getResultAttrOfType<StringAttr>(i, "nn.name");
+    auto name = function.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
     Storage target = memory.result(
         function.getName(), name ? name.str() : "result" + std::to_string(i));
     if (!bind(value, target))

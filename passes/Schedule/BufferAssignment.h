@@ -112,14 +112,6 @@ struct ClassFacts {
   const llvm::StringSet<> *lasting = nullptr;
 };
 
-/// Set on an all_reduce that some class cannot issue in one call with the one
-/// before it.
-constexpr llvm::StringLiteral kAloneAttr = "spmd.alone";
-
-/// Set on an all_reduce of a gradient that some class needs before its update:
-/// no class may put it into a bucket.
-constexpr llvm::StringLiteral kImmediateAttr = "spmd.immediate";
-
 /// Where gradient buckets end.
 struct BucketSizes {
   /// From this size on a bucket is closed.

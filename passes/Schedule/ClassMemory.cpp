@@ -111,7 +111,7 @@ BucketKind kindOf(Operation *update, const GradientFacts &facts) {
 } // namespace
 
 bool partita::isBucketed(spmd::AllReduceOp reduce) {
-  return !reduce->hasAttr(kImmediateAttr) && reduce.getY().hasOneUse() &&
+  return !reduce->hasAttr(spmd::kImmediateAttr) && reduce.getY().hasOneUse() &&
          reduce.getX().hasOneUse() && nn::isUpdate(*reduce.getY().user_begin());
 }
 
@@ -481,42 +481,36 @@ void ClassMemory::placeAccumulators(func::FuncOp step) {
   }
 }
 
-static std::string inputName(func::FuncOp function, unsigned i) {
-  auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
-  return name ? name.str() : "arg" + std::to_string(i);
-}
-
 void ClassMemory::placeInputs(ArrayRef<func::FuncOp> functions) {
   // The last micro-batch of a step may be smaller than the others.
   std::map<std::string, int64_t> largest, offsets;
   for (func::FuncOp function : functions)
-    for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
-      int64_t &bytes = largest[inputName(function, i)];
-      if (dist::isCutIntoStages(function) && argument.use_empty() &&
-          !facts.lasting->contains(inputName(function, i)))
-        continue;
-      bytes = std::max(bytes, nn::byteSize(nn::tensorType(argument)));
+    for (BlockArgument input : function.getArguments()) {
+      std::string name = nn::nameOfInput(input);
+      int64_t &bytes = largest[name];
+      if (!dist::isCutIntoStages(function) || !input.use_empty() ||
+          facts.lasting->contains(name))
+        bytes = std::max(bytes, nn::byteSize(nn::tensorType(input)));
     }
   for (func::FuncOp function : functions)
-    for (unsigned i = 0; i < function.getNumArguments(); ++i) {
-      Storage &storage =
-          inputs[(function.getName() + "/" + inputName(function, i)).str()];
-      auto type = cast<RankedTensorType>(function.getArgumentTypes()[i]);
+    for (BlockArgument input : function.getArguments()) {
+      std::string name = nn::nameOfInput(input);
+      Storage &storage = inputs[(function.getName() + "/" + name).str()];
       storage.purpose = spmd::Purpose::input;
-      storage.name = inputName(function, i);
-      storage.bytes = nn::byteSize(type);
-      if (!offsets.count(storage.name))
-        offsets[storage.name] = take(largest[storage.name]);
-      storage.offset = offsets[storage.name];
+      storage.name = name;
+      storage.bytes = nn::byteSize(nn::tensorType(input));
+      if (!offsets.count(name))
+        offsets[name] = take(largest[name]);
+      storage.offset = offsets[name];
       NamedAttrList attributes;
-      for (StringRef name : {"label", "limit", "ignore_index"})
-        if (Attribute value = function.getArgAttr(i, ("nn." + name).str()))
-          attributes.append(name, value);
-      storage.inputAttributes = attributes.getDictionary(type.getContext());
-      if (auto global = function.getArgAttrOfType<TypeAttr>(i, "spmd.global"))
+      for (StringRef key :
+           {nn::kLabelAttr, nn::kLimitAttr, nn::kIgnoreIndexAttr})
+        if (auto value = nn::attrOf<Attribute>(input, key))
+          attributes.append(key.split('.').second, value);
+      storage.inputAttributes = attributes.getDictionary(input.getContext());
+      if (auto global = nn::attrOf<TypeAttr>(input, spmd::kGlobalAttr))
         storage.global = global.getValue();
-      storage.layout =
-          function.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
+      storage.layout = nn::attrOf<dist::LayoutAttr>(input, dist::kLayoutAttr);
     }
 }
 
@@ -527,14 +521,15 @@ int64_t ClassMemory::temporariesBegin(func::FuncOp function) const {
 
 void ClassMemory::placeResults(func::FuncOp function) {
   for (unsigned i = 0; i < function.getNumResults(); ++i) {
-    auto name = function.getResultAttrOfType<StringAttr>(i, "nn.name");
+    auto name = function.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
     Storage storage;
     auto type = cast<RankedTensorType>(function.getResultTypes()[i]);
     storage.purpose = spmd::Purpose::result;
     storage.name = name ? name.str() : "result" + std::to_string(i);
     storage.bytes = nn::byteSize(type);
     storage.offset = take(storage.bytes);
-    if (auto global = function.getResultAttrOfType<TypeAttr>(i, "spmd.global"))
+    if (auto global =
+            function.getResultAttrOfType<TypeAttr>(i, spmd::kGlobalAttr))
       storage.global = global.getValue();
     storage.layout =
         function.getResultAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
@@ -577,8 +572,9 @@ Storage ClassMemory::accumulator(int64_t id) const {
   return accumulators.lookup(id);
 }
 Storage ClassMemory::input(func::FuncOp function, unsigned i) const {
-  return lookup(inputs,
-                (function.getName() + "/" + inputName(function, i)).str());
+  return lookup(inputs, (function.getName() + "/" +
+                         nn::nameOfInput(function.getArgument(i)))
+                            .str());
 }
 Storage ClassMemory::result(StringRef function, StringRef name) const {
   return lookup(results, (function + "/" + name).str());

@@ -10,7 +10,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/FunctionSchedule.h"
-#include "dialects/NN/IR/OneSample.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
@@ -333,7 +332,7 @@ private:
 
   /// Notes a collective whose result is waited for when it is used.
   void start(InFlight entry) {
-    bool atOnce = entry.move && entry.move->op->hasAttr(kAtOnceAttr);
+    bool atOnce = entry.move && entry.move->op->hasAttr(spmd::kAtOnceAttr);
     if (overlap && !atOnce)
       inFlight.push_back(std::move(entry));
     else

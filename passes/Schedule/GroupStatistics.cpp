@@ -235,7 +235,7 @@ public:
       if (!isLate)
         continue;
       reductions.insert(reduce);
-      reduce->setAttr(kLateAttr, UnitAttr::get(function.getContext()));
+      reduce->setAttr(spmd::kLateAttr, UnitAttr::get(function.getContext()));
       followers.collect(reduce.getY());
     }
   }

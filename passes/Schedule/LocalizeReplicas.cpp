@@ -100,17 +100,16 @@ private:
   /// The fraction of the function's samples that its replica has.
   double fractionOf(func::FuncOp function) const {
     double least = 1;
-    for (unsigned i = 0; i < function.getNumArguments(); ++i) {
-      auto dim = function.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-      auto global = function.getArgAttrOfType<TypeAttr>(i, "spmd.global");
-      auto layout =
-          function.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
+    for (BlockArgument input : function.getArguments()) {
+      std::optional<int> dim = nn::batchDimOf(input);
+      auto global = nn::attrOf<TypeAttr>(input, spmd::kGlobalAttr);
+      auto layout = nn::attrOf<dist::LayoutAttr>(input, dist::kLayoutAttr);
       if (dim && global && layout)
-        least = std::min(
-            least, dist::fractionOfReplica(
-                       gossip, dist::gridOf(function), layout,
-                       cast<RankedTensorType>(global.getValue()), dim.getInt(),
-                       spmd::classOf(function).getRanks().front()));
+        least =
+            std::min(least, dist::fractionOfReplica(
+                                gossip, dist::gridOf(function), layout,
+                                cast<RankedTensorType>(global.getValue()), *dim,
+                                spmd::classOf(function).getRanks().front()));
     }
     return least;
   }

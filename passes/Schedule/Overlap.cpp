@@ -91,7 +91,7 @@ int64_t Arrivals::firstUseOf(Value value) const {
 }
 
 int64_t Arrivals::arrivalOf(Operation *collective) const {
-  return overlap && !collective->hasAttr(kAtOnceAttr)
+  return overlap && !collective->hasAttr(spmd::kAtOnceAttr)
              ? firstUseOf(collective->getResult(0))
              : indexOf(collective);
 }
@@ -255,7 +255,7 @@ void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
       for (Value operand : op->getOperands()) {
         longest = std::max(longest, onTheWay.lookup(rootOf(operand)));
         Operation *source = rootOf(operand).getDefiningOp();
-        isLate |= source && source->hasAttr(kLateAttr);
+        isLate |= source && source->hasAttr(spmd::kLateAttr);
       }
       if (longest > 0)
         fillBefore(op, onTheWay, speeds, longest, !isLate, pinned);

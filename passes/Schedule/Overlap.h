@@ -37,12 +37,6 @@
 
 namespace partita {
 
-/// Set on a move that is waited for where it stands.
-constexpr llvm::StringLiteral kAtOnceAttr = "spmd.at_once";
-/// Set on a reduction that nobody waits for but the next one of its kind, or
-/// what is stored: gradients do not go before that.
-constexpr llvm::StringLiteral kLateAttr = "spmd.late";
-
 /// When the results of a function's collectives are needed.
 class Arrivals {
 public:

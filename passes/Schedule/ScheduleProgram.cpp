@@ -77,9 +77,10 @@ struct ScheduleProgramPass
     SmallVector<Scheduled *> all;
     for (std::vector<Scheduled> &stage : stages)
       llvm::append_range(all, llvm::make_pointer_range(stage));
-    markEverywhere(all, kImmediateAttr, [](Scheduled &, func::FuncOp function) {
-      return reductionsOf(function, std::not_fn(isBucketed));
-    });
+    markEverywhere(all, spmd::kImmediateAttr,
+                   [](Scheduled &, func::FuncOp function) {
+                     return reductionsOf(function, std::not_fn(isBucketed));
+                   });
     // The runtime looks for a tensor on all ranks of a pipeline rank.
     std::map<int64_t, llvm::StringSet<>> lasting;
     std::vector<CommunicationOrder> orders;
@@ -165,7 +166,7 @@ private:
           !llvm::all_of(op.getUsers(), [](Operation *user) {
             return user->hasAttr(dist::kFactorsAttr);
           }))
-        op.setAttr(kAtOnceAttr, UnitAttr::get(function.getContext()));
+        op.setAttr(spmd::kAtOnceAttr, UnitAttr::get(function.getContext()));
   }
 
   /// Literal tables become variables, so that they have a place in the arena.
@@ -315,10 +316,9 @@ private:
               hasShardedValue(variable))
             frozen.insert(variable);
         }
-        for (auto [i, argument] : llvm::enumerate(function.getArguments()))
-          if (auto name = function.getArgAttrOfType<StringAttr>(i, "nn.name");
-              name && !argument.use_empty())
-            lasting.insert(name.getValue());
+        for (BlockArgument input : function.getArguments())
+          if (!input.use_empty())
+            lasting.insert(nn::nameOfInput(input));
       }
     for (Scheduled &entry : classes) {
       entry.facts.gradients = gradients;
@@ -463,7 +463,8 @@ private:
   /// in all.
   void separateCollectives(ArrayRef<Scheduled *> classes) {
     markEverywhere(
-        classes, kAloneAttr, [&](Scheduled &entry, func::FuncOp function) {
+        classes, spmd::kAloneAttr,
+        [&](Scheduled &entry, func::FuncOp function) {
           auto mayJoin = [](spmd::AllReduceOp reduce) {
             return !isBucketed(reduce) &&
                    isa<spmd::AllReduceOp>(reduce->getNextNode());

@@ -7,6 +7,7 @@
 
 #include "passes/Stages/Defaults.h"
 #include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/PlanSettings.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
@@ -35,13 +36,9 @@ static int64_t partsOn(dist::GridAttr grid, ArrayRef<Attribute> axes,
 
 int64_t batchShardsOf(func::FuncOp step, int64_t width) {
   int64_t shards = 1;
-  for (unsigned i = 0; i < step.getNumArguments(); ++i) {
-    auto dim = step.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto layout = step.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
-    if (dim && layout && size_t(dim.getInt()) < layout.getDims().size())
-      shards = std::max(shards, partsOn(dist::gridOf(step),
-                                        layout.getAxesOf(dim.getInt()), width));
-  }
+  for (BlockArgument input : step.getArguments())
+    shards = std::max(
+        shards, partsOn(dist::gridOf(step), dist::batchAxesOf(input), width));
   return shards;
 }
 

@@ -18,10 +18,8 @@ namespace partita::stages {
 DenseMap<Value, SampleAxis> findSampleAxes(func::FuncOp step, int64_t batch) {
   DenseMap<Value, SampleAxis> axes;
   for (BlockArgument input : step.getArguments())
-    if (auto dim = step.getArgAttrOfType<IntegerAttr>(input.getArgNumber(),
-                                                      "nn.batch_dim");
-        dim && dim.getInt() < nn::tensorType(input).getRank())
-      axes[input] = {int(dim.getInt()), 1};
+    if (std::optional<int> dim = nn::batchDimOf(input))
+      axes[input] = {*dim, 1};
   auto spread = [&](Operation &op, bool fromResult) {
     ValueRange from =
         fromResult ? ValueRange(op.getResults()) : ValueRange(op.getOperands());

@@ -31,9 +31,6 @@ namespace partita {
 
 namespace {
 
-constexpr StringLiteral kName = "nn.name";
-constexpr StringLiteral kBatchDim = "nn.batch_dim";
-
 bool holdsIndices(Value value) {
   Type type = tensorType(value).getElementType();
   return type.isInteger(32) || type.isInteger(64);
@@ -41,7 +38,7 @@ bool holdsIndices(Value value) {
 
 std::optional<unsigned> findArgument(func::FuncOp function, StringRef name) {
   for (unsigned i = 0; i < function.getNumArguments(); ++i)
-    if (auto own = function.getArgAttrOfType<StringAttr>(i, kName);
+    if (auto own = function.getArgAttrOfType<StringAttr>(i, kNameAttr);
         own && own == name)
       return i;
   return std::nullopt;
@@ -60,7 +57,7 @@ FailureOr<unsigned> findTokens(func::FuncOp forward) {
                                      "token_type_ids"};
   SmallVector<unsigned> candidates;
   for (auto [i, argument] : llvm::enumerate(forward.getArguments())) {
-    auto name = forward.getArgAttrOfType<StringAttr>(i, kName);
+    auto name = forward.getArgAttrOfType<StringAttr>(i, kNameAttr);
     if (name && holdsIndices(argument) &&
         !llvm::is_contained(kNoTokens, name.getValue()))
       candidates.push_back(i);
@@ -166,7 +163,7 @@ private:
   }
 
   static StringRef resultName(func::FuncOp function, unsigned i) {
-    auto name = function.getResultAttrOfType<StringAttr>(i, kName);
+    auto name = function.getResultAttrOfType<StringAttr>(i, kNameAttr);
     return name ? name.getValue() : StringRef();
   }
 
@@ -335,7 +332,7 @@ private:
     FailureOr<unsigned> index = findTokens(forward);
     if (failed(index))
       return failure();
-    auto name = forward.getArgAttrOfType<StringAttr>(*index, kName);
+    auto name = forward.getArgAttrOfType<StringAttr>(*index, kNameAttr);
     Value tokens = forward.getArgument(*index), logits = chosenResult(forward);
     ArrayRef<int64_t> shape = shapeOf(tokens);
     if (!holdsIndices(tokens) || shape.size() != 2 || shape[1] < 2 ||
@@ -357,7 +354,7 @@ private:
              << "; give the targets as labels with --loss cross_entropy "
                 "--class-axis -1";
     for (unsigned i = 0; !mask && i < forward.getNumArguments(); ++i)
-      if (auto other = forward.getArgAttrOfType<StringAttr>(i, kName);
+      if (auto other = forward.getArgAttrOfType<StringAttr>(i, kNameAttr);
           other && other.getValue().contains_insensitive("mask"))
         emitWarning(forward.getLoc())
             << "causal_lm does not read padding from input '"
@@ -376,12 +373,12 @@ private:
     while (findArgument(function, name))
       name += "_";
     SmallVector<NamedAttribute> attributes = {
-        builder.getNamedAttr(kName, builder.getStringAttr(name)),
-        builder.getNamedAttr(kBatchDim, builder.getI64IntegerAttr(0)),
-        builder.getNamedAttr("nn.label", builder.getUnitAttr())};
+        builder.getNamedAttr(kNameAttr, builder.getStringAttr(name)),
+        builder.getNamedAttr(kBatchDimAttr, builder.getI64IntegerAttr(0)),
+        builder.getNamedAttr(kLabelAttr, builder.getUnitAttr())};
     if (limit > 0)
       attributes.push_back(
-          builder.getNamedAttr("nn.limit", builder.getI64IntegerAttr(limit)));
+          builder.getNamedAttr(kLimitAttr, builder.getI64IntegerAttr(limit)));
     if (hasClassLabels())
       attributes.push_back(builder.getNamedAttr(
           kIgnoreIndexAttr, builder.getI64IntegerAttr(ignoreIndex)));
@@ -397,7 +394,7 @@ private:
     function.front().getTerminator()->insertOperands(index, value);
     function.insertResult(index, value.getType(),
                           builder.getDictionaryAttr(builder.getNamedAttr(
-                              kName, builder.getStringAttr(name))));
+                              kNameAttr, builder.getStringAttr(name))));
   }
 
   /// Replaces what the function returns.

@@ -49,9 +49,8 @@ public:
   /// mask.
   Value unpadded() {
     auto step = layer->getParentOfType<func::FuncOp>();
-    for (auto [i, mask] : llvm::enumerate(step.getArguments()))
-      if (auto name = step.getArgAttrOfType<StringAttr>(i, "nn.name");
-          name && name == "attention_mask" &&
+    for (BlockArgument mask : step.getArguments())
+      if (nameOfInput(mask) == "attention_mask" &&
           tensorType(mask).getNumElements() == tokens)
         return create<CastOp>(RankedTensorType::get({tokens}, getF32Type()),
                               reshaped(mask, {tokens}));

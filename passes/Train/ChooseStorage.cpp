@@ -12,7 +12,6 @@
 
 #include "passes/Train/LinearLayers.h"
 #include "passes/Train/Passes.h"
-#include "passes/Train/Storage.h"
 
 using namespace mlir;
 using namespace partita;

@@ -16,7 +16,6 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Train/Parameters.h"
 #include "passes/Train/Passes.h"
-#include "passes/Train/Storage.h"
 #include <numeric>
 
 using namespace mlir;

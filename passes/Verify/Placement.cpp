@@ -71,7 +71,7 @@ const Placement *PlacementCheck::placementOf(Operation *op, unsigned i) {
 
 bool PlacementCheck::run() {
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
-    auto whole = function.getArgAttrOfType<TypeAttr>(i, "spmd.global");
+    auto whole = function.getArgAttrOfType<TypeAttr>(i, spmd::kGlobalAttr);
     auto layout = function.getArgAttrOfType<LayoutAttr>(i, kLayoutAttr);
     auto type = whole ? dyn_cast<RankedTensorType>(whole.getValue())
                       : RankedTensorType();
@@ -203,7 +203,7 @@ void PlacementCheck::visitUpdate(Operation *op, StringRef name) {
 
 void PlacementCheck::visitReturn(Operation *op) {
   for (unsigned i = 0; i < op->getNumOperands(); ++i) {
-    auto whole = function.getResultAttrOfType<TypeAttr>(i, "spmd.global");
+    auto whole = function.getResultAttrOfType<TypeAttr>(i, spmd::kGlobalAttr);
     auto attr = function.getResultAttrOfType<LayoutAttr>(i, kLayoutAttr);
     const Placement *value = placementOf(op, i);
     auto type = whole ? dyn_cast<RankedTensorType>(whole.getValue())
@@ -226,7 +226,7 @@ void PlacementCheck::visitReturn(Operation *op) {
           << " as " << text(stated);
       refuse(function, message);
     }
-    auto label = function.getResultAttrOfType<StringAttr>(i, "nn.name");
+    auto label = function.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
     if (label && label.getValue() == "loss" && isMeanLossStep())
       checkLoss(op->getOperand(i));
   }

@@ -50,12 +50,12 @@ struct VerifyImportPass : partita::impl::VerifyImportBase<VerifyImportPass> {
       failedAny = true;
     };
     for (unsigned i = 0; i < forward.getNumArguments(); ++i)
-      require(
-          static_cast<bool>(forward.getArgAttrOfType<StringAttr>(i, "nn.name")),
-          forward, "argument " + Twine(i) + " has no nn.name");
+      require(static_cast<bool>(
+                  forward.getArgAttrOfType<StringAttr>(i, nn::kNameAttr)),
+              forward, "argument " + Twine(i) + " has no nn.name");
     for (unsigned i = 0; i < forward.getNumResults(); ++i)
       require(static_cast<bool>(
-                  forward.getResultAttrOfType<StringAttr>(i, "nn.name")),
+                  forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr)),
               forward, "result " + Twine(i) + " has no nn.name");
     for (Operation &op : forward.front().without_terminator()) {
       require(isa_and_nonnull<nn::NNDialect>(op.getDialect()), &op,

@@ -153,12 +153,12 @@ private:
     bool isGood = true;
     for (unsigned i = 0; i < function.getNumArguments(); ++i)
       isGood &= verifyPart(function, ranks, function.getArgumentTypes()[i],
-                           function.getArgAttr(i, "spmd.global"),
+                           function.getArgAttr(i, spmd::kGlobalAttr),
                            function.getArgAttr(i, dist::kLayoutAttr),
                            "argument " + Twine(i));
     for (unsigned i = 0; i < function.getNumResults(); ++i)
       isGood &= verifyPart(function, ranks, function.getResultTypes()[i],
-                           function.getResultAttr(i, "spmd.global"),
+                           function.getResultAttr(i, spmd::kGlobalAttr),
                            function.getResultAttr(i, dist::kLayoutAttr),
                            "result " + Twine(i));
     return isGood ? ranks : ArrayRef<int64_t>();

@@ -304,11 +304,12 @@ static void describeModel(ModuleOp module, const nn::ImportReport &report) {
                    << type << '\n';
     };
     for (unsigned i = 0; i < forward.getNumArguments(); ++i)
-      line("input       ", forward.getArgAttrOfType<StringAttr>(i, "nn.name"),
+      line("input       ",
+           forward.getArgAttrOfType<StringAttr>(i, nn::kNameAttr),
            forward.getArgumentTypes()[i]);
     for (unsigned i = 0; i < forward.getNumResults(); ++i)
       line("output      ",
-           forward.getResultAttrOfType<StringAttr>(i, "nn.name"),
+           forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr),
            forward.getResultTypes()[i]);
   }
   auto [elements, count] = frontend::countParameters(module);

@@ -26,21 +26,32 @@
 
 namespace partita::dist {
 
-/// Names of the discardable attributes the dialect is used through.
-constexpr auto kGridAttr = DistDialect::GridAttrHelper::getNameStr();
+// The names of the discardable attributes, which DistDialect.td describes.
+constexpr auto kLayoutAttr = DistDialect::LayoutAttrHelper::getNameStr();
 constexpr auto kSplitAttr = DistDialect::SplitAttrHelper::getNameStr();
 constexpr auto kSyncAttr = DistDialect::SyncAttrHelper::getNameStr();
-constexpr auto kLayoutAttr = DistDialect::LayoutAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: the number of ranks beside the grid
-/// that own the parameters of SyncMethod::parameter_server (see Servers.h).
-/// Without it the ranks of the grid own them.
+constexpr auto kGridAttr = DistDialect::GridAttrHelper::getNameStr();
+constexpr auto kMachineAttr = DistDialect::MachineAttrHelper::getNameStr();
+constexpr auto kCalibrationsAttr =
+    DistDialect::CalibrationsAttrHelper::getNameStr();
+constexpr auto kDevicesAttr = DistDialect::DevicesAttrHelper::getNameStr();
 constexpr auto kServersAttr = DistDialect::ServersAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: the bytes from which a bucket of
-/// gradients is closed. Without it that is `usualBucketBytes`.
 constexpr auto kBucketBytesAttr =
     DistDialect::BucketBytesAttrHelper::getNameStr();
+constexpr auto kMicroBatchAttr =
+    DistDialect::MicroBatchAttrHelper::getNameStr();
+constexpr auto kZeroGroupAttr = DistDialect::ZeroGroupAttrHelper::getNameStr();
+constexpr auto kStateSharesAttr =
+    DistDialect::StateSharesAttrHelper::getNameStr();
+constexpr auto kRecomputeAttr = DistDialect::RecomputeAttrHelper::getNameStr();
+constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
+constexpr auto kMixPhaseAttr = DistDialect::MixPhaseAttrHelper::getNameStr();
+constexpr auto kHeldByAttr = DistDialect::HeldByAttrHelper::getNameStr();
+constexpr auto kPipeRankAttr = DistDialect::PipeRankAttrHelper::getNameStr();
+constexpr auto kStageAttr = DistDialect::StageAttrHelper::getNameStr();
+constexpr auto kFactorsAttr = DistDialect::FactorsAttrHelper::getNameStr();
+constexpr auto kOnPartialsAttr =
+    DistDialect::OnPartialsAttrHelper::getNameStr();
 
 /// An eighth of all gradients, so that the first leave while the backward pass
 /// runs, within bounds where a call is neither all latency nor blocks the link
@@ -50,54 +61,7 @@ inline int64_t usualBucketBytes(int64_t ofAllGradients) {
   return std::clamp(ofAllGradients / kParts, kLeast, kMost);
 }
 
-/// Discardable attribute of the module: the MachineAttr of the cluster. Without
-/// it the phases that ask for speeds take their own defaults.
-constexpr auto kMachineAttr = DistDialect::MachineAttrHelper::getNameStr();
-/// Discardable attribute of the module: a dictionary from the names that the
-/// machine uses to the texts of calibrations, as resources.
-constexpr auto kCalibrationsAttr =
-    DistDialect::CalibrationsAttrHelper::getNameStr();
-
-/// Discardable attribute of a gradient's product whose operands are gathered
-/// over the samples (SyncMethod::factor_broadcast), and of what follows it: the
-/// operands travel as soon as they are ready, and the product is made last.
-constexpr auto kFactorsAttr = DistDialect::FactorsAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: the samples of a micro-batch, an array
-/// of positive i64 with one size, or one for each shard of the batch.
-constexpr auto kMicroBatchAttr =
-    DistDialect::MicroBatchAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: how many consecutive ranks shard
-/// parameters among themselves, an i64; these groups are replicas of each
-/// other. Without it all ranks that sync a parameter shard it. See Shards.h.
-constexpr auto kZeroGroupAttr = DistDialect::ZeroGroupAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: an i64 for each rank of the grid, to
-/// which its shards of parameters, gradients and optimizer state are
-/// proportional. Without it they are equal.
-constexpr auto kStateSharesAttr =
-    DistDialect::StateSharesAttrHelper::getNameStr();
 constexpr int64_t kMostStateShare = 4096;
-
-/// Discardable attribute of the module: the patterns of --recompute, strings.
-constexpr auto kRecomputeAttr = DistDialect::RecomputeAttrHelper::getNameStr();
-
-/// Discardable attribute of the module: for each rank its device, as an i64
-/// that counts the devices of the machine file. Without it rank i has device i.
-constexpr auto kDevicesAttr = DistDialect::DevicesAttrHelper::getNameStr();
-
-/// Discardable attribute of an operation in a module with `dist.pipeline`: its
-/// stage, an i64. What has none is computed by every stage that uses it.
-constexpr auto kStageAttr = DistDialect::StageAttrHelper::getNameStr();
-
-/// Discardable attribute of a function that has the stages of one pipeline
-/// rank: that rank, an i64.
-constexpr auto kPipeRankAttr = DistDialect::PipeRankAttrHelper::getNameStr();
-
-/// Discardable attribute of a variable: the pipeline ranks that hold it, an
-/// increasing array of i64. Without it all do.
-constexpr auto kHeldByAttr = DistDialect::HeldByAttrHelper::getNameStr();
 
 /// The grid of the module that is or contains `op`; null if it has none.
 GridAttr gridOf(mlir::Operation *op);

@@ -11,12 +11,64 @@
 #ifndef PARTITA_DIALECTS_DIST_IR_DISTDIALECT_TD
 #define PARTITA_DIALECTS_DIST_IR_DISTDIALECT_TD
 
+include "dialects/NN/IR/Discardables.td"
 include "mlir/IR/AttrTypeBase.td"
 include "mlir/IR/EnumAttr.td"
 include "mlir/IR/OpBase.td"
 
-def Dist_Dialect : Dialect {
-  let name = "dist";
+class Dist_Kind<string cpp, string mnemonic>
+    : AttrKind<"::partita::dist::" # cpp # "Attr", "a #dist." # mnemonic>;
+
+def Dist_Dialect : DialectWith<"dist", [
+  Discardable<"layout", Dist_Kind<"Layout", "layout">, "argument, result, variable",
+      "Where its elements are.">,
+  Discardable<"split", Dist_Kind<"Split", "split">, "operation",
+      "How its iteration space is sharded.">,
+  Discardable<"sync", Dist_Kind<"Sync", "sync">, "parameter",
+      "How its gradient is reduced.">,
+  Discardable<"grid", Dist_Kind<"Grid", "grid">, "module",
+      "The ranks that train.">,
+  Discardable<"machine", Dist_Kind<"Machine", "machine">, "module",
+      "The cluster. Without it, passes that need speeds take their own "
+      "defaults.">,
+  Discardable<"calibrations", DictionaryKind, "module",
+      "The texts of the calibrations that the machine names, as resources.">,
+  Discardable<"devices", IntegersKind, "module",
+      "The device of the machine that each rank has; by default rank i has "
+      "device i.">,
+  Discardable<"servers", IntegerKind, "module",
+      "The number of ranks beside the grid that own the parameters of "
+      "`parameter_server`.">,
+  Discardable<"bucket_bytes", IntegerKind, "module",
+      "The size from which a bucket of gradients is closed.">,
+  Discardable<"micro_batch", IntegersKind, "module",
+      "The samples of a micro-batch: one size, or one for each batch shard.">,
+  Discardable<"zero_group", IntegerKind, "module",
+      "The number of consecutive ranks that shard state among themselves; by "
+      "default all that sync a parameter do.">,
+  Discardable<"state_shares", IntegersKind, "module",
+      "For each rank, a number to which its shards of the state are "
+      "proportional.">,
+  Discardable<"recompute", ListKind, "module", "The patterns of `--recompute`.">,
+  Discardable<"downcast", UnitKind, "module, collective",
+      "Gradients and activations are sent in bf16.">,
+  Discardable<"mix_phase", IntegerKind, "parameter",
+      "The step of a gossip period in which it is mixed; by default the "
+      "first.">,
+  Discardable<"held_by", IntegersKind, "variable",
+      "The pipeline ranks that hold it, in increasing order; by default all "
+      "do.">,
+  Discardable<"pipe_rank", IntegerKind, "function",
+      "The pipeline rank whose stages it has.">,
+  Discardable<"stage", IntegerKind, "operation",
+      "Its stage. Without one, each stage that uses it computes it.">,
+  Discardable<"factors", UnitKind, "operation",
+      "It is or follows a gradient's matmul under `factor_broadcast`. The "
+      "operands are gathered as soon as they are ready, and the matmul runs "
+      "last.">,
+  Discardable<"on_partials", UnitKind, "operation",
+      "It works on the partial sums of its operand.">
+]> {
   let cppNamespace = "::partita::dist";
   let summary = "process grids, splits of layers, layouts of tensors";
   let description = [{
@@ -27,37 +79,11 @@ def Dist_Dialect : Dialect {
     to every operation and `dist.sync` to every parameter; `partition` turns
     them into local shapes and collectives, and keeps `#dist.layout` on what
     the program exchanges with its surroundings (inputs, outputs, variables).
-    `dist.servers` on the module counts ranks beside the grid that own the
-    parameters of `parameter_server` (Servers.h). `dist.machine` on the module
-    is the cluster, from whichever phase on the compiler was told.
 
         data = 4, rows of a [64, 10] tensor:     rank 0  rows  0..15
           #dist.layout<[[data], []]>             rank 1  rows 16..31  ...
-  }];
+  }] # attributeTable;
   let useDefaultAttributePrinterParser = 1;
-  let hasOperationAttrVerify = 1;
-  // DistDialect.h says what each of these means.
-  let discardableAttrs = (ins
-    "::partita::dist::GridAttr":$grid,
-    "::partita::dist::SplitAttr":$split,
-    "::partita::dist::SyncAttr":$sync,
-    "::partita::dist::LayoutAttr":$layout,
-    "::partita::dist::MachineAttr":$machine,
-    "::mlir::DictionaryAttr":$calibrations,
-    "::mlir::IntegerAttr":$servers,
-    "::mlir::IntegerAttr":$bucket_bytes,
-    "::mlir::DenseI64ArrayAttr":$micro_batch,
-    "::mlir::IntegerAttr":$zero_group,
-    "::mlir::DenseI64ArrayAttr":$state_shares,
-    "::mlir::ArrayAttr":$recompute,
-    "::mlir::DenseI64ArrayAttr":$devices,
-    "::mlir::IntegerAttr":$mix_phase,
-    "::mlir::IntegerAttr":$stage,
-    "::mlir::IntegerAttr":$pipe_rank,
-    "::mlir::DenseI64ArrayAttr":$held_by,
-    "::mlir::UnitAttr":$factors,
-    "::mlir::UnitAttr":$on_partials,
-    "::mlir::UnitAttr":$downcast);
 }
 
 class Dist_Attr<string name, string attrMnemonic>

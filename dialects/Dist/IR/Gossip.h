@@ -21,10 +21,6 @@
 
 namespace partita::dist {
 
-/// Discardable attribute of a parameter: in which of GossipAttr's `every` steps
-/// it mixes, an i64. Without it that is the first.
-constexpr auto kMixPhaseAttr = DistDialect::MixPhaseAttrHelper::getNameStr();
-
 /// The constant variable that holds the number of replicas, by which updates
 /// multiply a replica's part of the global gradient.
 constexpr llvm::StringLiteral kReplicasVariable = "gossip.replicas";

@@ -526,7 +526,7 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
   }
   bool isMachine = attribute.getName() == kMachineAttr;
   if (!isMachine && attribute.getName() != kCalibrationsAttr)
-    return success();
+    return verifyKind(op, attribute);
   if (!isa<ModuleOp>(op))
     return op->emitError() << "'" << attribute.getName().getValue()
                            << "' stands on " << op->getName()

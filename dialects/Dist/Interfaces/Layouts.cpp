@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "mlir/IR/Operation.h"
 #include "llvm/ADT/STLExtras.h"
 
@@ -201,6 +202,14 @@ std::optional<int64_t> partita::dist::findOtherPart(GridAttr gridAttr,
     return !isAlike;
   });
   return other == ranks.end() ? std::nullopt : std::optional(*other);
+}
+
+ArrayRef<Attribute> partita::dist::batchAxesOf(BlockArgument input) {
+  std::optional<int> dim = nn::batchDimOf(input);
+  auto layout = nn::attrOf<LayoutAttr>(input, kLayoutAttr);
+  if (!dim || !layout || size_t(*dim) >= layout.getDims().size())
+    return {};
+  return layout.getAxesOf(*dim);
 }
 
 LayoutAttr partita::dist::withoutPartial(LayoutAttr layout) {

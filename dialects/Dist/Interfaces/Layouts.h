@@ -80,6 +80,9 @@ std::optional<int64_t> findOtherPart(GridAttr grid, LayoutAttr layout,
                                      llvm::ArrayRef<int64_t> ranks,
                                      mlir::Type local);
 
+/// Returns the axes that shard the samples of a planned function's argument.
+llvm::ArrayRef<mlir::Attribute> batchAxesOf(mlir::BlockArgument input);
+
 /// The layout without partial axes: what it is once values are combined.
 LayoutAttr withoutPartial(LayoutAttr layout);
 

@@ -18,10 +18,6 @@
 
 namespace partita::dist {
 
-/// Marks an operation that works on the partial sums of its operand.
-constexpr auto kOnPartialsAttr =
-    DistDialect::OnPartialsAttrHelper::getNameStr();
-
 inline bool canWorkOnPartials(mlir::Operation *op) {
   if (auto reduce = llvm::dyn_cast<nn::ReduceOp>(op))
     return reduce.getKind() == nn::ReduceKind::sum && !reduce.getLocal();

@@ -20,11 +20,8 @@ using namespace mlir;
 namespace partita::dist {
 
 static bool shardsBatch(func::FuncOp step, StringAttr axis) {
-  return llvm::any_of(llvm::seq(step.getNumArguments()), [&](unsigned i) {
-    auto dim = step.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto layout = step.getArgAttrOfType<LayoutAttr>(i, kLayoutAttr);
-    return dim && layout &&
-           llvm::is_contained(layout.getAxesOf(dim.getInt()), axis);
+  return llvm::any_of(step.getArguments(), [&](BlockArgument input) {
+    return llvm::is_contained(batchAxesOf(input), axis);
   });
 }
 

@@ -78,10 +78,6 @@ struct SyncSizes {
   bool hasCopy = false;
 };
 
-/// Marks a module whose gradients and activations are sent in bf16, and then
-/// those collectives.
-constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
-
 inline double wireShareOf(mlir::Operation *moduleOrCollective) {
   return moduleOrCollective->hasAttr(kDowncastAttr) ? 0.5 : 1;
 }

@@ -7,7 +7,6 @@
 
 #include "dialects/NN/IR/AttentionSizes.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/NN/IR/OneSample.h"
 
 using namespace mlir;
 using namespace partita::nn;

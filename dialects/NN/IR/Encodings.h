@@ -20,12 +20,6 @@ namespace partita::nn {
 /// The number of elements that share a scale.
 inline constexpr int64_t kNf4Block = 64;
 
-/// Attributes of an encoded variable: the state dict name of its weight, what
-/// it holds of that weight, and whether its blocks run through the transpose.
-inline constexpr llvm::StringLiteral kSourceAttr = "nn.source";
-inline constexpr llvm::StringLiteral kEncodingAttr = "nn.encoding";
-inline constexpr llvm::StringLiteral kEncodesTransposeAttr =
-    "nn.encodes_transpose";
 /// The values of `nn.encoding`. The variables are called WEIGHT.ENCODING.
 inline constexpr llvm::StringLiteral kNf4Codes = "nf4_codes";
 inline constexpr llvm::StringLiteral kNf4Scales = "nf4_scales";

@@ -20,11 +20,6 @@ namespace partita::nn {
 /// The name of the iteration dimension that runs over the experts.
 inline constexpr llvm::StringLiteral kExpertDim = "expert";
 
-/// Marks a sum over the samples that is taken per micro-batch, as the
-/// statistics of batch norm are.
-inline constexpr llvm::StringLiteral kStatisticAttr =
-    NNDialect::StatisticAttrHelper::getNameStr();
-
 inline bool isRouted(mlir::Operation *op) {
   return llvm::isa<RoutedMatmulOp, RoutedMatmulGradOp>(op);
 }

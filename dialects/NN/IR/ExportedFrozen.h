@@ -12,9 +12,6 @@
 
 namespace partita::nn {
 
-/// Marks a parameter that had requires_grad=False in PyTorch.
-inline constexpr llvm::StringLiteral kExportedFrozenAttr = "nn.exported_frozen";
-
 /// Returns the role that a program's tables give a variable. A weight that was
 /// exported frozen is a buffer there, since the files that earlier programs
 /// have saved lack it.

@@ -54,14 +54,9 @@ std::optional<Factor> followFactor(OpOperand &operand, Factor factor) {
 }
 
 BatchFactors::BatchFactors(FunctionOpInterface function) {
-  for (BlockArgument argument : function.getArguments()) {
-    auto dim = function.getArgAttrOfType<IntegerAttr>(argument.getArgNumber(),
-                                                      "nn.batch_dim");
-    if (dim && dim.getInt() >= 0 &&
-        dim.getInt() < tensorType(argument).getRank())
-      factors[argument] = {static_cast<int>(dim.getInt()), 1,
-                           shapeOf(argument)[dim.getInt()], 1};
-  }
+  for (BlockArgument input : function.getArguments())
+    if (std::optional<int> dim = batchDimOf(input))
+      factors[input] = {*dim, 1, shapeOf(input)[*dim], 1};
   for (Operation &op : function.front())
     for (OpOperand &operand : op.getOpOperands()) {
       std::optional<Factor> factor = of(operand.get());

@@ -11,7 +11,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/NN/IR/OneSample.h"
 #include "llvm/Support/MathExtras.h"
 #include <algorithm>
 

@@ -14,6 +14,7 @@
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
 #include "mlir/IR/DialectImplementation.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/TypeSwitch.h"
 #include <cmath>
 
@@ -38,32 +39,26 @@ void NNDialect::initialize() {
       >();
 }
 
-/// Checks that `attribute` is an `AttrT` if it has the name that `HelperT`
-/// declares.
-template <typename HelperT, typename AttrT>
-static LogicalResult verifyKind(Operation *op, NamedAttribute attribute,
-                                StringRef expected) {
-  if (attribute.getName() != HelperT::getNameStr() ||
-      isa<AttrT>(attribute.getValue()))
-    return success();
-  return op->emitOpError() << "attribute " << attribute.getName() << " must be "
-                           << expected << ", found " << attribute.getValue();
-}
-
 LogicalResult NNDialect::verifyOperationAttribute(Operation *op,
                                                   NamedAttribute attribute) {
-  return failure(failed(verifyKind<PassAttrHelper, PassAttr>(op, attribute,
-                                                             "an #nn.pass")) ||
-                 failed(verifyKind<RecomputedAttrHelper, UnitAttr>(
-                     op, attribute, "a unit")) ||
-                 failed(verifyKind<StatisticAttrHelper, UnitAttr>(op, attribute,
-                                                                  "a unit")) ||
-                 failed(verifyKind<RematerializedAttrHelper, IntegerAttr>(
-                     op, attribute, "an integer")) ||
-                 failed(verifyKind<DecodedAttrHelper, IntegerAttr>(
-                     op, attribute, "an integer")) ||
-                 failed(verifyKind<UnbiasedAttrHelper, FloatAttr>(op, attribute,
-                                                                  "a float")));
+  return verifyKind(op, attribute);
+}
+
+LogicalResult NNDialect::verifyRegionArgAttribute(Operation *op, unsigned,
+                                                  unsigned index,
+                                                  NamedAttribute attribute) {
+  if (failed(verifyKind(op, attribute)))
+    return failure();
+  auto function = dyn_cast<FunctionOpInterface>(op);
+  if (!function || attribute.getName() != kBatchDimAttr)
+    return success();
+  APInt dim = cast<IntegerAttr>(attribute.getValue()).getValue();
+  auto type = dyn_cast<RankedTensorType>(function.getArgumentTypes()[index]);
+  if (!type || dim.ult(type.getRank()))
+    return success();
+  return op->emitError() << "argument " << index << " has nn.batch_dim "
+                         << llvm::toString(dim, 10, /*Signed=*/true)
+                         << ", which is no dimension of " << type;
 }
 
 LogicalResult FileAttr::verify(function_ref<InFlightDiagnostic()> emitError,

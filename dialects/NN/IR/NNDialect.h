@@ -27,4 +27,48 @@
 #include "dialects/NN/IR/NNDialect.h.inc"
 #include "dialects/NN/IR/NNInterfaces.h.inc"
 
+namespace partita::nn {
+
+// The names of the discardable attributes, which NNDialect.td describes.
+constexpr auto kPassAttr = NNDialect::PassAttrHelper::getNameStr();
+constexpr auto kRecomputedAttr = NNDialect::RecomputedAttrHelper::getNameStr();
+constexpr auto kRematerializedAttr =
+    NNDialect::RematerializedAttrHelper::getNameStr();
+constexpr auto kDecodedAttr = NNDialect::DecodedAttrHelper::getNameStr();
+constexpr auto kUnbiasedAttr = NNDialect::UnbiasedAttrHelper::getNameStr();
+constexpr auto kStatisticAttr = NNDialect::StatisticAttrHelper::getNameStr();
+constexpr auto kOneSampleAttr = NNDialect::OneSampleAttrHelper::getNameStr();
+constexpr auto kSharedBiasAttr = NNDialect::SharedBiasAttrHelper::getNameStr();
+constexpr auto kNameAttr = NNDialect::NameAttrHelper::getNameStr();
+constexpr auto kBatchDimAttr = NNDialect::BatchDimAttrHelper::getNameStr();
+constexpr auto kLabelAttr = NNDialect::LabelAttrHelper::getNameStr();
+constexpr auto kLimitAttr = NNDialect::LimitAttrHelper::getNameStr();
+constexpr auto kIgnoreIndexAttr =
+    NNDialect::IgnoreIndexAttrHelper::getNameStr();
+constexpr auto kOnnxNamesAttr = NNDialect::OnnxNamesAttrHelper::getNameStr();
+constexpr auto kOnnxTransposedAttr =
+    NNDialect::OnnxTransposedAttrHelper::getNameStr();
+constexpr auto kSavedShapeAttr = NNDialect::SavedShapeAttrHelper::getNameStr();
+constexpr auto kTiedNamesAttr = NNDialect::TiedNamesAttrHelper::getNameStr();
+constexpr auto kFoldedAttr = NNDialect::FoldedAttrHelper::getNameStr();
+constexpr auto kUnreadAttr = NNDialect::UnreadAttrHelper::getNameStr();
+constexpr auto kPerStepAttr = NNDialect::PerStepAttrHelper::getNameStr();
+constexpr auto kExportedFrozenAttr =
+    NNDialect::ExportedFrozenAttrHelper::getNameStr();
+constexpr auto kStorageAttr = NNDialect::StorageAttrHelper::getNameStr();
+constexpr auto kNf4AxisAttr = NNDialect::Nf4AxisAttrHelper::getNameStr();
+constexpr auto kEncodingAttr = NNDialect::EncodingAttrHelper::getNameStr();
+constexpr auto kSourceAttr = NNDialect::SourceAttrHelper::getNameStr();
+constexpr auto kEncodesTransposeAttr =
+    NNDialect::EncodesTransposeAttrHelper::getNameStr();
+constexpr auto kModelAttr = NNDialect::ModelAttrHelper::getNameStr();
+constexpr auto kOpsetAttr = NNDialect::OpsetAttrHelper::getNameStr();
+constexpr auto kProducerAttr = NNDialect::ProducerAttrHelper::getNameStr();
+constexpr auto kLostBuffersAttr =
+    NNDialect::LostBuffersAttrHelper::getNameStr();
+constexpr auto kFloat32NodesAttr =
+    NNDialect::Float32NodesAttrHelper::getNameStr();
+
+} // namespace partita::nn
+
 #endif // PARTITA_DIALECTS_NN_IR_NNDIALECT_H

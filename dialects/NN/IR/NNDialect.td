@@ -11,12 +11,84 @@
 #ifndef PARTITA_DIALECTS_NN_IR_NNDIALECT_TD
 #define PARTITA_DIALECTS_NN_IR_NNDIALECT_TD
 
+include "dialects/NN/IR/Discardables.td"
 include "mlir/IR/AttrTypeBase.td"
 include "mlir/IR/EnumAttr.td"
 include "mlir/IR/OpBase.td"
 
-def NN_Dialect : Dialect {
-  let name = "nn";
+def NN_PassKind : AttrKind<"::partita::nn::PassAttr", "an #nn.pass">;
+
+def NN_Dialect : DialectWith<"nn", [
+  Discardable<"pass", NN_PassKind, "operation",
+      "The pass that runs it; forward where it is absent.">,
+  Discardable<"recomputed", UnitKind, "operation",
+      "It copies a forward operation in the backward pass. Passes neither "
+      "hoist it nor fuse it with gradients.">,
+  Discardable<"rematerialized", IntegerKind, "operation",
+      "It copies a cheap operation, to be fused with its users. The number "
+      "keeps CSE from merging copies.">,
+  Discardable<"decoded", IntegerKind, "operation",
+      "It turns a stored weight into what one user reads, and stays right "
+      "before that user. The number keeps CSE from merging copies.">,
+  Discardable<"unbiased", FloatKind, "`nn.mul`",
+      "The count in Bessel's correction of a running variance, which is "
+      "smaller in a micro-batch.">,
+  Discardable<"statistic", UnitKind, "operation",
+      "It is a sum over the samples that each micro-batch takes for itself, "
+      "as in batch norm.">,
+  Discardable<"one_sample", UnitKind, "`nn.reshape`",
+      "Its first dimension is the one sample of a micro-batch, which stays on "
+      "its rank although the size is 1.">,
+  Discardable<"shared_bias", IntegersKind, "`nn.attention_grad`",
+      "The dimensions along which samples or heads share the bias, which a "
+      "shard of size 1 cannot tell by its shapes.">,
+  Discardable<"name", StringKind, "argument, result",
+      "Its name in the model and in data files.">,
+  Discardable<"batch_dim", IntegerKind, "argument",
+      "The dimension that has the samples.">,
+  Discardable<"label", UnitKind, "argument", "It holds labels.">,
+  Discardable<"limit", IntegerKind, "argument",
+      "Its values are indices below this number.">,
+  Discardable<"ignore_index", IntegerKind, "argument",
+      "The label that the loss ignores.">,
+  Discardable<"onnx_names", ListKind, "variable",
+      "The initializers that it stands for, if the file holds it in another "
+      "form. Plans, patterns and weights may use these names.">,
+  Discardable<"onnx_transposed", UnitKind, "variable",
+      "The first of these initializers is its transpose.">,
+  Discardable<"saved_shape", IntegersKind, "variable",
+      "Its shape in weights files, if a pass has reshaped it.">,
+  Discardable<"tied_names", ListKind, "variable",
+      "Its further names in the state dict.">,
+  Discardable<"folded", UnitKind, "variable",
+      "Its values are folded into the program, so no others can be loaded.">,
+  Discardable<"unread", StringKind, "variable",
+      "No function reads it, so it is not in the arena. The value is its name "
+      "in the state dict.">,
+  Discardable<"per_step", IntegerKind, "variable",
+      "What each step adds to this counter of the calls of a batch norm.">,
+  Discardable<"exported_frozen", UnitKind, "variable",
+      "It had `requires_grad=False` in PyTorch.">,
+  Discardable<"storage", TypeKind, "variable",
+      "The element type in which `partita-compress-weights` will store it, or "
+      "its scales.">,
+  Discardable<"nf4_axis", IntegerKind, "variable",
+      "The dimension along which its NF4 blocks will run.">,
+  Discardable<"encoding", StringKind, "variable",
+      "What it holds of a quantized weight: `nf4_codes` or `nf4_scales`.">,
+  Discardable<"source", StringKind, "variable",
+      "The name of that weight in the state dict.">,
+  Discardable<"encodes_transpose", UnitKind, "variable",
+      "Its blocks run through the transpose of that weight.">,
+  Discardable<"model", StringKind, "module", "The name of the model.">,
+  Discardable<"opset", IntegerKind, "module", "The ONNX opset of its file.">,
+  Discardable<"producer", StringKind, "module", "The exporter of its file.">,
+  Discardable<"lost_buffers", ListKind, "module",
+      "The buffers that the exporter has folded away.">,
+  Discardable<"float32_nodes", ListKind, "module",
+      "The nodes that PyTorch runs with autocast off. Rewrites keep locations "
+      "but not attributes, so operations are found by location.">
+]> {
   let cppNamespace = "::partita::nn";
   let summary = "layers, their gradients, losses and optimizer updates";
   let description = [{
@@ -37,28 +109,8 @@ def NN_Dialect : Dialect {
     Weights never appear in the text: a variable's initial value is a
     reference into the file it came from (`#nn.file`), a splat, or a random
     rule. Gradients are ordinary `nn` operations.
-
-    Operations of a training function may carry these attributes:
-
-    | attribute | meaning |
-    |---|---|
-    | `nn.pass` | the pass that runs the operation; forward where it is absent |
-    | `nn.recomputed` | a copy of a forward operation, for activation checkpointing |
-    | `nn.rematerialized` | a copy of a cheap operation, to be fused with its users |
-    | `nn.decoded` | turns a stored weight into what one user reads |
-    | `nn.unbiased` | the count in the Bessel correction of a running variance |
-    | `nn.statistic` | a sum over the samples that each micro-batch takes for itself |
-
-    The numbers of `nn.rematerialized` and `nn.decoded` keep CSE from merging
-    the copies.
-  }];
-  let discardableAttrs = (ins "::partita::nn::PassAttr":$pass,
-                              "::mlir::UnitAttr":$recomputed,
-                              "::mlir::IntegerAttr":$rematerialized,
-                              "::mlir::IntegerAttr":$decoded,
-                              "::mlir::FloatAttr":$unbiased,
-                              "::mlir::UnitAttr":$statistic);
-  let hasOperationAttrVerify = 1;
+  }] # attributeTable;
+  let hasRegionArgAttrVerify = 1;
   let useDefaultAttributePrinterParser = 1;
   let dependentDialects = [
     "::mlir::arith::ArithDialect", "::mlir::math::MathDialect"

@@ -129,13 +129,22 @@ LogicalResult partita::nn::verifyFunctions(ModuleOp module) {
   return success();
 }
 
+std::string partita::nn::nameOfInput(BlockArgument input) {
+  auto name = attrOf<StringAttr>(input, kNameAttr);
+  return name ? name.str() : "arg" + std::to_string(input.getArgNumber());
+}
+
+std::optional<int> partita::nn::batchDimOf(BlockArgument input) {
+  auto dim = attrOf<IntegerAttr>(input, kBatchDimAttr);
+  if (!dim || !isa<RankedTensorType>(input.getType()))
+    return std::nullopt;
+  return int(dim.getValue().getZExtValue());
+}
+
 std::optional<int64_t> partita::nn::batchOf(FunctionOpInterface function) {
-  for (auto [i, type] : llvm::enumerate(function.getArgumentTypes())) {
-    auto dim = function.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto tensor = dyn_cast<RankedTensorType>(type);
-    if (dim && tensor && dim.getValue().ult(tensor.getRank()))
-      return tensor.getDimSize(dim.getInt());
-  }
+  for (BlockArgument input : function.getArguments())
+    if (std::optional<int> dim = batchDimOf(input))
+      return shapeOf(input)[*dim];
   return std::nullopt;
 }
 

@@ -136,6 +136,20 @@ mlir::Value sumToShape(mlir::OpBuilder &builder, mlir::Location loc,
 /// function or operation that is not.
 llvm::LogicalResult verifyFunctions(mlir::ModuleOp module);
 
+/// Returns an attribute of a function's argument, or null.
+template <typename AttrT>
+AttrT attrOf(mlir::BlockArgument argument, llvm::StringRef name) {
+  return llvm::cast<mlir::FunctionOpInterface>(
+             argument.getOwner()->getParentOp())
+      .getArgAttrOfType<AttrT>(argument.getArgNumber(), name);
+}
+
+/// Returns the name of a function's argument, by default one with its number.
+std::string nameOfInput(mlir::BlockArgument input);
+
+/// Returns the dimension of a function's argument that has the samples.
+std::optional<int> batchDimOf(mlir::BlockArgument input);
+
 /// The size of the arguments' batch dimension, if one of them has it.
 std::optional<int64_t> batchOf(mlir::FunctionOpInterface function);
 
@@ -170,34 +184,16 @@ llvm::StringRef updatedVariable(mlir::Operation *update);
 /// The state variables of an update, in the order of its attributes.
 llvm::SmallVector<llvm::StringRef> updatedStates(mlir::Operation *update);
 
-/// Attributes of a variable that the ONNX file holds in another form: the names
-/// of the initializers it stands for (none for a bias that the exporter
-/// dropped), and whether the first of them is its transpose. Plans, patterns
-/// and weights may use those names.
-inline constexpr llvm::StringLiteral kOnnxNamesAttr = "nn.onnx_names";
-inline constexpr llvm::StringLiteral kOnnxTransposedAttr = "nn.onnx_transposed";
-/// The shape of a variable in weights files, where a pass has reshaped it.
-inline constexpr llvm::StringLiteral kSavedShapeAttr = "nn.saved_shape";
-/// The further names that a tied tensor has in the state dict.
-inline constexpr llvm::StringLiteral kTiedNamesAttr = "nn.tied_names";
-/// Marks a buffer whose values were folded into the program, so that no others
-/// can be loaded.
-inline constexpr llvm::StringLiteral kFoldedAttr = "nn.folded";
-/// Marks a buffer that no function reads, and that gets no place in the arena.
-inline constexpr llvm::StringLiteral kUnreadAttr = "nn.unread";
-/// What each step adds to a buffer that counts the calls of a batch norm.
-inline constexpr llvm::StringLiteral kPerStepAttr = "nn.per_step";
-/// Attribute of a module: the buffers that the exporter has folded away.
-inline constexpr llvm::StringLiteral kLostBuffersAttr = "nn.lost_buffers";
-
-/// Attribute of a module: the names of the nodes that PyTorch runs with
-/// autocast switched off. Operations are found by their locations, because
-/// rewrites and gradient rules keep those, unlike attributes.
-inline constexpr llvm::StringLiteral kFloat32NodesAttr = "nn.float32_nodes";
-
 /// True if a variable of this role is neither trained nor ever written.
 inline bool isConstant(Role role) {
   return role == Role::constant || role == Role::buffer;
+}
+
+/// Attribute of a module: the samples of a step, on all ranks together.
+inline constexpr llvm::StringLiteral kBatchAttr = "partita.batch";
+inline std::optional<int64_t> globalBatchOf(mlir::Operation *module) {
+  auto batch = module->getAttrOfType<mlir::IntegerAttr>(kBatchAttr);
+  return batch ? std::optional(batch.getInt()) : std::nullopt;
 }
 
 /// Attribute of a module: the choices that change what is trained, as strings
@@ -231,15 +227,8 @@ inline constexpr llvm::StringLiteral kClipNormAttr = "partita.clip_norm";
 inline constexpr llvm::StringLiteral kClassWeightsAttr =
     "partita.class_weights";
 
-/// Attribute of an argument that holds class labels: the value to ignore.
-inline constexpr llvm::StringLiteral kIgnoreIndexAttr = "nn.ignore_index";
-
 /// Attribute of a module whose labels are the next tokens of the named input.
 inline constexpr llvm::StringLiteral kTokenInputAttr = "partita.token_input";
-/// Marks the nn.mul of a batch variance and a constant that contains Bessel's
-/// correction, which is another one for a micro-batch.
-inline constexpr llvm::StringLiteral kUnbiasedAttr =
-    NNDialect::UnbiasedAttrHelper::getNameStr();
 
 /// The number that all elements of a floating-point nn.constant are, if
 /// `value` is one.

@@ -18,9 +18,6 @@
 
 namespace partita::nn {
 
-inline constexpr llvm::StringLiteral kPassAttr =
-    NNDialect::PassAttrHelper::getNameStr();
-
 /// Returns the pass that runs `op`. An operation without a mark is forward, and
 /// so is the terminator, which returns the loss.
 Pass passOf(mlir::Operation *op);

@@ -12,26 +12,9 @@
 
 namespace partita::nn {
 
-/// Marks the copy of a forward operation in the backward pass. CSE cannot merge
-/// it with the original, and passes neither hoist it nor fuse it with
-/// gradients.
-inline constexpr llvm::StringLiteral kRecomputedAttr =
-    NNDialect::RecomputedAttrHelper::getNameStr();
-
 inline bool isRecomputed(mlir::Operation *op) {
   return op->hasAttr(kRecomputedAttr);
 }
-
-/// Marks a copy of a cheap operation that is to be fused with its users. Its
-/// value, a number, keeps CSE from merging it with other copies.
-inline constexpr llvm::StringLiteral kRematerializedAttr =
-    NNDialect::RematerializedAttrHelper::getNameStr();
-
-/// Marks the operations that turn a stored weight into what one user reads.
-/// They stay right before that user. The value numbers the users of the weight,
-/// which keeps CSE from merging their copies.
-inline constexpr llvm::StringLiteral kDecodedAttr =
-    NNDialect::DecodedAttrHelper::getNameStr();
 
 inline bool isDecoded(mlir::Operation *op) {
   return op && op->hasAttr(kDecodedAttr);

@@ -240,9 +240,9 @@ void Importer::createFunction() {
   Block *body = function.addEntryBlock();
   for (auto [index, input] : llvm::enumerate(data.inputs)) {
     const std::string &name = input.proto->name();
-    function.setArgAttr(index, "nn.name", builder.getStringAttr(name));
+    function.setArgAttr(index, kNameAttr, builder.getStringAttr(name));
     if (input.hasBatch)
-      function.setArgAttr(index, "nn.batch_dim", builder.getI64IntegerAttr(0));
+      function.setArgAttr(index, kBatchDimAttr, builder.getI64IntegerAttr(0));
     auto value = std::make_shared<OnnxValue>();
     value->name = name;
     value->type = input.type;
@@ -309,7 +309,7 @@ void Importer::finishFunction() {
   function.setType(builder.getFunctionType(function.getArgumentTypes(),
                                            ValueRange(results).getTypes()));
   for (auto [index, name] : llvm::enumerate(names))
-    function.setResultAttr(index, "nn.name", builder.getStringAttr(name));
+    function.setResultAttr(index, kNameAttr, builder.getStringAttr(name));
   // Folding and decompositions leave operations behind that nothing reads.
   for (Operation &op :
        llvm::make_early_inc_range(llvm::reverse(function.front())))
@@ -420,16 +420,16 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
 
   module = ModuleOp::create(NameLoc::get(builder.getStringAttr(name)), name);
   const onnx::ModelProto &model = file.getModel();
-  (*module)->setAttr("nn.model", builder.getStringAttr(name));
+  (*module)->setAttr(kModelAttr, builder.getStringAttr(name));
   for (const onnx::OperatorSetIdProto &import : model.opset_import())
     if (canonicalDomain(import.domain()).empty())
-      (*module)->setAttr("nn.opset",
+      (*module)->setAttr(kOpsetAttr,
                          builder.getI64IntegerAttr(import.version()));
   if (!model.producer_name().empty()) {
     std::string producer = model.producer_name();
     if (!model.producer_version().empty())
       producer += " " + model.producer_version();
-    (*module)->setAttr("nn.producer", builder.getStringAttr(producer));
+    (*module)->setAttr(kProducerAttr, builder.getStringAttr(producer));
   }
   if (StringRef images = metadataOf(model, "partita.image_options");
       !images.empty())

@@ -58,10 +58,10 @@ void limitInputs(func::FuncOp function) {
     if (!isa<IntegerType>(tensorType(argument).getElementType()))
       continue;
     // A loss may have limited the same input as its labels.
-    auto classes = function.getArgAttrOfType<IntegerAttr>(i, "nn.limit");
+    auto classes = function.getArgAttrOfType<IntegerAttr>(i, nn::kLimitAttr);
     int64_t limit = smallestTable(argument);
     if (limit > 0 && (!classes || limit < classes.getInt()))
-      function.setArgAttr(i, "nn.limit", builder.getI64IntegerAttr(limit));
+      function.setArgAttr(i, nn::kLimitAttr, builder.getI64IntegerAttr(limit));
   }
 }
 

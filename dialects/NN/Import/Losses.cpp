@@ -37,7 +37,8 @@ bool limitLabelInput(Value labels, int64_t classes, int64_t ignored) {
   if (function.getArgAttr(index, kIgnoreIndexAttr))
     return false;
   mlir::Builder builder(function.getContext());
-  function.setArgAttr(index, "nn.limit", builder.getI64IntegerAttr(classes));
+  function.setArgAttr(index, nn::kLimitAttr,
+                      builder.getI64IntegerAttr(classes));
   function.setArgAttr(index, kIgnoreIndexAttr,
                       builder.getI64IntegerAttr(ignored));
   return true;

@@ -38,36 +38,21 @@
 
 namespace partita::spmd {
 
-/// Discardable attributes of a class's functions: the class (a symbol) and the
-/// phase (a PhaseAttr).
-constexpr llvm::StringLiteral kClassAttr = "spmd.class";
-constexpr llvm::StringLiteral kPhaseAttr = "spmd.phase";
-
-/// Discardable attribute of a local operation: the split it is a part of, for
-/// readers of the emitted program.
-constexpr llvm::StringLiteral kSplitAttr = "spmd.split";
-
-/// Discardable attribute of a local operation with a split: what the whole
-/// operation has instead, as far as it cannot be told from the part. The result
-/// types are `results`; attributes that the part changes (paddings, starts,
-/// sizes, groups, the scale of local statistics) are given by name. Where the
-/// part leaves out empty operands, `operands` are the types of all and
-/// `present` says which ones the part has.
-///
-///   nn.conv ... {pads = array<i64: 1, 0>, spmd.split = #dist.split<w = [row]>,
-///                spmd.whole = {pads = array<i64: 1, 1>}}
-constexpr llvm::StringLiteral kWholeAttr = "spmd.whole";
-
-/// Discardable attribute of an operation that stands for one whose part on
-/// these ranks is empty: the name `op` of that operation, the number `result`
-/// of the result that this value is, the whole type `of` and the `layout`.
-/// Operations that only prepare the value have the name alone.
-constexpr llvm::StringLiteral kStandsForAttr = "spmd.stands_for";
-
-/// Discardable attributes of a parameter: the variable that holds its 16-bit
-/// copy, and a mark if training reads nothing but that copy.
-constexpr llvm::StringLiteral kCopyAttr = "spmd.copy";
-constexpr llvm::StringLiteral kReadsOnlyCopyAttr = "spmd.reads_only_copy";
+// The names of the discardable attributes, which SPMDOps.td describes.
+constexpr auto kSplitAttr = SPMDDialect::SplitAttrHelper::getNameStr();
+constexpr auto kClassAttr = SPMDDialect::ClassAttrHelper::getNameStr();
+constexpr auto kPhaseAttr = SPMDDialect::PhaseAttrHelper::getNameStr();
+constexpr auto kGlobalAttr = SPMDDialect::GlobalAttrHelper::getNameStr();
+constexpr auto kWholeAttr = SPMDDialect::WholeAttrHelper::getNameStr();
+constexpr auto kStandsForAttr = SPMDDialect::StandsForAttrHelper::getNameStr();
+constexpr auto kCopyAttr = SPMDDialect::CopyAttrHelper::getNameStr();
+constexpr auto kReadsOnlyCopyAttr =
+    SPMDDialect::ReadsOnlyCopyAttrHelper::getNameStr();
+constexpr auto kAloneAttr = SPMDDialect::AloneAttrHelper::getNameStr();
+constexpr auto kImmediateAttr = SPMDDialect::ImmediateAttrHelper::getNameStr();
+constexpr auto kLateAttr = SPMDDialect::LateAttrHelper::getNameStr();
+constexpr auto kAtOnceAttr = SPMDDialect::AtOnceAttrHelper::getNameStr();
+constexpr auto kTripsAttr = SPMDDialect::TripsAttrHelper::getNameStr();
 
 /// Returns the name of the 16-bit copy of a parameter, or "" if it has none.
 inline llvm::StringRef copyNameOf(mlir::Operation *parameter) {

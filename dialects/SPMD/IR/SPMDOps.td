@@ -11,6 +11,7 @@
 #ifndef PARTITA_DIALECTS_SPMD_IR_SPMDOPS_TD
 #define PARTITA_DIALECTS_SPMD_IR_SPMDOPS_TD
 
+include "dialects/NN/IR/Discardables.td"
 include "mlir/IR/AttrTypeBase.td"
 include "mlir/IR/EnumAttr.td"
 include "mlir/IR/OpBase.td"
@@ -19,8 +20,39 @@ include "mlir/IR/BuiltinAttributeInterfaces.td"
 include "mlir/Interfaces/SideEffectInterfaces.td"
 include "mlir/Interfaces/InferTypeOpInterface.td"
 
-def SPMD_Dialect : Dialect {
-  let name = "spmd";
+def SPMD_Dialect : DialectWith<"spmd", [
+  Discardable<"split", AttrKind<"::partita::dist::SplitAttr", "a #dist.split">, "operation",
+      "The split of which it is a shard.">,
+  Discardable<"class", SymbolKind, "function", "Its rank class.">,
+  Discardable<"phase", BuiltinKind<"Attribute", "a #spmd.phase or a name">, "function",
+      "When it runs.">,
+  Discardable<"global", TypeKind, "argument, result",
+      "The type of the unsharded tensor.">,
+  Discardable<"whole", DictionaryKind, "operation",
+      "What the unsharded operation has instead: its `results` types and the "
+      "attributes that sharding changes. If empty operands are left out, "
+      "`operands` has all types and `present` lists those that remain.">,
+  Discardable<"stands_for", DictionaryKind, "operation",
+      "It replaces result number `result` of an `op` whose shard is empty, "
+      "with the unsharded type `of` and a `layout`. Operations that only "
+      "prepare the value have `op` alone.">,
+  Discardable<"copy", SymbolKind, "parameter",
+      "The variable with its 16-bit copy.">,
+  Discardable<"reads_only_copy", UnitKind, "parameter",
+      "Training reads nothing but that copy.">,
+  Discardable<"alone", UnitKind, "all-reduce",
+      "Some class cannot join it with the one before.">,
+  Discardable<"immediate", UnitKind, "all-reduce",
+      "Some class needs this gradient before its update, so none puts it into "
+      "a bucket.">,
+  Discardable<"late", UnitKind, "all-reduce",
+      "Only the next one of its kind or a store waits for it, so gradients do "
+      "not go before it.">,
+  Discardable<"at_once", UnitKind, "reshard",
+      "It is waited for where it stands.">,
+  Discardable<"trips", IntegerKind, "function",
+      "In stored IR without a schedule, how often `@accumulate` runs.">
+]> {
   let cppNamespace = "::partita::spmd";
   let summary = "the program of one rank";
   let description = [{
@@ -38,9 +70,8 @@ def SPMD_Dialect : Dialect {
 
         compute: launch A ── record 0 ── launch B ── wait 1 ── launch C
         comm:       wait 0 ── communicate ── record 1
-  }];
+  }] # attributeTable;
   let useDefaultAttributePrinterParser = 1;
-  let hasOperationAttrVerify = 1;
   let dependentDialects = ["::partita::dist::DistDialect"];
 }
 

@@ -17,9 +17,6 @@
 
 namespace partita::spmd {
 
-/// Stored IR says by this attribute of @accumulate, an i64, how often it runs.
-constexpr llvm::StringLiteral kTripsAttr = "spmd.trips";
-
 /// Gives the classes of stored IR their schedules. A scheduled @accumulate
 /// becomes a fragment of @step.
 void upgradeSchedules(mlir::ModuleOp module);

@@ -99,7 +99,7 @@ LogicalResult SPMDDialect::verifyOperationAttribute(Operation *op,
                            << "' must be a #spmd.phase on a function; found "
                            << attribute.getValue();
   if (attribute.getName() != kTripsAttr)
-    return success();
+    return verifyKind(op, attribute);
   auto trips = dyn_cast<IntegerAttr>(attribute.getValue());
   if (trips && trips.getType().isSignlessInteger(64) && trips.getInt() >= 0)
     return success();

@@ -198,8 +198,7 @@ public:
 
   /// The samples of the unsharded model that take `flops` operations.
   double samplesOf(double flops, LaunchPrices &known) {
-    auto samples = module->getAttrOfType<IntegerAttr>("partita.batch");
-    double batch = samples ? double(samples.getInt()) : 1;
+    auto batch = double(nn::globalBatchOf(module).value_or(1));
     if (auto given = module->getAttrOfType<FloatAttr>(kSampleFlopsAttr))
       sampleFlops = given.getValueAsDouble();
     // A program that was planned without a profile: as if nothing were done

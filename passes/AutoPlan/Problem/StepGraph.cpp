@@ -52,15 +52,9 @@ public:
   }
 
   StepGraph read(bool ties) {
-    for (BlockArgument argument : step.getArguments()) {
-      int tensor = add(argument);
-      if (auto dim = step.getArgAttrOfType<IntegerAttr>(argument.getArgNumber(),
-                                                        "nn.batch_dim")) {
-        graph.tensors[tensor].batchDim = int(dim.getInt());
-        if (graph.batch == 0)
-          graph.batch = nn::shapeOf(argument)[dim.getInt()];
-      }
-    }
+    graph.batch = nn::batchOf(step).value_or(0);
+    for (BlockArgument argument : step.getArguments())
+      add(argument);
     for (mlir::Operation &op : step.front().without_terminator())
       visit(&op);
     pinGradients();

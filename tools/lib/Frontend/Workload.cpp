@@ -16,11 +16,11 @@ namespace partita::frontend {
 
 /// "3x224x224": the sizes of an input without its batch dimension.
 static std::string sampleShape(func::FuncOp forward, unsigned input) {
-  auto batch = forward.getArgAttrOfType<IntegerAttr>(input, "nn.batch_dim");
+  std::optional<int> batch = nn::batchDimOf(forward.getArgument(input));
   SmallVector<std::string> sizes;
   if (auto type = dyn_cast<ShapedType>(forward.getArgumentTypes()[input]))
     for (auto [dim, size] : llvm::enumerate(type.getShape()))
-      if (!batch || batch.getInt() != int64_t(dim))
+      if (batch != int(dim))
         sizes.push_back(std::to_string(size));
   return sizes.empty() ? "1" : llvm::join(sizes, "x");
 }

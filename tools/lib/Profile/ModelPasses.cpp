@@ -7,6 +7,7 @@
 
 #include "tools/lib/Profile/ModelPasses.h"
 #include "codegen/Program/MeasuringProgram.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "passes/Analysis/Cost/LaunchShape.h"
 
@@ -48,9 +49,7 @@ std::optional<ModelPasses> ModelPasses::lower(MLIRContext &context,
       ModuleOp module = *model.module;
       spmd::ClassOp rank = *module.getOps<spmd::ClassOp>().begin();
       passes.workload = model.workload;
-      Size &size =
-          passes.sizes[module->getAttrOfType<IntegerAttr>("partita.batch")
-                           .getInt()];
+      Size &size = passes.sizes[nn::globalBatchOf(module).value_or(0)];
       size = {std::move(model.module), double(*rank.getArenaBytes()),
               double(rank.getPersistentBytes().value_or(0))};
       return size.arenaBytes - size.persistentBytes;

@@ -8,6 +8,7 @@
 #include "tools/lib/Sweep/StepSimulator.h"
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -66,17 +67,11 @@ std::string emptyShards(ModuleOp planned) {
   auto grid = planned->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
   if (!step || !grid)
     return "";
-  for (unsigned i = 0; i < step.getNumArguments(); ++i) {
-    auto dim = step.getArgAttrOfType<IntegerAttr>(i, "nn.batch_dim");
-    auto layout = step.getArgAttrOfType<dist::LayoutAttr>(i, dist::kLayoutAttr);
-    auto type = dyn_cast<RankedTensorType>(step.getArgumentTypes()[i]);
-    if (!dim || !layout || !type ||
-        size_t(dim.getInt()) >= layout.getDims().size())
-      continue;
+  int64_t samples = nn::batchOf(step).value_or(1);
+  for (BlockArgument input : step.getArguments()) {
     int64_t parts = 1;
-    for (Attribute axis : layout.getAxesOf(unsigned(dim.getInt())))
-      parts *= grid.getAxisSize(cast<StringAttr>(axis).getValue());
-    int64_t samples = type.getDimSize(dim.getInt());
+    for (Attribute axis : dist::batchAxesOf(input))
+      parts *= grid.getAxisSize(cast<StringAttr>(axis));
     if (parts > samples)
       return ("the batch of " + Twine(samples) + " is split " + Twine(parts) +
               " ways, so that some ranks have no samples; try a larger batch, "
@@ -299,9 +294,7 @@ ModuleOp StepSimulator::compile(const ModelOptions &options, Step &step) {
       return nullptr;
     }
     // Without --batch it is the file's, also if a later stage fails.
-    if (auto batch = stages[kind].module.get()->getAttrOfType<IntegerAttr>(
-            "partita.batch"))
-      step.batch = batch.getInt();
+    step.batch = nn::globalBatchOf(*stages[kind].module).value_or(step.batch);
   }
   return *stages.back().module;
 }
