@@ -133,7 +133,7 @@ public:
         for (int axis : cut)
           if (grid.getSizes()[axis] > 1 && space.isPartial(d, r)) {
             axes.push_back(grid.getAxes()[axis]);
-            facts.by = dist::combinerName(space.dims[d].combiner);
+            facts.by = dist::nameOf(space.dims[d].combiner);
           }
     }
   }

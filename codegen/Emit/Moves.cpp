@@ -191,7 +191,7 @@ void MoveObjects::printMembers(
     if (object.reshard.getKind() == spmd::Collective::reduce_scatter)
       args.push_back(
           "Reduction::" +
-          object.reshard.getFrom().getPartialKind().getValue().str());
+          std::string(dist::nameOf(object.reshard.getFrom().getPartialKind())));
     std::string head = "  Redistribution " + object.name + "{";
     printList(os, head, args, "};", head.size() < 40 ? head.size() : 6);
   }

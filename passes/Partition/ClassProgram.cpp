@@ -42,27 +42,27 @@ bool isEmptyTensor(Type type) {
 }
 
 /// The value that changes nothing when combined.
-Attribute neutralElement(Type type, nn::Combiner combiner) {
+Attribute neutralElement(Type type, nn::Combine combiner) {
   if (auto real = dyn_cast<FloatType>(type)) {
     const llvm::fltSemantics &semantics = real.getFloatSemantics();
     APFloat value = APFloat::getZero(semantics);
-    if (combiner == nn::Combiner::prod)
+    if (combiner == nn::Combine::prod)
       value = APFloat::getOne(semantics);
-    if (combiner == nn::Combiner::max || combiner == nn::Combiner::min)
-      value = APFloat::getInf(semantics, combiner == nn::Combiner::max);
+    if (combiner == nn::Combine::max || combiner == nn::Combine::min)
+      value = APFloat::getInf(semantics, combiner == nn::Combine::max);
     return FloatAttr::get(real, value);
   }
   unsigned width = type.getIntOrFloatBitWidth();
-  APInt value(width, combiner == nn::Combiner::prod ? 1 : 0);
-  if (combiner == nn::Combiner::max)
+  APInt value(width, combiner == nn::Combine::prod ? 1 : 0);
+  if (combiner == nn::Combine::max)
     value = APInt::getSignedMinValue(width);
-  if (combiner == nn::Combiner::min)
+  if (combiner == nn::Combine::min)
     value = APInt::getSignedMaxValue(width);
   return IntegerAttr::get(type, value);
 }
 
 Value makeSplat(OpBuilder &builder, Location loc, Type type,
-                nn::Combiner combiner) {
+                nn::Combine combiner) {
   auto tensor = cast<RankedTensorType>(type);
   auto value = DenseElementsAttr::get(
       tensor, neutralElement(tensor.getElementType(), combiner));
@@ -283,7 +283,8 @@ Value ClassProgram::makeMove(OpBuilder &builder, Value global, Value x,
   case MoveKind::allReduce: {
     auto reduce = builder.create<spmd::AllReduceOp>(
         global.getLoc(),
-        *spmd::symbolizeReduction(from.getPartialKind().getValue()), x, axes);
+        *spmd::symbolizeReduction(dist::nameOf(from.getPartialKind())), x,
+        axes);
     if (sync)
       reduce->setAttr(kSyncAttr, sync);
     return reduce;
@@ -413,7 +414,7 @@ LogicalResult ClassProgram::replaceEmpty(OpBuilder &builder, Operation *op,
     finish(builder, op, copy->getResults());
     return success();
   }
-  nn::Combiner combiner = nn::Combiner::sum;
+  nn::Combine combiner = nn::Combine::sum;
   for (const nn::IterationDim &dim : partitionable.getIterationSpace().dims)
     if (dim.kind == nn::DimKind::reduction)
       combiner = dim.combiner;

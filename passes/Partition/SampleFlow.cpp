@@ -51,7 +51,7 @@ std::optional<SampleAxes> partita::inferSampleAxes(Operation *op, bool isResult,
   const nn::IterationDim &dim = space.dims[loop];
   SampleAxes axes;
   axes.sums =
-      dim.kind == nn::DimKind::reduction && dim.combiner == nn::Combiner::sum;
+      dim.kind == nn::DimKind::reduction && dim.combiner == nn::Combine::sum;
   // Indices may name any row of a table, and groups are an attribute.
   bool canSplit = (axes.sums || dim.kind == nn::DimKind::parallel) &&
                   dim.name != "v" && dim.name != "g";

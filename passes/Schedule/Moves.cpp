@@ -174,7 +174,7 @@ spmd::ReshardAttr MoveView::reshard() const {
 spmd::Reduction MoveView::reduction() const {
   if (!isa<spmd::ReduceScatterOp>(op))
     return spmd::Reduction::sum;
-  return spmd::symbolizeReduction(from.getPartialKind().getValue())
+  return spmd::symbolizeReduction(dist::nameOf(from.getPartialKind()))
       .value_or(spmd::Reduction::sum);
 }
 

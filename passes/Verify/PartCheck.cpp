@@ -661,7 +661,7 @@ private:
           bool reduces = space.dims[d].kind == nn::DimKind::reduction;
           (reduces ? layout.partial : layout.varying).push_back(axis);
           if (reduces)
-            layout.combine = combineOf(space.dims[d].combiner);
+            layout.combine = space.dims[d].combiner;
         }
       for (int axis : inherited)
         if (!llvm::is_contained(known, axis)) {

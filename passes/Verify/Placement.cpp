@@ -286,8 +286,7 @@ void PlacementCheck::visitAllReduce(spmd::AllReduceOp op) {
       << op.getAxes() << " of " << value->whole << ' '
       << text(simplify(grid, value->held, sizesOf(value->whole)));
   collectives.push_back({op, call});
-  static constexpr Combine kinds[] = {Combine::sum, Combine::max, Combine::min,
-                                      Combine::prod};
+
   if (!isSame(value->held, value->good, value->whole))
     return refuse(op, "the value holds rows that lack what other ranks add to "
                       "them, found " +
@@ -301,7 +300,8 @@ void PlacementCheck::visitAllReduce(spmd::AllReduceOp op) {
                             "', over which it is not partial, found " +
                             text(value->held) +
                             "; it would be counted once per rank");
-    if (kinds[static_cast<size_t>(op.getReduction())] != value->held.combine)
+    if (combineNamed(stringifyReduction(op.getReduction())) !=
+        value->held.combine)
       return refuse(op, "the value is combined by " +
                             stringifyReduction(op.getReduction()) +
                             ", but its parts are not, found " +

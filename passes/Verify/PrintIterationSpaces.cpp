@@ -34,17 +34,7 @@ StringRef kindName(const IterationDim &dim) {
   case DimKind::reduction:
     break;
   }
-  switch (dim.combiner) {
-  case Combiner::sum:
-    return "sum";
-  case Combiner::max:
-    return "max";
-  case Combiner::min:
-    return "min";
-  case Combiner::prod:
-    return "prod";
-  }
-  llvm_unreachable("unknown combiner");
+  return partita::dist::nameOf(dim.combiner);
 }
 
 StringRef roleName(DimRole role) {

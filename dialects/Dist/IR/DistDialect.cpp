@@ -371,7 +371,7 @@ Attribute LayoutAttr::parse(AsmParser &parser, Type) {
   SmallVector<int64_t> blocks;
   SmallVector<DenseI64ArrayAttr> ranges;
   SmallVector<StringAttr> partial, varying;
-  StringAttr kind = StringAttr::get(parser.getContext(), "");
+  Combine kind = Combine::none;
   auto parseDim = [&] { return parseCut(parser, dims, blocks, ranges); };
   if (parser.parseLess() ||
       parser.parseCommaSeparatedList(AsmParser::Delimiter::Square, parseDim))
@@ -386,7 +386,13 @@ Attribute LayoutAttr::parse(AsmParser &parser, Type) {
     if (parser.parseKeyword("partial") || parser.parseKeywordOrString(&name) ||
         parseAxes(parser, partial))
       return {};
-    kind = StringAttr::get(parser.getContext(), name);
+    kind = combineNamed(name);
+    if (kind == Combine::none) {
+      parser.emitError(parser.getNameLoc())
+          << "layout is partial by '" << name
+          << "', expected sum, max, min or prod";
+      return {};
+    }
   }
   if (parser.parseGreater())
     return {};
@@ -402,9 +408,7 @@ void LayoutAttr::print(AsmPrinter &printer) const {
       });
   printer << ']';
   if (isPartial()) {
-    printer << ", partial ";
-    printName(printer, getPartialKind());
-    printer << ' ';
+    printer << ", partial " << nameOf(getPartialKind()) << ' ';
     printAxes(printer, getPartial());
   }
   if (!getVarying().empty()) {
@@ -417,7 +421,7 @@ void LayoutAttr::print(AsmPrinter &printer) const {
 LogicalResult LayoutAttr::verify(Verifier emitError, ArrayRef<ArrayAttr> dims,
                                  ArrayRef<int64_t> blocks,
                                  ArrayRef<DenseI64ArrayAttr> ranges,
-                                 StringAttr partialKind,
+                                 Combine partialKind,
                                  ArrayRef<StringAttr> partial,
                                  ArrayRef<StringAttr> varying) {
   // C1
@@ -429,14 +433,11 @@ LogicalResult LayoutAttr::verify(Verifier emitError, ArrayRef<ArrayAttr> dims,
   if (failed(verifyDistinct(emitError, all, "layout axis")))
     return failure();
   // C2
-  StringRef kind = partialKind.getValue();
-  bool isKind =
-      kind == "sum" || kind == "max" || kind == "min" || kind == "prod";
-  if (partial.empty() ? !kind.empty() : !isKind)
-    return emitError() << "layout is partial by '" << kind << "' over "
-                       << partial.size()
-                       << " axes; expected sum, max, min or prod and at least "
-                          "one axis, or neither";
+  if (partial.empty() != (partialKind == Combine::none))
+    return emitError()
+           << "layout is partial by '" << StringRef(nameOf(partialKind))
+           << "' over " << partial.size()
+           << " axes; expected a kind and at least one axis, or neither";
   // C3
   if (blocks.size() != dims.size() ||
       llvm::any_of(blocks, [](int64_t block) { return block < 1; }))
@@ -457,8 +458,7 @@ LayoutAttr LayoutAttr::getReplicated(MLIRContext *context, unsigned rank) {
   SmallVector<int64_t> blocks(rank, 1);
   SmallVector<DenseI64ArrayAttr> ranges(rank,
                                         DenseI64ArrayAttr::get(context, {}));
-  return get(context, dims, blocks, ranges, StringAttr::get(context, ""), {},
-             {});
+  return get(context, dims, blocks, ranges, Combine::none, {}, {});
 }
 
 bool LayoutAttr::isReplicated() const {

@@ -12,6 +12,7 @@
 #ifndef PARTITA_DIALECTS_DIST_IR_DISTDIALECT_H
 #define PARTITA_DIALECTS_DIST_IR_DISTDIALECT_H
 
+#include "dialects/Dist/IR/Layout.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/Dialect.h"
 #include "mlir/IR/Operation.h"

@@ -197,7 +197,7 @@ def Dist_LayoutAttr : Dist_Attr<"Layout", "layout"> {
   let parameters = (ins ArrayRefParameter<"::mlir::ArrayAttr">:$dims,
                         ArrayRefParameter<"int64_t">:$blocks,
                         ArrayRefParameter<"::mlir::DenseI64ArrayAttr">:$ranges,
-                        "::mlir::StringAttr":$partialKind,
+                        "::partita::dist::Combine":$partialKind,
                         ArrayRefParameter<"::mlir::StringAttr">:$partial,
                         ArrayRefParameter<"::mlir::StringAttr">:$varying);
   let extraClassDeclaration = [{

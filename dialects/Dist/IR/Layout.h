@@ -45,6 +45,7 @@
 
 #include <cstdint>
 #include <string>
+#include <string_view>
 #include <vector>
 
 namespace partita::dist {
@@ -115,6 +116,19 @@ struct DimCut {
 
 /// How partial values combine.
 enum class Combine { none, sum, max, min, prod };
+constexpr std::string_view kCombineNames[] = {"", "sum", "max", "min", "prod"};
+
+constexpr std::string_view nameOf(Combine combine) {
+  return kCombineNames[size_t(combine)];
+}
+
+/// Returns `none` for any other text than the name of a kind.
+constexpr Combine combineNamed(std::string_view name) {
+  for (Combine each : {Combine::sum, Combine::max, Combine::min, Combine::prod})
+    if (nameOf(each) == name)
+      return each;
+  return Combine::none;
+}
 
 /// Where the elements of a tensor live.
 struct Layout {

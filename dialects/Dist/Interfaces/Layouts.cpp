@@ -20,13 +20,6 @@ using namespace partita::dist;
 
 namespace {
 
-/// In the order of Combine.
-constexpr StringRef kCombineNames[] = {"", "sum", "max", "min", "prod"};
-
-Combine combineNamed(StringRef kind) {
-  return Combine(llvm::find(kCombineNames, kind) - kCombineNames);
-}
-
 std::vector<int> sortedAxes(GridAttr grid, ArrayRef<StringAttr> axes) {
   std::vector<int> indices;
   for (StringAttr axis : axes)
@@ -71,10 +64,6 @@ RankedTensorType typeOf(Value value) {
 }
 
 } // namespace
-
-StringRef partita::dist::combinerName(nn::Combiner combiner) {
-  return kCombineNames[size_t(combineOf(combiner))];
-}
 
 DimCut partita::dist::cutOf(GridAttr grid, SplitAttr split, StringRef dim) {
   int index = split ? split.find(dim) : -1;
@@ -214,9 +203,8 @@ ArrayRef<Attribute> partita::dist::batchAxesOf(BlockArgument input) {
 
 LayoutAttr partita::dist::withoutPartial(LayoutAttr layout) {
   return LayoutAttr::get(layout.getContext(), layout.getDims(),
-                         layout.getBlocks(), layout.getRanges(),
-                         StringAttr::get(layout.getContext(), ""), {},
-                         layout.getVarying());
+                         layout.getBlocks(), layout.getRanges(), Combine::none,
+                         {}, layout.getVarying());
 }
 
 LayoutAttr partita::dist::tilingOf(GridAttr gridAttr, LayoutAttr attr,
@@ -262,7 +250,7 @@ Layout partita::dist::toLayout(GridAttr grid, LayoutAttr layout) {
   result.partial = sortedAxes(grid, layout.getPartial());
   result.varying = sortedAxes(grid, layout.getVarying());
   if (!result.partial.empty())
-    result.combine = combineNamed(layout.getPartialKind().getValue());
+    result.combine = layout.getPartialKind();
   return result;
 }
 
@@ -286,10 +274,8 @@ LayoutAttr partita::dist::toAttr(MLIRContext *context, GridAttr grid,
     partial.push_back(grid.getAxes()[axis]);
   for (int axis : layout.varying)
     varying.push_back(grid.getAxes()[axis]);
-  return LayoutAttr::get(
-      context, dims, blocks, ranges,
-      StringAttr::get(context, kCombineNames[size_t(layout.combine)]), partial,
-      varying);
+  return LayoutAttr::get(context, dims, blocks, ranges, layout.combine, partial,
+                         varying);
 }
 
 Sizes partita::dist::sizesOf(RankedTensorType type) {

@@ -116,20 +116,6 @@ Layout indexedLayout(const Grid &grid, const nn::IterationSpace &space,
   return layout;
 }
 
-Combine combineOf(nn::Combiner combiner) {
-  switch (combiner) {
-  case nn::Combiner::sum:
-    return Combine::sum;
-  case nn::Combiner::max:
-    return Combine::max;
-  case nn::Combiner::min:
-    return Combine::min;
-  case nn::Combiner::prod:
-    return Combine::prod;
-  }
-  llvm_unreachable("unknown combiner");
-}
-
 Layout resultLayout(const Grid &grid, const nn::IterationSpace &space,
                     unsigned result, ArrayRef<DimCut> cuts,
                     ArrayRef<int64_t> shape) {
@@ -145,7 +131,7 @@ Layout resultLayout(const Grid &grid, const nn::IterationSpace &space,
     llvm::append_range(isReduced ? layout.partial : layout.varying,
                        cuts[d].axes);
     if (isReduced)
-      layout.combine = combineOf(dim.combiner);
+      layout.combine = dim.combiner;
   }
   llvm::sort(layout.partial);
   llvm::sort(layout.varying);

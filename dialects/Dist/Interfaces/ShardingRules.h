@@ -47,9 +47,6 @@ Layout indexedLayout(const Grid &grid, const nn::IterationSpace &space,
                      const nn::TensorMap &map, llvm::ArrayRef<DimCut> cuts,
                      llvm::ArrayRef<int64_t> shape);
 
-/// Returns how the partial values of a sharded reduction are combined.
-Combine combineOf(nn::Combiner combiner);
-
 /// Returns the layout of a result under a split. A sharded iteration dimension
 /// that does not index it leaves it partial if it is a reduction, else varying.
 Layout resultLayout(const Grid &grid, const nn::IterationSpace &space,

@@ -127,7 +127,7 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
         llvm::all_of(llvm::zip(op->getOperands(), have, needed.operands),
                      [&](auto each) {
                        auto [operand, layout, want] = each;
-                       return layout.getPartialKind().getValue() == "sum" &&
+                       return layout.getPartialKind() == Combine::sum &&
                               layout.getPartial() == have[0].getPartial() &&
                               !cutsAny(want, layout.getPartial()) &&
                               sameLayout(grid, layout,

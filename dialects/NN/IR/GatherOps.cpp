@@ -277,12 +277,10 @@ LogicalResult ScatterReduceOp::buildVjp(OpBuilder &b, ValueRange dy,
 }
 
 IterationSpace ScatterReduceOp::getIterationSpace() {
-  // In the order of ReduceKind.
-  constexpr Combiner kCombiners[] = {Combiner::sum, Combiner::max,
-                                     Combiner::min, Combiner::prod};
+
   IterationSpace space = scatterSpace(*this);
   for (IterationDim &dim : space.dims)
     if (dim.kind == DimKind::reduction)
-      dim.combiner = kCombiners[static_cast<unsigned>(getKind())];
+      dim.combiner = partita::dist::combineNamed(stringifyEnum(getKind()));
   return space;
 }

@@ -67,8 +67,7 @@ enum class DimKind {
   whole
 };
 
-/// How partial results of a split reduction combine.
-enum class Combiner { sum, max, min, prod };
+using dist::Combine;
 
 /// Which kind of parallelism a split of the dimension is.
 enum class DimRole { batch, model, domain, none };
@@ -79,7 +78,7 @@ struct IterationDim {
   std::string name;
   int64_t size = 1;
   DimKind kind = DimKind::parallel;
-  Combiner combiner = Combiner::sum;
+  Combine combiner = Combine::sum;
   DimRole role = DimRole::none;
 };
 
@@ -123,7 +122,7 @@ struct IterationSpace {
   /// Add a dimension and return its index.
   int addDim(llvm::StringRef name, int64_t size,
              DimKind kind = DimKind::parallel, DimRole role = DimRole::none,
-             Combiner combiner = Combiner::sum);
+             Combine combiner = Combine::sum);
 
   /// Index of the dimension `name`, or -1.
   int find(llvm::StringRef name) const;

@@ -19,7 +19,7 @@ using namespace partita;
 using namespace partita::nn;
 
 int IterationSpace::addDim(StringRef name, int64_t size, DimKind kind,
-                           DimRole role, Combiner combiner) {
+                           DimRole role, Combine combiner) {
   IterationDim dim;
   dim.name = name.str();
   dim.size = size;
@@ -256,20 +256,6 @@ IterationSpace classSpace(ArrayRef<int64_t> shape, int64_t axis,
   return space;
 }
 
-Combiner combinerOf(ReduceKind kind) {
-  switch (kind) {
-  case ReduceKind::sum:
-    return Combiner::sum;
-  case ReduceKind::max:
-    return Combiner::max;
-  case ReduceKind::min:
-    return Combiner::min;
-  case ReduceKind::prod:
-    return Combiner::prod;
-  }
-  llvm_unreachable("unknown reduction");
-}
-
 /// Logits and labels; the result is one value per position, or one per logit.
 IterationSpace labelSpace(Value logits, int64_t axis, bool givesPositions) {
   TensorMap full, positions;
@@ -301,7 +287,7 @@ IterationSpace acrossChannelsSpace(ArrayRef<int64_t> shape, unsigned operands,
 
 /// A reduction over `axes`; `local` ones keep each rank's value.
 IterationSpace reduceSpace(ArrayRef<int64_t> shape, ArrayRef<int64_t> axes,
-                           bool local, Combiner combiner, TensorMap &full,
+                           bool local, Combine combiner, TensorMap &full,
                            TensorMap &kept) {
   IterationSpace space;
   for (auto [i, size] : llvm::enumerate(shape)) {
@@ -469,8 +455,9 @@ IterationSpace ConstantOp::getIterationSpace() {
 
 IterationSpace ReduceOp::getIterationSpace() {
   TensorMap full, kept;
-  IterationSpace space = reduceSpace(shapeOf(getX()), getAxes(), getLocal(),
-                                     combinerOf(getKind()), full, kept);
+  IterationSpace space = reduceSpace(
+      shapeOf(getX()), getAxes(), getLocal(),
+      partita::dist::combineNamed(stringifyEnum(getKind())), full, kept);
   space.operands = {full};
   space.results = {kept};
   return space;
@@ -478,7 +465,7 @@ IterationSpace ReduceOp::getIterationSpace() {
 IterationSpace VarianceOp::getIterationSpace() {
   TensorMap full, kept;
   IterationSpace space = reduceSpace(shapeOf(getX()), getAxes(), getLocal(),
-                                     Combiner::sum, full, kept);
+                                     Combine::sum, full, kept);
   space.operands = {full, kept};
   space.results = {kept};
   return space;

@@ -71,12 +71,12 @@ func.func private @layout_c1_varying() attributes {a = #dist.layout<[[data]], va
 
 // -----
 
-// expected-error @+1 {{layout is partial by 'mean' over 1 axes; expected sum, max, min or prod and at least one axis, or neither}}
+// expected-error @+1 {{layout is partial by 'mean', expected sum, max, min or prod}}
 func.func private @layout_c2_kind() attributes {a = #dist.layout<[[]], partial mean [data]>}
 
 // -----
 
-// expected-error @+1 {{layout is partial by 'sum' over 0 axes; expected sum, max, min or prod and at least one axis, or neither}}
+// expected-error @+1 {{layout is partial by 'sum' over 0 axes; expected a kind and at least one axis, or neither}}
 func.func private @layout_c2_no_axis() attributes {a = #dist.layout<[[]], partial sum []>}
 
 // -----
