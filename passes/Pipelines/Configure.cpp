@@ -25,10 +25,9 @@ namespace partita {
 
 static LogicalResult loadMachine(ModuleOp module, StringRef path) {
   Location loc = UnknownLoc::get(module.getContext());
-  std::string error;
-  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
-  if (machines.empty())
-    return emitError(loc, error);
+  std::vector<cost::Machine> machines;
+  if (llvm::Error error = cost::loadMachines(path).moveInto(machines))
+    return emitError(loc, toString(std::move(error)));
   if (machines.size() > 1)
     return emitError(loc) << path << " has " << machines.size()
                           << " machines, expected one";

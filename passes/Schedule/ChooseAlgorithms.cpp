@@ -48,10 +48,10 @@ LogicalResult partita::chooseAlgorithms(ModuleOp module) {
   auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
   if (!grid || !module->hasAttr(dist::kCalibrationsAttr))
     return success();
-  std::string error;
-  std::optional<cost::Machine> all = cost::machineOf(module, error);
-  if (!error.empty())
-    return module.emitError() << "cannot read a calibration: " << error;
+  std::optional<cost::Machine> all;
+  if (llvm::Error error = cost::machineOf(module).moveInto(all))
+    return module.emitError()
+           << "cannot read a calibration: " << toString(std::move(error));
   if (!all)
     return success();
   cost::DevicesInUse devices(module, *all);

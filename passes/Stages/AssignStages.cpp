@@ -134,10 +134,9 @@ private:
     LayerChain chain(step, stages, std::max(256, 2 * stages));
     if (int(chain.layers.size()) < stages)
       return refuseTooFewLayers(chain);
-    std::string error;
-    std::optional<cost::Machine> machine = cost::machineOf(module, error);
-    if (!error.empty())
-      return module.emitError(error);
+    std::optional<cost::Machine> machine;
+    if (llvm::Error error = cost::machineOf(module).moveInto(machine))
+      return module.emitError(toString(std::move(error)));
     if (!machine) {
       choice.firstLayers = chain.namesOf(cutWithoutMachine(step, chain));
       return success();

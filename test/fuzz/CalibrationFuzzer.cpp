@@ -6,20 +6,18 @@
 //===----------------------------------------------------------------------===//
 
 #include "CheckMachine.h"
-#include <cassert>
+#include <cstdlib>
 
 using namespace partita::cost;
 
 extern "C" int LLVMFuzzerTestOneInput(const char *data, std::size_t size) {
-  auto load = [&](const std::string &path, std::string &error) {
-    return readCalibration({data, size}, path, error);
+  auto load = [&](const std::string &path) {
+    return readCalibration({data, size}, path);
   };
-  std::string error;
-  std::optional<Machine> machine =
-      readMachine("{groups: [{nodes: 1}], calibration: input}", "machine",
-                  error, /*firstLine=*/1, load);
-  assert(machine.has_value() == error.empty());
-  if (machine)
+  if (auto machine = readMachine("{groups: [{nodes: 1}], calibration: input}",
+                                 "machine", /*firstLine=*/1, load))
     checkMachine(*machine);
+  else if (toString(machine.takeError()).empty())
+    std::abort();
   return 0;
 }

@@ -11,20 +11,18 @@
 using namespace partita::cost;
 
 /// Paths that the fuzzer makes up are never opened.
-static std::optional<Calibration> loadOurs(const std::string &path,
-                                           std::string &error) {
+static llvm::Expected<Calibration> loadOurs(const std::string &path) {
   static const Calibration ours =
-      loadCalibration(PARTITA_CALIBRATION, error).value();
+      llvm::cantFail(loadCalibration(PARTITA_CALIBRATION));
   if (llvm::StringRef(path).ends_with(".json"))
     return ours;
-  error = "no such file";
-  return std::nullopt;
+  return llvm::createStringError("no such file");
 }
 
 extern "C" int LLVMFuzzerTestOneInput(const char *data, std::size_t size) {
-  std::string error;
-  std::vector<Machine> machines =
-      readMachines({data, size}, "input", error, loadOurs);
+  std::vector<Machine> machines;
+  std::string error = toString(
+      readMachines({data, size}, "input", loadOurs).moveInto(machines));
   assert(machines.empty() != error.empty());
   llvm::for_each(machines, checkMachine);
   return 0;

@@ -179,12 +179,12 @@ int runMachines(const Words &words) {
     listPresets();
     return kSuccess;
   }
-  const std::string &path = line.operands.front();
-  std::string error;
-  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
-  for (const cost::Machine &machine : machines)
+  auto machines = cost::loadMachines(line.operands.front());
+  if (!machines)
+    return fail(toString(machines.takeError()));
+  for (const cost::Machine &machine : *machines)
     describe(machine);
-  return machines.empty() ? fail(error) : kSuccess;
+  return kSuccess;
 }
 
 } // namespace partita::driver

@@ -106,10 +106,9 @@ auto setNumbers(std::vector<int64_t> &numbers, int64_t most,
 }
 
 std::string addMachines(StringRef path, ModelCommand &line) {
-  std::string error;
-  std::vector<cost::Machine> machines = cost::loadMachines(path, error);
-  if (machines.empty())
-    return "a machine file; " + error;
+  std::vector<cost::Machine> machines;
+  if (llvm::Error error = cost::loadMachines(path).moveInto(machines))
+    return "a machine file; " + toString(std::move(error));
   frontend::warnOfCalibrations(machines);
   llvm::append_range(line.machines, machines);
   return "";
@@ -117,10 +116,12 @@ std::string addMachines(StringRef path, ModelCommand &line) {
 
 std::string setSpeeds(StringRef path, frontend::ModelOptions &options) {
   auto file = llvm::MemoryBuffer::getFile(path, /*IsText=*/true);
-  std::string error = file.getError().message();
-  options.speeds =
-      file ? cost::readSpeeds((*file)->getBuffer(), error) : std::nullopt;
-  return options.speeds ? "" : "the --metrics file of a run; " + error;
+  std::string error =
+      file
+          ? toString(
+                cost::readSpeeds((*file)->getBuffer()).moveInto(options.speeds))
+          : file.getError().message();
+  return error.empty() ? "" : "the --metrics file of a run; " + error;
 }
 
 /// An option that takes one of `choices`, which are separated by '|'.

@@ -35,11 +35,9 @@ namespace partita::driver {
 
 static int checkCalibration(const std::string &path) {
   using namespace report;
-  std::string error;
-  std::optional<cost::Calibration> calibration =
-      cost::loadCalibration(path, error);
+  llvm::Expected<cost::Calibration> calibration = cost::loadCalibration(path);
   if (!calibration)
-    return fail(error);
+    return fail(toString(calibration.takeError()));
   Table table{"", "", {{"kernel"}}};
   for (const char *name :
        {"threads", "busy", "points", "median", "mean", "worst"})

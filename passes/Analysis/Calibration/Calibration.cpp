@@ -231,10 +231,9 @@ bool Calibration::hasLevel(LinkLevel level) const {
       calls, [&](const CallPoint &point) { return point.level == level; });
 }
 
-std::optional<Calibration> readCalibration(llvm::StringRef text,
-                                           llvm::StringRef name,
-                                           std::string &error) {
-  error.clear();
+llvm::Expected<Calibration> readCalibration(llvm::StringRef text,
+                                            llvm::StringRef name) {
+  std::string error;
   Json root;
   std::string json =
       standardJson(decodeText(text, kLargestFile, error).value_or("{}"));
@@ -245,24 +244,20 @@ std::optional<Calibration> readCalibration(llvm::StringRef text,
     error = "the file: found no object, expected the members 'calibration', "
             "'fingerprint', 'date', 'launches' and 'calls'";
   Calibration made = readFile({root, "", error});
-  if (!error.empty()) {
-    error = name.str() + ": " + error;
-    return std::nullopt;
-  }
+  if (!error.empty())
+    return llvm::createStringError(name + ": " + error);
   made.name = name;
   made.text = text;
   return made;
 }
 
-std::optional<Calibration> loadCalibration(const std::string &path,
-                                           std::string &error) {
+llvm::Expected<Calibration> loadCalibration(const std::string &path) {
   std::string bytes;
-  if (std::error_code failure = readUpTo(path, kLargestFile, bytes)) {
-    error = "cannot read the calibration '" + path + "': " + failure.message() +
-            "; partita profile -o FILE measures one";
-    return std::nullopt;
-  }
-  return readCalibration(bytes, path, error);
+  if (std::error_code failure = readUpTo(path, kLargestFile, bytes))
+    return llvm::createStringError("cannot read the calibration '" + path +
+                                   "': " + failure.message() +
+                                   "; partita profile -o FILE measures one");
+  return readCalibration(bytes, path);
 }
 
 std::string describeLaunch(const LaunchShape &shape) {

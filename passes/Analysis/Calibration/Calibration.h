@@ -15,6 +15,7 @@
 
 #include "passes/Analysis/Cost/CallCost.h"
 #include "passes/Analysis/Cost/LaunchShape.h"
+#include "llvm/Support/Error.h"
 #include <map>
 
 namespace partita::cost {
@@ -82,13 +83,11 @@ struct Calibration {
   bool hasLevel(LinkLevel level) const;
 };
 
-/// Reads a calibration file. On failure `error` is "NAME: where: what was
-/// found, what was expected".
-std::optional<Calibration>
-readCalibration(llvm::StringRef text, llvm::StringRef name, std::string &error);
-/// The same of a file; one that cannot be read is an error, too.
-std::optional<Calibration> loadCalibration(const std::string &path,
-                                           std::string &error);
+/// Reads a calibration file. An error is "NAME: where: what was found, what was
+/// expected".
+llvm::Expected<Calibration> readCalibration(llvm::StringRef text,
+                                            llvm::StringRef name);
+llvm::Expected<Calibration> loadCalibration(const std::string &path);
 
 /// The members "kernel", "inputs", "outputs" and "params" of a launch as a JSON
 /// object.

@@ -57,21 +57,20 @@ std::vector<Document> documentsOf(StringRef text) {
 
 } // namespace
 
-std::vector<Machine> readMachines(StringRef bytes, StringRef name,
-                                  std::string &error, CalibrationLoader load) {
+llvm::Expected<std::vector<Machine>>
+readMachines(StringRef bytes, StringRef name, CalibrationLoader load) {
+  std::string fault;
   std::optional<std::string> text =
-      decodeText(bytes, kLargestMachineFile, error);
-  if (!text) {
-    error = name.str() + ": " + error;
-    return {};
-  }
+      decodeText(bytes, kLargestMachineFile, fault);
+  if (!text)
+    return llvm::createStringError(name + ": " + fault);
   std::vector<Document> documents = documentsOf(*text);
   std::vector<Machine> machines;
   for (const Document &document : documents) {
-    std::optional<Machine> machine =
-        readMachine(document.text, name, error, document.firstLine, load);
+    llvm::Expected<Machine> machine =
+        readMachine(document.text, name, document.firstLine, load);
     if (!machine)
-      return {};
+      return machine.takeError();
     if (machine->name.empty()) {
       machine->name = llvm::sys::path::stem(name).str();
       if (documents.size() > 1)
@@ -82,15 +81,13 @@ std::vector<Machine> readMachines(StringRef bytes, StringRef name,
   return machines;
 }
 
-std::vector<Machine> loadMachines(StringRef path, std::string &error) {
+llvm::Expected<std::vector<Machine>> loadMachines(StringRef path) {
   std::string bytes;
   if (std::error_code failure =
-          readUpTo(path.str(), kLargestMachineFile, bytes)) {
-    error = "cannot read the machine file '" + path.str() +
-            "': " + failure.message();
-    return {};
-  }
-  return readMachines(bytes, path, error);
+          readUpTo(path.str(), kLargestMachineFile, bytes))
+    return llvm::createStringError("cannot read the machine file '" + path +
+                                   "': " + failure.message());
+  return readMachines(bytes, path);
 }
 
 void setMachine(ModuleOp module, const Machine &machine) {
@@ -115,8 +112,7 @@ void setMachine(ModuleOp module, const Machine &machine) {
     module->setAttr(dist::kCalibrationsAttr, texts.getDictionary(context));
 }
 
-std::optional<Machine> machineOf(ModuleOp module, std::string &error) {
-  error.clear();
+llvm::Expected<std::optional<Machine>> machineOf(ModuleOp module) {
   std::optional<Machine> machine = figuresOf(module);
   auto texts = module->getAttrOfType<DictionaryAttr>(dist::kCalibrationsAttr);
   if (!machine || !texts)
@@ -127,14 +123,13 @@ std::optional<Machine> machineOf(ModuleOp module, std::string &error) {
     AsmResourceBlob *blob = cast<DenseI8ResourceElementsAttr>(text.getValue())
                                 .getRawHandle()
                                 .getBlob();
-    if (!blob) {
-      error = name.str() + ": its text is missing from the resources";
-      return std::nullopt;
-    }
-    std::optional<Calibration> read = readCalibration(
-        {blob->getData().data(), blob->getData().size()}, name, error);
+    if (!blob)
+      return llvm::createStringError(
+          name.str() + ": its text is missing from the resources");
+    llvm::Expected<Calibration> read =
+        readCalibration({blob->getData().data(), blob->getData().size()}, name);
     if (!read)
-      return std::nullopt;
+      return read.takeError();
     const Calibration &measured = *machine->calibrations.emplace_back(
         std::make_shared<const Calibration>(std::move(*read)));
     for (auto [group, given] :
@@ -147,11 +142,10 @@ std::optional<Machine> machineOf(ModuleOp module, std::string &error) {
       if (!given || given.getCalibration() != name)
         continue;
       std::optional<LinkLevel> level = parseLinkLevel(link->name);
-      if (!level || !measured.hasLevel(*level)) {
-        error = name.str() + ": has no calls of the level '" + link->name +
-                "' that the machine's link names";
-        return std::nullopt;
-      }
+      if (!level || !measured.hasLevel(*level))
+        return llvm::createStringError(
+            name.str() + ": has no calls of the level '" + link->name +
+            "' that the machine's link names");
       link->curves = std::make_shared<LinkCurves>(measured, *level);
     }
   }

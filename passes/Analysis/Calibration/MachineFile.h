@@ -18,19 +18,19 @@
 
 namespace partita::cost {
 
-/// Reads the bytes of a file with machines that lines of `---` separate; none
-/// on failure. One without a name gets the file's and a number.
-std::vector<Machine> readMachines(llvm::StringRef bytes, llvm::StringRef name,
-                                  std::string &error,
-                                  CalibrationLoader load = loadCalibration);
-std::vector<Machine> loadMachines(llvm::StringRef path, std::string &error);
+/// Reads the bytes of a file with one or more machines, which lines of `---`
+/// separate. One without a name gets the file's and a number.
+llvm::Expected<std::vector<Machine>>
+readMachines(llvm::StringRef bytes, llvm::StringRef name,
+             CalibrationLoader load = loadCalibration);
+llvm::Expected<std::vector<Machine>> loadMachines(llvm::StringRef path);
 
 /// Replaces the machine of a module, and embeds the texts of its calibrations.
 void setMachine(mlir::ModuleOp module, const Machine &machine);
 
-/// The machine of a module, with its curves, if it has one. `error` says what
-/// is wrong with a calibration; "" where nothing is.
-std::optional<Machine> machineOf(mlir::ModuleOp module, std::string &error);
+/// Returns the machine of a module, with its curves, if it has one. Fails if a
+/// calibration is damaged.
+llvm::Expected<std::optional<Machine>> machineOf(mlir::ModuleOp module);
 
 } // namespace partita::cost
 

@@ -64,10 +64,10 @@ std::optional<LinkKind> ethernetLink(StringRef name) {
 
 class Reader {
 public:
-  Reader(StringRef document, StringRef name, std::string &error,
-         size_t firstLine, CalibrationLoader load)
-      : text(document.str() + "\n"), name(name), error(error),
-        firstLine(firstLine), load(load), stream(text, sources) {
+  Reader(StringRef document, StringRef name, size_t firstLine,
+         CalibrationLoader load)
+      : text(document.str() + "\n"), name(name), firstLine(firstLine),
+        load(load), stream(text, sources) {
     // The parser's own messages, for text that is no YAML.
     sources.setDiagHandler(
         [](const llvm::SMDiagnostic &diagnostic, void *reader) {
@@ -78,7 +78,7 @@ public:
         this);
   }
 
-  std::optional<Machine> read() {
+  llvm::Expected<Machine> read() {
     auto document = stream.begin();
     Node *root = document == stream.end() ? nullptr : document->getRoot();
     Machine machine;
@@ -106,7 +106,9 @@ public:
     if (machine.devices() > machine.nodes() && machine.inside.name.empty())
       fail(root, "has nodes with several devices and no link 'inside' them; "
                  "add for example 'links: {inside: pcie-4}'");
-    return error.empty() ? std::optional(machine) : std::nullopt;
+    if (!error.empty())
+      return llvm::createStringError(error);
+    return machine;
   }
 
 private:
@@ -443,11 +445,10 @@ private:
     std::shared_ptr<const Calibration> &known = calibrations[path.str().str()];
     if (known)
       return known;
-    std::string reason;
-    if (auto read = load(path.str().str(), reason))
+    if (llvm::Expected<Calibration> read = load(path.str().str()))
       known = std::make_shared<const Calibration>(std::move(*read));
     else
-      fail(node, reason);
+      fail(node, toString(read.takeError()));
     return known;
   }
 
@@ -592,7 +593,7 @@ private:
   /// A copy, as the parser relies on a final zero byte.
   std::string text;
   StringRef name;
-  std::string &error;
+  std::string error;
   size_t firstLine;
   CalibrationLoader load;
   /// That of the prices so far, if they name one.
@@ -621,27 +622,27 @@ std::string findIndentingTab(StringRef text, size_t line) {
 
 } // namespace
 
-std::optional<Machine> readMachine(StringRef text, StringRef name,
-                                   std::string &error, size_t firstLine,
-                                   CalibrationLoader load) {
-  if (text.size() > kLargestDocument) {
-    error = (name + ": has " + Twine(text.size()) +
-             " bytes, expected a machine of at most 1 MiB")
-                .str();
-    return std::nullopt;
-  }
+llvm::Expected<Machine> readMachine(StringRef text, StringRef name,
+                                    size_t firstLine, CalibrationLoader load) {
+  if (text.size() > kLargestDocument)
+    return llvm::createStringError(
+        name + ": has " + Twine(text.size()) +
+        " bytes, expected a machine of at most 1 MiB");
+  std::string error;
   // First as it is typed, since names and paths may have any character.
   for (const std::string &form : {text.str(), withoutTypography(text)}) {
-    error.clear();
-    if (auto machine = Reader(form, name, error, firstLine, load).read())
+    llvm::Expected<Machine> machine =
+        Reader(form, name, firstLine, load).read();
+    if (machine)
       return machine;
+    error = toString(machine.takeError());
   }
   // The parser takes a tab for one space, and then reports something else.
   if (std::string tab = findIndentingTab(text, firstLine);
       !tab.empty() && !text.ltrim().starts_with("{"))
     error = name.str() + ":" + tab +
             ": found a tab, whose width is ambiguous; indent YAML with spaces";
-  return std::nullopt;
+  return llvm::createStringError(error);
 }
 
 } // namespace partita::cost

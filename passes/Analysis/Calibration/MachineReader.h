@@ -12,15 +12,14 @@
 
 namespace partita::cost {
 
-using CalibrationLoader = llvm::function_ref<std::optional<Calibration>(
-    const std::string &path, std::string &error)>;
+using CalibrationLoader =
+    llvm::function_ref<llvm::Expected<Calibration>(const std::string &path)>;
 
 /// Reads one YAML document in UTF-8, which begins at `firstLine` of the file
-/// `name`. On failure `error` is "NAME:LINE:COLUMN: what is wrong, what was
-/// expected".
-std::optional<Machine> readMachine(llvm::StringRef text, llvm::StringRef name,
-                                   std::string &error, size_t firstLine = 1,
-                                   CalibrationLoader load = loadCalibration);
+/// `name`. An error is "NAME:LINE:COLUMN: what is wrong, what was expected".
+llvm::Expected<Machine> readMachine(llvm::StringRef text, llvm::StringRef name,
+                                    size_t firstLine = 1,
+                                    CalibrationLoader load = loadCalibration);
 
 } // namespace partita::cost
 

@@ -192,7 +192,7 @@ std::optional<Machine> profiledMachine(StringRef json, DeviceType type,
   return machine;
 }
 
-std::optional<RunSpeeds> readSpeeds(StringRef metrics, std::string &error) {
+llvm::Expected<RunSpeeds> readSpeeds(StringRef metrics) {
   RunSpeeds speeds;
   std::map<int64_t, RunSpeeds::Rank> latest;
   for (StringRef line : llvm::split(metrics, '\n')) {
@@ -212,11 +212,10 @@ std::optional<RunSpeeds> readSpeeds(StringRef metrics, std::string &error) {
       double samples = rank->getNumber("samples").value_or(-1);
       double seconds = rank->getNumber("compute_seconds").value_or(-1);
       if (device < 0 || device >= kMostDevices || trips < 1 || samples < 0 ||
-          samples > INT32_MAX || seconds < 0 || seconds > 1e9) {
-        error = "an entry of 'ranks' lacks a valid 'device', 'samples', "
-                "'micro_steps' or 'compute_seconds'";
-        return std::nullopt;
-      }
+          samples > INT32_MAX || seconds < 0 || seconds > 1e9)
+        return llvm::createStringError(
+            "an entry of 'ranks' lacks a valid 'device', 'samples', "
+            "'micro_steps' or 'compute_seconds'");
       if (samples > 0 && seconds > 0)
         latest[device] = {device, rank->getString("host").value_or("").str(),
                           samples / trips, seconds / trips};
@@ -225,10 +224,9 @@ std::optional<RunSpeeds> readSpeeds(StringRef metrics, std::string &error) {
   llvm::append_range(speeds.ranks, llvm::make_second_range(latest));
   if (!speeds.ranks.empty())
     return speeds;
-  error =
+  return llvm::createStringError(
       "no line has the times of 'ranks', which a run writes when it ends or "
-      "is stopped by Ctrl-C or SIGTERM";
-  return std::nullopt;
+      "is stopped by Ctrl-C or SIGTERM");
 }
 
 Machine machineOfRun(const RunSpeeds &speeds, DeviceType type) {
@@ -248,8 +246,7 @@ Machine machineOfRun(const RunSpeeds &speeds, DeviceType type) {
   return machine;
 }
 
-bool applySpeeds(const RunSpeeds &speeds, Machine &machine,
-                 std::string &error) {
+llvm::Error applySpeeds(const RunSpeeds &speeds, Machine &machine) {
   std::vector<Member> members;
   int64_t node = 0;
   for (auto [index, group] : llvm::enumerate(machine.groups))
@@ -261,10 +258,10 @@ bool applySpeeds(const RunSpeeds &speeds, Machine &machine,
     if (rank.device >= machine.devices()) {
       if (rank.isFromEarlierStart)
         continue;
-      error = "the run used device " + std::to_string(rank.device) +
-              ", but the machine has " + std::to_string(machine.devices()) +
-              " devices; give the --machine of that run";
-      return false;
+      return llvm::createStringError(
+          "the run used device " + std::to_string(rank.device) +
+          ", but the machine has " + std::to_string(machine.devices()) +
+          " devices; give the --machine of that run");
     }
     DeviceGroup &device = members[rank.device].group;
     if (device.profile.points.empty())
@@ -284,7 +281,7 @@ bool applySpeeds(const RunSpeeds &speeds, Machine &machine,
           {samples,
            double(samples) * operations / measured / member.group.kind.flops}};
   regroup(members, machine);
-  return true;
+  return llvm::Error::success();
 }
 
 } // namespace partita::cost

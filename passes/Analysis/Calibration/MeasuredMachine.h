@@ -16,6 +16,7 @@
 
 #include "dialects/Dist/Machine/Machine.h"
 #include "llvm/ADT/STLFunctionalExtras.h"
+#include "llvm/Support/Error.h"
 
 namespace partita::cost {
 
@@ -44,9 +45,8 @@ struct RunSpeeds {
   double arenaBytes = 0;
 };
 
-/// The latest times of each device; on failure `error` says why.
-std::optional<RunSpeeds> readSpeeds(llvm::StringRef metrics,
-                                    std::string &error);
+/// Returns the latest times of each device.
+llvm::Expected<RunSpeeds> readSpeeds(llvm::StringRef metrics);
 
 /// Nominal devices and links, on the hosts of a run.
 Machine machineOfRun(const RunSpeeds &speeds, DeviceType type);
@@ -54,7 +54,7 @@ Machine machineOfRun(const RunSpeeds &speeds, DeviceType type);
 /// Makes the profiles of a machine pass through the measured times. Devices
 /// that did not run keep their profile, or get one by their FLOP/s. Fails if
 /// the run had a device that the machine lacks.
-bool applySpeeds(const RunSpeeds &speeds, Machine &machine, std::string &error);
+llvm::Error applySpeeds(const RunSpeeds &speeds, Machine &machine);
 
 } // namespace partita::cost
 

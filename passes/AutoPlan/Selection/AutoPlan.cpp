@@ -49,13 +49,11 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
     ModuleOp module = getOperation();
     SearchOptions given = options;
     given.ranks = ranks;
-    std::string error;
     if (!given.machine)
-      given.machine = cost::machineOf(module, error);
-    if (!error.empty()) {
-      emitError(module.getLoc(), error);
-      return signalPassFailure();
-    }
+      if (llvm::Error error = cost::machineOf(module).moveInto(given.machine)) {
+        emitError(module.getLoc(), toString(std::move(error)));
+        return signalPassFailure();
+      }
     // These say nothing about one rank, which is the default without a search.
     if (given.sharesWork() && !wantsSearch(given) && given.grid.empty())
       given.ranks = ranksAskedFor(given);

@@ -196,11 +196,9 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
     return fail("there is no @step to plan; run the train phase first");
   if (failed(nn::verifyFunctions(module)) || failed(cost::verifyCosts(module)))
     return std::nullopt;
-  std::string error;
   if (!options.machine)
-    options.machine = cost::machineOf(module, error);
-  if (!error.empty())
-    return fail(error);
+    if (llvm::Error error = cost::machineOf(module).moveInto(options.machine))
+      return fail(toString(std::move(error)));
   FailureOr<plan::Plan> given = options.merged(context);
   if (failed(given) || failed(given->verify(context)))
     return std::nullopt;

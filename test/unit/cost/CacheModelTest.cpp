@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Cost/CacheModel.h"
+#include "Outcome.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -120,7 +121,7 @@ constexpr char kCalibration[] = R"({"calibration": 1,
 TEST(ProgramCost, AddsTheTimeOfBytesThatHaveLeftTheCaches) {
   std::string error;
   std::optional<Calibration> calibration =
-      readCalibration(kCalibration, "host.json", error);
+      take(readCalibration(kCalibration, "host.json"), error);
   ASSERT_TRUE(calibration) << error;
   Machine machine;
   DeviceGroup &group = machine.groups.emplace_back();

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Calibration/Calibration.h"
+#include "Outcome.h"
 #include "gtest/gtest.h"
 
 using namespace partita::cost;
@@ -40,7 +41,7 @@ std::string with(const std::string &from, const std::string &to) {
 
 std::string errorOf(const std::string &text) {
   std::string error;
-  EXPECT_FALSE(readCalibration(text, "c.json", error));
+  EXPECT_FALSE(take(readCalibration(text, "c.json"), error));
   return error;
 }
 
@@ -53,8 +54,8 @@ TEST(Calibration, DatesInAnyTimeZone) {
        {"2026-12-01 00:00:00.250Z", "2026-12-01T05:30:00+0530",
         "2026-11-30T19:00:00-05:00"}) {
     std::string error;
-    auto read =
-        readCalibration(with("2024-02-28T23:00:00Z", date), "c.json", error);
+    auto read = take(
+        readCalibration(with("2024-02-28T23:00:00Z", date), "c.json"), error);
     ASSERT_TRUE(read) << error;
     EXPECT_EQ(read->date, "2026-12-01T00:00:00Z");
   }
@@ -62,7 +63,8 @@ TEST(Calibration, DatesInAnyTimeZone) {
 
 TEST(Calibration, ReadsWhatTheHeadOfTheHeaderSays) {
   std::string error;
-  std::optional<Calibration> read = readCalibration(kSmall, "c.json", error);
+  std::optional<Calibration> read =
+      take(readCalibration(kSmall, "c.json"), error);
   ASSERT_TRUE(read) << error;
   EXPECT_EQ(read->fingerprint.processor, "abacus");
   EXPECT_EQ(read->fingerprint.cores, 4);
@@ -130,13 +132,15 @@ TEST(Calibration, RefusesWhatIsWrongWithItsPlace) {
   EXPECT_TRUE(has(errorOf(std::string(33 << 20, ' ')), "at most 32 MiB"));
   // Brackets in a text are no nesting.
   std::string error;
-  EXPECT_TRUE(readCalibration(with("abacus", std::string(40, '[')), "c", error))
+  EXPECT_TRUE(
+      take(readCalibration(with("abacus", std::string(40, '[')), "c"), error))
       << error;
 }
 
 TEST(Calibration, AgeAndHost) {
   std::string error;
-  std::optional<Calibration> read = readCalibration(kSmall, "c.json", error);
+  std::optional<Calibration> read =
+      take(readCalibration(kSmall, "c.json"), error);
   ASSERT_TRUE(read) << error;
   // date -d '2024-02-28T23:00:00Z' +%s
   constexpr int64_t kThen = 1709161200, kDay = 86400;

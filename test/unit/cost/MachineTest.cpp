@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "Outcome.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "mlir/IR/Verifier.h"
 #include "mlir/Parser/Parser.h"
@@ -40,13 +41,14 @@ links:
 
 std::string errorOf(const std::string &text) {
   std::string error;
-  EXPECT_FALSE(readMachine(text, "m.yaml", error));
+  EXPECT_FALSE(take(readMachine(text, "m.yaml"), error));
   return error;
 }
 
 TEST(Machine, GroupsAndLinks) {
   std::string error;
-  std::optional<Machine> machine = readMachine(kTwoKinds, "m.yaml", error);
+  std::optional<Machine> machine =
+      take(readMachine(kTwoKinds, "m.yaml"), error);
   ASSERT_TRUE(machine) << error;
   EXPECT_EQ(machine->name, "mixed");
   EXPECT_EQ(machine->nodes(), 3);
@@ -65,7 +67,8 @@ TEST(Machine, GroupsAndLinks) {
 // Four devices of a node share its link to the others.
 TEST(Machine, LinkOfSoManyRanks) {
   std::string error;
-  std::optional<Machine> machine = readMachine(kTwoKinds, "m.yaml", error);
+  std::optional<Machine> machine =
+      take(readMachine(kTwoKinds, "m.yaml"), error);
   ASSERT_TRUE(machine) << error;
   EXPECT_EQ(machine->linkOf(4).name, "nvlink-3");
   EXPECT_DOUBLE_EQ(machine->linkOf(5).cost.beta, 4 * 8 / 25e9);
@@ -73,10 +76,12 @@ TEST(Machine, LinkOfSoManyRanks) {
 
 TEST(Machine, CoresAreSharedByTheRanksOfAMachine) {
   std::string error;
-  std::optional<Machine> machine = readMachine(
-      "groups: [{nodes: 4, devices: 2, kind: cpu-core, cores: 6, "
-      "containers: 2}]\nlinks: {inside: memory, between: ethernet-1}\n",
-      "m.yaml", error);
+  std::optional<Machine> machine = take(
+      readMachine(
+          "groups: [{nodes: 4, devices: 2, kind: cpu-core, cores: 6, "
+          "containers: 2}]\nlinks: {inside: memory, between: ethernet-1}\n",
+          "m.yaml"),
+      error);
   ASSERT_TRUE(machine) << error;
   EXPECT_TRUE(machine->groups[0].isHost());
   EXPECT_EQ(machine->groups[0].containers, 2);
@@ -95,7 +100,7 @@ TEST(Machine, CoresAreSharedByTheRanksOfAMachine) {
 
 TEST(Machine, SharingAndOversubscription) {
   std::string error;
-  std::optional<Machine> machine = readMachine(R"(
+  std::optional<Machine> machine = take(readMachine(R"(
 groups: [{nodes: 2, devices: 4, kind: h100, price: 2, node_price: 1}]
 links:
   inside: {kind: pcie-4, sharing: node}
@@ -106,7 +111,8 @@ links:
     oversubscription: 2.5
     burst: 60 KB
 )",
-                                               "m.yaml", error);
+                                                    "m.yaml"),
+                                        error);
   ASSERT_TRUE(machine) << error;
   // 8 devices and 2 nodes.
   EXPECT_DOUBLE_EQ(machine->price(), 8 * 2 + 2 * 1);
@@ -154,7 +160,8 @@ TEST(Machine, PresetsMayNameTheirMemory) {
 
 TEST(Machine, IsReadAsItWasWritten) {
   std::string error;
-  std::optional<Machine> machine = readMachine(kTwoKinds, "m.yaml", error);
+  std::optional<Machine> machine =
+      take(readMachine(kTwoKinds, "m.yaml"), error);
   ASSERT_TRUE(machine) << error;
   machine->name = "a: \"b\" # \u00e4";
   machine->groups[0].kind.memory = 79.5e9;
@@ -175,7 +182,7 @@ TEST(Machine, IsReadAsItWasWritten) {
     std::string text;
     llvm::raw_string_ostream os(text);
     printMachine(*machine, os);
-    std::optional<Machine> read = readMachine(text, "m.yaml", error);
+    std::optional<Machine> read = take(readMachine(text, "m.yaml"), error);
     ASSERT_TRUE(read) << error;
     EXPECT_EQ(machineAttr(&context, *read), machineAttr(&context, *machine))
         << text;
@@ -184,7 +191,8 @@ TEST(Machine, IsReadAsItWasWritten) {
 
 TEST(Machine, SurvivesTheIR) {
   std::string error;
-  std::optional<Machine> machine = readMachine(kTwoKinds, "m.yaml", error);
+  std::optional<Machine> machine =
+      take(readMachine(kTwoKinds, "m.yaml"), error);
   ASSERT_TRUE(machine) << error;
   machine->groups[0].nodePrice = 0.25;
   machine->groups[0].cores = 16;
@@ -196,11 +204,11 @@ TEST(Machine, SurvivesTheIR) {
   context.loadDialect<partita::dist::DistDialect>();
   mlir::OwningOpRef<mlir::ModuleOp> module =
       mlir::ModuleOp::create(mlir::UnknownLoc::get(&context));
-  EXPECT_FALSE(machineOf(*module, error));
+  EXPECT_FALSE(takeOrEmpty(machineOf(*module), error));
   EXPECT_EQ(error, "");
   setMachine(*module, *machine);
   EXPECT_TRUE(mlir::succeeded(mlir::verify(*module)));
-  std::optional<Machine> read = machineOf(*module, error);
+  std::optional<Machine> read = takeOrEmpty(machineOf(*module), error);
   ASSERT_TRUE(read) << error;
   EXPECT_EQ(read->name, "mixed");
   ASSERT_EQ(read->groups.size(), 2u);
@@ -230,15 +238,17 @@ TEST(Machine, SurvivesTheIR) {
   machine->groups = {machine->groups[1]};
   machine->inside = machine->between = {};
   setMachine(*module, *machine);
-  EXPECT_EQ(machineOf(*module, error)->between.name, "");
-  EXPECT_EQ(machineOf(*module, error)->devices(), 1);
+  EXPECT_EQ(takeOrEmpty(machineOf(*module), error)->between.name, "");
+  EXPECT_EQ(takeOrEmpty(machineOf(*module), error)->devices(), 1);
 }
 
 TEST(Machine, FiguresOfAFileWinOverThePreset) {
   std::string error;
-  std::optional<Machine> machine = readMachine(
-      "groups: [{kind: v100, memory: 32 GB}]\nlinks: {inside: pcie-3}\n",
-      "m.yaml", error);
+  std::optional<Machine> machine = take(
+      readMachine(
+          "groups: [{kind: v100, memory: 32 GB}]\nlinks: {inside: pcie-3}\n",
+          "m.yaml"),
+      error);
   ASSERT_TRUE(machine) << error;
   EXPECT_DOUBLE_EQ(machine->groups[0].kind.memory, 32e9);
   EXPECT_DOUBLE_EQ(machine->groups[0].kind.flops, 15.7e12);
@@ -248,7 +258,7 @@ TEST(Machine, FiguresOfAFileWinOverThePreset) {
 TEST(Machine, OneDeviceNeedsNoLinks) {
   std::string error;
   std::optional<Machine> machine =
-      readMachine("groups: [{kind: t4}]\n", "m.yaml", error);
+      take(readMachine("groups: [{kind: t4}]\n", "m.yaml"), error);
   ASSERT_TRUE(machine) << error;
   EXPECT_EQ(machine->devices(), 1);
 }
@@ -257,9 +267,11 @@ TEST(Machine, EthernetIsNamedByItsRate) {
   auto expectLink = [](const std::string &link, double gigabits,
                        double latency) {
     std::string error;
-    std::optional<Machine> machine = readMachine(
-        "groups: [{kind: t4, nodes: 2}]\nlinks:\n  between: " + link, "m.yaml",
-        error);
+    std::optional<Machine> machine =
+        take(readMachine("groups: [{kind: t4, nodes: 2}]\nlinks:\n  between: " +
+                             link,
+                         "m.yaml"),
+             error);
     ASSERT_TRUE(machine) << error;
     EXPECT_DOUBLE_EQ(machine->between.cost.beta, 8e-9 / gigabits) << link;
     EXPECT_DOUBLE_EQ(machine->between.cost.alpha, latency) << link;
@@ -364,10 +376,12 @@ TEST(Machine, NamesWhatIsAmbiguous) {
 
 TEST(Machine, NamesStayAsTheyAreTyped) {
   std::string error;
-  std::optional<Machine> machine = readMachine(
-      "name: \u201cA\u201d \u2013 B\nlinks: {}\n"
-      "groups: [{kind: T4, memory: 1 GB, flops: 1 T, bandwidth: 1 GB/s}]",
-      "m.yaml", error);
+  std::optional<Machine> machine = take(
+      readMachine(
+          "name: \u201cA\u201d \u2013 B\nlinks: {}\n"
+          "groups: [{kind: T4, memory: 1 GB, flops: 1 T, bandwidth: 1 GB/s}]",
+          "m.yaml"),
+      error);
   ASSERT_TRUE(machine) << error;
   EXPECT_EQ(machine->name, "\u201cA\u201d \u2013 B");
   EXPECT_EQ(machine->groups[0].kind.name, "T4");
@@ -384,14 +398,18 @@ TEST(Machine, DeepNestingIsNotFollowed) {
 TEST(Machine, ManyDocuments) {
   std::string error, text = "%YAML 1.2\n--- # first\n" + std::string(kTwoKinds);
   EXPECT_EQ(
-      readMachines(text + "--- # second\n" + kTwoKinds, "m", error).size(), 2u);
+      takeOrEmpty(readMachines(text + "--- # second\n" + kTwoKinds, "m"), error)
+          .size(),
+      2u);
   EXPECT_EQ(
-      readMachines(text + "--- {groups: [{kind: t4}], links: {}}", "m", error)
+      takeOrEmpty(
+          readMachines(text + "--- {groups: [{kind: t4}], links: {}}", "m"),
+          error)
           .size(),
       2u);
   for (int i = 0; i < 200000; ++i)
     text += "---\na\n";
-  EXPECT_TRUE(readMachines(text, "m", error).empty());
+  EXPECT_TRUE(takeOrEmpty(readMachines(text, "m"), error).empty());
   EXPECT_EQ(error.find("m:18:1: found no mapping"), 0u) << error;
 }
 
@@ -423,7 +441,7 @@ protected:
     ASSERT_FALSE(error) << error.message();
   }
   std::optional<Machine> read(llvm::StringRef text) {
-    return readMachine(text, path("m.yaml"), error);
+    return take(readMachine(text, path("m.yaml")), error);
   }
 
   llvm::SmallString<128> folder;
@@ -470,7 +488,7 @@ TEST_F(CalibratedMachine, SurvivesTheIR) {
   mlir::OwningOpRef<mlir::ModuleOp> parsed =
       mlir::parseSourceString<mlir::ModuleOp>(text, &other);
   ASSERT_TRUE(parsed) << text;
-  std::optional<Machine> read = machineOf(*parsed, error);
+  std::optional<Machine> read = takeOrEmpty(machineOf(*parsed), error);
   ASSERT_TRUE(read) << error;
   ASSERT_TRUE(read->groups[0].kind.curves);
   ASSERT_TRUE(read->inside.curves);
@@ -489,7 +507,7 @@ TEST_F(CalibratedMachine, SurvivesTheIR) {
   plain.groups[0].kind = *findDeviceKind("t4");
   setMachine(*parsed, plain);
   EXPECT_FALSE((*parsed)->hasAttr("dist.calibrations"));
-  EXPECT_EQ(machineOf(*parsed, error)->name, "plain");
+  EXPECT_EQ(takeOrEmpty(machineOf(*parsed), error)->name, "plain");
 }
 
 // What cannot be read is an error, and not a machine without times.
@@ -500,7 +518,7 @@ TEST_F(CalibratedMachine, DamagedInTheIR) {
     mlir::OwningOpRef<mlir::ModuleOp> module =
         mlir::parseSourceString<mlir::ModuleOp>(text, &context);
     EXPECT_TRUE(module);
-    EXPECT_FALSE(machineOf(*module, error));
+    EXPECT_FALSE(takeOrEmpty(machineOf(*module), error));
     return error;
   };
   constexpr char kHead[] =

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Calibration/MeasuredMachine.h"
+#include "Outcome.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "gtest/gtest.h"
 
@@ -82,27 +83,28 @@ TEST(MeasuredMachine, ASlowRankSplitsItsHost) {
 TEST(MeasuredMachine, SpeedsScaleTheProfileThatThereIs) {
   std::string error;
   // The last start made no step, and one was killed in the middle of a line.
-  std::optional<RunSpeeds> speeds = readSpeeds(
-      R"({"ranks":[{"device":0,"samples":1,"micro_steps":1,"compute_seconds":9},)"
-      R"({"device":7,"samples":1,"micro_steps":1,"compute_seconds":9}]}
+  std::optional<RunSpeeds> speeds = take(
+      readSpeeds(
+          R"({"ranks":[{"device":0,"samples":1,"micro_steps":1,"compute_seconds":9},)"
+          R"({"device":7,"samples":1,"micro_steps":1,"compute_seconds":9}]}
 {"ranks":[{"device":0,"samples":4,"micro_steps":2,"compute_seconds":4},)"
-      R"({"device":2,"samples":4,"micro_steps":2,"compute_seconds":8}]}
+          R"({"device":2,"samples":4,"micro_steps":2,"compute_seconds":8}]}
 {"ranks":[]}
-{"ranks":[{"dev)",
+{"ranks":[{"dev)"),
       error);
   ASSERT_TRUE(speeds) << error;
   EXPECT_EQ(machineOfRun(*speeds, DeviceType::cpu).devices(), 8);
   Machine machine = machineOfRanks(
       DeviceType::cpu, {{0, "x", 4, 1}, {0, "x", 4, 1}, {0, "x", 4, 1}});
   machine.groups[0].nodePrice = 3;
-  ASSERT_TRUE(applySpeeds(*speeds, machine, error)) << error;
+  ASSERT_EQ(toString(applySpeeds(*speeds, machine)), "");
   ASSERT_EQ(shapeOf(machine), "1x2 x;1x1 x;");
   EXPECT_DOUBLE_EQ(machine.groups[0].profile.points[1].seconds, 4);
   EXPECT_DOUBLE_EQ(machine.groups[1].profile.points[1].seconds, 8);
   EXPECT_DOUBLE_EQ(machine.price(), 3);
 
   machine.groups.pop_back();
-  EXPECT_FALSE(applySpeeds(*speeds, machine, error));
+  error = toString(applySpeeds(*speeds, machine));
   EXPECT_EQ(error, "the run used device 2, but the machine has 2 devices; give "
                    "the --machine of that run");
 }
@@ -111,7 +113,7 @@ TEST(MeasuredMachine, ARunNeedsNoMachineFile) {
   RunSpeeds speeds{{{0, "a", 8, 1}, {1, "a", 8, 1}, {2, "b", 2, 1}}, 9e9};
   Machine machine = machineOfRun(speeds, DeviceType::cpu);
   std::string error;
-  ASSERT_TRUE(applySpeeds(speeds, machine, error)) << error;
+  ASSERT_EQ(toString(applySpeeds(speeds, machine)), "");
   ASSERT_EQ(shapeOf(machine), "1x2 cpu-core;1x1 cpu-core;");
   EXPECT_GE(machine.groups[0].kind.memory, 9e9);
   ASSERT_EQ(machine.groups[1].profile.points.size(), 1u);

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "Outcome.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "gtest/gtest.h"
 
@@ -20,7 +21,8 @@ constexpr char kOther[] = "groups: [{nodes: 2, kind: cpu-core}]\n"
 
 TEST(Offers, OneMachineIsAFileOfOne) {
   std::string error;
-  std::vector<Machine> machines = readMachines(kOne, "a.yaml", error);
+  std::vector<Machine> machines =
+      takeOrEmpty(readMachines(kOne, "a.yaml"), error);
   ASSERT_EQ(machines.size(), 1u) << error;
   EXPECT_EQ(machines[0].name, "one");
   EXPECT_EQ(machines[0].price(), 2);
@@ -29,7 +31,8 @@ TEST(Offers, OneMachineIsAFileOfOne) {
 TEST(Offers, MachinesStandBetweenLines) {
   std::string error;
   std::string text = std::string("# offers\n---\n") + kOne + "--- \n" + kOther;
-  std::vector<Machine> machines = readMachines(text, "dir/shop.yaml", error);
+  std::vector<Machine> machines =
+      takeOrEmpty(readMachines(text, "dir/shop.yaml"), error);
   ASSERT_EQ(machines.size(), 2u) << error;
   EXPECT_EQ(machines[0].name, "one");
   // Without a name of its own.
@@ -42,7 +45,7 @@ TEST(Offers, MessagesNameLinesOfTheFile) {
   std::string text = std::string(kOne) + "---\n" +
                      "groups: [{kind: abacus}]\n"
                      "links: {inside: nvlink-3}\n";
-  EXPECT_TRUE(readMachines(text, "shop.yaml", error).empty());
+  EXPECT_TRUE(takeOrEmpty(readMachines(text, "shop.yaml"), error).empty());
   // Three lines, the line between, and the group of the second machine.
   EXPECT_EQ(error.find("shop.yaml:5:11: 'abacus' is no preset"), 0u) << error;
 }
@@ -50,7 +53,7 @@ TEST(Offers, MessagesNameLinesOfTheFile) {
 TEST(Offers, NothingIsNoMachine) {
   for (const char *text : {"", "---\n---\n", "# nothing\n"}) {
     std::string error;
-    EXPECT_TRUE(readMachines(text, "empty.yaml", error).empty());
+    EXPECT_TRUE(takeOrEmpty(readMachines(text, "empty.yaml"), error).empty());
     EXPECT_NE(error, "") << text;
   }
 }

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Simulator/WhatIf.h"
+#include "Outcome.h"
 
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "gtest/gtest.h"
@@ -16,7 +17,8 @@ namespace {
 
 Machine machineOf(const char *text) {
   std::string error;
-  std::vector<Machine> machines = readMachines(text, "m.yaml", error);
+  std::vector<Machine> machines =
+      takeOrEmpty(readMachines(text, "m.yaml"), error);
   EXPECT_EQ(error, "");
   return machines.empty() ? Machine() : machines.front();
 }

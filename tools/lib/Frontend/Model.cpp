@@ -97,12 +97,11 @@ static Model readFile(MLIRContext &context, StringRef path,
   }
   if (!model.module || options.pipeline.machine)
     return model;
-  std::string error;
-  options.pipeline.machine = cost::machineOf(*model.module, error);
-  if (!error.empty()) {
+  if (llvm::Error error =
+          cost::machineOf(*model.module).moveInto(options.pipeline.machine)) {
     emitError(FileLineColLoc::get(&context, path, 0, 0))
         << "'" << dist::kMachineAttr << "' has a calibration that cannot be "
-        << "read: " << error;
+        << "read: " << toString(std::move(error));
     model.module = nullptr;
   }
   return model;
@@ -114,8 +113,9 @@ LogicalResult useSpeeds(MLIRContext &context, const cost::RunSpeeds &speeds,
     pipeline.machine =
         cost::machineOfRun(speeds, pipeline.forGpus ? cost::DeviceType::cuda
                                                     : cost::DeviceType::cpu);
-  if (std::string error; !cost::applySpeeds(speeds, *pipeline.machine, error))
-    return emitError(UnknownLoc::get(&context), "--speeds: " + error);
+  if (llvm::Error error = cost::applySpeeds(speeds, *pipeline.machine))
+    return emitError(UnknownLoc::get(&context),
+                     "--speeds: " + toString(std::move(error)));
   return success();
 }
 
