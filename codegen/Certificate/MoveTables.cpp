@@ -148,9 +148,7 @@ std::string MoveTables::partsOf(spmd::CommunicateOp call) const {
   Layouts layouts(grid, call.getReshardAttr());
   bool isGather = call.getKind() == spmd::Collective::all_gather;
   const dist::Layout &cut = isGather ? layouts.from : layouts.to;
-  std::vector<int> axes;
-  for (auto axis : call.getAxes().getAsRange<StringAttr>())
-    axes.push_back(grid.findAxis(axis.getValue()));
+  std::vector<int> axes = grid.findAxes(call.getAxes());
   // Members of a group are in the order of their ranks.
   std::map<int64_t, std::vector<int64_t>> parts;
   auto leaderOf = [&](int64_t rank) {

@@ -69,10 +69,7 @@ std::string RankPrinter::communicatorOf(const CommunicatorKey &key) const {
 }
 
 int64_t RankPrinter::workersOf(spmd::CommunicatorOp op) const {
-  int64_t workers = 1;
-  for (auto axis : op.getAxesAttr().getAsRange<StringAttr>())
-    workers *= schedule.grid.getAxisSize(axis.getValue());
-  return workers;
+  return schedule.grid.getSizeAlong(op.getAxesAttr());
 }
 
 std::vector<CommunicatorKey> RankPrinter::usedCommunicators() const {

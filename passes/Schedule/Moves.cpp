@@ -145,8 +145,7 @@ private:
     dist::Move plain;
     plain.kind = moveKindOf(move.op);
     plain.to = dist::toLayout(grid, move.to);
-    for (auto axis : move.axes.getAsRange<StringAttr>())
-      plain.axes.push_back(grid.findAxis(axis.getValue()));
+    plain.axes = grid.findAxes(move.axes);
     llvm::sort(plain.axes);
     elements =
         dist::stagingElements(dist::toGrid(grid), dist::sizesOf(move.global),

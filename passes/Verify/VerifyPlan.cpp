@@ -90,9 +90,7 @@ private:
     auto conv = dyn_cast<nn::ConvOp>(op);
     if (!conv || !conv.getBias())
       return success();
-    int64_t parts = 1;
-    for (Attribute axis : split.getAxesOf("ci"))
-      parts *= grid.getAxisSize(cast<StringAttr>(axis).getValue());
+    int64_t parts = grid.getSizeAlong(split.getAxesOf("ci"));
     if (parts == 1)
       return success();
     return op->emitError() << "contract of the plan phase: '" << op->getName()

@@ -263,6 +263,28 @@ int64_t GridAttr::getAxisSize(StringRef name) const {
   return axis < 0 ? 1 : getSizes()[axis];
 }
 
+std::vector<int> GridAttr::findAxes(ArrayRef<Attribute> names) const {
+  std::vector<int> axes;
+  for (Attribute name : names)
+    if (int axis = findAxis(llvm::cast<StringAttr>(name)); axis >= 0)
+      axes.push_back(axis);
+  return axes;
+}
+
+int64_t GridAttr::getSizeAlong(ArrayRef<Attribute> names) const {
+  int64_t size = 1;
+  for (Attribute name : names)
+    size *= getAxisSize(llvm::cast<StringAttr>(name));
+  return size;
+}
+
+int64_t GridAttr::getPlaceAlong(ArrayRef<int> axes, int64_t rank) const {
+  int64_t place = 0;
+  for (int axis : axes)
+    place = place * getSizes()[axis] + getCoordinate(rank, axis);
+  return place;
+}
+
 int64_t GridAttr::getCoordinate(int64_t rank, int axis) const {
   if (isRagged()) {
     int64_t pipeRank = 0;

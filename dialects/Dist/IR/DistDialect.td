@@ -134,6 +134,19 @@ def Dist_GridAttr : Dist_Attr<"Grid", "grid"> {
     int64_t getAxisSize(::llvm::StringRef axis) const;
     /// Coordinate of `rank` on the axis number `axis`.
     int64_t getCoordinate(int64_t rank, int axis) const;
+    /// Returns the numbers of those of `names` that the grid has.
+    std::vector<int> findAxes(::llvm::ArrayRef<::mlir::Attribute> names) const;
+    /// Returns the number of ranks that differ along these axes only.
+    int64_t getSizeAlong(::llvm::ArrayRef<::mlir::Attribute> names) const;
+    // Without these, an ArrayAttr would become a list of one element.
+    std::vector<int> findAxes(::mlir::ArrayAttr names) const {
+      return findAxes(names.getValue());
+    }
+    int64_t getSizeAlong(::mlir::ArrayAttr names) const {
+      return getSizeAlong(names.getValue());
+    }
+    /// Returns the place of `rank` along some axes; the last one is fastest.
+    int64_t getPlaceAlong(::llvm::ArrayRef<int> axes, int64_t rank) const;
   }];
 }
 

@@ -98,11 +98,9 @@ SmallVector<StringAttr> synchronousAxes(Operation *op,
 }
 
 int64_t replicaOf(GossipAttr gossip, GridAttr grid, int64_t rank) {
-  int64_t replica = 0;
-  for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
-    if (gossip.hasAxis(axis))
-      replica = replica * grid.getSizes()[i] + grid.getCoordinate(rank, int(i));
-  return replica;
+  std::vector<int> axes = grid.findAxes(gossip.getAxes());
+  llvm::sort(axes);
+  return grid.getPlaceAlong(axes, rank);
 }
 
 } // namespace partita::dist

@@ -51,10 +51,7 @@ int64_t MicroStepsAttr::getBatch() const {
 }
 
 int64_t MicroStepsAttr::getTripsOf(GridAttr grid, int64_t rank) const {
-  int64_t shard = 0;
-  for (StringRef name : getAxes().getAsValueRange<StringAttr>())
-    if (int axis = grid.findAxis(name); axis >= 0)
-      shard = shard * grid.getSizes()[axis] + grid.getCoordinate(rank, axis);
+  int64_t shard = grid.getPlaceAlong(grid.findAxes(getAxes()), rank);
   // The checker refuses a program whose samples then do not add up.
   return shard < getTrips().size() ? getTrips()[shard] : 0;
 }

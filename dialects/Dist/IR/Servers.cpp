@@ -23,27 +23,21 @@ int64_t partita::dist::serversOf(Operation *module) {
 ServerGroups::ServerGroups(GridAttr grid, ArrayRef<StringAttr> axes,
                            int64_t servers)
     : grid(grid), servers(servers) {
-  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes())) {
+  for (auto [i, axis, size] :
+       llvm::enumerate(grid.getAxes(), grid.getSizes())) {
     bool divides = !llvm::is_contained(axes, axis);
-    dividesGroups.push_back(divides);
+    if (divides)
+      others.push_back(int(i));
     (divides ? groups : workers) *= size;
   }
-}
-
-int64_t ServerGroups::groupOf(int64_t rank) const {
-  int64_t group = 0;
-  for (auto [i, divides] : llvm::enumerate(dividesGroups))
-    if (divides)
-      group = group * grid.getSizes()[i] + grid.getCoordinate(rank, i);
-  return group;
 }
 
 int64_t ServerGroups::leaderOf(int64_t group) const {
   // The last axis varies fastest.
   int64_t leader = 0, stride = 1;
-  for (size_t i = dividesGroups.size(); i-- > 0;) {
+  for (size_t i = grid.getSizes().size(); i-- > 0;) {
     int64_t size = grid.getSizes()[i];
-    if (dividesGroups[i]) {
+    if (llvm::is_contained(others, int(i))) {
       leader += group % size * stride;
       group /= size;
     }

@@ -31,11 +31,15 @@ public:
   ServerGroups(GridAttr grid, llvm::ArrayRef<mlir::StringAttr> axes,
                int64_t servers);
 
+  /// Returns the axes that tell groups apart.
+  llvm::ArrayRef<int> getOtherAxes() const { return others; }
   int64_t numGroups() const { return groups; }
   /// Workers of each group.
   int64_t numWorkers() const { return workers; }
   /// The group of a rank of the grid, and the lowest rank of a group.
-  int64_t groupOf(int64_t rank) const;
+  int64_t groupOf(int64_t rank) const {
+    return grid.getPlaceAlong(others, rank);
+  }
   int64_t leaderOf(int64_t group) const;
   /// Servers of a group, at least one.
   int64_t numServers(int64_t group) const;
@@ -45,8 +49,7 @@ public:
 
 private:
   GridAttr grid;
-  /// Whether an axis of the grid tells groups apart.
-  llvm::SmallVector<bool> dividesGroups;
+  llvm::SmallVector<int> others;
   int64_t groups = 1, workers = 1, servers;
 };
 

@@ -32,10 +32,7 @@ std::vector<int> sortedAxes(GridAttr grid, ArrayRef<StringAttr> axes) {
 DimCut toCut(GridAttr grid, ArrayRef<Attribute> axes, int64_t block,
              ArrayRef<int64_t> table) {
   DimCut cut;
-  for (Attribute axis : axes)
-    if (int index = grid.findAxis(cast<StringAttr>(axis).getValue());
-        index >= 0)
-      cut.axes.push_back(index);
+  cut.axes = grid.findAxes(axes);
   cut.block = block;
   for (size_t i = 0; i + 1 < table.size(); i += 2)
     cut.ranges.push_back({table[i], table[i + 1]});

@@ -158,10 +158,7 @@ double fractionOfReplica(GossipAttr gossip, GridAttr grid, LayoutAttr layout,
 
 double fractionOfReplica(GossipAttr gossip, GridAttr grid, MicroStepsAttr steps,
                          int64_t rank) {
-  DimCut cut;
-  for (StringRef name : steps.getAxes().getAsValueRange<StringAttr>())
-    if (int axis = grid.findAxis(name); axis >= 0)
-      cut.axes.push_back(axis);
+  DimCut cut{grid.findAxes(steps.getAxes())};
   int64_t samples = 0;
   for (auto [size, trips, last] :
        llvm::zip(steps.getSizes().asArrayRef(), steps.getTrips().asArrayRef(),

@@ -72,8 +72,7 @@ LogicalResult verifyParts(CommunicatorOp op, ValueRange buffers) {
   dist::GridAttr grid = dist::gridOf(op);
   if (!grid)
     return success();
-  for (auto axis : op.getAxesAttr().getAsRange<StringAttr>())
-    ranks *= grid.getAxisSize(axis.getValue());
+  ranks *= grid.getSizeAlong(op.getAxesAttr());
   int64_t servers = op.getServers();
   for (int64_t worker = 0; servers > 0 && worker < ranks; ++worker)
     if (worker < parts.size() && parts[worker] != 0)

@@ -244,9 +244,8 @@ void CollectiveCost::priceServed(SimAction &action, double bytes,
     action.communicator +=
         " " + std::to_string(group) + " of " + rankClass.getSymName().str();
   dist::GridAttr grid = dist::gridOf(module);
-  int64_t servers = call.getServers(), workers = 1;
-  for (StringRef axis : call.getAxes().getAsValueRange<StringAttr>())
-    workers *= grid.getAxisSize(axis);
+  int64_t servers = call.getServers(),
+          workers = grid.getSizeAlong(call.getAxes());
   double atServer = bytes * double(workers) / double(servers);
   int64_t all = grid.getNumRanks() + servers;
   LinkKind link = machine.linkOf(all);

@@ -159,17 +159,16 @@ std::vector<RankPlaces::Communicator> RankPlaces::connect(
 }
 
 RankGroups groupsOver(dist::GridAttr grid, mlir::ArrayAttr axes) {
-  llvm::ArrayRef<int64_t> sizes = grid.getSizes();
-  int64_t ranks = grid.getNumRanks();
   // Ranks with the same coordinates on the other axes are in one group.
+  std::vector<int> others;
+  for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
+    if (!llvm::is_contained(axes, axis))
+      others.push_back(int(i));
   std::map<int64_t, size_t> known;
   RankGroups groups;
-  for (int64_t rank = 0; rank < ranks; ++rank) {
-    int64_t others = 0;
-    for (auto [d, axis] : llvm::enumerate(grid.getAxes()))
-      if (!llvm::is_contained(axes, axis))
-        others = others * sizes[d] + grid.getCoordinate(rank, int(d));
-    auto [it, isNew] = known.emplace(others, groups.size());
+  for (int64_t rank : llvm::seq(grid.getNumRanks())) {
+    auto [it, isNew] =
+        known.emplace(grid.getPlaceAlong(others, rank), groups.size());
     if (isNew)
       groups.emplace_back();
     groups[it->second].push_back(rank);

@@ -116,8 +116,7 @@ static double generousBytesOf(ModuleOp module) {
     double parts = 1;
     if (auto split = op.getAttrOfType<dist::SplitAttr>(dist::kSplitAttr))
       for (ArrayAttr axes : split.getAxes())
-        for (auto axis : axes.getAsRange<StringAttr>())
-          parts *= double(grid.getAxisSize(axis));
+        parts *= double(grid.getSizeAlong(axes));
     for (Value result : op.getResults())
       if (auto type = dyn_cast<RankedTensorType>(result.getType())) {
         whole += double(nn::byteSize(type));

@@ -69,9 +69,7 @@ std::string emptyShards(ModuleOp planned) {
     return "";
   int64_t samples = nn::batchOf(step).value_or(1);
   for (BlockArgument input : step.getArguments()) {
-    int64_t parts = 1;
-    for (Attribute axis : dist::batchAxesOf(input))
-      parts *= grid.getAxisSize(cast<StringAttr>(axis));
+    int64_t parts = grid.getSizeAlong(dist::batchAxesOf(input));
     if (parts > samples)
       return ("the batch of " + Twine(samples) + " is split " + Twine(parts) +
               " ways, so that some ranks have no samples; try a larger batch, "
