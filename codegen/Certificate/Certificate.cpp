@@ -85,7 +85,7 @@ private:
        << ",\n\"model\": " << nameOf(nn::kModelAttr)
        << ",\n\"loss\": " << nameOf("partita.loss")
        << ",\n\"optimizer\": " << nameOf("partita.optimizer")
-       << ",\n\"semantics\": " << nameOf("partita.semantics")
+       << ",\n\"semantics\": " << nameOf(dist::kSemanticsAttr)
        << ",\n\"batch\": " << nn::globalBatchOf(module).value_or(0);
     if (auto steps = dist::MicroStepsAttr::of(module))
       os << ",\n\"micro_batch\": " << steps.getSamples(/*ofStep=*/false);

@@ -47,7 +47,7 @@ static void printHead(const Schedule &schedule, StringRef name,
     os << "//   loss        " << loss << "\n";
   if (std::string optimizer = text("partita.optimizer"); !optimizer.empty())
     os << "//   optimizer   " << optimizer << "\n";
-  if (std::string semantics = text("partita.semantics"); !semantics.empty())
+  if (std::string semantics = text(dist::kSemanticsAttr); !semantics.empty())
     os << "//   semantics   " << semantics << "\n";
   for (auto [c, op] : llvm::enumerate(schedule.classes)) {
     spmd::ClassOp each = op;

@@ -369,7 +369,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   if (StringRef hash = text("partita.schedule_hash", ""); !hash.empty())
     os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
   os << "  p.semantics = "
-     << stringLiteral(text("partita.semantics", "exact up to reduction order"))
+     << stringLiteral(text(dist::kSemanticsAttr, "exact up to reduction order"))
      << ";\n  p.hyper.optimizer = "
      << stringLiteral(text("partita.optimizer", "sgd")) << ";\n";
   if (auto lr = module->getAttrOfType<FloatAttr>("partita.lr"))

@@ -405,7 +405,7 @@ private:
     variable->setAttr(kSyncAttr, sync);
     // Several holders exchange whole gradients, and a single rank has nobody to
     // shard with.
-    if (!placementsOf(sync, /*hasServers=*/false).shardsUpdate() ||
+    if (!placementsOf(sync).shardsUpdate() ||
         (holders.size() == 1 && !ownerAxes(variable).empty()))
       return success();
     if (variable.getRole() == nn::Role::frozen)

@@ -12,11 +12,8 @@
 
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Redistribution.h"
-#include "dialects/Dist/IR/Servers.h"
-#include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/Messages.h"
-#include "dialects/Dist/Interfaces/Replicas.h"
-#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/Dist/Interfaces/SyncSchemes.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/PhaseName.h"
@@ -199,18 +196,17 @@ private:
       describeRanks(function, values, grid, paths, signatures);
       describeMessages(function, pipeRank, signatures);
     }
-    describeServers(module, grid, signatures);
-    describeShards(module, pipeRank, signatures);
-    if (auto steps = MicroStepsAttr::of(module)) {
-      auto axes = llvm::seq<int>(grid.getAxes().size());
-      signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
+    auto separate = [&](std::vector<int> axes, RankDivision::Trait trait) {
+      signatures.add(std::move(axes), trait);
+    };
+    RankDivision division{module, grid, pipeRank.firstRank, pipeRank.functions,
+                          separate};
+    for (const SyncScheme *scheme : syncSchemes())
+      scheme->divideRanks(division);
+    if (auto steps = MicroStepsAttr::of(module))
+      signatures.add(division.allAxes(), [&](int64_t rank) {
         return steps.getTripsOf(grid, rank);
       });
-      if (auto gossip = GossipAttr::of(module))
-        signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
-          return fractionOfReplica(gossip, grid, steps, rank);
-        });
-    }
 
     for (SmallVector<int64_t> &ranks : signatures.classes()) {
       std::string name = "c" + std::to_string(classes.size());
@@ -255,48 +251,6 @@ private:
         });
   }
 
-  /// Ranks whose groups have more servers divide their parameters among more.
-  static void describeServers(ModuleOp module, GridAttr grid,
-                              Signatures &signatures) {
-    int64_t servers = serversOf(module);
-    llvm::DenseSet<Attribute> seen;
-    for (auto variable : module.getOps<nn::VariableOp>()) {
-      auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-      if (servers == 0 || !sync || !seen.insert(sync).second ||
-          !placementsOf(sync, /*hasServers=*/true).usesServers())
-        continue;
-      std::vector<int> others;
-      for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
-        if (!llvm::is_contained(sync.getAxes(), axis))
-          others.push_back(static_cast<int>(i));
-      ServerGroups groups(grid, sync.getAxes(), servers);
-      signatures.add(others, [&](int64_t rank) {
-        return groups.numServers(groups.groupOf(rank));
-      });
-    }
-  }
-
-  /// Ranks with a smaller share of sharded state allocate less.
-  static void describeShards(ModuleOp module, const PipeRank &pipeRank,
-                             Signatures &signatures) {
-    if (!module->hasAttr(kStateSharesAttr))
-      return;
-    SmallVector<SmallVector<StringAttr>> seen;
-    auto axes = llvm::seq<int>(pipeRank.grid.getAxes().size());
-    for (auto variable : module.getOps<nn::VariableOp>()) {
-      auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-      if (!placementsOf(sync, /*hasServers=*/false).shardsState() ||
-          llvm::is_contained(seen, ownerAxes(variable)))
-        continue;
-      ShardOwners owners(
-          module,
-          ShardAxes(module, seen.emplace_back(ownerAxes(variable))).shards);
-      signatures.add({axes.begin(), axes.end()}, [&](int64_t rank) {
-        return owners.getWeights()[owners.placeOf(pipeRank.firstRank + rank)];
-      });
-    }
-  }
-
   /// Adds everything of a function in which ranks can differ.
   static void describeRanks(func::FuncOp function, const ValueLayouts &values,
                             GridAttr gridAttr, MovePaths &paths,
@@ -307,18 +261,6 @@ private:
       for (auto [cut, size] : llvm::zip(layout.dims, type.getShape()))
         signatures.addCut(cut, size);
     };
-    // Statistics of a replica count its samples.
-    if (auto gossip = GossipAttr::of(function))
-      for (BlockArgument input : function.getArguments())
-        if (std::optional<int> dim = nn::batchDimOf(input)) {
-          std::vector<int> axes;
-          for (StringRef axis : gossip.getAxes().getAsValueRange<StringAttr>())
-            axes.push_back(gridAttr.findAxis(axis));
-          signatures.add(axes, [&](int64_t rank) {
-            return fractionOfReplica(gossip, gridAttr, values.of(input),
-                                     nn::tensorType(input), *dim, rank);
-          });
-        }
     for (auto [type, layout] : values.all())
       if (seen.insert({type, layout}).second)
         addSizes(type, toLayout(gridAttr, layout));

@@ -193,11 +193,8 @@ private:
         llvm::any_of(step.function.front(), [&](Operation &op) {
           return step.flow.of(&op) == Dependence::statistic;
         });
-    getOperation()->setAttr(
-        "partita.semantics",
-        builder.getStringAttr(!hasStatistics && !GossipAttr::of(getOperation())
-                                  ? "exact up to reduction order"
-                                  : "changes the algorithm"));
+    weakenSemantics(getOperation(),
+                    hasStatistics ? Semantics::changed : Semantics::reordered);
     return success();
   }
 

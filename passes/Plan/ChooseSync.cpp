@@ -304,7 +304,7 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
       return signalPassFailure();
     for (auto variable : module.getOps<nn::VariableOp>()) {
       auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-      numServed += placementsOf(sync, /*hasServers=*/false).shardsUpdate();
+      numServed += placementsOf(sync).shardsUpdate();
       numFactored += sync && !definitionOf(sync.getMethod()).reducesGradient();
     }
   }

@@ -115,8 +115,8 @@ llvm::Expected<Arrangement> PlanOptions::arrange(const Plan &plan) const {
   llvm::Expected<int64_t> widest = settings.pipeline.arrange(ranks, sizes);
   if (!widest)
     return widest.takeError();
-  if (std::string conflict = settings.conflictWithPipeline(); !conflict.empty())
-    return llvm::createStringError(conflict);
+  if (llvm::Error error = settings.checkPipeline())
+    return error;
   Arrangement made{*named, *widest, 0, settings.pipeline};
   if (isOpen)
     made.grid = {{{"data", *widest}}, GridStyle::batch};

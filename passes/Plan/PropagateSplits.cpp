@@ -313,11 +313,9 @@ struct PropagateSplitsPass
     module.walk([&](Operation *op) { numSplit += op->hasAttr(kSplitAttr); });
     plan::setSynchronisation(module, grid);
     // Sums over ranks are added in another order than on one rank.
-    module->setAttr(
-        "partita.semantics",
-        StringAttr::get(context, grid.getNumRanks() == 1
-                                     ? "exact"
-                                     : "exact up to reduction order"));
+    module->removeAttr(kSemanticsAttr);
+    weakenSemantics(module, grid.getNumRanks() == 1 ? Semantics::exact
+                                                    : Semantics::reordered);
   }
 
 private:

@@ -197,8 +197,7 @@ static std::vector<int64_t> savedByLayers(const ForwardPass &forward,
     // ZeRO-3 holds a block's weights from its recomputation to its gradients.
     for (nn::VariableOp weight : layer.weights)
       if (dist::placementsOf(
-              weight->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr),
-              /*hasServers=*/false)
+              weight->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
               .shardsValue())
         saved.back() += shards * nn::byteSize(weight.getTensorType());
   }

@@ -15,6 +15,13 @@ Mixing::Mixing(ScheduleBuilder &out, const ClassMemory &memory)
     : out(out), memory(memory),
       gossip(dist::GossipAttr::of(out.getFunction())) {}
 
+LogicalResult Mixing::verify(ModuleOp module) {
+  if (isUsedBy(module) && !module.lookupSymbol(dist::kReplicasVariable))
+    return module.emitError(
+        "has dist.gossip; run partita-localize-replicas first");
+  return success();
+}
+
 bool Mixing::isUsedBy(ModuleOp module) {
   return static_cast<bool>(dist::GossipAttr::of(module));
 }

@@ -24,6 +24,9 @@ class Mixing {
 public:
   Mixing(ScheduleBuilder &out, const ClassMemory &memory);
 
+  /// Reports a module whose replicas have not been prepared for mixing.
+  static mlir::LogicalResult verify(mlir::ModuleOp module);
+
   /// Whether each bucket of a module needs a second copy of its parameters.
   static bool isUsedBy(mlir::ModuleOp module);
 

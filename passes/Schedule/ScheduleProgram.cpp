@@ -11,7 +11,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Stages.h"
@@ -25,6 +24,7 @@
 #include "passes/Schedule/Fragments.h"
 #include "passes/Schedule/FunctionSchedule.h"
 #include "passes/Schedule/LoopOverlap.h"
+#include "passes/Schedule/Mixing.h"
 #include "passes/Schedule/Passes.h"
 #include "passes/Schedule/ServerSchedule.h"
 #include "passes/Schedule/ShardedReads.h"
@@ -48,13 +48,10 @@ struct ScheduleProgramPass
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(nn::verifyFunctions(module)) ||
-        failed(cost::verifyCosts(module)) || failed(verifyClipNorm(module)))
+        failed(cost::verifyCosts(module)) || failed(verifyClipNorm(module)) ||
+        failed(Mixing::verify(module)))
       return signalPassFailure();
-    if (dist::GossipAttr::of(module) &&
-        !module.lookupSymbol<nn::VariableOp>(dist::kReplicasVariable)) {
-      module.emitError("has dist.gossip; run partita-localize-replicas first");
-      return signalPassFailure();
-    }
+
     promoteTables(module);
     llvm::StringSet<> sharded;
     for (auto variable : module.getOps<nn::VariableOp>())

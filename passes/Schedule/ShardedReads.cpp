@@ -19,7 +19,7 @@ bool partita::hasShardedValue(nn::VariableOp variable) {
   auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr);
   if (sync && variable->hasAttr(spmd::kReadsOnlyCopyAttr))
     return dist::zeroStageOf(sync.getMethod()) > 0;
-  return dist::placementsOf(sync, /*hasServers=*/false).shardsValue();
+  return dist::placementsOf(sync).shardsValue();
 }
 
 /// The reads of `sharded`, and what follows from them without samples.

@@ -542,3 +542,14 @@ LogicalResult SyncAttr::verify(Verifier emitError, SyncMethod method,
   SmallVector<Attribute> all(axes.begin(), axes.end());
   return verifyDistinct(emitError, all, "synchronisation axis");
 }
+
+void partita::dist::weakenSemantics(Operation *module, Semantics semantics) {
+  constexpr StringLiteral kWords[] = {"exact", "exact up to reduction order",
+                                      "changes the algorithm"};
+  ArrayRef<StringLiteral> weaker =
+      ArrayRef(kWords).drop_front(size_t(semantics));
+  auto known = module->getAttrOfType<StringAttr>(kSemanticsAttr);
+  if (!known || !llvm::is_contained(weaker, known.getValue()))
+    module->setAttr(kSemanticsAttr,
+                    StringAttr::get(module->getContext(), weaker.front()));
+}

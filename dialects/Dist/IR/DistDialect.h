@@ -64,6 +64,14 @@ inline int64_t usualBucketBytes(int64_t ofAllGradients) {
 
 constexpr int64_t kMostStateShare = 4096;
 
+/// How a step differs from that of one rank on the whole batch. The module's
+/// attribute `partita.semantics` says it in words.
+enum class Semantics { exact, reordered, changed };
+constexpr llvm::StringLiteral kSemanticsAttr = "partita.semantics";
+
+/// Notes that a module's step differs at least this much.
+void weakenSemantics(mlir::Operation *module, Semantics semantics);
+
 /// The grid of the module that is or contains `op`; null if it has none.
 GridAttr gridOf(mlir::Operation *op);
 

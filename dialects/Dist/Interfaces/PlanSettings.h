@@ -7,10 +7,8 @@
 //
 // What a plan decides beside the splits of layers and the sync methods of
 // single parameters. Flags, plan files, the search and the IR all hold these
-// settings in this one struct. It is also the interface of the ways to
-// synchronize that concern the whole model (dedicated servers, gossip and ZeRO
-// groups): other code asks it what they need and change, and does not test
-// their fields.
+// settings in this one struct. Those of dedicated servers, ZeRO and gossip are
+// checked and applied by their schemes (SyncSchemes.h).
 //
 //===----------------------------------------------------------------------===//
 
@@ -20,6 +18,7 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "mlir/IR/BuiltinOps.h"
+#include "llvm/Support/Error.h"
 #include <optional>
 #include <string>
 #include <vector>
@@ -35,7 +34,7 @@ struct GossipChoice {
   std::optional<Topology> topology;
 };
 
-/// A field that is 0, empty or unset has not been decided. DistDialect.h says
+/// A field that is 0, empty or unset has not been decided. DistDialect.td says
 /// what each means, at the attribute of the same name.
 struct PlanSettings {
   int64_t servers = 0;
@@ -54,15 +53,13 @@ struct PlanSettings {
   /// Takes every setting that `other` has decided.
   void overrideWith(const PlanSettings &other);
 
-  /// Returns the settings of a planned module. The stage is the highest that a
-  /// parameter has.
+  /// Returns the settings of a planned module.
   static PlanSettings of(mlir::ModuleOp module);
 
   /// Reports settings that conflict whatever the model and the grid are.
   mlir::LogicalResult verify(mlir::MLIRContext *context) const;
-  /// Returns "" or why the settings do not suit their pipeline, which has been
-  /// arranged.
-  std::string conflictWithPipeline() const;
+  /// Refuses settings that do not suit their pipeline, which has been arranged.
+  llvm::Error checkPipeline() const;
   /// Checks the settings against a module whose splits are complete, and
   /// records them there. A pipeline must have been arranged. The ZeRO stage and
   /// the patterns are left to the passes that apply them to parameters and

@@ -125,8 +125,7 @@ LogicalResult formReplicas(ModuleOp module, std::optional<Topology> topology,
                                   builder.getArrayAttr(axes),
                                   builder.getDenseI64ArrayAttr(nodes),
                                   mixEvery));
-  module->setAttr("partita.semantics",
-                  builder.getStringAttr("changes the algorithm"));
+  weakenSemantics(module, Semantics::changed);
   if (mixEvery > 1)
     assignPhases(module, mixEvery);
   return success();

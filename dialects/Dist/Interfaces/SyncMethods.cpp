@@ -264,8 +264,7 @@ int zeroStageOf(SyncMethod method) {
 
 bool syncsInMicroSteps(Operation *module) {
   return llvm::any_of(module->getRegion(0).getOps(), [](Operation &op) {
-    return placementsOf(op.getAttrOfType<SyncAttr>(kSyncAttr), false)
-        .shardsGradient();
+    return placementsOf(op.getAttrOfType<SyncAttr>(kSyncAttr)).shardsGradient();
   });
 }
 

@@ -143,7 +143,7 @@ llvm::ArrayRef<const SyncDefinition *> syncDefinitions();
 const SyncDefinition &definitionOf(SyncMethod method);
 
 /// The placements under a `dist.sync`; replicated for null.
-Placements placementsOf(SyncAttr sync, bool hasServers);
+Placements placementsOf(SyncAttr sync, bool hasServers = false);
 
 /// The method of a ZeRO stage from 0 to 3, and the stage of a method: 0 for
 /// those that are no ZeRO.
