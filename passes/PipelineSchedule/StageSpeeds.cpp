@@ -9,6 +9,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Cost/CallCost.h"
 #include "passes/Analysis/Cost/OpCost.h"
 
 using namespace mlir;
@@ -76,8 +77,8 @@ cost::AlphaBeta StageSpeeds::linkBetween(int64_t sender,
   auto isElsewhere = [&](int64_t other) { return other != node; };
   bool leavesNode = llvm::any_of(nodes[sender], isElsewhere) ||
                     llvm::any_of(nodes[receiver], isElsewhere);
-  const cost::LinkKind &link = leavesNode ? machine.between : machine.inside;
-  return {link.cost.alpha, link.betaOf(llvm::count(nodes[sender], node))};
+  return cost::linkOfMessages(machine, leavesNode,
+                              llvm::count(nodes[sender], node));
 }
 
 } // namespace partita::pipeline

@@ -13,6 +13,7 @@
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Cost/CallCost.h"
 #include <map>
 #include <set>
 
@@ -124,14 +125,15 @@ static cost::AlphaBeta linkBetweenNodes(const cost::Machine &machine,
                                         const NodeSet &to) {
   bool isInside = from == to || (llvm::all_equal(from) && llvm::all_equal(to) &&
                                  from[0] == to[0]);
-  const cost::LinkKind &link = isInside ? machine.inside : machine.between;
-  auto ports = [&](const NodeSet &nodes) {
-    return link.sharing == cost::Sharing::node
-               ? std::set(nodes.begin(), nodes.end()).size()
-               : nodes.size();
-  };
-  return {link.cost.alpha,
-          link.cost.beta / double(std::min(ports(from), ports(to)))};
+  cost::AlphaBeta narrowest;
+  for (const NodeSet *nodes : {&from, &to}) {
+    cost::AlphaBeta link = cost::linkOfMessages(
+        machine, !isInside, llvm::count(*nodes, nodes->front()));
+    link.beta /= double(nodes->size());
+    if (link.beta >= narrowest.beta)
+      narrowest = link;
+  }
+  return narrowest;
 }
 
 CutProblem cutProblemOf(func::FuncOp step, const LayerChain &chain,

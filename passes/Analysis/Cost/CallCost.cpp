@@ -235,6 +235,19 @@ double callSeconds(const CallShape &call, const Machine &machine) {
   return estimateCall(call, machine).seconds;
 }
 
+AlphaBeta linkOfMessages(const Machine &machine, bool isBetweenNodes,
+                         int64_t senders) {
+  constexpr double kUsualBytes = 16 << 20;
+  CallShape call{CallKind::exchange, "", /*bytes=*/1,
+                 placementOfMessage(isBetweenNodes, senders)};
+  if (!levelOf(call.place, machine).curves)
+    return direct(call.place, machine);
+  double latency = callSeconds(call, machine);
+  call.bytes = kUsualBytes;
+  return {latency,
+          std::max(0.0, callSeconds(call, machine) - latency) / call.bytes};
+}
+
 double callCpuSeconds(const CallShape &call, const Machine &machine) {
   if (call.place.ranks < 2)
     return 0;

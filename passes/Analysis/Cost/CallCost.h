@@ -94,6 +94,10 @@ double allReduceBytesBetweenNodes(const CallShape &call,
 /// closed forms.
 Estimate estimateCall(const CallShape &call, const Machine &machine);
 double callSeconds(const CallShape &call, const Machine &machine);
+/// Returns what a link between two stages takes while `senders` ranks of a node
+/// use it at once. Measured links are fitted at the usual size of a message.
+AlphaBeta linkOfMessages(const Machine &machine, bool isBetweenNodes,
+                         int64_t senders);
 /// Seconds of the processors that a rank's part of the call takes meanwhile; 0
 /// where that has not been measured, as on devices that communicate without
 /// their host.

@@ -9,7 +9,7 @@
 
 namespace partita::planner {
 
-/// The size at which links are priced. Messages and buckets are about so large.
+/// The size at which collectives are priced. Buckets are about so large.
 constexpr double kTypicalBytes = 4 * kBucketBytes;
 
 RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
@@ -80,15 +80,9 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
 
 cost::AlphaBeta RankLoads::linkBetween(int64_t from, int64_t to) const {
   int64_t a = (*shape.division)[from].node, b = (*shape.division)[to].node;
-  cost::CallShape call{
-      cost::CallKind::exchange, "", /*bytes=*/1,
-      cost::placementOfMessage(
-          a != b,
-          a == b ? 1 : std::max<int64_t>({senders.at(a), senders.at(b), 1}))};
-  double latency = cost::callSeconds(call, machine);
-  call.bytes = kTypicalBytes;
-  return {latency, std::max(0.0, cost::callSeconds(call, machine) - latency) /
-                       call.bytes};
+  return cost::linkOfMessages(
+      machine, a != b,
+      a == b ? 1 : std::max<int64_t>({senders.at(a), senders.at(b), 1}));
 }
 
 bool RankLoads::hasCollectives(int64_t rank) const {
