@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NamePatterns.h"
@@ -276,7 +277,7 @@ private:
     SplitItems balanced = choice.items;
     std::deque<SplitItem> inRows;
     countRowsOfSamples(layer, cuts, inRows);
-    keepRowsWithSamples(layer, cuts, inRows);
+
     confineTables(layer, choice.items, balanced, cuts);
     for (const SplitItem &item : choice.items)
       if (!llvm::is_contained(unused, &item))
@@ -300,48 +301,36 @@ private:
     }
   }
 
-  /// A table for the batch may count samples where an operation has merged them
-  /// with their positions. Such cuts get an item of `inRows` that counts rows.
-  static void countRowsOfSamples(const Layer &layer,
-                                 MutableArrayRef<SmallVector<Cut>> cuts,
-                                 std::deque<SplitItem> &inRows) {
+  /// Returns the block in which rows that are merged with the batch stay with
+  /// their sample.
+  int64_t blockOfSamples(const LayerOp &op, int dim,
+                         const SplitItem &item) const {
+    if (!op.batch || op.batch->dim != dim)
+      return 1;
+    return dist::blockOfSamples(op.batch->size, op.batch->inner, partsOf(item));
+  }
+
+  /// A split of the batch counts samples, also where an operation has merged
+  /// them with their positions. Such cuts get an item of `inRows` in rows.
+  void countRowsOfSamples(const Layer &layer,
+                          MutableArrayRef<SmallVector<Cut>> cuts,
+                          std::deque<SplitItem> &inRows) const {
     for (auto [op, list] : llvm::zip(layer.ops, cuts))
       for (Cut &cut : list) {
-        const SplitItem &item = *cut.item;
+        if (cut.item->what != "batch")
+          continue;
+        SplitItem item = *cut.item;
         int64_t rows = op.space.dims[cut.dim].size;
         int64_t samples =
             std::accumulate(item.sizes.begin(), item.sizes.end(), int64_t(0));
-        if (item.what != "batch" || samples == 0 || rows == samples ||
-            rows % samples != 0 || samples != batchOf(op.function))
-          continue;
-        cut.item = &inRows.emplace_back(item);
-        for (int64_t &size : inRows.back().sizes)
-          size *= rows / samples;
-      }
-  }
-
-  /// Returns the block in which rows that are merged with the batch stay with
-  /// their sample, or 1 if even shards do that or would leave a rank idle.
-  int64_t blockOfSamples(const LayerOp &op, int dim,
-                         const SplitItem &item) const {
-    bool isUneven = op.batch && op.batch->dim == dim &&
-                    op.batch->size > partsOf(item) &&
-                    op.batch->size % partsOf(item) != 0;
-    return isUneven ? op.batch->inner : 1;
-  }
-
-  void keepRowsWithSamples(const Layer &layer,
-                           MutableArrayRef<SmallVector<Cut>> cuts,
-                           std::deque<SplitItem> &inRows) const {
-    for (auto [op, list] : llvm::zip(layer.ops, cuts))
-      for (Cut &cut : list) {
-        const SplitItem &item = *cut.item;
-        int64_t block = blockOfSamples(op, static_cast<int>(cut.dim), item);
-        if (block == 1 || item.what != "batch" || !item.sizes.empty() ||
-            item.block != 1)
-          continue;
-        cut.item = &inRows.emplace_back(item);
-        inRows.back().block = block;
+        if (item.sizes.empty() && item.block == 1)
+          item.block = blockOfSamples(op, int(cut.dim), item);
+        else if (samples > 0 && rows % samples == 0 &&
+                 samples == batchOf(op.function))
+          for (int64_t &size : item.sizes)
+            size *= rows / samples;
+        if (item.block != cut.item->block || item.sizes != cut.item->sizes)
+          cut.item = &inRows.emplace_back(std::move(item));
       }
   }
 

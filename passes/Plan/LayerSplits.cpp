@@ -10,6 +10,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/LayerSplits.h"
+#include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NamePatterns.h"
@@ -137,33 +139,6 @@ SmallVector<int, 6> alignNames(mlir::Operation *gradient,
   return dims;
 }
 
-/// The part of `split`, the forward operation's, that `op` has dimensions for.
-/// A dimension of another size (rows of the input in place of those of the
-/// output) has parts of its own.
-dist::SplitAttr restricted(Operation *op, const GradientForwards::Match &match,
-                           dist::SplitAttr split) {
-  IterationSpace space = cast<PartitionableOp>(op).getIterationSpace();
-  IterationSpace forward =
-      cast<PartitionableOp>(match.forward).getIterationSpace();
-  SplitItems items = itemsOf(split);
-  SmallVector<Cut> cuts;
-  for (SplitItem &item : items)
-    for (auto [dim, from] : llvm::enumerate(match.dims)) {
-      if (from < 0 || forward.dims[from].name != item.what ||
-          !canSplit(space.dims[dim]))
-        continue;
-      int64_t size = space.dims[dim].size;
-      if (size % item.block != 0)
-        item.block = 1;
-      if (std::accumulate(item.sizes.begin(), item.sizes.end(), int64_t(0)) !=
-          size)
-        item.sizes.clear();
-      cuts.push_back({static_cast<unsigned>(dim), &item});
-      break;
-    }
-  return makeSplit(op->getContext(), space, cuts);
-}
-
 /// The split an operation would get from `cuts`, or nothing where they are no
 /// split.
 dist::SplitAttr splitOrNull(const LayerOp &layerOp, ArrayRef<Cut> cuts) {
@@ -202,19 +177,6 @@ bool Layer::follows() const {
   return llvm::all_of(ops, [](const LayerOp &op) { return op.follows; });
 }
 
-/// Finds the batch in the loops of a sum whose result has lost it.
-static std::optional<Factor> summedBatchOf(const LayerOp &sum,
-                                           const BatchFactors &batches) {
-  for (auto [operand, map] :
-       llvm::zip(sum.op->getOperands(), sum.space.operands))
-    if (std::optional<Factor> batch = batches.of(operand);
-        batch && batch->inner > 1 && map[batch->dim].dim >= 0) {
-      batch->dim = map[batch->dim].dim;
-      return batch;
-    }
-  return std::nullopt;
-}
-
 Layers partita::plan::layersOf(ModuleOp module) {
   Layers layers;
   for (auto function : module.getOps<func::FuncOp>()) {
@@ -241,7 +203,9 @@ Layers partita::plan::layersOf(ModuleOp module) {
         added.batch = batches.inLoopsOf(&op);
         assignBatchRole(added.space, added.batch);
         if (!added.batch && isa<ScatterAddOp, ReduceOp>(op))
-          added.batch = summedBatchOf(added, batches);
+          if (auto summed = batches.inSummedLoopsOf(&op);
+              summed && summed->inner > 1)
+            added.batch = summed;
       }
     }
   }
@@ -469,7 +433,16 @@ dist::SplitAttr GradientSplits::find(Operation *op) const {
   if (!match)
     return {};
   dist::SplitAttr split = splits.lookup(match->forward);
-  return split ? restricted(op, *match, split) : dist::SplitAttr();
+  if (!split)
+    return {};
+  dist::GridAttr grid = dist::gridOf(op);
+  IterationSpace space = cast<PartitionableOp>(op).getIterationSpace();
+  dist::Cuts cuts = dist::cutsOf(
+      grid, cast<PartitionableOp>(match->forward).getIterationSpace(), split);
+  split = dist::makeSplit(op->getContext(), grid, space,
+                          dist::splitOfGradient(space, match->dims, cuts));
+  // An empty split keeps the gradient from following its operands.
+  return split ? split : makeSplit(op->getContext(), space, {});
 }
 
 std::string partita::plan::describeDims(const IterationSpace &space) {

@@ -150,7 +150,7 @@ def PropagateSplits : Pass<"partita-propagate-splits", "::mlir::ModuleOp"> {
       %y = nn.mul %x, %w {dist.split = #dist.split<d0 = [data]>} : tensor<4x3xf32>, tensor<3xf32>
     ```
 
-    Refuses: a batch dimension that its argument does not have.
+    Refuses: a number of ranks that is not positive.
   }];
   let options = [
     Option<"group", "group", "int64_t", "0",

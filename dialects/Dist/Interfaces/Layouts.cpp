@@ -70,6 +70,14 @@ DimCut partita::dist::cutOf(GridAttr grid, SplitAttr split, StringRef dim) {
                split.getBlocks()[index], split.getRanges()[index].asArrayRef());
 }
 
+Cuts partita::dist::cutsOf(GridAttr grid, const nn::IterationSpace &space,
+                           SplitAttr split) {
+  Cuts cuts;
+  for (const nn::IterationDim &dim : space.dims)
+    cuts.push_back(cutOf(grid, split, dim.name));
+  return cuts;
+}
+
 OpLayouts partita::dist::deriveLayouts(Operation *op,
                                        const nn::IterationSpace &space,
                                        GridAttr gridAttr, SplitAttr split,
@@ -77,9 +85,7 @@ OpLayouts partita::dist::deriveLayouts(Operation *op,
   MLIRContext *context = op->getContext();
   Grid grid = toGrid(gridAttr);
   OpLayouts layouts;
-  SmallVector<DimCut> cuts;
-  for (const nn::IterationDim &dim : space.dims)
-    cuts.push_back(cutOf(gridAttr, split, dim.name));
+  Cuts cuts = cutsOf(gridAttr, space, split);
   for (auto [operand, map] : llvm::zip(op->getOperands(), space.operands))
     layouts.operands.push_back(toAttr(
         context, gridAttr,

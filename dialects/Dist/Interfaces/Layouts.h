@@ -51,6 +51,10 @@ OpLayouts deriveLayouts(mlir::Operation *op, const nn::IterationSpace &space,
 /// The cut of iteration dimension `dim` that `split` says.
 DimCut cutOf(GridAttr grid, SplitAttr split, llvm::StringRef dim);
 
+/// Returns the cuts of all iteration dimensions.
+llvm::SmallVector<DimCut, 6>
+cutsOf(GridAttr grid, const nn::IterationSpace &space, SplitAttr split);
+
 /// The part of each iteration dimension that `rank` computes.
 llvm::SmallVector<Range, 6> boundsOf(GridAttr grid,
                                      const nn::IterationSpace &space,

@@ -84,6 +84,25 @@ Cuts splitProducing(const nn::IterationSpace &space, ArrayRef<DimCut> wanted) {
   return cuts;
 }
 
+Cuts splitOfGradient(const nn::IterationSpace &space, ArrayRef<int> origins,
+                     ArrayRef<DimCut> forward) {
+  Cuts cuts(space.dims.size());
+  llvm::SmallVector<int> taken;
+  for (auto [cut, dim, origin] : llvm::zip(cuts, space.dims, origins)) {
+    if (origin < 0 || dim.kind == nn::DimKind::whole ||
+        llvm::is_contained(taken, origin))
+      continue;
+    taken.push_back(origin);
+    cut = forward[origin];
+    // The rows of an input, say, are sharded anew from those of the output.
+    if (dim.size % cut.block != 0)
+      cut.block = 1;
+    if (!cut.ranges.empty() && cut.ranges.back().end != dim.size)
+      cut.ranges.clear();
+  }
+  return cuts;
+}
+
 /// The cut of a tensor dimension of `size` elements that `map` indexes, when
 /// its iteration dimension of `count` is cut by `cut`.
 static DimCut indexedCut(const Grid &grid, const nn::DimMap &map,

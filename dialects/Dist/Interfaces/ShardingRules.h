@@ -41,6 +41,19 @@ Cuts splitFollowing(const Grid &grid, const nn::IterationSpace &space,
 Cuts splitProducing(const nn::IterationSpace &space,
                     llvm::ArrayRef<DimCut> wanted);
 
+/// Returns the split of a gradient operation, given that of its forward
+/// operation. `origins` has the forward dimension of each of its own, or -1.
+Cuts splitOfGradient(const nn::IterationSpace &space,
+                     llvm::ArrayRef<int> origins,
+                     llvm::ArrayRef<DimCut> forward);
+
+/// Returns the block in which a dimension of `samples` samples with `rows` rows
+/// each is sharded so that rows stay with their sample. It is 1 if even shards
+/// do that anyway, or if whole samples would leave a rank idle.
+inline int64_t blockOfSamples(int64_t samples, int64_t rows, int64_t shards) {
+  return samples > shards && samples % shards != 0 ? rows : 1;
+}
+
 /// Returns the layout of a tensor that `map` indexes under a split. It has no
 /// partial or varying axes.
 Layout indexedLayout(const Grid &grid, const nn::IterationSpace &space,

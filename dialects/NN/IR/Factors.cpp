@@ -91,4 +91,15 @@ std::optional<Factor> BatchFactors::inLoopsOf(Operation *op) const {
   return factor;
 }
 
+std::optional<Factor> BatchFactors::inSummedLoopsOf(Operation *op) const {
+  IterationSpace space = cast<PartitionableOp>(op).getIterationSpace();
+  for (auto [operand, map] : llvm::zip(op->getOperands(), space.operands))
+    if (std::optional<Factor> factor = of(operand);
+        factor && map[factor->dim].dim >= 0) {
+      factor->dim = map[factor->dim].dim;
+      return factor;
+    }
+  return std::nullopt;
+}
+
 } // namespace partita::nn

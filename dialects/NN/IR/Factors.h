@@ -42,6 +42,9 @@ public:
   /// The factor in the iteration space of `op`.
   std::optional<Factor> inLoopsOf(mlir::Operation *op) const;
 
+  /// Does the same by its operands, for a sum whose result has no samples.
+  std::optional<Factor> inSummedLoopsOf(mlir::Operation *op) const;
+
 private:
   llvm::DenseMap<mlir::Value, Factor> factors;
 };

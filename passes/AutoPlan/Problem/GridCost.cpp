@@ -256,16 +256,8 @@ const Evaluated &GridCost::evaluate(int number, LayoutId given,
 }
 
 LayoutId GridCost::pinned(const Operation &operation, LayoutId forwardSplit) {
-  const nn::IterationSpace &space = *graph.spaceOf(operation);
-  const BitLayout forward = layouts[forwardSplit];
-  BitLayout split;
-  for (auto [i, from] : llvm::enumerate(operation.pin.dims)) {
-    Axes axes = from < 0 ? Axes(0) : forward.dims[from];
-    if (space.dims[i].kind == nn::DimKind::whole)
-      axes = 0;
-    split.dims.push_back(axes);
-  }
-  return intern(split);
+  return intern(encode(dist::splitOfGradient(
+      *graph.spaceOf(operation), operation.pin.dims, decoded[forwardSplit])));
 }
 
 //===----------------------------------------------------------------------===//

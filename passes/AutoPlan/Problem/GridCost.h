@@ -9,8 +9,9 @@
 // from one layout to another. Splits and layouts follow from ShardingRules.h;
 // they are kept as bits, with balanced shards only. Every answer is computed
 // once, since a search asks millions of times. Reshards are priced in closed
-// form, as the path search of Redistribution.h visits every rank. The seconds
-// of launches and collectives come from Analysis/Cost.
+// form, as the path search of Redistribution.h visits every rank; a unit test
+// compares the two. The seconds of launches and collectives come from
+// Analysis/Cost.
 //
 // On unequal devices the shards will follow their speeds, so that a sharded
 // operation runs at the sum of these. Any other waits for the slowest.

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "passes/AutoPlan/Allocation/Allocation.h"
 #include "passes/AutoPlan/Problem/GridProblem.h"
 #include "passes/Plan/LayerSplits.h"
@@ -158,10 +159,9 @@ plan::Plan GridProblem::planOf(const search::Choice &choice, const Setup &setup,
   for (auto &[item, loop] : loops) {
     if (item->sizes.empty())
       item->sizes = tables.tableOf(loop);
-    // Rows that are merged with the batch stay with their sample.
-    if (item->sizes.empty() && loop.hasSamples && loop.size > graph.batch &&
-        graph.batch % cost.partsOf(loop.axes) != 0)
-      item->block = loop.size / graph.batch;
+    if (item->sizes.empty() && loop.hasSamples && item->block == 1)
+      item->block = dist::blockOfSamples(graph.batch, loop.size / graph.batch,
+                                         cost.partsOf(loop.axes));
   }
   return made;
 }

@@ -177,15 +177,14 @@ private:
       key.push_back(type.getAsOpaquePointer());
     nn::ReadOp weight = dist::weightCastBy(op);
     bool isHoisted = weight && trained.contains(weight.getVariable());
-    if (isHoisted) {
+    if (isHoisted)
       copied.insert(weight.getVariable());
-      key.push_back(nullptr);
-    }
     // partita-keep-expert-rows will drop the reduction of these rows.
     SmallVector<mlir::Operation *> readers;
     auto routed = dyn_cast<nn::RoutedMatmulOp>(op);
     bool keepsRows = routed && nn::collectReadersOfRows(routed, readers);
-    if (keepsRows)
+    // Either mark can only be set on one kind of operation, so one bit does.
+    if (isHoisted || keepsRows)
       key.push_back(nullptr);
     auto [it, isNew] = signatures.try_emplace(
         std::vector<const void *>(key.begin(), key.end()),
@@ -222,10 +221,8 @@ private:
   /// The gradient of a weight has the samples in its operands alone.
   void findSampleLoop(mlir::Operation *op, Signature &made) const {
     std::optional<nn::Factor> samples = batches.inLoopsOf(op);
-    for (auto [operand, map] :
-         llvm::zip(op->getOperands(), made.space->operands))
-      if (!samples && (samples = batches.of(operand)))
-        samples->dim = map[samples->dim].dim;
+    if (!samples)
+      samples = batches.inSummedLoopsOf(op);
     if (samples) {
       made.sampleLoop = samples->dim;
       made.hasSamplesFirst = samples->outer == 1;
