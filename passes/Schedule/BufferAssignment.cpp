@@ -115,10 +115,10 @@ std::string FunctionMemory::nameOf(Operation *op) const {
   return nn::isForward(op) ? name : name + ".grad";
 }
 
-std::string FunctionMemory::sourceOf(const MoveView &move) const {
-  Value value = move.x;
+std::string FunctionMemory::sourceOf(spmd::ReshardOp move) const {
+  Value value = move.getX();
   while (Operation *producer = value.getDefiningOp()) {
-    if (!isa<nn::ReshapeOp>(producer) && !asMove(producer))
+    if (!isa<nn::ReshapeOp, spmd::ReshardOp>(producer))
       break;
     value = producer->getOperand(0);
   }
@@ -138,18 +138,19 @@ int FunctionMemory::addTemporary(Value value, StringRef name) {
 
 /// The result of a move lives beside its operand: parts that stay are copied
 /// while others arrive.
-void FunctionMemory::assignMove(const MoveView &move) {
-  std::string name = nameOf(move.op), source = sourceOf(move);
-  put(move.y, addTemporary(move.y, source == name ? "part of " + name
-                                                  : source + " for " + name));
-  if (move.isSlice())
+void FunctionMemory::assignMove(spmd::ReshardOp move) {
+  std::string name = nameOf(move), source = sourceOf(move);
+  put(move.getY(),
+      addTemporary(move.getY(), source == name ? "part of " + name
+                                               : source + " for " + name));
+  if (isa<spmd::SliceOp>(move))
     return;
   Storage staging;
   staging.name = "staging of " + name;
   int64_t elements = memory.stagingElements(move);
   staging.bytes = nn::byteSize(
-      RankedTensorType::get({elements}, move.global.getElementType()));
-  stagingOfMove[move.op] = addStorage(staging);
+      RankedTensorType::get({elements}, move.getGlobalType().getElementType()));
+  stagingOfMove[move] = addStorage(staging);
 }
 
 void FunctionMemory::put(Value value, int storage) {
@@ -210,8 +211,8 @@ void FunctionMemory::assignStorages() {
       assignFused(fused, i);
       continue;
     }
-    if (std::optional<MoveView> move = asMove(&op)) {
-      assignMove(*move);
+    if (auto move = dyn_cast<spmd::ReshardOp>(op)) {
+      assignMove(move);
       continue;
     }
     for (Value result : op.getResults()) {
@@ -340,7 +341,7 @@ bool FunctionMemory::canReplace(Value next, const Storage &variable) const {
     return false;
   // A loop may read the old value where it writes the new one.
   bool isLoop = isa<nn::FusedOp>(producer);
-  if (!isLoop && !asMove(producer))
+  if (!isLoop && !isa<spmd::ReshardOp>(producer))
     return false;
   int64_t written = indexOf(producer);
   return llvm::all_of(storageOfValue, [&](const auto &entry) {

@@ -157,8 +157,8 @@ public:
   int64_t getPersistentBytes() const { return persistentBytes; }
   int64_t temporariesBegin(mlir::func::FuncOp function) const;
   /// Elements of the staging buffer of a move, which is no slice.
-  int64_t stagingElements(const MoveView &move) const {
-    return facts.staging.lookup(move.reshard());
+  int64_t stagingElements(spmd::ReshardOp move) const {
+    return facts.staging.lookup(move.getReshard());
   }
 
 private:
@@ -258,7 +258,7 @@ public:
   /// The node that an operation belongs to, with ".grad" in the backward pass.
   std::string nameOf(mlir::Operation *op) const;
   /// What a move moves: the input, the variable or the node whose value it is.
-  std::string sourceOf(const MoveView &move) const;
+  std::string sourceOf(spmd::ReshardOp move) const;
 
   /// Index of each operation of the body.
   int64_t indexOf(mlir::Operation *op) const { return arrivals.indexOf(op); }
@@ -281,7 +281,7 @@ private:
   void findUsers();
   int addStorage(const Storage &storage);
   int addTemporary(mlir::Value value, llvm::StringRef name);
-  void assignMove(const MoveView &move);
+  void assignMove(spmd::ReshardOp move);
   int64_t lastUseOf(mlir::Value value) const {
     return arrivals.lastUseOf(value);
   }

@@ -45,10 +45,8 @@ void sendInBf16(Operation *op) {
     return;
   Value y = op->getResult(0);
   y.setType(nn::tensorType(y).clone(half));
-  if (auto global = op->getAttrOfType<TypeAttr>("global"))
-    op->setAttr(
-        "global",
-        TypeAttr::get(cast<RankedTensorType>(global.getValue()).clone(half)));
+  if (auto reshard = dyn_cast<spmd::ReshardOp>(op))
+    reshard.setGlobal(reshard.getGlobalType().clone(half));
   // Each user casts for itself, so that nothing waits earlier than before and
   // no f32 copy is saved for the backward pass.
   int64_t number = 0;

@@ -199,8 +199,8 @@ private:
       emitAllReduce(reduce);
       return;
     }
-    if (std::optional<MoveView> move = asMove(op))
-      emitMove(*move);
+    if (auto move = dyn_cast<spmd::ReshardOp>(op))
+      emitMove(move);
     else
       emitLaunch(op);
   }
@@ -285,17 +285,17 @@ private:
     return out.recordDone();
   }
 
-  void launchReshard(const MoveView &move, StringRef kernel, ValueRange inputs,
+  void launchReshard(spmd::ReshardOp move, StringRef kernel, ValueRange inputs,
                      Value output) {
-    if (auto op = out.launch(move.op->getLoc(), kernel, inputs, output))
-      op.setReshardAttr(move.reshard());
+    if (auto op = out.launch(move->getLoc(), kernel, inputs, output))
+      op.setReshardAttr(move.getReshard());
   }
 
   /// A collective whose result has not been waited for.
   struct InFlight {
     int64_t done = 0;
     /// Of a move, which still has to be unpacked.
-    std::optional<MoveView> move;
+    spmd::ReshardOp move;
     Value staging;
     /// Values that arrive with it.
     SmallVector<Value> values;
@@ -325,14 +325,14 @@ private:
     out.wait(entry.done);
     if (!entry.move)
       return;
-    const MoveView &move = *entry.move;
-    Value x = bufferOf(move.x), y = bufferOf(move.y);
+    spmd::ReshardOp move = entry.move;
+    Value x = bufferOf(move.getX()), y = bufferOf(move.getY());
     launchReshard(move, spmd::LaunchOp::kUnpack, {x, entry.staging}, y);
   }
 
   /// Notes a collective whose result is waited for when it is used.
   void start(InFlight entry) {
-    bool atOnce = entry.move && entry.move->op->hasAttr(spmd::kAtOnceAttr);
+    bool atOnce = entry.move && entry.move->hasAttr(spmd::kAtOnceAttr);
     if (overlap && !atOnce)
       inFlight.push_back(std::move(entry));
     else
@@ -340,8 +340,8 @@ private:
   }
 
   /// What a move is for: "conv1 reads x".
-  std::string labelOf(const MoveView &move) const {
-    std::string reader = memory.nameOf(move.op);
+  std::string labelOf(spmd::ReshardOp move) const {
+    std::string reader = memory.nameOf(move);
     std::string source = memory.sourceOf(move);
     return source == reader ? "values of " + reader
                             : reader + " reads " + source;
@@ -349,22 +349,23 @@ private:
 
   /// Every rank of the communicator takes part, also one that has nothing to
   /// send and nothing to receive.
-  void emitMove(const MoveView &move) {
-    Value x = bufferOf(move.x);
-    if (move.isSlice())
-      return launchReshard(move, spmd::LaunchOp::kSlice, x, bufferOf(move.y));
-    int id = memory.stagingOf(move.op);
+  void emitMove(spmd::ReshardOp move) {
+    Value x = bufferOf(move.getX());
+    if (isa<spmd::SliceOp>(move))
+      return launchReshard(move, spmd::LaunchOp::kSlice, x,
+                           bufferOf(move.getY()));
+    int id = memory.stagingOf(move);
     const Storage &storage = memory.get(id);
     Value staging =
         out.declareFlat(storage.purpose, storage.name, memory.offsetOf(id),
-                        storage.bytes, move.global.getElementType());
+                        storage.bytes, move.getGlobalType().getElementType());
     launchReshard(move, spmd::LaunchOp::kPack, x, staging);
     out.release();
-    auto call = out.communicate(move.op->getLoc(), *move.reshard().getKind(),
-                                spmd::Payload::values, staging, move.axes,
-                                labelOf(move), move.reduction());
-    call.setReshardAttr(move.reshard());
-    start({out.recordDone(), move, staging, {move.y}});
+    auto call = out.communicate(move->getLoc(), *move.getReshard().getKind(),
+                                spmd::Payload::values, staging, move.getAxes(),
+                                labelOf(move), move.getReduction());
+    call.setReshardAttr(move.getReshard());
+    start({out.recordDone(), move, staging, {move.getY()}});
   }
 
   void emitAllReduce(spmd::AllReduceOp reduce) {
@@ -391,7 +392,7 @@ private:
     // What was copied is combined where the copy lies.
     Value buffer = bufferOf(reduce.getY());
     start({communicate(reduce, buffer, "values of " + name),
-           std::nullopt,
+           /*move=*/nullptr,
            Value(),
            {reduce.getY()}});
   }

@@ -202,8 +202,8 @@ private:
       for (OpOperand &use : op.getOpOperands())
         makePart(use, share);
     for (Operation &op : llvm::make_early_inc_range(function.front())) {
-      if (std::optional<MoveView> move = asMove(&op);
-          move && crossesReplicas(move->axes))
+      if (auto move = dyn_cast<spmd::ReshardOp>(op);
+          move && crossesReplicas(move.getAxes()))
         return dist::emitRefusal(op.getLoc())
                << "--sync gossip: this operation needs values of other "
                   "replicas; shard every layer's batch over "

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Views of move operations, and the checks of parts against layouts.
+// Checks shards against their layouts.
 //
 //===----------------------------------------------------------------------===//
 
@@ -20,12 +20,6 @@ using namespace mlir;
 using namespace partita;
 
 namespace {
-
-template <typename OpT> MoveView viewOf(OpT op) {
-  return {op,           op.getX(),  op.getY(),
-          op.getFrom(), op.getTo(), cast<RankedTensorType>(op.getGlobal()),
-          op.getAxes()};
-}
 
 dist::MoveKind moveKindOf(Operation *op) {
   return llvm::TypeSwitch<Operation *, dist::MoveKind>(op)
@@ -62,8 +56,8 @@ public:
   }
 
   LogicalResult check(Operation *op) {
-    if (std::optional<MoveView> move = asMove(op))
-      return checkMove(*move);
+    if (auto move = dyn_cast<spmd::ReshardOp>(op))
+      return checkMove(move);
     if (auto read = dyn_cast<nn::ReadOp>(op))
       return checkVariable(op, read.getVariable(), read.getValue());
     if (auto assign = dyn_cast<nn::AssignOp>(op))
@@ -109,19 +103,20 @@ private:
                      variable.getTensorType());
   }
 
-  LogicalResult checkMove(const MoveView &move) {
+  LogicalResult checkMove(spmd::ReshardOp move) {
     if (!grid)
-      return move.op->emitError()
+      return move->emitError()
              << "a move needs the grid of its layouts, but the "
                 "module has no attribute "
              << dist::kGridAttr << "; partition the module first";
-    if (failed(checkType(move.op, "the operand", move.x, move.from,
-                         move.global)) ||
-        failed(checkType(move.op, "the result", move.y, move.to, move.global)))
+    if (failed(checkType(move, "the operand", move.getX(), move.getFrom(),
+                         move.getGlobalType())) ||
+        failed(checkType(move, "the result", move.getY(), move.getTo(),
+                         move.getGlobalType())))
       return failure();
-    if (move.isSlice() || classOp.getRanks().empty())
+    if (isa<spmd::SliceOp>(move) || classOp.getRanks().empty())
       return success();
-    auto [it, isNew] = sizes.try_emplace(move.reshard(), 0);
+    auto [it, isNew] = sizes.try_emplace(move.getReshard(), 0);
     if (!isNew)
       return success();
     const std::vector<int64_t> &elements = stagingsOf(move);
@@ -129,7 +124,7 @@ private:
     it->second = elements[first];
     for (int64_t rank : classOp.getRanks())
       if (elements[rank] != elements[first])
-        return move.op->emitError()
+        return move->emitError()
                << "rank " << rank << " sends and receives " << elements[rank]
                << " elements, but rank " << first << " of the same class @"
                << classOp.getSymName() << " " << elements[first]
@@ -138,18 +133,18 @@ private:
     return success();
   }
 
-  const std::vector<int64_t> &stagingsOf(const MoveView &move) {
-    std::vector<int64_t> &elements = tables[move.reshard()];
+  const std::vector<int64_t> &stagingsOf(spmd::ReshardOp move) {
+    std::vector<int64_t> &elements = tables[move.getReshard()];
     if (!elements.empty())
       return elements;
     dist::Move plain;
-    plain.kind = moveKindOf(move.op);
-    plain.to = dist::toLayout(grid, move.to);
-    plain.axes = grid.findAxes(move.axes);
+    plain.kind = moveKindOf(move);
+    plain.to = dist::toLayout(grid, move.getTo());
+    plain.axes = grid.findAxes(move.getAxes());
     llvm::sort(plain.axes);
-    elements =
-        dist::stagingElements(dist::toGrid(grid), dist::sizesOf(move.global),
-                              dist::toLayout(grid, move.from), plain);
+    elements = dist::stagingElements(
+        dist::toGrid(grid), dist::sizesOf(move.getGlobalType()),
+        dist::toLayout(grid, move.getFrom()), plain);
     return elements;
   }
 
@@ -161,29 +156,6 @@ private:
 };
 
 } // namespace
-
-spmd::ReshardAttr MoveView::reshard() const {
-  // The operations are named after their collectives; a slice has none.
-  return spmd::ReshardAttr::get(
-      op->getContext(), from, to, global,
-      spmd::symbolizeCollective(op->getName().stripDialect()),
-      isSlice() ? nullptr : axes);
-}
-
-spmd::Reduction MoveView::reduction() const {
-  if (!isa<spmd::ReduceScatterOp>(op))
-    return spmd::Reduction::sum;
-  return spmd::symbolizeReduction(dist::nameOf(from.getPartialKind()))
-      .value_or(spmd::Reduction::sum);
-}
-
-std::optional<MoveView> partita::asMove(Operation *op) {
-  return llvm::TypeSwitch<Operation *, std::optional<MoveView>>(op)
-      .Case<spmd::SliceOp, spmd::AllGatherOp, spmd::ReduceScatterOp,
-            spmd::AllToAllOp, spmd::HaloExchangeOp, spmd::ExchangeOp>(
-          [](auto move) { return viewOf(move); })
-      .Default([](Operation *) { return std::nullopt; });
-}
 
 FailureOr<StagingSizes> partita::checkParts(spmd::ClassOp classOp,
                                             ArrayRef<func::FuncOp> functions,

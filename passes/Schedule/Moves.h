@@ -5,9 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// What the six move operations of spmd have in common, and what a move needs in
-// the arena beside its operand and its result: a staging buffer. What a rank
-// sends is packed there, and what it receives arrives there:
+// A reshard needs a staging buffer beside its operand and its result. What a
+// rank sends is packed there, and what it receives arrives there:
 //
 //     x ── pack ──▶ staging ◀── communicate ──▶ other ranks
 //     x ─────────── unpack ──▶ y
@@ -29,25 +28,6 @@
 #include <vector>
 
 namespace partita {
-
-/// One of spmd.slice, all_gather, reduce_scatter, all_to_all, halo_exchange and
-/// exchange.
-struct MoveView {
-  mlir::Operation *op = nullptr;
-  mlir::Value x, y;
-  dist::LayoutAttr from, to;
-  mlir::RankedTensorType global;
-  mlir::ArrayAttr axes;
-
-  bool isSlice() const { return llvm::isa<spmd::SliceOp>(op); }
-  /// What its launches and its collective carry.
-  spmd::ReshardAttr reshard() const;
-  /// How values combine: as `from` says, for reduce_scatter; else sum.
-  spmd::Reduction reduction() const;
-};
-
-/// The move that `op` is, or nothing.
-std::optional<MoveView> asMove(mlir::Operation *op);
 
 /// Elements of the staging buffers of a class's moves, by what is moved.
 using StagingSizes = llvm::DenseMap<spmd::ReshardAttr, int64_t>;

@@ -159,7 +159,7 @@ private:
   /// where they stand.
   static void completeAtOnce(func::FuncOp function) {
     for (Operation &op : function.front())
-      if (spmd::isMove(&op) &&
+      if (isa<spmd::ReshardOp>(op) &&
           !llvm::all_of(op.getUsers(), [](Operation *user) {
             return user->hasAttr(dist::kFactorsAttr);
           }))

@@ -95,7 +95,7 @@ void PlacementCheck::visit(Operation *op) {
     return visitUpdate(op, assign.getVariable());
   if (auto reduce = dyn_cast<spmd::AllReduceOp>(op))
     return visitAllReduce(reduce);
-  if (spmd::isMove(op))
+  if (isa<spmd::ReshardOp>(op))
     return visitMove(op);
   if (isa<spmd::SendOp, spmd::ReceiveOp>(op))
     return visitMessage(op);
@@ -258,8 +258,8 @@ void PlacementCheck::checkLossScale(Operation *op, double scale,
 
 void PlacementCheck::checkLoss(Value loss) {
   Operation *op = loss.getDefiningOp();
-  while (op &&
-         (isa<spmd::AllReduceOp, nn::AccumulateOp>(op) || spmd::isMove(op)))
+  while (op && (isa<spmd::AllReduceOp, nn::AccumulateOp>(op) ||
+                isa<spmd::ReshardOp>(op)))
     op = op->getOperand(0).getDefiningOp();
   auto reduce = dyn_cast_or_null<nn::ReduceOp>(op);
   const Placement *terms = reduce ? placementOf(reduce, 0) : nullptr;
@@ -386,10 +386,9 @@ bool PlacementCheck::checkSources(Operation *op, const Placement &from,
 
 void PlacementCheck::visitMove(Operation *op) {
   const Placement *value = placementOf(op, 0);
-  auto fromAttr = op->getAttrOfType<LayoutAttr>("from");
-  auto toAttr = op->getAttrOfType<LayoutAttr>("to");
-  auto whole = dyn_cast<RankedTensorType>(
-      op->getAttrOfType<TypeAttr>("global").getValue());
+  auto move = cast<spmd::ReshardOp>(op);
+  LayoutAttr fromAttr = move.getFrom(), toAttr = move.getTo();
+  RankedTensorType whole = move.getGlobalType();
   if (!value)
     return;
   if (!isa<spmd::SliceOp>(op)) {
@@ -417,10 +416,7 @@ void PlacementCheck::visitMove(Operation *op) {
     return refuse(op, "the value holds rows that lack what other ranks add to "
                       "them, found " +
                           text(value->held) + "; cut them off first");
-  SmallVector<int> axes;
-  if (auto names = op->getAttrOfType<ArrayAttr>("axes"))
-    for (auto name : names.getAsRange<StringAttr>())
-      axes.push_back(gridAttr.findAxis(name.getValue()));
+  std::vector<int> axes = gridAttr.findAxes(move.getAxes());
   // What the numbers mean.
   Layout means = from;
   if (isa<spmd::ReduceScatterOp>(op)) {

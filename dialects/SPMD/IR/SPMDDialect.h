@@ -83,14 +83,10 @@ inline int64_t numberOf(mlir::Operation *op, llvm::StringRef name) {
   return number ? number.getInt() : 0;
 }
 
-/// Operations that change where a value lives, the communicating ones and
-/// slices; and operations that communicate.
-inline bool isMove(mlir::Operation *op) {
-  return llvm::isa<SliceOp, AllGatherOp, ReduceScatterOp, AllToAllOp,
-                   HaloExchangeOp, ExchangeOp>(op);
-}
+/// True if `op` communicates.
 inline bool isCollective(mlir::Operation *op) {
-  return llvm::isa<AllReduceOp>(op) || (isMove(op) && !llvm::isa<SliceOp>(op));
+  return llvm::isa<AllReduceOp, AllGatherOp, ReduceScatterOp, AllToAllOp,
+                   HaloExchangeOp, ExchangeOp>(op);
 }
 
 /// Every buffer begins at a multiple of this many bytes: a cache line, and

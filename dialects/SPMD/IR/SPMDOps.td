@@ -179,6 +179,47 @@ def SPMD_Count : DefaultValuedOptionalAttr<I64Attr, "0"> {
   let convertFromStorage = "$_self.getInt()";
 }
 
+def SPMD_ReshardOp : OpInterface<"ReshardOp"> {
+  let cppNamespace = "::partita::spmd";
+  let description = [{
+    An operation that takes a shard `x` of a `global` tensor from one layout to
+    another. All but `spmd.slice` communicate over `axes`.
+  }];
+  let methods = [
+    InterfaceMethod<"The shard before.", "::mlir::Value", "getX">,
+    InterfaceMethod<"The shard after.", "::mlir::Value", "getY">,
+    InterfaceMethod<"The layout before.",
+                    "::partita::dist::LayoutAttr", "getFrom">,
+    InterfaceMethod<"The layout after.",
+                    "::partita::dist::LayoutAttr", "getTo">,
+    InterfaceMethod<"The grid axes.", "::mlir::ArrayAttr", "getAxes">,
+    InterfaceMethod<"The type of the whole tensor.",
+                    "::mlir::RankedTensorType", "getGlobalType", (ins), [{
+      return ::llvm::cast<::mlir::RankedTensorType>($_op.getGlobal());
+    }]>,
+    InterfaceMethod<"Changes that type.", "void", "setGlobal",
+                    (ins "::mlir::Type":$type)>];
+  let extraClassDeclaration = [{
+    /// The operations are named after their collectives; a slice has none.
+    std::optional<Collective> getCollective() {
+      return symbolizeCollective((*this)->getName().stripDialect());
+    }
+    /// Returns what its launches and its collective carry once it is scheduled.
+    ReshardAttr getReshard() {
+      return ReshardAttr::get((*this)->getContext(), getFrom(), getTo(),
+                              getGlobalType(), getCollective(),
+                              getCollective() ? getAxes() : nullptr);
+    }
+    /// Only a reduce-scatter combines values; the others return `sum`.
+    Reduction getReduction() {
+      if (getCollective() != Collective::reduce_scatter)
+        return Reduction::sum;
+      return symbolizeReduction(dist::nameOf(getFrom().getPartialKind()))
+          .value_or(Reduction::sum);
+    }
+  }];
+}
+
 def SPMD_CommunicatorOp : OpInterface<"CommunicatorOp"> {
   let cppNamespace = "::partita::spmd";
   let description = [{
@@ -427,7 +468,7 @@ def SPMD_Layout
   let convertFromStorage = "$_self";
 }
 class SPMD_MoveOp<string mnemonic, Trait effects = SPMD_CollectiveEffects>
-    : SPMD_Op<mnemonic, [effects]> {
+    : SPMD_Op<mnemonic, [effects, SPMD_ReshardOp]> {
   let arguments = (ins AnyRankedTensor:$x, SPMD_Layout:$from,
                        SPMD_Layout:$to, TypeAttr:$global,
                        DefaultValuedAttr<StrArrayAttr, "{}">:$axes);

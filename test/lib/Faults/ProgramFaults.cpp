@@ -317,7 +317,7 @@ void findFloored(const Program &program, std::vector<Place> &places) {
   });
   auto flooredMove = [gridAttr, grid](Operation *op) -> LayoutAttr {
     auto attr = op->getAttrOfType<LayoutAttr>("to");
-    if (!attr || !spmd::isMove(op))
+    if (!attr || !isa<spmd::ReshardOp>(op))
       return {};
     auto type = cast<RankedTensorType>(
         op->getAttrOfType<TypeAttr>("global").getValue());
