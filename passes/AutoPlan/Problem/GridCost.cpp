@@ -264,22 +264,33 @@ LayoutId GridCost::pinned(const Operation &operation, LayoutId forwardSplit) {
 // Moves
 //===----------------------------------------------------------------------===//
 
+/// True if the shards over `inner` are parts of those over `outer`. Axes shard
+/// a dimension in grid order, so `outer` must be the first of `inner`.
+static bool refines(Axes inner, Axes outer) {
+  return (inner & llvm::maskTrailingOnes<unsigned>(llvm::bit_width(outer))) ==
+         outer;
+}
+
+/// Shards `now` further towards `to`, as far as the next axes are `allowed`.
+/// Returns those that it has added.
+static Axes refine(BitLayout &now, const BitLayout &to, Axes allowed) {
+  Axes added = 0;
+  for (auto [have, want] : llvm::zip(now.dims, to.dims))
+    while (have != want && refines(want, have)) {
+      auto next = Axes(1U << llvm::countr_zero(Axes(want & ~have)));
+      if (!(next & allowed))
+        break;
+      have |= next;
+      added |= next;
+    }
+  return added;
+}
+
 MoveCost GridCost::computeMove(const Tensor &tensor, const BitLayout &from,
                                const BitLayout &to, const nn::TensorMap &map) {
   MoveCost result;
   Axes combine = Axes(from.partial & ~to.partial);
-  Axes scatter = 0, gather = 0, transfer = 0;
-  Axes wanted = to.cutAxes(), had = from.cutAxes();
   BitLayout now = from;
-  for (size_t d = 0; d < from.dims.size(); ++d) {
-    Axes lost = Axes(from.dims[d] & ~to.dims[d]);
-    gather |= Axes(lost & ~wanted);
-    transfer |= Axes(lost & wanted);
-    Axes got = Axes(to.dims[d] & ~from.dims[d]);
-    scatter |= Axes(got & combine);
-    // What nobody else holds a part of is cut off, before anything is sent.
-    now.dims[d] |= Axes(got & ~had & ~combine);
-  }
   // Every micro-step reshards its own samples, or all of a tensor without any,
   // such as a statistic that is summed over the batch shards.
   int samples = tensor.batchDim;
@@ -294,23 +305,41 @@ MoveCost GridCost::computeMove(const Tensor &tensor, const BitLayout &from,
     cost::CallShape call{kind, "", amount, placement(axes)};
     result.bytes += cost::callBytes(call);
   };
-  if (scatter) {
-    add(cost::CallKind::reduce_scatter, bytes(), scatter);
-    for (size_t d = 0; d < now.dims.size(); ++d)
-      now.dims[d] |= Axes(to.dims[d] & scatter);
-  }
+  // Slicing first makes the reductions smaller.
+  auto unused = Axes(~(from.cutAxes() | from.partial));
+  refine(now, to, unused);
+  double partialBytes = bytes();
+  Axes scatter = refine(now, to, combine);
+  if (scatter)
+    add(cost::CallKind::reduce_scatter, partialBytes, scatter);
+  refine(now, to, unused);
   if (Axes rest = Axes(combine & ~scatter))
     add(cost::CallKind::all_reduce, bytes(), rest);
-  if (transfer) {
-    double share = 1 - 1 / double(parts[transfer]);
-    add(cost::CallKind::exchange, bytes() * share, transfer);
-    for (size_t d = 0; d < now.dims.size(); ++d)
-      now.dims[d] = Axes((now.dims[d] & ~transfer) | (to.dims[d] & transfer));
+  // A rank then receives what it lacks of its new shard, in pieces.
+  Axes lost = 0, crossed = 0;
+  double held = bytes();
+  for (auto [have, want] : llvm::zip(now.dims, to.dims)) {
+    lost |= Axes(have & ~want);
+    if (!refines(have, want) && !refines(want, have))
+      crossed |= have;
+    have = parts[have] > parts[want] ? have : want;
   }
-  if (gather) {
-    for (Axes &dim : now.dims)
-      dim = Axes(dim & ~gather);
-    add(cost::CallKind::all_gather, bytes(), gather);
+  double piece = bytes();
+  now.dims = to.dims;
+  auto gather = Axes(lost & ~to.cutAxes()), transfer = Axes(lost & ~gather);
+  if (crossed) {
+    // Where old and new shards are not nested, some ranks have nothing of their
+    // new shard, and others serve their whole group.
+    double sent = std::min(piece * double(parts[crossed | lost] - 1),
+                           held * double(parts[gather]));
+    add(cost::CallKind::exchange, std::max(bytes(), sent), crossed | lost);
+  } else {
+    if (transfer)
+      add(cost::CallKind::exchange,
+          bytes() / double(parts[gather]) * (1 - 1 / double(parts[transfer])),
+          transfer);
+    if (gather)
+      add(cost::CallKind::all_gather, bytes(), gather);
   }
   for (auto [d, dim] : llvm::enumerate(map)) {
     int64_t rows = dim.dim < 0 || d >= to.dims.size() || to.dims[d] == 0

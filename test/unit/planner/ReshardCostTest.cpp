@@ -65,7 +65,8 @@ TEST(ReshardCost, AgreesWithThePathSearch) {
   StepGraph graph;
   for (const GridShape &grid :
        {GridShape({"a"}, {4}), GridShape({"a", "b"}, {2, 2}),
-        GridShape({"a", "b"}, {2, 8}), GridShape({"a", "b"}, {8, 2})}) {
+        GridShape({"a", "b"}, {4, 4}), GridShape({"a", "b"}, {2, 8}),
+        GridShape({"a", "b"}, {8, 2})}) {
     GridCost cost(graph,
                   cost::nominalMachine(grid.numRanks(), cost::DeviceType::cuda),
                   grid);
@@ -74,10 +75,10 @@ TEST(ReshardCost, AgreesWithThePathSearch) {
         double estimate = cost.move(tensor, cost.intern(from), cost.intern(to),
                                     /*signature=*/-1, 0)
                               .bytes;
-        EXPECT_NEAR(estimate, bytesOfPath(grid, from, to), 1)
-            << grid.text() << ": " << testing::PrintToString(from.dims)
-            << " partial " << int(from.partial) << " to "
-            << testing::PrintToString(to.dims);
+        SCOPED_TRACE(grid.text() + ": " + testing::PrintToString(from.dims) +
+                     " partial " + std::to_string(from.partial) + " to " +
+                     testing::PrintToString(to.dims));
+        EXPECT_NEAR(estimate, bytesOfPath(grid, from, to), 1);
       }
   }
 }
