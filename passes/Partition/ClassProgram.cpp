@@ -318,12 +318,9 @@ Value ClassProgram::makeMove(OpBuilder &builder, Value global, Value x,
 void ClassProgram::copyOp(OpBuilder &builder, Operation *op) {
   const OpLayouts &needed = layouts.of(op);
   SmallVector<Value> operands;
-  if (nn::isUpdate(op)) {
-    auto module = function->getParentOfType<ModuleOp>();
-    if (auto variable =
-            module.lookupSymbol<nn::VariableOp>(nn::updatedVariable(op)))
+  if (nn::isUpdate(op))
+    if (nn::VariableOp variable = layouts.variable(nn::updatedVariable(op)))
       sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
-  }
   if (nn::isRecomputed(op))
     forgetReshards(op);
   for (auto [operand, want] : llvm::zip(op->getOperands(), needed.operands))

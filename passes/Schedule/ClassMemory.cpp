@@ -99,9 +99,7 @@ BucketKind kindOf(Operation *update, const GradientFacts &facts) {
   }
   dist::GridAttr grid = dist::gridOf(update);
   if (grid && dist::needsGradientNorm(update->getParentOfType<ModuleOp>())) {
-    dist::LayoutAttr layout =
-        dist::layoutOfVariable(update, nn::updatedVariable(update),
-                               nn::tensorType(gradientOf(update)).getRank());
+    dist::LayoutAttr layout = dist::layoutOf(facts.variable);
     for (const dist::DimCut &cut : dist::toLayout(grid, layout).dims)
       kind.layoutShards *= dist::toGrid(grid).partsOf(cut.axes);
   }
@@ -302,7 +300,7 @@ void ClassMemory::formFrozenBuckets() {
     }
     buckets[number].append(
         variable.getSymName(),
-        nn::byteSize(localType(layoutOfVariable(variable, type), type)));
+        nn::byteSize(localType(dist::layoutOf(variable), type)));
     bytes += nn::byteSize(type);
     if (bytes >= dist::usualBucketBytes(all))
       open.erase(entry);
@@ -427,10 +425,10 @@ void ClassMemory::placeVariables(ModuleOp module) {
           elsewhere.insert(state);
         continue;
       }
-      auto owner =
-          module.lookupSymbol<nn::VariableOp>(nn::updatedVariable(update));
+      nn::VariableOp owner =
+          facts.gradients.lookup(nn::updatedVariable(update)).variable;
       for (StringRef state : nn::updatedStates(update))
-        layoutOfState[state] = layoutOfVariable(owner, owner.getTensorType());
+        layoutOfState[state] = dist::layoutOf(owner);
     }
   for (auto variable : module.getOps<nn::VariableOp>()) {
     RankedTensorType type = variable.getTensorType();
@@ -438,7 +436,7 @@ void ClassMemory::placeVariables(ModuleOp module) {
     if (elsewhere.contains(name) || variable->hasAttr(nn::kUnreadAttr) ||
         !llvm::is_contained(dist::holdersOf(variable), facts.pipeRank))
       continue;
-    dist::LayoutAttr layout = layoutOfVariable(variable, type);
+    dist::LayoutAttr layout = dist::layoutOf(variable);
     if (auto state = layoutOfState.find(name); state != layoutOfState.end())
       layout = state->second;
     auto [it, isNew] = variables.try_emplace(name.str());

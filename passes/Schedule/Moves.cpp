@@ -12,6 +12,7 @@
 #include "passes/Schedule/Moves.h"
 #include "dialects/Dist/IR/Redistribution.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/IR/Builders.h"
 #include "llvm/ADT/TypeSwitch.h"
@@ -42,9 +43,8 @@ RankedTensorType partOf(dist::GridAttr grid, dist::LayoutAttr layout,
 class PartCheck {
 public:
   PartCheck(spmd::ClassOp classOp, StagingTables &tables)
-      : tables(tables), classOp(classOp),
-        module(classOp->getParentOfType<ModuleOp>()),
-        grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)) {}
+      : tables(tables), classOp(classOp), symbols(classOp->getParentOp()),
+        grid(dist::gridOf(classOp)) {}
 
   LogicalResult checkRanks() {
     for (int64_t rank : classOp.getRanks())
@@ -97,10 +97,9 @@ private:
   }
 
   LogicalResult checkVariable(Operation *op, StringRef name, Value value) {
-    auto variable = module.lookupSymbol<nn::VariableOp>(name);
+    auto variable = symbols.lookup<nn::VariableOp>(name);
     return checkType(op, "the value of '" + name.str() + "'", value,
-                     layoutOfVariable(variable, variable.getTensorType()),
-                     variable.getTensorType());
+                     dist::layoutOf(variable), variable.getTensorType());
   }
 
   LogicalResult checkMove(spmd::ReshardOp move) {
@@ -150,7 +149,7 @@ private:
 
   StagingTables &tables;
   spmd::ClassOp classOp;
-  ModuleOp module;
+  SymbolTable symbols;
   dist::GridAttr grid;
   StagingSizes sizes;
 };
@@ -168,13 +167,4 @@ FailureOr<StagingSizes> partita::checkParts(spmd::ClassOp classOp,
       if (failed(check.check(&op)))
         return failure();
   return check.takeSizes();
-}
-
-dist::LayoutAttr partita::layoutOfVariable(Operation *variable,
-                                           RankedTensorType type) {
-  if (auto layout =
-          variable->getAttrOfType<dist::LayoutAttr>(dist::kLayoutAttr))
-    return layout;
-  return dist::LayoutAttr::getReplicated(variable->getContext(),
-                                         type.getRank());
 }

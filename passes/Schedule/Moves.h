@@ -42,10 +42,6 @@ mlir::FailureOr<StagingSizes>
 checkParts(spmd::ClassOp classOp, llvm::ArrayRef<mlir::func::FuncOp> functions,
            StagingTables &tables);
 
-/// The attribute `dist.layout` of a variable; replicated without one.
-dist::LayoutAttr layoutOfVariable(mlir::Operation *variable,
-                                  mlir::RankedTensorType type);
-
 } // namespace partita
 
 #endif // PARTITA_PASSES_SCHEDULE_MOVES_H

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Verify/Placement.h"
+#include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include <cmath>
 
 using namespace mlir;
@@ -135,11 +136,9 @@ void PlacementCheck::visit(Operation *op) {
 //===----------------------------------------------------------------------===//
 
 void PlacementCheck::visitRead(nn::ReadOp op) {
-  auto variable = module.lookupSymbol<nn::VariableOp>(op.getVariable());
+  auto variable = symbols.lookup<nn::VariableOp>(op.getVariable());
   RankedTensorType type = variable.getTensorType();
-  auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr);
-  if (!layout)
-    layout = LayoutAttr::getReplicated(op->getContext(), type.getRank());
+  LayoutAttr layout = layoutOf(variable);
   if (!faultOf(gridAttr, layout, type).empty()) {
     failed = true; // Refused at the variable.
     return;
@@ -149,13 +148,8 @@ void PlacementCheck::visitRead(nn::ReadOp op) {
 }
 
 void PlacementCheck::visitUpdate(Operation *op, StringRef name) {
-  auto variable = module.lookupSymbol<nn::VariableOp>(name);
-  auto layoutOf = [&](nn::VariableOp of) {
-    auto layout = of->getAttrOfType<LayoutAttr>(kLayoutAttr);
-    return layout ? layout
-                  : LayoutAttr::getReplicated(op->getContext(),
-                                              of.getTensorType().getRank());
-  };
+  auto variable = symbols.lookup<nn::VariableOp>(name);
+
   RankedTensorType type = variable.getTensorType();
   LayoutAttr attr = layoutOf(variable);
   const Placement *value = placementOf(op, 0);
@@ -190,7 +184,7 @@ void PlacementCheck::visitUpdate(Operation *op, StringRef name) {
   if (!nn::isUpdate(op))
     return;
   for (StringRef state : nn::updatedStates(op)) {
-    auto stateOp = module.lookupSymbol<nn::VariableOp>(state);
+    auto stateOp = symbols.lookup<nn::VariableOp>(state);
     LayoutAttr stateAttr = layoutOf(stateOp);
     if (!faultOf(gridAttr, stateAttr, type).empty())
       continue; // Refused at the variable.

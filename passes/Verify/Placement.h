@@ -37,8 +37,8 @@ class PlacementCheck {
 public:
   PlacementCheck(mlir::ModuleOp module, dist::GridAttr grid,
                  mlir::func::FuncOp function, llvm::ArrayRef<int64_t> ranks)
-      : module(module), gridAttr(grid), grid(dist::toGrid(grid)),
-        function(function), ranks(ranks) {}
+      : module(module), symbols(module), gridAttr(grid),
+        grid(dist::toGrid(grid)), function(function), ranks(ranks) {}
 
   /// Reports everything that is wrong. Returns whether nothing is.
   bool run();
@@ -80,6 +80,7 @@ private:
   void checkLoss(mlir::Value loss);
 
   mlir::ModuleOp module;
+  mlir::SymbolTable symbols;
   dist::GridAttr gridAttr;
   dist::Grid grid;
   mlir::func::FuncOp function;

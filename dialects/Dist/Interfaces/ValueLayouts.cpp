@@ -18,14 +18,11 @@ using namespace mlir;
 using namespace partita;
 using namespace partita::dist;
 
-LayoutAttr partita::dist::layoutOfVariable(Operation *user, StringRef name,
-                                           unsigned rank) {
-  auto module = user->getParentOfType<ModuleOp>();
-  auto variable = module.lookupSymbol<nn::VariableOp>(name);
-  if (variable)
-    if (auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr))
-      return layout;
-  return LayoutAttr::getReplicated(user->getContext(), rank);
+LayoutAttr partita::dist::layoutOf(nn::VariableOp variable) {
+  if (auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr))
+    return layout;
+  return LayoutAttr::getReplicated(variable.getContext(),
+                                   variable.getTensorType().getRank());
 }
 
 namespace {
@@ -49,6 +46,9 @@ LayoutAttr withVarying(LayoutAttr layout, LayoutAttr varying) {
 FailureOr<ValueLayouts> ValueLayouts::compute(func::FuncOp function,
                                               GridAttr grid) {
   ValueLayouts result;
+  for (auto variable :
+       function->getParentOfType<ModuleOp>().getOps<nn::VariableOp>())
+    result.variables[variable.getSymName()] = variable;
   for (auto [i, argument] : llvm::enumerate(function.getArguments())) {
     auto layout = function.getArgAttrOfType<LayoutAttr>(i, kLayoutAttr);
     RankedTensorType type = nn::tensorType(argument);
@@ -105,15 +105,17 @@ LogicalResult ValueLayouts::visit(Operation *op, GridAttr grid) {
         return op->emitError() << "needs a value that is the same on all "
                                   "ranks, found layout "
                                << layout;
+    auto stored = [&](Value value) {
+      nn::VariableOp found = variables.lookup(variable);
+      return found ? layoutOf(found)
+                   : LayoutAttr::getReplicated(op->getContext(),
+                                               nn::shapeOf(value).size());
+    };
     for (auto [operand, layout] : llvm::zip(op->getOperands(), have))
-      needed.operands.push_back(
-          variable.empty()
-              ? withoutPartial(layout)
-              : layoutOfVariable(op, variable,
-                                 nn::tensorType(operand).getRank()));
+      needed.operands.push_back(variable.empty() ? withoutPartial(layout)
+                                                 : stored(operand));
     for (Value result : op->getResults())
-      needed.results.push_back(
-          layoutOfVariable(op, variable, nn::tensorType(result).getRank()));
+      needed.results.push_back(stored(result));
     needed.computed = needed.results;
   } else {
     nn::IterationSpace space = partitionable.getIterationSpace();

@@ -16,6 +16,7 @@
 #define PARTITA_DIALECTS_DIST_INTERFACES_VALUELAYOUTS_H
 
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 
 namespace partita::dist {
@@ -36,6 +37,11 @@ public:
     return operations.find(op)->second;
   }
 
+  /// Returns a variable of the module, or null, in constant time.
+  nn::VariableOp variable(llvm::StringRef name) const {
+    return variables.lookup(name);
+  }
+
   /// All layouts that occur, with the types they belong to, in the order of the
   /// function.
   llvm::ArrayRef<std::pair<mlir::RankedTensorType, LayoutAttr>> all() const {
@@ -46,14 +52,14 @@ private:
   mlir::LogicalResult visit(mlir::Operation *op, GridAttr grid);
   void note(mlir::RankedTensorType type, LayoutAttr layout);
 
+  llvm::DenseMap<llvm::StringRef, nn::VariableOp> variables;
   llvm::DenseMap<mlir::Value, LayoutAttr> layouts;
   llvm::DenseMap<mlir::Operation *, OpLayouts> operations;
   std::vector<std::pair<mlir::RankedTensorType, LayoutAttr>> occurring;
 };
 
-/// The layout of a variable: its `dist.layout`, or replicated.
-LayoutAttr layoutOfVariable(mlir::Operation *user, llvm::StringRef name,
-                            unsigned rank);
+/// Returns the `dist.layout` of a variable, or a replicated one.
+LayoutAttr layoutOf(nn::VariableOp variable);
 
 } // namespace partita::dist
 
