@@ -10,11 +10,11 @@
 
 # The searches and the simulator are the compiler's hot loops.
 partita_optimize(-O2 PartitaSearch PartitaCost PartitaCalibration
-  PartitaSimulator PartitaPlanner PartitaCheck)
+  PartitaSimulator PartitaPlanner PartitaPipelineOrders PartitaCheck)
 partita_optimize(-O3 PartitaDist)
 # GCC 12 crashes at -O2 on a header that was precompiled at -O1.
 foreach(name IN ITEMS PartitaCost PartitaCalibration PartitaSimulator
-    PartitaDist PartitaPlanner PartitaSearch)
+    PartitaDist PartitaPipelineOrders PartitaPlanner PartitaSearch)
   if(TARGET ${name})
     set_target_properties(${name} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()

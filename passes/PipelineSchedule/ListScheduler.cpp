@@ -7,6 +7,7 @@
 
 #include "passes/PipelineSchedule/ListScheduler.h"
 #include "passes/PipelineSchedule/CallOrders.h"
+#include "llvm/ADT/BitVector.h"
 #include "llvm/ADT/STLExtras.h"
 #include <functional>
 #include <queue>
@@ -29,7 +30,7 @@ public:
       : problem(problem), orders(orders), patience(patience), clock(problem),
         limits(limitsOf(problem)), ranks(problem.numRanks()),
         begun(3 * problem.placement.size()), queues(problem.channels.size()),
-        issued(ranks.size()) {
+        hasUnsent(problem.channels.size()), issued(ranks.size()) {
     for (auto [i, rank] : llvm::enumerate(ranks)) {
       rank.fragments = fragmentsOf(problem, int64_t(i));
       for (Fragment fragment : rank.fragments)
@@ -107,6 +108,8 @@ private:
     double work = 0;
     size_t numBegun = 0;
     std::optional<Call> running;
+    /// True if it can call nothing before another of its messages begins.
+    bool isStuck = false;
     Port out, in;
     /// Ranks that the chosen messages connect form a tree through `parent`. The
     /// root says whether one of those messages cannot begin yet.
@@ -238,10 +241,15 @@ private:
   void beginCalls(bool withCollectives) {
     for (auto [i, rank] : llvm::enumerate(ranks)) {
       const Clock::Streams &streams = clock.streams(int64_t(i));
-      if (rank.running || streams.hasCollectives != withCollectives ||
+      if (rank.running || rank.isStuck ||
+          streams.hasCollectives != withCollectives ||
           (withCollectives && streams.comm > now))
         continue;
       std::optional<Call> call = nextCall(i);
+      rank.isStuck = !call && llvm::all_of(rank.channels, [&](int64_t each) {
+        const Clock::Route &route = clock.route(each);
+        return route.arrivals.empty() || route.arrivals.back() <= now;
+      });
       if (!call || (withCollectives && waitsForPeer(int64_t(i), *call)))
         continue;
       clock.run(*call, now);
@@ -249,8 +257,10 @@ private:
       ++rank.numBegun;
       ++begun[Clock::indexOf(call->kind, call->stage)];
       for (int64_t channel : clock.channelsFrom(*call))
-        if (clock.route(channel).carries(call->microBatch))
+        if (clock.route(channel).carries(call->microBatch)) {
           queues[channel].ready.push_back(streams.compute);
+          hasUnsent.set(channel);
+        }
       events.push(streams.compute);
     }
   }
@@ -277,9 +287,10 @@ private:
   /// returns those of the connected groups in which all can begin now.
   llvm::SmallVector<Message, 4> chooseMessages() {
     llvm::SmallVector<Candidate, 16> candidates;
-    for (auto [i, channel] : llvm::enumerate(problem.channels))
-      if (std::optional<Candidate> candidate = candidateOf(int64_t(i)))
-        if (candidate->possible - now <= patience.forMessages * channel.seconds)
+    for (unsigned i : hasUnsent.set_bits())
+      if (std::optional<Candidate> candidate = candidateOf(i))
+        if (candidate->possible - now <=
+            patience.forMessages * problem.channels[i].seconds)
           candidates.push_back(*candidate);
     if (llvm::none_of(candidates, std::mem_fn(&Candidate::canBegin)))
       return {};
@@ -325,9 +336,12 @@ private:
     events.push(now);
     for (const Message &message : messages) {
       const Clock::Route &route = clock.route(message.channel);
+      ranks[route.sender].isStuck = ranks[route.receiver].isStuck = false;
       events.push(clock.streams(route.sender).comm);
       events.push(clock.streams(route.receiver).comm);
       events.push(route.arrivals.back());
+      hasUnsent[message.channel] =
+          route.arrivals.size() < queues[message.channel].ready.size();
     }
     remaining -= int64_t(messages.size());
     order.push_back({{}, std::move(messages)});
@@ -342,6 +356,8 @@ private:
   /// The calls that have begun, by fragment.
   std::vector<int64_t> begun;
   std::vector<Queue> queues;
+  /// By channel, whether a call has begun whose message has not.
+  llvm::BitVector hasUnsent;
   std::vector<double> issued;
   std::priority_queue<double, std::vector<double>, std::greater<>> events;
   double now = 0;

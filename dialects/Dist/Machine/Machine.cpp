@@ -199,6 +199,10 @@ const DeviceKind *findDeviceKind(llvm::StringRef name) {
 }
 
 const LinkKind *findLinkKind(llvm::StringRef name) {
+  // The cost model asks for a preset's own name with every collective.
+  for (const LinkKind &kind : linkKinds())
+    if (name == kind.name)
+      return &kind;
   for (const LinkKind &kind : linkKinds())
     if (isKeyword(name, kind.name))
       return &kind;
