@@ -202,7 +202,6 @@ struct PlanResult {
   /// "" or why nothing was found: what is missing to fit in memory, and what
   /// would fit.
   std::string error;
-  double searchSeconds = 0;
   int grids = 0;
 
   /// The baseline that splits samples over all ranks; null where there is none.

@@ -8,7 +8,6 @@
 #include "passes/AutoPlan/Problem/StepPlanner.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "llvm/Support/Parallel.h"
-#include <chrono>
 
 namespace partita::planner {
 
@@ -301,17 +300,11 @@ void StepPlanner::addLeanChoices() {
 }
 
 PlanResult StepPlanner::plan(const Corrections &corrections) {
-  auto begin = std::chrono::steady_clock::now();
-  auto timed = [&](PlanResult result) {
-    result.searchSeconds =
-        std::chrono::duration<double>(std::chrono::steady_clock::now() - begin)
-            .count();
-    return result;
-  };
+
   if (!splits)
     splits = searchSplits(grids, options);
   if (PlanResult result = splits->result; keepBalanced(result, corrections))
-    return timed(std::move(result));
+    return result;
 
   PlanResult result = splits->result;
   result.others.clear();
@@ -373,7 +366,7 @@ PlanResult StepPlanner::plan(const Corrections &corrections) {
           std::pair(ShareRule::dataSheet, "shares by data-sheet FLOP/s")})
       result.allocations.emplace_back(dataParallel(rule, corrections)).name =
           name;
-  return timed(std::move(result));
+  return result;
 }
 
 } // namespace partita::planner

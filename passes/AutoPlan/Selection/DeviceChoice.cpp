@@ -161,7 +161,6 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
 
   Candidate withAll = best.chosen;
   std::vector<Candidate> allocations = best.allocations;
-  double searchSeconds = best.searchSeconds;
   int64_t budget = kSearchedOperations / operations;
   int promising = kMostPromising;
   for (Subset &subset : subsets) {
@@ -172,7 +171,6 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
           finalists.select(*subset.planner, /*saysWhatFits=*/false);
       if (failed(result))
         return failure();
-      searchSeconds += result->searchSeconds;
       subset.plan = result->chosen;
       if (isFaster(subset.plan, best.chosen))
         best = std::move(*result);
@@ -185,7 +183,6 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
     allocations.emplace_back(withAll).name = kAllDevices;
   }
   best.allocations = std::move(allocations);
-  best.searchSeconds = searchSeconds;
   return failure(trials.foundBug());
 }
 

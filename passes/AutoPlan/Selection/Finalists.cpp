@@ -219,10 +219,8 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
   std::optional<PlanResult> best;
   std::optional<Candidate> refused;
   PlanResult result;
-  double searchSeconds = 0;
   for (int round = 0; round < kRounds; ++round) {
     result = planner.plan(corrections);
-    result.searchSeconds = searchSeconds += result.searchSeconds;
     Candidate first = result.chosen;
     // One correction is worth a try unless lowering takes long.
     if (best && (!first.fits || trialsOf(first).knows(first) ||
@@ -258,7 +256,6 @@ FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
     learn(first, corrections);
   }
   if (best) {
-    best->searchSeconds = searchSeconds;
     if (best->chosen.groups.empty()) {
       planner.describeBalanced(best->chosen);
       simulate(&best->chosen);

@@ -8,7 +8,6 @@
 #include "passes/AutoPlan/Selection/PipelineSearch.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/Support/FormatVariadic.h"
-#include <chrono>
 
 using namespace mlir;
 
@@ -83,7 +82,6 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
                                  const Finalists &finalists, Trials &trials) {
   auto error = [&] { return emitError(UnknownLoc::get(trained.getContext())); };
   int64_t stages = problem.constraints.pipeline.numStages();
-  auto begin = std::chrono::steady_clock::now();
   PipelinePlanner planner(stepIn(trained), *found.graph, *found.machine,
                           problem, sizes);
   if (planner.numLayers() < stages)
@@ -121,10 +119,6 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
   result.isShortOfMemory =
       result.chosen.setup.zero > 0 || !result.chosen.setup.recompute.empty();
   result.grids = planner.numGrids();
-  result.searchSeconds =
-      std::chrono::duration<double>(std::chrono::steady_clock::now() - begin)
-          .count() -
-      trials.seconds();
   result.lowerBound = lowerBoundOf(*found.graph, planner.devices());
   return result;
 }

@@ -16,6 +16,7 @@
 #include "passes/Recompute/Recomputation.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
+#include <chrono>
 
 using namespace mlir;
 
@@ -187,6 +188,7 @@ static LogicalResult searchFreely(ModuleOp module, FoundPlan &found,
 
 std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
                                   const Lowering &lowering) {
+  auto begin = std::chrono::steady_clock::now();
   MLIRContext *context = module.getContext();
   auto fail = [&](const Twine &text) {
     emitError(UnknownLoc::get(context), text);
@@ -290,6 +292,8 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
     found.simulated += shortened->trials().simulated();
     found.simulatedSeconds += shortened->seconds();
   }
+  std::chrono::duration<double> all = std::chrono::steady_clock::now() - begin;
+  found.searchSeconds = all.count() - found.simulatedSeconds;
   return trials.foundBug() ? std::nullopt : std::optional(std::move(found));
 }
 

@@ -43,6 +43,8 @@ struct FoundPlan {
   /// Plans that were scheduled and simulated, and the wall time of that.
   int simulated = 0;
   double simulatedSeconds = 0;
+  /// The wall time of all the rest.
+  double searchSeconds = 0;
   /// With SearchOptions::weighsGossip, unless the user has asked for gossip.
   std::optional<GossipGain> gossip;
 };

@@ -337,7 +337,7 @@ void printPlan(const Printer &out, const FoundPlan &found) {
                    "operations, {4:F3} s",
                    result.grids, found.graph->anchors.size(),
                    found.graph->numDecisions, found.graph->numOperations,
-                   result.searchSeconds));
+                   found.searchSeconds));
   if (found.simulated)
     out.line(formatv("schedules: {0} plans simulated, {1:F3} s",
                      found.simulated, found.simulatedSeconds));

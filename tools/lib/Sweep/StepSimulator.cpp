@@ -231,7 +231,7 @@ bool StepSimulator::partition(ModuleOp module, PipelineOptions &options) {
   options.onPlanFound = [&](const planner::FoundPlan &found) {
     search = describePlan(found);
     searched = deviceUseOf(found);
-    searchSeconds = found.result.searchSeconds + found.simulatedSeconds;
+    searchSeconds = found.searchSeconds + found.simulatedSeconds;
   };
   bool wasPlanned = phaseOf(module) >= Phase::plan;
   if (!advance(module, Phase::plan, options))
