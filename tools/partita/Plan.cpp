@@ -34,7 +34,7 @@ struct PlanCommand : ModelCommand {
 
   bool csv = false, weighsGossip = false;
   frontend::Context context;
-  OwningOpRef<ModuleOp> trained;
+  OwningOpRef<ModuleOp> trained, scheduled;
   std::optional<planner::FoundPlan> found;
   std::vector<std::string> accumulation;
 };
@@ -61,6 +61,7 @@ int PlanCommand::search() {
                 "a --machine with several devices");
   PipelineOptions searched = pipeline;
   searched.weighsGossip = searched.weighsStages = weighsGossip;
+  searched.scheduled = &scheduled;
   found = searchPlan(*trained, searched);
   if (!found && isReserved)
     llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
@@ -164,10 +165,12 @@ int runPlan(const Words &words) {
     return kFailure;
 
   sweep::StepSimulator simulator(line.context, line.operands[0]);
-  // Only the program tells the cause, so a plan that waits is scheduled again.
+  // Only the scheduled program tells why a plan waits.
   if (!line.machines.empty() && sweep::mayWaitMostly(chosen))
     if (ModuleOp module =
-            simulator.schedule(sweep::withPlan(line.options, found)))
+            line.scheduled
+                ? *line.scheduled
+                : simulator.schedule(sweep::withPlan(line.options, found)))
       sweep::warnOfWaiting(
           llvm::errs(), sweep::describeWaiting(module, *found.machine,
                                                line.options.pipeline.jitter));

@@ -286,6 +286,10 @@ std::optional<FoundPlan> findPlan(ModuleOp module, SearchOptions options,
   if (chosen.scheduledSeconds && !chosen.isExtrapolated &&
       finalists.budgetFor(chosen) > 1)
     trials.verify(chosen);
+  // The topology of gossip is chosen after its plan has been scheduled.
+  if (options.scheduled && chosen.scheduledSeconds && !chosen.isExtrapolated &&
+      !chosen.setup.changesAlgorithm() && trials.knows(chosen))
+    *options.scheduled = trials.takeModuleOf(chosen);
   found.simulated = trials.simulated();
   found.simulatedSeconds = trials.seconds();
   if (ShortTrials *shortened = finalists.shortTrials()) {

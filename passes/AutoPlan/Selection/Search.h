@@ -73,6 +73,9 @@ struct SearchOptions : plan::PlanOptions {
   bool allowsGossip = false, weighsGossip = false;
   /// Also estimates the best plan without stages if the user asks for some.
   bool weighsStages = false;
+  /// If set, receives the scheduled step of the chosen plan, unless the search
+  /// has not lowered all of it.
+  mlir::OwningOpRef<mlir::ModuleOp> *scheduled = nullptr;
   /// See cost::simulationOf.
   double jitter = 0;
   /// Called by the pass, before it applies the plan.

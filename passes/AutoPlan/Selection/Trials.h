@@ -53,6 +53,10 @@ public:
   const Lowered &loweredOf(const Candidate &candidate) {
     return scheduleOf(candidate).lowered;
   }
+  /// Hands over its scheduled module, which may be null.
+  mlir::OwningOpRef<mlir::ModuleOp> takeModuleOf(const Candidate &candidate) {
+    return std::move(scheduleOf(candidate).lowered.module);
+  }
   /// Nothing if it cannot be lowered.
   const std::optional<Outcome> &outcomeOf(const Candidate &candidate) {
     return scheduleOf(candidate).outcome;
