@@ -119,10 +119,10 @@ int runReport(const Words &words) {
     return fail("cannot read the trace '" + file +
                 "': " + buffer.getError().message() +
                 "; a program writes one with --trace");
-  std::optional<compare::Trace> trace =
-      compare::readTrace((*buffer)->getBuffer(), file, error);
+  llvm::Expected<compare::Trace> trace =
+      compare::readTrace((*buffer)->getBuffer(), file);
   if (!trace)
-    return fail(error);
+    return fail(toString(trace.takeError()));
   frontend::Context context;
   OwningOpRef<ModuleOp> module = programOf(*trace, line, context);
   if (!module)
@@ -138,9 +138,9 @@ int runReport(const Words &words) {
   cost::Simulation simulation = cost::simulate(classes);
   if (!simulation.error.empty())
     return fail(simulation.error);
-  auto result = compare::compare(*module, classes, simulation, *trace, error);
+  auto result = compare::compare(*module, classes, simulation, *trace);
   if (!result)
-    return fail(error);
+    return fail(toString(result.takeError()));
   printText(*result, *trace, llvm::outs());
   if (!writeOutput("table", csv, [&](auto &os) { printCsv(*result, os); }) ||
       !writeOutput("figures", json,

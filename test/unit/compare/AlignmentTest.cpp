@@ -32,9 +32,10 @@ protected:
     std::vector<const TraceSpan *> pointers;
     for (const TraceSpan &span : spans)
       pointers.push_back(&span);
-    error.clear();
-    return alignKernels(program, launchesOf(program, cost::SimStream::compute),
-                        pointers, error);
+    auto aligned = alignKernels(
+        program, launchesOf(program, cost::SimStream::compute), pointers);
+    error = toString(aligned.takeError());
+    return error.empty() ? std::optional(*aligned) : std::nullopt;
   }
 
   std::string error;

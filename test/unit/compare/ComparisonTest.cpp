@@ -119,7 +119,9 @@ protected:
   std::optional<Comparison> run() {
     simulation = cost::simulate(classes);
     EXPECT_EQ(simulation.error, "");
-    return compare::compare(*module, classes, simulation, trace, error);
+    auto found = compare::compare(*module, classes, simulation, trace);
+    error = toString(found.takeError());
+    return error.empty() ? std::optional(*found) : std::nullopt;
   }
 
   MLIRContext context;

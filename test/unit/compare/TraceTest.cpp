@@ -23,14 +23,11 @@ std::string traceOf(const std::string &events) {
 }
 
 std::string errorOf(const std::string &text) {
-  std::string error;
-  EXPECT_FALSE(readTrace(text, "t.json", error));
-  return error;
+  return toString(readTrace(text, "t.json").takeError());
 }
 
 TEST(Trace, SpansAndFacts) {
-  std::string error;
-  std::optional<Trace> trace = readTrace(
+  llvm::Expected<Trace> trace = readTrace(
       traceOf(R"({"ph":"M","name":"process_name","pid":0,"tid":0,"args":{}},
   {"ph":"X","name":"bucket 0","cat":"communication","pid":1,"tid":1,
    "ts":1500,"dur":250.5,"args":{"step":7,"phase":"backward","kind":"allReduce",
@@ -41,8 +38,8 @@ TEST(Trace, SpansAndFacts) {
    "args":{"step":7}},
   {"ph":"X","name":"step 7","cat":"step","pid":0,"tid":4,"ts":0,"dur":9,
    "args":{"step":7}})"),
-      "t.json", error);
-  ASSERT_TRUE(trace) << error;
+      "t.json");
+  ASSERT_EQ(toString(trace.takeError()), "");
   EXPECT_EQ(trace->program, "mlp");
   EXPECT_EQ(trace->ranks, 2);
   EXPECT_EQ(trace->droppedSpans[1], 3);

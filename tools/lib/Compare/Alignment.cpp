@@ -60,9 +60,9 @@ static std::pair<size_t, size_t> countsOf(StringRef kernel) {
   return {1, 1};
 }
 
-std::optional<std::vector<size_t>>
+llvm::Expected<std::vector<size_t>>
 alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
-             llvm::ArrayRef<const TraceSpan *> kernels, std::string &error) {
+             llvm::ArrayRef<const TraceSpan *> kernels) {
   std::vector<size_t> aligned;
   for (auto [place, action] : llvm::enumerate(launches)) {
     const cost::SimAction &launch = program.step[action];
@@ -87,43 +87,38 @@ alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
     }
     if (count >= fewest)
       continue;
-    error = ("kernel " + Twine(aligned.size()) + " is " +
-             (aligned.size() < kernels.size()
-                  ? "'" + Twine(kernels[aligned.size()]->name) + "'"
-                  : Twine("missing")) +
-             ", expected '" + launch.name + "' of '" + launch.layer + "'")
-                .str();
-    return std::nullopt;
+    return llvm::createStringError(
+        "kernel " + Twine(aligned.size()) + " is " +
+        (aligned.size() < kernels.size()
+             ? "'" + Twine(kernels[aligned.size()]->name) + "'"
+             : Twine("missing")) +
+        ", expected '" + launch.name + "' of '" + launch.layer + "'");
   }
   if (aligned.size() == kernels.size())
     return aligned;
-  error = ("has " + Twine(kernels.size()) +
-           " kernels, of which the schedule "
-           "has no launch for '" +
-           kernels[aligned.size()]->name + "'")
-              .str();
-  return std::nullopt;
+  return llvm::createStringError(
+      "has " + Twine(kernels.size()) +
+      " kernels, of which the schedule has no launch for '" +
+      kernels[aligned.size()]->name + "'");
 }
 
-std::map<const TraceSpan *, size_t> alignStep(const cost::SimClass &program,
-                                              const Trace &trace, int64_t rank,
-                                              int64_t step,
-                                              std::string &error) {
-  std::map<const TraceSpan *, size_t> found;
+llvm::Error alignStep(const cost::SimClass &program, const Trace &trace,
+                      int64_t rank, int64_t step, KernelActions &actions) {
+  llvm::Error first = llvm::Error::success();
   for (bool onComm : {false, true}) {
     auto kernels = trace.select(rank, step, TraceSpan::Kind::kernel);
     llvm::erase_if(
         kernels, [&](const TraceSpan *span) { return span->onComm != onComm; });
     auto stream = onComm ? cost::SimStream::comm : cost::SimStream::compute;
-    std::string reason;
-    if (auto actions =
-            alignKernels(program, launchesOf(program, stream), kernels, reason))
-      for (auto [span, action] : llvm::zip_equal(kernels, *actions))
-        found[span] = action;
-    else if (error.empty())
-      error = "rank " + std::to_string(rank) + ", " + reason;
+    auto aligned = alignKernels(program, launchesOf(program, stream), kernels);
+    if (aligned) {
+      for (auto [span, action] : llvm::zip_equal(kernels, *aligned))
+        actions[span] = action;
+    } else if (std::string reason = toString(aligned.takeError()); !first) {
+      first = llvm::createStringError("rank " + Twine(rank) + ", " + reason);
+    }
   }
-  return found;
+  return first;
 }
 
 } // namespace partita::compare

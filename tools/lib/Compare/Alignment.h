@@ -28,17 +28,18 @@ std::vector<size_t> launchesOf(const cost::SimClass &program,
                                cost::SimStream stream);
 
 /// For each kernel of one stream in one step, in the order of their begin, its
-/// action in the class's step. Nothing, and `error`, where the kernels are not
-/// those of the schedule.
-std::optional<std::vector<size_t>>
+/// action in the class's step. It fails if the kernels are not those of the
+/// schedule.
+llvm::Expected<std::vector<size_t>>
 alignKernels(const cost::SimClass &program, llvm::ArrayRef<size_t> launches,
-             llvm::ArrayRef<const TraceSpan *> kernels, std::string &error);
+             llvm::ArrayRef<const TraceSpan *> kernels);
 
-/// The same for both streams of a rank. Sets `error` and leaves out the kernels
-/// of a stream that does not follow the schedule.
-std::map<const TraceSpan *, size_t> alignStep(const cost::SimClass &program,
-                                              const Trace &trace, int64_t rank,
-                                              int64_t step, std::string &error);
+using KernelActions = std::map<const TraceSpan *, size_t>;
+
+/// Adds the actions of the kernels of a rank in one step. If one stream does
+/// not follow the schedule, it fails and still adds those of the other.
+llvm::Error alignStep(const cost::SimClass &program, const Trace &trace,
+                      int64_t rank, int64_t step, KernelActions &actions);
 
 } // namespace partita::compare
 

@@ -133,11 +133,10 @@ private:
   void writeMeasured(int64_t rank) {
     const SimClass &program = classes[classOf[size_t(rank)]];
     // Kernels that cannot be aligned keep the runtime's names.
-    std::map<const TraceSpan *, size_t> actions;
-    std::string ignored;
+    KernelActions actions;
     for (const TraceSpan &span : trace.spans[size_t(rank)])
       if (span.kind == TraceSpan::Kind::step)
-        actions.merge(alignStep(program, trace, rank, span.step, ignored));
+        llvm::consumeError(alignStep(program, trace, rank, span.step, actions));
     for (const TraceSpan &span : trace.spans[size_t(rank)]) {
       // Layers hold their kernels, which are shown.
       if (span.kind == TraceSpan::Kind::layer && !actions.empty())

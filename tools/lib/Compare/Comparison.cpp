@@ -99,10 +99,9 @@ int64_t numberOf(const TraceSpan &span,
 class Comparer {
 public:
   Comparer(ModuleOp module, const std::vector<SimClass> &classes,
-           const Simulation &simulation, const Trace &trace, std::string &error)
+           const Simulation &simulation, const Trace &trace)
       : ranks(module), peers(module), classes(classes), simulation(simulation),
-        trace(trace), error(error), rowOf(classes.size()),
-        transfers(classes.size()) {
+        trace(trace), rowOf(classes.size()), transfers(classes.size()) {
     for (auto [c, program] : llvm::enumerate(classes)) {
       rowOf[c].resize(program.step.size(), kNone);
       for (auto [i, action] : llvm::enumerate(program.step))
@@ -114,16 +113,14 @@ public:
     }
   }
 
-  std::optional<Comparison> run() {
-    if (int64_t(ranks.size()) != trace.ranks) {
-      fail("has " + Twine(trace.ranks) + " ranks, expected the " +
-           Twine(ranks.size()) + " of the program");
-      return std::nullopt;
-    }
+  llvm::Expected<Comparison> run() {
+    if (int64_t(ranks.size()) != trace.ranks)
+      return fail("has " + Twine(trace.ranks) + " ranks, expected the " +
+                  Twine(ranks.size()) + " of the program");
     result.hasLayers = trace.device == "cpu";
     predict();
-    if (!measure())
-      return std::nullopt;
+    if (llvm::Error error = measure())
+      return error;
     finish();
     return std::move(result);
   }
@@ -131,9 +128,8 @@ public:
 private:
   static constexpr size_t kNone = ~size_t(0);
 
-  void fail(const Twine &what) {
-    if (error.empty())
-      error = (trace.name + ": " + what).str();
+  llvm::Error fail(const Twine &what) const {
+    return llvm::createStringError(trace.name + ": " + what);
   }
 
   double weightOf(size_t c) const {
@@ -215,21 +211,20 @@ private:
     return steps;
   }
 
-  bool measure() {
+  llvm::Error measure() {
     bool hasDropped =
         llvm::any_of(trace.droppedSpans, [](int64_t n) { return n > 0; });
     std::vector<std::vector<double>> seconds(rows.size()), waits(rows.size());
     std::vector<double> lengths, waiting;
     for (int64_t step : wholeSteps()) {
-      std::string reason;
       Sums sums;
       sums.seconds.resize(rows.size());
       sums.waits.resize(rows.size());
-      if (!measureStep(step, sums, reason)) {
+      if (llvm::Error error = measureStep(step, sums)) {
+        std::string reason = toString(std::move(error));
         if (hasDropped)
           continue;
-        fail("does not follow the program's schedule: " + Twine(reason));
-        return false;
+        return fail("does not follow the program's schedule: " + reason);
       }
       lengths.push_back(sums.step);
       waiting.push_back(sums.waiting);
@@ -238,11 +233,10 @@ private:
         waits[i].push_back(sums.waits[i]);
       }
     }
-    if (lengths.empty()) {
-      fail("has no step of which all ranks have recorded everything; use a "
-           "smaller --trace-steps");
-      return false;
-    }
+    if (lengths.empty())
+      return fail(
+          "has no step of which all ranks have recorded everything; use a "
+          "smaller --trace-steps");
     result.steps = int64_t(lengths.size());
     result.isPeriodic = simulation.period > 1;
     auto typicalOf = [&](const std::vector<double> &values) {
@@ -256,7 +250,7 @@ private:
       rows[i].seconds.measured = typicalOf(seconds[i]);
       rows[i].wait.measured = typicalOf(waits[i]);
     }
-    return true;
+    return llvm::Error::success();
   }
 
   /// Of one step, mean of the ranks.
@@ -265,7 +259,7 @@ private:
     double step = 0, waiting = 0;
   };
 
-  bool measureStep(int64_t step, Sums &sums, std::string &reason) {
+  llvm::Error measureStep(int64_t step, Sums &sums) {
     double share = 1 / double(trace.ranks);
     // When the last rank has begun, by group and how manieth call of it.
     std::map<std::pair<std::string, int64_t>, double> met;
@@ -283,8 +277,9 @@ private:
       for (const TraceSpan *span :
            trace.select(rank, step, TraceSpan::Kind::step))
         sums.step += share * span->seconds();
-      if (result.hasLayers && !addKernels(rank, step, sums, reason))
-        return false;
+      if (result.hasLayers)
+        if (llvm::Error error = addKernels(rank, step, sums))
+          return error;
       std::map<std::string, int64_t> counts;
       size_t c = ranks.classOfRank(rank);
       MutableArrayRef<spmd::CommunicateOp> ops = ranks.callsOf(c);
@@ -292,12 +287,10 @@ private:
            trace.select(rank, step, TraceSpan::Kind::call)) {
         if (call->call < 0 && StringRef(call->name).starts_with("transfer")) {
           auto number = size_t(counts["transfer"]++);
-          if (number >= transfers[c].size()) {
-            reason = "rank " + std::to_string(rank) + " has more than the " +
-                     std::to_string(transfers[c].size()) +
-                     " transfers of a step";
-            return false;
-          }
+          if (number >= transfers[c].size())
+            return llvm::createStringError(
+                "rank " + Twine(rank) + " has more than the " +
+                Twine(transfers[c].size()) + " transfers of a step");
           size_t action = transfers[c][number];
           calls.push_back({call, rowOf[c][action], {}});
           for (const SimAction &end : classes[c].step[action].messages) {
@@ -308,12 +301,10 @@ private:
           }
           continue;
         }
-        if (call->call >= int64_t(ops.size())) {
-          reason = "rank " + std::to_string(rank) + " has a collective " +
-                   std::to_string(call->call) + " '" + call->name +
-                   "', expected one of " + std::to_string(ops.size());
-          return false;
-        }
+        if (call->call >= int64_t(ops.size()))
+          return llvm::createStringError(
+              "rank " + Twine(rank) + " has a collective " + Twine(call->call) +
+              " '" + call->name + "', expected one of " + Twine(ops.size()));
         int64_t number = numberOf(*call, ops);
         std::string group = number < 0
                                 ? "runtime " + call->name
@@ -335,14 +326,16 @@ private:
         sums.seconds[at] += share * (call.span->end - from);
         sums.waits[at] += share * (from - call.span->begin);
       }
-    return true;
+    return llvm::Error::success();
   }
 
-  bool addKernels(int64_t rank, int64_t step, Sums &sums, std::string &reason) {
+  llvm::Error addKernels(int64_t rank, int64_t step, Sums &sums) {
     size_t c = ranks.classOfRank(rank);
-    for (auto [span, action] : alignStep(classes[c], trace, rank, step, reason))
+    KernelActions actions;
+    llvm::Error error = alignStep(classes[c], trace, rank, step, actions);
+    for (auto [span, action] : actions)
       sums.seconds[place(c, action)] += span->seconds() / double(trace.ranks);
-    return reason.empty();
+    return error;
   }
 
   void finish() {
@@ -426,7 +419,7 @@ private:
   const std::vector<SimClass> &classes;
   const Simulation &simulation;
   const Trace &trace;
-  std::string &error;
+
   Comparison result;
   std::vector<Row> rows;
   /// Of each row predicted seconds by how sure they are.
@@ -443,12 +436,12 @@ private:
 
 } // namespace
 
-std::optional<Comparison> compare(ModuleOp module,
-                                  const std::vector<SimClass> &classes,
-                                  const Simulation &simulation,
-                                  const Trace &trace, std::string &error) {
-  error.clear();
-  return Comparer(module, classes, simulation, trace, error).run();
+llvm::Expected<Comparison> compare(ModuleOp module,
+                                   const std::vector<SimClass> &classes,
+                                   const Simulation &simulation,
+                                   const Trace &trace) {
+
+  return Comparer(module, classes, simulation, trace).run();
 }
 
 } // namespace partita::compare

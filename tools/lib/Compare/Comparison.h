@@ -90,11 +90,11 @@ struct Comparison {
 };
 
 /// Compares. `module` is the scheduled program and `classes` its simulation's.
-/// Nothing, and `error`, where the trace is not one of this program.
-std::optional<Comparison> compare(mlir::ModuleOp module,
-                                  const std::vector<cost::SimClass> &classes,
-                                  const cost::Simulation &simulation,
-                                  const Trace &trace, std::string &error);
+/// It fails if the trace is not one of this program.
+llvm::Expected<Comparison> compare(mlir::ModuleOp module,
+                                   const std::vector<cost::SimClass> &classes,
+                                   const cost::Simulation &simulation,
+                                   const Trace &trace);
 
 /// For people; for tables; for programs.
 void printText(const Comparison &comparison, const Trace &trace,

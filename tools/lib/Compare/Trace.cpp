@@ -132,15 +132,12 @@ static std::string readText(StringRef text, Trace &trace) {
   return error;
 }
 
-std::optional<Trace> readTrace(StringRef text, StringRef name,
-                               std::string &error) {
+llvm::Expected<Trace> readTrace(StringRef text, StringRef name) {
   Trace trace;
   trace.name = name;
-  error = readText(text, trace);
-  if (error.empty())
-    return trace;
-  error = trace.name + ": " + error;
-  return std::nullopt;
+  if (std::string error = readText(text, trace); !error.empty())
+    return llvm::createStringError(name + ": " + error);
+  return trace;
 }
 
 std::vector<const TraceSpan *> Trace::select(int64_t rank, int64_t step,

@@ -15,6 +15,7 @@
 #define PARTITA_TOOLS_LIB_COMPARE_TRACE_H
 
 #include "llvm/ADT/StringRef.h"
+#include "llvm/Support/Error.h"
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -62,10 +63,8 @@ struct Trace {
                                         TraceSpan::Kind kind) const;
 };
 
-/// Reads a trace. On failure `error` is "NAME: what was found, what was
-/// expected".
-std::optional<Trace> readTrace(llvm::StringRef text, llvm::StringRef name,
-                               std::string &error);
+/// Reads a trace. An error reads "NAME: what was found, what was expected".
+llvm::Expected<Trace> readTrace(llvm::StringRef text, llvm::StringRef name);
 
 } // namespace partita::compare
 
