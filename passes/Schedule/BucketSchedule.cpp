@@ -185,6 +185,10 @@ void BucketSchedule::zeroGaps(const TimedTask &task) {
     }
     filled = offset + size;
   }
+  // A GPU clears about this many bytes in the time that a launch takes.
+  constexpr int64_t kBytesOfLaunch = 1 << 20;
+  if (begin < end && filled < bucket.bytes && filled - end <= kBytesOfLaunch)
+    return zero("gaps", begin, bucket.bytes);
   zero("gaps", begin, end);
   zero("padding", filled, bucket.bytes);
 }
