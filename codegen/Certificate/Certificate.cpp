@@ -83,13 +83,13 @@ private:
     os << "{\n\"format\": \"partita-certificate\",\n\"version\": " << version
        << ",\n\"program\": " << quoted(module.getName().value_or("model"))
        << ",\n\"model\": " << nameOf(nn::kModelAttr)
-       << ",\n\"loss\": " << nameOf("partita.loss")
-       << ",\n\"optimizer\": " << nameOf("partita.optimizer")
-       << ",\n\"semantics\": " << nameOf(dist::kSemanticsAttr)
+       << ",\n\"loss\": " << nameOf(kLossAttr)
+       << ",\n\"optimizer\": " << nameOf(kOptimizerAttr)
+       << ",\n\"semantics\": " << nameOf(kSemanticsAttr)
        << ",\n\"batch\": " << nn::globalBatchOf(module).value_or(0);
     if (auto steps = dist::MicroStepsAttr::of(module))
       os << ",\n\"micro_batch\": " << steps.getSamples(/*ofStep=*/false);
-    if (auto limit = module->getAttrOfType<FloatAttr>(nn::kClipNormAttr))
+    if (auto limit = module->getAttrOfType<FloatAttr>(kClipNormAttr))
       os << ",\n\"clip_norm\": "
          << llvm::format("%.17g", limit.getValueAsDouble());
     if (pipeline)

@@ -29,9 +29,6 @@ mlir::FailureOr<std::string> makeCertificate(mlir::ModuleOp module);
 /// Programs carry it, and so do their traces.
 std::string hashOf(llvm::StringRef certificate);
 
-/// The module's attribute with this name, which code generation prints.
-constexpr llvm::StringLiteral kScheduleHashAttr = "partita.schedule_hash";
-
 } // namespace partita
 
 #endif // PARTITA_CODEGEN_CERTIFICATE_CERTIFICATE_H

@@ -351,7 +351,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
         values, os, [&](Value value) { os << indexOf(value); }, ",");
     os << "]";
   };
-  auto loss = module->getAttrOfType<StringAttr>("partita.loss");
+  auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
   bool isMeanStep = spmd::phaseOf(function) == spmd::Phase::step && loss &&
                     !loss.getValue().starts_with("output:");
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);

@@ -9,6 +9,7 @@
 #include "codegen/Emit/LibraryKernels.h"
 #include "codegen/Emit/Moves.h"
 #include "codegen/Program/SourcePrinter.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringMap.h"
 #include "llvm/Support/FormatVariadic.h"

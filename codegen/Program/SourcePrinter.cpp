@@ -43,11 +43,11 @@ static void printHead(const Schedule &schedule, StringRef name,
   os << "//   grid        " << grid << "\n";
   if (std::optional<int64_t> batch = nn::globalBatchOf(module))
     os << "//   batch       " << *batch << " samples per step\n";
-  if (std::string loss = text("partita.loss"); !loss.empty())
+  if (std::string loss = text(kLossAttr); !loss.empty())
     os << "//   loss        " << loss << "\n";
-  if (std::string optimizer = text("partita.optimizer"); !optimizer.empty())
+  if (std::string optimizer = text(kOptimizerAttr); !optimizer.empty())
     os << "//   optimizer   " << optimizer << "\n";
-  if (std::string semantics = text(dist::kSemanticsAttr); !semantics.empty())
+  if (std::string semantics = text(kSemanticsAttr); !semantics.empty())
     os << "//   semantics   " << semantics << "\n";
   for (auto [c, op] : llvm::enumerate(schedule.classes)) {
     spmd::ClassOp each = op;

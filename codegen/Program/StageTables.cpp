@@ -30,7 +30,7 @@ void printStageTables(raw_ostream &os, const Schedule &schedule) {
       "};", 6);
   std::vector<std::string> work;
   for (spmd::ClassOp op : schedule.classes)
-    if (auto flops = op->getAttrOfType<FloatAttr>("partita.flops"))
+    if (auto flops = op->getAttrOfType<FloatAttr>(kFlopsAttr))
       work.push_back(doubleLiteral(flops.getValueAsDouble()));
   if (work.size() == schedule.classes.size())
     printList(os, "  p.work = {", work, "};", 6);

@@ -77,7 +77,7 @@ void printStateDict(raw_ostream &os, ModuleOp module,
 
 void printSettings(raw_ostream &os, const Schedule &schedule) {
   ModuleOp module = schedule.module;
-  auto recorded = module->getAttrOfType<DictionaryAttr>(nn::kSettingsAttr);
+  auto recorded = module->getAttrOfType<DictionaryAttr>(kSettingsAttr);
   // IR that an earlier Partita has taken through the train phase tells nothing.
   if (!recorded || !recorded.contains("--loss"))
     return;

@@ -160,7 +160,7 @@ LogicalResult TablePrinter::collect() {
       }
   }
   ModuleOp module = schedule.module;
-  if (auto order = module->getAttrOfType<ArrayAttr>(dist::kInputOrderAttr))
+  if (auto order = module->getAttrOfType<ArrayAttr>(kInputOrderAttr))
     llvm::stable_sort(inputs, [&](Place a, Place b) {
       return llvm::find(order, a.op.getNameAttr()) <
              llvm::find(order, b.op.getNameAttr());
@@ -170,12 +170,12 @@ LogicalResult TablePrinter::collect() {
   auto isEverywhere = [&](const Place &place) {
     spmd::BufferOp op = place.op;
     if (op.getPurpose() == spmd::Purpose::variable)
-      return llvm::any_of(
-          ArrayRef<StringRef>{nn::kLossScaleAttr, nn::kUnscaleAttr},
-          [&](StringRef key) {
-            auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(key);
-            return symbol && symbol.getValue() == op.getName();
-          });
+      return llvm::any_of(ArrayRef<StringRef>{kLossScaleAttr, kUnscaleAttr},
+                          [&](StringRef key) {
+                            auto symbol =
+                                module->getAttrOfType<FlatSymbolRefAttr>(key);
+                            return symbol && symbol.getValue() == op.getName();
+                          });
     return llvm::any_of(results, [&](const auto &entry) {
       return entry.first == "step" && &entry.second == &place;
     });
@@ -364,15 +364,15 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   printBytes("persistentBytes", [](spmd::ClassOp op) {
     return op.getPersistentBytes().value_or(0);
   });
-  if (StringRef hash = text("partita.model_hash", ""); !hash.empty())
+  if (StringRef hash = text(kModelHashAttr, ""); !hash.empty())
     os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
-  if (StringRef hash = text("partita.schedule_hash", ""); !hash.empty())
+  if (StringRef hash = text(kScheduleHashAttr, ""); !hash.empty())
     os << "  p.scheduleHash = " << stringLiteral(hash) << ";\n";
   os << "  p.semantics = "
-     << stringLiteral(text(dist::kSemanticsAttr, "exact up to reduction order"))
+     << stringLiteral(text(kSemanticsAttr, "exact up to reduction order"))
      << ";\n  p.hyper.optimizer = "
-     << stringLiteral(text("partita.optimizer", "sgd")) << ";\n";
-  if (auto lr = module->getAttrOfType<FloatAttr>("partita.lr"))
+     << stringLiteral(text(kOptimizerAttr, "sgd")) << ";\n";
+  if (auto lr = module->getAttrOfType<FloatAttr>(kLrAttr))
     os << "  p.hyper.lr = " << doubleLiteral(lr.getValueAsDouble()) << ";\n";
 
   if (failed(printStepTables(os, schedule, [&] { return lastSplits(); })))
@@ -380,9 +380,9 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
 
   os << "\n  // Inputs: tensor, whether it is a label, limit of values, ignore "
         "index.\n";
-  if (StringRef tokens = text(nn::kTokenInputAttr, ""); !tokens.empty())
+  if (StringRef tokens = text(kTokenInputAttr, ""); !tokens.empty())
     os << "  p.tokenInput = " << stringLiteral(tokens) << ";\n";
-  if (StringRef images = text("partita.image_options", ""); !images.empty())
+  if (StringRef images = text(kImageOptionsAttr, ""); !images.empty())
     os << "  p.imageOptions = " << stringLiteral(images) << ";\n";
   for (const Place &place : inputs) {
     spmd::BufferOp op = place.op;
@@ -422,12 +422,12 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   }
   printStateDict(os, module, *rows);
   printSettings(os, schedule);
-  for (auto [attribute, member] : {std::pair(nn::kLossScaleAttr, "lossScale"),
-                                   std::pair(nn::kUnscaleAttr, "unscale")})
+  for (auto [attribute, member] : {std::pair(kLossScaleAttr, "lossScale"),
+                                   std::pair(kUnscaleAttr, "unscale")})
     if (auto symbol = module->getAttrOfType<FlatSymbolRefAttr>(attribute))
       if (auto it = variables.find(symbol.getValue()); it != variables.end())
         printRow(os, (Twine("  p.") + member + " = ").str(), it->second);
-  if (module->hasAttr(nn::kUnscaleAttr))
+  if (module->hasAttr(kUnscaleAttr))
     os << "  p.followsSkippedSteps = true;\n";
   os << "  p.isResumable = true;\n";
   printSyncTables(os, schedule);
@@ -472,7 +472,7 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   if (evaluates("label_ranks") && !evaluates("cross_entropy"))
     os << "  p.evalCrossEntropy = p.evalLoss;\n";
   if (auto weights =
-          module->getAttrOfType<DenseF32ArrayAttr>(nn::kClassWeightsAttr))
+          module->getAttrOfType<DenseF32ArrayAttr>(kClassWeightsAttr))
     printList(os, "  p.classWeights = {",
               llvm::map_to_vector(weights.asArrayRef(), floatLiteral), "};", 6);
   os << "}\n";

@@ -372,8 +372,7 @@ private:
             holders[state] = holders.lookup(nn::updatedVariable(&op));
       }
     // Every rank computes the next loss scale from the global gradient norm.
-    if (auto scale =
-            module->getAttrOfType<FlatSymbolRefAttr>(nn::kLossScaleAttr))
+    if (auto scale = module->getAttrOfType<FlatSymbolRefAttr>(kLossScaleAttr))
       holders.erase(scale.getValue());
     for (auto variable : module.getOps<nn::VariableOp>())
       if (failed(placeVariable(variable, holders.lookup(variable.getSymName()),

@@ -57,7 +57,7 @@ double StageSpeeds::profileFactor(func::FuncOp function,
                                   spmd::ClassOp rankClass,
                                   double estimated) const {
   const cost::StepProfile &profile = groupOf(rankClass).profile;
-  auto ofSample = module->getAttrOfType<FloatAttr>(cost::kSampleFlopsAttr);
+  auto ofSample = module->getAttrOfType<FloatAttr>(kSampleFlopsAttr);
   if (profile.points.empty() || !ofSample || ofSample.getValueAsDouble() <= 0 ||
       estimated <= 0)
     return 1;

@@ -75,7 +75,7 @@ static void noteSampleFlops(ModuleOp module) {
       llvm::any_of(machine->groups, [](const cost::DeviceGroup &group) {
         return !group.profile.points.empty();
       }))
-    module->setAttr(cost::kSampleFlopsAttr,
+    module->setAttr(kSampleFlopsAttr,
                     Builder(module).getF64FloatAttr(cost::sampleFlopsOf(step)));
 }
 
@@ -102,8 +102,7 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
                      setting.split('=').second);
     if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
       if (std::optional<int64_t> batch = nn::batchOf(forward))
-        module->setAttr(nn::kBatchAttr,
-                        Builder(module).getI64IntegerAttr(*batch));
+        module->setAttr(kBatchAttr, Builder(module).getI64IntegerAttr(*batch));
     noteSampleFlops(module);
     // No operation has changed, so none needs to be verified again.
     markAllAnalysesPreserved();

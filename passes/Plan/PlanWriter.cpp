@@ -134,8 +134,7 @@ std::string planAsJson(ModuleOp module) {
   plan.overrideWith(dist::PlanSettings::of(module));
   // Every parameter is listed with its own method.
   plan.zero.reset();
-  Annotations notes{module->getAttrOfType<StringAttr>(dist::kSemanticsAttr),
-                    {}};
+  Annotations notes{module->getAttrOfType<StringAttr>(kSemanticsAttr), {}};
   if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
     for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
       plan.grid.axes.emplace_back(axis.str(), size);

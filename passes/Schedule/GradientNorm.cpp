@@ -63,7 +63,7 @@ SmallVector<Value> nextScale(ScalarBuilder &b, Value isFinite, Value scale,
 /// The least loss scale: 1, or the first one if that is smaller.
 double leastScale(ModuleOp module) {
   auto scale = module.lookupSymbol<nn::VariableOp>(
-      module->getAttrOfType<FlatSymbolRefAttr>(nn::kLossScaleAttr));
+      module->getAttrOfType<FlatSymbolRefAttr>(kLossScaleAttr));
   auto first = dyn_cast<SplatElementsAttr>(scale.getInitial());
   return first ? std::min(1.0,
                           first.getSplatValue<FloatAttr>().getValueAsDouble())
@@ -118,10 +118,9 @@ void GradientNorm::finish(Value sum, const ClassMemory &memory,
   result.global = RankedTensorType::get({}, Float32Type::get(out.getContext()));
   result.layout = dist::LayoutAttr::getReplicated(out.getContext(), 0);
   SmallVector<Value> inputs = {sum}, outputs;
-  bool isScaled = module->hasAttr(nn::kLossScaleAttr);
+  bool isScaled = module->hasAttr(kLossScaleAttr);
   if (isScaled) {
-    for (StringRef name :
-         {nn::kLossScaleAttr, nn::kGoodStepsAttr, nn::kUnscaleAttr})
+    for (StringRef name : {kLossScaleAttr, kGoodStepsAttr, kUnscaleAttr})
       outputs.push_back(out.declareScalar(memory.variable(
           module->getAttrOfType<FlatSymbolRefAttr>(name).getValue())));
     inputs.append({outputs[0], outputs[1]});
@@ -148,7 +147,7 @@ void GradientNorm::finish(Value sum, const ClassMemory &memory,
     wideScale = b.create<arith::ExtFOp>(b.getF64Type(), scale);
     norm = b.create<arith::DivFOp>(norm, wideScale);
   }
-  if (auto limit = module->getAttrOfType<FloatAttr>(nn::kClipNormAttr)) {
+  if (auto limit = module->getAttrOfType<FloatAttr>(kClipNormAttr)) {
     Value padded = b.create<arith::AddFOp>(norm, b.f64(kClipEpsilon));
     Value ratio =
         b.create<arith::DivFOp>(b.f64(limit.getValueAsDouble()), padded);

@@ -117,16 +117,16 @@ private:
     for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
       for (Operation *action : run.actions)
         flops += double(run.times) * ofLaunch.lookup(action);
-    classOp->setAttr("partita.flops", Builder(classOp).getF64FloatAttr(flops));
+    classOp->setAttr(kFlopsAttr, Builder(classOp).getF64FloatAttr(flops));
   }
 
   static LogicalResult verifyClipNorm(ModuleOp module) {
-    Attribute given = module->getAttr(nn::kClipNormAttr);
+    Attribute given = module->getAttr(kClipNormAttr);
     auto limit = dyn_cast_or_null<FloatAttr>(given);
     if (!given ||
         (limit && limit.getValue().isFinite() && limit.getValueAsDouble() > 0))
       return success();
-    return module.emitError() << nn::kClipNormAttr << " is " << given
+    return module.emitError() << kClipNormAttr << " is " << given
                               << ", expected a positive, finite float";
   }
 

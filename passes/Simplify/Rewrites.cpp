@@ -18,14 +18,14 @@ using namespace mlir;
 namespace partita::simplify {
 
 StringRef rewritesOf(ModuleOp module) {
-  auto names = module->getAttrOfType<StringAttr>(nn::kRewritesAttr);
+  auto names = module->getAttrOfType<StringAttr>(kRewritesAttr);
   return names ? names.getValue() : "";
 }
 
 void finishRewrite(ModuleOp module, StringRef name) {
   StringRef earlier = rewritesOf(module);
   module->setAttr(
-      nn::kRewritesAttr,
+      kRewritesAttr,
       StringAttr::get(module.getContext(),
                       earlier + (earlier.empty() ? "" : ",") + name));
   nn::eraseDeadOperations(module);

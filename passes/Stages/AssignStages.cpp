@@ -193,8 +193,8 @@ private:
       llvm::transform(choice.rules, std::back_inserter(texts),
                       std::mem_fn(&dist::StageRule::str));
     }
-    for (auto [key, list] : {std::pair(dist::kFirstLayersAttr, &first),
-                             std::pair(dist::kStageRulesAttr, &texts)}) {
+    for (auto [key, list] : {std::pair(kFirstLayersAttr, &first),
+                             std::pair(kStageRulesAttr, &texts)}) {
       module->removeAttr(key);
       if (!list->empty())
         module->setAttr(key, Builder(module).getStrArrayAttr(

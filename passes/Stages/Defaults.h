@@ -13,10 +13,6 @@
 
 namespace partita::stages {
 
-/// Marks a module whose step can be accumulated, and whose `dist.micro_batch`
-/// is still to be chosen.
-constexpr llvm::StringLiteral kOpenMicroBatchAttr = "partita.open_micro_batch";
-
 /// Returns the number of parts into which the planned grid splits the batch, on
 /// a pipeline rank whose first axis has `width` ranks; 0: as that of the grid.
 int64_t batchShardsOf(mlir::func::FuncOp step, int64_t width = 0);

@@ -39,7 +39,7 @@ struct PreparePipelinePass : impl::PreparePipelineBase<PreparePipelinePass> {
       return markAllAnalysesPreserved();
     }
     askForMicroBatches(module);
-    module->setAttr(stages::kOpenMicroBatchAttr, UnitAttr::get(&getContext()));
+    module->setAttr(kOpenMicroBatchAttr, UnitAttr::get(&getContext()));
     OpPassManager manager(ModuleOp::getOperationName());
     manager.addPass(createPrepareAccumulation());
     if (failed(runPipeline(manager, module)))

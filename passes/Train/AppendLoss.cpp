@@ -134,7 +134,7 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
       measureOwnLoss(eval);
     finishPredict(clone(builder, forward, "predict"));
     forward.erase();
-    module->setAttr("partita.loss", builder.getStringAttr(loss));
+    module->setAttr(kLossAttr, builder.getStringAttr(loss));
   }
 
 private:

@@ -252,8 +252,8 @@ struct BuildGradientsPass
     eraseGradientStops(module);
     // Gradient rules may build values that nobody needs.
     eraseDeadOperations(step);
-    module->setAttr("partita.optimizer", builder.getStringAttr(optimizer));
-    module->setAttr("partita.lr", builder.getF64FloatAttr(lr));
+    module->setAttr(kOptimizerAttr, builder.getStringAttr(optimizer));
+    module->setAttr(kLrAttr, builder.getF64FloatAttr(lr));
     if (clipNorm != 0.0)
       module->setAttr(kClipNormAttr, builder.getF64FloatAttr(clipNorm));
   }

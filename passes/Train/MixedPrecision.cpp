@@ -419,7 +419,7 @@ struct MixedPrecisionPass
       if (fastAttention)
         allowFastAttention(function);
     }
-    module->setAttr("partita.precision", StringAttr::get(&getContext(), name));
+    module->setAttr(kPrecisionAttr, StringAttr::get(&getContext(), name));
   }
 };
 

@@ -229,7 +229,7 @@ void PlacementCheck::visitReturn(Operation *op) {
 /// Whether this is the training step of a loss that partita-append-loss made: a
 /// mean over all samples.
 bool PlacementCheck::isMeanLossStep() {
-  auto loss = module->getAttrOfType<StringAttr>("partita.loss");
+  auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
   return loss && !loss.getValue().starts_with("output:") &&
          (spmd::phaseOf(function) == spmd::Phase::step ||
           spmd::phaseOf(function) == spmd::Phase::accumulate);

@@ -89,7 +89,7 @@ struct VerifySchedulePass
         continue;
       }
       failedAny |= failed(verifyArenaUse(function, *classOp.getArenaBytes()));
-      if (module->hasAttr(nn::kClipNormAttr))
+      if (module->hasAttr(kClipNormAttr))
         failedAny |= failed(verifyClipping(function));
       functionsOfPhase[spmd::phaseNameOf(function)].push_back(function);
     }

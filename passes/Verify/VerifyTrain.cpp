@@ -28,7 +28,7 @@ struct VerifyTrainPass : partita::impl::VerifyTrainBase<VerifyTrainPass> {
   void runOnOperation() override {
     ModuleOp module = getOperation();
     // A model's own loss may be one number for all samples.
-    auto loss = module->getAttrOfType<StringAttr>("partita.loss");
+    auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
     bool mayLackEval = loss && loss.getValue().starts_with("output:");
     for (StringRef name : {"step", "eval", "predict"})
       if (!(name == "eval" && mayLackEval) &&

@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[2]
 README = ROOT / "README.md"
 GUIDE = ROOT / "docs" / "guide"
 SOURCES = ("dialects", "passes", "codegen", "runtime", "tools")
-GENERATED = ("nn.md", "dist.md", "spmd.md", "passes.md")
+GENERATED = ("nn.md", "dist.md", "spmd.md", "partita.md", "passes.md")
 
 
 def blocks(page):

@@ -48,7 +48,7 @@ partita_add_fuzzed(Npz runtime/decode NpzFile.cpp LINK Io zip)
 partita_add_fuzzed(Checkpoint runtime/checkpoint Index.cpp LINK Io)
 
 set(compiler Io PartitaCompilerFlags MLIR LLVM)
-set(dialects SPMD NNKernels NN Optimizers Dist)
+set(dialects SPMD NNKernels NN Optimizers Dist Dialect)
 partita_add_fuzzed(Onnx dialects/NN/Import
   Constant.cpp ExternalData.cpp TensorData.cpp WireFormat.cpp
   BUILT OnnxProto ${dialects} LINK ${compiler} protobuf::libprotobuf-lite)

@@ -17,4 +17,5 @@ partita_add_library(PartitaDist
   Redistribution.cpp
   Servers.cpp
   Shards.cpp
+  LINK PartitaDialect
   DEPENDS PartitaDistIncGen)

@@ -67,7 +67,6 @@ constexpr int64_t kMostStateShare = 4096;
 /// How a step differs from that of one rank on the whole batch. The module's
 /// attribute `partita.semantics` says it in words.
 enum class Semantics { exact, reordered, changed };
-constexpr llvm::StringLiteral kSemanticsAttr = "partita.semantics";
 
 /// Notes that a module's step differs at least this much.
 void weakenSemantics(mlir::Operation *module, Semantics semantics);

@@ -18,10 +18,6 @@
 
 namespace partita::dist {
 
-/// Discardable attribute of a cut module: the names of all inputs, in the order
-/// that the program would give them without stages.
-constexpr llvm::StringLiteral kInputOrderAttr = "partita.inputs";
-
 /// Whether the module of `op` has stages and its grid has the axis `pipe`.
 bool isCutIntoStages(mlir::Operation *op);
 

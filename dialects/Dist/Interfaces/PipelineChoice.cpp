@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "dialects/Partita/PartitaDialect.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <numeric>

@@ -49,11 +49,6 @@ int64_t microBatchesInFlight(PipelineOrder order, int64_t warmup,
                              llvm::ArrayRef<int64_t> placement, int64_t stage,
                              int64_t microBatches);
 
-/// Discardable attributes of a module with stages, which say how its layers
-/// were assigned: `firstLayers` and `rules` as arrays of strings.
-constexpr llvm::StringLiteral kFirstLayersAttr = "partita.first_layers",
-                              kStageRulesAttr = "partita.stage_rules";
-
 /// A field that is 0, empty or unset has not been decided. PipelineAttr says
 /// what placement, widths, order and warm-up mean.
 struct PipelineChoice {

@@ -314,8 +314,7 @@ SyncMethod chooseAsPoseidon(const SyncSite &site) {
 }
 
 bool needsGradientNorm(Operation *module) {
-  return module->hasAttr(nn::kLossScaleAttr) ||
-         module->hasAttr(nn::kClipNormAttr);
+  return module->hasAttr(kLossScaleAttr) || module->hasAttr(kClipNormAttr);
 }
 
 } // namespace partita::dist

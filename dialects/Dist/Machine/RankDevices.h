@@ -66,10 +66,6 @@ bool areEquallyFast(const DeviceGroup &a, const DeviceGroup &b);
 /// work other than the profiled one counts as the samples of as many FLOPs.
 double measuredSeconds(const StepProfile &profile, double samples);
 
-/// Discardable attribute of a module whose machine has a profile: the FLOPs of
-/// one sample in the matmuls and convolutions of the unsharded step, an f64.
-constexpr llvm::StringLiteral kSampleFlopsAttr = "partita.sample_flops";
-
 } // namespace partita::cost
 
 #endif // PARTITA_DIALECTS_DIST_MACHINE_RANKDEVICES_H

@@ -11,6 +11,7 @@ set(LLVM_TARGET_DEFINITIONS NNInterfaces.td)
 mlir_tablegen(NNInterfaces.h.inc -gen-op-interface-decls)
 mlir_tablegen(NNInterfaces.cpp.inc -gen-op-interface-defs)
 add_public_tablegen_target(PartitaNNIncGen)
+add_dependencies(PartitaNNIncGen PartitaDialectIncGen)
 
 partita_add_library(PartitaNN
   NNDialect.cpp
@@ -39,5 +40,5 @@ partita_add_library(PartitaNN
   Verifiers.cpp
   VariableVerifiers.cpp
   WindowShapes.cpp
-  LINK PartitaOptimizers
+  LINK PartitaDialect PartitaOptimizers
   DEPENDS PartitaNNIncGen)

@@ -13,6 +13,7 @@
 #define PARTITA_DIALECTS_NN_IR_NNDIALECT_H
 
 #include "dialects/NN/IR/IterationSpace.h"
+#include "dialects/Partita/PartitaDialect.h"
 #include "mlir/IR/Builders.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/BuiltinTypes.h"

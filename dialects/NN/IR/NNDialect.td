@@ -11,7 +11,7 @@
 #ifndef PARTITA_DIALECTS_NN_IR_NNDIALECT_TD
 #define PARTITA_DIALECTS_NN_IR_NNDIALECT_TD
 
-include "dialects/NN/IR/Discardables.td"
+include "dialects/Partita/Discardables.td"
 include "mlir/IR/AttrTypeBase.td"
 include "mlir/IR/EnumAttr.td"
 include "mlir/IR/OpBase.td"
@@ -113,7 +113,8 @@ def NN_Dialect : DialectWith<"nn", [
   let hasRegionArgAttrVerify = 1;
   let useDefaultAttributePrinterParser = 1;
   let dependentDialects = [
-    "::mlir::arith::ArithDialect", "::mlir::math::MathDialect"
+    "::mlir::arith::ArithDialect", "::mlir::math::MathDialect",
+    "::partita::PartitaDialect"
   ];
 }
 

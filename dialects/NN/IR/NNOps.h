@@ -189,22 +189,16 @@ inline bool isConstant(Role role) {
   return role == Role::constant || role == Role::buffer;
 }
 
-/// Attribute of a module: the samples of a step, on all ranks together.
-inline constexpr llvm::StringLiteral kBatchAttr = "partita.batch";
+/// Returns the samples of a step, on all ranks together.
 inline std::optional<int64_t> globalBatchOf(mlir::Operation *module) {
   auto batch = module->getAttrOfType<mlir::IntegerAttr>(kBatchAttr);
   return batch ? std::optional(batch.getInt()) : std::nullopt;
 }
 
-/// Attribute of a module: the choices that change what is trained, as strings
-/// under the names of their flags. A resumed run reports those that differ.
-inline constexpr llvm::StringLiteral kSettingsAttr = "partita.settings";
+/// Records a choice that changes what is trained, under the name of its flag.
 void addSetting(mlir::ModuleOp module, llvm::StringRef name,
                 llvm::StringRef value);
 
-/// Attribute of a module: the rewrites that have changed the form of its graph,
-/// separated by commas. See passes/Simplify/Rewrites.h.
-inline constexpr llvm::StringLiteral kRewritesAttr = "partita.rewrites";
 /// The rewrites that are only a part of the importer or of a pass. A plan that
 /// does not list them fits the graph without them.
 inline constexpr llvm::StringLiteral kRecurrentRewrite = "recurrent-layers";
@@ -212,23 +206,6 @@ inline constexpr llvm::StringLiteral kGroupNormRewrite = "group-norms";
 
 /// The symbol of `variable`, followed by its `nn.onnx_names`.
 llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);
-
-/// Attributes of a module whose loss is scaled: the variables with the scale,
-/// with what updates multiply gradients by, and with the number of steps since
-/// the scale last changed.
-inline constexpr llvm::StringLiteral kLossScaleAttr = "partita.loss_scale";
-inline constexpr llvm::StringLiteral kUnscaleAttr = "partita.unscale";
-inline constexpr llvm::StringLiteral kGoodStepsAttr = "partita.good_steps";
-
-/// Attribute of a module whose gradients are clipped: their largest global
-/// norm.
-inline constexpr llvm::StringLiteral kClipNormAttr = "partita.clip_norm";
-/// Attribute of a module whose loss weighs classes: an f32 array.
-inline constexpr llvm::StringLiteral kClassWeightsAttr =
-    "partita.class_weights";
-
-/// Attribute of a module whose labels are the next tokens of the named input.
-inline constexpr llvm::StringLiteral kTokenInputAttr = "partita.token_input";
 
 /// The number that all elements of a floating-point nn.constant are, if
 /// `value` is one.

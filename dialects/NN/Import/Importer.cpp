@@ -433,7 +433,7 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   }
   if (StringRef images = metadataOf(model, "partita.image_options");
       !images.empty())
-    (*module)->setAttr("partita.image_options", builder.getStringAttr(images));
+    (*module)->setAttr(kImageOptionsAttr, builder.getStringAttr(images));
   createFunction();
   for (const GraphNode &node : graph.getNodes())
     importNode(node);

@@ -11,7 +11,7 @@
 #ifndef PARTITA_DIALECTS_SPMD_IR_SPMDOPS_TD
 #define PARTITA_DIALECTS_SPMD_IR_SPMDOPS_TD
 
-include "dialects/NN/IR/Discardables.td"
+include "dialects/Partita/Discardables.td"
 include "mlir/IR/AttrTypeBase.td"
 include "mlir/IR/EnumAttr.td"
 include "mlir/IR/OpBase.td"

@@ -14,6 +14,7 @@
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "passes/Analysis/Cost/OpCost.h"

@@ -150,7 +150,7 @@ struct StepGraph {
   /// Operations of the module's step, for reports.
   int numOperations = 0;
   int64_t batch = 0;
-  /// See cost::kSampleFlopsAttr.
+  /// See `partita.sample_flops` in PartitaDialect.td.
   double sampleFlops = 0;
   /// Samples per micro-step, for all batch shards or for each; empty without
   /// accumulation.

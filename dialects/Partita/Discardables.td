@@ -8,8 +8,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_DIALECTS_NN_IR_DISCARDABLES_TD
-#define PARTITA_DIALECTS_NN_IR_DISCARDABLES_TD
+#ifndef PARTITA_DIALECTS_PARTITA_DISCARDABLES_TD
+#define PARTITA_DIALECTS_PARTITA_DISCARDABLES_TD
 
 include "mlir/IR/DialectBase.td"
 
@@ -27,6 +27,7 @@ def SymbolKind : BuiltinKind<"FlatSymbolRefAttr", "a symbol">;
 def TypeKind : BuiltinKind<"TypeAttr", "a type">;
 def ListKind : BuiltinKind<"ArrayAttr", "an array">;
 def IntegersKind : BuiltinKind<"DenseI64ArrayAttr", "an array of i64">;
+def FloatsKind : BuiltinKind<"DenseF32ArrayAttr", "an array of f32">;
 def DictionaryKind : BuiltinKind<"DictionaryAttr", "a dictionary">;
 
 class Discardable<string keyName, AttrKind attrKind, string on, string text> {
@@ -70,4 +71,4 @@ class DialectWith<string prefix, list<Discardable> attrs> : Dialect {
   }];
 }
 
-#endif // PARTITA_DIALECTS_NN_IR_DISCARDABLES_TD
+#endif // PARTITA_DIALECTS_PARTITA_DISCARDABLES_TD
