@@ -128,6 +128,8 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
 
   PipelineGuess guess;
   double rate = 0, port = 0, update = 0, needed = 0, available = 0;
+  // No cut divides a layer, so the slowest one bounds the pace.
+  double slowestLayer = HUGE_VAL;
   for (int64_t rank = 0; rank < ranks; ++rank) {
     double share = speeds[rank] / allSpeeds;
     RankLoad load = loads.meanLoadOf(rank, share);
@@ -138,6 +140,9 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
     rate += share / std::max(load.compute + recomputed * load.replay +
                                  (loads.hasCollectives(rank) ? link[rank] : 0),
                              1e-15);
+    slowestLayer =
+        std::min(slowestLayer,
+                 load.compute / share * loads.secondsOf(rank).largestShare);
     port = std::max(port, link[rank]);
     update = std::max(update, load.update);
     needed += load.memory - load.savable;
@@ -148,7 +153,7 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
   // A micro-batch takes `latency` through all stages and back, and only so many
   // are under way at once.
   double compute = 1 / rate, latency = double(ranks) * compute + messages;
-  double pace = std::max(compute, port);
+  double pace = std::max({compute, port, slowestLayer});
   if (loads.inFlight.front() < shape.microBatches)
     pace = std::max(pace, latency / double(loads.inFlight.front()));
   int64_t chunks = stages / ranks;

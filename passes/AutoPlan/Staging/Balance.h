@@ -12,8 +12,8 @@
 
 namespace partita::planner {
 
-/// A guess at a pipeline from before it is cut: as if layers could be divided
-/// at will, and the bubble had its closed form.
+/// A guess at a pipeline from before it is cut: as if all layers but the
+/// slowest could be divided at will, and the bubble had its closed form.
 struct PipelineGuess {
   double seconds = 0;
   /// The memory that it needs over what it may take, of all ranks together.

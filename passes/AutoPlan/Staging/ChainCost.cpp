@@ -295,6 +295,14 @@ const ChainCost::Seconds &ChainCost::secondsOn(const DeviceCost &device,
   for (LayerSums *sums :
        {&made.forward, &made.backward, &made.weights, &made.replay})
     sums->finish();
+  auto total = [&](int begin, int end) {
+    return made.forward(begin, end) + made.backward(begin, end) +
+           made.weights(begin, end);
+  };
+  for (int layer = 0; layer < chain.size(); ++layer)
+    made.largestShare = std::max(made.largestShare,
+                                 total(layer, layer + 1) /
+                                     std::max(total(0, chain.size()), 1e-15));
   return made;
 }
 

@@ -70,6 +70,8 @@ public:
   /// The seconds of a micro-batch, with the collectives of the splits.
   struct Seconds {
     LayerSums forward, backward, weights, replay;
+    /// The share of the slowest layer in all passes, without recomputation.
+    double largestShare = 0;
   };
   /// A weight that several layers read.
   struct Tied {

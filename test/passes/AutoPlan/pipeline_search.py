@@ -16,6 +16,8 @@ import subprocess
 import sys
 from typing import Any
 
+import planner_models
+
 INPUTS = pathlib.Path(__file__).resolve().parents[2] / "Inputs"
 TRAINING = (
     "--loss causal_lm --init zeros --optimizer adamw --clip-norm 1 "
@@ -119,6 +121,19 @@ def no_needless_stages() -> None:
     assert "pipeline" in search(f"{small(2, 16)} {hosts}").plan
     for flag in ("--pipeline off", "--zero 1"):
         assert "pipeline" not in search(f"{small(2, 16)} {hosts} {flag}").plan
+
+
+def slowest_layer() -> None:
+    """Many thin stages would wait for the head, and must not hide fewer."""
+    cluster = machine(
+        "{nodes: 8, devices: 8, kind: a100-80}", "infiniband-100", "nvlink-3"
+    )
+    planner_models.gpt("gpt.onnx", 6, 2048, 512, 50257)
+    found = search(
+        f"gpt.onnx --batch 128 --train-constants --init xavier_normal {cluster}"
+    )
+    assert 0 < max(found.plan["pipeline_placement"]) < 8, found.plan
+    assert 1.1 * found.seconds() < found.seconds("best without stages")
 
 
 def batch_norm() -> None:

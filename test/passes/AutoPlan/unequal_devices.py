@@ -162,7 +162,11 @@ def left_out() -> None:
     assert abs(simulated_ms("out/schedule.mlir", *both) - made.ms) < 0.01
     assert abs(simulated_ms(*model, *both, "--plan", "given.json") - made.ms) < 0.01
     assert searched(*model, *both, "--plan", "given.json").plan == made.plan
-    assert searched(*model, *both, "--ranks", 3).plan["grid"] == {"data": 3}
+    forced = [*model, *both, "--ranks", 3]
+    assert searched(*forced, "--pipeline", "off").plan["grid"] == {"data": 3}
+    # The slow device hurts least as a last stage, with the smallest layer.
+    staged = searched(*forced).plan
+    assert staged["pipeline"] == 3 and staged["devices"] == [1, 2, 0], staged
 
     tiny = machine(device(5, "1 KB"), device(5, count=2))
     assert "no plan fits in memory" in planned(*model, *tiny).text
