@@ -259,6 +259,14 @@ static double surchargeOf(const PipelineShape &shape) {
   return 1 + kEach * double(features);
 }
 
+/// Returns the share of kMostCutStages that cutting a shape takes.
+static int64_t cuttingWorkOf(const PipelineShape &shape) {
+  int64_t work = std::max<int64_t>(int64_t(shape.placement->size()), 8);
+  // Stages that share pipeline ranks take much longer to cut.
+  return shape.placement->size() == shape.division->size() ? work
+                                                           : work * work / 2;
+}
+
 PipelinePlanner::Proposal PipelinePlanner::propose(const PipelineShape &shape,
                                                    const PipelineGuess &guess) {
   RankLoads loads = loadsOf(shape);
@@ -294,6 +302,7 @@ PipelinePlanner::bestOf(ArrayRef<PipelineShape> some, double limit) {
     PipelineGuess guess;
     /// What it is too full by, and its score.
     std::pair<double, double> rank;
+    bool isDeferred = false;
   };
   std::vector<Guessed> list;
   for (const PipelineShape &shape : some) {
@@ -306,21 +315,28 @@ PipelinePlanner::bestOf(ArrayRef<PipelineShape> some, double limit) {
   }
   llvm::stable_sort(
       list, [](const Guessed &a, const Guessed &b) { return a.rank < b.rank; });
+  // Guesses err alike for all shapes with as many pipeline ranks. These get a
+  // third of the budget before other depths have had their turn.
+  std::map<size_t, int64_t> workOfDepth;
+  for (Guessed &each : list) {
+    int64_t &work = workOfDepth[each.shape->division->size()];
+    each.isDeferred = work > kMostCutStages / 3;
+    work += cuttingWorkOf(*each.shape);
+  }
+  std::stable_partition(list.begin(), list.end(),
+                        [](const Guessed &each) { return !each.isDeferred; });
   std::optional<Proposal> best;
   auto rankOf = [](const Proposal &each) {
     return std::pair(std::max(each.estimate.fullness, 1.0), each.score);
   };
   int64_t stages = 0, calls = 0;
   for (const Guessed &each : list) {
-    if (best && (each.rank >= rankOf(*best) || stages > kMostCutStages ||
-                 calls > kMostCalls))
+    if (best && (stages > kMostCutStages || calls > kMostCalls))
       break;
-    auto count = int64_t(each.shape->placement->size());
-    bool isLinear = count == int64_t(each.shape->division->size());
-    // Stages that share pipeline ranks take much longer to cut.
-    int64_t work = std::max<int64_t>(count, 8);
-    stages += isLinear ? work : work * work / 2;
-    calls += count * each.shape->microBatches;
+    if (best && each.rank >= rankOf(*best))
+      continue;
+    stages += cuttingWorkOf(*each.shape);
+    calls += int64_t(each.shape->placement->size()) * each.shape->microBatches;
     Proposal made = propose(*each.shape, each.guess);
     if (!isKnown(made) && (!best || rankOf(made) < rankOf(*best)))
       best = std::move(made);

@@ -123,17 +123,27 @@ def no_needless_stages() -> None:
         assert "pipeline" not in search(f"{small(2, 16)} {hosts} {flag}").plan
 
 
+def gpt_on_nodes(blocks: int, nodes: int) -> str:
+    """Writes a model, and returns it with its options for nodes of 8 cards."""
+    planner_models.gpt("gpt.onnx", blocks, 2048, 512, 50257)
+    groups = f"{{nodes: {nodes}, devices: 8, kind: a100-80}}"
+    return (
+        f"gpt.onnx --batch {16 * nodes} --train-constants --init xavier_normal "
+        + machine(groups, "infiniband-100", "nvlink-3")
+    )
+
+
 def slowest_layer() -> None:
     """Many thin stages would wait for the head, and must not hide fewer."""
-    cluster = machine(
-        "{nodes: 8, devices: 8, kind: a100-80}", "infiniband-100", "nvlink-3"
-    )
-    planner_models.gpt("gpt.onnx", 6, 2048, 512, 50257)
-    found = search(
-        f"gpt.onnx --batch 128 --train-constants --init xavier_normal {cluster}"
-    )
+    found = search(gpt_on_nodes(6, 8))
     assert 0 < max(found.plan["pipeline_placement"]) < 8, found.plan
     assert 1.1 * found.seconds() < found.seconds("best without stages")
+
+
+def depths() -> None:
+    """The depth with the best guesses leaves some of the budget to others."""
+    options = gpt_on_nodes(12, 32)
+    assert search(options).seconds() <= search(f"{options} --pipeline 4").seconds()
 
 
 def batch_norm() -> None:
