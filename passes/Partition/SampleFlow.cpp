@@ -9,23 +9,10 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/NN/IR/Experts.h"
+#include "dialects/NN/IR/Factors.h"
 
 using namespace mlir;
 using namespace partita;
-
-/// A reshape keeps the distance between samples. Unlike a shard, a micro-batch
-/// need not be contiguous, so [sequence * batch] is fine.
-static SampleAxis reshapeAxis(ArrayRef<int64_t> from, SampleAxis axis,
-                              ArrayRef<int64_t> to, int64_t batch) {
-  int64_t distance =
-      axis.inner * ShapedType::getNumElements(from.drop_front(axis.dim + 1));
-  int64_t stride = 1;
-  for (int d = static_cast<int>(to.size()) - 1; d >= 0 && distance && stride;
-       stride *= to[d--])
-    if (distance % stride == 0 && stride * to[d] % (distance * batch) == 0)
-      return {d, distance / stride};
-  return {};
-}
 
 std::optional<SampleAxes> partita::inferSampleAxes(Operation *op, bool isResult,
                                                    unsigned index,
@@ -34,10 +21,14 @@ std::optional<SampleAxes> partita::inferSampleAxes(Operation *op, bool isResult,
   if (auto reshape = dyn_cast<nn::ReshapeOp>(op)) {
     ArrayRef<int64_t> x = nn::shapeOf(reshape.getX()),
                       y = nn::shapeOf(reshape.getY());
-    SampleAxis other = isResult ? reshapeAxis(y, axis, x, batch)
-                                : reshapeAxis(x, axis, y, batch);
-    if (!other)
+    // Unlike a shard, a micro-batch need not be contiguous, so the samples may
+    // be any factor of a dimension, as in [sequence * batch].
+    std::optional<nn::Factor> samples =
+        nn::reshapeFactor(isResult ? y : x, isResult ? x : y,
+                          {axis.dim, /*outer=*/1, batch, axis.inner});
+    if (!samples)
       return std::nullopt;
+    SampleAxis other{samples->dim, samples->inner};
     return SampleAxes{{isResult ? other : axis}, {isResult ? axis : other}};
   }
   auto partitionable = dyn_cast<nn::PartitionableOp>(op);

@@ -17,8 +17,8 @@ using namespace mlir;
 
 namespace partita::nn {
 
-static std::optional<Factor> throughReshape(ReshapeOp op, Factor factor) {
-  ArrayRef<int64_t> from = shapeOf(op.getX()), to = shapeOf(op.getY());
+std::optional<Factor> reshapeFactor(ArrayRef<int64_t> from,
+                                    ArrayRef<int64_t> to, Factor factor) {
   if (llvm::is_contained(from, 0))
     return std::nullopt;
   int64_t stride = factor.inner *
@@ -39,7 +39,8 @@ static bool isOneToOne(const DimMap &map) {
 
 std::optional<Factor> followFactor(OpOperand &operand, Factor factor) {
   if (auto reshape = dyn_cast<ReshapeOp>(operand.getOwner()))
-    return throughReshape(reshape, factor);
+    return reshapeFactor(shapeOf(reshape.getX()), shapeOf(reshape.getY()),
+                         factor);
   auto op = dyn_cast<PartitionableOp>(operand.getOwner());
   if (!op)
     return std::nullopt;

@@ -29,6 +29,11 @@ struct Factor {
   int64_t inner = 1;
 };
 
+/// Returns where `factor` of the shape `from` is after a reshape to `to`, or
+/// nothing if the reshape divides it among dimensions.
+std::optional<Factor> reshapeFactor(llvm::ArrayRef<int64_t> from,
+                                    llvm::ArrayRef<int64_t> to, Factor factor);
+
 /// Where `factor` of `operand` is in the first result of its user; nothing if
 /// the user reduces or scatters it.
 std::optional<Factor> followFactor(mlir::OpOperand &operand, Factor factor);
