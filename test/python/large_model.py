@@ -10,6 +10,7 @@ partita_torch importable.
 
 import contextlib
 import json
+import math
 import os
 import re
 import subprocess
@@ -17,6 +18,7 @@ import sys
 import time
 from pathlib import Path
 
+import safetensors
 import torch
 import transformers
 
@@ -113,6 +115,16 @@ def run_within(limit, *command):
     assert process.returncode == 0 and 0 < peak < limit
 
 
+def adapter_bytes(path):
+    """The random start values of LoRA, which no checkpoint has."""
+    with safetensors.safe_open(path, "pt") as file:
+        return sum(
+            4 * math.prod(file.get_slice(name).get_shape())
+            for name in file.keys()  # noqa: SIM118
+            if name.endswith(".lora_A")
+        )
+
+
 def main():
     Path(sys.argv[1], "hub").mkdir(parents=True)
     os.chdir(sys.argv[1])
@@ -130,8 +142,10 @@ def main():
     )
     assert b"libcublasLt" in Path("train").read_bytes()
     written = sum(each.lstat().st_blocks * 512 for each in Path().rglob("*"))
-    print(f"{written / 1e6:.0f} MB on disk")
-    assert written < 500e6
+    adapters = adapter_bytes("train.src/weights.safetensors")
+    print(f"{written / 1e6:.0f} MB on disk, {adapters / 1e6:.0f} MB of it adapters")
+    # A copy of a single layer of either model would take more, even in NF4.
+    assert written - adapters < 100e6
 
 
 if __name__ == "__main__":
