@@ -386,6 +386,40 @@ def clip(x, a):
     return torch.clamp(x, a.get("low"), a.get("high"))
 
 
+def recurrent(operands, a):
+    """The results of nn.recurrent; None for those that only gradients read."""
+    given = iter(operands)
+    w, x, bias, hidden, cell, lengths = (
+        next(given) if count else None for count in a["operandSegmentSizes"])
+    zeros = x.new_zeros(len(x), w.shape[1])
+    hidden = zeros if hidden is None else hidden
+    cell = zeros if cell is None else cell
+    steps = list(range(x.shape[1]))
+    y = x.new_zeros(len(x), len(steps), w.shape[1])
+
+    def gates_of(value):
+        return [value.chunk(len(a["gates"]), 1)[at] for at in a["gates"]]
+
+    for t in reversed(steps) if a.get("reverse") else steps:
+        product = torch.nn.functional.linear(hidden, w, bias)
+        sums, next_cell = gates_of(x[:, t] + product), cell
+        if len(sums) == 4:
+            i, o, f = map(torch.sigmoid, sums[:3])
+            next_cell = f * cell + i * sums[3].tanh()
+            state = o * next_cell.tanh()
+        elif len(sums) == 3:
+            z, r = map(torch.sigmoid, sums[:2])
+            new = (gates_of(x[:, t])[2] + r * gates_of(product)[2]).tanh()
+            state = (1 - z) * new + z * hidden
+        else:
+            state = sums[0].relu() if a.get("relu") else sums[0].tanh()
+        runs = torch.tensor(True) if lengths is None else t < lengths[:, None]
+        y[:, t] = torch.where(runs, state, zeros)
+        hidden = torch.where(runs, state, hidden)
+        cell = torch.where(runs, next_cell, cell)
+    return y, None, None, hidden, cell
+
+
 UNARY = {
     "abs": torch.abs, "neg": torch.neg, "exp": torch.exp, "log": torch.log,
     "sqrt": torch.sqrt, "erf": torch.erf, "tanh": torch.tanh,
@@ -504,7 +538,7 @@ class Module:
             parser.types()
             parser.take("->")
             self.operations.append(
-                (result, name, re.findall(r"%\w+", operands), a,
+                (result, name, re.findall(r"%[\w#]+", operands), a,
                  parser.types()[0]))
 
     def run(self, inputs):
@@ -516,6 +550,11 @@ class Module:
                 variable = self.variables[a["variable"]]
                 values[result] = tensor_of(variable["initial"],
                                            variable["type"])
+                continue
+            if name == "recurrent":
+                results = recurrent([values[o] for o in operands], a)
+                for i, value in enumerate(results):
+                    values[f"{result.split(':')[0]}#{i}"] = value
                 continue
             value = evaluate(name, [values[o] for o in operands], a, type_)
             if list(value.shape) != type_.shape:
