@@ -71,8 +71,10 @@ def accepted_variant(test):
 def node_tests(harness):
     tests = list(filter(is_plain, collect_testcases(None)))
     accepted = list(filter(None, map(accepted_variant, tests)))
-    # Programs predict in inference mode.
-    cases = [case for case in accepted if "training" not in case.name]
+    # Programs predict in inference mode, and ONNX leaves open which numbers a
+    # seed gives.
+    cases = [case for case in accepted if "training" not in case.name
+             and not case.name.startswith("test_bernoulli")]
     wrong = []
     for start in range(0, len(cases), CASES_PER_PROGRAM):
         wrong += mispredictions(harness, cases[start:][:CASES_PER_PROGRAM])
