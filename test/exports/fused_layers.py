@@ -237,6 +237,8 @@ def main():
     os.chdir(arguments.workdir)
     os.environ["PARTITA_EMULATION_DEVICES"] = "8"
     torch.set_num_threads(1)
+    # PyTorch gives an LSTM under autocast to oneDNN even where that has no bf16.
+    torch.backends.mkldnn.enabled = torch.ops.mkldnn._is_mkldnn_bf16_supported()
     model, x, labels = export(arguments.model)
     flags = ["model.onnx", f"--batch={BATCH}", "--class-axis=-1"]
     flags += [f"--lr={RATE}", "--batch-norm=global"]
