@@ -213,7 +213,7 @@ class Reference:
             for _ in placement.replicas()
         ]
         self.updates = [
-            make_optimizer(options, name, tensors[name])
+            (tensors[name], make_optimizer(options, name, tensors[name]))
             for tensors, name in product(self.replicas, self.trained)
         ]
         self.first_state = self.state()
@@ -354,7 +354,7 @@ class Reference:
         ):
             trained = [tensors[name] for name in self.trained]
             for tensor in trained:
-                tensor.grad = torch.zeros_like(tensor)
+                tensor.grad = None if rows else torch.zeros_like(tensor)
             if not rows:
                 continue
             outputs = self.forward_training(tensors, inputs, rows, number)
@@ -370,6 +370,8 @@ class Reference:
                 mean = sum(members) / len(members)
                 for member in members:
                     member.copy_(mean)
-        for update in self.updates:
-            update()
+        for tensor, update in self.updates:
+            # PyTorch does not decay a parameter that the loss does not use.
+            if tensor.grad is not None:
+                update()
         return total
