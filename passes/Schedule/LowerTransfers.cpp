@@ -59,11 +59,13 @@ OpT cloneForPeers(OpBuilder &builder, OpT end, const MessagePiece &piece) {
 }
 
 /// All holders of a parameter must update it with the same gradient, so the one
-/// that sends it in bf16 uses the rounded values too.
+/// that sends it in bf16 uses the rounded values too, also where it reshards
+/// them before the update.
 void roundForAllUsers(spmd::SendOp send) {
   Value x = send.getX();
   auto upcast = x.getDefiningOp<nn::CastOp>();
-  if (!send.getDowncast() || llvm::none_of(x.getUsers(), nn::isUpdate) ||
+  if (!send.getDowncast() || send.getPurpose() != spmd::Payload::gradients ||
+      llvm::all_of(x.getUsers(), llvm::IsaPred<spmd::SendOp>) ||
       (upcast && nn::tensorType(upcast.getX()).getElementType().isBF16()))
     return;
   nn::PassBuilder builder(send);

@@ -302,6 +302,15 @@ FIXED_ROWS = [
     ("model: transformer", "--loss bce", "11$", "{sizes}", "d=2", "gossip$"),
     # The search needs a grid with groups, and a batch shard on each rank.
     ("model: transformer", "--zero-group", "{sizes}", "--allow gossip"),
+    # Stages that share a weight round its gradient alike, also before a reshard.
+    (
+        "model: transformer",
+        "--lora stem",
+        "--comm-precision",
+        "micro-batch 2",
+        "2x2:paper",
+        "--pipeline 2",
+    ),
 ]
 
 

@@ -43,3 +43,21 @@ module attributes {dist.grid = #dist.grid<pipe = 2, data = 2>, dist.pipeline = #
     return
   }
 }
+
+// -----
+
+// It also does so if the gradient is resharded before the update.
+// CHECK:      %[[HALF:.*]] = nn.cast %arg0 : tensor<2xf32> -> tensor<2xbf16>
+// CHECK-NEXT: %[[G:.*]] = nn.cast %[[HALF]]
+// CHECK-NEXT: spmd.send %[[G]]
+// CHECK-NEXT: spmd.all_gather %[[G]]
+module attributes {dist.grid = #dist.grid<pipe = 2, model = 2>, dist.pipeline = #dist.pipeline<placement = [0, 1], order = gpipe>} {
+  nn.variable @w parameter : tensor<4xf32> = dense<1.0> : tensor<4xf32>
+  spmd.class @c0 ranks [0]
+  func.func @step_c0(%g: tensor<2xf32>) attributes {spmd.class = @c0} {
+    spmd.send %g on 0 to 1 for gradients {downcast, reshard = #spmd.reshard<from = <[[model]]>, to = <[[model]]>, global = tensor<4xf32>>} : tensor<2xf32>
+    %whole = spmd.all_gather %g over ["model"] from <[[model]]> to <[[]]> of tensor<4xf32> : tensor<2xf32> -> tensor<4xf32>
+    nn.sgd @w, %whole : tensor<4xf32>
+    return
+  }
+}
