@@ -9,12 +9,12 @@
 #===----------------------------------------------------------------------===#
 
 # The searches and the simulator are the compiler's hot loops.
-partita_optimize(-O2 PartitaSearch PartitaCost PartitaCalibration
-  PartitaSimulator PartitaPlanner PartitaPipelineOrders PartitaCheck)
+partita_optimize(-O2 PartitaSolver PartitaCost PartitaCalibration
+  PartitaSimulator PartitaPlanCost PartitaPipelineOrders PartitaCheck)
 partita_optimize(-O3 PartitaDist)
 # GCC 12 crashes at -O2 on a header that was precompiled at -O1.
 foreach(name IN ITEMS PartitaCost PartitaCalibration PartitaSimulator
-    PartitaDist PartitaPipelineOrders PartitaPlanner PartitaSearch)
+    PartitaDist PartitaPipelineOrders PartitaPlanCost PartitaSolver)
   if(TARGET ${name})
     set_target_properties(${name} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   endif()
@@ -48,10 +48,9 @@ partita_unity_build(PartitaCompare)
 partita_unity_build(PartitaCost)
 partita_unity_build(PartitaCalibration Calibration.cpp)
 partita_unity_build(PartitaMachine)
-partita_unity_build(PartitaAutoPlan)
 partita_unity_build(PartitaPipelineOrders)
 partita_unity_build(PartitaPipelineSchedule)
-partita_unity_build(PartitaPipelines)
+partita_unity_build(PartitaPhases)
 partita_unity_build(PartitaSimulator)
 partita_unity_build(PartitaDeviceCuda)
 partita_unity_build(PartitaDist)
@@ -72,14 +71,13 @@ partita_unity_build(PartitaRuntimeText)
 partita_unity_build(PartitaRuntimeTrace)
 partita_unity_build(PartitaRuntimeTrain)
 partita_unity_build(PartitaSchedule GroupStatistics.cpp)
-partita_unity_build(PartitaSearch Elimination.cpp Frontiers.cpp)
+partita_unity_build(PartitaSolver Elimination.cpp Frontiers.cpp)
 partita_unity_build(PartitaSPMD)
-partita_unity_build(PartitaStages)
 partita_unity_build(PartitaVerify)
 
 foreach(name IN ITEMS EmulationTest PartitaCompareTests PartitaPlanTests
     PartitaPublishedTests PartitaReportTests PartitaScheduleTests
-    PartitaSearchTests RuntimeTest codegen-emit)
+    PartitaSolverTests RuntimeTest codegen-emit)
   partita_unity_build(${name})
 endforeach()
 partita_unity_build(EmulatedKernelTests ../unit/kernels/PoolTest.cpp)
@@ -88,8 +86,10 @@ partita_unity_build(PartitaCostTests
 partita_unity_build(PartitaDistTests LayoutTest.cpp)
 partita_unity_build(PartitaKernelTests PoolTest.cpp)
 
-partita_unity_build(PartitaPlan PlanReader.cpp SplitText.cpp)
-partita_unity_build(PartitaPlanner)
+partita_unity_build(PartitaPlanRequest PlanReader.cpp SplitText.cpp)
+partita_unity_build(PartitaPlanApply)
+partita_unity_build(PartitaPlanCost Cuts.cpp Defaults.cpp LayerChain.cpp
+  SampleCosts.cpp StageModel.cpp)
 partita_unity_build(PartitaSimplify)
 partita_unity_build(PartitaTrain)
 partita_unity_build(partita)

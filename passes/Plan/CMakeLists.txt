@@ -1,15 +1,5 @@
-partita_add_passes(Plan
-  AssignSplits.cpp
-  ChooseSync.cpp
-  ExpandCoupled.cpp
-  LayerSplits.cpp
-  PlanOptions.cpp
-  PlanReader.cpp
-  PlanWriter.cpp
-  PropagateSplits.cpp
-  SplitText.cpp
-  Splits.cpp
-  SyncText.cpp
-  TensorParallel.cpp
-  LINK PartitaSimplify PartitaCost PartitaNN PartitaDist PartitaLayouts
-       PartitaRecompute PartitaStages PartitaRuntimeIO PartitaRuntimeText)
+add_subdirectory(Request)
+add_subdirectory(Apply)
+add_subdirectory(Solver)
+add_subdirectory(Cost)
+add_subdirectory(Search)

@@ -1,3 +1,5 @@
+add_subdirectory(Order)
+
 partita_add_passes(Schedule
   AlignBatchNorms.cpp
   ArenaPlanner.cpp

@@ -52,7 +52,8 @@ set(dialects SPMD NNKernels NN Optimizers Dist Dialect)
 partita_add_fuzzed(Onnx dialects/NN/Import
   Constant.cpp ExternalData.cpp TensorData.cpp WireFormat.cpp
   BUILT OnnxProto ${dialects} LINK ${compiler} protobuf::libprotobuf-lite)
-partita_add_fuzzed(Plan passes/Plan PlanReader.cpp SplitText.cpp SyncText.cpp
+partita_add_fuzzed(Plan passes/Plan/Request
+  PlanReader.cpp SplitText.cpp SyncText.cpp
   BUILT Layouts ${dialects} LINK ${compiler})
 partita_add_fuzzed(Machine passes/Analysis/Calibration
   Calibration.cpp Curves.cpp Kriging.cpp LinkCurves.cpp MachineFile.cpp

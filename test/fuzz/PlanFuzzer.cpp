@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/PlanReader.h"
+#include "passes/Plan/Request/PlanReader.h"
 #include <cassert>
 
 using namespace partita::plan;

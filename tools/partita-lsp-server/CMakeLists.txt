@@ -1,2 +1,2 @@
 partita_add_tool(partita-lsp-server partita-lsp-server.cpp
-  LINK PartitaPipelines MLIRLspServerLib)
+  LINK PartitaPhases MLIRLspServerLib)

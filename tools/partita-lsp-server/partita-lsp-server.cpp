@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "mlir/Tools/mlir-lsp-server/MlirLspServerMain.h"
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 
 int main(int argc, char **argv) {
   mlir::DialectRegistry registry;

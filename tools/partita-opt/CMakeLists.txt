@@ -1,1 +1,1 @@
-partita_add_tool(partita-opt partita-opt.cpp LINK PartitaPipelines PartitaFaults)
+partita_add_tool(partita-opt partita-opt.cpp LINK PartitaPhases PartitaFaults)

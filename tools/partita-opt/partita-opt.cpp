@@ -14,7 +14,7 @@
 #include "mlir/Pass/PassInstrumentation.h"
 #include "mlir/Support/FileUtilities.h"
 #include "mlir/Tools/mlir-opt/MlirOptMain.h"
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 #include "test/lib/Faults/Passes.h"
 #include "llvm/Support/InitLLVM.h"
 #include "llvm/Support/MemoryBuffer.h"

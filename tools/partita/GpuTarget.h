@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_PARTITA_GPUTARGET_H
 #define PARTITA_TOOLS_PARTITA_GPUTARGET_H
 
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 
 namespace partita::driver {
 

@@ -8,7 +8,7 @@
 #include "ModelCommand.h"
 #include "mlir/Pass/PassRegistry.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Plan/SyncText.h"
+#include "passes/Plan/Request/SyncText.h"
 #include "passes/Train/RuleText.h"
 #include "runtime/io/NumberList.h"
 #include "runtime/text/Quantity.h"

@@ -9,7 +9,7 @@
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
-#include "passes/Plan/LayerSplits.h"
+#include "passes/Plan/Request/LayerSplits.h"
 #include "tools/lib/Sweep/OtherMachines.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/ADT/StringExtras.h"

@@ -54,7 +54,8 @@ int64_t microBatchesInFlight(PipelineOrder order, int64_t warmup,
 struct PipelineChoice {
   /// 1 means that there is no pipeline.
   int64_t stages = 0;
-  /// The first layer of each stage but the first (passes/Stages/LayerChain.h).
+  /// The first layer of each stage but the first
+  /// (passes/Plan/Cost/LayerChain.h).
   std::vector<std::string> firstLayers;
   /// These win over `firstLayers`, and later ones over earlier ones.
   std::vector<StageRule> rules;

@@ -1,9 +1,9 @@
-if(TARGET PartitaPlan)
+if(TARGET PartitaPlanApply)
   partita_add_unit_test(PartitaPlanTests
     PlanOptionsTest.cpp
     PlanReaderTest.cpp
     SplitTextTest.cpp
     SyncMethodsTest.cpp
     SyncTextTest.cpp
-    LINK PartitaPlan)
+    LINK PartitaPlanApply)
 endif()

@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/PlanOptions.h"
-#include "passes/Plan/PlanWriter.h"
+#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanWriter.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "gtest/gtest.h"
 

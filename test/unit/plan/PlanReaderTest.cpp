@@ -10,8 +10,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/PlanReader.h"
-#include "passes/Plan/PlanWriter.h"
+#include "passes/Plan/Request/PlanReader.h"
+#include "passes/Plan/Request/PlanWriter.h"
 
 #include "gtest/gtest.h"
 

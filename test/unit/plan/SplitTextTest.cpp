@@ -9,7 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/SplitText.h"
+#include "passes/Plan/Request/SplitText.h"
 #include "dialects/NN/IR/NamePatterns.h"
 
 #include "Accepted.h"

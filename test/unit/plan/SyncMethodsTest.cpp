@@ -10,7 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/SyncMethods.h"
-#include "passes/Plan/SyncText.h"
+#include "passes/Plan/Request/SyncText.h"
 
 #include "gtest/gtest.h"
 

@@ -10,7 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/SyncText.h"
+#include "passes/Plan/Request/SyncText.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 
 #include "Accepted.h"

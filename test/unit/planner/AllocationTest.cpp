@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/AutoPlan/Allocation/Allocation.h"
+#include "passes/Plan/Solver/Allocation.h"
 #include "gtest/gtest.h"
 #include <cmath>
 #include <functional>

@@ -1,7 +1,7 @@
-if(TARGET PartitaPlanner)
+if(TARGET PartitaPlanSearch)
   partita_add_unit_test(PartitaPlannerTests
     AllocationTest.cpp
     PlannerTest.cpp
     ReshardCostTest.cpp
-    LINK PartitaPlanner PartitaAllocation)
+    LINK PartitaPlanSearch)
 endif()

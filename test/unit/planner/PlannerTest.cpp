@@ -11,7 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/AutoPlan/Problem/StepPlanner.h"
+#include "passes/Plan/Search/StepPlanner.h"
 
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/NNOps.h"

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Redistribution.h"
-#include "passes/AutoPlan/Problem/GridCost.h"
+#include "passes/Plan/Cost/GridCost.h"
 
 #include "gtest/gtest.h"
 

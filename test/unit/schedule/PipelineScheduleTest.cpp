@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/PipelineSchedule/CallOrders.h"
-#include "passes/PipelineSchedule/Folding.h"
+#include "passes/Schedule/Order/CallOrders.h"
+#include "passes/Schedule/Order/Folding.h"
 #include "llvm/ADT/STLExtras.h"
 #include "gtest/gtest.h"
 #include <map>

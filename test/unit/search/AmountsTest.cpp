@@ -6,8 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/AutoPlan/Solver/ParetoFilter.h"
-#include "passes/AutoPlan/Solver/Reduction.h"
+#include "passes/Plan/Solver/ParetoFilter.h"
+#include "passes/Plan/Solver/Reduction.h"
 #include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 

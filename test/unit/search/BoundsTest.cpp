@@ -11,10 +11,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "RandomProblems.h"
-#include "passes/AutoPlan/Solver/Descent.h"
-#include "passes/AutoPlan/Solver/Dual.h"
-#include "passes/AutoPlan/Solver/Frontiers.h"
-#include "passes/AutoPlan/Solver/TreeBeam.h"
+#include "passes/Plan/Solver/Descent.h"
+#include "passes/Plan/Solver/Dual.h"
+#include "passes/Plan/Solver/Frontiers.h"
+#include "passes/Plan/Solver/TreeBeam.h"
 #include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <limits>

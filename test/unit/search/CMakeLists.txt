@@ -1,5 +1,5 @@
-if(TARGET PartitaSearch)
-  partita_add_unit_test(PartitaSearchTests
+if(TARGET PartitaSolver)
+  partita_add_unit_test(PartitaSolverTests
     AmountsTest.cpp
     BoundsTest.cpp
     Exhaustive.cpp
@@ -8,7 +8,7 @@ if(TARGET PartitaSearch)
     RandomTest.cpp
     SolversTest.cpp
     SpeedTest.cpp
-    LINK PartitaSearch
+    LINK PartitaSolver
     SLOW Speed
     TIMEOUT 600)
 endif()

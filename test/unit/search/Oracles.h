@@ -8,7 +8,7 @@
 #ifndef PARTITA_TEST_UNIT_SEARCH_ORACLES_H
 #define PARTITA_TEST_UNIT_SEARCH_ORACLES_H
 
-#include "passes/AutoPlan/Solver/Solvers.h"
+#include "passes/Plan/Solver/Solvers.h"
 
 namespace partita::search {
 

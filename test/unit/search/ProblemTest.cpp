@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/AutoPlan/Solver/Problem.h"
+#include "passes/Plan/Solver/Problem.h"
 #include "test/unit/search/Oracles.h"
 #include "gtest/gtest.h"
 #include <cmath>

@@ -13,7 +13,7 @@
 #ifndef PARTITA_TEST_UNIT_SEARCH_RANDOMPROBLEMS_H
 #define PARTITA_TEST_UNIT_SEARCH_RANDOMPROBLEMS_H
 
-#include "passes/AutoPlan/Solver/Problem.h"
+#include "passes/Plan/Solver/Problem.h"
 #include <algorithm>
 #include <cmath>
 #include <random>

@@ -1,6 +1,6 @@
-if(TARGET PartitaStages)
+if(TARGET PartitaPlanCost)
   partita_add_unit_test(PartitaStagesTests
     CutsTest.cpp
     LayerChainTest.cpp
-    LINK PartitaStages)
+    LINK PartitaPlanCost)
 endif()

@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Stages/Cuts.h"
+#include "passes/Plan/Cost/Cuts.h"
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "gtest/gtest.h"
 #include <random>

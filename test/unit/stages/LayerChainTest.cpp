@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Stages/LayerChain.h"
+#include "passes/Plan/Cost/LayerChain.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Parser/Parser.h"
 #include "gtest/gtest.h"

@@ -3,4 +3,4 @@ partita_add_library(PartitaFrontend
   Model.cpp
   ThisHost.cpp
   Workload.cpp
-  LINK PartitaPipelines PartitaCalibration PartitaNNImport PartitaRuntimeBase)
+  LINK PartitaPhases PartitaCalibration PartitaNNImport PartitaRuntimeBase)

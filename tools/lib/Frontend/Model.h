@@ -10,7 +10,7 @@
 
 #include "dialects/NN/Import/ImportOnnx.h"
 #include "passes/Analysis/Calibration/MeasuredMachine.h"
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 #include "tools/lib/Frontend/Diagnostics.h"
 
 namespace partita::frontend {

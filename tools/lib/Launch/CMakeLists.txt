@@ -10,4 +10,4 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   RunDirectory.cpp
   ThreadLauncher.cpp
   Training.cpp
-  LINK PartitaPipelines PartitaCodegenProgram PartitaRuntimeTrain)
+  LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)

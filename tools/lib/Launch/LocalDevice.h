@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_LOCALDEVICE_H
 #define PARTITA_TOOLS_LIB_LAUNCH_LOCALDEVICE_H
 
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 
 namespace partita::launch {
 

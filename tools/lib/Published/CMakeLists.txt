@@ -8,4 +8,4 @@ partita_add_library(PartitaPublished
   Papers.cpp
   Poplar.cpp
   Poseidon.cpp
-  LINK PartitaNNImport PartitaOnnxProto PartitaPipelines PartitaSimulator)
+  LINK PartitaNNImport PartitaOnnxProto PartitaPhases PartitaSimulator)

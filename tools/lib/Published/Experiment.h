@@ -13,7 +13,7 @@
 #ifndef PARTITA_TOOLS_LIB_PUBLISHED_EXPERIMENT_H
 #define PARTITA_TOOLS_LIB_PUBLISHED_EXPERIMENT_H
 
-#include "passes/Pipelines/Pipelines.h"
+#include "passes/Phases/Pipelines.h"
 #include "tools/lib/Published/Networks.h"
 #include "tools/lib/Published/Papers.h"
 

@@ -9,7 +9,7 @@
 #define PARTITA_TOOLS_LIB_SWEEP_DEVICEUSE_H
 
 #include "passes/Analysis/Simulator/MemoryCurve.h"
-#include "passes/AutoPlan/Selection/Search.h"
+#include "passes/Plan/Search/Search.h"
 
 namespace partita::sweep {
 

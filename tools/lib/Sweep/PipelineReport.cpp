@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/PipelineReport.h"
-#include "passes/Plan/Choices.h"
+#include "passes/Plan/Request/Choices.h"
 #include "tools/lib/Report/SchedulePicture.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"

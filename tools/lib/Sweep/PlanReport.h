@@ -8,7 +8,7 @@
 #ifndef PARTITA_TOOLS_LIB_SWEEP_PLANREPORT_H
 #define PARTITA_TOOLS_LIB_SWEEP_PLANREPORT_H
 
-#include "passes/Plan/PlanReader.h"
+#include "passes/Plan/Request/PlanReader.h"
 #include "tools/lib/Report/Printer.h"
 #include "tools/lib/Sweep/StepSimulator.h"
 

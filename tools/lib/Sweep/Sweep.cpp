@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/Sweep.h"
-#include "passes/Plan/SplitText.h"
+#include "passes/Plan/Request/SplitText.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <chrono>
 #include <map>

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/SweepKeys.h"
-#include "passes/Plan/SplitText.h"
+#include "passes/Plan/Request/SplitText.h"
 #include "runtime/text/Spelling.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"

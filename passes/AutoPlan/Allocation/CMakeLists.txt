@@ -1,3 +1,0 @@
-# Free of IR, like the solver.
-partita_add_library(PartitaAllocation
-  Allocation.cpp)

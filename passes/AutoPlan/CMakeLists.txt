@@ -1,5 +1,0 @@
-add_subdirectory(Allocation)
-add_subdirectory(Solver)
-add_subdirectory(Problem)
-add_subdirectory(Staging)
-add_subdirectory(Selection)

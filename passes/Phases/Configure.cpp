@@ -1,0 +1,121 @@
+//===- Configure.cpp - The machine of a module, and what fits on it -------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Analysis/Cost/OpCost.h"
+#include "passes/Phases/Passes.h"
+#include "passes/Phases/Pipelines.h"
+#include "runtime/text/Quantity.h"
+
+using namespace mlir;
+
+namespace partita {
+#define GEN_PASS_DEF_CONFIGURE
+#define GEN_PASS_DEF_VERIFYFITS
+#include "passes/Phases/Passes.h.inc"
+
+static LogicalResult loadMachine(ModuleOp module, StringRef path) {
+  Location loc = UnknownLoc::get(module.getContext());
+  std::vector<cost::Machine> machines;
+  if (llvm::Error error = cost::loadMachines(path).moveInto(machines))
+    return emitError(loc, toString(std::move(error)));
+  if (machines.size() > 1)
+    return emitError(loc) << path << " has " << machines.size()
+                          << " machines, expected one";
+  for (cost::DeviceGroup &group : machines.front().groups)
+    group.keepUsableMemory();
+  cost::setMachine(module, machines.front());
+  return success();
+}
+
+LogicalResult verifyFits(ModuleOp module) {
+  std::optional<cost::Machine> machine = cost::figuresOf(module);
+  if (!machine)
+    return success();
+  MLIRContext *context = module.getContext();
+  LogicalResult fits =
+      cost::verifyRanks(context, *machine, cost::ranksOf(module));
+  if (ArrayRef<int64_t> devices = cost::devicesOf(module);
+      !devices.empty() && *llvm::max_element(devices) >= machine->devices())
+    return emitError(UnknownLoc::get(context))
+           << "--machine: the plan puts a rank on device "
+           << *llvm::max_element(devices)
+           << ", expected one of the devices 0 to " << machine->devices() - 1
+           << "; plan again for this machine, or remove \"devices\" from the "
+              "plan file";
+  for (const cost::Overflow &overflow : cost::overflowsOf(module, *machine))
+    fits = emitError(UnknownLoc::get(context))
+           << "--machine: class " << overflow.inClass << " needs "
+           << formatBytes(overflow.bytes) << ", expected at most the "
+           << formatBytes(overflow.device->memory) << " of '"
+           << overflow.device->name
+           << "'; try more ranks, a smaller batch, or splits of the layers "
+              "with the largest parameters (model) or activations (batch, "
+              "domain), or --micro-batch, --zero or --recompute"
+           << (cost::ranksOf(module) > 1 && !dist::PipelineAttr::of(module)
+                   ? ", or --pipeline"
+                   : "");
+  return fits;
+}
+
+/// Profiles are of the unsharded step, which the simulator no longer sees.
+static void noteSampleFlops(ModuleOp module) {
+  std::optional<cost::Machine> machine = cost::figuresOf(module);
+  auto step = module.lookupSymbol<func::FuncOp>("step");
+  if (machine && step && phaseOf(module) == Phase::train &&
+      llvm::any_of(machine->groups, [](const cost::DeviceGroup &group) {
+        return !group.profile.points.empty();
+      }))
+    module->setAttr(kSampleFlopsAttr,
+                    Builder(module).getF64FloatAttr(cost::sampleFlopsOf(step)));
+}
+
+namespace {
+
+struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
+  using ConfigureBase::ConfigureBase;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    if (!machineFile.empty() && failed(loadMachine(module, machineFile)))
+      return signalPassFailure();
+    if (llvm::any_of(microBatch, [](int64_t size) { return size < 1; })) {
+      emitError(module.getLoc(), "--micro-batch: expected positive sizes");
+      return signalPassFailure();
+    }
+    if (!microBatch.empty())
+      module->setAttr(dist::kMicroBatchAttr,
+                      DenseI64ArrayAttr::get(&getContext(), *microBatch));
+    if (downcast)
+      module->setAttr(dist::kDowncastAttr, UnitAttr::get(&getContext()));
+    for (StringRef setting : settings)
+      nn::addSetting(module, setting.split('=').first,
+                     setting.split('=').second);
+    if (auto forward = module.lookupSymbol<func::FuncOp>("forward"))
+      if (std::optional<int64_t> batch = nn::batchOf(forward))
+        module->setAttr(kBatchAttr, Builder(module).getI64IntegerAttr(*batch));
+    noteSampleFlops(module);
+    // No operation has changed, so none needs to be verified again.
+    markAllAnalysesPreserved();
+  }
+};
+
+struct VerifyFitsPass : impl::VerifyFitsBase<VerifyFitsPass> {
+  void runOnOperation() override {
+    if (failed(verifyFits(getOperation())))
+      signalPassFailure();
+    markAllAnalysesPreserved();
+  }
+};
+
+} // namespace
+} // namespace partita

@@ -1,0 +1,407 @@
+//===- Pipelines.cpp - The phases of the compiler -------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Each phase as a short pipeline, with the reason for every pass.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Phases/Pipelines.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Experts.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "mlir/Transforms/Passes.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Fuse/Passes.h"
+#include "passes/Partition/Passes.h"
+#include "passes/Phases/Passes.h"
+#include "passes/Phases/Settings.h"
+#include "passes/Recompute/Passes.h"
+#include "passes/Schedule/Order/Passes.h"
+#include "passes/Schedule/Passes.h"
+#include "passes/Simplify/Passes.h"
+#include "passes/Simplify/Rewrites.h"
+#include "passes/Train/Passes.h"
+#include "passes/Verify/Passes.h"
+#include "llvm/ADT/ScopeExit.h"
+
+using namespace mlir;
+using namespace partita;
+
+namespace {
+
+struct PhaseEntry {
+  Phase phase;
+  StringRef name;
+  StringRef description;
+};
+
+constexpr PhaseEntry kPhases[] = {
+    {Phase::import, "import", "the model as one function of nn operations"},
+    {Phase::train, "train",
+     "loss, gradients and optimizer: @step, @eval, "
+     "@predict"},
+    {Phase::plan, "plan", "the process grid and the split of every operation"},
+    {Phase::spmd, "spmd", "local shapes and collectives, per rank class"},
+    {Phase::schedule, "schedule", "streams, events, buckets and one arena"},
+    {Phase::source, "source", "the program's source text and weights"},
+};
+
+const PhaseEntry &entryOf(Phase phase) {
+  return kPhases[static_cast<size_t>(phase)];
+}
+
+//===----------------------------------------------------------------------===//
+// Train
+//===----------------------------------------------------------------------===//
+
+/// Whether a --split rule names dimensions, which are those of the graph as it
+/// was exported.
+bool namesDimensions(const plan::SplitRule &rule) {
+  return !llvm::all_of(rule.items, [](const plan::SplitItem &item) {
+    return plan::isRole(item.what) &&
+           (item.sizes.empty() || item.what == nn::kExpertDim);
+  });
+}
+
+/// Adds a rewrite if the plan file lists it, or without a file by default.
+void addRewrite(OpPassManager &manager, const std::optional<plan::Plan> &file,
+                std::unique_ptr<Pass> pass, bool byDefault) {
+  if (file ? StringRef(file->rewrites).contains(pass->getArgument())
+           : byDefault)
+    manager.addPass(std::move(pass));
+}
+
+/// No real model fits without this rewrite, so only a rule that names a loop of
+/// the exported graph prevents it.
+void addRouting(OpPassManager &manager, const PipelineOptions &options) {
+  auto hasRoles = [](const plan::SplitRule &rule) {
+    return llvm::all_of(rule.items, [](const plan::SplitItem &item) {
+      return plan::isRole(item.what);
+    });
+  };
+  addRewrite(manager, options.givenPlan(), createRouteExperts(),
+             llvm::all_of(options.splits, hasRoles));
+}
+
+/// Faults of the options are left to the plan phase, which reports them.
+void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
+  plan::GridStyle style =
+      llvm::expectedToOptional(plan::parseGrid(options.grid, /*ranks=*/0))
+          .value_or(plan::GridText())
+          .style;
+  bool mayRewrite = llvm::none_of(options.splits, namesDimensions);
+  // The gradient of a split projection is no single matmul of two factors.
+  bool splits =
+      mayRewrite &&
+      (style == plan::GridStyle::model ||
+       style == plan::GridStyle::modelAndBatch) &&
+      llvm::all_of(options.syncs, [](const plan::SyncRule &rule) {
+        return dist::definitionOf(rule.choice.method).reducesGradient();
+      });
+  std::optional<plan::Plan> file = options.givenPlan();
+  auto add = [&](std::unique_ptr<Pass> pass, bool byDefault) {
+    addRewrite(manager, file, std::move(pass), byDefault);
+  };
+  add(createFoldTransposes(), mayRewrite);
+  add(createSplitProjections(), splits);
+  add(createUnmergeBatch(), mayRewrite);
+  // Before gradients are taken of what overflows.
+  manager.addPass(createStabilizeNumerics());
+  FuseLayersOptions layers;
+  std::vector<std::string> named;
+  for (const plan::SplitRule &rule : options.splits)
+    named.push_back(rule.pattern);
+  layers.keep = named;
+  layers.attentionTerms =
+      !file || StringRef(file->rewrites).contains(simplify::kAttentionTerms);
+  layers.groupNorms =
+      !file || StringRef(file->rewrites).contains(nn::kGroupNormRewrite);
+  add(createFuseLayers(layers, options.onLayerFound),
+      mayRewrite && options.fuseLayers);
+}
+
+void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
+  if (!options.dropout.empty())
+    manager.addPass(createSetDropout({options.dropout}));
+  std::vector<std::string> frozen = options.freeze;
+  // As in PEFT, adapters are trained in place of the whole model.
+  if (!options.lora.empty())
+    frozen.emplace_back("*");
+  if (!frozen.empty())
+    manager.addPass(createFreezeParameters({frozen, options.unfreeze}));
+  if (options.lora.empty())
+    return;
+  AddAdaptersOptions adapters;
+  adapters.rules = options.lora;
+  adapters.alpha = options.loraAlpha.value_or(adapters.alpha);
+  adapters.dropout = options.loraDropout;
+  adapters.seed = options.seed;
+  manager.addPass(createAddAdapters(adapters));
+}
+
+void addTrain(OpPassManager &manager, const PipelineOptions &options) {
+  manager.addPass(createDowncastDoubles());
+  // Before adapters and storage types, which take stacked experts for layers.
+  addRouting(manager, options);
+  // Before the rewrites, so that variables and masks do not depend on the plan.
+  addFineTuning(manager, options);
+  manager.addPass(createChooseStorage({spellingOf(options.frozenType).str(),
+                                       spellingOf(options.precision).str()}));
+  addRewrites(manager, options);
+  // Three functions of one, so that each can differ.
+  AppendLossOptions loss;
+  loss.loss = options.loss;
+  loss.output = options.output;
+  loss.classAxis = options.classAxis.value_or(loss.classAxis);
+  loss.ignoreIndex = options.ignoreIndex.value_or(loss.ignoreIndex);
+  loss.labelSmoothing = options.labelSmoothing;
+  loss.classWeights = options.classWeights;
+  loss.huberDelta = options.huberDelta.value_or(loss.huberDelta);
+  manager.addPass(createAppendLoss(loss));
+  manager.addPass(createBalanceExperts({options.balancingLoss}));
+  // Training statistics and masks before gradients are taken of them.
+  manager.addPass(createExpandTraining());
+  BuildGradientsOptions gradients;
+  gradients.optimizer = options.optimizer;
+  gradients.lr = options.lr.value_or(PipelineOptions::kDefaultLr);
+  gradients.groups = options.groups;
+  gradients.clipNorm = options.clipNorm.value_or(0);
+  // Small gradients are 0 in fp16, which has few exponents.
+  if (options.precision == Precision::fp16)
+    gradients.lossScale = options.lossScale;
+  manager.addPass(createBuildGradients(gradients, options.hyperparameters));
+  // Their gradients are shorter than those of their parts.
+  manager.addPass(createExpandGroupNorms());
+  // Gradient rules recompute what others have computed.
+  manager.addPass(createCrossPassCSE());
+  manager.addPass(createJoinPads());
+  // When all products are known, those of gradients, too.
+  if (options.precision != Precision::fp32) {
+    MixedPrecisionOptions mixed;
+    mixed.type = spellingOf(options.precision).str();
+    mixed.evaluation = options.evalPrecision == options.precision;
+    mixed.fastAttention = options.attention == AttentionMode::fast;
+    manager.addPass(createMixedPrecision(mixed));
+  }
+  // When all users of a weight are known, and the type that each multiplies.
+  manager.addPass(createCompressWeights());
+  // Before planning, which counts the activations that are saved.
+  manager.addPass(createRematerialize());
+  manager.addPass(createVerifyTrain());
+}
+
+//===----------------------------------------------------------------------===//
+// Partition
+//===----------------------------------------------------------------------===//
+
+void addPartition(OpPassManager &manager) {
+  // Before activations are recomputed, since the copies read other choices.
+  manager.addPass(createKeepExpertRows());
+  // After planning, so that a copy is split as its original.
+  manager.addPass(createRecompute());
+  // When every operation that draws the masks of a dropout exists.
+  manager.addPass(createRestrictFastAttention());
+  manager.addPass(createSplitMicroBatches());
+  // On micro-batches, so that it is known which values are sent only once.
+  manager.addPass(createCutStages());
+  manager.addPass(createPartitionProgram());
+  // When the shards, and so the times of the stages, are known.
+  manager.addPass(createOrderCalls());
+}
+
+//===----------------------------------------------------------------------===//
+// Schedule
+//===----------------------------------------------------------------------===//
+
+void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
+  // After the partition has been verified as that of one exact step.
+  manager.addPass(createLowerTransfers());
+  manager.addPass(createLocalizeReplicas());
+  // While casts are operations of their own, which fusion then takes in.
+  manager.addPass(createHoistWeightCasts());
+  manager.addPass(createDowncastCollectives());
+  manager.addPass(createAlignBatchNorms());
+  if (options.overlap)
+    manager.addPass(createGroupStatistics());
+  // While operations are still what they were cut from.
+  if (options.overlap && options.overlapHalos)
+    manager.addPass(createSplitHalos());
+  // Before fusion, which then joins them with what stands around them.
+  manager.addPass(createLowerNormalize());
+  // On shards, so that plans need not know layouts.
+  manager.addPass(createPropagateLayouts());
+  // Channel vectors are computed several times until here.
+  manager.addPass(createCrossPassCSE());
+  // Before loops take in what a product does on the way.
+  manager.addPass(createFuseEpilogues());
+  // Now that it is known between which operations nothing is resharded.
+  manager.addPass(createFoldViews());
+  manager.addPass(createFuseResiduals());
+  manager.addPass(createFuseLoss());
+  manager.addPass(createFoldCasts());
+  manager.addPass(createFusePointwise());
+  ScheduleProgramOptions schedule;
+  schedule.bucketBytes = options.bucketBytes;
+  schedule.overlap = options.overlap;
+  schedule.priorities = options.priorities;
+  schedule.overlapHalos = options.overlapHalos;
+  schedule.linkBytesPerSecond = options.linkBytesPerSecond;
+  if (options.linkLatency > 0)
+    schedule.linkLatency = options.linkLatency;
+  schedule.overlapSteps = options.overlap && options.overlapSteps;
+  // Before buffers are assigned, since the depth of mailboxes follows from it.
+  manager.addPass(createPlaceTransfers());
+  manager.addPass(createScheduleProgram(schedule));
+  // Each part of a schedule waits for what it needs itself, and does not know
+  // what others have waited for.
+  manager.addPass(createPruneWaits());
+}
+
+void addConfigure(OpPassManager &manager, Phase phase,
+                  const PipelineOptions &options) {
+  ConfigureOptions configure;
+  configure.machineFile = options.machineFile;
+  std::vector<int64_t> sizes;
+  if (phase == Phase::plan)
+    sizes = options.merged().microBatch;
+  configure.microBatch = sizes;
+  configure.downcast = options.commPrecision == CommPrecision::bf16;
+  std::vector<std::string> settings;
+  if (phase == Phase::train)
+    settings = trainingSettings(options);
+  configure.settings = settings;
+  manager.addPass(createConfigure(configure));
+  if (phase == Phase::plan)
+    manager.addPass(createPrepareAccumulation());
+}
+
+planner::Lowering loweringOf(const PipelineOptions &options) {
+  return {addPartition,
+          [options](OpPassManager &manager) { addSchedule(manager, options); }};
+}
+
+/// The search is the one part of the compiler that threads pay off for.
+auto useThreads(MLIRContext *context, bool isWanted) {
+  bool isNew = isWanted && !context->isMultithreadingEnabled();
+  if (isNew)
+    context->enableMultithreading();
+  return llvm::make_scope_exit([=] {
+    if (isNew)
+      context->disableMultithreading();
+  });
+}
+
+} // namespace
+
+bool partita::fusesRecurrentLayers(const PipelineOptions &options) {
+  if (std::optional<plan::Plan> file = options.givenPlan())
+    return StringRef(file->rewrites).contains(nn::kRecurrentRewrite);
+  return options.fuseLayers && llvm::none_of(options.splits, namesDimensions);
+}
+
+StringRef partita::phaseName(Phase phase) { return entryOf(phase).name; }
+
+StringRef partita::phaseDescription(Phase phase) {
+  return entryOf(phase).description;
+}
+
+std::optional<Phase> partita::parsePhase(StringRef name) {
+  for (const PhaseEntry &entry : kPhases)
+    if (entry.name == name)
+      return entry.phase;
+  return std::nullopt;
+}
+
+void partita::addPhase(OpPassManager &manager, Phase phase,
+                       const PipelineOptions &options) {
+  auto check = [&](std::unique_ptr<Pass> contract) {
+    if (options.checks)
+      manager.addPass(std::move(contract));
+    manager.addPass(createVerifyFits());
+  };
+  addConfigure(manager, phase, options);
+  switch (phase) {
+  case Phase::import:
+    // Duplicate constants and reads of one weight.
+    manager.addPass(createCSEPass());
+    return manager.addPass(createVerifyImport());
+  case Phase::train:
+    return addTrain(manager, options);
+  case Phase::plan:
+    manager.addPass(planner::createAutoPlan(options, loweringOf(options)));
+    return check(createVerifyPlan());
+  case Phase::spmd:
+    addPartition(manager);
+    return check(createVerifyPartition());
+  case Phase::schedule:
+    addSchedule(manager, options);
+    return check(createVerifySchedule());
+  case Phase::source:
+    return;
+  }
+}
+
+Phase partita::phaseOf(ModuleOp module) {
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    return classOp.getArenaBytes() ? Phase::schedule : Phase::spmd;
+  if (module->hasAttr(dist::kGridAttr))
+    return Phase::plan;
+  if (module.lookupSymbol<func::FuncOp>("step"))
+    return Phase::train;
+  return Phase::import;
+}
+
+LogicalResult partita::runPhase(ModuleOp module, Phase phase,
+                                const PipelineOptions &options) {
+  if (options.machine)
+    cost::setMachine(module, *options.machine);
+  auto threads = useThreads(module.getContext(),
+                            phase == Phase::plan && wantsSearch(options));
+  PassManager manager(module.getContext());
+  // The verifier of operations takes as long as some passes.
+  manager.enableVerifier(options.checks);
+  addPhase(manager, phase, options);
+  return options.inspection
+             ? options.inspection->run(manager, module, phaseName(phase))
+             : manager.run(module);
+}
+
+LogicalResult partita::runPhases(ModuleOp module, Phase last,
+                                 const PipelineOptions &options) {
+  Phase done = phaseOf(module);
+  for (const PhaseEntry &entry : kPhases)
+    // The import pipeline leaves no mark, and may run twice.
+    if ((entry.phase > done || done == Phase::import) && entry.phase <= last &&
+        failed(runPhase(module, entry.phase, options)))
+      return failure();
+  return success();
+}
+
+std::optional<planner::FoundPlan>
+partita::searchPlan(ModuleOp trained, const PipelineOptions &options) {
+  // Accumulation rewrites the step; otherwise only attributes change.
+  OwningOpRef<ModuleOp> copy;
+  if (!options.microBatch.empty() || options.givenPlan() ||
+      trained->hasAttr(dist::kMicroBatchAttr))
+    copy = trained = trained.clone();
+  auto restore = llvm::make_scope_exit(
+      [trained, attributes = trained->getAttrDictionary()] {
+        trained->setAttrs(attributes);
+      });
+  if (options.machine)
+    cost::setMachine(trained, *options.machine);
+  PassManager manager(trained.getContext());
+  addConfigure(manager, Phase::plan, options);
+  if (failed(manager.run(trained)))
+    return std::nullopt;
+  TimingScope timed =
+      options.inspection ? options.inspection->time("search") : TimingScope();
+  auto threads = useThreads(trained.getContext(), true);
+  return planner::findPlan(trained, options, loweringOf(options));
+}

@@ -1,0 +1,338 @@
+//===- ChooseSync.cpp - How each parameter's gradient is combined ---------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Records the settings of the plan, and sets the method of every `dist.sync`. A
+// parameter gets that of the last --sync option that matches it, else that of
+// its entry in the plan, else the default of the settings.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Encodings.h"
+#include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/NamePatterns.h"
+#include "passes/Plan/Apply/Passes.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "llvm/ADT/MapVector.h"
+#include "llvm/ADT/StringMap.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::dist;
+using namespace partita::plan;
+
+namespace partita {
+#define GEN_PASS_DEF_CHOOSESYNC
+#include "passes/Plan/Apply/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// A parameter and, unless it is frozen, its update.
+struct Parameter {
+  nn::VariableOp variable;
+  Operation *update = nullptr;
+  /// Nodes that read it.
+  SmallVector<std::string> nodes;
+  /// Its name, and ONNX names of it that no other parameter has as its own.
+  SmallVector<StringRef> names;
+};
+
+class Choices {
+public:
+  Choices(ModuleOp module, std::optional<SyncMethod> otherwise)
+      : module(module), grid(gridOf(module)), otherwise(otherwise) {
+    for (auto variable : module.getOps<nn::VariableOp>())
+      if (variable.getRole() == nn::Role::parameter ||
+          variable.getRole() == nn::Role::frozen)
+        parameters[variable.getSymName()].variable = variable;
+    for (auto &[own, parameter] : parameters) {
+      for (StringRef name : nn::namesOf(parameter.variable))
+        if (name == own || !parameters.count(name))
+          parameter.names.push_back(name);
+      if (nn::isEncoded(parameter.variable))
+        parameter.names.push_back(nn::sourceOf(parameter.variable));
+    }
+    for (auto function : module.getOps<func::FuncOp>())
+      for (Operation &op : function.front()) {
+        if (nn::isUpdate(&op)) {
+          auto it = parameters.find(nn::updatedVariable(&op));
+          if (it != parameters.end())
+            it->second.update = &op;
+        }
+        if (auto read = dyn_cast<nn::ReadOp>(op)) {
+          auto it = parameters.find(read.getVariable());
+          if (it != parameters.end())
+            noteNodes(it->second, read.getValue());
+        }
+      }
+  }
+
+  void addRule(const SyncRule &rule) {
+    rules.push_back({"--sync " + quoted(rule.text), rule, false});
+    std::string why = definitionOf(rule.choice.method).whyIllegalIn(module);
+    if (why.empty())
+      return;
+    error(UnknownLoc::get(module.getContext()),
+          rules.back().source + ": " + why);
+    rules.pop_back();
+  }
+
+  void addPlan(const Plan &plan, const PlanOptions &options) {
+    for (const PlanParameter &parameter : plan.parameters)
+      if (parameter.sync)
+        planned.insert({parameter.name,
+                        {*parameter.sync, options.locate(module.getContext(),
+                                                         parameter.position)}});
+  }
+
+  LogicalResult run() {
+    for (auto &[name, parameter] : parameters)
+      if (parameter.update || parameter.variable.getRole() == nn::Role::frozen)
+        choose(name, parameter);
+    for (const Rule &rule : rules)
+      checkUse(rule);
+    return failure(anyError);
+  }
+
+private:
+  struct Rule {
+    std::string source;
+    SyncRule rule;
+    /// Some parameter it matches has what it asks for.
+    bool isUsed = false;
+    bool matches = false;
+    /// Why the parameters that it matches do not.
+    std::vector<std::string> refusals = {};
+  };
+
+  static void noteNodes(Parameter &parameter, Value value) {
+    for (Operation *user : value.getUsers()) {
+      // Gradients carry the names of their nodes, too.
+      if (!nn::isForward(user))
+        continue;
+      if (isa<nn::ReshapeOp, nn::TransposeOp>(user))
+        noteNodes(parameter, user->getResult(0));
+      std::string name = layerName(user->getLoc());
+      if (!name.empty() && !llvm::is_contained(parameter.nodes, name))
+        parameter.nodes.push_back(name);
+    }
+  }
+
+  void error(Location loc, const std::string &text) {
+    anyError = true;
+    emitError(loc) << text;
+  }
+
+  static bool matches(const SyncRule &rule, const Parameter &parameter) {
+    auto fits = [&](StringRef name) {
+      return nn::matchesPattern(rule.pattern, name);
+    };
+    return llvm::any_of(parameter.names, fits) ||
+           llvm::any_of(parameter.nodes, fits);
+  }
+
+  /// Whether several ranks have nothing to combine: they hold different parts,
+  /// or compute the same.
+  bool isWholeAnyway(Parameter &parameter) const {
+    auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
+    return sync && sync.getAxes().empty() &&
+           !definitionOf(sync.getMethod()).shardsReplicas() &&
+           llvm::any_of(grid.getSizes(), [](int64_t size) { return size > 1; });
+  }
+
+  void choose(StringRef name, Parameter &parameter) {
+    Rule *chosen = nullptr;
+    for (Rule &rule : rules)
+      if (matches(rule.rule, parameter)) {
+        rule.matches |=
+            parameter.update || suitsFrozen(rule.rule.choice.method);
+        chosen = &rule;
+      }
+    SyncChoice choice;
+    auto plan = planned.end();
+    for (StringRef each : parameter.names)
+      if (plan == planned.end())
+        plan = planned.find(each.str());
+    if (chosen)
+      choice = chosen->rule.choice;
+    else if (plan != planned.end())
+      choice = plan->second.first;
+    else if (otherwise)
+      choice.method = *otherwise;
+    else
+      return;
+    if (!parameter.update) {
+      if (suitsFrozen(choice.method))
+        shardReplicas(parameter.variable, choice.method);
+      return;
+    }
+    std::string why = apply(parameter, choice);
+    if (why.empty()) {
+      if (!chosen)
+        return;
+      chosen->isUsed = true;
+      if (isWholeAnyway(parameter))
+        emitRemark(parameter.variable.getLoc())
+            << chosen->source << " changes nothing for parameter "
+            << quoted(name)
+            << ": its gradient is whole on every rank, without a call of its "
+               "own";
+      return;
+    }
+    if (!chosen)
+      return error(plan->second.second,
+                   "parameter " + quoted(name) + " cannot have " +
+                       syncText(choice.method, choice.algorithm) + ": " + why);
+    // Biases of a layer go by all_reduce; that is what people mean when they
+    // name the layer.
+    chosen->refusals.push_back("parameter " + quoted(name) + ": " + why);
+    if (!nn::isWildcard(chosen->rule.pattern) && chosen->rule.pattern == name)
+      error(parameter.variable.getLoc(),
+            chosen->source + ": parameter " + quoted(name) + ": " + why);
+    else if (nn::tensorType(parameter.update->getOperand(0)).getRank() > 1)
+      emitRemark(parameter.variable.getLoc())
+          << chosen->source << " leaves parameter " << quoted(name)
+          << " to all_reduce: " << why;
+  }
+
+  /// A frozen parameter has a value only.
+  static bool suitsFrozen(SyncMethod method) {
+    return definitionOf(method).placements(false).shardsValue();
+  }
+
+  /// Shards what ranks would hold alike, although there is nothing to reduce.
+  void shardReplicas(nn::VariableOp variable, SyncMethod method) {
+    if (!replicatingAxes(variable).empty())
+      variable->setAttr(kSyncAttr, SyncAttr::get(module.getContext(), method,
+                                                 {}, Algorithm::automatic));
+  }
+
+  void checkUse(const Rule &rule) {
+    std::vector<std::string> names;
+    for (const auto &[name, parameter] : parameters)
+      names.push_back(name.str());
+    Location loc = UnknownLoc::get(module.getContext());
+    if (!rule.matches)
+      return error(loc,
+                   rule.source +
+                       ": no parameter and no node with "
+                       "parameters matches " +
+                       quoted(rule.rule.pattern) + "; " +
+                       nn::nearNames("parameters", rule.rule.pattern, names));
+    if (rule.isUsed || rule.refusals.empty() || anyError)
+      return;
+    std::string text = rule.source + ": no parameter that it matches can be "
+                                     "combined so";
+    for (auto [i, refusal] : llvm::enumerate(rule.refusals)) {
+      if (i == 4) {
+        text += "; and " + std::to_string(rule.refusals.size() - i) + " more";
+        break;
+      }
+      text += "; " + refusal;
+    }
+    error(loc, text);
+  }
+
+  /// Sets the method of a parameter; returns "" or why it cannot have it.
+  std::string apply(Parameter &parameter, SyncChoice choice) {
+    auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
+    if (sync && sync.getAxes().empty() &&
+        definitionOf(choice.method).shardsReplicas())
+      shardReplicas(parameter.variable, choice.method);
+    if (!sync || sync.getAxes().empty())
+      return "";
+    SyncSite site{parameter.update, sync.getAxes()};
+    if (choice.poseidon)
+      choice.method = chooseAsPoseidon(site);
+    const SyncDefinition &method = definitionOf(choice.method);
+    if (std::string why = method.whyIllegal(site); !why.empty())
+      return why;
+    method.rewrite(site);
+    parameter.variable->setAttr(
+        kSyncAttr, SyncAttr::get(module.getContext(), choice.method,
+                                 sync.getAxes(), choice.algorithm));
+    return "";
+  }
+
+  ModuleOp module;
+  GridAttr grid;
+  /// The method of the parameters that no rule and no entry names.
+  std::optional<SyncMethod> otherwise;
+  llvm::MapVector<StringRef, Parameter, llvm::StringMap<unsigned>> parameters;
+  std::vector<Rule> rules;
+  std::map<std::string, std::pair<SyncChoice, Location>> planned;
+  bool anyError = false;
+};
+
+struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
+  using ChooseSyncBase::ChooseSyncBase;
+  std::optional<PlanOptions> given;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    if (!gridOf(module)) {
+      module.emitError("has no dist.grid; propagate splits first");
+      return signalPassFailure();
+    }
+    FailureOr<PlanOptions> options = given ? *given : parseOptions();
+    if (failed(options))
+      return signalPassFailure();
+    // The faults of a file have been reported when its splits were read.
+    Plan planned = options->merged();
+    if (planned.pipeline.hasStages()) {
+      llvm::Expected<Arrangement> arranged = options->arrange(planned);
+      if (!arranged) {
+        emitError(UnknownLoc::get(&getContext()),
+                  toString(arranged.takeError()));
+        return signalPassFailure();
+      }
+      planned.pipeline = arranged->pipeline;
+    }
+    if (failed(planned.writeTo(module)))
+      return signalPassFailure();
+    Choices choices(module, planned.defaultMethod(module));
+    for (const SyncRule &rule : options->syncs)
+      choices.addRule(rule);
+    choices.addPlan(planned, *options);
+    if (failed(choices.run()) || failed(options->verifyEffect(module)))
+      return signalPassFailure();
+    for (auto variable : module.getOps<nn::VariableOp>()) {
+      auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
+      numServed += placementsOf(sync).shardsUpdate();
+      numFactored += sync && !definitionOf(sync.getMethod()).reducesGradient();
+    }
+  }
+
+  FailureOr<PlanOptions> parseOptions() {
+    PlanOptions options;
+    options.planFile = plan;
+    options.planText = planText;
+    options.servers = servers;
+    if (zero != -1)
+      options.zero = zero;
+    options.zeroGroup = zeroGroup;
+    options.mixEvery = mixEvery;
+    options.stateShares = *stateShares;
+    LogicalResult sound = success();
+    for (StringRef text : splitRules(rules))
+      if (llvm::Error fault = options.addSync(text))
+        sound = emitError(UnknownLoc::get(&getContext()))
+                << "--sync " << quoted(text) << ": "
+                << toString(std::move(fault));
+    return failed(sound) ? FailureOr<PlanOptions>(failure()) : options;
+  }
+};
+
+} // namespace
+
+std::unique_ptr<mlir::Pass> partita::createChooseSync(PlanOptions options) {
+  auto pass = std::make_unique<ChooseSyncPass>();
+  pass->given = std::move(options);
+  return pass;
+}

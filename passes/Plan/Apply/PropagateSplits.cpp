@@ -1,0 +1,344 @@
+//===- PropagateSplits.cpp - A split for every operation ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Some operations carry a split that somebody chose. The others follow their
+// operands, so that as little as possible has to move: an operation is split
+// along the dimensions by which its largest operand is cut, then along those of
+// the next, as far as axes are left.
+//
+// Values that nobody has cut yet (arguments, variables, constants, masks, and
+// what is computed from those alone) are open: they are made in the layout in
+// which they are first needed.
+//
+//===----------------------------------------------------------------------===//
+
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Plan/Apply/Passes.h"
+#include "passes/Plan/Apply/Splits.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "llvm/ADT/StringMap.h"
+
+using namespace mlir;
+using namespace partita;
+using namespace partita::dist;
+
+namespace partita {
+#define GEN_PASS_DEF_PROPAGATESPLITS
+#include "passes/Plan/Apply/Passes.h.inc"
+} // namespace partita
+
+namespace {
+
+/// Layouts that all functions of a module agree on.
+struct SharedLayouts {
+  llvm::StringMap<LayoutAttr> variables;
+  llvm::StringMap<LayoutAttr> arguments;
+};
+
+/// Splits the operations of one function.
+class FunctionSplits {
+public:
+  FunctionSplits(func::FuncOp function, GridAttr grid, SharedLayouts &shared,
+                 ArrayRef<int> batchAxes)
+      : function(function), context(function.getContext()), gridAttr(grid),
+        grid(toGrid(grid)), shared(shared), batchAxes(batchAxes) {}
+
+  void run() {
+    for (BlockArgument argument : function.getArguments())
+      visitArgument(argument);
+    for (Operation &op :
+         llvm::make_early_inc_range(function.front().without_terminator()))
+      visit(&op);
+    // What nobody needed in parts is whole.
+    for (Value argument : function.getArguments())
+      settle(argument);
+    for (Operation &op : function.front().without_terminator())
+      for (Value result : op.getResults())
+        settle(result);
+    for (auto [i, argument] : llvm::enumerate(function.getArguments()))
+      function.setArgAttr(i, kLayoutAttr, layouts.lookup(argument));
+  }
+
+private:
+  //===--------------------------------------------------------------------===//
+  // Arguments and variables
+  //===--------------------------------------------------------------------===//
+
+  void visitArgument(BlockArgument argument) {
+    if (auto it = shared.arguments.find(nn::nameOfInput(argument));
+        it != shared.arguments.end()) {
+      layouts[argument] = it->second;
+      return;
+    }
+    std::optional<int> dim = nn::batchDimOf(argument);
+    if (!dim || batchAxes.empty())
+      return;
+    Layout layout = Layout::replicated(nn::shapeOf(argument).size());
+    layout.dims[*dim].axes.assign(batchAxes.begin(), batchAxes.end());
+    fix(argument, toAttr(context, gridAttr, layout));
+  }
+
+  /// Gives an argument or a variable's value its layout, for all functions.
+  void fix(Value value, LayoutAttr layout) {
+    layout = tilingOf(gridAttr, layout, nn::tensorType(value));
+    if (auto argument = dyn_cast<BlockArgument>(value)) {
+      layout = shared.arguments.try_emplace(nn::nameOfInput(argument), layout)
+                   .first->second;
+    } else {
+      auto read = cast<nn::ReadOp>(value.getDefiningOp());
+      layout = shared.variables.try_emplace(read.getVariable(), layout)
+                   .first->second;
+    }
+    layouts[value] = layout;
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Operations
+  //===--------------------------------------------------------------------===//
+
+  bool isOpen(Value value) const { return !layouts.count(value); }
+
+  /// Operations whose result is open as long as all operands are.
+  static bool canStayOpen(Operation *op) {
+    if (auto constant = dyn_cast<nn::ConstantOp>(op))
+      return constant.getValue().isSplat();
+    return op->getNumResults() == 1;
+  }
+
+  LayoutAttr replicated(Value value) const {
+    return LayoutAttr::getReplicated(context, nn::tensorType(value).getRank());
+  }
+
+  SmallVector<LayoutAttr> operandLayouts(Operation *op) const {
+    return llvm::map_to_vector(op->getOperands(), [&](Value operand) {
+      return layouts.lookup(operand);
+    });
+  }
+
+  void visit(Operation *op) {
+    if (auto read = dyn_cast<nn::ReadOp>(op)) {
+      auto it = shared.variables.find(read.getVariable());
+      if (it != shared.variables.end())
+        layouts[read.getValue()] = it->second;
+      return;
+    }
+    auto partitionable = dyn_cast<nn::PartitionableOp>(op);
+    if (!partitionable) {
+      // Updates and assignments take the layout of their variable.
+      for (Value result : op->getResults())
+        layouts[result] = replicated(result);
+      return;
+    }
+    auto split = op->getAttrOfType<SplitAttr>(kSplitAttr);
+    if (!split)
+      split = gradients.find(op);
+    // Masks computed from a table of positions are made in shards, too.
+    bool allOpen = llvm::all_of(op->getOperands(), [&](Value operand) {
+      return isOpen(operand) ||
+             (operand.getDefiningOp<nn::ConstantOp>() &&
+              nn::tensorType(op->getResult(0)).getElementType().isIntOrIndex());
+    });
+    if (!split && allOpen && canStayOpen(op))
+      return;
+    nn::IterationSpace space = partitionable.getIterationSpace();
+    if (!split)
+      split = follow(op, space);
+    apply(op, space, split);
+  }
+
+  /// Gives `op` its split, makes its open operands accordingly and notes the
+  /// layouts of its results.
+  void apply(Operation *op, const nn::IterationSpace &space, SplitAttr split) {
+    if (addsBiasAfterwards(op, split)) {
+      Operation *sum = plan::separateBias(cast<nn::ConvOp>(op));
+      Operation *bias = sum->getOperand(1).getDefiningOp();
+      apply(op, cast<nn::ConvOp>(op).getIterationSpace(), split);
+      visit(bias);
+      visit(sum);
+      return;
+    }
+    if (split) {
+      op->setAttr(kSplitAttr, split);
+      gradients.note(op, split);
+    }
+    SmallVector<LayoutAttr> before = operandLayouts(op);
+    OpLayouts derived = deriveLayouts(op, space, gridAttr, split, before);
+    for (auto [i, want] : llvm::enumerate(derived.operands))
+      demand(op, i, want);
+    if (SmallVector<LayoutAttr> after = operandLayouts(op); after != before)
+      derived = deriveLayouts(op, space, gridAttr, split, after);
+    // Partial values are combined where they are first needed whole.
+    for (auto [result, layout] : llvm::zip(op->getResults(), derived.results))
+      layouts[result] = withoutPartial(layout);
+  }
+
+  /// Whether a convolution sums over its input channels in parts: the bias must
+  /// be added once, to the combined sum.
+  bool addsBiasAfterwards(Operation *op, SplitAttr split) const {
+    auto conv = dyn_cast<nn::ConvOp>(op);
+    return conv && conv.getBias() && split && split.find("ci") >= 0;
+  }
+
+  /// The split that keeps operands where they are.
+  SplitAttr follow(Operation *op, const nn::IterationSpace &space) {
+    SmallVector<Layout, 4> have(op->getNumOperands());
+    SmallVector<PlacedOperand, 4> placed;
+    for (auto [i, operand] : llvm::enumerate(op->getOperands())) {
+      if (isOpen(operand))
+        continue;
+      have[i] = toLayout(gridAttr, layouts.lookup(operand));
+      placed.push_back({unsigned(i), have[i].dims, nn::shapeOf(operand),
+                        double(nn::byteSize(nn::tensorType(operand)))});
+    }
+    return makeSplit(context, gridAttr, space,
+                     splitFollowing(grid, space, placed));
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Open values
+  //===--------------------------------------------------------------------===//
+
+  /// Whether `value` is made of constants alone, so that everybody can have a
+  /// copy of its own.
+  static bool isGenerated(Value value) {
+    Operation *op = value.getDefiningOp();
+    if (!op || isa<nn::ReadOp>(op) || !canStayOpen(op))
+      return false;
+    return llvm::all_of(op->getOperands(), isGenerated);
+  }
+
+  /// Makes operand `i` of `user` so that it lies as `want` says, if that is
+  /// still open.
+  void demand(Operation *user, unsigned i, LayoutAttr want) {
+    Value value = user->getOperand(i);
+    want = tilingOf(gridAttr, want, nn::tensorType(value));
+    if (!isOpen(value)) {
+      if (!isGenerated(value) || sameLayout(gridAttr, layouts.lookup(value),
+                                            want, nn::tensorType(value)))
+        return;
+      value = copyOf(value, want);
+      user->setOperand(i, value);
+      if (!isOpen(value))
+        return;
+    }
+    make(value, want);
+  }
+
+  /// A copy of generated `value` for the layout `want`.
+  Value copyOf(Value value, LayoutAttr want) {
+    Value &copy = copies[{value, want}];
+    if (copy)
+      return copy;
+    Operation *producer = value.getDefiningOp();
+    OpBuilder builder(producer);
+    builder.setInsertionPointAfter(producer);
+    Operation *clone = builder.clone(*producer);
+    clone->removeAttr(kSplitAttr);
+    return copy = clone->getResult(0);
+  }
+
+  void make(Value value, LayoutAttr want) {
+    Operation *producer = value.getDefiningOp();
+    if (!producer || isa<nn::ReadOp>(producer)) {
+      fix(value, want);
+      return;
+    }
+    nn::IterationSpace space =
+        cast<nn::PartitionableOp>(producer).getIterationSpace();
+    Cuts cuts = splitProducing(space, toLayout(gridAttr, want).dims);
+    apply(producer, space, makeSplit(context, gridAttr, space, cuts));
+  }
+
+  void settle(Value value) {
+    if (isOpen(value))
+      make(value, replicated(value));
+  }
+
+  func::FuncOp function;
+  MLIRContext *context;
+  GridAttr gridAttr;
+  Grid grid;
+  SharedLayouts &shared;
+  ArrayRef<int> batchAxes;
+  /// Gradients of convolutions and the like follow their forward operation.
+  plan::GradientSplits gradients;
+  llvm::DenseMap<Value, LayoutAttr> layouts;
+  llvm::DenseMap<std::pair<Value, Attribute>, Value> copies;
+};
+
+struct PropagateSplitsPass
+    : partita::impl::PropagateSplitsBase<PropagateSplitsPass> {
+  using PropagateSplitsBase::PropagateSplitsBase;
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    MLIRContext *context = &getContext();
+    if (failed(nn::verifyFunctions(module)))
+      return signalPassFailure();
+    auto grid = module->getAttrOfType<GridAttr>(kGridAttr);
+    SmallVector<int> batchAxes;
+    if (!grid) {
+      if (ranks < 1) {
+        module.emitError() << "the number of ranks must be positive, found "
+                           << int64_t(ranks);
+        return signalPassFailure();
+      }
+      int64_t size = ranks;
+      grid = GridAttr::get(context, StringAttr::get(context, "data"), size);
+      if (group > 1 && group < size && size % group == 0)
+        grid = GridAttr::get(
+            context, {StringAttr::get(context, "node"), grid.getAxes()[0]},
+            {size / group, int64_t(group)});
+      module->setAttr(kGridAttr, grid);
+      // One rank holds everything: nothing is split then.
+      if (ranks > 1)
+        llvm::append_range(batchAxes, llvm::seq<int>(grid.getAxes().size()));
+    }
+    SharedLayouts shared;
+    for (auto variable : module.getOps<nn::VariableOp>())
+      if (auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr))
+        shared.variables[variable.getSymName()] = layout;
+    // Training decides, the other functions follow.
+    SmallVector<func::FuncOp> functions(module.getOps<func::FuncOp>());
+    llvm::stable_sort(functions, [](func::FuncOp a, func::FuncOp b) {
+      return a.getName() == "step" && b.getName() != "step";
+    });
+    for (func::FuncOp function : functions)
+      FunctionSplits(function, grid, shared, batchAxes).run();
+    setVariableLayouts(module, shared);
+    module.walk([&](Operation *op) { numSplit += op->hasAttr(kSplitAttr); });
+    plan::setSynchronisation(module, grid);
+    // Sums over ranks are added in another order than on one rank.
+    module->removeAttr(kSemanticsAttr);
+    weakenSemantics(module, grid.getNumRanks() == 1 ? Semantics::exact
+                                                    : Semantics::reordered);
+  }
+
+private:
+  /// Notes the layouts of variables that are cut; optimizer states lie as their
+  /// parameter does.
+  static void setVariableLayouts(ModuleOp module, SharedLayouts &shared) {
+    module.walk([&](Operation *op) {
+      if (!nn::isUpdate(op))
+        return;
+      auto it = shared.variables.find(nn::updatedVariable(op));
+      if (it == shared.variables.end())
+        return;
+      // Not through the iterator, which an insertion may leave dangling.
+      LayoutAttr layout = it->second;
+      for (StringRef state : nn::updatedStates(op))
+        shared.variables[state] = layout;
+    });
+    for (auto variable : module.getOps<nn::VariableOp>()) {
+      auto it = shared.variables.find(variable.getSymName());
+      if (it != shared.variables.end() && !it->second.isReplicated())
+        variable->setAttr(kLayoutAttr, it->second);
+    }
+  }
+};
+
+} // namespace

@@ -1,0 +1,21 @@
+partita_add_library(PartitaPlanCost
+  ChainCost.cpp
+  Cuts.cpp
+  Defaults.cpp
+  DeviceCost.cpp
+  Divisions.cpp
+  Footprint.cpp
+  GridCost.cpp
+  GridEstimate.cpp
+  GridPlan.cpp
+  GridProblem.cpp
+  LayerChain.cpp
+  RankLoads.cpp
+  SampleCosts.cpp
+  SetupCost.cpp
+  StageModel.cpp
+  StepChain.cpp
+  StepGraph.cpp
+  Walk.cpp
+  LINK PartitaPlanApply PartitaSolver PartitaCalibration PartitaSimulator
+       PartitaPipelineOrders)

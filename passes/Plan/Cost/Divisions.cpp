@@ -1,0 +1,118 @@
+//===- Divisions.cpp - Ways to divide devices into pipeline ranks ---------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Cost/Divisions.h"
+#include "dialects/Dist/Machine/RankDevices.h"
+#include <map>
+
+using llvm::ArrayRef;
+
+namespace partita::planner {
+
+Division divide(const cost::Machine &machine, const RankCosts &costs,
+                ArrayRef<int64_t> devices, ArrayRef<int64_t> sizes) {
+  Division division;
+  for (int64_t size : sizes) {
+    PipeRank &rank = division.emplace_back();
+    rank.devices = devices.take_front(size_t(size));
+    devices = devices.drop_front(size_t(size));
+    rank.memory = HUGE_VAL;
+    rank.node = cost::placeOf(machine, rank.devices.front()).node;
+    std::map<int64_t, int64_t> onNode;
+    for (int64_t device : rank.devices) {
+      const DeviceCost &kind = costs.of(device);
+      if (!rank.slowest ||
+          kind.samplesPerSecond < rank.slowest->samplesPerSecond)
+        rank.slowest = &kind;
+      rank.memory = std::min(rank.memory, kind.group.kind.memory);
+      rank.perNode =
+          std::max(rank.perNode, ++onNode[cost::placeOf(machine, device).node]);
+    }
+  }
+  return division;
+}
+
+std::vector<std::vector<int64_t>> sizesOfPipeRanks(const cost::Machine &machine,
+                                                   ArrayRef<int64_t> devices) {
+  std::vector<std::vector<int64_t>> list;
+  auto add = [&](const std::vector<int64_t> &sizes) {
+    if (sizes.size() > 1 && !llvm::is_contained(list, sizes))
+      list.push_back(sizes);
+  };
+  auto ranks = int64_t(devices.size());
+  for (int64_t count = 2;
+       count <= std::min(ranks, dist::PipelineAttr::kMostStages); ++count)
+    if (ranks % count == 0)
+      add(std::vector<int64_t>(size_t(count), ranks / count));
+  std::vector<int64_t> byNode, byGroup;
+  std::optional<cost::DevicePlace> previous;
+  for (int64_t device : devices) {
+    cost::DevicePlace place = cost::placeOf(machine, device);
+    if (!previous || previous->node != place.node)
+      byNode.push_back(0);
+    if (!previous || previous->group != place.group)
+      byGroup.push_back(0);
+    ++byNode.back();
+    ++byGroup.back();
+    previous = place;
+  }
+  add(byNode);
+  add(byGroup);
+  return list;
+}
+
+std::vector<Division> ordersOf(const Division &division) {
+  constexpr size_t kMostOrders = 12;
+  // Each pipeline rank is numbered by the first one that is like it.
+  std::vector<size_t> kinds;
+  for (const PipeRank &rank : division)
+    kinds.push_back(llvm::find_if(division,
+                                  [&](const PipeRank &other) {
+                                    return other.slowest == rank.slowest &&
+                                           other.memory == rank.memory &&
+                                           other.size() == rank.size();
+                                  }) -
+                    division.begin());
+  std::vector<std::vector<size_t>> orders = {kinds};
+  std::vector<size_t> order = kinds;
+  while (std::next_permutation(order.begin(), order.end()),
+         order != kinds && orders.size() <= kMostOrders)
+    orders.push_back(order);
+  if (orders.size() > kMostOrders) {
+    orders.resize(1);
+    auto addBy = [&](auto figure) {
+      llvm::stable_sort(order, [&](size_t a, size_t b) {
+        return std::pair(figure(division[a]), a) <
+               std::pair(figure(division[b]), b);
+      });
+      for (const auto &each :
+           {order, std::vector<size_t>(order.rbegin(), order.rend())})
+        if (!llvm::is_contained(orders, each))
+          orders.push_back(each);
+    };
+    addBy(
+        [](const PipeRank &rank) { return double(rank.size()) * rank.memory; });
+    addBy([](const PipeRank &rank) {
+      return double(rank.size()) * rank.slowest->samplesPerSecond;
+    });
+  }
+  // Like pipeline ranks keep their order, so that those of a node stay
+  // neighbours where they can.
+  std::vector<Division> divisions;
+  for (const std::vector<size_t> &each : orders) {
+    Division &made = divisions.emplace_back();
+    std::vector<size_t> left = kinds;
+    for (size_t kind : each) {
+      auto first = llvm::find(left, kind);
+      made.push_back(division[first - left.begin()]);
+      *first = SIZE_MAX;
+    }
+  }
+  return divisions;
+}
+
+} // namespace partita::planner

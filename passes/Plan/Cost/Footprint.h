@@ -1,0 +1,98 @@
+//===- Footprint.h - What a choice of splits asks of ranks ------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Seconds and bytes as functions of the micro-batch, for every kind of device:
+// the curves that Poplar measures, from the cost model or from a profile.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_COST_FOOTPRINT_H
+#define PARTITA_PASSES_PLAN_COST_FOOTPRINT_H
+
+#include "passes/Plan/Cost/GridProblem.h"
+#include "passes/Plan/Solver/Allocation.h"
+
+namespace partita::planner {
+
+struct Footprint {
+  /// Parameters that are replicated over the same axes and synchronized alike.
+  struct WeightSet {
+    Axes axes = 0, owners = 0;
+    bool isTrained = false, isGiven = false;
+    dist::SyncMethod method = dist::SyncMethod::all_reduce;
+    /// As in Inventory::Weight, of all of them.
+    double serial = 0, overlapped = 0;
+  };
+  /// Of a rank's shards of a set, before ZeRO.
+  struct WeightBytes {
+    double values = 0, state = 0, largest = 0;
+    /// The part of `values` in the filters of convolutions.
+    double filters = 0;
+    /// A weight that is larger than a bucket has one to itself.
+    double buckets = 0;
+    /// The part of `values` that has 16-bit copies.
+    double copied = 0;
+
+    /// Of the values that layers read.
+    double read() const { return values - copied / 2; }
+  };
+  /// Ranks with the same device and the same shards, but for the batch.
+  struct RankKind {
+    const DeviceCost *device = nullptr;
+    /// By axis, its fraction if shards follow speed.
+    llvm::SmallVector<double, 2> fractions;
+    /// By set.
+    std::vector<WeightBytes> weights = {};
+    /// Of activations at their peak.
+    double fixedBytes = 0, bytesPerSample = 0;
+    /// Of the forward and backward pass.
+    allocation::TimeCurve curve = {};
+  };
+  /// Batch shards whose ranks are of the same kinds.
+  struct ShardKind {
+    std::vector<size_t> kinds;
+    /// Its ranks wait for each other in every layer.
+    allocation::TimeCurve curve = {};
+  };
+
+  /// `followsSpeed`: whether model and domain shards do.
+  Footprint(std::shared_ptr<GridProblem> grid, search::Choice choice,
+            bool followsSpeed);
+
+  /// The seconds of each launch of an inventory of these splits, all `count`
+  /// together, on a rank that has `samples` samples and the first kind's
+  /// shards.
+  std::vector<double> secondsOf(const Inventory &inventory,
+                                const DeviceCost &device,
+                                int64_t samples) const;
+  /// The bytes of a tensor on such a rank; for each sample, if it has samples.
+  double bytesOf(const Inventory::Stored &stored) const;
+
+  std::shared_ptr<GridProblem> grid;
+  search::Choice choice;
+  Axes batchAxes = 0;
+  /// As in Setup.
+  std::vector<std::vector<double>> fractions;
+  /// Whether model or domain shards lie on unequal devices.
+  bool hasUnevenShards = false;
+  /// Of a whole step.
+  double reshardSeconds = 0;
+  std::vector<WeightSet> sets;
+  /// Of the parameters whose gradients are reduced, on the rank with most.
+  double trainedBytes = 0;
+  std::vector<RankKind> kinds;
+  std::vector<ShardKind> shardKinds;
+  /// By rank.
+  std::vector<size_t> kindOfRank, shardOfRank;
+  std::vector<size_t> kindOfShard;
+  /// The sizes at which the curves have points.
+  std::vector<int64_t> microBatches;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_COST_FOOTPRINT_H

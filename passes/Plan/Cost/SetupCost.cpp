@@ -1,0 +1,323 @@
+//===- SetupCost.cpp - Memory and time under one setup --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Cost/SetupCost.h"
+#include "passes/Partition/MicroBatches.h"
+#include <cmath>
+#include <numeric>
+
+using llvm::ArrayRef;
+
+namespace partita::planner {
+
+namespace {
+
+/// Of a device, for what the estimate misses.
+constexpr double kUsableMemory = 0.95;
+/// Of a micro-step.
+constexpr double kBackward = 2.0 / 3;
+
+double usualBucketOf(double bytes) {
+  return double(dist::usualBucketBytes(int64_t(bytes)));
+}
+
+/// What partita-split-micro-batches will make of shares and sizes.
+MicroBatches microBatchesOf(ArrayRef<int64_t> shares, ArrayRef<int64_t> sizes,
+                            bool isLockstep) {
+  llvm::SmallVector<int64_t> most(sizes.empty() ? shares : sizes);
+  if (most.size() != shares.size())
+    most.assign(shares.size(), *llvm::max_element(sizes));
+  MicroBatches batches = MicroBatches::independent(shares, most);
+  if (!isLockstep || llvm::all_equal(batches.trips))
+    return batches;
+  if (sizes.size() == 1)
+    for (auto [size, share] : llvm::zip(batches.sizes, shares))
+      size = llvm::divideCeilSigned(share * sizes.front(),
+                                    *llvm::max_element(shares));
+  return MicroBatches::inLockstep(
+      std::accumulate(shares.begin(), shares.end(), int64_t(0)), batches.sizes);
+}
+
+} // namespace
+
+SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
+                     Recomputing recomputing, const Corrections &corrections,
+                     Accumulation accumulation)
+    : footprint(footprint), setup(std::move(chosen)),
+      recompute(std::move(recomputing)),
+      correction(corrections.transient[!recompute.patterns.empty()]),
+      accumulates(accumulation != Accumulation::none),
+      sumsApart(accumulation == Accumulation::apart),
+      lockstep(corrections.isLockstep || footprint.reshardSeconds > 0),
+      ranks(footprint.kindOfRank.size()), kinds(footprint.kinds.size()) {
+  setup.recompute = recompute.patterns;
+  for (auto [rank, kind] : llvm::enumerate(footprint.kindOfRank))
+    kinds[kind].work = recompute.work *
+                       (corrections.pace.empty() ? 1 : corrections.pace[rank]);
+  const GridCost &cost = footprint.grid->costs();
+  Axes inGroup =
+      setup.zeroGroup > 0 ? cost.shape().lastAxesOf(setup.zeroGroup) : Axes(~0);
+  for (auto [index, set] : llvm::enumerate(footprint.sets)) {
+    dist::SyncMethod method =
+        set.isGiven ? set.method
+                    : methodUnder(set.method, setup.zeroStage(), accumulates);
+    const dist::SyncDefinition &definition = dist::definitionOf(method);
+    Axes shardAxes = set.owners & inGroup;
+    dist::Placements placements;
+    if (cost.partsOf(shardAxes) > 1 &&
+        (set.axes != 0 || definition.shardsReplicas()))
+      placements = definition.placements(/*hasServers=*/false);
+    if (set.axes == 0 || sumsApart)
+      placements.gradient = dist::Holders::replicated;
+    std::vector<double> shares = ownerShares(shardAxes);
+    bool gathersCopies =
+        placements.shardsState() && dist::zeroStageOf(method) > 0;
+    addMemory(index, placements, gathersCopies, shares);
+    if (definition.reducesGradient()) {
+      addTime(index, placements, gathersCopies, shardAxes, shares);
+      continue;
+    }
+    once += set.overlapped;
+    for (KindState &kind : kinds)
+      kind.serial += set.serial;
+  }
+}
+
+/// As dist::ShardOwners has them.
+std::vector<double> SetupCost::ownerShares(Axes axes) const {
+  const GridCost &cost = footprint.grid->costs();
+  std::vector<double> shares(ranks.size(), 1 / double(cost.partsOf(axes)));
+  if (setup.stateShares.size() != ranks.size())
+    return shares;
+  std::vector<double> weights(size_t(cost.partsOf(axes)), HUGE_VAL);
+  auto weightOf = [&](size_t rank) -> double & {
+    return weights[size_t(cost.shape().partOf(int64_t(rank), axes))];
+  };
+  for (auto [rank, weight] : llvm::enumerate(setup.stateShares))
+    weightOf(rank) = std::min(weightOf(rank), double(weight));
+  double sum = std::accumulate(weights.begin(), weights.end(), 0.0);
+  for (auto [rank, share] : llvm::enumerate(shares))
+    share = weightOf(rank) / sum;
+  return shares;
+}
+
+void SetupCost::addMemory(size_t set, dist::Placements placements,
+                          bool gathersCopies, ArrayRef<double> shares) {
+  bool isTrained = footprint.sets[set].isTrained;
+  for (auto [rank, kind, share] :
+       llvm::zip(ranks, footprint.kindOfRank, shares)) {
+    const Footprint::WeightBytes &bytes = footprint.kinds[kind].weights[set];
+    for (auto [size, isSharded] :
+         {std::pair(bytes.read(), placements.shardsValue()),
+          std::pair(bytes.copied, gathersCopies),
+          std::pair(isTrained ? bytes.values : 0, placements.shardsGradient()),
+          std::pair(bytes.state, placements.shardsState())}) {
+      if (!isSharded) {
+        rank.replicated += size;
+      } else if (size > 0) {
+        rank.shards += size * share;
+        rank.stateShare = share;
+      }
+    }
+  }
+  // One bucket is in use and one on its way, of values and of gradients.
+  for (auto [state, kind] : llvm::zip(kinds, footprint.kinds)) {
+    const Footprint::WeightBytes &bytes = kind.weights[set];
+    double two = std::min(
+        bytes.values, 2 * std::max(bytes.largest, usualBucketOf(bytes.values)));
+    double buffers = placements.shardsValue()
+                         ? two * bytes.read() / std::max(bytes.values, 1.0)
+                         : 0;
+    if (isTrained && placements.shardsGradient())
+      buffers += two;
+    else if (isTrained && accumulates)
+      buffers += sumsApart ? bytes.values : bytes.largest;
+    state.buffers = std::max(state.buffers, buffers);
+  }
+}
+
+void SetupCost::addTime(size_t index, dist::Placements placements,
+                        bool gathersCopies, Axes shardAxes,
+                        ArrayRef<double> shares) {
+  GridCost &cost = footprint.grid->costs();
+  const Footprint::WeightSet &set = footprint.sets[index];
+  double bytes = 0, gathered = 0, buckets = 0,
+         largest = usualBucketOf(footprint.trainedBytes);
+  for (const Footprint::RankKind &kind : footprint.kinds) {
+    bytes = std::max(bytes, kind.weights[index].values);
+    gathered =
+        std::max(gathered, gathersCopies ? kind.weights[index].read() : bytes);
+    buckets = std::max(buckets, std::ceil(kind.weights[index].buckets));
+    largest = std::max(largest, kind.weights[index].largest);
+  }
+  auto call = [&](cost::CallKind kind, double total, Axes axes) {
+    return buckets * cost.call(kind, total / std::max(buckets, 1.0), axes);
+  };
+  double gather = call(cost::CallKind::all_gather, gathered, shardAxes);
+  if (placements.shardsValue()) {
+    repeated += 2 * gather;
+    gathersValues = lockstep = true;
+  }
+  if (!set.isTrained)
+    return;
+  if (cost.partsOf(set.axes) > 1)
+    tail = std::max(tail, std::min(largest, bytes) /
+                              std::max(footprint.trainedBytes, 1.0));
+  bool isClipped = footprint.grid->step().needsGradientNorm;
+  if (sumsApart) {
+    afterwards += call(cost::CallKind::all_reduce, bytes, set.axes);
+  } else if (placements.shardsState() && set.axes != 0) {
+    (placements.shardsGradient() ? repeated : once) +=
+        call(cost::CallKind::reduce_scatter, bytes, shardAxes);
+    once += call(cost::CallKind::all_reduce,
+                 bytes / double(cost.partsOf(shardAxes)),
+                 Axes(set.axes & ~shardAxes));
+  } else {
+    once += call(cost::CallKind::all_reduce, bytes, set.axes);
+  }
+  lockstep |= placements.shardsGradient();
+
+  std::vector<double> updated(kinds.size(), placements.shardsState() ? 0 : 1);
+  for (auto [kind, share] : llvm::zip(footprint.kindOfRank, shares))
+    updated[kind] = std::max(updated[kind], share);
+  double beside = 0;
+  for (auto [state, kind, share] : llvm::zip(kinds, footprint.kinds, updated)) {
+    const Footprint::WeightBytes &own = kind.weights[index];
+    // A kernel reads the sum that it adds to. Only the gradient of a filter is
+    // written out and read again first.
+    if (accumulates && !placements.shardsGradient())
+      state.accumulate += kind.device->stream(own.values + 2 * own.filters);
+    // It reads gradient, parameter and state, and writes the latter two.
+    double update = kind.device->stream(
+        share * (3 * own.values + 2 * own.state + own.copied / 2));
+    if (kind.device->group.isHost() || cost.partsOf(set.axes) == 1)
+      state.serial += update;
+    else
+      beside = std::max(beside, update);
+  }
+  (isClipped ? afterwards : once) +=
+      beside + (placements.gathersValue() ? gather : 0);
+}
+
+allocation::Communication SetupCost::perMicroStep() const {
+  return {repeated, gathersValues ? 1 : kBackward};
+}
+
+double SetupCost::memoryOf(size_t rank) const {
+  return footprint.kinds[footprint.kindOfRank[rank]].device->group.kind.memory;
+}
+
+double SetupCost::transientBytes(size_t rank, int64_t samples) const {
+  size_t index = footprint.kindOfRank[rank];
+  const Footprint::RankKind &kind = footprint.kinds[index];
+  return correction *
+         (kinds[index].buffers + kind.fixedBytes +
+          recompute.memory * kind.bytesPerSample * double(samples));
+}
+
+double SetupCost::freeBytes(size_t rank, int64_t samples) const {
+  return kUsableMemory * memoryOf(rank) - ranks[rank].replicated -
+         transientBytes(rank, samples);
+}
+
+std::vector<int64_t> SetupCost::largestMicroBatches(int64_t limit,
+                                                    bool withShards) const {
+  std::vector<int64_t> most(footprint.kindOfShard.size(), limit);
+  for (auto [rank, shard] : llvm::enumerate(footprint.shardOfRank)) {
+    double room = freeBytes(rank, 0) - (withShards ? shardBytes(rank) : 0);
+    double sample =
+        std::max(transientBytes(rank, 1) - transientBytes(rank, 0), 1.0);
+    most[shard] = int64_t(std::clamp(room / sample, 0.0, double(most[shard])));
+  }
+  return most;
+}
+
+std::vector<allocation::Devices>
+SetupCost::devices(ArrayRef<int64_t> most, ArrayRef<int64_t> sizes) const {
+  std::vector<allocation::Devices> list;
+  for (auto [shard, kind] : llvm::enumerate(footprint.kindOfShard)) {
+    int64_t size = sizes[sizes.size() == most.size() ? shard : 0];
+    if (shard > 0 && footprint.kindOfShard[shard - 1] == kind &&
+        list.back().most == most[shard] && list.back().microBatch == size) {
+      ++list.back().count;
+      continue;
+    }
+    const Footprint::ShardKind &shardKind = footprint.shardKinds[kind];
+    double extra = 0, work = 0;
+    for (size_t member : shardKind.kinds) {
+      extra = std::max(extra, accumulates ? kinds[member].accumulate
+                                          : kinds[member].serial);
+      work = std::max(work, kinds[member].work);
+    }
+    list.push_back({{}, most[shard], /*count=*/1, size});
+    for (int64_t samples : footprint.microBatches)
+      list.back().curve.add(samples,
+                            work * shardKind.curve.at(samples) + extra);
+  }
+  return list;
+}
+
+Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
+                              ArrayRef<int64_t> sizes) const {
+  MicroBatches batches = microBatchesOf(shares, sizes, lockstep);
+  Allocated made{setup, {}};
+  // When the last rank ends its micro-steps, and begins its last backward pass.
+  double end = 0, backward = 0, microStep = 0, lastStep = 0, trips = 0;
+  for (auto [rank, index, shard] :
+       llvm::enumerate(footprint.kindOfRank, footprint.shardOfRank)) {
+    int64_t size = batches.sizes[shard], last = batches.last[shard];
+    double full = double(batches.trips[shard]);
+    auto secondsOf = [&, kind = index](const allocation::TimeCurve &curve,
+                                       int64_t samples) {
+      return kinds[kind].work * curve.at(samples) + kinds[kind].accumulate;
+    };
+    const allocation::TimeCurve &own = footprint.kinds[index].curve;
+    const allocation::TimeCurve &ofShard =
+        footprint.shardKinds[footprint.kindOfShard[shard]].curve;
+    double one = secondsOf(ofShard, size), rest = secondsOf(ofShard, last);
+    microStep = std::max(microStep, one);
+    lastStep = std::max(lastStep, rest + kinds[index].serial);
+    trips = std::max(trips, full);
+    end = std::max(end, full * one + rest + kinds[index].serial);
+    backward = std::max(backward, full * one + (1 - kBackward) * rest);
+
+    Allocated::Rank &load = made.ranks.emplace_back();
+    load.samples = batches.trips[shard] * size + last;
+    load.microBatch = size;
+    load.trips = batches.trips[shard] + 1;
+    load.stateShare = ranks[rank].stateShare;
+    load.persistent = ranks[rank].replicated + ranks[rank].shards;
+    load.memory = load.persistent + transientBytes(rank, size);
+    load.busySeconds = full * secondsOf(own, size) + secondsOf(own, last) +
+                       kinds[index].serial;
+    if (double fullness = load.memory / memoryOf(rank);
+        fullness > made.fullness) {
+      made.fullness = fullness;
+      made.fullest = rank;
+    }
+  }
+  made.fits = made.fullness <= kUsableMemory;
+
+  double window = end - backward;
+  if (lockstep) {
+    end = trips * microStep + lastStep;
+    window = perMicroStep().overlap * lastStep;
+  }
+  // With nothing to wait for, the next forward pass hides some more.
+  if (trips == 0 && !gathersValues && !footprint.grid->step().needsGradientNorm)
+    window += (1 - kBackward) * lastStep;
+  auto exposed = [&](double seconds, double hidden) {
+    return std::max(seconds - hidden, tail * seconds);
+  };
+  made.gradients = (trips + 1) * repeated + once + afterwards;
+  made.exposed = trips * exposed(repeated, perMicroStep().overlap * microStep) +
+                 exposed(repeated + once, window) + afterwards;
+  made.seconds = end + footprint.reshardSeconds + made.exposed;
+  return made;
+}
+
+} // namespace partita::planner

@@ -1,0 +1,85 @@
+//===- SetupCost.h - Memory and time under one setup ------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_COST_SETUPCOST_H
+#define PARTITA_PASSES_PLAN_COST_SETUPCOST_H
+
+#include "passes/Plan/Search/Allocator.h"
+
+namespace partita::planner {
+
+/// Where gradients add up over micro-steps. `apart`: see
+/// Savings::defersDivisor.
+enum class Accumulation { none, inBuckets, apart };
+
+class SetupCost {
+public:
+  /// Of `setup`, the stage, its group and the state shares count.
+  SetupCost(const Footprint &footprint, Setup setup, Recomputing recompute,
+            const Corrections &corrections, Accumulation accumulation);
+
+  /// Whether all ranks must make the same number of trips.
+  bool isLockstep() const { return lockstep; }
+  allocation::Communication perMicroStep() const;
+
+  /// What a rank holds of sharded state.
+  double shardBytes(size_t rank) const { return ranks[rank].shards; }
+  /// What is left for that beside a micro-batch.
+  double freeBytes(size_t rank, int64_t samples) const;
+  /// By batch shard, up to `limit`; 0 if not one sample fits.
+  std::vector<int64_t> largestMicroBatches(int64_t limit,
+                                           bool withShards = true) const;
+  /// The batch shards for the allocation. `sizes` has the `microBatch` of all,
+  /// or of each.
+  std::vector<allocation::Devices> devices(llvm::ArrayRef<int64_t> most,
+                                           llvm::ArrayRef<int64_t> sizes) const;
+
+  /// `sizes`: as in dist::kMicroBatchAttr; empty: no accumulation.
+  Allocated estimate(llvm::ArrayRef<int64_t> shares,
+                     llvm::ArrayRef<int64_t> sizes) const;
+
+private:
+  struct RankState {
+    double replicated = 0, shards = 0, stateShare = 0;
+  };
+  struct KindState {
+    /// Buckets that are whole for a while, and a gradient before it is added.
+    double buffers = 0;
+    /// On the compute stream, for each micro-step and once.
+    double accumulate = 0, serial = 0;
+    /// The factor on its curve.
+    double work = 1;
+  };
+
+  /// With `gathersCopies`, f32 values that have a 16-bit copy are sharded.
+  void addMemory(size_t set, dist::Placements placements, bool gathersCopies,
+                 llvm::ArrayRef<double> shares);
+  void addTime(size_t set, dist::Placements placements, bool gathersCopies,
+               Axes shardAxes, llvm::ArrayRef<double> shares);
+  /// By rank, the fraction that it owns of what `axes` shard.
+  std::vector<double> ownerShares(Axes axes) const;
+  double transientBytes(size_t rank, int64_t samples) const;
+  double memoryOf(size_t rank) const;
+
+  const Footprint &footprint;
+  Setup setup;
+  Recomputing recompute;
+  double correction;
+  bool accumulates, sumsApart, lockstep, gathersValues = false;
+  std::vector<RankState> ranks;
+  std::vector<KindState> kinds;
+  /// Seconds of the comm stream in every micro-step, once beside the backward
+  /// pass, and once after it.
+  double repeated = 0, once = 0, afterwards = 0;
+  /// The share of the traffic that is the last bucket, which hides behind
+  /// nothing.
+  double tail = 0;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_COST_SETUPCOST_H

@@ -1,0 +1,479 @@
+//===- StepGraph.cpp - A training step as the planner sees it -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// From IR to arrays, anchors, and the classes of repeated ones.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Cost/StepGraph.h"
+#include "dialects/Dist/Interfaces/Downcasts.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/Experts.h"
+#include "dialects/NN/IR/Recomputed.h"
+#include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Plan/Apply/TensorParallel.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Simplify/Rewrites.h"
+#include "llvm/ADT/DenseMap.h"
+#include "llvm/ADT/Hashing.h"
+#include "llvm/ADT/MapVector.h"
+#include "llvm/ADT/SetVector.h"
+#include "llvm/ADT/StringSet.h"
+#include <map>
+
+using namespace mlir;
+
+namespace partita::planner {
+
+namespace {
+
+/// Rounds in which anchors look at their neighbours before they are tied: two
+/// anchors are one decision where everything within this distance is alike.
+constexpr int kTieDistance = 3;
+
+bool isDecision(mlir::Operation *op) {
+  // A transposed convolution is the gradient of one, going forward.
+  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
+             nn::GatherOp, nn::RoutedMatmulOp>(op);
+}
+
+class StepReader {
+public:
+  explicit StepReader(func::FuncOp step)
+      : step(step), batches(step), sentInBf16(dist::valuesSentInBf16(step)) {
+    for (mlir::Operation &op : step.front())
+      if (nn::isUpdate(&op))
+        trained.insert(nn::updatedVariable(&op));
+  }
+
+  StepGraph read(bool ties) {
+    graph.batch = nn::batchOf(step).value_or(0);
+    for (BlockArgument argument : step.getArguments())
+      add(argument);
+    for (mlir::Operation &op : step.front().without_terminator())
+      visit(&op);
+    pinGradients();
+    findFusion();
+    findAnchors();
+    findRoles();
+    findParameters();
+    findFrozen();
+    tie(ties);
+    plan::ModelLoops loops = plan::findTensorParallelLoops(step);
+    for (Anchor &anchor : graph.anchors)
+      if (auto loop = loops.find(sources[anchor.operation]);
+          loop != loops.end())
+        anchor.modelLoop = loop->second.dim;
+    graph.sources = std::move(sources);
+    return std::move(graph);
+  }
+
+private:
+  /// `batchDim` counts if nn::BatchFactors has lost track of the samples.
+  int add(Value value, int batchDim = -1) {
+    Tensor tensor;
+    tensor.batchDim = batchDim;
+    tensor.shape = cost::tensorShapeOf(value);
+    if (std::optional<nn::Factor> samples = batches.of(value))
+      tensor.batchDim = samples->dim;
+    bool isHalved = sentInBf16.contains(value);
+    tensor.wireShare = isHalved ? 0.5 : 1;
+    tensor.shapeNumber =
+        shapes
+            .try_emplace({value.getType(), tensor.batchDim, isHalved},
+                         int(shapes.size()))
+            .first->second;
+    numbers[value] = int(graph.tensors.size());
+    graph.tensors.push_back(std::move(tensor));
+    return int(graph.tensors.size()) - 1;
+  }
+
+  int variableOf(StringRef name) {
+    return variables.try_emplace(name.str(), int(variables.size()))
+        .first->second;
+  }
+
+  void visit(mlir::Operation *op) {
+    ++graph.numOperations;
+    if (nn::isUpdate(op)) {
+      updates.push_back(op);
+      use(numbers.lookup(op->getOperand(0)), -1);
+      return;
+    }
+    if (auto read = dyn_cast<nn::ReadOp>(op)) {
+      graph.tensors[add(read.getValue())].variable =
+          variableOf(read.getVariable());
+      return;
+    }
+    auto partitionable = dyn_cast<nn::PartitionableOp>(op);
+    if (!partitionable) {
+      for (Value operand : op->getOperands())
+        use(numbers.lookup(operand), -1);
+      for (Value result : op->getResults())
+        add(result);
+      return;
+    }
+    Operation made;
+    int index = int(graph.operations.size());
+    made.isForward = nn::isForward(op);
+    made.layer = plan::layerName(op->getLoc());
+    made.signature = signatureOf(op, partitionable);
+    bool isGenerated = true;
+    for (Value operand : op->getOperands()) {
+      int tensor = numbers.lookup(operand);
+      made.operands.push_back(tensor);
+      isGenerated &= graph.tensors[tensor].isGenerated;
+      use(tensor, index);
+      if (!made.isForward && isMadeForward(tensor))
+        graph.tensors[tensor].isSaved = true;
+    }
+    const Signature &signature = graph.signatures[made.signature];
+    for (auto [result, map] :
+         llvm::zip(op->getResults(), signature.space->results)) {
+      // The gradients of keys and values are further results of one operation.
+      int batchDim = -1;
+      for (auto [dim, index] : llvm::enumerate(map))
+        if (!made.isForward && !isGenerated && index.dim >= 0 &&
+            index.dim == signature.sampleLoop)
+          batchDim = int(dim);
+      int tensor = add(result, batchDim);
+      graph.tensors[tensor].producer = index;
+      graph.tensors[tensor].isGenerated =
+          isGenerated && op->getNumResults() == 1;
+      made.results.push_back(tensor);
+    }
+    sources.push_back(op);
+    graph.operations.push_back(std::move(made));
+  }
+
+  bool isMadeForward(int tensor) const {
+    int producer = graph.tensors[tensor].producer;
+    return producer >= 0 ? graph.operations[producer].isForward &&
+                               !graph.tensors[tensor].isGenerated
+                         : graph.tensors[tensor].variable < 0;
+  }
+
+  void use(int tensor, int user) {
+    Tensor &used = graph.tensors[tensor];
+    used.user = used.numUsers++ == 0 ? user : -1;
+  }
+
+  int signatureOf(mlir::Operation *op, nn::PartitionableOp partitionable) {
+    SmallVector<const void *, 8> key = {op->getName().getAsOpaquePointer()};
+    // An operation costs the same in the forward and in the backward pass.
+    for (NamedAttribute each : op->getAttrDictionary())
+      if (each.getName() != nn::kPassAttr)
+        key.append({each.getName().getAsOpaquePointer(),
+                    each.getValue().getAsOpaquePointer()});
+    for (Type type : op->getOperandTypes())
+      key.push_back(type.getAsOpaquePointer());
+    key.push_back(nullptr);
+    for (Type type : op->getResultTypes())
+      key.push_back(type.getAsOpaquePointer());
+    nn::ReadOp weight = dist::weightCastBy(op);
+    bool isHoisted = weight && trained.contains(weight.getVariable());
+    if (isHoisted)
+      copied.insert(weight.getVariable());
+    // partita-keep-expert-rows will drop the reduction of these rows.
+    SmallVector<mlir::Operation *> readers;
+    auto routed = dyn_cast<nn::RoutedMatmulOp>(op);
+    bool keepsRows = routed && nn::collectReadersOfRows(routed, readers);
+    // Either mark can only be set on one kind of operation, so one bit does.
+    if (isHoisted || keepsRows)
+      key.push_back(nullptr);
+    auto [it, isNew] = signatures.try_emplace(
+        std::vector<const void *>(key.begin(), key.end()),
+        int(graph.signatures.size()));
+    if (!isNew)
+      return it->second;
+    Signature made;
+    made.kernel = op->getName().getStringRef().str();
+    nn::IterationSpace space = partitionable.getIterationSpace();
+    if (keepsRows)
+      space.dims[space.find(nn::kExpertDim)].kind = nn::DimKind::parallel;
+    plan::assignBatchRole(space, batches.inLoopsOf(op));
+    made.space = std::make_shared<const nn::IterationSpace>(std::move(space));
+    findSampleLoop(op, made);
+    for (Value operand : op->getOperands())
+      made.operands.push_back(cost::tensorShapeOf(operand));
+    for (const nn::TensorMap &map : made.space->operands)
+      made.hasHalo.push_back(llvm::any_of(map, [](const nn::DimMap &dim) {
+        return dim.dim >= 0 && haloRows(dim) > 0;
+      }));
+    for (Value result : op->getResults())
+      made.results.push_back(cost::tensorShapeOf(result));
+    made.attributes = op->getAttrDictionary();
+    made.isPointwise = isa<nn::PointwiseOpInterface>(op);
+    made.follows = plan::followsOperands(op);
+    made.isSilent =
+        isHoisted || isa<nn::ReshapeOp, nn::ConstantOp, nn::BroadcastOp>(op);
+    made.decodes = nn::isDecoded(op);
+    made.isLinear = dist::isLinear(op);
+    graph.signatures.push_back(std::move(made));
+    return it->second;
+  }
+
+  /// The gradient of a weight has the samples in its operands alone.
+  void findSampleLoop(mlir::Operation *op, Signature &made) const {
+    std::optional<nn::Factor> samples = batches.inLoopsOf(op);
+    if (!samples)
+      samples = batches.inSummedLoopsOf(op);
+    if (samples) {
+      made.sampleLoop = samples->dim;
+      made.hasSamplesFirst = samples->outer == 1;
+      return;
+    }
+    for (auto [operand, map] :
+         llvm::zip(op->getOperands(), made.space->operands))
+      if (int dim = graph.tensors[numbers.lookup(operand)].batchDim;
+          dim >= 0 && made.sampleLoop < 0)
+        made.sampleLoop = map[dim].dim;
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Gradients
+  //===--------------------------------------------------------------------===//
+
+  void pinGradients() {
+    plan::GradientForwards forwards;
+    llvm::DenseMap<mlir::Operation *, int> indices;
+    for (auto [i, op] : llvm::enumerate(sources))
+      indices[op] = int(i);
+    for (auto [i, op] : llvm::enumerate(sources)) {
+      std::optional<plan::GradientForwards::Match> match = forwards.find(op);
+      forwards.note(op);
+      if (!match)
+        continue;
+      Pin &pin = graph.operations[i].pin;
+      pin.forward = indices.lookup(match->forward);
+      pin.dims.assign(match->dims.begin(), match->dims.end());
+    }
+  }
+
+  void findFusion() {
+    auto isPointwise = [&](int operation) {
+      return operation >= 0 &&
+             graph.signatures[graph.operations[operation].signature]
+                 .isPointwise;
+    };
+    for (auto [i, operation] : llvm::enumerate(graph.operations)) {
+      if (!isPointwise(int(i)))
+        continue;
+      for (auto [k, operand] : llvm::enumerate(operation.operands)) {
+        const Tensor &tensor = graph.tensors[operand];
+        if (isPointwise(tensor.producer) && tensor.user == int(i))
+          operation.fused |= 1u << k;
+      }
+      if (isPointwise(graph.tensors[operation.results[0]].user))
+        operation.fused |= 1u << operation.operands.size();
+    }
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Anchors
+  //===--------------------------------------------------------------------===//
+
+  /// Follows which anchors each forward tensor comes from.
+  void findAnchors() {
+    std::vector<SmallVector<int, 2>> origins(graph.tensors.size());
+    for (auto [i, operation] : llvm::enumerate(graph.operations)) {
+      if (!operation.isForward)
+        continue;
+      SmallVector<int, 2> from;
+      for (int operand : operation.operands)
+        for (int origin : origins[operand])
+          if (!llvm::is_contained(from, origin))
+            from.push_back(origin);
+      bool isJoin = from.size() > 1 && isBig(operation) &&
+                    graph.signatures[operation.signature].isPointwise;
+      // What is made of constants is no layer that a plan could name.
+      bool isGenerated = graph.tensors[operation.results[0]].isGenerated;
+      if (operation.pin.forward >= 0) {
+        from = {graph.operations[operation.pin.forward].anchor};
+      } else if ((isDecision(sources[i]) && !isGenerated) || isJoin) {
+        operation.anchor = int(graph.anchors.size());
+        Anchor anchor;
+        anchor.operation = int(i);
+        anchor.layer = operation.layer;
+        graph.anchors.push_back(std::move(anchor));
+        before.emplace_back(from.begin(), from.end());
+        from = {operation.anchor};
+      }
+      for (int result : operation.results)
+        origins[result] = from;
+    }
+  }
+
+  /// Follows the roles of dimensions from anchors to what follows them.
+  void findRoles() {
+    for (Tensor &tensor : graph.tensors) {
+      tensor.roles.assign(tensor.shape.dims.size(), nn::DimRole::none);
+      if (tensor.batchDim >= 0 && tensor.producer < 0)
+        tensor.roles[tensor.batchDim] = nn::DimRole::batch;
+    }
+    for (const Operation &operation : graph.operations) {
+      if (!operation.isForward)
+        continue;
+      const nn::IterationSpace &space = *graph.spaceOf(operation);
+      SmallVector<nn::DimRole> roles;
+      for (const nn::IterationDim &dim : space.dims)
+        roles.push_back(dim.role);
+      for (auto [operand, map] : llvm::zip(operation.operands, space.operands))
+        for (auto [role, dim] : llvm::zip(graph.tensors[operand].roles, map))
+          if (dim.dim >= 0 && roles[dim.dim] == nn::DimRole::none)
+            roles[dim.dim] = role;
+      for (auto [result, map] : llvm::zip(operation.results, space.results))
+        for (auto [role, dim] : llvm::zip(graph.tensors[result].roles, map))
+          if (dim.dim >= 0)
+            role = roles[dim.dim];
+    }
+  }
+
+  /// Whether two operands at least have the size of the result: a bias or a
+  /// mean joins nothing.
+  bool isBig(const Operation &operation) const {
+    double result = graph.tensors[operation.results[0]].shape.elements();
+    return llvm::count_if(operation.operands, [&](int operand) {
+             return graph.tensors[operand].shape.elements() == result &&
+                    !graph.tensors[operand].isGenerated;
+           }) > 1;
+  }
+
+  void findParameters() {
+    for (mlir::Operation *update : updates) {
+      Parameter made;
+      made.name = nn::updatedVariable(update).str();
+      made.gradient = numbers.lookup(update->getOperand(0));
+      made.stateFactor = double(nn::updatedStates(update).size());
+      made.hasCopy = copied.contains(made.name);
+      auto variable = variables.find(made.name);
+      if (variable == variables.end())
+        continue;
+      for (auto [i, tensor] : llvm::enumerate(graph.tensors))
+        if (tensor.variable == variable->second) {
+          made.value = int(i);
+          break;
+        }
+      if (mlir::Operation *matmul = dist::gradientMatmulOf(update))
+        made.product =
+            graph.tensors[numbers.lookup(matmul->getResult(0))].producer;
+      graph.parameters.push_back(std::move(made));
+    }
+    for (const Operation &operation : graph.operations) {
+      if (operation.anchor < 0)
+        continue;
+      for (int operand : operation.operands)
+        for (Parameter &parameter : graph.parameters)
+          if (parameter.value == operand && parameter.anchor < 0)
+            parameter.anchor = operation.anchor;
+    }
+  }
+
+  void findFrozen() {
+    std::vector<int> values(variables.size(), -1);
+    for (auto [i, tensor] : llvm::enumerate(graph.tensors))
+      if (tensor.variable >= 0 && values[tensor.variable] < 0)
+        values[tensor.variable] = int(i);
+    for (auto variable :
+         step->getParentOfType<ModuleOp>().getOps<nn::VariableOp>())
+      if (auto it = variables.find(variable.getSymName().str());
+          it != variables.end() && variable.getRole() == nn::Role::frozen)
+        graph.frozen.push_back({it->first, values[it->second]});
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Repeated blocks
+  //===--------------------------------------------------------------------===//
+
+  /// Colour refinement (Weisfeiler and Lehman, 1968) on the graph of anchors:
+  /// those that look alike over a few steps are one decision.
+  void tie(bool ties) {
+    size_t count = graph.anchors.size();
+    std::vector<uint64_t> colours(count);
+    for (auto [i, anchor] : llvm::enumerate(graph.anchors))
+      colours[i] =
+          ties ? uint64_t(graph.operations[anchor.operation].signature) + 1
+               : uint64_t(i) + 1;
+    std::vector<SmallVector<int>> after(count);
+    for (auto [i, list] : llvm::enumerate(before))
+      for (int other : list)
+        after[other].push_back(int(i));
+    for (int round = 0; round < kTieDistance; ++round) {
+      std::map<std::vector<uint64_t>, uint64_t> numbered;
+      std::vector<uint64_t> next(count);
+      for (size_t i = 0; i < count; ++i) {
+        std::vector<uint64_t> key = {colours[i]};
+        for (const auto *lists : {&before, &after}) {
+          std::vector<uint64_t> around;
+          for (int other : (*lists)[i])
+            around.push_back(colours[other]);
+          llvm::sort(around);
+          key.push_back(around.size());
+          key.insert(key.end(), around.begin(), around.end());
+        }
+        next[i] = numbered.try_emplace(std::move(key), numbered.size() + 1)
+                      .first->second;
+      }
+      colours = std::move(next);
+    }
+    std::map<uint64_t, int> decisions;
+    for (auto [i, anchor] : llvm::enumerate(graph.anchors))
+      anchor.decision = decisions.try_emplace(colours[i], int(decisions.size()))
+                            .first->second;
+    graph.numDecisions = int(decisions.size());
+  }
+
+  func::FuncOp step;
+  nn::BatchFactors batches;
+  llvm::DenseSet<Value> sentInBf16;
+  /// The names of parameters, and of those that have a 16-bit copy.
+  llvm::StringSet<> trained, copied;
+  StepGraph graph;
+  llvm::DenseMap<Value, int> numbers;
+  llvm::DenseMap<std::tuple<Type, int, int>, int> shapes;
+  std::map<std::string, int> variables;
+  std::map<std::vector<const void *>, int> signatures;
+  std::vector<mlir::Operation *> sources, updates;
+  /// The anchors that each anchor reads, directly or through followers.
+  std::vector<SmallVector<int>> before;
+};
+
+} // namespace
+
+int64_t haloRows(const nn::DimMap &map) {
+  switch (map.kind) {
+  case nn::DimMap::direct:
+    return 0;
+  case nn::DimMap::window:
+    return std::max<int64_t>(map.extent - std::abs(map.stride), 0);
+  case nn::DimMap::covering:
+  case nn::DimMap::covered:
+    return map.stride == 0
+               ? 0
+               : std::max<int64_t>(map.extent - 1, 0) / std::abs(map.stride);
+  }
+  return 0;
+}
+
+StepGraph readStep(ModuleOp module, bool ties) {
+  auto step = module.lookupSymbol<func::FuncOp>("step");
+  StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
+  graph.sampleFlops = step ? cost::sampleFlopsOf(step) : 0;
+  graph.rewrites = simplify::rewritesOf(module);
+  graph.needsGradientNorm = dist::needsGradientNorm(module);
+  graph.wireShare = dist::wireShareOf(module);
+  if (auto sizes =
+          module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))
+    llvm::append_range(graph.microBatch, sizes.asArrayRef());
+  for (const dist::SyncDefinition *each : dist::syncDefinitions())
+    if (each->isSearched(module))
+      graph.syncMethods.push_back(each->method);
+  return graph;
+}
+
+} // namespace partita::planner

@@ -1,0 +1,9 @@
+partita_add_library(PartitaPlanRequest
+  LayerSplits.cpp
+  PlanOptions.cpp
+  PlanReader.cpp
+  PlanWriter.cpp
+  SplitText.cpp
+  SyncText.cpp
+  LINK PartitaSimplify PartitaNN PartitaDist PartitaLayouts PartitaRecompute
+       PartitaRuntimeIO PartitaRuntimeText)

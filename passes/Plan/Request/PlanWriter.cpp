@@ -1,0 +1,164 @@
+//===- PlanWriter.cpp - Writes plan files ---------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Request/PlanWriter.h"
+#include "passes/Plan/Request/Choices.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Simplify/Rewrites.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/JSON.h"
+
+using namespace mlir;
+
+namespace partita::plan {
+
+namespace {
+/// What a planned module knows beyond its decisions.
+struct Annotations {
+  StringAttr semantics;
+  /// By layer.
+  SmallVector<StringRef> ops;
+};
+
+struct Setting {
+  StringRef key;
+  llvm::json::Value value;
+  /// False if a plan file leaves the key out.
+  bool isWritten = false;
+};
+} // namespace
+
+static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
+  auto optional = [](StringRef key, bool isDecided, llvm::json::Value value) {
+    return Setting{key, isDecided ? std::move(value) : "", isDecided};
+  };
+  std::optional<dist::Topology> topology =
+      plan.gossip.value_or(GossipChoice()).topology;
+  dist::PipelineChoice pipeline =
+      plan.pipeline.stages == 1 ? dist::PipelineChoice() : plan.pipeline;
+  std::vector<std::string> rules;
+  llvm::transform(pipeline.rules, std::back_inserter(rules),
+                  std::mem_fn(&dist::StageRule::str));
+  return {
+      {"servers", plan.servers, plan.servers > 0},
+      optional("bucket_bytes", plan.bucketBytes > 0, plan.bucketBytes),
+      optional("micro_batch", !plan.microBatch.empty(), plan.microBatch),
+      {"zero", plan.zeroStage(), plan.zero > 0},
+      optional("zero_group", plan.zeroGroup > 0, plan.zeroGroup),
+      optional("state_shares", !plan.stateShares.empty(), plan.stateShares),
+      optional("gossip", plan.gossip.has_value(),
+               topology ? stringifyEnum(*topology) : "auto"),
+      {"mix_every", std::max<int64_t>(plan.mixEvery, 1), plan.mixEvery > 1},
+      optional("recompute", !plan.recompute.empty(), plan.recompute),
+      optional("devices", !plan.devices.empty(), plan.devices),
+      optional("pipeline", pipeline.stages > 0, pipeline.stages),
+      optional("first_layers", !pipeline.firstLayers.empty(),
+               pipeline.firstLayers),
+      optional("stage", !rules.empty(), rules),
+      optional("pipeline_placement",
+               pipeline.style || !pipeline.placement.empty(),
+               pipeline.style ? llvm::json::Value(spellingOf(*pipeline.style))
+                              : llvm::json::Value(pipeline.placement)),
+      optional("pipeline_widths", !pipeline.widths.empty(), pipeline.widths),
+      optional("pipeline_schedule", pipeline.order.has_value(),
+               spellingOf(pipeline.order.value_or(dist::PipelineOrder()))),
+      optional("pipeline_warmup", pipeline.warmup > 0, pipeline.warmup)};
+}
+
+static std::string textOf(const llvm::json::Value &value) {
+  if (const llvm::json::Array *list = value.getAsArray())
+    return llvm::join(llvm::map_range(*list, textOf),
+                      list->front().getAsString() ? " " : ",");
+  std::optional<StringRef> text = value.getAsString();
+  return text ? text->str() : std::to_string(*value.getAsInteger());
+}
+
+SmallVector<std::pair<StringRef, std::string>>
+describeSettings(const dist::PlanSettings &settings) {
+  SmallVector<std::pair<StringRef, std::string>> texts;
+  for (const Setting &setting : listSettings(settings))
+    texts.emplace_back(setting.key, textOf(setting.value));
+  return texts;
+}
+
+static std::string writePlan(const Plan &plan, const Annotations *notes) {
+  std::string text;
+  llvm::raw_string_ostream os(text);
+  llvm::json::OStream json(os, /*IndentSize=*/2);
+  json.objectBegin();
+  json.attribute("version", 1);
+  if (!plan.grid.axes.empty())
+    json.attributeObject("grid", [&] {
+      for (const auto &[axis, size] : plan.grid.axes)
+        json.attribute(axis, size);
+    });
+  if (plan.grid.axes.size() > 1)
+    json.attribute("axis_order",
+                   llvm::json::Array(llvm::make_first_range(plan.grid.axes)));
+  for (const Setting &setting : listSettings(plan))
+    if (setting.isWritten)
+      json.attribute(setting.key, setting.value);
+  if (notes && notes->semantics)
+    json.attribute("semantics", notes->semantics.getValue());
+  if (!plan.rewrites.empty())
+    json.attribute("rewrites", plan.rewrites);
+  json.attributeObject("layers", [&] {
+    for (size_t i = 0; i < plan.layers.size(); ++i)
+      json.attributeObject(plan.layers[i].name, [&] {
+        if (notes)
+          json.attribute("op", notes->ops[i]);
+        json.attribute("split", printSplit(plan.layers[i].items));
+      });
+  });
+  json.attributeObject("parameters", [&] {
+    for (const PlanParameter &parameter : plan.parameters)
+      json.attributeObject(parameter.name, [&] {
+        if (const std::optional<SyncChoice> &sync = parameter.sync)
+          json.attribute("sync", syncText(*sync));
+        if (notes)
+          json.attribute("axes", parameter.axes);
+      });
+  });
+  json.objectEnd();
+  return text + "\n";
+}
+
+std::string planAsJson(const Plan &plan) { return writePlan(plan, nullptr); }
+
+std::string planAsJson(ModuleOp module) {
+  Plan plan;
+  plan.overrideWith(dist::PlanSettings::of(module));
+  // Every parameter is listed with its own method.
+  plan.zero.reset();
+  Annotations notes{module->getAttrOfType<StringAttr>(kSemanticsAttr), {}};
+  if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
+    for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
+      plan.grid.axes.emplace_back(axis.str(), size);
+  plan.rewrites = simplify::rewritesOf(module);
+  for (const auto &[name, layer] : layersOf(module)) {
+    std::optional<SplitItems> items = describeLayer(layer);
+    if (!items)
+      continue;
+    plan.layers.push_back({name, *items, {}});
+    const LayerOp *main =
+        layer.follows()
+            ? layer.ops.begin()
+            : llvm::find_if_not(layer.ops, std::mem_fn(&LayerOp::follows));
+    notes.ops.push_back(main->op->getName().getStringRef());
+  }
+  for (auto variable : module.getOps<nn::VariableOp>())
+    if (auto sync = variable->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr)) {
+      PlanParameter &parameter = plan.parameters.emplace_back();
+      parameter.name = variable.getSymName();
+      parameter.sync = {sync.getMethod(), sync.getAlgorithm()};
+      for (StringAttr axis : sync.getAxes())
+        parameter.axes.push_back(axis.str());
+    }
+  return writePlan(plan, &notes);
+}
+
+} // namespace partita::plan

@@ -1,0 +1,114 @@
+//===- SplitText.h - Splits and grids as people write them -----*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The text of --grid, --split and plan files, without IR.
+//
+//   rule   PATTERN=SPLIT            'conv*=batch:pc,domain.h:pr'
+//   PATTERN  a node's name, '*' for any text, '?' for one character; the '/'
+//          that PyTorch puts first may be left out
+//   split  ITEM(,ITEM)* | whole     whole: nothing is split
+//   item   WHAT:AXIS(+AXIS)*        axes, the coarsest first
+//          WHAT:AXES@N              parts of whole blocks of N elements
+//          WHAT:AXES=N(/N)*         the size of every part
+//   WHAT   a dimension of the operation (n, co, h, d0, ...), or a role:
+//          batch, model, model.in, expert, domain, domain.NAME
+//   grid   AXIS=N(,AXIS=N)* | N | batch | N:STYLE | RxC | RxC:STYLE
+//   STYLE  batch, model, domain; for RxC also model+batch (unless said
+//          otherwise), domain+batch, paper
+//
+// RxC is the Pr x Pc grid of Gholami et al. (SPAA'18), with axes pr and pc.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_REQUEST_SPLITTEXT_H
+#define PARTITA_PASSES_PLAN_REQUEST_SPLITTEXT_H
+
+#include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "llvm/Support/Error.h"
+
+namespace partita::plan {
+
+using dist::kMaxRanks;
+
+/// How one dimension is to be dealt out.
+struct SplitItem {
+  /// A dimension's name or a role.
+  std::string what;
+  /// Not empty; the coarsest axis first.
+  std::vector<std::string> axes;
+  /// Elements dealt out together.
+  int64_t block = 1;
+  /// The size of every part; empty: balanced parts.
+  std::vector<int64_t> sizes = {};
+};
+
+/// A split; empty: whole on every rank.
+using SplitItems = std::vector<SplitItem>;
+
+/// PATTERN=SPLIT.
+struct SplitRule {
+  std::string pattern;
+  SplitItems items;
+  /// The rule as the user wrote it, for messages.
+  std::string text;
+};
+
+/// Which dimensions a grid shorthand splits. `none`: the axes were named, and
+/// nothing is split by itself.
+enum class GridStyle {
+  none,
+  batch,
+  model,
+  domain,
+  modelAndBatch,
+  domainAndBatch,
+  paper
+};
+
+/// A grid: its axes with their sizes, and what its shorthand stands for.
+struct GridText {
+  std::vector<std::pair<std::string, int64_t>> axes;
+  GridStyle style = GridStyle::none;
+
+  int64_t numRanks() const;
+};
+
+/// The errors of the parsers say what was found and what was expected, in lower
+/// case and without a full stop.
+llvm::Expected<SplitItems> parseSplit(llvm::StringRef text);
+
+/// A pattern may hold '=': the rule is cut at the first one behind which a
+/// split stands.
+llvm::Expected<SplitRule> parseSplitRule(llvm::StringRef text);
+
+/// `ranks` is the number of ranks where it is known, else 0; a grid of another
+/// size is an error.
+llvm::Expected<GridText> parseGrid(llvm::StringRef text, int64_t ranks);
+
+/// Checks axes from elsewhere as parseGrid does.
+llvm::Error checkGrid(const GridText &grid, int64_t ranks);
+
+/// The rules that an option of a pass holds: several joined by ';', or each
+/// with its line, for names may hold ';' and never a line's end.
+llvm::SmallVector<llvm::StringRef> splitRules(llvm::StringRef text);
+
+/// The text in quotes, for messages.
+std::string quoted(llvm::StringRef text);
+
+/// The text that parseSplit reads back.
+std::string printSplit(const SplitItems &items);
+
+/// "pr = 2, pc = 2".
+std::string describeAxes(const GridText &grid);
+
+/// Whether `what` is a role (batch, model, model.in, expert, domain,
+/// domain.NAME) and not the name of a dimension.
+bool isRole(llvm::StringRef what);
+
+} // namespace partita::plan
+
+#endif // PARTITA_PASSES_PLAN_REQUEST_SPLITTEXT_H

@@ -1,0 +1,88 @@
+//===- AutoPlan.cpp - The search as a pass --------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/NNDialect.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
+#include "mlir/Dialect/Math/IR/Math.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Search/Lowered.h"
+#include "passes/Plan/Search/Passes.h"
+#include "passes/Plan/Search/Savings.h"
+
+using namespace mlir;
+
+namespace partita {
+#define GEN_PASS_DEF_AUTOPLAN
+#include "passes/Plan/Search/Passes.h.inc"
+} // namespace partita
+
+namespace partita::planner {
+namespace {
+
+struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
+  using AutoPlanBase::AutoPlanBase;
+  AutoPlanPass(SearchOptions options, Lowering lowering)
+      : options(std::move(options)), lowering(std::move(lowering)) {
+    ranks = this->options.ranks;
+  }
+
+  LogicalResult initialize(MLIRContext *context) override {
+    for (const auto &[build, text] :
+         {std::pair(&lowering.partition, partitionPipeline.getValue()),
+          std::pair(&lowering.schedule, schedulePipeline.getValue())}) {
+      if (*build)
+        continue;
+      OpPassManager parsed;
+      if (failed(parsePassPipeline(text, parsed)))
+        return emitError(UnknownLoc::get(context), "no pipeline: ") << text;
+      *build = [parsed](OpPassManager &manager) { manager = parsed; };
+    }
+    return success();
+  }
+
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    SearchOptions given = options;
+    given.ranks = ranks;
+    if (!given.machine)
+      if (llvm::Error error = cost::machineOf(module).moveInto(given.machine)) {
+        emitError(module.getLoc(), toString(std::move(error)));
+        return signalPassFailure();
+      }
+    // These say nothing about one rank, which is the default without a search.
+    if (given.sharesWork() && !wantsSearch(given) && given.grid.empty())
+      given.ranks = ranksAskedFor(given);
+    if (wantsSearch(given) || oneRankNeedsSearch(module, given)) {
+      std::optional<FoundPlan> found = findPlan(module, given, lowering);
+      if (!found)
+        return signalPassFailure();
+      if (given.onPlanFound)
+        given.onPlanFound(*found);
+      given.usePlan(found->result.chosen.plan());
+    } else if (std::string savings = fitWithoutSearch(module, given, lowering);
+               !savings.empty() && given.onSavingsChosen) {
+      given.onSavingsChosen(savings);
+    }
+    OpPassManager apply(ModuleOp::getOperationName());
+    addPlanPassesFor(module, apply, given);
+    if (failed(runPipeline(apply, module)))
+      signalPassFailure();
+  }
+
+  SearchOptions options;
+  Lowering lowering;
+};
+
+} // namespace
+
+std::unique_ptr<Pass> createAutoPlan(SearchOptions options, Lowering lowering) {
+  return std::make_unique<AutoPlanPass>(std::move(options),
+                                        std::move(lowering));
+}
+
+} // namespace partita::planner

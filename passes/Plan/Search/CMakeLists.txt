@@ -1,0 +1,21 @@
+partita_add_passes(PlanSearch
+  Allocator.cpp
+  AutoPlan.cpp
+  Balance.cpp
+  DeviceChoice.cpp
+  Finalists.cpp
+  GossipSearch.cpp
+  Lowered.cpp
+  PipelineCandidate.cpp
+  PipelinePlanner.cpp
+  PipelineSearch.cpp
+  Planner.cpp
+  Recipes.cpp
+  Remedy.cpp
+  RepeatedBlocks.cpp
+  Savings.cpp
+  Search.cpp
+  ShortTrials.cpp
+  StepPlanner.cpp
+  Trials.cpp
+  LINK PartitaPlanCost PartitaVerify)

@@ -1,0 +1,39 @@
+//===- Lowered.h - A copy of the module, lowered on trial -------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_SEARCH_LOWERED_H
+#define PARTITA_PASSES_PLAN_SEARCH_LOWERED_H
+
+#include "passes/Plan/Search/Search.h"
+
+namespace partita::planner {
+
+/// A module on its way through the phases, or the error that stopped it.
+struct Lowered {
+  mlir::OwningOpRef<mlir::ModuleOp> module;
+  std::string error = {};
+  std::optional<mlir::Location> location = {};
+  /// The error is a conflict with what the user asked for, not a bug.
+  bool isRefused = false;
+
+  Lowered clone() const {
+    return {module.get().clone(), error, location, isRefused};
+  }
+
+  /// Runs passes and keeps their first error; nobody sees other diagnostics.
+  void run(llvm::function_ref<void(mlir::OpPassManager &)> build,
+           bool verifies = false);
+};
+
+/// Appends the passes that apply the options to `module`, and gives it the
+/// micro-batches of a plan that the search has made.
+void addPlanPassesFor(mlir::ModuleOp module, mlir::OpPassManager &manager,
+                      const plan::PlanOptions &options);
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_SEARCH_LOWERED_H

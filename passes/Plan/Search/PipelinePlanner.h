@@ -1,0 +1,93 @@
+//===- PipelinePlanner.h - Ranks the pipelines of a step --------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// A pipeline has a division of the devices, splits inside a pipeline rank, a
+// ZeRO stage, a micro-batch, a placement and an order. All combinations get a
+// guess in closed form. The most promising are cut and scheduled, until no
+// guess is better than the best of these or a budget is spent.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_SEARCH_PIPELINEPLANNER_H
+#define PARTITA_PASSES_PLAN_SEARCH_PIPELINEPLANNER_H
+
+#include "passes/Plan/Search/Balance.h"
+#include <deque>
+#include <set>
+
+namespace partita::planner {
+
+class PipelinePlanner {
+public:
+  /// `options.constraints.pipeline` has what the user has decided. If that has
+  /// stages, `givenSizes` has the ranks of each pipeline rank, and
+  /// `options.grid` is the grid of the widest if the user has named one. The
+  /// module, the graph and the machine must outlive the planner.
+  PipelinePlanner(mlir::func::FuncOp step, const StepGraph &graph,
+                  const cost::Machine &machine, PlannerOptions options,
+                  llvm::ArrayRef<int64_t> givenSizes);
+
+  /// Returns the fastest pipeline that fits and has not been learned from,
+  /// among those that may take less than `limit` seconds. If none fits, it
+  /// returns the closest.
+  std::optional<Candidate> next(double limit);
+  /// Corrects the estimates by what the schedule of the last result has shown.
+  /// `scheduled` is null if it could not be compiled.
+  void learn(const Candidate *scheduled);
+
+  int numLayers() const { return chain.size(); }
+  int numGrids() const { return int(chainCosts.size()); }
+  const RankCosts &devices() const { return costs; }
+
+private:
+  struct Proposal {
+    PipelineShape shape;
+    PipelineEstimate estimate;
+    std::vector<int64_t> inFlight;
+    /// Its seconds, with a surcharge for each feature.
+    double score = 0;
+  };
+  /// Shapes whose pipeline ranks have the same stages.
+  using Family = std::pair<const Division *, const std::vector<int64_t> *>;
+
+  void listShapes(const Replays &replays);
+  void addShapes(const Division &division, ChainCost &chainCost);
+  std::vector<ChainCost *> splitsOf(const Division &division,
+                                    const Replays &replays);
+  std::vector<const std::vector<int64_t> *> placementsOn(int64_t pipeRanks);
+  std::vector<int64_t> microBatchSizes(int64_t share) const;
+  std::optional<Proposal> bestOf(llvm::ArrayRef<PipelineShape> some,
+                                 double limit);
+  Proposal propose(const PipelineShape &shape, const PipelineGuess &guess);
+  RankLoads loadsOf(const PipelineShape &shape) const;
+  /// Whether a proposal has the cuts and settings of one that was lowered.
+  bool isKnown(const Proposal &proposal) const;
+  Candidate describe(const Proposal &proposal) const;
+
+  const StepGraph &graph;
+  const cost::Machine &machine;
+  PlannerOptions options;
+  Savings savings;
+  StepChain chain;
+  RankCosts costs;
+  std::optional<Boundaries> givenCuts;
+  std::vector<Division> divisions;
+  std::set<std::vector<int64_t>> placements;
+  std::deque<Replays> replays;
+  std::deque<ChainCost> chainCosts;
+  /// By what they recompute, and the ranks of their grid and of its last axis.
+  std::map<std::tuple<const Replays *, int64_t, int64_t>, ChainCost *> splits;
+  std::vector<PipelineShape> shapes;
+  PipelineCorrections corrections;
+  std::map<Family, PipelineCorrections> ofFamilies;
+  /// The results of `next`.
+  std::vector<Proposal> proposed;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_SEARCH_PIPELINEPLANNER_H

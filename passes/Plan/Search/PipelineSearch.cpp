@@ -1,0 +1,159 @@
+//===- PipelineSearch.cpp - Simulates the best pipelines ------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Search/PipelineSearch.h"
+#include "runtime/text/Quantity.h"
+#include "llvm/Support/FormatVariadic.h"
+
+using namespace mlir;
+
+namespace partita::planner {
+namespace {
+
+/// A simulated pipeline may take this share of its estimate.
+constexpr double kLuck = 0.9;
+
+const PipeRankLoad &fullestOf(const Candidate &pipeline) {
+  return *llvm::max_element(pipeline.pipeRanks, [](auto &a, auto &b) {
+    return a.memory / a.capacity < b.memory / b.capacity;
+  });
+}
+
+/// Lowers the planner's choices, each of which corrects the next, while these
+/// promise to take less than `limit` seconds. Returns the fastest that fits,
+/// else the last one that was considered.
+std::optional<Candidate> selectPipeline(PipelinePlanner &planner, double limit,
+                                        bool knowsMemory,
+                                        const Finalists &finalists,
+                                        Trials &trials) {
+  constexpr int64_t kMostTries = 5;
+  // The share of the step that another round must promise.
+  constexpr double kWorthwhile = 0.98;
+  // What the estimate of transient memory may be too large by.
+  constexpr double kMemoryDoubt = 2;
+  std::optional<Candidate> best, last;
+  for (int64_t round = 0; round < kMostTries; ++round) {
+    // A pipeline that nearly fits gets a second try beyond the budget.
+    if (best && (!knowsMemory ||
+                 round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
+      break;
+    double bound = best         ? std::min(kWorthwhile * best->seconds(), limit)
+                   : round == 0 ? limit / kLuck
+                                : limit;
+    std::optional<Candidate> next = planner.next(bound);
+    if (!next)
+      break;
+    const PipeRankLoad &fullest = fullestOf(*next);
+    bool mayFit = next->fits ||
+                  (round == 0 &&
+                   fullest.persistent + (fullest.memory - fullest.persistent) /
+                                            kMemoryDoubt <=
+                       fullest.capacity);
+    if (!mayFit || next->estimate.seconds >= bound) {
+      if (!last)
+        last = std::move(next);
+      break;
+    }
+    trials.simulate(&*next);
+    if (trials.foundBug())
+      return std::nullopt;
+    planner.learn(trials.outcomeOf(*next) ? &*next : nullptr);
+    next->fits = next->scheduledSeconds.has_value();
+    if (next->fits && (!best || next->seconds() < best->seconds()))
+      best = next;
+    last = std::move(next);
+  }
+  return best ? best : last;
+}
+
+func::FuncOp stepIn(ModuleOp module) {
+  return module.lookupSymbol<func::FuncOp>("step");
+}
+
+} // namespace
+
+FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
+                                 const PlannerOptions &problem,
+                                 ArrayRef<int64_t> sizes,
+                                 const Finalists &finalists, Trials &trials) {
+  auto error = [&] { return emitError(UnknownLoc::get(trained.getContext())); };
+  int64_t stages = problem.constraints.pipeline.numStages();
+  PipelinePlanner planner(stepIn(trained), *found.graph, *found.machine,
+                          problem, sizes);
+  if (planner.numLayers() < stages)
+    return error() << "--pipeline: the model can be cut into at most "
+                   << planner.numLayers() << " stages, found " << stages
+                   << "; ask for fewer";
+  std::optional<Candidate> chosen =
+      selectPipeline(planner, HUGE_VAL, problem.knowsMemory, finalists, trials);
+  if (trials.foundBug())
+    return failure();
+  if (!chosen)
+    return error() << "--micro-batch: a pipeline has at most "
+                   << dist::PipelineAttr::kMostMicroBatches
+                   << " micro-batches; make them larger, or the batch smaller";
+  if (trials.knows(*chosen) && trials.isRefused(*chosen)) {
+    trials.reportRefusal(*chosen);
+    return failure();
+  }
+  // A nominal machine is no reason to fail.
+  if (const PipeRankLoad &fullest = fullestOf(*chosen);
+      !chosen->fits && problem.knowsMemory)
+    return error() << llvm::formatv(
+                          "no plan with {0} stages fits: the closest needs {1} "
+                          "on pipeline rank {2}, and a device has {3}; try {4}",
+                          stages, formatBytes(fullest.memory),
+                          &fullest - chosen->pipeRanks.data(),
+                          formatBytes(fullest.capacity),
+                          fullest.persistent > fullest.capacity
+                              ? "more ranks, or devices with more memory"
+                              : "more ranks, a smaller --micro-batch, or "
+                                "--recompute auto")
+                          .str();
+  PlanResult result;
+  result.chosen = std::move(*chosen);
+  result.isShortOfMemory =
+      result.chosen.setup.zero > 0 || !result.chosen.setup.recompute.empty();
+  result.grids = planner.numGrids();
+  result.lowerBound = lowerBoundOf(*found.graph, planner.devices());
+  return result;
+}
+
+bool allowsStages(const SearchOptions &options, const PlannerOptions &problem) {
+  const Constraints &given = problem.constraints;
+  return given.pipeline.numStages() == 0 && problem.knowsMemory &&
+         problem.ranks > 1 && !problem.grid && !options.hasRules() &&
+         !options.sharesWork() && !given.placesShards();
+}
+
+std::optional<Candidate> tryStages(ModuleOp trained, const FoundPlan &found,
+                                   const PlannerOptions &problem,
+                                   const Candidate &rival,
+                                   const Finalists &finalists, Trials &trials) {
+  // Bubbles and uneven stages add at least this share to the computation.
+  constexpr double kLeastOverhead = 0.05;
+  const StepGraph &graph = *found.graph;
+  if (graph.microBatch.size() > 1)
+    return std::nullopt;
+  double limit =
+      rival.fits ? rival.seconds() / (1 + found.worthwhile) : HUGE_VAL;
+  double speed = 0;
+  for (const DeviceCost &kind :
+       RankCosts(graph, *found.machine, problem.ranks).kinds)
+    speed += double(kind.ranks) * kind.samplesPerSecond;
+  // At best, a pipeline saves the time that the rival idles or computes twice.
+  double duplication =
+      std::max(1.0, rival.estimate.compute * speed /
+                        double(std::max<int64_t>(graph.batch, 1)));
+  if ((1 + kLeastOverhead) * busySecondsOf(rival) / duplication >= limit)
+    return std::nullopt;
+  PipelinePlanner planner(stepIn(trained), graph, *found.machine, problem, {});
+  return selectPipeline(planner, limit, /*knowsMemory=*/true, finalists,
+                        trials);
+}
+
+} // namespace partita::planner

@@ -1,0 +1,258 @@
+//===- Planner.h - The search for a plan ------------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Chooses grid, splits and synchronisation for a step on a machine: for every
+// way to write the ranks as a grid, the exact solution of its problem; of these
+// and of the plans that people make by hand (samples over all ranks, parameters
+// over all ranks, one use of a grid for all layers) the one whose simulated
+// step is shortest. So the plan is never slower, simulated, than those.
+//
+// On unequal devices, or where memory is short, each of these plans then gets
+// its ZeRO stage, shares, micro-batches and recomputation (StepPlanner.h).
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_SEARCH_PLANNER_H
+#define PARTITA_PASSES_PLAN_SEARCH_PLANNER_H
+
+#include "passes/Plan/Cost/GridProblem.h"
+#include <array>
+#include <memory>
+
+namespace partita::planner {
+
+/// What patterns of --recompute do to a micro-step.
+struct Recomputing {
+  std::vector<std::string> patterns;
+  /// Factors on the peak of its activations, and on its time.
+  double memory = 1, work = 1;
+};
+
+/// The ways to save memory that a step allows.
+struct Savings {
+  /// Whether it can run in micro-batches, and then gives the same results.
+  bool canAccumulate = false, isExact = true;
+  /// Its loss divides by a count, so that micro-steps sum their gradients
+  /// outside the buckets, and these are reduced after the last.
+  bool defersDivisor = false;
+  /// Recomputation between automatic checkpoints, and that of each module in a
+  /// list of modules, such as the blocks of a transformer.
+  std::optional<Recomputing> everything, blocks;
+};
+
+/// What scheduled programs have shown the estimate to miss.
+struct Corrections {
+  /// Whether any has been scheduled.
+  bool areMeasured = false;
+  /// Factors on all memory but the persistent state, without and with
+  /// recomputation.
+  std::array<double, 2> transient = {1, 1};
+  /// By rank, a factor on its compute time, with a mean of 1: fusion helps some
+  /// devices more than others. Empty: none.
+  std::vector<double> pace;
+  /// Ranks wait for each other inside a micro-step.
+  bool isLockstep = false;
+  /// Choices that cannot be compiled with the user's options.
+  std::vector<std::pair<const GridProblem *, search::Choice>> refused;
+};
+
+struct PlannerOptions {
+  int64_t ranks = 1;
+  /// The grid, where the user has chosen it.
+  std::optional<GridShape> grid;
+  Constraints constraints;
+  /// The recomputation, where the user has chosen one or none.
+  std::optional<Recomputing> recompute;
+  /// Asked only where memory is short, but then often. Null: there are none.
+  std::function<Savings()> findSavings;
+  /// Whether micro-batches may be chosen though batch norm would notice.
+  bool acceptsBatchStatistics = false;
+  /// Samples over all ranks stay the plan unless another one is faster by this
+  /// share of the step: predictions are not better than that.
+  double worthwhile = 0.01;
+  /// False where the devices' memory is a guess.
+  bool knowsMemory = true;
+  /// Also try the plan in which every rank computes everything.
+  bool triesReplication = true;
+  /// Operations that may be looked at while single changes of the best plan
+  /// are tried after the search; a number and not a time, so that the same
+  /// question has the same answer.
+  int64_t polishOperations = 400000;
+};
+
+/// What the ranks on one group of the machine file do in a step.
+struct GroupLoad {
+  /// Its place in `Machine::groups`, and the name of its devices.
+  size_t group = 0;
+  std::string device;
+  int64_t ranks = 0;
+  /// The fractions of the batch and of sharded state that they have together;
+  /// the latter is 0 where nothing is sharded.
+  double batchShare = 0, stateShare = 0;
+  /// Of the rank that has most. Trips include the last micro-step.
+  int64_t samples = 0, microBatch = 0, trips = 0;
+  /// Bytes of the largest arena, of the parameters, gradients and optimizer
+  /// state in it, and of a device.
+  double memory = 0, persistent = 0, capacity = 0;
+  /// The share of the step in which a rank does not compute, on average.
+  double idle = 0;
+};
+
+/// What a stage of a pipeline does for one micro-batch.
+struct StageLoad {
+  int64_t pipeRank = 0;
+  /// Its first and last layer, or "" where rules of the user decide.
+  std::string layers;
+  /// Including recomputation and the collectives inside its pipeline rank.
+  double forwardSeconds = 0, backwardSeconds = 0;
+  /// What one of its ranks sends to the next stage, and how long that takes.
+  double sentBytes = 0, sendSeconds = 0;
+  /// The micro-batches whose activations it keeps at once.
+  int64_t inFlight = 0;
+  /// The share of its forward pass that it runs again.
+  double recomputed = 0;
+};
+
+/// What the ranks of a pipeline rank do in a step.
+struct PipeRankLoad {
+  /// Their devices in the machine, and the name of the slowest.
+  std::vector<int64_t> devices;
+  std::string device;
+  /// As in GroupLoad.
+  double memory = 0, persistent = 0, capacity = 0, idle = 0;
+  /// How long the port of a rank sends messages to other pipeline ranks.
+  double linkSeconds = 0;
+};
+
+/// A plan with its simulated step.
+struct Candidate {
+  /// "data parallel", "model parallel", "best uniform grid", "searched".
+  std::string name;
+  /// Nothing where no such plan exists on that many ranks.
+  std::shared_ptr<GridProblem> grid;
+  search::Choice choice;
+  /// From which a bucket of gradients is closed; 0: as the schedule chooses.
+  int64_t bucketBytes = 0;
+  Estimate estimate;
+  bool fits = true;
+  /// Of a step of the scheduled program, where somebody has played it.
+  std::optional<double> scheduledSeconds;
+  /// Whether those seconds and its memory come from steps with fewer blocks.
+  bool isExtrapolated = false;
+  Setup setup;
+  /// Whether the estimate is the allocator's, not that of balanced shards.
+  bool isAllocated = false;
+  /// The groups that have ranks. Memory and idle time are those of the
+  /// scheduled program if it was simulated, else estimates. On equal devices
+  /// with enough memory only the chosen plan is sure to have them.
+  std::vector<GroupLoad> groups;
+  /// Of the devices in use; 0 if unknown.
+  double hourPrice = 0;
+  /// Empty without a pipeline. With one, `grid` is that of a pipeline rank.
+  std::vector<StageLoad> stages;
+  std::vector<PipeRankLoad> pipeRanks;
+
+  /// The ranks of all pipeline ranks, without servers.
+  int64_t numRanks() const;
+  /// "pipe = 4, data = 2".
+  std::string gridText() const;
+  /// The best that is known of a step.
+  double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
+  plan::Plan plan() const { return grid->planOf(choice, setup, bucketBytes); }
+  std::string planText() const { return plan::planAsJson(plan()); }
+};
+
+/// Devices of one group that get no rank.
+struct LeftOut {
+  size_t group = 0;
+  std::string device;
+  /// Their numbers in the machine.
+  std::vector<int64_t> devices;
+};
+
+/// The name of the best plan that leaves no device out, where the chosen does.
+constexpr llvm::StringLiteral kAllDevices = "all devices";
+
+struct PlanResult {
+  Candidate chosen;
+  /// Plans that people make by hand, and the best of every other grid.
+  std::vector<Candidate> baselines, others;
+  /// On unequal devices, other ways to use them: "equal shares", "shares by
+  /// data-sheet FLOP/s", "fast devices alone" and, if some are left out, "all
+  /// devices". Each has the best stage and micro-batches; some may not fit.
+  std::vector<Candidate> allocations;
+  /// Where memory is short, the best "FSDP", "HSDP" and "tensor parallel" among
+  /// those that were worth simulating.
+  std::vector<Candidate> byHand;
+  /// The best plan without stages if the chosen one has some, and the best
+  /// pipeline if it has none. Either is missing if it was not searched for.
+  std::optional<Candidate> withoutStages, withStages;
+  std::vector<LeftOut> leftOut;
+  /// Whether more memory could change the plan.
+  bool isShortOfMemory = false;
+  /// No plan on these devices has a shorter simulated step: the time of the
+  /// matmuls and convolutions alone, at the sum of the devices' speeds.
+  double lowerBound = 0;
+  /// How the solver came to its answer.
+  std::string how;
+  /// "" or why nothing was found: what is missing to fit in memory, and what
+  /// would fit.
+  std::string error;
+  int grids = 0;
+
+  /// The baseline that splits samples over all ranks; null where there is none.
+  const Candidate *dataParallel() const {
+    for (const Candidate &baseline : baselines)
+      if (baseline.name == "data parallel")
+        return &baseline;
+    return nullptr;
+  }
+};
+
+/// The search among balanced splits that StepPlanner begins with.
+struct SplitSearch {
+  PlanResult result;
+  /// The best plan, even if it is not worth leaving data parallelism for.
+  Candidate best;
+};
+SplitSearch searchSplits(llvm::ArrayRef<std::shared_ptr<GridProblem>> grids,
+                         const PlannerOptions &options);
+
+/// The best splits of a grid if every saving is made.
+search::Choice searchLeanSplits(GridProblem &grid, MemoryShares shares,
+                                size_t grids);
+
+/// The fastest splits of a grid whatever memory they take, with the default
+/// sync method for all parameters.
+search::Choice searchFastestSplits(GridProblem &grid);
+
+/// The grid of `ranks` ranks on which `modelRanks` neighbours share a model.
+GridShape tensorParallelGrid(int64_t ranks, int64_t modelRanks);
+
+/// See PlanResult::lowerBound.
+double lowerBoundOf(const StepGraph &graph, const RankCosts &devices);
+
+/// The grids of so many ranks that a search tries.
+std::vector<GridShape> gridsOf(int64_t ranks, int64_t devicesPerNode);
+
+/// An option that a layer could have had, and what the step would take with it
+/// when all other decisions are made anew.
+struct Alternative {
+  std::string split, sync;
+  double seconds = 0, memory = 0;
+  bool fits = true, isChosen = false;
+};
+
+/// The alternatives of a layer's split on the chosen grid; empty where the
+/// layer decides nothing.
+std::vector<Alternative> alternativesOf(const StepGraph &graph,
+                                        const PlanResult &result,
+                                        llvm::StringRef layer);
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_SEARCH_PLANNER_H

@@ -1,0 +1,126 @@
+//===- Remedy.cpp - The cheapest change that makes a plan fit -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Search/StepPlanner.h"
+#include "runtime/text/Quantity.h"
+#include "llvm/ADT/StringExtras.h"
+
+namespace partita::planner {
+
+namespace {
+
+/// What the user has ruled out, and the search may have to use after all.
+enum Freedom : unsigned {
+  ofStage = 1,
+  ofMicroBatch = 2,
+  ofRecomputation = 4,
+  ofShards = 8,
+  kAllFreedoms = 15
+};
+
+/// The options that give a candidate, as far as they are those of `freedoms`.
+std::string optionsOf(const Candidate &candidate, unsigned freedoms,
+                      const Constraints &given) {
+  const Setup &setup = candidate.setup;
+  llvm::SmallVector<std::string> words;
+  if (freedoms & ofStage)
+    words.push_back("--zero " + std::to_string(setup.zeroStage()));
+  if (freedoms & ofMicroBatch) {
+    int64_t size = INT64_MAX;
+    for (const GroupLoad &group : candidate.groups)
+      size = std::min(size, group.microBatch);
+    words.push_back("--micro-batch " + std::to_string(size));
+  }
+  if (freedoms & ofRecomputation)
+    words.emplace_back("--recompute auto");
+  if (freedoms & ofShards)
+    words.emplace_back(given.zeroGroup > 0 ? "without --zero-group"
+                                           : "without --state-shares");
+  return llvm::join(words, " ");
+}
+
+} // namespace
+
+std::string StepPlanner::whatIsMissing(const Candidate &closest,
+                                       const Corrections &measured) const {
+  const GroupLoad &fullest =
+      *llvm::max_element(closest.groups, [](const auto &a, const auto &b) {
+        return a.memory / a.capacity < b.memory / b.capacity;
+      });
+  std::string text = "no plan fits: the one with the least memory needs " +
+                     formatBytes(fullest.memory) +
+                     " on a rank, and a device has " +
+                     formatBytes(fullest.capacity);
+  if (closest.groups.size() > 1)
+    text += " ('" + fullest.device + "')";
+  text += "; try ";
+  Corrections corrections = measured;
+  corrections.refused.clear();
+
+  // Other options cost nothing but time: the fewest, then the fastest.
+  const Constraints &given = options.constraints;
+  Savings savings = options.findSavings ? options.findSavings() : Savings();
+  unsigned withheld = given.zero ? ofStage : 0u;
+  if (savings.canAccumulate && (!graph.microBatch.empty() || !savings.isExact))
+    withheld |= ofMicroBatch;
+  if (options.recompute && savings.everything)
+    withheld |= ofRecomputation;
+  if (given.placesShards())
+    withheld |= ofShards;
+  StepGraph whole = graph;
+  whole.microBatch.clear();
+  std::optional<std::tuple<int, double, std::string>> cheapest;
+  for (unsigned freedoms = 1; freedoms <= kAllFreedoms; ++freedoms) {
+    if (freedoms & ~withheld)
+      continue;
+    PlannerOptions freer = options;
+    if (freedoms & ofStage)
+      freer.constraints.zero.reset();
+    if (freedoms & ofRecomputation)
+      freer.recompute.reset();
+    if (freedoms & ofShards) {
+      freer.constraints.zeroGroup = 0;
+      freer.constraints.stateShares.clear();
+    }
+    freer.acceptsBatchStatistics = freedoms & ofMicroBatch;
+    Candidate made =
+        StepPlanner(freedoms & ofMicroBatch ? whole : graph, machine, freer)
+            .quickPlan(corrections);
+    std::tuple change(llvm::popcount(freedoms), made.estimate.seconds,
+                      optionsOf(made, freedoms, given));
+    if (freedoms & ofMicroBatch && !savings.isExact)
+      std::get<2>(change) += " (batch norm then takes its statistics per "
+                             "micro-batch)";
+    if (made.fits && (!cheapest || change < *cheapest))
+      cheapest = change;
+  }
+  if (cheapest)
+    return text + std::get<2>(*cheapest);
+
+  double room = fullest.capacity - fullest.persistent;
+  if (auto batch = int64_t(0.9 * double(graph.batch) * room /
+                           (fullest.memory - fullest.persistent));
+      room > 0 && batch >= options.ranks && fullest.trips == 1)
+    text += "--batch " + std::to_string(batch) + ", or ";
+  constexpr int64_t kMostTimes = 64;
+  PlannerOptions more = options;
+  more.constraints.stateShares.clear();
+  more.constraints.devices.clear();
+  for (int64_t times = 2; times <= kMostTimes && !options.grid; times *= 2) {
+    more.ranks = options.ranks * times;
+    cost::Machine larger = selected;
+    for (cost::DeviceGroup &group : larger.groups)
+      group.nodes *= times;
+    Candidate made = StepPlanner(graph, larger, more).quickPlan(corrections);
+    if (made.fits)
+      return text + std::to_string(more.ranks) + " ranks of such devices (" +
+             formatBytes(made.estimate.memory) + " on each)";
+  }
+  return text + "devices with more memory";
+}
+
+} // namespace partita::planner

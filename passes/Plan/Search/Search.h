@@ -1,0 +1,118 @@
+//===- Search.h - Finds the plan with the shortest step ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The planner ranks plans by an estimate that takes microseconds. The best few
+// are then lowered, scheduled and simulated, and that step time decides.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_SEARCH_SEARCH_H
+#define PARTITA_PASSES_PLAN_SEARCH_SEARCH_H
+
+#include "passes/Plan/Request/Choices.h"
+#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Search/Planner.h"
+
+namespace partita::planner {
+
+/// How the best plan with gossip compares with the best exact one.
+struct GossipGain {
+  /// The speed-up from which gossip is said to pay.
+  static constexpr double kPays = 1.1;
+
+  dist::Topology topology = dist::Topology::complete;
+  double seconds = 0, exactSeconds = 0;
+  /// Bytes per second of the outermost link up to which it pays; 0: at none
+  /// that was tried, infinite: at all.
+  double breakEven = 0;
+  /// "" or why there are no figures.
+  std::string reason;
+};
+
+/// The result of a search. Its plans point into the graph and the machine.
+struct FoundPlan {
+  std::shared_ptr<const cost::Machine> machine;
+  std::shared_ptr<const StepGraph> graph;
+  PlanResult result;
+  /// The share of a step that a plan must save over data parallelism.
+  double worthwhile = 0;
+  /// Plans that were scheduled and simulated, and the wall time of that.
+  int simulated = 0;
+  double simulatedSeconds = 0;
+  /// The wall time of all the rest.
+  double searchSeconds = 0;
+  /// With SearchOptions::weighsGossip, unless the user has asked for gossip.
+  std::optional<GossipGain> gossip;
+};
+
+/// `automatic` searches where nothing but the ranks is given.
+enum class SearchMode { automatic, on, off };
+constexpr llvm::StringLiteral choicesOf(SearchMode) { return "auto|on|off"; }
+
+/// What the user has decided constrains the search.
+struct SearchOptions : plan::PlanOptions {
+  SearchMode search = SearchMode::automatic;
+  /// None: that of the module, else a nominal one.
+  std::optional<cost::Machine> machine;
+  /// Whether the nominal machine has GPUs.
+  bool forGpus = false;
+  /// Repeated blocks are one decision.
+  bool ties = true;
+  /// The most plans that are scheduled and simulated.
+  int finalists = 8;
+  /// Run the verifiers on every finalist, not just on the winner.
+  bool verifiesAll = false;
+  /// `ranks` is not the user's wish, and the search may take fewer.
+  bool ranksAreLimit = false;
+  /// The search may choose gossip, which changes the algorithm; and it finds
+  /// out what that would gain.
+  bool allowsGossip = false, weighsGossip = false;
+  /// Also estimates the best plan without stages if the user asks for some.
+  bool weighsStages = false;
+  /// If set, receives the scheduled step of the chosen plan, unless the search
+  /// has not lowered all of it.
+  mlir::OwningOpRef<mlir::ModuleOp> *scheduled = nullptr;
+  /// See cost::simulationOf.
+  double jitter = 0;
+  /// Called by the pass, before it applies the plan.
+  std::function<void(const FoundPlan &)> onPlanFound;
+  /// Called instead if there is no search, but the splits need these savings to
+  /// fit the machine.
+  std::function<void(const std::string &)> onSavingsChosen;
+};
+
+/// Builds the pipelines that follow the plan phase, without their verifiers.
+struct Lowering {
+  std::function<void(mlir::OpPassManager &)> partition, schedule;
+};
+
+/// The ranks that the options fix, else those of their machine, else one for
+/// each pipeline rank.
+int64_t ranksAskedFor(const SearchOptions &options);
+
+/// Whether the options leave the plan to the search.
+bool leavesPlanOpen(const SearchOptions &options);
+
+/// Whether they do so for several ranks. One rank is searched only if it is
+/// short of memory.
+bool wantsSearch(const SearchOptions &options);
+
+/// Searches a plan for a module after the train phase, which stays as it is.
+/// Nothing after diagnostics.
+std::optional<FoundPlan> findPlan(mlir::ModuleOp module, SearchOptions options,
+                                  const Lowering &lowering);
+
+/// Which devices the plan leaves out and why; "" if none.
+std::string describeLeftOut(const PlanResult &result);
+
+/// partita-auto-plan with options that have no textual form.
+std::unique_ptr<mlir::Pass> createAutoPlan(SearchOptions options,
+                                           Lowering lowering);
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_SEARCH_SEARCH_H

@@ -1,0 +1,269 @@
+//===- Trials.cpp - Lowers and simulates plans ----------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Search/Trials.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "mlir/IR/Threading.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Verify/Passes.h"
+#include "llvm/ADT/ScopeExit.h"
+#include "llvm/Support/FileSystem.h"
+#include <chrono>
+
+using namespace mlir;
+
+namespace partita::planner {
+
+/// Adds the lifetime of the result to `seconds`.
+static auto stopwatch(double &seconds) {
+  using Clock = std::chrono::steady_clock;
+  return llvm::make_scope_exit([&seconds, begin = Clock::now()] {
+    seconds += std::chrono::duration<double>(Clock::now() - begin).count();
+  });
+}
+
+/// Writes a plan into a new temporary file, and sets `path` to it.
+static std::error_code writeTemporary(StringRef text,
+                                      SmallVectorImpl<char> &path) {
+  int descriptor = -1;
+  if (std::error_code error = llvm::sys::fs::createTemporaryFile(
+          "partita-bug", "json", descriptor, path))
+    return error;
+  llvm::raw_fd_ostream os(descriptor, /*shouldClose=*/true);
+  os << text;
+  os.close();
+  std::error_code error = os.error();
+  os.clear_error();
+  return error;
+}
+
+/// The share of a device above which the other functions decide whether a plan
+/// fits, since they keep a few variables of their own.
+constexpr double kNearlyFull = 0.95;
+
+void Outcome::describe(Candidate &candidate,
+                       const cost::Machine &machine) const {
+  candidate.scheduledSeconds = seconds;
+  candidate.fits = fits;
+  std::vector<int64_t> devices =
+      cost::devicesOfRanks(candidate.numRanks(), candidate.setup.devices);
+  auto sumUp = [&](auto &load, auto has) {
+    double memory = 0, idle = 0, count = 0;
+    for (auto [rank, device] : llvm::enumerate(devices)) {
+      if (!has(device))
+        continue;
+      memory = std::max(memory, arenas[rank]);
+      idle += seconds ? std::max(0.0, 1 - utilisation[rank]) : load.idle;
+      ++count;
+    }
+    load.memory = memory;
+    load.idle = idle / std::max(count, 1.0);
+  };
+  for (GroupLoad &group : candidate.groups)
+    sumUp(group, [&](int64_t device) {
+      return cost::placeOf(machine, device).group == group.group;
+    });
+  for (PipeRankLoad &rank : candidate.pipeRanks)
+    sumUp(rank, [&](int64_t device) {
+      return llvm::is_contained(rank.devices, device);
+    });
+}
+
+Trials::Trials(ModuleOp trained, const SearchOptions &options,
+               const Lowering &lowering, const cost::Machine &machine,
+               bool isShortened)
+    : context(trained.getContext()), options(options), lowering(lowering),
+      machine(machine), trained(trained), isShortened(isShortened) {}
+
+void Trials::simulate(ArrayRef<Candidate *> candidates) {
+  auto watch = stopwatch(elapsed);
+  if (!step) {
+    // The other functions decide nothing and take time.
+    step = trained.cloneWithoutRegions();
+    Block &body = step->getBodyRegion().emplaceBlock();
+    for (mlir::Operation &op : trained.getOps())
+      if (auto function = dyn_cast<func::FuncOp>(op);
+          !function || function.getName() == "step")
+        body.push_back(op.clone());
+  }
+  SmallVector<Candidate *> newPlans, newSchedules;
+  for (Candidate *each : candidates) {
+    auto [it, isNew] =
+        plans.try_emplace(plan::planAsJson(withoutBuckets(*each)));
+    if (isNew)
+      newPlans.push_back(each);
+    if (it->second.schedules.try_emplace(each->bucketBytes).second)
+      newSchedules.push_back(each);
+  }
+  parallelForEach(context, newPlans, [&](Candidate *each) {
+    Trial &trial = trialOf(*each);
+    // Stages are cut to fill their devices, and are better lowered only once.
+    trial.isComplete =
+        isShortened || llvm::any_of(each->pipeRanks, [](const auto &rank) {
+          return rank.memory > kNearlyFull * rank.capacity;
+        });
+    trial.partitioned = partition(*each, trial.isComplete ? trained : *step);
+  });
+  parallelForEach(context, newSchedules,
+                  [&](Candidate *each) { measure(*each); });
+  count += int(newSchedules.size());
+  for (Candidate *each : newSchedules) {
+    reportBug(*each, scheduleOf(*each).lowered);
+    if (const auto &outcome = outcomeOf(*each);
+        options.verifiesAll && outcome && outcome->seconds)
+      verify(*each);
+  }
+  for (Candidate *each : candidates) {
+    each->scheduledSeconds.reset();
+    each->isExtrapolated = false;
+    if (const auto &outcome = outcomeOf(*each))
+      outcome->describe(*each, machine);
+  }
+}
+
+bool Trials::knows(const Candidate &candidate) const {
+  auto trial = plans.find(plan::planAsJson(withoutBuckets(candidate)));
+  return trial != plans.end() &&
+         trial->second.schedules.count(candidate.bucketBytes);
+}
+
+void Trials::verify(const Candidate &candidate) {
+  Lowered planned = apply(candidate, *step);
+  std::pair<Lowered *, std::unique_ptr<Pass>> checks[] = {
+      {&scheduleOf(candidate).lowered, createVerifySchedule()},
+      {&trialOf(candidate).partitioned, createVerifyPartition()},
+      {&planned, createVerifyPlan()}};
+  parallelForEach(context, checks, [](auto &check) {
+    auto add = [&](OpPassManager &manager) {
+      manager.addPass(std::move(check.second));
+    };
+    check.first->run(add, /*verifies=*/true);
+  });
+  for (const auto &check : llvm::reverse(checks))
+    reportBug(candidate, *check.first);
+}
+
+void Trials::reportRefusal(const Candidate &candidate) {
+  const Lowered &lowered = scheduleOf(candidate).lowered;
+  emitErrorAt(lowered) << lowered.error;
+}
+
+bool Trials::isInLockstep(const Candidate &candidate) {
+  auto steps = dist::MicroStepsAttr::of(*scheduleOf(candidate).lowered.module);
+  return steps && llvm::all_equal(steps.getTrips().asArrayRef());
+}
+
+Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
+  auto given = static_cast<const plan::PlanOptions &>(options);
+  plan::Plan plan = withoutBuckets(candidate);
+  if (isShortened) {
+    plan::Layers layers = plan::layersOf(from);
+    SymbolTable variables(from);
+    llvm::erase_if(plan.layers, [&](const plan::PlanLayer &layer) {
+      return !layers.count(layer.name);
+    });
+    llvm::erase_if(plan.parameters, [&](const plan::PlanParameter &parameter) {
+      return !variables.lookup(parameter.name);
+    });
+  }
+  given.usePlan(std::move(plan));
+  Lowered made{from.clone()};
+  // Stages are cut and their calls ordered by the speed of their devices.
+  if (!candidate.stages.empty())
+    cost::setMachine(*made.module, machine);
+  made.run([&](OpPassManager &manager) {
+    addPlanPassesFor(*made.module, manager, given);
+  });
+  made.isRefused |=
+      !made.error.empty() && (given.hasRules() || given.placesShards() ||
+                              candidate.setup.changesAlgorithm());
+  return made;
+}
+
+Lowered Trials::partition(const Candidate &candidate, ModuleOp from) const {
+  Lowered made = apply(candidate, from);
+  made.run(lowering.partition);
+  return made;
+}
+
+Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
+  ModuleOp module = *made.module;
+  module->setAttr(dist::kMachineAttr, cost::machineAttr(context, machine));
+  if (candidate.bucketBytes > 0)
+    module->setAttr(dist::kBucketBytesAttr,
+                    Builder(context).getI64IntegerAttr(candidate.bucketBytes));
+  made.run(lowering.schedule);
+  // The simulator takes scheduled functions only.
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    if (made.error.empty() && !classOp.getArenaBytes())
+      made.error = "the schedule pipeline has left a class unscheduled";
+  return made;
+}
+
+void Trials::measure(const Candidate &candidate) {
+  Schedule &made = scheduleOf(candidate);
+  Lowered &lowered = made.lowered;
+  lowered = schedule(candidate, trialOf(candidate).partitioned.clone());
+  auto fits = [&](double share) {
+    return lowered.error.empty() &&
+           cost::overflowsOf(*lowered.module, machine, share).empty();
+  };
+  if (!trialOf(candidate).isComplete && fits(1) && !fits(kNearlyFull))
+    lowered = schedule(candidate, partition(candidate, trained));
+  if (!lowered.error.empty())
+    return;
+  ModuleOp module = *lowered.module;
+  int64_t ranks = cost::ranksOf(module);
+  Outcome outcome;
+  outcome.fits = fits(1);
+  outcome.arenas.resize(size_t(ranks));
+  for (auto classOp : module.getOps<spmd::ClassOp>())
+    for (int64_t rank : classOp.getRanks())
+      outcome.arenas[size_t(rank)] =
+          double(classOp.getArenaBytes().value_or(0));
+  if (outcome.fits && ranks <= machine.devices()) {
+    std::vector<cost::SimClass> classes =
+        cost::simulationOf(module, machine, options.jitter);
+    cost::Simulation simulation = cost::simulate(classes);
+    lowered.error = simulation.error;
+    if (!simulation.error.empty())
+      return;
+    outcome.seconds = simulation.stepSeconds;
+    outcome.utilisation.resize(size_t(ranks));
+    for (auto [each, share] : llvm::zip(classes, simulation.utilisation))
+      for (int64_t rank : each.members)
+        outcome.utilisation[size_t(rank)] = share;
+  }
+  made.outcome = std::move(outcome);
+}
+
+InFlightDiagnostic Trials::emitErrorAt(const Lowered &lowered) const {
+  return emitError(lowered.location.value_or(UnknownLoc::get(context)));
+}
+
+void Trials::reportBug(const Candidate &candidate, const Lowered &lowered) {
+  if (lowered.error.empty() || lowered.isRefused || isShortened ||
+      std::exchange(hasBug, true))
+    return;
+  InFlightDiagnostic error = emitErrorAt(lowered);
+  error << "compiler bug: the candidate '" << candidate.name << "' on "
+        << candidate.gridText() << " cannot be compiled: " << lowered.error
+        << "; please report it, and pass --search off or --grid meanwhile";
+  Diagnostic &note = error.attachNote(UnknownLoc::get(context));
+  SmallString<128> path;
+  if (std::error_code failure = writeTemporary(candidate.planText(), path))
+    note << "the plan that reproduces it cannot be written: "
+         << failure.message() << "; set TMPDIR to a writable directory";
+  else
+    note << "the same options with --search off --plan " << path
+         << " reproduce it";
+}
+
+} // namespace partita::planner

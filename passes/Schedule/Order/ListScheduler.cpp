@@ -1,0 +1,382 @@
+//===- ListScheduler.cpp - One order of all calls and messages ------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Schedule/Order/ListScheduler.h"
+#include "passes/Schedule/Order/CallOrders.h"
+#include "llvm/ADT/BitVector.h"
+#include "llvm/ADT/STLExtras.h"
+#include <functional>
+#include <queue>
+
+namespace partita::pipeline {
+namespace {
+
+/// A call waits while so many earlier messages of a channel have not begun,
+/// since each takes a copy of the sender's mailbox.
+constexpr int64_t kMostUnsent = 2;
+
+/// Messages share a port in one transfer if together they take at most this
+/// multiple of the longest one's time.
+constexpr double kSharedPort = 1.125;
+
+class ListScheduler {
+public:
+  ListScheduler(const Problem &problem, const CallOrders *orders,
+                Patience patience)
+      : problem(problem), orders(orders), patience(patience), clock(problem),
+        limits(limitsOf(problem)), ranks(problem.numRanks()),
+        begun(3 * problem.placement.size()), queues(problem.channels.size()),
+        hasUnsent(problem.channels.size()), issued(ranks.size()) {
+    for (auto [i, rank] : llvm::enumerate(ranks)) {
+      rank.fragments = fragmentsOf(problem, int64_t(i));
+      for (Fragment fragment : rank.fragments)
+        rank.work += clock.secondsOf(fragment.kind, fragment.stage);
+      remaining += int64_t(rank.fragments.size()) * problem.microBatches;
+    }
+    order.reserve(2 * remaining);
+    for (size_t i = 0; i < queues.size(); ++i) {
+      const Clock::Route &route = clock.route(int64_t(i));
+      remaining += route.end - route.first;
+      ranks[route.sender].channels.push_back(int64_t(i));
+      ranks[route.receiver].channels.push_back(int64_t(i));
+    }
+  }
+
+  std::optional<std::vector<Entry>> run() {
+    for (events.push(0); !events.empty();) {
+      now = events.top();
+      while (!events.empty() && events.top() <= now)
+        events.pop();
+      endCalls();
+      // What takes no time adds an event at `now`, and ends before transfers
+      // are chosen.
+      beginCalls(/*withCollectives=*/false);
+      if (!events.empty() && events.top() <= now)
+        continue;
+      beginMessages();
+      beginCalls(/*withCollectives=*/true);
+    }
+    if (remaining > 0)
+      return std::nullopt;
+    return std::move(order);
+  }
+
+  /// Follows the missing messages after a run with given orders has failed.
+  std::vector<Blocked> findCycle() const {
+    std::vector<Blocked> path;
+    std::vector<int64_t> visited;
+    int64_t rank = 0;
+    while (ranks[rank].numBegun == (*orders)[rank].size())
+      ++rank;
+    while (!llvm::is_contained(visited, rank)) {
+      visited.push_back(rank);
+      const Call &call = (*orders)[rank][ranks[rank].numBegun];
+      int64_t channel =
+          *llvm::find_if(clock.channelsTo(call), [&](int64_t each) {
+            return !hasArrived(each, call.microBatch);
+          });
+      path.push_back({call, {channel, call.microBatch}});
+      rank = clock.route(channel).sender;
+    }
+    path.erase(path.begin(),
+               path.begin() + (llvm::find(visited, rank) - visited.begin()));
+    return path;
+  }
+
+private:
+  /// The use of a port by the messages that are being chosen.
+  struct Port {
+    double total = 0, longest = 0;
+
+    bool admits(double seconds) const {
+      return total + seconds <= kSharedPort * std::max(longest, seconds);
+    }
+    void add(double seconds) {
+      total += seconds;
+      longest = std::max(longest, seconds);
+    }
+  };
+
+  struct Rank {
+    std::vector<Fragment> fragments;
+    llvm::SmallVector<int64_t> channels;
+    /// The seconds of its calls for one micro-batch.
+    double work = 0;
+    size_t numBegun = 0;
+    std::optional<Call> running;
+    /// True if it can call nothing before another of its messages begins.
+    bool isStuck = false;
+    Port out, in;
+    /// Ranks that the chosen messages connect form a tree through `parent`. The
+    /// root says whether one of those messages cannot begin yet.
+    int64_t parent = 0;
+    bool isHeld = false;
+  };
+
+  /// The messages of a channel whose calls have begun.
+  struct Queue {
+    /// When each of these calls ends.
+    std::vector<double> ready;
+    size_t numEnded = 0;
+  };
+
+  /// The next message of a channel, whose call has begun.
+  struct Candidate {
+    int64_t channel = 0;
+    /// When its call ends, and when both ranks are free for it too.
+    double ready = 0, possible = 0;
+    bool canBegin = false;
+  };
+
+  int64_t numBegun(Kind kind, int64_t stage) const {
+    return begun[Clock::indexOf(kind, stage)];
+  }
+
+  bool hasArrived(int64_t channel, int64_t batch) const {
+    const Clock::Route &route = clock.route(channel);
+    return !route.carries(batch) ||
+           (batch < route.next() && route.arrivals[batch - route.first] <= now);
+  }
+
+  bool isReady(const Call &call) const {
+    for (int64_t channel : clock.channelsTo(call))
+      if (!hasArrived(channel, call.microBatch))
+        return false;
+    return llvm::none_of(clock.channelsFrom(call), [&](int64_t channel) {
+      const Clock::Route &route = clock.route(channel);
+      return route.carries(call.microBatch) &&
+             call.microBatch - route.next() >= kMostUnsent;
+    });
+  }
+
+  /// Whether the earlier calls of a rank allow the next call of a fragment.
+  bool isAllowed(const Rank &rank, size_t fragment, const Call &call) const {
+    int64_t batch = call.microBatch;
+    if (batch == problem.microBatches)
+      return false;
+    if (fragment > 0) {
+      Fragment before = rank.fragments[fragment - 1];
+      int64_t needed = batch + 1;
+      if (before.kind == Kind::forward && call.kind == Kind::backward &&
+          problem.order == Order::gpipe)
+        needed = problem.microBatches;
+      // Only the last micro-batch has all backward calls before its weights.
+      if (before.kind == Kind::backward && call.kind == Kind::weights &&
+          needed < problem.microBatches)
+        before.stage = call.stage;
+      if (numBegun(before.kind, before.stage) < needed)
+        return false;
+    }
+    if (call.kind == Kind::weights)
+      return batch < numBegun(Kind::backward, call.stage);
+    if (call.kind == Kind::backward)
+      return true;
+    const StageLimits &limit = limits[call.stage];
+    return batch - numBegun(Kind::backward, call.stage) < limit.untilBackward &&
+           (problem.order != Order::zeroBubble ||
+            batch - numBegun(Kind::weights, call.stage) < limit.untilWeights);
+  }
+
+  std::optional<Call> nextCall(size_t index) const {
+    const Rank &rank = ranks[index];
+    if (orders) {
+      const std::vector<Call> &calls = (*orders)[index];
+      if (rank.numBegun < calls.size() && isReady(calls[rank.numBegun]))
+        return calls[rank.numBegun];
+      return std::nullopt;
+    }
+    // No other rank waits for weight gradients, so they fill the gaps.
+    auto urgency = [&](const Call &call) {
+      return std::pair(call.kind == Kind::weights, positionOf(problem, call));
+    };
+    std::optional<Call> best;
+    for (auto [i, fragment] : llvm::enumerate(rank.fragments)) {
+      Call call{fragment.kind, fragment.stage,
+                numBegun(fragment.kind, fragment.stage)};
+      if (isAllowed(rank, i, call) && isReady(call) &&
+          (!best || urgency(call) < urgency(*best)))
+        best = call;
+    }
+    return best;
+  }
+
+  std::optional<Candidate> candidateOf(int64_t channel) const {
+    const Clock::Route &route = clock.route(channel);
+    const Queue &queue = queues[channel];
+    size_t next = route.arrivals.size();
+    if (next == queue.ready.size())
+      return std::nullopt;
+    Candidate candidate{channel, queue.ready[next],
+                        std::max(queue.ready[next], now),
+                        next < queue.numEnded};
+    for (int64_t rank : {route.sender, route.receiver}) {
+      const Clock::Streams &streams = clock.streams(rank);
+      candidate.possible =
+          std::max({candidate.possible, streams.comm,
+                    streams.hasCollectives ? streams.compute : 0});
+    }
+    candidate.canBegin &= candidate.possible <= now;
+    return candidate;
+  }
+
+  /// A rank with collectives transfers only between calls, so one of two such
+  /// ranks has to wait for the other.
+  bool waitsForPeer(int64_t index, const Call &call) const {
+    double longest = patience.forPeers * clock.secondsOf(call.kind, call.stage);
+    return llvm::any_of(ranks[index].channels, [&](int64_t channel) {
+      std::optional<Candidate> candidate = candidateOf(channel);
+      if (!candidate || candidate->ready > now)
+        return false;
+      const Clock::Route &route = clock.route(channel);
+      const Rank &peer = ranks[route.sender + route.receiver - index];
+      return peer.work >= ranks[index].work ||
+             candidate->possible - now <= longest;
+    });
+  }
+
+  void beginCalls(bool withCollectives) {
+    for (auto [i, rank] : llvm::enumerate(ranks)) {
+      const Clock::Streams &streams = clock.streams(int64_t(i));
+      if (rank.running || rank.isStuck ||
+          streams.hasCollectives != withCollectives ||
+          (withCollectives && streams.comm > now))
+        continue;
+      std::optional<Call> call = nextCall(i);
+      rank.isStuck = !call && llvm::all_of(rank.channels, [&](int64_t each) {
+        const Clock::Route &route = clock.route(each);
+        return route.arrivals.empty() || route.arrivals.back() <= now;
+      });
+      if (!call || (withCollectives && waitsForPeer(int64_t(i), *call)))
+        continue;
+      clock.run(*call, now);
+      rank.running = call;
+      ++rank.numBegun;
+      ++begun[Clock::indexOf(call->kind, call->stage)];
+      for (int64_t channel : clock.channelsFrom(*call))
+        if (clock.route(channel).carries(call->microBatch)) {
+          queues[channel].ready.push_back(streams.compute);
+          hasUnsent.set(channel);
+        }
+      events.push(streams.compute);
+    }
+  }
+
+  void endCalls() {
+    for (auto [i, rank] : llvm::enumerate(ranks)) {
+      if (!rank.running || clock.streams(int64_t(i)).compute > now)
+        continue;
+      for (int64_t channel : clock.channelsFrom(*rank.running))
+        queues[channel].numEnded = queues[channel].ready.size();
+      order.push_back({*rank.running, {}});
+      rank.running.reset();
+      --remaining;
+    }
+  }
+
+  Rank &rootOf(int64_t rank) {
+    while (ranks[rank].parent != rank)
+      rank = ranks[rank].parent;
+    return ranks[rank];
+  }
+
+  /// Fills the ports with the oldest messages that can begin now or soon, and
+  /// returns those of the connected groups in which all can begin now.
+  llvm::SmallVector<Message, 4> chooseMessages() {
+    llvm::SmallVector<Candidate, 16> candidates;
+    for (unsigned i : hasUnsent.set_bits())
+      if (std::optional<Candidate> candidate = candidateOf(i))
+        if (candidate->possible - now <=
+            patience.forMessages * problem.channels[i].seconds)
+          candidates.push_back(*candidate);
+    if (llvm::none_of(candidates, std::mem_fn(&Candidate::canBegin)))
+      return {};
+    llvm::sort(candidates, [](const Candidate &a, const Candidate &b) {
+      return std::tie(a.ready, a.channel) < std::tie(b.ready, b.channel);
+    });
+    for (auto [i, rank] : llvm::enumerate(ranks)) {
+      rank.out = rank.in = {};
+      rank.parent = int64_t(i);
+      rank.isHeld = false;
+    }
+    llvm::SmallVector<Message, 4> messages;
+    for (const Candidate &candidate : candidates) {
+      const Clock::Route &route = clock.route(candidate.channel);
+      double seconds = problem.channels[candidate.channel].seconds;
+      Port &out = ranks[route.sender].out, &in = ranks[route.receiver].in;
+      if (!out.admits(seconds) || !in.admits(seconds))
+        continue;
+      out.add(seconds);
+      in.add(seconds);
+      Rank &root = rootOf(route.sender), &other = rootOf(route.receiver);
+      root.isHeld |= other.isHeld || !candidate.canBegin;
+      other.parent = root.parent;
+      messages.push_back({candidate.channel, route.next()});
+    }
+    llvm::erase_if(messages, [&](const Message &message) {
+      return rootOf(clock.route(message.channel).sender).isHeld;
+    });
+    return messages;
+  }
+
+  void beginMessages() {
+    llvm::SmallVector<Message, 4> messages = chooseMessages();
+    if (messages.empty())
+      return;
+    // Both ends must list the messages between them in the same order.
+    llvm::sort(messages, [](const Message &a, const Message &b) {
+      return a.channel < b.channel;
+    });
+    issued.assign(ranks.size(), now);
+    clock.run(messages, issued);
+    // A call may have waited for one of these messages to begin.
+    events.push(now);
+    for (const Message &message : messages) {
+      const Clock::Route &route = clock.route(message.channel);
+      ranks[route.sender].isStuck = ranks[route.receiver].isStuck = false;
+      events.push(clock.streams(route.sender).comm);
+      events.push(clock.streams(route.receiver).comm);
+      events.push(route.arrivals.back());
+      hasUnsent[message.channel] =
+          route.arrivals.size() < queues[message.channel].ready.size();
+    }
+    remaining -= int64_t(messages.size());
+    order.push_back({{}, std::move(messages)});
+  }
+
+  const Problem &problem;
+  const CallOrders *orders;
+  Patience patience;
+  Clock clock;
+  std::vector<StageLimits> limits;
+  std::vector<Rank> ranks;
+  /// The calls that have begun, by fragment.
+  std::vector<int64_t> begun;
+  std::vector<Queue> queues;
+  /// By channel, whether a call has begun whose message has not.
+  llvm::BitVector hasUnsent;
+  std::vector<double> issued;
+  std::priority_queue<double, std::vector<double>, std::greater<>> events;
+  double now = 0;
+  /// The calls and messages that are not yet in `order`.
+  int64_t remaining = 0;
+  std::vector<Entry> order;
+};
+
+} // namespace
+
+std::optional<std::vector<Entry>> listSchedule(const Problem &problem,
+                                               const CallOrders *orders,
+                                               Patience patience,
+                                               std::vector<Blocked> *cycle) {
+  ListScheduler scheduler(problem, orders, patience);
+  std::optional<std::vector<Entry>> order = scheduler.run();
+  if (!order && orders && cycle)
+    *cycle = scheduler.findCycle();
+  return order;
+}
+
+} // namespace partita::pipeline
