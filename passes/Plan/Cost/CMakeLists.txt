@@ -14,6 +14,7 @@ partita_add_library(PartitaPlanCost
   SampleCosts.cpp
   SetupCost.cpp
   StageModel.cpp
+  StateCost.cpp
   StepChain.cpp
   StepGraph.cpp
   Walk.cpp
