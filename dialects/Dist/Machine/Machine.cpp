@@ -113,9 +113,15 @@ static LinkKind network(const char *name, double gigabits, double latency,
           /*burst=*/0};
 }
 
+/// Ethernet carries TCP, whose payload is 94 % of the line rate.
 static LinkKind ethernet(const char *name, double gigabits, double latency) {
-  return network(name, gigabits, latency,
-                 "IEEE 802.3; latency of TCP and a waking thread, nominal");
+  // A packet has the headers of IPv4 and TCP, and TCP's timestamps. Its frame
+  // adds a header, a checksum, a preamble and the gap to the next frame.
+  constexpr double kMtu = 1500, kPayload = kMtu - (20 + 20 + 12),
+                   kOnTheWire = kMtu + (14 + 4 + 8 + 12);
+  return network(
+      name, gigabits * kPayload / kOnTheWire, latency,
+      "IEEE 802.3, TCP's payload at an MTU of 1500; latency nominal");
 }
 
 static LinkKind bus(const char *name, double bytesPerSecond, double latency,

@@ -51,13 +51,15 @@ std::optional<LinkKind> ethernetLink(StringRef name) {
   if (!rate)
     return std::nullopt;
   LinkKind link = *findLinkKind("ethernet-1");
+  // The name gives the line rate, of which the presets carry the same share.
+  double gigabits = 8e-9 * *rate, payload = gigabits / link.cost.beta;
   for (const LinkKind &kind : linkKinds())
     if (StringRef(kind.name).starts_with("ethernet-") &&
-        kind.cost.beta * *rate > 1 - 1e-9)
+        kind.cost.beta * payload > 1 - 1e-9)
       link = kind;
-  if (std::abs(link.cost.beta * *rate - 1) > 1e-9) {
-    link.name = formatDecimals(8e-9 * *rate, 6) + "GbE";
-    link.cost.beta = 1 / *rate;
+  if (std::abs(link.cost.beta * payload - 1) > 1e-9) {
+    link.name = formatDecimals(gigabits, 6) + "GbE";
+    link.cost.beta = 1 / payload;
   }
   return link;
 }
@@ -533,7 +535,7 @@ private:
     if (alpha > 0)
       link.cost.alpha = alpha;
     if (rate > 0)
-      link.cost.beta = 1 / rate;
+      link.cost.beta = ethernet ? ethernet->cost.beta : 1 / rate;
     if (alpha > 0 || rate > 0)
       link.source = name.str();
     link.sharing = given.value_or(link.sharing);

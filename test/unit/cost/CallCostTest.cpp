@@ -75,14 +75,14 @@ TEST(NcclCost, AGivenBandwidthIsReached) {
 
 TEST(MpiCost, AShardCrossesAPortOnce) {
   Machine machine = clusterOf("cpu-core", "memory", "ethernet-1");
-  double latency = 2e-4 + 1e-6;
+  double latency = 2e-4 + 1e-6, rate = 125e6 * 1448 / 1538;
   EXPECT_DOUBLE_EQ(gatherSeconds(8e6, {8, 4, 1}, machine),
-                   latency + 4e6 / 125e6);
+                   latency + 4e6 / rate);
   // The node of four ranks sends its shards to two others.
   EXPECT_DOUBLE_EQ(gatherSeconds(6e6, {6, 4, 1, {4, 1, 1}}, machine),
-                   latency + 8e6 / 125e6);
+                   latency + 8e6 / rate);
   // Ranks that have a node each send directly.
-  EXPECT_DOUBLE_EQ(gatherSeconds(8e6, {8, 1, 1}, machine), 2e-4 + 7e6 / 125e6);
+  EXPECT_DOUBLE_EQ(gatherSeconds(8e6, {8, 1, 1}, machine), 2e-4 + 7e6 / rate);
 }
 
 } // namespace partita::cost

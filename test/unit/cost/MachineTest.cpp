@@ -273,7 +273,10 @@ TEST(Machine, EthernetIsNamedByItsRate) {
                          "m.yaml"),
              error);
     ASSERT_TRUE(machine) << error;
-    EXPECT_DOUBLE_EQ(machine->between.cost.beta, 8e-9 / gigabits) << link;
+    // TCP has 1448 of the 1538 bytes that a frame takes on the wire.
+    EXPECT_NEAR(machine->between.cost.beta * gigabits / 8e-9, 1538.0 / 1448,
+                1e-12)
+        << link;
     EXPECT_DOUBLE_EQ(machine->between.cost.alpha, latency) << link;
   };
   for (const char *link : {"10GbE", "10 gbe", "10GigE", "10 Gigabit Ethernet",
