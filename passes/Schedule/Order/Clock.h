@@ -25,7 +25,7 @@ class Clock {
 public:
   explicit Clock(const Problem &problem);
 
-  /// A channel, with what is asked about it for every message.
+  /// The two ranks of a channel, and the progress of its messages.
   struct Route {
     int64_t sender = 0, receiver = 0;
     /// It has messages for the micro-batches [first, end).
@@ -37,7 +37,7 @@ public:
     bool carries(int64_t batch) const { return first <= batch && batch < end; }
   };
   struct Streams {
-    /// When each has finished all that it was given.
+    /// Each stream is busy until this time.
     double compute = 0, comm = 0;
     bool hasCollectives = false;
   };

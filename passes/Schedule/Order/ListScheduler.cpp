@@ -15,8 +15,8 @@
 namespace partita::pipeline {
 namespace {
 
-/// A call waits while so many earlier messages of a channel have not begun,
-/// since each takes a copy of the sender's mailbox.
+/// A call waits while this many earlier messages of its channel are unsent,
+/// since each of them occupies a send buffer.
 constexpr int64_t kMostUnsent = 2;
 
 /// Messages share a port in one transfer if together they take at most this
@@ -26,8 +26,8 @@ constexpr double kSharedPort = 1.125;
 class ListScheduler {
 public:
   ListScheduler(const Problem &problem, const CallOrders *orders,
-                Patience patience)
-      : problem(problem), orders(orders), patience(patience), clock(problem),
+                WaitPolicy policy)
+      : problem(problem), orders(orders), policy(policy), clock(problem),
         limits(limitsOf(problem)), ranks(problem.numRanks()),
         begun(3 * problem.placement.size()), queues(problem.channels.size()),
         hasUnsent(problem.channels.size()), issued(ranks.size()) {
@@ -119,7 +119,7 @@ private:
 
   /// The messages of a channel whose calls have begun.
   struct Queue {
-    /// When each of these calls ends.
+    /// A message is ready when its call ends, at these times.
     std::vector<double> ready;
     size_t numEnded = 0;
   };
@@ -226,7 +226,7 @@ private:
   /// A rank with collectives transfers only between calls, so one of two such
   /// ranks has to wait for the other.
   bool waitsForPeer(int64_t index, const Call &call) const {
-    double longest = patience.forPeers * clock.secondsOf(call.kind, call.stage);
+    double longest = policy.forPeers * clock.secondsOf(call.kind, call.stage);
     return llvm::any_of(ranks[index].channels, [&](int64_t channel) {
       std::optional<Candidate> candidate = candidateOf(channel);
       if (!candidate || candidate->ready > now)
@@ -290,7 +290,7 @@ private:
     for (unsigned i : hasUnsent.set_bits())
       if (std::optional<Candidate> candidate = candidateOf(i))
         if (candidate->possible - now <=
-            patience.forMessages * problem.channels[i].seconds)
+            policy.forMessages * problem.channels[i].seconds)
           candidates.push_back(*candidate);
     if (llvm::none_of(candidates, std::mem_fn(&Candidate::canBegin)))
       return {};
@@ -349,7 +349,7 @@ private:
 
   const Problem &problem;
   const CallOrders *orders;
-  Patience patience;
+  WaitPolicy policy;
   Clock clock;
   std::vector<StageLimits> limits;
   std::vector<Rank> ranks;
@@ -370,9 +370,9 @@ private:
 
 std::optional<std::vector<Entry>> listSchedule(const Problem &problem,
                                                const CallOrders *orders,
-                                               Patience patience,
+                                               WaitPolicy policy,
                                                std::vector<Blocked> *cycle) {
-  ListScheduler scheduler(problem, orders, patience);
+  ListScheduler scheduler(problem, orders, policy);
   std::optional<std::vector<Entry>> order = scheduler.run();
   if (!order && orders && cycle)
     *cycle = scheduler.findCycle();

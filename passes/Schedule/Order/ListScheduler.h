@@ -12,24 +12,26 @@
 
 namespace partita::pipeline {
 
-/// When a rank waits although it could go on. No choice suits all problems.
-struct Patience {
-  /// A transfer waits for this share of a message's time, if that message can
-  /// then join it. This keeps both directions of a port busy.
+/// How long a rank may stay idle on purpose, so that transfers line up. No
+/// policy is best for all problems, so the scheduler tries several.
+struct WaitPolicy {
+  /// A transfer is delayed by up to this share of a message's time, if that
+  /// message can then join it. This keeps both directions of a port busy.
   double forMessages = 0;
-  /// A rank with collectives delays a call by this share of its time, if a peer
-  /// with less work is then free for a transfer. For a peer with more work it
-  /// always waits.
+  /// A rank with collectives delays a call by up to this share of the call's
+  /// time, if a peer with less work is then free for a transfer. It always
+  /// waits for a peer with more work.
   double forPeers = 0;
 };
 
-/// Simulates a step, and returns its calls by their ends and its messages by
-/// their beginnings, so that a receive is issued before the call that it
-/// overlaps. Without `orders`, each rank runs the most urgent call that is
-/// ready and within the limits of its stage. Fails as `placeTransfers` does.
+/// Simulates a step, and returns one global order of its calls and transfers.
+/// Calls are listed when they end and transfers when they begin, so that a
+/// receive is issued before the call that it overlaps. Without `orders`, each
+/// rank runs the most urgent call that is ready and within the limits of its
+/// stage. Fails as `placeTransfers` does.
 std::optional<std::vector<Entry>> listSchedule(const Problem &problem,
                                                const CallOrders *orders,
-                                               Patience patience,
+                                               WaitPolicy policy,
                                                std::vector<Blocked> *cycle);
 
 } // namespace partita::pipeline

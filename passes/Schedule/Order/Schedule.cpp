@@ -14,8 +14,9 @@
 namespace partita::pipeline {
 namespace {
 
-/// A later candidate must take less than this share of an earlier one's time.
-/// The earlier ones are more regular, and so give shorter programs.
+/// Orders are tried from the most regular to the least. A regular order folds
+/// into loops and gives a shorter program, so a later one replaces it only if
+/// its step takes less than this share of the time.
 constexpr double kClearGain = 0.98;
 
 /// Rounds all times to multiples of one power of two. Their sums are then
@@ -45,7 +46,7 @@ double totalOf(const StageSeconds &stage) {
   return stage.forward + stage.backward + stage.weights;
 }
 
-/// The published orders are made for stages of about equal times.
+/// True if the stages take about equally long, as the published orders assume.
 bool hasEvenStages(const Problem &problem) {
   auto [least, most] =
       std::minmax_element(problem.stages.begin(), problem.stages.end(),
@@ -55,8 +56,9 @@ bool hasEvenStages(const Problem &problem) {
   return totalOf(*most) <= 1.1 * totalOf(*least);
 }
 
-/// The kinds of patience that can make a difference to a problem.
-llvm::SmallVector<Patience> patiencesFor(const Problem &problem) {
+/// Returns the wait policies that can give a problem different schedules. They
+/// matter only where transfers are long or share a stream with collectives.
+llvm::SmallVector<WaitPolicy> waitPoliciesFor(const Problem &problem) {
   double compute = 0, transfers = 0;
   for (const StageSeconds &stage : problem.stages)
     compute += totalOf(stage);
@@ -64,22 +66,24 @@ llvm::SmallVector<Patience> patiencesFor(const Problem &problem) {
     if (channel.batches != Batches::last && channel.to.kind != Kind::update)
       transfers += channel.seconds;
   constexpr double kHalf = 0.5, kAlmostAll = 0.99, kAlways = 1e9;
-  llvm::SmallVector<Patience> patiences = {{kHalf, kHalf}};
+  llvm::SmallVector<WaitPolicy> policies = {{kHalf, kHalf}};
   if (transfers > 0.1 * compute)
-    patiences.append({{0, kHalf}, {kAlmostAll, kHalf}});
+    policies.append({{0, kHalf}, {kAlmostAll, kHalf}});
   if (llvm::is_contained(problem.hasCollectives, true))
-    patiences.append({{kHalf, 0}, {kHalf, kAlways}});
-  return patiences;
+    policies.append({{kHalf, 0}, {kHalf, kAlways}});
+  return policies;
 }
 
+/// Replaces `best` by `next` if that takes less than `share` of its time.
 void keepIfFaster(std::optional<Schedule> &best, std::optional<Schedule> next,
                   double share) {
   if (next && (!best || next->seconds < share * best->seconds))
     best = std::move(next);
 }
 
-/// The problem with equal stages and short messages. Its calls end together on
-/// neighbouring ranks, so its transfers lie where both are between calls.
+/// Returns the problem with equal stages and short messages. Neighbouring ranks
+/// then end their calls together, so that a schedule of it places each transfer
+/// where both ranks are between calls. Ranks with collectives need that.
 Problem inLockstep(Problem problem, StageSeconds seconds) {
   problem.stages.assign(problem.stages.size(), seconds);
   for (Channel &channel : problem.channels) {
@@ -89,19 +93,21 @@ Problem inLockstep(Problem problem, StageSeconds seconds) {
   return problem;
 }
 
-/// The fastest schedule of given orders or, without them, of greedy ones.
+/// Returns the fastest schedule that any wait policy gives. Each rank makes its
+/// calls in the given order, or greedily if `orders` is null.
 std::optional<Schedule> fastestOf(const Problem &problem,
                                   const CallOrders *orders,
                                   std::vector<Blocked> *cycle = nullptr) {
   std::optional<Schedule> best;
-  for (Patience patience : patiencesFor(problem)) {
+  for (WaitPolicy policy : waitPoliciesFor(problem)) {
     std::optional<std::vector<Entry>> order =
-        listSchedule(problem, orders, patience, cycle);
+        listSchedule(problem, orders, policy, cycle);
     if (!order)
       return std::nullopt;
     keepIfFaster(best, project(problem, *order), /*share=*/1);
   }
-  // An order is valid whatever times it was made for.
+  // A global order stays valid under other times, so those that were made for
+  // equal stages can be timed on the real ones.
   if (orders && llvm::is_contained(problem.hasCollectives, true))
     for (StageSeconds seconds : {StageSeconds{1, 1, 1}, StageSeconds{2, 1, 1}})
       if (std::optional<std::vector<Entry>> order = listSchedule(
@@ -140,13 +146,16 @@ std::optional<Schedule> schedule(const Problem &given) {
     best = fastestOf(problem, &*published);
   if (best && problem.warmup == 1 && hasEvenStages(problem))
     return best;
+  // The periodic order exists for any placement and any number of
+  // micro-batches. The greedy one may beat it where ranks have several stages.
   CallOrders periodic = periodicOrders(problem);
   keepIfFaster(best, fastestOf(problem, &periodic), kClearGain);
   // With one stage on each rank, the order is the one that was asked for.
   if (best && int64_t(problem.placement.size()) == problem.numRanks())
     return best;
   if (std::optional<Schedule> greedy = fastestOf(problem, nullptr)) {
-    // The passes place transfers on their own, so the time must be of that.
+    // partita-place-transfers sees only the order of the calls, so the schedule
+    // is made again from that order alone.
     CallOrders calls = greedy->calls();
     keepIfFaster(best, fastestOf(problem, &calls), kClearGain);
   }

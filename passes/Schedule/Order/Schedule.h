@@ -21,13 +21,13 @@
 
 namespace partita::pipeline {
 
-/// As `dist::PipelineOrder`.
+/// This mirrors `dist::PipelineOrder`, so that the scheduler needs no dialect.
 enum class Order { gpipe, oneFOneB, zeroBubble };
 
 enum class Kind { forward, backward, weights, update };
 
-/// The work of one kind of a stage. An update belongs to a pipeline rank, and
-/// any of that rank's stages names it.
+/// A fragment is one pass of one stage. An update belongs to a pipeline rank,
+/// and any of that rank's stages names it.
 struct Fragment {
   Kind kind = Kind::forward;
   int64_t stage = 0;
@@ -64,10 +64,11 @@ struct Problem {
   std::vector<StageSeconds> stages;
   /// Stages wait for each other only through channels and on a common rank.
   std::vector<Channel> channels;
-  /// For each pipeline rank, or empty: whether its calls have collectives.
-  /// These share the comm stream with transfers, so the two do not overlap.
+  /// Says for each pipeline rank whether its calls have collectives, and may be
+  /// empty. Collectives share the comm stream with transfers, so the two do not
+  /// overlap.
   std::vector<bool> hasCollectives;
-  /// For each pipeline rank, or empty.
+  /// The update of each pipeline rank. If this is empty, updates are free.
   std::vector<double> updateSeconds;
 
   int64_t numRanks() const;
@@ -92,7 +93,7 @@ struct Message {
 
 /// A call or a transfer of one pipeline rank.
 struct Action {
-  /// Without meaning for a transfer.
+  /// A transfer leaves this unset.
   Call call;
   /// What a transfer sends and receives, by increasing channel.
   llvm::SmallVector<Message, 2> messages;
@@ -107,7 +108,7 @@ struct Schedule {
   /// update. They are projections of one order in which every dependency points
   /// forward, so they cannot deadlock even if every send blocks.
   std::vector<std::vector<Action>> actions;
-  /// Until the last update has ended.
+  /// The step lasts until the last update has ended.
   double seconds = 0;
   /// The seconds of the step in which each pipeline rank does not compute.
   std::vector<double> bubbles;

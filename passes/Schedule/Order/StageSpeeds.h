@@ -13,28 +13,29 @@
 
 namespace partita::pipeline {
 
-/// Estimates times from the figures of a module's machine. Without one, each
-/// rank is a CPU core with Gigabit Ethernet. The times decide orders only.
+/// Prices the operations of a partitioned module as the simulator will price
+/// their launches and collectives. Without a machine, each rank is a CPU core
+/// with Gigabit Ethernet. The times decide orders only.
 class StageSpeeds {
 public:
   explicit StageSpeeds(mlir::ModuleOp module);
 
-  /// How long an operation of a class holds up its compute stream.
-  double secondsOf(mlir::Operation *op, spmd::ClassOp rankClass) const;
+  /// Returns how long an operation of a class holds up its compute stream.
+  double secondsOf(mlir::Operation *op, spmd::ClassOp rankClass);
 
-  /// The measured time of a function over the `estimated` one, if the devices
-  /// of its class have a profile; otherwise 1.
-  double profileFactor(mlir::func::FuncOp function, spmd::ClassOp rankClass,
-                       double estimated) const;
-
-  /// What a rank of one pipeline rank has for a message to another, while the
-  /// other ranks of its pipeline rank send too.
+  /// Returns the link that a rank of one pipeline rank has to another, while
+  /// the other ranks of its pipeline rank send too.
   cost::AlphaBeta linkBetween(int64_t sender, int64_t receiver) const;
 
 private:
   const cost::DeviceGroup &groupOf(spmd::ClassOp rankClass) const;
+  double collectiveSeconds(mlir::Operation *op, int64_t pipeRank) const;
+  /// Returns the measured time of the whole model over the modelled one, if the
+  /// devices of a class have a profile, and otherwise 1.
+  double profileFactorOf(spmd::ClassOp rankClass) const;
 
   mlir::ModuleOp module;
+  llvm::DenseMap<mlir::Operation *, double> profileFactors;
   cost::Machine machine;
   std::vector<cost::DevicePlace> places;
   std::vector<int64_t> pipeRanks;

@@ -69,17 +69,13 @@ public:
           problem.hasCollectives[pipeRank] = true;
       }
     }
-    double total = 0;
-    for (double part : llvm::make_second_range(seconds))
-      total += part;
-    double factor = speeds.profileFactor(function, rankClass, total);
     // The classes of a pipeline rank keep step with the slowest.
     for (auto [key, part] : seconds) {
       StageSeconds &stage = problem.stages[key.first];
       double &slowest = key.second == Kind::forward    ? stage.forward
                         : key.second == Kind::backward ? stage.backward
                                                        : stage.weights;
-      slowest = std::max(slowest, factor * part);
+      slowest = std::max(slowest, part);
     }
     return success();
   }
