@@ -71,6 +71,8 @@ private:
   Json timeLinks(CallTimer &timer, const std::vector<int> &nodeOf,
                  const std::string &deviceName);
   std::int64_t shareOfHostMemory();
+  /// Waits for all ranks, and returns the longest time that any of them gives.
+  double longestOfAll(double seconds);
   Json timePasses(Device &device, std::int64_t memory);
 
   const ProfileRequest &request;
@@ -163,6 +165,12 @@ std::int64_t Profiler::shareOfHostMemory() {
                                                          groupOf[world.rank]));
 }
 
+double Profiler::longestOfAll(double seconds) {
+  auto microseconds = static_cast<std::int64_t>(1e6 * seconds);
+  world.maximum(&microseconds, 1);
+  return 1e-6 * double(microseconds);
+}
+
 Json Profiler::timePasses(Device &device, std::int64_t memory) {
   std::unique_ptr<Stream> compute = device.makeCompute();
   std::unique_ptr<Stream> comm = device.makeComm(*compute);
@@ -186,23 +194,31 @@ Json Profiler::timePasses(Device &device, std::int64_t memory) {
   for (int round = 0; round < kRounds; ++round)
     for (std::size_t i = 0; i < passes.size(); ++i) {
       if (!isWanted(round, i)) {
-        world.barrier();
+        longestOfAll(0);
         continue;
       }
       Replay replay(passes[i], launches, device, memory);
       // Libraries make what they need at the first launch.
+      Clock::time_point start = Clock::now();
       replay.issue(*compute);
       compute->sync();
+      double first = secondsSince(start);
       std::function<void()> pass =
           target.repeatable(*compute, [&] { replay.issue(*compute); });
-      world.barrier();
-      Clock::time_point start = Clock::now();
+      double slowest =
+          longestOfAll(device.kind() == Device::Kind::cpu ? first : 0);
+      start = Clock::now();
       int count = 0;
       do {
         pass();
         ++count;
       } while (secondsSince(start) < stretch);
-      times[i].push_back(secondsSince(start) / count);
+      double seconds = times[i].emplace_back(secondsSince(start) / count);
+      // A fast CPU stays busy until the slowest has been timed. Otherwise that
+      // one would have shared cores, caches and memory to itself, which it
+      // never has in training.
+      while (secondsSince(start) + seconds < slowest)
+        pass();
     }
   comm->finish();
   compute->finish();

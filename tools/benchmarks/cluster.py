@@ -93,6 +93,9 @@ def add_options(parser):
     parser.add_argument("--memory", type=int, default=1300, metavar="MB",
                         help="with --pipeline, the memory that plans may use "
                              "on each of the even hosts (default 1300)")
+    parser.add_argument("--slowed-only", action="store_true",
+                        help="with --pipeline, measure only Partita with the "
+                             "slowed host, and each host alone")
     parser.add_argument("--nets", nargs="+", default=list(cluster_nets.NETS),
                         choices=list(cluster_nets.NETS))
     parser.add_argument("--rate", nargs="+",
@@ -485,6 +488,9 @@ def check_arguments(arguments):
         if not getattr(arguments, name) >= least:
             fail(f"--{name.replace('_', '-')} is {getattr(arguments, name)}, "
                  f"expected at least {least}")
+    if arguments.slowed_only and not (arguments.pipeline and
+                                      arguments.straggler > 1):
+        fail("--slowed-only needs --pipeline, and a --straggler above 1")
     if arguments.hosts > 200:
         fail(f"--hosts is {arguments.hosts}, expected at most 200")
     for rate in arguments.rate:

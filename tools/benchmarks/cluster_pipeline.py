@@ -198,6 +198,8 @@ class Comparison:
         """One rank runs at its fastest for speed, and at the pipeline's
         micro-batch for memory. Both hosts run at once, as in a pipeline."""
         best = re.findall(r"each at micro-batch (\d+)", machine.read_text())[0]
+        if self.arguments.slowed_only:
+            micro_batch = int(best)
         programs = {
             size: self.compile(
                 f"one rank, micro-batch {size}",
@@ -261,21 +263,26 @@ class Comparison:
     def prepare(self, configurations: list[tuple[str, str]]) -> None:
         self.write_model_and_data()
         (self.folder / "log").write_text("")
-        machine = self.profile("even", slowed=False)
-        # The search would otherwise spend spare memory on shorter bubbles.
-        limit = rf"\1 {self.arguments.memory} MB"
-        machine.write_text(re.sub("( memory:).*", limit, machine.read_text()))
-        plans = [
-            self.add_partita(name, options, machine, slowed=False)
-            for name, options in configurations
-        ]
-        micro_batch = int(np.max(plans[0].get("micro_batch", self.batch)))
+        machines, plans = [], []
+        if not self.arguments.slowed_only:
+            machines.append(even := self.profile("even", slowed=False))
+            # The search would otherwise spend spare memory on shorter bubbles.
+            limit = rf"\1 {self.arguments.memory} MB"
+            even.write_text(re.sub("( memory:).*", limit, even.read_text()))
+            plans += [
+                self.add_partita(name, options, even, slowed=False)
+                for name, options in configurations
+            ]
         if self.arguments.straggler > 1:
-            uneven = self.profile("uneven", slowed=True)
-            for name, options in configurations:
+            machines.append(uneven := self.profile("uneven", slowed=True))
+            plans += [
                 self.add_partita(f"{name}, slowed", options, uneven, True)
-        self.add_single_ranks(machine, micro_batch)
-        for side in [] if self.arguments.without_pytorch else PEERS:
+                for name, options in configurations
+            ]
+        micro_batch = int(np.max(plans[0].get("micro_batch", self.batch)))
+        self.add_single_ranks(machines[0], micro_batch)
+        alone = self.arguments.without_pytorch or self.arguments.slowed_only
+        for side in [] if alone else PEERS:
             self.peers.append(Row(PEERS[side]))
             self.runs.append(
                 functools.partial(
@@ -303,7 +310,8 @@ class Comparison:
 
     def cells_of(self, row: Row) -> dict[str, str]:
         seconds = statistics.median(row.seconds)
-        turns = zip(row.seconds, self.even[0].seconds, strict=True)
+        first = self.rows()[0]
+        turns = zip(row.seconds, first.seconds, strict=True)
         ratio = statistics.median(a / b for a, b in turns)
         whole = self.smallest.peak_bytes[0]
         return {
@@ -311,7 +319,7 @@ class Comparison:
             "step, s": f"{seconds:.3g} ({min(row.seconds):.3g} to "
             f"{max(row.seconds):.3g})",
             "tokens/s": f"{self.batch * self.arguments.length / seconds:.0f}",
-            f"step / {self.even[0].name}'s": f"{ratio:.2f}",
+            f"step / {first.name}'s": f"{ratio:.2f}",
             "predicted, s": f"{row.predicted:.3g} "
             f"({100 * (row.predicted / seconds - 1):+.0f} %)"
             if row.predicted
