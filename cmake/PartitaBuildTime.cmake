@@ -88,8 +88,7 @@ partita_unity_build(PartitaKernelTests PoolTest.cpp)
 
 partita_unity_build(PartitaPlanRequest PlanReader.cpp SplitText.cpp)
 partita_unity_build(PartitaPlanApply)
-partita_unity_build(PartitaPlanCost Cuts.cpp Defaults.cpp LayerChain.cpp
-  SampleCosts.cpp StageModel.cpp)
+partita_unity_build(PartitaPlanCost LayerChain.cpp)
 partita_unity_build(PartitaSimplify)
 partita_unity_build(PartitaTrain)
 partita_unity_build(partita)

@@ -43,13 +43,6 @@ void addPlanPasses(OpPassManager &manager, const PlanOptions &options) {
   llvm::erase(patterns, recompute::kAuto);
   if (!patterns.empty())
     manager.addPass(createChooseRecomputation({patterns}));
-  // Last, since cuts depend on all that the other passes have decided.
-  if (hasStages) {
-    std::vector<std::string> rules;
-    llvm::transform(plan.pipeline.rules, std::back_inserter(rules),
-                    std::mem_fn(&dist::StageRule::str));
-    manager.addPass(createAssignStages({plan.pipeline.firstLayers, rules}));
-  }
 }
 
 } // namespace partita::plan

@@ -1,10 +1,11 @@
 partita_add_passes(PlanApply
   ApplyPlan.cpp
+  ApplyStages.cpp
   AssignSplits.cpp
-  AssignStages.cpp
   ChooseSync.cpp
   Copies.cpp
   ExpandCoupled.cpp
+  MicroBatches.cpp
   NamedStages.cpp
   PreparePipeline.cpp
   PropagateSplits.cpp
@@ -13,4 +14,4 @@ partita_add_passes(PlanApply
   StepLayers.cpp
   Summary.cpp
   TensorParallel.cpp
-  LINK PartitaPlanRequest PartitaPartition PartitaRecompute PartitaPlanCost)
+  LINK PartitaPlanRequest PartitaPartition PartitaRecompute)

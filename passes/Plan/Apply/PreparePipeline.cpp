@@ -10,7 +10,6 @@
 #include "mlir/Pass/PassManager.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Plan/Apply/Passes.h"
-#include "passes/Plan/Cost/Defaults.h"
 #include <thread>
 
 using namespace mlir;

@@ -8,9 +8,9 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "dialects/SPMD/IR/LayerNames.h"
+#include "passes/Plan/Apply/MicroBatches.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Apply/StepLayers.h"
-#include "passes/Plan/Cost/Defaults.h"
 #include "passes/Plan/Request/Choices.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <set>

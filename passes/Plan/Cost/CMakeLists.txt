@@ -1,7 +1,5 @@
 partita_add_library(PartitaPlanCost
   ChainCost.cpp
-  Cuts.cpp
-  Defaults.cpp
   DeviceCost.cpp
   Divisions.cpp
   Footprint.cpp
@@ -11,9 +9,7 @@ partita_add_library(PartitaPlanCost
   GridProblem.cpp
   LayerChain.cpp
   RankLoads.cpp
-  SampleCosts.cpp
   SetupCost.cpp
-  StageModel.cpp
   StateCost.cpp
   StepChain.cpp
   StepGraph.cpp

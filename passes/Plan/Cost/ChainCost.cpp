@@ -28,14 +28,6 @@ double LayerMaxima::operator()(int begin, int end) const {
   return std::max(levels[level][begin], levels[level][end - (1 << level)]);
 }
 
-WeightLoad &WeightLoad::operator+=(const WeightLoad &other) {
-  read += other.read;
-  copied += other.copied;
-  gradients += other.gradients;
-  state += other.state;
-  return *this;
-}
-
 bool ChainCost::Tied::isReadIn(int begin, int end) const {
   const int *first = llvm::lower_bound(layers, begin);
   return first != layers.end() && *first < end;
@@ -179,35 +171,53 @@ void ChainCost::countActivations() {
   }
 }
 
+size_t ChainCost::setOf(const Inventory::Weight &weight) {
+  std::optional<dist::SyncMethod> method;
+  if (weight.isGiven)
+    method = weight.method;
+  bool reducesGradient = weight.isTrained && weight.axes != 0;
+  for (auto [index, set] : llvm::enumerate(weightSets))
+    if (set.method == method && set.owners == weight.owners &&
+        set.reducesGradient == reducesGradient)
+      return index;
+  LayerSums sums(chain.size());
+  LayerMaxima maxima(chain.size());
+  weightSets.push_back({method, weight.owners, reducesGradient, sums, sums,
+                        sums, sums, maxima, maxima});
+  return weightSets.size() - 1;
+}
+
 void ChainCost::countWeights() {
-  read = copied = gradients = state = LayerSums(chain.size());
-  largestGradient = largestRead = LayerMaxima(chain.size());
   std::map<Axes, double> reduced = {{0, 0}};
   for (const Inventory::Weight &weight : inventory.weights) {
-    double bytes = footprint.bytesOf(weight);
-    WeightLoad load{weight.hasCopy ? bytes / 2 : bytes,
-                    weight.hasCopy ? bytes : 0, weight.isTrained ? bytes : 0,
-                    bytes * weight.stateFactor};
-    reduced[weight.owners] += bytes;
+    WeightBytes bytes =
+        WeightBytes::of(footprint.bytesOf(weight), weight.isTrained,
+                        weight.hasCopy, weight.stateFactor);
+    reduced[weight.owners] += bytes.values();
+    size_t index = setOf(weight);
+    WeightSet &set = weightSets[index];
     llvm::ArrayRef<int> layers = chain.readersOf[weight.tensor->variable];
     for (int layer : layers) {
-      largestGradient.add(layer, load.gradients);
-      largestRead.add(layer, load.read);
+      set.largestGradient.add(layer, bytes.gradients);
+      set.largestRead.add(layer, bytes.read);
     }
     if (layers.size() > 1)
-      tied.push_back({layers, load});
+      tied.push_back({layers, bytes, index});
     if (layers.size() != 1)
       continue;
-    read.add(layers.front(), load.read);
-    copied.add(layers.front(), load.copied);
-    gradients.add(layers.front(), load.gradients);
-    state.add(layers.front(), load.state);
+    set.read.add(layers.front(), bytes.read);
+    set.master.add(layers.front(), bytes.master);
+    set.gradients.add(layers.front(), bytes.gradients);
+    set.optimizer.add(layers.front(), bytes.optimizer);
   }
   syncAxes = llvm::max_element(reduced, llvm::less_second())->first;
-  for (LayerSums *sums : {&read, &copied, &gradients, &state})
-    sums->finish();
-  largestGradient.finish();
-  largestRead.finish();
+  for (WeightSet &set : weightSets) {
+    for (LayerSums *sums :
+         {&set.read, &set.master, &set.gradients, &set.optimizer})
+      sums->finish();
+    set.largestGradient.finish();
+    set.largestRead.finish();
+  }
 }
 
 /// Takes the point-wise operations of a layer and pass for one kernel, which

@@ -16,6 +16,7 @@
 #define PARTITA_PASSES_PLAN_COST_CHAINCOST_H
 
 #include "passes/Plan/Cost/Footprint.h"
+#include "passes/Plan/Cost/StateCost.h"
 #include "passes/Plan/Cost/StepChain.h"
 #include <numeric>
 
@@ -54,15 +55,6 @@ private:
   std::vector<std::vector<double>> levels;
 };
 
-/// The bytes that a rank has of some weights, before ZeRO.
-struct WeightLoad {
-  /// The values that layers read; the f32 values that have a 16-bit copy; the
-  /// gradients; the optimizer state.
-  double read = 0, copied = 0, gradients = 0, state = 0;
-
-  WeightLoad &operator+=(const WeightLoad &other);
-};
-
 /// The cost of the layers of a chain on one rank of a pipeline rank, for one
 /// choice of splits and of what may be recomputed.
 class ChainCost {
@@ -73,10 +65,28 @@ public:
     /// The share of the slowest layer in all passes, without recomputation.
     double largestShare = 0;
   };
+  /// Weights that are synchronized alike. Bytes are those of a rank's shards
+  /// under the splits, and the sums leave out tied weights.
+  struct WeightSet {
+    /// This is set if the user has chosen the method.
+    std::optional<dist::SyncMethod> method;
+    /// The axes along which ranks hold the same shard.
+    Axes owners = 0;
+    bool reducesGradient = false;
+    LayerSums read, master, gradients, optimizer;
+    LayerMaxima largestRead, largestGradient;
+
+    WeightBytes bytesOf(int begin, int end) const {
+      return {read(begin, end), master(begin, end), gradients(begin, end),
+              optimizer(begin, end)};
+    }
+  };
   /// A weight that several layers read.
   struct Tied {
     llvm::ArrayRef<int> layers;
-    WeightLoad load;
+    WeightBytes bytes;
+    /// Its index in `weightSets`.
+    size_t set = 0;
 
     bool isReadIn(int begin, int end) const;
   };
@@ -86,11 +96,6 @@ public:
             const search::Choice &choice);
 
   const Seconds &secondsOn(const DeviceCost &device, int64_t samples);
-  /// Returns the weights of a run of layers that are not tied.
-  WeightLoad weightsOf(int begin, int end) const {
-    return {read(begin, end), copied(begin, end), gradients(begin, end),
-            state(begin, end)};
-  }
   int64_t batchShards() const {
     return footprint.grid->costs().partsOf(footprint.batchAxes);
   }
@@ -99,11 +104,10 @@ public:
   const StepChain &chain;
   const Replays &replays;
   Footprint footprint;
+  std::vector<WeightSet> weightSets;
   std::vector<Tied> tied;
   /// The axes over which most bytes of gradients are reduced.
   Axes syncAxes = 0;
-  /// The largest gradient, and the largest weight as layers read it.
-  LayerMaxima largestGradient, largestRead;
 
   // The remaining bytes are those of one sample.
 
@@ -120,6 +124,7 @@ public:
 private:
   void findStoredBytes();
   void countActivations();
+  size_t setOf(const Inventory::Weight &weight);
   void countWeights();
   void fusePointwise();
   bool isFolded(const Operation &operation) const;
@@ -128,7 +133,6 @@ private:
   int bufferOf(int tensor) const;
 
   Inventory inventory;
-  LayerSums read, copied, gradients, state;
   /// By tensor, for one sample; 0 unless it is an activation.
   std::vector<double> storedBytes;
   /// By operation: the bytes of a sample that it adds to a fused kernel, if it

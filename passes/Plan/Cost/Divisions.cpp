@@ -13,18 +13,32 @@ using llvm::ArrayRef;
 
 namespace partita::planner {
 
-Division divide(const cost::Machine &machine, const RankCosts &costs,
-                ArrayRef<int64_t> devices, ArrayRef<int64_t> sizes) {
+static std::vector<int64_t> inIncreasingOrder(std::vector<int64_t> devices) {
+  llvm::sort(devices);
+  return devices;
+}
+
+PipelineDevices::PipelineDevices(const StepGraph &graph,
+                                 const cost::Machine &machine,
+                                 ArrayRef<int64_t> devices)
+    : sorted(inIncreasingOrder(devices)),
+      costs(graph, cost::selectDevices(machine, sorted),
+            int64_t(sorted.size())),
+      machine(machine) {}
+
+Division PipelineDevices::divide(ArrayRef<int64_t> order,
+                                 ArrayRef<int64_t> sizes) const {
   Division division;
   for (int64_t size : sizes) {
     PipeRank &rank = division.emplace_back();
-    rank.devices = devices.take_front(size_t(size));
-    devices = devices.drop_front(size_t(size));
+    rank.devices = order.take_front(size_t(size));
+    order = order.drop_front(size_t(size));
     rank.memory = HUGE_VAL;
     rank.node = cost::placeOf(machine, rank.devices.front()).node;
     std::map<int64_t, int64_t> onNode;
     for (int64_t device : rank.devices) {
-      const DeviceCost &kind = costs.of(device);
+      const DeviceCost &kind =
+          costs.of(llvm::lower_bound(sorted, device) - sorted.begin());
       if (!rank.slowest ||
           kind.samplesPerSecond < rank.slowest->samplesPerSecond)
         rank.slowest = &kind;
@@ -34,6 +48,25 @@ Division divide(const cost::Machine &machine, const RankCosts &costs,
     }
   }
   return division;
+}
+
+int64_t widestOf(const Division &division) {
+  int64_t widest = 1;
+  for (const PipeRank &rank : division)
+    widest = std::max(widest, rank.size());
+  return widest;
+}
+
+cost::Machine machineOfPipeRank(const cost::Machine &machine,
+                                const Division &division) {
+  int64_t widest = widestOf(division), perNode = widest;
+  for (const PipeRank &rank : division)
+    perNode = std::min(perNode, rank.perNode);
+  cost::Machine inner = machine;
+  inner.groups = {division.front().slowest->group};
+  inner.groups.front().devices = perNode;
+  inner.groups.front().nodes = llvm::divideCeilSigned(widest, perNode);
+  return inner;
 }
 
 std::vector<std::vector<int64_t>> sizesOfPipeRanks(const cost::Machine &machine,

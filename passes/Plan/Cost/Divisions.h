@@ -28,10 +28,34 @@ struct PipeRank {
 /// Pipeline ranks, in their order.
 using Division = std::vector<PipeRank>;
 
-/// Returns the pipeline ranks of `sizes[i]` consecutive entries of `devices`.
-/// `costs` has all devices of the machine that may occur.
-Division divide(const cost::Machine &machine, const RankCosts &costs,
-                llvm::ArrayRef<int64_t> devices, llvm::ArrayRef<int64_t> sizes);
+/// The devices that a pipeline runs on, which may be any of the machine's.
+class PipelineDevices {
+public:
+  /// The machine must outlive this object, and this object its divisions.
+  PipelineDevices(const StepGraph &graph, const cost::Machine &machine,
+                  llvm::ArrayRef<int64_t> devices);
+
+  /// Returns the pipeline ranks of `sizes[i]` consecutive entries of `order`,
+  /// which is a permutation of the devices.
+  Division divide(llvm::ArrayRef<int64_t> order,
+                  llvm::ArrayRef<int64_t> sizes) const;
+
+  /// The devices in the order of the machine file, and their costs in that
+  /// order. Devices that are left out take no share of a host's cores.
+  const std::vector<int64_t> sorted;
+  const RankCosts costs;
+
+private:
+  const cost::Machine &machine;
+};
+
+/// Returns the ranks of the widest pipeline rank.
+int64_t widestOf(const Division &division);
+
+/// Returns a machine of equal devices on which to price the splits inside the
+/// widest pipeline rank. ChainCost prices each pipeline rank's own device.
+cost::Machine machineOfPipeRank(const cost::Machine &machine,
+                                const Division &division);
 
 /// Returns the sizes that are worth trying for the pipeline ranks of `devices`:
 /// equal ones, and those of their nodes and of the machine's groups.

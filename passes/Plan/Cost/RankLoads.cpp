@@ -12,6 +12,30 @@ namespace partita::planner {
 /// The size at which collectives are priced. Buckets are about so large.
 constexpr double kTypicalBytes = 4 * kBucketBytes;
 
+struct RankLoads::StateLoad {
+  double persistent = 0, gradients = 0;
+  /// The bytes that the update reads and writes.
+  double updateTraffic = 0;
+  /// The bytes that are all-gathered for each pass, and those that are
+  /// reduce-scattered in each micro-batch.
+  double gatheredEachPass = 0, reducedEachPass = 0;
+  /// The bytes of the collectives before and after the update. An all-reduce
+  /// counts twice.
+  double reducedOnce = 0, gatheredOnce = 0;
+  /// The largest buckets of `gatheredEachPass` and `reducedEachPass`, and the
+  /// buffers that these need.
+  double largestGathered = 0, largestReduced = 0, buffers = 0;
+};
+
+/// Returns how many ranks of a pipeline rank with `devices` ranks lie along
+/// `axes`. Pipeline ranks differ only in the size of the first axis.
+static int64_t ranksAlong(const GridCost &grid, Axes axes, int64_t devices) {
+  int64_t ranks = grid.partsOf(axes);
+  return (axes & 1) != 0
+             ? std::max<int64_t>(ranks * devices / grid.shape().numRanks(), 1)
+             : ranks;
+}
+
 RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
                      PipelineCorrections learned)
     : shape(shape), machine(machine), corrections(std::move(learned)),
@@ -26,8 +50,7 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
   for (auto [i, rank, devices] : llvm::enumerate(ranks, division)) {
     rank.samples =
         llvm::divideCeilSigned(shape.samples * widest, devices.size());
-    rank.replicas = std::max<int64_t>(
-        grid.partsOf(costs.syncAxes) * devices.size() / widest, 1);
+    placeState(rank, devices.size());
     rank.seconds = &costs.secondsOn(*devices.slowest, rank.samples);
     rank.pace = corrections.pace *
                 (corrections.paces.empty() ? 1 : corrections.paces[i]);
@@ -40,11 +63,12 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
     }
     rank.stream =
         devices.slowest->stream(4 * kTypicalBytes) / kTypicalBytes / 4;
-    if (rank.replicas == 1)
+    int64_t replicas = ranksAlong(grid, costs.syncAxes, devices.size());
+    if (replicas == 1)
       continue;
-    cost::Placement place =
-        cost::placementOf({rank.replicas, devices.size() / rank.replicas},
-                          /*axes=*/{0}, devices.perNode);
+    cost::Placement place = cost::placementOf(
+        {replicas, std::max<int64_t>(devices.size() / replicas, 1)},
+        /*axes=*/{0}, devices.perNode);
     rank.collective = cost::callSeconds({cost::CallKind::all_gather, "",
                                          4 * kTypicalBytes, place},
                                         machine) /
@@ -80,20 +104,35 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
 
 cost::AlphaBeta RankLoads::linkBetween(int64_t from, int64_t to) const {
   int64_t a = (*shape.division)[from].node, b = (*shape.division)[to].node;
-  return cost::linkOfMessages(
+  cost::AlphaBeta link = cost::linkOfMessages(
       machine, a != b,
       a == b ? 1 : std::max<int64_t>({senders.at(a), senders.at(b), 1}));
+  link.beta *= corrections.link;
+  return link;
 }
 
-bool RankLoads::hasCollectives(int64_t rank) const {
-  return shape.costs->reshards() || (shape.zero > 1 && replicasOf(rank) > 1);
+void RankLoads::placeState(Rank &rank, int64_t devices) const {
+  const ChainCost &costs = *shape.costs;
+  rank.hasCollectives = costs.reshards();
+  for (const ChainCost::WeightSet &set : costs.weightSets) {
+    int64_t replicas =
+        ranksAlong(costs.footprint.grid->costs(), set.owners, devices);
+    int64_t owners =
+        shape.zeroGroup > 0 ? std::min(shape.zeroGroup, replicas) : replicas;
+    StatePlacements placements =
+        StatePlacements::of(set.method.value_or(shape.method), owners,
+                            set.reducesGradient, !shape.sumsApart);
+    rank.shardings.push_back(
+        {placements, 1 / double(owners), set.reducesGradient && replicas > 1});
+    rank.hasCollectives |=
+        placements.shardsValue() || placements.shardsGradient();
+  }
 }
 
-double RankLoads::paceOf(int64_t rank, const RankLoad &load) const {
+double RankLoads::periodOf(int64_t rank, const RankLoad &load) const {
   // Collectives and transfers take turns on one stream.
-  return (hasCollectives(rank) ? load.compute + load.link
-                               : std::max(load.compute, load.link)) +
-         load.update / double(shape.microBatches);
+  return hasCollectives(rank) ? load.compute + load.link
+                              : std::max(load.compute, load.link);
 }
 
 double RankLoads::messageSeconds(int64_t stage, int cut) const {
@@ -108,163 +147,211 @@ std::pair<double, double> RankLoads::depthsOf(int64_t stage) const {
   return {double(untilBackward), double(inFlight[stage] - untilBackward + 1)};
 }
 
-RankLoads::Work RankLoads::workOf(const Rank &rank, int begin, int end) const {
-  const ChainCost &costs = *shape.costs;
-  return {{rank.seconds->forward(begin, end),
-           rank.seconds->backward(begin, end),
-           rank.seconds->weights(begin, end)},
-          costs.weightsOf(begin, end),
-          costs.largestGradient(begin, end),
-          costs.largestRead(begin, end)};
+void RankLoads::addWeights(StateLoad &state, const Sharding &sharding,
+                           const WeightBytes &bytes) const {
+  const StepGraph &graph = shape.costs->chain.graph;
+  const StatePlacements &placements = sharding.placements;
+  state.persistent += StateCost(bytes, placements).onRank(sharding.share);
+  state.gradients += bytes.gradients;
+  // Clipping reads the gradient once more.
+  state.updateTraffic +=
+      (placements.shardsState() ? sharding.share : 1) *
+      (bytes.updateTraffic() + (graph.needsGradientNorm ? bytes.gradients : 0));
+  if (placements.shardsValue())
+    state.gatheredEachPass += bytes.read;
+  else if (placements.shardsState())
+    state.gatheredOnce += bytes.gradients - bytes.master / 2;
+  double sent =
+      sharding.reducesGradient ? graph.wireShare * bytes.gradients : 0;
+  if (placements.shardsGradient())
+    state.reducedEachPass += sent;
+  else
+    state.reducedOnce += placements.shardsState() ? sent : 2 * sent;
 }
 
-pipeline::StageSeconds RankLoads::secondsOf(const Rank &rank,
-                                            const Work &work) const {
-  pipeline::StageSeconds seconds = work.seconds;
+void RankLoads::addLayers(StateLoad &state, const Rank &rank, int begin,
+                          int end, double share) const {
+  const ChainCost &costs = *shape.costs;
+  for (auto [set, sharding] : llvm::zip(costs.weightSets, rank.shardings)) {
+    WeightBytes bytes = set.bytesOf(begin, end);
+    addWeights(state, sharding, bytes *= share);
+    const StatePlacements &placements = sharding.placements;
+    if (!placements.shardsValue() && !placements.shardsGradient())
+      continue;
+    // The largest weights are mostly those at the two ends, which a typical
+    // share of the model does not have.
+    int margin = share < 1 && end - begin > 2 ? 1 : 0;
+    double read = set.largestRead(begin + margin, end - margin),
+           gradient = set.largestGradient(begin + margin, end - margin);
+    state.buffers =
+        std::max(state.buffers, bucketBufferBytes(placements, read, gradient));
+    if (placements.shardsValue())
+      state.largestGathered = std::max(state.largestGathered, read);
+    if (placements.shardsGradient())
+      state.largestReduced = std::max(state.largestReduced, gradient);
+  }
+}
+
+pipeline::StageSeconds RankLoads::withState(const Rank &rank,
+                                            pipeline::StageSeconds seconds,
+                                            const StateLoad &state) const {
   // A kernel reads the sum that it adds a gradient to.
   if (shape.microBatches > 1)
-    seconds.weights += rank.stream * work.weights.gradients;
+    seconds.weights += rank.stream * state.gradients;
   for (double *each : {&seconds.forward, &seconds.backward, &seconds.weights})
     *each *= rank.pace;
-  if (shape.zero < 2 || rank.replicas == 1)
+  double gathered = state.gatheredEachPass, reduced = state.reducedEachPass;
+  if (gathered + reduced == 0)
     return seconds;
-  // Each call of ZeRO 2 and 3 begins or ends with a bucket that nothing hides.
+  // Each pass begins or ends with a bucket that no computation hides.
   auto exposed = [&](double bytes, double largest, double hidden) {
     return std::max(rank.collective * bytes - hidden,
                     rank.collective * std::min(largest, bytes));
   };
-  double wire = shape.costs->chain.graph.wireShare;
-  double gathered = shape.zero == 3 ? work.weights.read : 0;
-  double reduced = shape.sumsApart ? 0 : wire * work.weights.gradients;
-  seconds.forward += exposed(gathered, work.largestRead, seconds.forward);
+  seconds.forward += exposed(gathered, state.largestGathered, seconds.forward);
   if (shape.order == dist::PipelineOrder::zero_bubble) {
-    seconds.backward += exposed(gathered, work.largestRead, seconds.backward);
+    double wire = shape.costs->chain.graph.wireShare;
+    seconds.backward +=
+        exposed(gathered, state.largestGathered, seconds.backward);
     seconds.weights +=
-        exposed(reduced, wire * work.largestGradient, seconds.weights);
+        exposed(reduced, wire * state.largestReduced, seconds.weights);
   } else {
-    seconds.weights += exposed(gathered + reduced, work.largestGradient,
-                               seconds.backward + seconds.weights);
+    seconds.weights +=
+        exposed(gathered + reduced,
+                std::max(state.largestGathered, state.largestReduced),
+                seconds.backward + seconds.weights);
   }
   return seconds;
 }
 
-void RankLoads::addState(const Rank &rank, const Work &all,
-                         RankLoad &load) const {
-  const WeightLoad &weights = all.weights;
-  int zero = rank.replicas > 1 ? shape.zero : 0;
-  auto shareFrom = [&](int stage) {
-    return zero >= stage ? 1 / double(rank.replicas) : 1;
-  };
-  load.persistent += shareFrom(3) * weights.read +
-                     (shape.sumsApart ? 1 : shareFrom(2)) * weights.gradients +
-                     shareFrom(1) * (weights.copied + weights.state);
-  // One bucket is in use and one on its way.
-  if (zero == 3)
-    load.memory += 2 * all.largestRead;
-  if (shape.sumsApart)
-    load.memory += weights.gradients;
-  else if (zero >= 2)
-    load.memory += 2 * all.largestGradient;
-
-  // The update reads gradient, parameter and state, and writes the latter two.
-  // Clipping reads the gradient once more.
-  const StepGraph &graph = shape.costs->chain.graph;
-  load.update += rank.pace * rank.stream * shareFrom(1) *
-                 ((graph.needsGradientNorm ? 4 : 3) * weights.gradients +
-                  2 * weights.state + weights.copied / 2);
-  double reduced = rank.collective * graph.wireShare * weights.gradients;
-  double hidden = all.seconds.backward + all.seconds.weights;
-  if (zero < 2)
-    load.update += std::max(0.0, (zero == 0 ? 2 : 1) * reduced - hidden);
-  if (zero == 1 || zero == 2)
-    load.update += rank.collective * (weights.gradients - weights.copied / 2);
+void RankLoads::addState(const Rank &rank, const StateLoad &state,
+                         double backward, RankLoad &load) const {
+  load.persistent += state.persistent;
+  load.memory += state.buffers + (shape.sumsApart ? state.gradients : 0);
+  load.update += rank.pace * rank.stream * state.updateTraffic +
+                 std::max(0.0, rank.collective * state.reducedOnce - backward) +
+                 rank.collective * state.gatheredOnce;
 }
 
-RankLoad RankLoads::loadOf(int64_t index, const Boundaries &cuts,
+void RankLoads::addSharedWeight(int64_t index, const ChainCost::Tied &weight,
+                                int begin, RankLoad &load) const {
+  // Such a weight is not sharded, and its gradient also lies in a mailbox.
+  const Rank &rank = ranks[index];
+  const WeightBytes &bytes = weight.bytes;
+  load.persistent += StateCost(bytes, {}).onRank(1);
+  load.memory += 2 * bytes.gradients;
+  load.update +=
+      rank.pace * rank.stream * (bytes.updateTraffic() + bytes.gradients) +
+      2 * rank.collective * bytes.gradients;
+  // A later holder sends its term of the gradient, and receives the sum. The
+  // first holder is taken to be the first stage, as it is for an embedding.
+  int64_t first = shape.placement->front();
+  if (weight.layers.front() < begin && bytes.gradients > 0 && index != first)
+    load.tiedExchange +=
+        2 * linkBetween(index, first)
+                .message(shape.costs->chain.graph.wireShare * bytes.gradients);
+}
+
+double RankLoads::leastComputeOf(int64_t rank, int begin, int end) const {
+  const ChainCost::Seconds &seconds = secondsOf(rank);
+  return ranks[rank].pace *
+         (seconds.forward(begin, end) + seconds.backward(begin, end) +
+          seconds.weights(begin, end));
+}
+
+RankLoad RankLoads::loadOf(int64_t rank, const Boundaries &cuts,
                            Details *details) const {
+  llvm::SmallVector<Span, 4> spans;
+  for (int64_t stage : ranks[rank].stages)
+    spans.push_back({stage, cuts[stage], cuts[stage + 1]});
+  return loadOfSpans(rank, spans, limitOf(rank), details);
+}
+
+RankLoad RankLoads::loadOfStage(int64_t stage, int begin, int end) const {
+  return loadOfSpans((*shape.placement)[stage], Span{stage, begin, end},
+                     limitOfStage(stage), /*details=*/nullptr);
+}
+
+RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
+                                double limit, Details *details) const {
   const Rank &rank = ranks[index];
   const ChainCost &costs = *shape.costs;
   auto samples = double(rank.samples);
   RankLoad load;
-  Work all;
-  double working = 0;
-  llvm::SmallVector<Work, 2> works;
-  for (int64_t stage : rank.stages) {
-    int begin = cuts[stage], end = cuts[stage + 1];
-    Work &work = works.emplace_back(workOf(rank, begin, end));
-    for (const ChainCost::Tied &weight : costs.tied)
-      if (weight.isReadIn(begin, end))
-        work.weights += weight.load;
-    all.weights += costs.weightsOf(begin, end);
-    all.seconds.backward += work.seconds.backward + work.seconds.weights;
-    all.largestGradient = std::max(all.largestGradient, work.largestGradient);
-    all.largestRead = std::max(all.largestRead, work.largestRead);
+  StateLoad all;
+  double working = 0, backward = 0;
+  for (auto [stage, begin, end] : spans) {
+    addLayers(all, rank, begin, end);
+    backward +=
+        rank.seconds->backward(begin, end) + rank.seconds->weights(begin, end);
     working = std::max(working, costs.working(begin, end));
     // Each end of a cut has two mailboxes, one of which may be in use twice.
     constexpr double kMailboxes = 4;
+    load.mailboxes +=
+        samples * kMailboxes * (costs.cutBytes[begin] + costs.cutBytes[end]);
     auto [untilBackward, untilWeights] = depthsOf(stage);
-    load.memory +=
-        samples * (untilBackward * costs.saved(begin, end) +
-                   untilWeights * costs.deferred(begin, end) +
-                   kMailboxes * (costs.cutBytes[begin] + costs.cutBytes[end]));
+    load.memory += samples * (untilBackward * costs.saved(begin, end) +
+                              untilWeights * costs.deferred(begin, end));
     if (stage > 0)
       load.link += messageSeconds(stage - 1, begin);
     if (stage + 1 < numStages())
       load.link += messageSeconds(stage, end);
   }
   for (const ChainCost::Tied &weight : costs.tied) {
-    auto reads = [&](int64_t stage) {
-      return weight.isReadIn(cuts[stage], cuts[stage + 1]);
-    };
-    if (llvm::none_of(rank.stages, reads))
-      continue;
-    bool isElsewhere = llvm::any_of(weight.layers, [&](int layer) {
-      return (*shape.placement)[llvm::upper_bound(cuts, layer) - cuts.begin() -
-                                1] != index;
-    });
-    // A weight of several pipeline ranks is not sharded, and its gradient also
-    // lies in a mailbox.
-    const WeightLoad &own = weight.load;
-    if (isElsewhere) {
-      load.persistent += own.read + own.copied + own.gradients + own.state;
-      load.memory += 2 * own.gradients;
-      load.update += rank.stream * (4 * own.gradients + 2 * own.state) +
-                     2 * rank.collective * own.gradients;
-    } else {
-      all.weights += own;
-    }
+    size_t readers = 0;
+    for (const Span &span : spans)
+      readers += llvm::lower_bound(weight.layers, span.end) -
+                 llvm::lower_bound(weight.layers, span.begin);
+    if (readers == weight.layers.size())
+      addWeights(all, rank.shardings[weight.set], weight.bytes);
+    else if (readers > 0)
+      addSharedWeight(index, weight, spans.front().begin, load);
   }
-  addState(rank, all, load);
-  load.memory = load.persistent +
-                corrections.transient * (load.memory + samples * working) +
-                (corrections.bytes.empty() ? 0 : corrections.bytes[index]);
+  addState(rank, all, backward, load);
+  load.mailboxes *= corrections.transient;
+  load.memory = load.persistent + load.mailboxes +
+                corrections.transient * (load.memory + samples * working);
+  if (!corrections.bytes.empty())
+    load.memory += corrections.bytes[index] * double(spans.size()) /
+                   double(rank.stages.size());
 
   // Earlier stages hold more micro-batches, and so gain more by recomputing.
   double scale = corrections.transient * samples;
   double live = 0;
-  for (auto [stage, work] : llvm::zip(rank.stages, works)) {
-    int begin = cuts[stage], end = begin;
-    double depth = depthsOf(stage).first, dropped = 0;
+  for (const Span &span : spans) {
+    int begin = span.begin, end = begin;
+    double depth = depthsOf(span.stage).first, dropped = 0;
     auto bytesWithCopies = [&] {
       return load.memory +
              scale * (std::max(live, std::min(costs.copies, dropped)) -
                       depth * dropped);
     };
-    while (end < cuts[stage + 1] && !costs.replays.patterns.empty() &&
-           (!costs.replays.isOptional || bytesWithCopies() > limitOf(index))) {
+    while (end < span.end && !costs.replays.patterns.empty() &&
+           (!costs.replays.isOptional || bytesWithCopies() > limit)) {
       end = costs.replays.isOptional
-                ? std::min(costs.chain.blockEnd(end), cuts[stage + 1])
-                : cuts[stage + 1];
+                ? std::min(costs.chain.blockEnd(end), span.end)
+                : span.end;
       dropped = std::max(0.0, costs.saved(begin, end) - costs.kept(begin, end));
     }
     load.memory -= scale * depth * dropped;
     live = std::max(live, std::min(costs.copies, dropped));
-    work.seconds.backward += rank.seconds->replay(begin, end);
-    pipeline::StageSeconds seconds = secondsOf(rank, work);
+
+    StateLoad own;
+    addLayers(own, rank, begin, span.end);
+    for (const ChainCost::Tied &weight : costs.tied)
+      if (weight.isReadIn(begin, span.end))
+        addWeights(own, rank.shardings[weight.set], weight.bytes);
+    pipeline::StageSeconds seconds =
+        withState(rank,
+                  {rank.seconds->forward(begin, span.end),
+                   rank.seconds->backward(begin, span.end) +
+                       rank.seconds->replay(begin, end),
+                   rank.seconds->weights(begin, span.end)},
+                  own);
     load.compute += seconds.forward + seconds.backward + seconds.weights;
     if (details) {
-      details->seconds[stage] = seconds;
-      details->recomputedEnds[stage] = end;
+      details->seconds[span.stage] = seconds;
+      details->recomputedEnds[span.stage] = end;
     }
   }
   load.memory += scale * live;
@@ -275,23 +362,19 @@ RankLoad RankLoads::meanLoadOf(int64_t index, double share) const {
   const Rank &rank = ranks[index];
   const ChainCost &costs = *shape.costs;
   int size = costs.chain.size();
-  Work work = workOf(rank, 0, size);
-  for (const ChainCost::Tied &weight : costs.tied)
-    work.weights += weight.load;
-  for (double *each :
-       {&work.seconds.forward, &work.seconds.backward, &work.seconds.weights,
-        &work.weights.read, &work.weights.copied, &work.weights.gradients,
-        &work.weights.state})
-    *each *= share;
-  // The largest weights are mostly those at the two ends.
-  if (size > 2) {
-    work.largestGradient = costs.largestGradient(1, size - 1);
-    work.largestRead = costs.largestRead(1, size - 1);
+  StateLoad state;
+  addLayers(state, rank, 0, size, share);
+  for (const ChainCost::Tied &weight : costs.tied) {
+    WeightBytes part = weight.bytes;
+    addWeights(state, rank.shardings[weight.set], part *= share);
   }
+  pipeline::StageSeconds own{share * rank.seconds->forward(0, size),
+                             share * rank.seconds->backward(0, size),
+                             share * rank.seconds->weights(0, size)};
   RankLoad load;
-  pipeline::StageSeconds seconds = secondsOf(rank, work);
+  pipeline::StageSeconds seconds = withState(rank, own, state);
   load.compute = seconds.forward + seconds.backward + seconds.weights;
-  addState(rank, work, load);
+  addState(rank, state, own.backward + own.weights, load);
   double bytes = share * double(rank.samples) / double(rank.stages.size());
   for (int64_t stage : rank.stages) {
     auto [untilBackward, untilWeights] = depthsOf(stage);

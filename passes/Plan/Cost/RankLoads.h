@@ -23,9 +23,12 @@ struct PipelineShape {
   int64_t warmup = 1;
   /// The samples of a micro-batch on a rank of the widest pipeline rank.
   int64_t samples = 1, microBatches = 1;
-  int zero = 0;
+  /// The sync method of the weights for which the user has chosen none.
+  dist::SyncMethod method = dist::SyncMethod::all_reduce;
   /// See Savings::defersDivisor.
   bool sumsApart = false;
+  /// The most ranks that share the shards of a weight, or 0 for all.
+  int64_t zeroGroup = 0;
 };
 
 /// What lowered pipelines have shown the estimate to miss.
@@ -37,6 +40,8 @@ struct PipelineCorrections {
   std::vector<double> bytes, paces;
   /// The share of a device that an estimate may fill.
   double usable = 0.97;
+  /// A factor on the time of a byte between two pipeline ranks.
+  double link = 1;
 };
 
 /// The first layer of each stage, and then the number of layers.
@@ -48,12 +53,16 @@ struct RankLoad {
   double compute = 0, link = 0;
   /// Seconds after its last backward pass, to reduce gradients and update.
   double update = 0;
-  double persistent = 0, memory = 0;
+  /// Seconds to sum the gradients of tied weights with an earlier stage.
+  double tiedExchange = 0;
+  /// All its bytes, and the parts of them that are state and message buffers.
+  double memory = 0, persistent = 0, mailboxes = 0;
   /// The bytes that recomputing all that it may would still save, and the
   /// seconds that this would add to a micro-batch.
   double savable = 0, replay = 0;
 };
 
+/// Prices the stages of a pipeline. Every choice of cuts uses this one model.
 class RankLoads {
 public:
   RankLoads(const PipelineShape &shape, const cost::Machine &machine,
@@ -69,15 +78,25 @@ public:
   /// as make it fit. Fills in the entries of `details` for its stages.
   RankLoad loadOf(int64_t rank, const Boundaries &cuts,
                   Details *details = nullptr) const;
+  /// Returns the load of a stage with the layers from `begin` to before `end`,
+  /// as if it were alone on its pipeline rank and had `limitOfStage` bytes.
+  RankLoad loadOfStage(int64_t stage, int begin, int end) const;
+  /// Returns a lower bound of the computation of some layers on a pipeline
+  /// rank, which is a sum over those layers.
+  double leastComputeOf(int64_t rank, int begin, int end) const;
   /// Returns the load of a pipeline rank that has `share` of every layer,
   /// before optional recomputation.
   RankLoad meanLoadOf(int64_t rank, double share) const;
-  /// The seconds that each micro-batch adds to the step of a rank with this
-  /// load.
-  double paceOf(int64_t rank, const RankLoad &load) const;
+  /// Returns the seconds between two micro-batches on a rank with this load.
+  double periodOf(int64_t rank, const RankLoad &load) const;
   /// The bytes that an estimate may have.
   double limitOf(int64_t rank) const {
     return corrections.usable * (*shape.division)[rank].memory;
+  }
+  /// The stages of a pipeline rank get equal shares of its limit.
+  double limitOfStage(int64_t stage) const {
+    int64_t rank = (*shape.placement)[stage];
+    return limitOf(rank) / double(numStagesOf(rank));
   }
 
   /// The link from a stage to the next, for the bytes of one sample. It is free
@@ -87,15 +106,17 @@ public:
   cost::AlphaBeta linkBetween(int64_t from, int64_t to) const;
   /// The seconds of a message from a stage that ends at `cut` to the next.
   double messageSeconds(int64_t stage, int cut) const;
-  bool hasCollectives(int64_t rank) const;
+  /// True if a pipeline rank has collectives in every micro-batch.
+  bool hasCollectives(int64_t rank) const { return ranks[rank].hasCollectives; }
   int64_t samplesOf(int64_t rank) const { return ranks[rank].samples; }
-  /// The ranks of a pipeline rank that share its state under ZeRO.
-  int64_t replicasOf(int64_t rank) const { return ranks[rank].replicas; }
   const ChainCost::Seconds &secondsOf(int64_t rank) const {
     return *ranks[rank].seconds;
   }
   int64_t numRanks() const { return int64_t(ranks.size()); }
   int64_t numStages() const { return int64_t(shape.placement->size()); }
+  int64_t numStagesOf(int64_t rank) const {
+    return int64_t(ranks[rank].stages.size());
+  }
 
   const PipelineShape shape;
   /// By stage: the most micro-batches that it holds at once. They begin as a
@@ -103,26 +124,52 @@ public:
   std::vector<int64_t> inFlight;
 
 private:
+  /// How a pipeline rank keeps a set of weights.
+  struct Sharding {
+    StatePlacements placements;
+    /// The share that a rank has of whatever is sharded.
+    double share = 1;
+    bool reducesGradient = false;
+  };
   struct Rank {
     llvm::SmallVector<int64_t, 2> stages;
-    int64_t samples = 0, replicas = 1;
+    /// There is one for each of `ChainCost::weightSets`.
+    llvm::SmallVector<Sharding, 2> shardings;
+    int64_t samples = 0;
     const ChainCost::Seconds *seconds = nullptr;
     /// Seconds for each byte of a reduce-scatter or an all-gather, and for each
     /// that a kernel streams through memory.
     double collective = 0, stream = 0;
     double pace = 1;
+    bool hasCollectives = false;
   };
-  /// The sums over the layers of a stage, or over a share of all layers.
-  struct Work {
-    pipeline::StageSeconds seconds;
-    WeightLoad weights;
-    double largestGradient = 0, largestRead = 0;
+  /// A stage with the layers from `begin` to before `end`.
+  struct Span {
+    int64_t stage = 0;
+    int begin = 0, end = 0;
   };
+  /// The bytes that some weights make a rank keep, stream and communicate.
+  struct StateLoad;
 
-  Work workOf(const Rank &rank, int begin, int end) const;
-  pipeline::StageSeconds secondsOf(const Rank &rank, const Work &work) const;
-  /// Adds the state, its buffers and its update to a load.
-  void addState(const Rank &rank, const Work &all, RankLoad &load) const;
+  void placeState(Rank &rank, int64_t devices) const;
+  void addWeights(StateLoad &state, const Sharding &sharding,
+                  const WeightBytes &bytes) const;
+  /// Adds `share` of the untied weights of a run of layers.
+  void addLayers(StateLoad &state, const Rank &rank, int begin, int end,
+                 double share = 1) const;
+  /// Adds accumulation and exposed collectives to the seconds of a stage.
+  pipeline::StageSeconds withState(const Rank &rank,
+                                   pipeline::StageSeconds seconds,
+                                   const StateLoad &state) const;
+  /// Adds the state, its buffers and its update to a load. The last backward
+  /// pass takes `backward` seconds, and hides so much of the reduction.
+  void addState(const Rank &rank, const StateLoad &state, double backward,
+                RankLoad &load) const;
+  /// Adds a weight that other pipeline ranks hold too.
+  void addSharedWeight(int64_t index, const ChainCost::Tied &weight, int begin,
+                       RankLoad &load) const;
+  RankLoad loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans, double limit,
+                       Details *details) const;
   /// The micro-batches whose backward pass, and whose weight gradients, a stage
   /// keeps activations for.
   std::pair<double, double> depthsOf(int64_t stage) const;

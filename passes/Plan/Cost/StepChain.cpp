@@ -8,7 +8,7 @@
 #include "passes/Plan/Cost/StepChain.h"
 #include "passes/Recompute/Recomputation.h"
 #include "llvm/ADT/SetVector.h"
-#include "llvm/ADT/StringExtras.h"
+#include "llvm/ADT/StringMap.h"
 
 using llvm::ArrayRef;
 using llvm::StringRef;
@@ -16,23 +16,9 @@ using partita::recompute::Recomputation;
 
 namespace partita::planner {
 
-StringRef blockOfWeight(StringRef name) {
-  StringRef previous;
-  for (StringRef part : llvm::split(name, '.')) {
-    auto isNumber = [](StringRef text) {
-      return llvm::all_of(text, llvm::isDigit);
-    };
-    size_t end = part.end() - name.begin();
-    if (!part.empty() && isNumber(part) && !isNumber(previous) &&
-        name.drop_front(end).count('.') > 1)
-      return name.take_front(end);
-    previous = part;
-  }
-  return "";
-}
-
 StepChain::StepChain(mlir::func::FuncOp step, const StepGraph &graph, int least)
-    : graph(graph), step(step), chain(step, least) {
+    : graph(graph), step(step),
+      chain(step, least, /*most=*/std::max(256, 2 * least)) {
   for (mlir::Operation *op : graph.sources) {
     layerOf.push_back(chain.layerOf(op));
     isStaged.push_back(layerOf.back() >= 0);

@@ -9,9 +9,11 @@
 #define PARTITA_PASSES_PLAN_COST_STEPCHAIN_H
 
 #include "passes/Plan/Cost/LayerChain.h"
-#include "passes/Plan/Search/Planner.h"
+#include "passes/Plan/Cost/StepGraph.h"
 
 namespace partita::planner {
+
+using stages::blockOfWeight;
 
 /// What a list of --recompute patterns does to a step graph.
 struct Replays {
@@ -29,9 +31,10 @@ public:
   /// The chain has `least` layers if the step can be cut so often.
   StepChain(mlir::func::FuncOp step, const StepGraph &graph, int least);
 
-  int size() const { return int(chain.layers.size()); }
-  const std::string &nameOf(int layer) const {
-    return chain.layers[layer].name;
+  int size() const { return chain.size(); }
+  const std::string &nameOf(int layer) const { return chain.nameOf(layer); }
+  const stages::StepLayers &getStepLayers() const {
+    return chain.getStepLayers();
   }
   /// Returns the cuts nearest to those that a choice fixes, beginning with 0.
   /// The list is empty if the choice leaves some open.
@@ -74,10 +77,6 @@ private:
   std::vector<std::string> modules, blocks;
   std::vector<int> blockEnds;
 };
-
-/// Returns the element of a list of modules that a weight belongs to, as
-/// "model.layers.3" of "model.layers.3.mlp.weight", or "".
-llvm::StringRef blockOfWeight(llvm::StringRef name);
 
 } // namespace partita::planner
 

@@ -1,4 +1,4 @@
-//===- Balance.cpp - Cuts and the estimate of one pipeline ----------------===//
+//===- Balance.cpp - Estimates of the step of one pipeline ----------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Balance.h"
-#include "passes/Plan/Cost/Cuts.h"
+#include "passes/Plan/Search/CutSearch.h"
 #include "passes/Schedule/Order/StepProblem.h"
 
 using partita::dist::PipelineOrder;
@@ -34,44 +34,10 @@ double tiedSeconds(const RankLoads &loads) {
   double bytes = 0;
   for (const ChainCost::Tied &weight : costs.tied)
     if (weight.layers.back() - weight.layers.front() > costs.chain.size() / 2)
-      bytes += costs.chain.graph.wireShare * weight.load.gradients;
+      bytes += costs.chain.graph.wireShare * weight.bytes.gradients;
   return first == last || bytes == 0
              ? 0
              : 2 * loads.linkBetween(first, last).message(bytes);
-}
-
-/// How good some cuts are; less is better.
-struct Imbalance {
-  double overflow = 0, slowest = 0, spread = 0;
-
-  bool isBelow(const Imbalance &other) const {
-    // Rounding errors must not make moves go in circles.
-    constexpr double kClearly = 1 - 1e-9;
-    if (overflow != other.overflow)
-      return overflow < kClearly * other.overflow;
-    return slowest < kClearly * other.slowest ||
-           (slowest <= other.slowest && spread < kClearly * other.spread);
-  }
-};
-
-Imbalance imbalanceOf(const RankLoads &loads, int64_t rank,
-                      const Boundaries &cuts) {
-  RankLoad load = loads.loadOf(rank, cuts);
-  double excess = std::max(0.0, load.memory / loads.limitOf(rank) - 1);
-  double pace = loads.paceOf(rank, load);
-  // Messages also lengthen the first and the last micro-batch's way.
-  double cost = pace + load.link / double(loads.shape.microBatches);
-  return {excess * excess, pace, cost * cost * cost * cost};
-}
-
-Imbalance sumOf(llvm::ArrayRef<Imbalance> ranks) {
-  Imbalance all;
-  for (const Imbalance &rank : ranks) {
-    all.overflow += rank.overflow;
-    all.slowest = std::max(all.slowest, rank.slowest);
-    all.spread += rank.spread;
-  }
-  return all;
 }
 
 /// Adds what the holders of tied weights send each other at the end of a step.
@@ -88,7 +54,7 @@ void addTiedChannels(const RankLoads &loads, const Boundaries &cuts,
         first = stage;
       if (problem.placement[stage] != problem.placement[first])
         bytes[{first, stage}] +=
-            costs.chain.graph.wireShare * weight.load.gradients;
+            costs.chain.graph.wireShare * weight.bytes.gradients;
     }
   }
   for (auto [stages, size] : bytes) {
@@ -136,7 +102,6 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
     double recomputed = std::clamp((load.memory - loads.limitOf(rank)) /
                                        std::max(load.savable, 1.0),
                                    0.0, 1.0);
-    guess.recomputed += share * recomputed;
     rate += share / std::max(load.compute + recomputed * load.replay +
                                  (loads.hasCollectives(rank) ? link[rank] : 0),
                              1e-15);
@@ -174,105 +139,7 @@ PipelineGuess guessPipeline(const RankLoads &loads) {
   return guess;
 }
 
-Boundaries balanceStages(const RankLoads &loads, const PipelineGuess &guess) {
-  const PipelineShape &shape = loads.shape;
-  const ChainCost &costs = *shape.costs;
-  // Any stage may recompute all its layers, but the mean one does not.
-  double recomputed = costs.replays.isOptional ? guess.recomputed : 1;
-  int size = costs.chain.size();
-  stages::Chain chain;
-  auto addWeight = [&](const WeightLoad &load, std::vector<int> layers) {
-    chain.weights.push_back({load.read, load.gradients,
-                             load.copied + load.state, std::move(layers)});
-  };
-  for (int i = 0; i < size; ++i) {
-    chain.layers.push_back(
-        {costs.chain.nameOf(i), costs.cutBytes[i], costs.cutBytes[i],
-         (recomputed > 0 ? costs.kept : costs.saved)(i, i + 1),
-         costs.working(i, i + 1)});
-    addWeight(costs.weightsOf(i, i + 1), {i});
-  }
-  for (const ChainCost::Tied &weight : costs.tied)
-    addWeight(weight.load, weight.layers);
-
-  stages::CutProblem problem;
-  problem.placement = *shape.placement;
-  problem.inFlight = loads.inFlight;
-  problem.microBatches = shape.microBatches;
-  problem.samples = double(shape.samples);
-  problem.link = [&](int64_t from, int64_t to) {
-    return loads.linkBetween(from, to);
-  };
-  for (int64_t index = 0; index < loads.numRanks(); ++index) {
-    stages::PipeRank &rank = problem.ranks.emplace_back();
-    const ChainCost::Seconds &seconds = loads.secondsOf(index);
-    for (int i = 0; i < size; ++i)
-      rank.seconds.push_back(
-          {seconds.forward(i, i + 1),
-           seconds.backward(i, i + 1) + recomputed * seconds.replay(i, i + 1),
-           seconds.weights(i, i + 1)});
-    rank.memory = loads.limitOf(index);
-    rank.samples = double(loads.samplesOf(index));
-    for (auto [stage, share] :
-         {std::pair(1, &rank.stateShare), std::pair(2, &rank.gradientShare),
-          std::pair(3, &rank.valueShare)})
-      *share = shape.zero >= stage ? 1 / double(loads.replicasOf(index)) : 1;
-  }
-  Boundaries cuts = stages::findCuts(chain, problem).firstLayers;
-  cuts.push_back(size);
-  improveCuts(loads, cuts);
-  return cuts;
-}
-
-void improveCuts(const RankLoads &loads, Boundaries &cuts) {
-  // A move shifts a run of cuts alike, so that the stages between them keep
-  // their length. The next narrow cut may be a whole block away.
-  constexpr int64_t kLongestRun = 16, kMostSweeps = 32;
-  int reach = std::clamp(loads.shape.costs->chain.longestBlock(), 3, 8);
-  int64_t stages = loads.numStages();
-  std::vector<Imbalance> ranks, moved;
-  for (int64_t rank = 0; rank < loads.numRanks(); ++rank)
-    ranks.push_back(imbalanceOf(loads, rank, cuts));
-  Imbalance best = sumOf(ranks);
-  auto tryShift = [&](int64_t first, int64_t last, int by) {
-    if (cuts[first] + by <= cuts[first - 1] ||
-        cuts[last] + by >= cuts[last + 1])
-      return false;
-    auto shift = [&](int layers) {
-      for (int64_t cut = first; cut <= last; ++cut)
-        cuts[cut] += layers;
-    };
-    shift(by);
-    moved = ranks;
-    // The stage that grows mostly rules the move out.
-    int64_t grown = (*loads.shape.placement)[by > 0 ? first - 1 : last];
-    Imbalance own = imbalanceOf(loads, grown, cuts);
-    if (own.overflow <= best.overflow &&
-        (best.overflow > 0 || own.slowest <= best.slowest)) {
-      for (int64_t stage = first - 1; stage <= last; ++stage) {
-        int64_t rank = (*loads.shape.placement)[stage];
-        moved[rank] = imbalanceOf(loads, rank, cuts);
-      }
-      if (Imbalance all = sumOf(moved); all.isBelow(best)) {
-        best = all;
-        std::swap(ranks, moved);
-        return true;
-      }
-    }
-    shift(-by);
-    return false;
-  };
-  bool hasMoved = true;
-  for (int64_t sweep = 0; sweep < kMostSweeps && std::exchange(hasMoved, false);
-       ++sweep)
-    for (int64_t first = 1; first < stages; ++first)
-      for (int64_t last = first; last < std::min(stages, first + kLongestRun);
-           ++last)
-        for (int by = 1; by <= reach; ++by)
-          hasMoved |= tryShift(first, last, by) || tryShift(first, last, -by);
-}
-
-PipelineEstimate estimatePipeline(RankLoads &loads, const Boundaries &cuts) {
+PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts) {
   const PipelineShape &shape = loads.shape;
   PipelineEstimate made;
   made.cuts = cuts;
@@ -310,7 +177,42 @@ PipelineEstimate estimatePipeline(RankLoads &loads, const Boundaries &cuts) {
     loads.inFlight = schedule->mostLive;
     measure();
   }
+  made.inFlight = loads.inFlight;
   return made;
+}
+
+PipelineEstimate refineBySchedule(const RankLoads &given,
+                                  PipelineEstimate estimate) {
+  // A move must gain more than the estimate can tell apart.
+  constexpr double kClearGain = 0.998;
+  // The budget counts the micro-batches of all stages that are scheduled.
+  int64_t budget = 20'000;
+  RankLoads loads = given;
+  loads.inFlight = estimate.inFlight;
+  int64_t microBatches = loads.shape.microBatches;
+  Boundaries cuts = estimate.cuts;
+  auto mayGain = [&](const Boundaries &tried, int stage) {
+    int64_t rank = (*loads.shape.placement)[stage];
+    RankLoad load = loads.loadOf(rank, tried);
+    return load.memory <= loads.limitOf(rank) &&
+           double(microBatches) * loads.periodOf(rank, load) + load.update <
+               kClearGain * estimate.seconds;
+  };
+  shiftCuts(loads.shape.costs->chain, cuts,
+            [&](const Boundaries &tried, int first, int last) {
+              if (budget < 0)
+                return false;
+              for (int stage = first - 1; stage <= last; ++stage)
+                if (!mayGain(tried, stage))
+                  return false;
+              budget -= loads.numStages() * std::max<int64_t>(microBatches, 16);
+              PipelineEstimate next = estimatePipeline(loads, tried);
+              if (!next.fits() || next.seconds >= kClearGain * estimate.seconds)
+                return false;
+              estimate = std::move(next);
+              return true;
+            });
+  return estimate;
 }
 
 } // namespace partita::planner

@@ -1,4 +1,4 @@
-//===- Balance.h - Cuts and the estimate of one pipeline --------*- C++ -*-===//
+//===- Balance.h - Estimates of the step of one pipeline --------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -18,25 +18,16 @@ struct PipelineGuess {
   double seconds = 0;
   /// The memory that it needs over what it may take, of all ranks together.
   double fullness = 0;
-  /// The share of the forward pass that must be recomputed.
-  double recomputed = 0;
 };
 PipelineGuess guessPipeline(const RankLoads &loads);
-
-/// Returns cuts that fit and balance the pipeline ranks, or the least overfull.
-/// The dynamic program of passes/Stages cuts as if all stages recomputed alike.
-/// Its cuts are then moved while that helps the exact loads.
-Boundaries balanceStages(const RankLoads &loads, const PipelineGuess &guess);
-
-/// Moves cuts while that reduces the overflow, the slowest rank, or else the
-/// slower ones.
-void improveCuts(const RankLoads &loads, Boundaries &cuts);
 
 /// A pipeline that has been cut, and whose calls have been scheduled.
 struct PipelineEstimate {
   Boundaries cuts;
   std::vector<RankLoad> ranks;
   RankLoads::Details stages;
+  /// The most micro-batches that each stage holds at once in that schedule.
+  std::vector<int64_t> inFlight;
   double seconds = 0;
   /// The largest share of its limit that a rank's memory takes.
   double fullness = 0;
@@ -44,8 +35,14 @@ struct PipelineEstimate {
   bool fits() const { return fullness <= 1; }
 };
 
-/// Schedules the calls of some cuts, and corrects `loads.inFlight` by that.
-PipelineEstimate estimatePipeline(RankLoads &loads, const Boundaries &cuts);
+/// Schedules the calls of some cuts, and takes their memory from that schedule.
+PipelineEstimate estimatePipeline(RankLoads loads, const Boundaries &cuts);
+
+/// Shifts the cuts of an estimate that fits while its schedule gets shorter.
+/// The formula by which they were found overlooks that a stage may run out of
+/// micro-batches, and that weight gradients may fill bubbles.
+PipelineEstimate refineBySchedule(const RankLoads &given,
+                                  PipelineEstimate estimate);
 
 } // namespace partita::planner
 

@@ -2,6 +2,7 @@ partita_add_passes(PlanSearch
   Allocator.cpp
   AutoPlan.cpp
   Balance.cpp
+  CutSearch.cpp
   DeviceChoice.cpp
   Finalists.cpp
   GossipSearch.cpp
@@ -16,6 +17,7 @@ partita_add_passes(PlanSearch
   Savings.cpp
   Search.cpp
   ShortTrials.cpp
+  StageChoice.cpp
   StepPlanner.cpp
   Trials.cpp
   LINK PartitaPlanCost PartitaVerify)

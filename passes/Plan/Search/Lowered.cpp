@@ -9,6 +9,7 @@
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "mlir/IR/Verifier.h"
 #include "passes/Partition/Passes.h"
+#include "passes/Plan/Search/Passes.h"
 #include <thread>
 
 using namespace mlir;
@@ -50,6 +51,14 @@ void addPlanPassesFor(ModuleOp module, OpPassManager &manager,
     manager.addPass(createPrepareAccumulation());
   }
   plan::addPlanPasses(manager, options);
+  // Stages come last, since cuts depend on all that the other passes decide.
+  if (dist::PipelineChoice pipeline = options.merged().pipeline;
+      pipeline.hasStages()) {
+    std::vector<std::string> rules;
+    llvm::transform(pipeline.rules, std::back_inserter(rules),
+                    std::mem_fn(&dist::StageRule::str));
+    manager.addPass(createAssignStages({pipeline.firstLayers, rules}));
+  }
 }
 
 } // namespace partita::planner

@@ -25,7 +25,8 @@ static std::vector<GroupLoad> groupsOf(const Candidate &candidate,
       group.capacity = machine.groups[place].kind.memory;
       ++group.ranks;
       group.batchShare += 1 / all;
-      group.stateShare += loads.shape.zero > 0 ? 1 / all : 0;
+      group.stateShare +=
+          dist::zeroStageOf(loads.shape.method) > 0 ? 1 / all : 0;
       group.microBatch =
           std::max(group.microBatch, loads.samplesOf(int64_t(index)));
       group.trips = loads.shape.microBatches;
@@ -56,7 +57,7 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
   Setup &setup = made.setup;
   setup.overrideWith(options.constraints);
   setup.makeExact();
-  setup.zero = shape.zero;
+  setup.zero = dist::zeroStageOf(shape.method);
   setup.microBatch.assign(graph.microBatch.begin(), graph.microBatch.end());
   if (graph.microBatch.empty() && savings.canAccumulate)
     setup.microBatch = {shape.samples};
@@ -106,7 +107,7 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
     load.layers = areCutsOwn ? chain.describe(begin, end) : "";
     load.forwardSeconds = seconds.forward;
     load.backwardSeconds = seconds.backward + seconds.weights;
-    load.inFlight = proposal.inFlight[stage];
+    load.inFlight = estimate.inFlight[stage];
     load.recomputed =
         loads.secondsOf(rank).replay(begin, recomputedEnd) /
         std::max(loads.secondsOf(rank).forward(begin, end), 1e-15);
@@ -126,7 +127,7 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
       made.grid->estimate(made.choice, made.bucketBytes);
   for (LayerEstimate &layer : whole.layers)
     if (!layer.sync.empty() && !layer.isSyncGiven)
-      layer.sync = stringifySyncMethod(dist::methodOfZeroStage(shape.zero));
+      layer.sync = stringifySyncMethod(shape.method);
   const RankLoad &fullest = *llvm::max_element(
       estimate.ranks, [](auto &a, auto &b) { return a.memory < b.memory; });
   const RankLoad &busiest = *llvm::max_element(

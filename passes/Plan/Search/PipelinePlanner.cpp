@@ -7,6 +7,8 @@
 
 #include "passes/Plan/Search/PipelinePlanner.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Plan/Search/CutSearch.h"
+#include "llvm/Support/SaveAndRestore.h"
 
 using llvm::ArrayRef;
 using partita::dist::PipelineOrder;
@@ -25,19 +27,9 @@ static bool hasEqualSizes(const Division &division) {
       llvm::map_range(division, std::mem_fn(&PipeRank::size)));
 }
 
-static int64_t widestOf(const Division &division) {
-  return *llvm::max_element(
-      llvm::map_range(division, std::mem_fn(&PipeRank::size)));
-}
-
 static int leastLayersOf(const PlannerOptions &options) {
   const dist::PipelineChoice &given = options.constraints.pipeline;
   return given.hasStages() ? int(given.numStages()) : 2;
-}
-
-static int64_t devicesInReach(const PlannerOptions &options) {
-  const std::vector<int64_t> &devices = options.constraints.devices;
-  return devices.empty() ? options.ranks : *llvm::max_element(devices) + 1;
 }
 
 static GridShape gridOfPipeRank(const PlannerOptions &options, int64_t ranks,
@@ -61,15 +53,18 @@ PipelinePlanner::PipelinePlanner(mlir::func::FuncOp step,
     : graph(graph), machine(machine), options(std::move(problem)),
       savings(options.findSavings ? options.findSavings() : Savings()),
       chain(step, graph, leastLayersOf(options)),
-      costs(graph, machine, devicesInReach(options)) {
+      pool(graph, machine,
+           cost::devicesOfRanks(options.ranks, options.constraints.devices)) {
   const Constraints &given = options.constraints;
   if (Boundaries cuts = chain.cutsOf(given.pipeline); !cuts.empty()) {
     cuts.push_back(chain.size());
     givenCuts = std::move(cuts);
   }
 
+  bool isOrderOpen = given.devices.empty() || !given.pipeline.hasStages();
   std::vector<int64_t> devices =
-      cost::devicesOfRanks(options.ranks, given.devices);
+      isOrderOpen ? pool.sorted
+                  : cost::devicesOfRanks(options.ranks, given.devices);
   std::vector<std::vector<int64_t>> allSizes =
       sizesOfPipeRanks(machine, devices);
   bool needsEqualSizes = given.placesShards() || given.changesAlgorithm() ||
@@ -84,8 +79,8 @@ PipelinePlanner::PipelinePlanner(mlir::func::FuncOp step,
     allSizes.insert(allSizes.begin(), givenSizes);
   }
   for (const std::vector<int64_t> &sizes : allSizes) {
-    Division division = divide(machine, costs, devices, sizes);
-    if (given.devices.empty() && (areSizesOpen || llvm::all_equal(sizes)))
+    Division division = pool.divide(devices, sizes);
+    if (isOrderOpen && (areSizesOpen || llvm::all_equal(sizes)))
       llvm::append_range(divisions, ordersOf(division));
     else
       divisions.push_back(std::move(division));
@@ -139,12 +134,7 @@ std::vector<ChainCost *> PipelinePlanner::splitsOf(const Division &division,
   for (int64_t count : counts) {
     ChainCost *&known = splits[{&recomputed, widest, count}];
     if (!known) {
-      // The grid is priced on equal devices. Each pipeline rank has its own
-      // device priced later.
-      cost::Machine inner = machine;
-      inner.groups = {division.front().slowest->group};
-      inner.groups.front().devices = std::max(perNode, int64_t(1));
-      inner.groups.front().nodes = llvm::divideCeilSigned(widest, perNode);
+      cost::Machine inner = machineOfPipeRank(machine, division);
       Constraints constraints = given;
       constraints.isTensorParallel = count > 1;
       auto grid = std::make_shared<GridProblem>(
@@ -238,21 +228,27 @@ void PipelinePlanner::addShapes(const Division &division,
           // A warm-up that already covers all micro-batches gains nothing.
           if (warmup == orders.front().second || warmup <= count)
             shapes.push_back({&division, &chainCost, placement, order, warmup,
-                              samples, count, zero,
-                              savings.defersDivisor && count > 1});
+                              samples, count, dist::methodOfZeroStage(zero),
+                              savings.defersDivisor && count > 1,
+                              given.zeroGroup});
     }
 }
 
 RankLoads PipelinePlanner::loadsOf(const PipelineShape &shape) const {
   auto own = ofFamilies.find({shape.division, shape.placement});
-  return {shape, machine, own == ofFamilies.end() ? corrections : own->second};
+  PipelineCorrections learned =
+      own == ofFamilies.end() ? corrections : own->second;
+  // If nothing fits, all stages recompute, and are cut and ranked by memory.
+  if (minimizesMemory)
+    learned.usable = 1e-3;
+  return {shape, machine, std::move(learned)};
 }
 
 /// Returns the factor by which a shape must be faster than a plain one. Each
 /// feature makes the program longer, and its estimate less certain.
 static double surchargeOf(const PipelineShape &shape) {
   constexpr double kEach = 0.004;
-  int64_t features = shape.zero + shape.warmup - 1 +
+  int64_t features = dist::zeroStageOf(shape.method) + shape.warmup - 1 +
                      (shape.order == PipelineOrder::zero_bubble) +
                      (shape.placement->size() > shape.division->size()) +
                      shape.costs->reshards() + !hasEqualSizes(*shape.division);
@@ -267,36 +263,77 @@ static int64_t cuttingWorkOf(const PipelineShape &shape) {
                                                            : work * work / 2;
 }
 
-PipelinePlanner::Proposal PipelinePlanner::propose(const PipelineShape &shape,
-                                                   const PipelineGuess &guess) {
+/// True if `shape` needs at least the memory of `other` under any cuts.
+static bool needsMoreMemory(const PipelineShape &shape,
+                            const PipelineShape &other) {
+  auto keyOf = [](const PipelineShape &each) {
+    return std::tie(each.division, each.costs, each.placement, each.order,
+                    each.method, each.sumsApart);
+  };
+  return keyOf(shape) == keyOf(other) && shape.warmup >= other.warmup &&
+         shape.samples >= other.samples;
+}
+
+std::optional<PipelinePlanner::Proposal>
+PipelinePlanner::propose(const PipelineShape &shape, double mostFullness) {
   RankLoads loads = loadsOf(shape);
-  Boundaries cuts = givenCuts ? *givenCuts : balanceStages(loads, guess);
-  std::vector<int64_t> guessed = loads.inFlight;
+  Boundaries cuts = givenCuts ? *givenCuts : findCuts(loads);
+  // With one stage on each rank, the schedule does not change the memory.
+  if (options.knowsMemory && loads.numStages() == loads.numRanks() &&
+      scoreOf(loads, cuts).fullness > mostFullness)
+    return std::nullopt;
   PipelineEstimate estimate = estimatePipeline(loads, cuts);
-  if (!givenCuts && loads.inFlight != guessed) {
-    improveCuts(loads, cuts);
-    estimate = estimatePipeline(loads, cuts);
+  if (!givenCuts && estimate.inFlight != loads.inFlight) {
+    loads.inFlight = estimate.inFlight;
+    if (Boundaries again = findCuts(loads); again != cuts)
+      if (PipelineEstimate other = estimatePipeline(loads, again);
+          CutScore{other.fullness, other.seconds}.isBetterThan(
+              {estimate.fullness, estimate.seconds}))
+        estimate = std::move(other);
   }
   if (!options.knowsMemory)
     estimate.fullness = 0;
   double score = estimate.seconds * surchargeOf(shape);
-  return {shape, std::move(estimate), loads.inFlight, score};
+  return Proposal{shape, std::move(estimate), score};
+}
+
+PipelinePlanner::Proposal
+PipelinePlanner::refineBest(std::vector<Proposal> proposals) {
+  constexpr size_t kMostRefined = 3;
+  // Refinement seldom gains more than this factor.
+  constexpr double kMostGain = 1.1;
+  auto isBetter = [](const Proposal &a, const Proposal &b) {
+    return a.rank() < b.rank();
+  };
+  llvm::stable_sort(proposals, isBetter);
+  double limit = kMostGain * proposals.front().score;
+  for (Proposal &each :
+       llvm::MutableArrayRef(proposals).take_front(kMostRefined)) {
+    if (givenCuts || !each.estimate.fits() || each.score > limit)
+      break;
+    Proposal refined{each.shape,
+                     refineBySchedule(loadsOf(each.shape), each.estimate)};
+    refined.score = refined.estimate.seconds * surchargeOf(each.shape);
+    if (!isKnown(refined))
+      each = std::move(refined);
+  }
+  return std::move(*llvm::min_element(proposals, isBetter));
 }
 
 bool PipelinePlanner::isKnown(const Proposal &proposal) const {
   auto keyOf = [](const Proposal &each) {
     const PipelineShape &shape = each.shape;
     return std::tie(shape.division, shape.costs, shape.placement, shape.order,
-                    shape.warmup, shape.samples, shape.zero, each.estimate.cuts,
-                    each.estimate.stages.recomputedEnds);
+                    shape.warmup, shape.samples, shape.method,
+                    each.estimate.cuts, each.estimate.stages.recomputedEnds);
   };
   return llvm::any_of(proposed, [&](const Proposal &other) {
     return keyOf(other) == keyOf(proposal);
   });
 }
 
-std::optional<PipelinePlanner::Proposal>
-PipelinePlanner::bestOf(ArrayRef<PipelineShape> some, double limit) {
+PipelinePlanner::Sweep PipelinePlanner::sweep(ArrayRef<PipelineShape> some,
+                                              double limit) {
   struct Guessed {
     const PipelineShape *shape;
     PipelineGuess guess;
@@ -307,11 +344,10 @@ PipelinePlanner::bestOf(ArrayRef<PipelineShape> some, double limit) {
   std::vector<Guessed> list;
   for (const PipelineShape &shape : some) {
     PipelineGuess guess = guessPipeline(loadsOf(shape));
-    if (guess.seconds < limit)
-      list.push_back({&shape,
-                      guess,
-                      {options.knowsMemory ? std::max(guess.fullness, 1.0) : 1,
-                       guess.seconds * surchargeOf(shape)}});
+    list.push_back({&shape,
+                    guess,
+                    {options.knowsMemory ? std::max(guess.fullness, 1.0) : 1,
+                     guess.seconds * surchargeOf(shape)}});
   }
   llvm::stable_sort(
       list, [](const Guessed &a, const Guessed &b) { return a.rank < b.rank; });
@@ -325,38 +361,80 @@ PipelinePlanner::bestOf(ArrayRef<PipelineShape> some, double limit) {
   }
   std::stable_partition(list.begin(), list.end(),
                         [](const Guessed &each) { return !each.isDeferred; });
-  std::optional<Proposal> best;
-  auto rankOf = [](const Proposal &each) {
-    return std::pair(std::max(each.estimate.fullness, 1.0), each.score);
-  };
+
+  Sweep result;
+  std::vector<Proposal> proposals;
+  std::vector<const PipelineShape *> tooLarge;
+  std::pair<double, double> best(HUGE_VAL, HUGE_VAL);
+  // A guess is no lower bound, so each is discounted by the most that any has
+  // been too long so far.
+  double discount = 0.98;
   int64_t stages = 0, calls = 0;
   for (const Guessed &each : list) {
-    if (best && (stages > kMostCutStages || calls > kMostCalls))
+    const PipelineShape &shape = *each.shape;
+    if (!proposals.empty() && (stages > kMostCutStages || calls > kMostCalls))
       break;
-    if (best && each.rank >= rankOf(*best))
+    if ((stages > 0 && discount * each.guess.seconds >= limit) ||
+        std::pair(each.rank.first, discount * each.rank.second) >= best ||
+        llvm::any_of(tooLarge, [&](const PipelineShape *other) {
+          return needsMoreMemory(shape, *other);
+        }))
       continue;
-    stages += cuttingWorkOf(*each.shape);
-    calls += int64_t(each.shape->placement->size()) * each.shape->microBatches;
-    Proposal made = propose(*each.shape, each.guess);
-    if (!isKnown(made) && (!best || rankOf(made) < rankOf(*best)))
-      best = std::move(made);
+    std::optional<Proposal> made = propose(shape, best.first);
+    if (!made || !made->estimate.fits())
+      tooLarge.push_back(&shape);
+    // A shape that is not scheduled takes little time, and must not crowd out
+    // those that fit.
+    stages += made ? cuttingWorkOf(shape) : 1;
+    if (!made)
+      continue;
+    calls += int64_t(shape.placement->size()) * shape.microBatches;
+    if (made->estimate.fits())
+      discount =
+          std::min(discount, made->estimate.seconds / each.guess.seconds);
+    if (isKnown(*made) ||
+        std::min(each.guess.seconds, made->estimate.seconds) >= limit)
+      continue;
+    best = std::min(best, made->rank());
+    proposals.push_back(std::move(*made));
   }
-  return best;
+  if (!proposals.empty())
+    result.best = refineBest(std::move(proposals));
+  result.isShortOfMemory = llvm::any_of(list, [&](const Guessed &each) {
+    return each.guess.seconds < limit &&
+           (best.first > 1 || each.rank.second < best.second) &&
+           (each.rank.first > 1 || llvm::is_contained(tooLarge, each.shape));
+  });
+  return result;
 }
 
 std::optional<Candidate> PipelinePlanner::next(double limit) {
-  std::optional<Proposal> best = bestOf(shapes, limit);
+  auto [best, isShortOfMemory] = sweep(shapes, limit);
   // Automatic checkpoints save more than those of blocks, and need no names.
-  if ((!best || !best->estimate.fits()) && replays.size() == 1 &&
-      !options.recompute && savings.everything && options.knowsMemory &&
-      (best || std::isinf(limit))) {
+  // They may also make room for a faster schedule than the best that fits.
+  if ((isShortOfMemory || (!best && std::isinf(limit))) &&
+      replays.size() == 1 && !options.recompute && savings.everything &&
+      options.knowsMemory) {
+    size_t known = shapes.size();
     listShapes(
         replays.emplace_back(chain.replaysOf(savings.everything->patterns)));
-    best = bestOf(shapes, limit);
+    std::optional<Proposal> other =
+        sweep(ArrayRef(shapes).drop_front(known),
+              best && best->estimate.fits()
+                  ? std::min(limit, best->estimate.seconds)
+                  : limit)
+            .best;
+    if (other && (!best || other->rank() < best->rank()))
+      best = std::move(other);
   }
   if (!best)
     return std::nullopt;
   return describe(proposed.emplace_back(std::move(*best)));
+}
+
+std::optional<Candidate> PipelinePlanner::smallest() {
+  llvm::SaveAndRestore mode(minimizesMemory, true);
+  return next(HUGE_VAL);
 }
 
 void PipelinePlanner::learn(const Candidate *scheduled) {

@@ -16,6 +16,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_PIPELINEPLANNER_H
 
 #include "passes/Plan/Search/Balance.h"
+#include "passes/Plan/Search/Planner.h"
 #include <deque>
 #include <set>
 
@@ -27,6 +28,10 @@ public:
   /// stages, `givenSizes` has the ranks of each pipeline rank, and
   /// `options.grid` is the grid of the widest if the user has named one. The
   /// module, the graph and the machine must outlive the planner.
+  ///
+  /// `options.constraints.devices` may name any `options.ranks` devices of the
+  /// machine. Their order holds if the user has asked for stages, and is
+  /// searched otherwise.
   PipelinePlanner(mlir::func::FuncOp step, const StepGraph &graph,
                   const cost::Machine &machine, PlannerOptions options,
                   llvm::ArrayRef<int64_t> givenSizes);
@@ -35,21 +40,34 @@ public:
   /// among those that may take less than `limit` seconds. If none fits, it
   /// returns the closest.
   std::optional<Candidate> next(double limit);
+  /// Returns the pipeline that needs the least share of its devices' memory
+  /// and has not been learned from, however slow it is.
+  std::optional<Candidate> smallest();
   /// Corrects the estimates by what the schedule of the last result has shown.
   /// `scheduled` is null if it could not be compiled.
   void learn(const Candidate *scheduled);
 
   int numLayers() const { return chain.size(); }
   int numGrids() const { return int(chainCosts.size()); }
-  const RankCosts &devices() const { return costs; }
+  const RankCosts &devices() const { return pool.costs; }
 
 private:
   struct Proposal {
     PipelineShape shape;
     PipelineEstimate estimate;
-    std::vector<int64_t> inFlight;
     /// Its seconds, with a surcharge for each feature.
     double score = 0;
+
+    /// Less is better: first the memory that is missing, and then the score.
+    std::pair<double, double> rank() const {
+      return {std::max(estimate.fullness, 1.0), score};
+    }
+  };
+  /// What one pass over some shapes has found.
+  struct Sweep {
+    std::optional<Proposal> best;
+    /// True if a shape that promised to be faster has not fitted.
+    bool isShortOfMemory = false;
   };
   /// Shapes whose pipeline ranks have the same stages.
   using Family = std::pair<const Division *, const std::vector<int64_t> *>;
@@ -60,9 +78,13 @@ private:
                                     const Replays &replays);
   std::vector<const std::vector<int64_t> *> placementsOn(int64_t pipeRanks);
   std::vector<int64_t> microBatchSizes(int64_t share) const;
-  std::optional<Proposal> bestOf(llvm::ArrayRef<PipelineShape> some,
-                                 double limit);
-  Proposal propose(const PipelineShape &shape, const PipelineGuess &guess);
+  Sweep sweep(llvm::ArrayRef<PipelineShape> some, double limit);
+  /// Returns nothing if the shape turns out to be fuller than `mostFullness`
+  /// before it is scheduled.
+  std::optional<Proposal> propose(const PipelineShape &shape,
+                                  double mostFullness);
+  /// Refines the cuts of the best few proposals, and returns the best one.
+  Proposal refineBest(std::vector<Proposal> proposals);
   RankLoads loadsOf(const PipelineShape &shape) const;
   /// Whether a proposal has the cuts and settings of one that was lowered.
   bool isKnown(const Proposal &proposal) const;
@@ -73,7 +95,7 @@ private:
   PlannerOptions options;
   Savings savings;
   StepChain chain;
-  RankCosts costs;
+  PipelineDevices pool;
   std::optional<Boundaries> givenCuts;
   std::vector<Division> divisions;
   std::set<std::vector<int64_t>> placements;
@@ -84,7 +106,9 @@ private:
   std::vector<PipelineShape> shapes;
   PipelineCorrections corrections;
   std::map<Family, PipelineCorrections> ofFamilies;
-  /// The results of `next`.
+  /// True while `smallest` searches.
+  bool minimizesMemory = false;
+  /// The results of `next` and `smallest`.
   std::vector<Proposal> proposed;
 };
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/PipelineSearch.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -23,52 +24,100 @@ const PipeRankLoad &fullestOf(const Candidate &pipeline) {
   });
 }
 
-/// Lowers the planner's choices, each of which corrects the next, while these
-/// promise to take less than `limit` seconds. Returns the fastest that fits,
-/// else the last one that was considered.
-std::optional<Candidate> selectPipeline(PipelinePlanner &planner, double limit,
-                                        bool knowsMemory,
-                                        const Finalists &finalists,
-                                        Trials &trials) {
-  constexpr int64_t kMostTries = 5;
-  // The share of the step that another round must promise.
-  constexpr double kWorthwhile = 0.98;
-  // What the estimate of transient memory may be too large by.
-  constexpr double kMemoryDoubt = 2;
-  std::optional<Candidate> best, last;
-  for (int64_t round = 0; round < kMostTries; ++round) {
-    // A pipeline that nearly fits gets a second try beyond the budget.
-    if (best && (!knowsMemory ||
-                 round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
-      break;
-    double bound = best         ? std::min(kWorthwhile * best->seconds(), limit)
-                   : round == 0 ? limit / kLuck
-                                : limit;
-    std::optional<Candidate> next = planner.next(bound);
-    if (!next)
-      break;
-    const PipeRankLoad &fullest = fullestOf(*next);
-    bool mayFit = next->fits ||
-                  (round == 0 &&
-                   fullest.persistent + (fullest.memory - fullest.persistent) /
-                                            kMemoryDoubt <=
-                       fullest.capacity);
-    if (!mayFit || next->estimate.seconds >= bound) {
-      if (!last)
-        last = std::move(next);
-      break;
+/// Lowers and simulates the choices of a planner, each of which corrects the
+/// next.
+class PipelineSelection {
+public:
+  PipelineSelection(PipelinePlanner &planner, bool knowsMemory,
+                    const Finalists &finalists, Trials &trials)
+      : planner(planner), knowsMemory(knowsMemory), finalists(finalists),
+        trials(trials) {}
+
+  /// Looks for a pipeline that takes less than `limit` seconds. Returns the
+  /// fastest that fits, or else the closest.
+  std::optional<Candidate> run(double limit) {
+    tryFastest(limit);
+    // Without a limit, no other plan fits. Estimates alone must not give up.
+    if (!best && knowsMemory && std::isinf(limit) && !trials.foundBug()) {
+      trySmallest();
+      if (best)
+        tryFastest(limit);
     }
-    trials.simulate(&*next);
     if (trials.foundBug())
       return std::nullopt;
-    planner.learn(trials.outcomeOf(*next) ? &*next : nullptr);
-    next->fits = next->scheduledSeconds.has_value();
-    if (next->fits && (!best || next->seconds() < best->seconds()))
-      best = next;
-    last = std::move(next);
+    return best ? best : last;
   }
-  return best ? best : last;
-}
+
+private:
+  void simulate(Candidate candidate) {
+    trials.simulate(&candidate);
+    if (trials.foundBug())
+      return;
+    planner.learn(trials.outcomeOf(candidate) ? &candidate : nullptr);
+    candidate.fits = candidate.scheduledSeconds.has_value();
+    if (candidate.fits && (!best || candidate.seconds() < best->seconds()))
+      best = candidate;
+    last = std::move(candidate);
+  }
+
+  /// Goes on while the planner's next choice promises to fit and to be faster.
+  void tryFastest(double limit) {
+    constexpr int64_t kMostTries = 5;
+    // The share of the step that another round must promise.
+    constexpr double kWorthwhile = 0.99;
+    // What the estimate of transient memory may be too large by.
+    constexpr double kMemoryDoubt = 2;
+    for (int64_t round = 0; round < kMostTries && !trials.foundBug(); ++round) {
+      // A pipeline that nearly fits gets a second try beyond the budget.
+      if (best && (!knowsMemory ||
+                   round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
+        return;
+      double bound = best    ? std::min(kWorthwhile * best->seconds(), limit)
+                     : !last ? limit / kLuck
+                             : limit;
+      std::optional<Candidate> next = planner.next(bound);
+      if (!next)
+        return;
+      const PipeRankLoad &fullest = fullestOf(*next);
+      bool mayFit =
+          next->fits ||
+          (!last && fullest.persistent + (fullest.memory - fullest.persistent) /
+                                             kMemoryDoubt <=
+                        fullest.capacity);
+      if (!mayFit || next->estimate.seconds >= bound) {
+        if (!last)
+          last = std::move(next);
+        return;
+      }
+      simulate(std::move(*next));
+    }
+  }
+
+  /// Tries the pipelines that need least memory. Only the bytes of the state
+  /// are known well enough to rule out the first of them.
+  void trySmallest() {
+    constexpr int64_t kMostTries = 3;
+    // After a correction, the estimate of memory is within this factor.
+    constexpr double kMemoryDoubt = 1.03;
+    for (int64_t round = 0; round < kMostTries && !best && !trials.foundBug();
+         ++round) {
+      std::optional<Candidate> next = planner.smallest();
+      if (!next || llvm::any_of(next->pipeRanks, [&](const PipeRankLoad &rank) {
+            return (round == 0 ? rank.persistent : rank.memory / kMemoryDoubt) >
+                   rank.capacity;
+          }))
+        return;
+      simulate(std::move(*next));
+    }
+  }
+
+  PipelinePlanner &planner;
+  bool knowsMemory;
+  const Finalists &finalists;
+  Trials &trials;
+  /// The fastest pipeline that fits, and the last one that was considered.
+  std::optional<Candidate> best, last;
+};
 
 func::FuncOp stepIn(ModuleOp module) {
   return module.lookupSymbol<func::FuncOp>("step");
@@ -89,7 +138,8 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
                    << planner.numLayers() << " stages, found " << stages
                    << "; ask for fewer";
   std::optional<Candidate> chosen =
-      selectPipeline(planner, HUGE_VAL, problem.knowsMemory, finalists, trials);
+      PipelineSelection(planner, problem.knowsMemory, finalists, trials)
+          .run(HUGE_VAL);
   if (trials.foundBug())
     return failure();
   if (!chosen)
@@ -142,8 +192,10 @@ std::optional<Candidate> tryStages(ModuleOp trained, const FoundPlan &found,
   double limit =
       rival.fits ? rival.seconds() / (1 + found.worthwhile) : HUGE_VAL;
   double speed = 0;
-  for (const DeviceCost &kind :
-       RankCosts(graph, *found.machine, problem.ranks).kinds)
+  PipelineDevices pool(
+      graph, *found.machine,
+      cost::devicesOfRanks(problem.ranks, problem.constraints.devices));
+  for (const DeviceCost &kind : pool.costs.kinds)
     speed += double(kind.ranks) * kind.samplesPerSecond;
   // At best, a pipeline saves the time that the rival idles or computes twice.
   double duplication =
@@ -152,8 +204,8 @@ std::optional<Candidate> tryStages(ModuleOp trained, const FoundPlan &found,
   if ((1 + kLeastOverhead) * busySecondsOf(rival) / duplication >= limit)
     return std::nullopt;
   PipelinePlanner planner(stepIn(trained), graph, *found.machine, problem, {});
-  return selectPipeline(planner, limit, /*knowsMemory=*/true, finalists,
-                        trials);
+  return PipelineSelection(planner, /*knowsMemory=*/true, finalists, trials)
+      .run(limit);
 }
 
 } // namespace partita::planner

@@ -18,7 +18,7 @@ namespace partita::planner {
 
 RepeatedBlocks::RepeatedBlocks(func::FuncOp step) : step(step) {
   stages::LayerChain chain(step, /*least=*/2, /*most=*/INT_MAX);
-  int size = int(chain.layers.size());
+  int size = chain.size();
   std::vector<std::vector<const void *>> contents(size);
   std::vector<size_t> counts(size, 0);
   for (mlir::Operation &op : step.front()) {

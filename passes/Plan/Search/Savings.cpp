@@ -171,7 +171,9 @@ std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
       auto given = static_cast<const plan::PlanOptions &>(options);
       given.overrideWith(savings);
       Lowered trial{trained.clone()};
-      trial.run([&](OpPassManager &manager) { addPlanPasses(manager, given); });
+      trial.run([&](OpPassManager &manager) {
+        addPlanPassesFor(*trial.module, manager, given);
+      });
       if (trial.error.empty() && generousBytesOf(*trial.module) > least) {
         trial.run(lowering.partition);
         trial.run(lowering.schedule);

@@ -208,6 +208,81 @@ def given_parts() -> None:
     assert "no plan with 2 stages fits" in result.stderr, result.stderr
 
 
+def against_block_cuts(options: str, blocks: range) -> None:
+    """Two stages are no slower than with a cut before any of these blocks."""
+    found = search(f"{options} --pipeline 2")
+    order = {key: found.plan[key] for key in ("version", "devices") if key in found.plan}
+    pathlib.Path("order.json").write_text(json.dumps(order))
+    by_hand = [
+        simulate(
+            f"{options} --search off --plan order.json --stage layers.{block}=1 "
+            "--micro-batch 1 --pipeline-warmup 3"
+        )
+        for block in blocks
+    ]
+    print(found.plan["first_layers"], found.seconds(), by_hand)
+    assert found.seconds() <= 1.02 * min(filter(None, by_hand))
+
+
+def two_desktops(between: str) -> str:
+    return machine("{kind: rtx-3090}, {kind: rtx-5090}", between)
+
+
+def block_cuts() -> None:
+    options = f"{small(4, 16)} {two_desktops('ethernet-10')} {WIRE}"
+    against_block_cuts(options, range(1, 4))
+
+
+def block_cuts_with_adapters() -> None:
+    """Adapters triple the places to cut, of which the search keeps only some."""
+    model = llama(
+        "tied",
+        "--blocks 28 --width 3072 --heads 24 --kv-heads 8 --mlp 8192 "
+        "--vocabulary 128256 --tied",
+        batch=32,
+    )
+    against_block_cuts(
+        f"{model} {two_desktops('ethernet-1')} {WIRE} --lora all-linear=8 "
+        "--frozen-type bf16",
+        range(6, 11),
+    )
+
+
+def more_is_no_slower() -> None:
+    """More memory or a faster link never costs a pipeline more than 2 %."""
+    model = f"{small(4, 16)} {WIRE} --pipeline 2"
+
+    def seconds(megabytes: int, link: str) -> float:
+        groups = ", ".join(
+            f"{{kind: {kind}, memory: {megabytes} MB}}"
+            for kind in ("rtx-3090", "rtx-4090")
+        )
+        return simulate(f"{model} {machine(groups, link)}") or float("inf")
+
+    for steps in (
+        [seconds(size, "ethernet-10") for size in (700, 750, 800, 900, 1100, 2000)],
+        [seconds(800, f"ethernet-{rate}") for rate in (1, 10, 25, 100)],
+    ):
+        print(steps)
+        assert steps[-1] < float("inf")
+        for less, more in itertools.combinations(steps, 2):
+            assert more <= 1.02 * less, steps
+
+
+def barely_fits() -> None:
+    """The search fits where the smallest pipeline by hand just does."""
+    model = f"{small(4, 16)} {WIRE}"
+    hosts = machine("{nodes: 2, kind: rtx-4090}", "ethernet-10")
+    by_hand = search(
+        f"{model} {hosts} --stage layers.2=1 --micro-batch 1 --recompute layers"
+    )
+    needed = max(float(x["memory MB"]) for x in by_hand.table("pipeline rank"))
+    hosts = machine(
+        f"{{nodes: 2, kind: rtx-4090, memory: {needed + 1} MB}}", "ethernet-10"
+    )
+    assert simulate(f"{model} {hosts} --pipeline 2"), needed
+
+
 def against_hand(options: str, nodes: int, devices: int, sizes: str) -> None:
     """The search is no slower than FSDP, HSDP or Megatron's three axes."""
     ranks = nodes * devices

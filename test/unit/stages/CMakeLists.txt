@@ -1,6 +1,6 @@
-if(TARGET PartitaPlanCost)
+if(TARGET PartitaPlanSearch)
   partita_add_unit_test(PartitaStagesTests
-    CutsTest.cpp
+    CutSearchTest.cpp
     LayerChainTest.cpp
-    LINK PartitaPlanCost)
+    LINK PartitaPlanSearch)
 endif()

@@ -44,40 +44,43 @@ func.func @step(%x: !x {nn.batch_dim = 0 : i64}) -> tensor<f32> {
   return %loss : tensor<f32>
 })mlir";
 
-TEST(LayerChain, MeasuresAStep) {
-  MLIRContext context(MLIRContext::Threading::DISABLED);
-  context.loadDialect<func::FuncDialect, nn::NNDialect>();
-  OwningOpRef<ModuleOp> module = parseSourceString<ModuleOp>(kStep, &context);
-  ASSERT_TRUE(module);
-  auto step = module->lookupSymbol<func::FuncOp>("step");
+class LayerChainTest : public testing::Test {
+protected:
+  func::FuncOp stepOf(const std::string &text) {
+    context.loadDialect<func::FuncDialect, nn::NNDialect>();
+    module = parseSourceString<ModuleOp>(text, &context);
+    return module->lookupSymbol<func::FuncOp>("step");
+  }
+
+  MLIRContext context{MLIRContext::Threading::DISABLED};
+  OwningOpRef<ModuleOp> module;
+};
+
+TEST_F(LayerChainTest, CutsBetweenWeights) {
+  func::FuncOp step = stepOf(kStep);
   LayerChain chain(step);
-  ASSERT_EQ(chain.layers.size(), 3u);
+  ASSERT_EQ(chain.size(), 3);
   EXPECT_EQ(chain.namesOf({0, 1, 2}),
             (std::vector<std::string>{"down", "head"}));
-  for (auto [layer, crossing, saved] :
-       {std::tuple(0, 0, 64), {1, 64, 0}, {2, 16, 16 + 64}}) {
-    EXPECT_EQ(chain.layers[layer].forwardBytes, 4 * crossing) << layer;
-    EXPECT_EQ(chain.layers[layer].backwardBytes, 4 * crossing) << layer;
-    EXPECT_EQ(chain.layers[layer].savedBytes, 4 * saved) << layer;
-  }
-  ASSERT_EQ(chain.weights.size(), 2u);
-  EXPECT_EQ(chain.weights[0].layers, (std::vector<int>{0, 2}));
-  EXPECT_EQ(chain.weights[0].gradientBytes, 4 * 16 * 64);
-  EXPECT_EQ(chain.weights[1].valueBytes, 4 * 16 * 64);
-  EXPECT_EQ(chain.weights[1].gradientBytes, 0);
-
-  cost::DeviceGroup core =
-      cost::nominalMachine(1, cost::DeviceType::cpu).groups[0];
-  std::vector<LayerSeconds> few = chain.secondsOn(core, 1),
-                            many = chain.secondsOn(core, 4096);
-  EXPECT_EQ(many[1].weightGradient, 0);
-  EXPECT_GT(many[2].weightGradient, 10 * few[2].weightGradient);
-  EXPECT_GT(many[1].inputGradient, 10 * few[1].inputGradient);
 
   // Too few layers for the stages give way to single operations, and too many
   // lose their widest cuts.
-  EXPECT_EQ(LayerChain(step, 4).layers.size(), 5u);
-  EXPECT_EQ(LayerChain(step, 2, 2).layers[1].name, "head");
+  EXPECT_EQ(LayerChain(step, 4).size(), 5);
+  LayerChain thinned(step, 2, 2);
+  ASSERT_EQ(thinned.size(), 2);
+  EXPECT_EQ(thinned.nameOf(1), "head");
+}
+
+TEST_F(LayerChainTest, KeepsBlockBoundaries) {
+  // Here a block boundary is the widest cut.
+  std::string text = kStep;
+  for (auto [old, name] : {std::pair("@u", "@layers.0.up.weight"),
+                           std::pair("@v", "@layers.1.down.weight")})
+    for (size_t at; (at = text.find(old)) != std::string::npos;)
+      text.replace(at, 2, name);
+  LayerChain chain(stepOf(text), 2, 2);
+  ASSERT_EQ(chain.size(), 3);
+  EXPECT_EQ(chain.nameOf(1), "down");
 }
 
 } // namespace

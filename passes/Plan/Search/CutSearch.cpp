@@ -1,0 +1,397 @@
+//===- CutSearch.cpp - Where a chain of layers is cut ---------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Search/CutSearch.h"
+#include <cmath>
+
+namespace partita::planner {
+
+/// Figures that differ by less than this share count as equal, so that rounding
+/// errors decide nothing.
+constexpr double kRounding = 1e-9;
+
+static double latencyOf(const RankLoad &load) {
+  return load.compute + load.link + load.tiedExchange;
+}
+
+static double bottleneckOf(const RankLoads &loads, int64_t rank,
+                           const RankLoad &load) {
+  return double(loads.shape.microBatches - 1) * loads.periodOf(rank, load) +
+         load.update;
+}
+
+//===----------------------------------------------------------------------===//
+// The dynamic program
+//===----------------------------------------------------------------------===//
+
+namespace {
+
+struct StagePrice {
+  double latency = 0;
+  /// This is infinite if the stage does not fit.
+  double bottleneck = 0;
+  /// A lower bound of `bottleneck` that does not fall when the stage grows.
+  double leastBottleneck = 0;
+};
+
+/// Minimizes the sum of the stages' latencies plus their largest bottleneck.
+/// Only stages whose bottleneck is below a cap are tried, which leaves each cut
+/// a narrow range. The cap is raised until it cannot exclude the optimum.
+class CutProgram {
+public:
+  using Pricer = llvm::function_ref<StagePrice(int stage, int begin, int end)>;
+
+  CutProgram(int layers, int stages, Pricer priceOf)
+      : layers(layers), stages(stages), priceOf(priceOf) {}
+
+  /// Returns no cuts if all have an infinite cost. No cuts have a total latency
+  /// below `leastLatency`.
+  Boundaries solve(double leastLatency) const {
+    constexpr double kFirstSlack = 1.03, kLastSlack = 16;
+    if (!mayCover(kLargestCap))
+      return {};
+    double floor = lowerBound(), cap = 0;
+    std::optional<Solution> found;
+    for (double slack = kFirstSlack; !found && cap < kLargestCap;
+         slack *= slack) {
+      cap = slack < kLastSlack ? slack * floor : kLargestCap;
+      found = solveBetween(floor, cap);
+    }
+    if (!found)
+      return {};
+    // A larger bottleneck may still pay for itself with a lower latency.
+    if (double useful = found->cost - leastLatency; useful > cap)
+      if (std::optional<Solution> wider =
+              solveBetween(found->leastBottleneck, useful))
+        return wider->cuts;
+    return found->cuts;
+  }
+
+private:
+  static constexpr double kSmallestCap = 1e-15, kLargestCap = 1e15;
+
+  /// A way to cut the layers before some end into some stages.
+  struct Prefix {
+    double latency = 0, bottleneck = 0;
+    /// Where its last stage begins, and the index of the prefix that ends
+    /// there.
+    int begin = 0, previous = 0;
+  };
+  struct Solution {
+    Boundaries cuts;
+    double cost = 0;
+    /// No cuts have a smaller bottleneck than this.
+    double leastBottleneck = 0;
+  };
+
+  /// Returns the most layers, up to `most`, for which `isAllowed` holds.
+  static int longest(int most, llvm::function_ref<bool(int)> isAllowed) {
+    int least = 0;
+    while (least < most)
+      if (int middle = (least + most + 1) / 2; isAllowed(middle))
+        least = middle;
+      else
+        most = middle - 1;
+    return least;
+  }
+
+  /// Returns how far each cut gets if all stages before it are as long as the
+  /// cap allows.
+  Boundaries latestCuts(double cap) const {
+    Boundaries cuts = {0};
+    for (int stage = 0; stage < stages; ++stage) {
+      int begin = cuts.back(), room = layers - (stages - 1 - stage) - begin;
+      cuts.push_back(
+          begin + longest(room, [&](int length) {
+            return priceOf(stage, begin, begin + length).leastBottleneck <= cap;
+          }));
+    }
+    return cuts;
+  }
+
+  /// Returns the same for the stages after each cut.
+  Boundaries earliestCuts(double cap) const {
+    Boundaries cuts(stages + 1, layers);
+    for (int stage = stages - 1; stage >= 0; --stage) {
+      int end = cuts[stage + 1];
+      cuts[stage] =
+          end - longest(end - stage, [&](int length) {
+            return priceOf(stage, end - length, end).leastBottleneck <= cap;
+          });
+    }
+    return cuts;
+  }
+
+  bool mayCover(double cap) const { return latestCuts(cap).back() == layers; }
+
+  /// Returns a lower bound of the bottleneck, by bisection of its logarithm.
+  double lowerBound() const {
+    double low = kSmallestCap, high = kLargestCap;
+    while (high > 1.01 * low) {
+      double middle = std::sqrt(low * high);
+      (mayCover(middle) ? high : low) = middle;
+    }
+    return low;
+  }
+
+  /// Keeps the prefixes that no other beats in both figures, by increasing
+  /// bottleneck.
+  static void keepParetoFront(std::vector<Prefix> &prefixes) {
+    llvm::stable_sort(prefixes, [](const Prefix &a, const Prefix &b) {
+      return std::tie(a.bottleneck, a.latency) <
+             std::tie(b.bottleneck, b.latency);
+    });
+    std::vector<Prefix> front;
+    for (const Prefix &prefix : prefixes)
+      if (front.empty() ||
+          prefix.latency < (1 - kRounding) * front.back().latency)
+        front.push_back(prefix);
+    prefixes = std::move(front);
+  }
+
+  /// Returns the best cuts with a bottleneck up to `cap`. None have one below
+  /// `floor`, so prefixes need not be told apart below it.
+  std::optional<Solution> solveBetween(double floor, double cap) const {
+    Boundaries earliest = earliestCuts(cap), latest = latestCuts(cap);
+    // The prefixes are indexed by their number of stages, and by their end.
+    std::vector<std::vector<std::vector<Prefix>>> fronts(
+        stages + 1, std::vector<std::vector<Prefix>>(layers + 1));
+    fronts[0][0] = {{0, floor}};
+    for (int stage = 0; stage < stages; ++stage)
+      for (int end = earliest[stage + 1]; end <= latest[stage + 1]; ++end) {
+        std::vector<Prefix> &front = fronts[stage + 1][end];
+        for (int begin = std::min(end - 1, latest[stage]);
+             begin >= earliest[stage]; --begin) {
+          if (fronts[stage][begin].empty())
+            continue;
+          StagePrice price = priceOf(stage, begin, end);
+          if (price.leastBottleneck > cap)
+            break;
+          if (!(price.bottleneck <= cap))
+            continue;
+          for (auto [i, prefix] : llvm::enumerate(fronts[stage][begin]))
+            front.push_back({prefix.latency + price.latency,
+                             std::max(prefix.bottleneck, price.bottleneck),
+                             begin, int(i)});
+        }
+        keepParetoFront(front);
+      }
+    const std::vector<Prefix> &complete = fronts[stages][layers];
+    if (complete.empty())
+      return std::nullopt;
+    const Prefix *best =
+        &*llvm::min_element(complete, [](const Prefix &a, const Prefix &b) {
+          return a.latency + a.bottleneck < b.latency + b.bottleneck;
+        });
+    Solution solution{Boundaries(stages + 1, layers),
+                      best->latency + best->bottleneck,
+                      complete.front().bottleneck};
+    for (int stage = stages - 1; stage >= 0; --stage) {
+      solution.cuts[stage] = best->begin;
+      best = &fronts[stage][best->begin][best->previous];
+    }
+    return solution;
+  }
+
+  int layers, stages;
+  Pricer priceOf;
+};
+
+} // namespace
+
+/// Cuts as if each stage had a pipeline rank of its own, with an equal share of
+/// the time and the memory of the one that it is placed on.
+static Boundaries cutIndependentStages(const RankLoads &loads) {
+  int layers = loads.shape.costs->chain.size(), stages = int(loads.numStages());
+  auto byTime = [&](int stage, int begin, int end) {
+    int64_t rank = (*loads.shape.placement)[stage];
+    auto sharers = double(loads.numStagesOf(rank));
+    RankLoad load = loads.loadOfStage(stage, begin, end);
+    double limit = loads.limitOfStage(stage);
+    // A longer stage may end at a narrower cut, and then has smaller mailboxes.
+    return StagePrice{latencyOf(load),
+                      load.memory > limit
+                          ? HUGE_VAL
+                          : sharers * bottleneckOf(loads, rank, load),
+                      load.memory - load.mailboxes > limit
+                          ? HUGE_VAL
+                          : sharers * double(loads.shape.microBatches - 1) *
+                                loads.leastComputeOf(rank, begin, end)};
+  };
+  auto byMemory = [&](int stage, int begin, int end) {
+    RankLoad load = loads.loadOfStage(stage, begin, end);
+    double limit = loads.limitOfStage(stage);
+    // A stage that fits may not have recomputed all that it can.
+    return StagePrice{0, load.memory / limit,
+                      (load.memory <= limit ? load.persistent
+                                            : load.memory - load.mailboxes) /
+                          limit};
+  };
+  double leastLatency = 0;
+  for (int layer = 0; layer < layers; ++layer) {
+    double fastest = HUGE_VAL;
+    for (int64_t rank = 0; rank < loads.numRanks(); ++rank)
+      fastest = std::min(fastest, loads.leastComputeOf(rank, layer, layer + 1));
+    leastLatency += fastest;
+  }
+  Boundaries cuts = CutProgram(layers, stages, byTime).solve(leastLatency);
+  if (cuts.empty())
+    cuts = CutProgram(layers, stages, byMemory).solve(/*leastLatency=*/0);
+  // Only prices that are not finite leave nothing to choose by.
+  for (int stage = int(cuts.size()); stage <= stages; ++stage)
+    cuts.push_back(stage * layers / stages);
+  return cuts;
+}
+
+//===----------------------------------------------------------------------===//
+// Several stages on a pipeline rank
+//===----------------------------------------------------------------------===//
+
+bool CutScore::isBetterThan(const CutScore &other) const {
+  if (fits() != other.fits())
+    return fits();
+  if (!fits() && fullness != other.fullness)
+    return fullness < other.fullness;
+  return seconds < (1 - kRounding) * other.seconds;
+}
+
+static std::vector<RankLoad> loadsUnder(const RankLoads &loads,
+                                        const Boundaries &cuts) {
+  std::vector<RankLoad> ranks(loads.numRanks());
+  for (auto [rank, load] : llvm::enumerate(ranks))
+    load = loads.loadOf(int64_t(rank), cuts);
+  return ranks;
+}
+
+static CutScore exactScoreOf(const RankLoads &loads,
+                             llvm::ArrayRef<RankLoad> ranks) {
+  CutScore score;
+  double bottleneck = 0;
+  for (auto [rank, load] : llvm::enumerate(ranks)) {
+    score.fullness =
+        std::max(score.fullness, load.memory / loads.limitOf(int64_t(rank)));
+    score.seconds += latencyOf(load);
+    bottleneck = std::max(bottleneck, bottleneckOf(loads, int64_t(rank), load));
+  }
+  score.seconds += bottleneck;
+  return score;
+}
+
+/// Replaces both maxima by norms. Unlike the exact score, this one falls when
+/// any of several equally slow or equally full pipeline ranks is relieved.
+static CutScore smoothScoreOf(const RankLoads &loads,
+                              llvm::ArrayRef<RankLoad> ranks) {
+  auto square = [](double x) { return x * x; };
+  double excess = 0, latency = 0, powers = 0;
+  for (auto [rank, load] : llvm::enumerate(ranks)) {
+    excess +=
+        square(std::max(load.memory / loads.limitOf(int64_t(rank)) - 1, 0.0));
+    latency += latencyOf(load);
+    powers += square(square(square(bottleneckOf(loads, int64_t(rank), load))));
+  }
+  return {1 + std::sqrt(excess), latency + std::pow(powers, 1.0 / 8)};
+}
+
+CutScore scoreOf(const RankLoads &loads, const Boundaries &cuts) {
+  return exactScoreOf(loads, loadsUnder(loads, cuts));
+}
+
+void shiftCuts(const StepChain &chain, Boundaries &cuts, CutJudge accepts) {
+  constexpr int kLongestRun = 32;
+  // The next narrow cut may be a whole block away.
+  int reach = std::clamp(chain.longestBlock(), 4, 24);
+  int stages = int(cuts.size()) - 1;
+  auto tryShift = [&](int first, int last, int layers) {
+    if (cuts[first] + layers <= cuts[first - 1] ||
+        cuts[last] + layers >= cuts[last + 1])
+      return false;
+    auto shift = [&](int by) {
+      for (int cut = first; cut <= last; ++cut)
+        cuts[cut] += by;
+    };
+    shift(layers);
+    if (accepts(cuts, first, last))
+      return true;
+    shift(-layers);
+    return false;
+  };
+  for (bool hasMoved = true; std::exchange(hasMoved, false);)
+    for (int length = 1; length < std::min(stages, kLongestRun); ++length)
+      for (int first = 1; first + length <= stages; ++first)
+        for (int distance = 1; distance <= reach; ++distance)
+          for (int layers : {distance, -distance})
+            while (tryShift(first, first + length - 1, layers))
+              hasMoved = true;
+}
+
+/// Returns the local optimum of a score that is reached from `cuts`.
+static Boundaries descend(const RankLoads &loads, Boundaries cuts,
+                          decltype(exactScoreOf) &judge) {
+  // Counting the stages that are priced keeps the result reproducible.
+  int64_t budget = 500'000;
+  std::vector<RankLoad> current = loadsUnder(loads, cuts), moved;
+  CutScore best = judge(loads, current);
+  shiftCuts(loads.shape.costs->chain, cuts,
+            [&](const Boundaries &tried, int first, int last) {
+              if ((budget -= last - first + 2) < 0)
+                return false;
+              moved = current;
+              for (int stage = first - 1; stage <= last; ++stage) {
+                int64_t rank = (*loads.shape.placement)[stage];
+                moved[rank] = loads.loadOf(rank, tried);
+              }
+              CutScore score = judge(loads, moved);
+              if (!score.isBetterThan(best))
+                return false;
+              best = score;
+              current.swap(moved);
+              return true;
+            });
+  return cuts;
+}
+
+/// Returns the best of all ways to cut, or none if there are too many.
+static Boundaries tryAllCuts(const RankLoads &loads) {
+  constexpr double kMostWays = 5000;
+  int layers = loads.shape.costs->chain.size(), stages = int(loads.numStages());
+  double ways = 1;
+  for (int i = 1; i < stages; ++i)
+    ways *= double(layers - i) / i;
+  if (ways > kMostWays)
+    return {};
+  Boundaries cuts(stages + 1, layers);
+  std::iota(cuts.begin(), cuts.end() - 1, 0);
+  Boundaries best = cuts;
+  CutScore bestScore = scoreOf(loads, cuts);
+  while (true) {
+    int stage = stages - 1;
+    while (stage > 0 && cuts[stage] == layers - (stages - stage))
+      --stage;
+    if (stage == 0)
+      return best;
+    std::iota(cuts.begin() + stage, cuts.end() - 1, cuts[stage] + 1);
+    if (CutScore score = scoreOf(loads, cuts); score.isBetterThan(bestScore)) {
+      best = cuts;
+      bestScore = score;
+    }
+  }
+}
+
+Boundaries findCuts(const RankLoads &loads) {
+  if (loads.numStages() == loads.numRanks())
+    return cutIndependentStages(loads);
+  if (Boundaries best = tryAllCuts(loads); !best.empty())
+    return best;
+  Boundaries start = cutIndependentStages(loads);
+  Boundaries found =
+      descend(loads, descend(loads, start, smoothScoreOf), exactScoreOf);
+  return scoreOf(loads, start).isBetterThan(scoreOf(loads, found))
+             ? descend(loads, start, exactScoreOf)
+             : found;
+}
+
+} // namespace partita::planner
