@@ -61,8 +61,10 @@ bool ChainCost::isFolded(const Operation &operation) const {
     return false;
   const Tensor &from = graph.tensors[operation.operands.front()],
                &to = graph.tensors[operation.results.front()];
+  // A matmul whose result has another reader writes it in fp32.
   if (kernel == "nn.cast")
-    return kernelOf(from.producer) == "nn.matmul" && to.bytes() < from.bytes();
+    return kernelOf(from.producer) == "nn.matmul" &&
+           to.bytes() < from.bytes() && from.numUsers == 1;
   return kernelOf(from.producer).starts_with("nn.attention") ||
          (to.numUsers > 0 && from.shape.dims.size() == 4 &&
           (to.user < 0 || kernelOf(to.user).starts_with("nn.attention")));

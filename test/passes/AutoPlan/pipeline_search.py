@@ -283,6 +283,19 @@ def barely_fits() -> None:
     assert simulate(f"{model} {hosts} --pipeline 2"), needed
 
 
+def open_micro_batch() -> None:
+    """Without a search, the default micro-batch shrinks until the stages fit."""
+    model = f"{small(4, 32)} --lora all-linear=8 --stage layers.2=1"
+    hosts = machine("{nodes: 2, kind: rtx-4090}", "ethernet-10")
+    default = search(f"{model} {hosts} --micro-batch 4")
+    needed = max(float(x["memory MB"]) for x in default.table("pipeline rank"))
+    hosts = machine(
+        f"{{nodes: 2, kind: rtx-4090, memory: {0.95 * needed} MB}}",
+        "ethernet-10",
+    )
+    assert simulate(f"{model} {hosts} --search off"), needed
+
+
 def against_hand(options: str, nodes: int, devices: int, sizes: str) -> None:
     """The search is no slower than FSDP, HSDP or Megatron's three axes."""
     ranks = nodes * devices
