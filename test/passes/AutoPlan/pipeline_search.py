@@ -211,7 +211,8 @@ def given_parts() -> None:
 def against_block_cuts(options: str, blocks: range) -> None:
     """Two stages are no slower than with a cut before any of these blocks."""
     found = search(f"{options} --pipeline 2")
-    order = {key: found.plan[key] for key in ("version", "devices") if key in found.plan}
+    kept = ("version", "rewrites", "devices")
+    order = {key: found.plan[key] for key in kept if key in found.plan}
     pathlib.Path("order.json").write_text(json.dumps(order))
     by_hand = [
         simulate(
