@@ -80,14 +80,17 @@ private:
     return !matmul.getRelu() && matmul.getAlpha().isExactlyValue(1);
   }
 
-  /// Takes in the multiplication by a loss scale.
+  /// Takes in the multiplication by a loss scale. The gradient of a mean over
+  /// several dimensions has reshaped that scalar to as many ones.
   Value withFactor(Value dlogits) {
     auto scaled = onlyUser<MulOp>(dlogits);
-    if (!scaled || !shapeOf(scaled.getB()).empty() ||
-        !(isReadyAt(scaled.getB(), loss) ||
-          scaled.getB().getDefiningOp<ReadOp>()))
+    if (!scaled || scaled.getType() != dlogits.getType())
       return dlogits;
-    factor = scaled.getB();
+    Value scalar = simplify::withoutReshapes(scaled.getB());
+    if (!shapeOf(scalar).empty() ||
+        !(isReadyAt(scalar, loss) || scalar.getDefiningOp<ReadOp>()))
+      return dlogits;
+    factor = scalar;
     return scaled;
   }
 

@@ -24,3 +24,19 @@ func.func @logits_are_read(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>, %t: te
   %dx = nn.matmul %dz, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
   return %l, %dx, %z : tensor<512xf32>, tensor<512x8xf32>, tensor<512x8192xf32>
 }
+
+// -----
+
+// The mean over batch and sequence reshapes the loss scale of fp16.
+// CHECK-LABEL: func.func @reshaped_scale(
+// CHECK-NEXT: nn.linear_cross_entropy %arg0, %arg1 labels %arg2 factor %arg3
+// CHECK-NEXT: return
+func.func @reshaped_scale(%x: tensor<2x256x8xf32>, %w: tensor<8x8192xf32>, %t: tensor<2x256xi64>, %s: tensor<f32>) -> (tensor<2x256xf32>, tensor<2x256x8xf32>) {
+  %z = nn.matmul %x, %w : tensor<2x256x8xf32>, tensor<8x8192xf32>
+  %l = nn.cross_entropy %z, %t {axis = 2 : i64} : tensor<2x256x8192xf32>, tensor<2x256xi64>
+  %ones = nn.reshape %s : tensor<f32> -> tensor<1x1xf32>
+  %dz = nn.cross_entropy_grad %z, %t {axis = 2 : i64, scale = 1.000000e+00 : f64} : tensor<2x256x8192xf32>, tensor<2x256xi64>
+  %scaled = nn.mul %dz, %ones : tensor<2x256x8192xf32>, tensor<1x1xf32>
+  %dx = nn.matmul %scaled, %w {transpose_b} : tensor<2x256x8192xf32>, tensor<8x8192xf32>
+  return %l, %dx : tensor<2x256xf32>, tensor<2x256x8xf32>
+}
