@@ -13,6 +13,7 @@
 #include "codegen/Program/SourcePrinter.h"
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/TablePrinter.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
@@ -157,6 +158,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   if (launches({"nn.layer_norm", "nn.group_mean", "nn.recurrent", "nn.rotary",
                 "nn.linear_cross_entropy"}))
     os << "#include \"partita/fused.h\"\n";
+  if (launches({spmd::kCopyToHost}))
+    os << "#include \"partita/host_copy.h\"\n";
   os << "#include \"partita/kernels.h\"\n";
   if (launches({"nn.dequantize"}))
     os << "#include \"partita/nf4.h\"\n";

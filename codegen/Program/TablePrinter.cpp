@@ -19,6 +19,7 @@
 #include "codegen/Program/SyncTables.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSwitch.h"
@@ -463,6 +464,9 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
       return op.emitError() << "result '" << op.getName()
                             << "' of eval: expected losses, hits, weights, "
                                "label_ranks or cross_entropy";
+    if (phase == "predict" && spmd::isHostResult(op))
+      os << "  p.predictions.back().hostBuffer = "
+         << spmd::numberOf(op, spmd::kHostBufferAttr) << ";\n";
   }
   auto evaluates = [&](StringRef result) {
     return llvm::any_of(results, [&](auto &entry) {

@@ -1,4 +1,5 @@
 partita_add_passes(Fuse
+  ChunkInference.cpp
   FoldCasts.cpp
   FoldViews.cpp
   FuseEpilogues.cpp
@@ -7,4 +8,5 @@ partita_add_passes(Fuse
   FuseResiduals.cpp
   LowerNormalize.cpp
   PropagateLayouts.cpp
+  RowRegion.cpp
   LINK PartitaNN PartitaNNKernels PartitaSPMD PartitaLayouts PartitaSimplify)

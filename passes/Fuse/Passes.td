@@ -273,4 +273,44 @@ def FusePointwise : Pass<"partita-fuse-pointwise", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def ChunkInference : Pass<"partita-chunk-inference", "::mlir::ModuleOp"> {
+  let summary = "keep evaluation and prediction within the memory of training";
+  let description = [{
+    What: a large result of prediction is assembled in host memory, as an
+    nn.concat with `host_buffer`. Then, while the live temporaries of evaluation
+    or prediction exceed those of the class's training step, the row-wise
+    operations around a large tensor at the peak run in chunks of rows: a
+    language model's head with its loss, an MLP, or convolutions and pooling.
+
+    Needs: the functions of rank classes, after partita-fuse-pointwise.
+
+    Holds afterwards: the same values. No collective is added or removed.
+
+    Example:
+
+    ```mlir
+    func.func @step(%x: tensor<4x8xf32>) -> tensor<4x8xf32> attributes {spmd.phase = #spmd.phase<step>} {
+      return %x : tensor<4x8xf32>
+    }
+    func.func @eval(%x: tensor<2x8xf32>, %w: tensor<8x2097152xf32>, %t: tensor<2xi64>) -> tensor<2xf32> attributes {spmd.phase = #spmd.phase<eval>} {
+      %z = nn.matmul %x, %w : tensor<2x8xf32>, tensor<8x2097152xf32>
+      %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<2x2097152xf32>, tensor<2xi64>
+      return %l : tensor<2xf32>
+    }
+    ```
+    computes the logits of one row at a time, and concatenates the losses.
+
+    Refuses: nothing. Left as they are: small tensors, and those that a
+    collective or another operation needs as a whole.
+  }];
+  let options = [
+    Option<"minBytes", "min-bytes", "int64_t", "16 << 20",
+           "the smallest tensor to compute in chunks or to move to the host">
+  ];
+  let statistics = [
+    Statistic<"numRegions", "regions", "groups of operations that run in chunks">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 #endif // PARTITA_PASSES_FUSE_PASSES_TD

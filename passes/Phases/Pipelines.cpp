@@ -246,6 +246,8 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createFuseLoss());
   manager.addPass(createFoldCasts());
   manager.addPass(createFusePointwise());
+  // When it is known which tensors training stores, and which evaluation does.
+  manager.addPass(createChunkInference());
   ScheduleProgramOptions schedule;
   schedule.bucketBytes = options.bucketBytes;
   schedule.overlap = options.overlap;

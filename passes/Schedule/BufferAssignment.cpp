@@ -11,6 +11,7 @@
 
 #include "passes/Schedule/BufferAssignment.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Schedule/ArenaPlanner.h"
 #include "passes/Schedule/Fragments.h"
 
@@ -132,7 +133,8 @@ std::string FunctionMemory::sourceOf(spmd::ReshardOp move) const {
 int FunctionMemory::addTemporary(Value value, StringRef name) {
   Storage storage;
   storage.name = name.str();
-  storage.bytes = nn::byteSize(nn::tensorType(value));
+  if (!spmd::isHostResult(value.getDefiningOp()))
+    storage.bytes = nn::byteSize(nn::tensorType(value));
   return addStorage(storage);
 }
 

@@ -15,6 +15,7 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/GradientNorm.h"
 #include "passes/Schedule/Mixing.h"
@@ -524,7 +525,9 @@ void ClassMemory::placeResults(func::FuncOp function) {
     auto type = cast<RankedTensorType>(function.getResultTypes()[i]);
     storage.purpose = spmd::Purpose::result;
     storage.name = name ? name.str() : "result" + std::to_string(i);
-    storage.bytes = nn::byteSize(type);
+    Value result = rootOf(function.front().getTerminator()->getOperand(i));
+    if (!spmd::isHostResult(result.getDefiningOp()))
+      storage.bytes = nn::byteSize(type);
     storage.offset = take(storage.bytes);
     if (auto global =
             function.getResultAttrOfType<TypeAttr>(i, spmd::kGlobalAttr))

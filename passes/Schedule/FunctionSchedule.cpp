@@ -11,6 +11,7 @@
 
 #include "passes/Schedule/FunctionSchedule.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Schedule/Mailboxes.h"
@@ -191,8 +192,14 @@ private:
                    bufferOf(send.getX(), id));
       return;
     }
-    if (isa<nn::ReadOp, nn::ReshapeOp, nn::AssignOp, spmd::ReceiveOp>(op) ||
-        nn::isUpdate(op) || memory.isShardedSum(op) ||
+    if (isa<nn::ReshapeOp>(op)) {
+      for (OpOperand &use : op->getUses())
+        if (spmd::isHostResult(use.getOwner()))
+          emitCopyToHost(use);
+      return;
+    }
+    if (isa<nn::ReadOp, nn::AssignOp, spmd::ReceiveOp>(op) ||
+        spmd::isHostResult(op) || nn::isUpdate(op) || memory.isShardedSum(op) ||
         memory.getInPlaceSums().isAbsorbed(op))
       return;
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op)) {
@@ -250,6 +257,30 @@ private:
       launched->setAttr(dist::kSplitAttr, split);
     if (auto fused = dyn_cast<nn::FusedOp>(op))
       copyBody(fused, launched);
+  }
+
+  /// `chunk` is an operand of the concat that stands for a result on the host.
+  void emitCopyToHost(OpOperand &chunk) {
+    Operation *concat = chunk.getOwner();
+    Value whole = concat->getResult(0);
+    Attribute number = concat->getAttr(spmd::kHostBufferAttr);
+    spmd::BufferOp result =
+        out.declare(memory.get(memory.storageOf(whole)),
+                    nn::tensorType(whole).clone(ArrayRef<int64_t>{0}));
+    result->setAttr(spmd::kHostBufferAttr, number);
+    int64_t offset = 0;
+    for (Value earlier :
+         concat->getOperands().take_front(chunk.getOperandNumber()))
+      offset += nn::byteSize(nn::tensorType(earlier));
+    Builder builder(concat);
+    NamedAttrList params;
+    params.append(spmd::kHostBufferAttr, number);
+    params.append("offset", builder.getI64IntegerAttr(offset));
+    params.append("total", builder.getI64IntegerAttr(
+                               nn::byteSize(nn::tensorType(whole))));
+    completeValue(chunk.get());
+    out.launch(concat->getLoc(), spmd::kCopyToHost, bufferOf(chunk.get()),
+               result.getBuffer(), params.getDictionary(builder.getContext()));
   }
 
   void copyBody(nn::FusedOp from, spmd::LaunchOp to) {

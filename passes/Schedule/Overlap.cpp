@@ -12,6 +12,7 @@
 #include "passes/Schedule/Overlap.h"
 #include "dialects/Dist/IR/DistDialect.h"
 #include "dialects/NN/IR/Recomputed.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/Schedule/BufferAssignment.h"
@@ -102,6 +103,9 @@ int64_t Arrivals::lastUseOf(Value value) const {
   if (auto reduce = value.getDefiningOp<spmd::AllReduceOp>())
     last = arrivalOf(reduce);
   for (Operation *user : value.getUsers()) {
+    // A chunk has left for the host where it is defined.
+    if (spmd::isHostResult(user))
+      continue;
     last = std::max(last, indexOf(user));
     if (isa<nn::ReshapeOp, spmd::AllReduceOp>(user))
       last = std::max(last, lastUseOf(user->getResult(0)));
@@ -243,8 +247,22 @@ static void fillBefore(Operation *op,
   }
 }
 
+/// Evaluation and prediction have to fit the arena of training, so they compute
+/// no large tensor early.
+static void pinLargeResults(func::FuncOp function, Operations &pinned) {
+  constexpr int64_t kLargeBytes = 16 << 20;
+  std::optional<spmd::Phase> phase = spmd::phaseOf(function);
+  if (phase != spmd::Phase::eval && phase != spmd::Phase::predict)
+    return;
+  for (Operation &op : function.front())
+    for (Value result : op.getResults())
+      if (!isSilent(&op) && nn::byteSize(nn::tensorType(result)) >= kLargeBytes)
+        pinned.insert(&op);
+}
+
 void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
   Operations pinned = findOrderedTerms(function);
+  pinLargeResults(function, pinned);
   sinkLate(function, pinned);
   // Results on their way, and how long they still take.
   llvm::DenseMap<Value, double> onTheWay;

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/ScheduleBuilder.h"
+#include "dialects/SPMD/IR/HostResults.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 
 using namespace mlir;
@@ -92,7 +93,8 @@ spmd::LaunchOp ScheduleBuilder::launch(Location loc, StringRef kernel,
                                        DictionaryAttr params) {
   auto isEmpty = [](Value value) { return spmd::bufferBytes(value) == 0; };
   bool endsReshard = kernel == spmd::LaunchOp::kUnpack && !isEmpty(inputs[1]);
-  if (llvm::all_of(outputs, isEmpty) && !endsReshard)
+  bool leavesArena = kernel == spmd::kCopyToHost && !isEmpty(inputs[0]);
+  if (llvm::all_of(outputs, isEmpty) && !endsReshard && !leavesArena)
     return {};
   auto op = builder.create<spmd::LaunchOp>(loc, kernel, Stream::compute, inputs,
                                            outputs);

@@ -179,7 +179,8 @@ private:
     for (int rank = 0; rank < program.workers(); ++rank) {
       LocalShard shard = shardOf(program, tensor, rank);
       if (hasTile(program, tensor, rank))
-        checkPlace(tensor, shard.offset, shard.range.size(), rank);
+        checkPlace(tensor, shard.offset,
+                   tensor.hostBuffer < 0 ? shard.range.size() : 0, rank);
       else if (on == On::allWorkers ||
                (on == On::stages &&
                 (holders.empty() || holders.count(pipeRankOf(program, rank)))))

@@ -240,9 +240,14 @@ void Evaluation::predict() {
     for (std::size_t i = 0; i < program.predictions.size(); ++i) {
       const Tensor &tensor = program.predictions[i];
       Range counted{0, counting * elementsOf(sampleDims(tensor.dims))};
-      parts.push_back({i, counted,
-                       copyOwnedPart(program, tensor, counted, run.world.rank,
-                                     *run.device, run.arena.data())});
+      Part &part = parts.emplace_back(Part{i, counted, {}});
+      if (tensor.hostBuffer < 0)
+        part.bytes = copyOwnedPart(program, tensor, counted, run.world.rank,
+                                   *run.device, run.arena.data());
+      else
+        part.bytes = keepOwnedPart(
+            program, tensor, counted, run.world.rank,
+            std::exchange(run.rank.hostBuffers[tensor.hostBuffer], {}));
     }
   };
   auto write = [&] {

@@ -85,6 +85,21 @@ std::vector<std::byte> partita::copyOwnedPart(const Program &program,
   return copyOfPart(program, tensor, chunk, rank, device, arena);
 }
 
+std::vector<std::byte> partita::keepOwnedPart(const Program &program,
+                                              const Tensor &tensor, Range chunk,
+                                              int rank,
+                                              std::vector<std::byte> tile) {
+  if (!ownsTile(program, tensor, rank))
+    return {};
+  auto width = std::int64_t(sizeOf(tensor.type));
+  Range range = heldInChunk(program, tensor, chunk, rank);
+  if (range.size() == 0)
+    return {};
+  tile.resize(range.end * width);
+  tile.erase(tile.begin(), tile.begin() + range.begin * width);
+  return tile;
+}
+
 std::vector<std::byte> partita::gatherParts(const Program &program,
                                             const Tensor &tensor, Range chunk,
                                             const std::vector<std::byte> &part,

@@ -43,6 +43,11 @@ std::vector<std::byte> copyOwnedPart(const Program &program,
                                      int rank, Device &device,
                                      const std::byte *arena);
 
+/// The same of a tile that is in host memory already.
+std::vector<std::byte> keepOwnedPart(const Program &program,
+                                     const Tensor &tensor, Range chunk,
+                                     int rank, std::vector<std::byte> tile);
+
 /// Returns that range on rank 0, and nothing on the others. All ranks call it
 /// with their parts.
 std::vector<std::byte> gatherParts(const Program &program, const Tensor &tensor,

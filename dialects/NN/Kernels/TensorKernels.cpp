@@ -191,6 +191,20 @@ static void copy(CallBuilder &c) {
   c.construct("Copy", "Copy", {Arg(Arg::Kind::bytes, "", bytes)});
 }
 
+/// The output is an empty buffer that stands for the result in host memory.
+static void copyToHost(CallBuilder &c) {
+  int64_t bytes = countOf(c.shape(0)) * c.elementBytes(0);
+  int64_t offset = c.integer("offset"), total = c.integer("total");
+  if (offset < 0 || offset > total - bytes)
+    return c.fail("the chunk of copy_to_host lies outside its result");
+  c.construct("CopyToHost", "ToHost",
+              {Arg(Arg::Kind::count, "Bytes", bytes),
+               Arg(Arg::Kind::count, "Total", total)});
+  c.arguments.back() = Arg::runTime(
+      "rank.hostBuffers[" + std::to_string(c.integer("host_buffer")) + "]");
+  c.arguments.emplace_back(Arg::Kind::count, "Offset", offset);
+}
+
 static void dequantize(CallBuilder &c) {
   c.construct("Dequantize", "Weight",
               {countOf(c.shape(1)), c.dtype(1), c.dtype(kResult)});
@@ -247,6 +261,11 @@ std::vector<KernelDefinition> tensorKernels() {
       {"nn.label_weight", floats(0), memory, fill("rank.labelWeight")},
       {"nn.first_sample", floats(0), memory, fill("float(rank.firstSample)")},
       {"copy", {{E::any}, {E::any}, 1, 1, /*inPlace=*/true}, memory, copy},
+      {"copy_to_host",
+       unary(E::any),
+       memory,
+       copyToHost,
+       {"host_buffer", "offset", "total"}},
       // Only measuring programs launch these.
       {"copy_boxes", unary(E::any), memory, copyBoxes},
       {"stream", unary(E::any), memory, copy},

@@ -32,6 +32,7 @@
 #include "partita/types.h"
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -108,6 +109,10 @@ struct Tensor {
   int bucket = -1;
   /// The element of that bucket at which the tile begins, per rank class.
   std::vector<std::int64_t> bucketOffsets = {};
+  /// Set for a prediction that takes no room in the arena: `predict()` copies
+  /// the tile to this entry of Rank::hostBuffers. `offsets` then only tell
+  /// which classes have a tile.
+  int hostBuffer = -1;
 };
 
 /// A flat buffer that the ranks along some axes shard, as in partita/shares.h.
@@ -419,6 +424,9 @@ public:
   /// of that step's Program::unscale in device memory; else null. `updateIndex`
   /// counts that step.
   const float *openUnscale = nullptr;
+  /// The large results of `predict()`, by Tensor::hostBuffer. The runtime takes
+  /// them out after each batch, so they hold no memory during training.
+  std::map<int, std::vector<std::byte>> hostBuffers;
 
   /// Selects a micro-batch of this step and copies its samples into the input
   /// buffers, in the order of the compute stream. A `step()` with several
