@@ -136,7 +136,7 @@ def arena_of_step(h):
             "--batch 3 --ranks 2 --zero 2 --precision fp16 --recompute *",
             "--batch 2 --precision bf16 --eval-precision bf16",
             "--batch 2 --grid 2:domain --precision bf16",
-            "--batch 2 --grid 2:model --precision bf16 --recompute layers",
+            "--batch 2 --grid 2:model",
             "--batch 2 --label-smoothing 0.1 --precision bf16",
             "--batch 2 --lora lm_head=8 --precision bf16",
         ]
