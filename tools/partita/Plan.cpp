@@ -156,9 +156,8 @@ int runPlan(const Words &words) {
   planner::FoundPlan &found = *line.found;
   planner::Candidate &chosen = found.result.chosen;
   chosen.grid->findNextBest(chosen.choice, chosen.estimate, chosen.bucketBytes);
-  sweep::printPlan(out, found);
-  for (const std::string &text : line.accumulation)
-    out.line(text);
+  sweep::printPlan(out, found, line.scheduled.get(),
+                   line.options.pipeline.jitter, line.accumulation);
   std::string mark = line.csv ? "# " : "";
   if (!writeOutput(mark + "plan", output,
                    [&](auto &os) { os << chosen.planText(); }))
@@ -171,9 +170,8 @@ int runPlan(const Words &words) {
             line.scheduled
                 ? *line.scheduled
                 : simulator.schedule(sweep::withPlan(line.options, found)))
-      sweep::warnOfWaiting(
-          llvm::errs(), sweep::describeWaiting(module, *found.machine,
-                                               line.options.pipeline.jitter));
+      sweep::printWarning(sweep::describeWaiting(module, *found.machine,
+                                                 line.options.pipeline.jitter));
   answerWhatIfs(whatIfs, line.options, *line.trained, found, simulator);
   for (const sweep::WhatIf &whatIf : whatIfs)
     printWhatIf(out, whatIf, chosen.seconds());
@@ -224,7 +222,7 @@ int runExplain(const Words &words) {
       [&](auto &name) { sweep::printAlternatives(out, *line.found, name); },
       [&] { out.blankLine(); });
   for (const std::string &text : line.accumulation)
-    out.line(text);
+    printWrapped(out, text);
   return kSuccess;
 }
 

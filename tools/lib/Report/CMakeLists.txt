@@ -10,4 +10,5 @@ partita_add_library(PartitaReport
   SchedulePicture.cpp
   TimelinePicture.cpp
   TrainingReport.cpp
+  Wrapping.cpp
   LINK PartitaRuntimeIO PartitaRuntimeText)

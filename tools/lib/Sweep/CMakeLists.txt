@@ -6,7 +6,9 @@ partita_add_library(PartitaSweep
   PipelineReport.cpp
   PipelineUse.cpp
   PlanDiff.cpp
+  PlanLayers.cpp
   PlanReport.cpp
+  PlanTraffic.cpp
   StageReport.cpp
   StepReport.cpp
   StepSimulator.cpp

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/DeviceReport.h"
+#include "tools/lib/Report/Wrapping.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -87,7 +88,7 @@ static Table allocationTable(const DeviceUse &use) {
   return table;
 }
 
-static Facts deviceFacts(const DeviceUse &use) {
+Facts deviceFacts(const DeviceUse &use) {
   const dist::PlanSettings &savings = use.savings;
   Facts facts;
   facts.add(
@@ -105,18 +106,37 @@ static Facts deviceFacts(const DeviceUse &use) {
   return facts;
 }
 
+static void printLoads(const Printer &out, const DeviceUse &use) {
+  out.line("device groups, simulated: shares of the group, the rest per rank");
+  printFitted(out, loadTable(use), /*indent=*/2);
+}
+
+static void printAllocations(const Printer &out, const DeviceUse &use) {
+  out.line("other ways to use the devices, simulated");
+  printFitted(out, allocationTable(use), /*indent=*/2,
+              {"notes", "ranks x samples"});
+}
+
 void printDevices(const Printer &out, const DeviceUse &use) {
-  if (use.hasShares) {
-    out.line(
-        "device groups, simulated: shares of the group, the rest per rank");
-    out.table(loadTable(use));
-  }
+  if (use.hasShares)
+    printLoads(out, use);
   for (const Fact &fact : deviceFacts(use).facts)
     out.line(fact.name + ": " + fact.value);
-  if (use.allocations.empty())
-    return;
-  out.line("other ways to use the devices, simulated");
-  out.table(allocationTable(use));
+  if (!use.allocations.empty())
+    printAllocations(out, use);
+}
+
+void printDeviceTables(const Printer &out, const DeviceUse &use) {
+  // The head of the report says all there is to say of equal devices, but
+  // scripts may read the table.
+  if (use.hasShares && use.groups.size() > (out.isCsv() ? 0u : 1u)) {
+    out.blankLine();
+    printLoads(out, use);
+  }
+  if (!use.allocations.empty()) {
+    out.blankLine();
+    printAllocations(out, use);
+  }
 }
 
 Section deviceSection(const DeviceUse &use) {

@@ -16,6 +16,10 @@ namespace partita::sweep {
 
 /// The load of each group of devices, those left out, and other allocations.
 void printDevices(const report::Printer &out, const DeviceUse &use);
+/// The tables of that alone, as `partita plan` has them.
+void printDeviceTables(const report::Printer &out, const DeviceUse &use);
+/// The ZeRO stage, the recomputation and the devices that are left out.
+report::Facts deviceFacts(const DeviceUse &use);
 report::Section deviceSection(const DeviceUse &use);
 
 /// "parameters 1 MB, gradients 1 MB, optimizer 2 MB".

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/OtherMachines.h"
+#include "tools/lib/Sweep/PlanLayers.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <map>
@@ -64,14 +65,14 @@ std::string decisionText(const planner::LayerEstimate &layer) {
   return layer.split + (layer.sync.empty() ? "" : " " + layer.sync);
 }
 
-std::vector<std::string> differencesOf(const planner::Estimate &before,
-                                       const planner::Estimate &after) {
+std::vector<std::string> differencesOf(const planner::Candidate &before,
+                                       const planner::Candidate &after) {
   std::map<std::string, std::string> known;
-  for (const planner::LayerEstimate &layer : before.layers)
+  for (const planner::LayerEstimate &layer : layersOf(before))
     if (!layer.split.empty())
       known[layer.layer] = decisionText(layer);
   std::vector<std::string> differences;
-  for (const planner::LayerEstimate &layer : after.layers) {
+  for (const planner::LayerEstimate &layer : layersOf(after)) {
     auto it = known.find(layer.layer);
     if (!layer.split.empty() && it != known.end() &&
         it->second != decisionText(layer))
@@ -122,12 +123,12 @@ void answerWhatIfs(llvm::MutableArrayRef<WhatIf> whatIfs,
       const planner::Candidate &better = again->result.chosen;
       whatIf.seconds = better.seconds();
       whatIf.grid = better.gridText();
-      whatIf.differences = differencesOf(original.estimate, better.estimate);
+      whatIf.differences = differencesOf(original, better);
     } else if (!whatIf.unchangedSeconds) {
       whatIf.reason = errors.reason();
     } else if (!again) {
-      llvm::errs() << "partita: warning: " << whatIf.text
-                   << " keeps the original plan: " << errors.reason() << '\n';
+      printWarning(whatIf.text +
+                   " keeps the original plan: " + errors.reason());
     }
   }
 }
@@ -136,14 +137,14 @@ void printWhatIf(const Printer &out, const WhatIf &whatIf, double before) {
   constexpr size_t kMost = 12;
   out.blankLine();
   if (!whatIf.reason.empty())
-    return out.line("what if " + whatIf.text + ": " + whatIf.reason);
-  out.line(formatv("what if {0}: {1:F3} ms per step instead of {2:F3} "
-                   "simulated ({3:F2} times as fast), on {4}",
-                   whatIf.text, 1e3 * whatIf.seconds, 1e3 * before,
-                   before / whatIf.seconds, whatIf.grid));
+    return printWrapped(out, "what if " + whatIf.text + ": " + whatIf.reason);
+  printWrapped(out, formatv("what if {0}: {1:F3} ms per step instead of {2:F3} "
+                            "simulated ({3:F2} times as fast), on {4}",
+                            whatIf.text, 1e3 * whatIf.seconds, 1e3 * before,
+                            before / whatIf.seconds, whatIf.grid));
   llvm::ArrayRef<std::string> lines = whatIf.differences;
   for (const std::string &line : lines.take_front(kMost))
-    out.line("  " + line);
+    printWrapped(out, "  " + line);
   if (lines.size() > kMost)
     out.line(formatv("  and {0} more", lines.size() - kMost));
   if (lines.empty())

@@ -33,7 +33,7 @@ void printDifferences(const report::Printer &out, const plan::Plan &before,
     return text.empty() ? "unset" : text;
   };
   for (const auto &[name, texts] : entries)
-    out.line(name + ": " + shown(texts[0]) + " -> " + shown(texts[1]));
+    printWrapped(out, name + ": " + shown(texts[0]) + " -> " + shown(texts[1]));
   if (entries.empty())
     out.line("the plans say the same");
 }

@@ -6,14 +6,16 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Sweep/PlanReport.h"
-#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Partition/MicroBatches.h"
 #include "tools/lib/Sweep/DeviceReport.h"
+#include "tools/lib/Sweep/PlanLayers.h"
+#include "tools/lib/Sweep/PlanTraffic.h"
 #include "tools/lib/Sweep/StageReport.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
-#include <map>
 
 using namespace partita::report;
 using llvm::formatv;
@@ -27,100 +29,57 @@ using planner::Candidate;
 using planner::FoundPlan;
 using planner::LayerEstimate;
 
-/// Why a layer has its split and sync method, with the numbers that decide.
-std::string reasonOf(const LayerEstimate &layer, double step) {
-  std::vector<std::string> reasons;
-  auto has = [&](StringRef role) {
-    return llvm::is_contained(layer.roles, role);
-  };
-  auto method = dist::symbolizeSyncMethod(layer.sync);
-  bool sendsFactors = method && !dist::definitionOf(*method).reducesGradient();
-  bool isSent = layer.gradientBytes > 0;
-  std::string gradient = "a gradient of " + formatBytes(layer.gradientBytes);
-  std::string sent = formatBytes(layer.sentBytes);
-  if (sendsFactors)
-    reasons.push_back("sends factors of " + formatBytes(layer.factorBytes) +
-                      " instead of " + gradient);
-  if (has("model") || has("model.in"))
-    reasons.push_back(
-        "weight sharded to " + formatBytes(layer.weightBytes) + " per rank" +
-        (isSent ? "" : ", no gradient sync") +
-        (layer.sentBytes > 0 ? ", sends " + sent + " of activations" : ""));
-  if (has("domain"))
-    reasons.push_back(
-        "spatially sharded: exchanges " + sent + " of halos" +
-        (has("batch") ? "" : ", and can use more ranks than samples"));
-  // The alternatives were estimated for the exact plan.
-  if (layer.sync == "gossip") {
-    reasons.push_back("mixes " + formatBytes(layer.gradientBytes) +
-                      " of parameters during the step");
-    return llvm::join(reasons, "; ");
-  }
-  if (has("batch") && isSent && !sendsFactors)
-    reasons.push_back("data parallel: reduces " + gradient +
-                      (layer.exposed > layer.gradients / 4
-                           ? ", partly exposed"
-                           : ", overlapped with compute"));
-  else if (has("batch") && reasons.empty())
-    reasons.emplace_back("data parallel, no gradient to reduce");
-  if (reasons.empty() && isSent)
-    reasons.push_back("follows its operands: reduces " + gradient);
-  if (reasons.empty())
-    return "";
-  if (!layer.other.empty() && layer.loss > 0)
-    reasons.push_back(formatv("next best {0}, {1:F3} ms slower", layer.other,
-                              1e3 * layer.loss));
-  else if (!layer.other.empty() && layer.loss > -1e-3 * step)
-    reasons.push_back(layer.other + " would be as fast");
-  return llvm::join(reasons, "; ");
+bool wasSearched(const FoundPlan &found) { return found.result.grids > 0; }
+
+/// True if the search has described the stages of the plan.
+bool hasStageLoads(const Candidate &plan) {
+  return !plan.stages.empty() && !plan.pipeRanks.empty();
 }
 
-/// One layer, or the sum of several with the decisions of the first.
-struct LayerRow : LayerEstimate {
-  std::string why;
-  int count = 1;
+std::string gridOf(const Candidate &plan) {
+  const dist::PipelineChoice &pipeline = plan.setup.pipeline;
+  if (!pipeline.hasStages() || !plan.pipeRanks.empty())
+    return plan.gridText();
+  return formatv("pipe = {0}, {1}", pipeline.numPipeRanks(), plan.gridText());
+}
+
+std::string counted(int64_t count, StringRef thing) {
+  return formatv("{0} {1}{2}", count, thing, count == 1 ? "" : "s");
+}
+
+/// What the report says of the chosen plan. It comes from the scheduled program
+/// if there is one, and otherwise from the search's estimate.
+struct ChosenPlan {
+  /// `step` may be null. Only its simulation and its devices are read.
+  ChosenPlan(const FoundPlan &found, const Step *step)
+      : found(found), plan(found.result.chosen),
+        traffic(step ? trafficOf(step->classes, step->simulation)
+                     : trafficOf(plan, *found.machine)),
+        layers(layersOf(plan, traffic.unreduced)), devices(deviceUseOf(found)) {
+    if (step) {
+      DeviceUse searched = std::exchange(devices, step->devices);
+      devices.explainBy(searched);
+      microBatches = step->pipeline.microBatches;
+    } else if (!plan.groups.empty()) {
+      microBatches = plan.groups.front().trips;
+    }
+    devices.savings = plan.setup;
+    devices.hasShares = !plan.setup.pipeline.hasStages();
+  }
+
+  /// Returns "" unless a search has weighed the layer's split.
+  std::string why(const LayerEstimate &layer) const {
+    return wasSearched(found) ? reasonOf(layer, plan.estimate.seconds) : "";
+  }
+
+  const FoundPlan &found;
+  const Candidate &plan;
+  PlanTraffic traffic;
+  std::vector<LayerEstimate> layers;
+  DeviceUse devices;
+  /// The micro-batches of a pipeline; 0 if they are not known.
+  int64_t microBatches = 0;
 };
-
-/// With `merge`, repeated blocks share a row, and so do layers that decide
-/// nothing and take under 2 % of the step.
-std::vector<LayerRow> layerRows(const planner::Estimate &estimate, bool merge) {
-  constexpr char kAsOperands[] = "as its operands";
-  std::vector<LayerRow> rows;
-  std::map<int, size_t> rowOfDecision;
-  LayerRow small{{}, "", 0};
-  for (const LayerEstimate &layer : estimate.layers) {
-    LayerRow *sum = nullptr;
-    if (layer.decision >= 0) {
-      if (!rowOfDecision.try_emplace(layer.decision, rows.size()).second)
-        sum = &rows[rowOfDecision[layer.decision]];
-    } else if (layer.compute + layer.activations + layer.gradients <
-               0.02 * estimate.seconds) {
-      sum = &small;
-    }
-    if (merge && sum) {
-      for (auto figure :
-           {&LayerRow::compute, &LayerRow::activations, &LayerRow::gradients,
-            &LayerRow::exposed, &LayerRow::memory})
-        sum->*figure += layer.*figure;
-      ++sum->count;
-    } else {
-      rows.push_back({layer, reasonOf(layer, estimate.seconds)});
-    }
-  }
-  for (LayerRow &row : rows) {
-    if (row.layer.empty())
-      row.layer = "(training)";
-    if (row.count > 1)
-      row.layer += formatv(" and {0} alike", row.count - 1);
-    if (merge && row.decision < 0)
-      row.split = kAsOperands;
-  }
-  small.layer = formatv("({0} small layers)", small.count);
-  small.split = kAsOperands;
-  if (small.count > 0)
-    rows.push_back(small);
-  return rows;
-}
 
 /// A table with the columns of an estimate before its last.
 struct CostTable : Table {
@@ -151,25 +110,79 @@ std::vector<Candidate> plansOf(const FoundPlan &found) {
         std::pair(&found.result.withStages, "best pipeline")})
     if (*other)
       plans.emplace_back(**other).name = name;
-  llvm::append_range(plans, found.result.baselines);
-  llvm::append_range(plans, found.result.byHand);
+  // All ways to shard a model are the same on one rank.
+  for (const auto *list : {&found.result.baselines, &found.result.byHand})
+    llvm::copy_if(*list, std::back_inserter(plans),
+                  [](const Candidate &plan) { return plan.numRanks() > 1; });
   return plans;
 }
 
-std::string bottleneckOf(const FoundPlan &found) {
-  const planner::Candidate &chosen = found.result.chosen;
-  if (!chosen.stages.empty())
-    return bottleneckOfStages(chosen);
-  bool crossesNodes = found.machine->nodes() > 1;
-  const cost::LinkKind &link =
-      crossesNodes ? found.machine->between : found.machine->inside;
-  std::string name =
-      (crossesNodes ? "the links between nodes" : "the links inside the node") +
-      std::string(link.name.empty() ? "" : " (" + link.name + ")");
+std::string decisionOf(const ChosenPlan &chosen) {
+  const Candidate &plan = chosen.plan;
+  const cost::Machine &machine = *chosen.found.machine;
+  std::vector<std::string> parts;
+  if (plan.setup.pipeline.hasStages())
+    parts.push_back("a pipeline of " +
+                    counted(plan.setup.pipeline.numStages(), "stage"));
+  if (plan.grid->shape().numRanks() > 1)
+    parts.push_back(describeParallelism(*chosen.found.graph, chosen.layers));
+  if (plan.setup.servers > 0)
+    parts.push_back(counted(plan.setup.servers, "parameter server"));
+  if (const auto &gossip = plan.setup.gossip)
+    parts.push_back((gossip->topology
+                         ? "gossip:" + stringifyEnum(*gossip->topology).str()
+                         : "gossip") +
+                    ", which changes the algorithm");
+  int64_t ranks = ranksOf(plan);
+  if (ranks == 1)
+    parts = {"nothing is sharded"};
+  std::string text = llvm::join(parts, ", ") + "; " + counted(ranks, "rank");
+  if (ranks > 1)
+    text += " (" + gridOf(plan) + ")";
+  return machine.name.empty() ? text : text + " on " + machine.name;
+}
+
+std::string stepOf(const FoundPlan &found) {
+  const Candidate &plan = found.result.chosen;
+  std::string text =
+      formatv("{0:F3} ms {1}, {2:F1} samples/s", 1e3 * plan.seconds(),
+              plan.scheduledSeconds ? "simulated" : "estimated",
+              double(found.graph->batch) / std::max(plan.seconds(), 1e-12));
+  const Candidate *baseline = found.result.dataParallel();
+  if (baseline && baseline->fits && baseline->numRanks() > 1 &&
+      baseline->seconds() > 1.005 * plan.seconds())
+    text += formatv(", {0:F2} times as fast as data parallel",
+                    baseline->seconds() / plan.seconds());
+  return text;
+}
+
+std::string memoryOf(const ChosenPlan &chosen) {
+  const planner::Estimate &estimate = chosen.plan.estimate;
+  const std::vector<planner::GroupLoad> &groups = chosen.devices.groups;
+  auto fullest = llvm::max_element(groups, [](const auto &a, const auto &b) {
+    return a.memory * b.capacity < b.memory * a.capacity;
+  });
+  bool isKnown = fullest != groups.end();
+  return formatv(
+      "{0} {1}; parameters, gradients and optimizer state take {2}",
+      formatBytes(isKnown ? fullest->memory : estimate.memory),
+      isKnown
+          ? formatv("of {0} on {1}{2}", formatBytes(fullest->capacity),
+                    fullest->ranks > 1 ? "the fullest " : "", fullest->device)
+                .str()
+          : "estimated",
+      formatBytes(isKnown ? fullest->persistent : estimate.persistent));
+}
+
+std::string bottleneckOf(const ChosenPlan &chosen) {
+  const Candidate &plan = chosen.plan;
+  if (hasStageLoads(plan))
+    return bottleneckOfStages(plan);
   // Where some devices wait for others, no one figure holds for all.
   constexpr double kUneven = 0.05;
+  const std::vector<planner::GroupLoad> &groups = chosen.devices.groups;
   auto [busiest, idlest] = std::minmax_element(
-      chosen.groups.begin(), chosen.groups.end(),
+      groups.begin(), groups.end(),
       [](const auto &a, const auto &b) { return a.idle < b.idle; });
   if (busiest != idlest && busiest->idle < 0.5 &&
       idlest->idle - busiest->idle > kUneven)
@@ -178,18 +191,35 @@ std::string bottleneckOf(const FoundPlan &found) {
                    busiest->device, 100 * (1 - busiest->idle), idlest->device,
                    100 * idlest->idle);
   // What a rank computes is known well; how long it waits, the schedule says.
-  double computes = std::min(1.0, chosen.estimate.compute /
-                                      std::max(chosen.seconds(), 1e-12));
-  if (busiest != idlest)
+  const PlanTraffic &traffic = chosen.traffic;
+  double computes =
+      std::min(1.0, plan.estimate.compute / std::max(plan.seconds(), 1e-12));
+  if (!groups.empty() && (traffic.exposed || groups.size() > 1))
     computes = 1 - idlest->idle;
-  if (computes < 0.5)
-    return name + ": ranks wait for them " +
-           llvm::formatv("{0:F0} % of the step", 100 * (1 - computes)).str();
-  std::string text =
-      llvm::formatv("computation, {0:F0} % of the step", 100 * computes).str();
-  return computes < 0.9 ? text + ", then " + name : text;
+  std::string computation =
+      formatv("computation, {0:F0} % of the step", 100 * computes);
+  if (computes >= 0.9)
+    return computation;
+  double waits =
+      traffic.kinds.empty() ? 0 : traffic.exposed.value_or(1 - computes);
+  if (waits < (1 - computes) / 3)
+    return computation + (plan.setup.pipeline.hasStages()
+                              ? ", then bubbles"
+                              : ", then the overhead of launches and inputs");
+  const cost::Machine &machine = *chosen.found.machine;
+  const std::string &link =
+      (traffic.isBetweenNodes ? machine.between : machine.inside).name;
+  std::string links = (traffic.isBetweenNodes ? "the links between nodes"
+                                              : "the links inside the node") +
+                      (link.empty() ? "" : " (" + link + ")");
+  if (waits <= computes)
+    return computation + ", then " + links;
+  return formatv("{0}: ranks wait for them {1:F0} % of the step", links,
+                 100 * waits);
 }
 
+/// The gap is the share of the step above the time that its matmuls and
+/// convolutions take alone.
 std::string gapOf(const planner::PlanResult &result) {
   double step = result.chosen.seconds();
   return formatv("{0:F1} % (no plan on these ranks takes less than {1:F3} ms)",
@@ -230,8 +260,14 @@ std::string breakEvenOf(const FoundPlan &found) {
          link;
 }
 
-std::vector<std::string> describeGossip(const FoundPlan &found) {
+std::vector<std::string> describeGossip(const ChosenPlan &chosen) {
+  const FoundPlan &found = chosen.found;
   if (!found.gossip)
+    return {};
+  // Gossip replaces the reduction of gradients, which the plan may not have.
+  bool isFaster = found.gossip->reason.empty() &&
+                  found.gossip->seconds < found.gossip->exactSeconds;
+  if (!isFaster && !chosen.traffic.has(cost::SimTraffic::gradients))
     return {};
   if (!found.gossip->reason.empty())
     return {gainOfGossip(found)};
@@ -252,10 +288,190 @@ Bars planBars(const FoundPlan &found) {
     double share = known > 0 ? plan.estimate.activations / known : 0;
     bars.bars.push_back({plan.name,
                          {compute, waits * share, waits * (1 - share)},
-                         plan.gridText() + (plan.fits ? "" : ", out of memory"),
+                         gridOf(plan) + (plan.fits ? "" : ", out of memory"),
                          bars.bars.empty()});
   }
   return bars;
+}
+
+constexpr char kAsGiven[] = "none, the plan is as the options give it; "
+                            "--search on searches within them";
+
+void printSummary(const Printer &out, const ChosenPlan &chosen,
+                  llvm::ArrayRef<std::string> accumulation) {
+  const FoundPlan &found = chosen.found;
+  const planner::Setup &setup = chosen.plan.setup;
+  auto say = [&](StringRef name, const std::string &text) {
+    if (!text.empty())
+      printWrapped(out, name + ": " + text);
+  };
+  say("decision", decisionOf(chosen));
+  bool hasStages = setup.pipeline.hasStages();
+  if (hasStages && !hasStageLoads(chosen.plan)) {
+    std::vector<std::string> rules;
+    for (const dist::StageRule &rule : setup.pipeline.rules)
+      rules.push_back(rule.str());
+    say("later stages begin at", llvm::join(setup.pipeline.firstLayers, ", "));
+    say("stage rules", llvm::join(rules, ", "));
+  }
+  if (hasStages)
+    say("schedule", describeSchedule(setup.pipeline, chosen.microBatches));
+  for (const std::string &line : accumulation)
+    printWrapped(out, line);
+  if (accumulation.empty() && !setup.microBatch.empty())
+    say("micro-batches",
+        "up to " + counted(*llvm::max_element(setup.microBatch), "sample"));
+  bool hasReplicas = chosen.plan.grid->shape().numRanks() > 1;
+  if (chosen.devices.isNotable() || !hasReplicas)
+    for (const Fact &fact : deviceFacts(chosen.devices).facts) {
+      if (fact.name == "recomputation" && !setup.recompute.empty() &&
+          hasStageLoads(chosen.plan))
+        say(fact.name, "as in the table of stages");
+      else if (fact.name != "ZeRO stage" || hasReplicas)
+        say(fact.name, fact.value);
+    }
+  say("step", stepOf(found));
+  say("memory", memoryOf(chosen));
+  say("bottleneck", bottleneckOf(chosen));
+  say("communication", chosen.traffic.describe());
+  if (found.result.lowerBound > 0)
+    say("optimality gap", gapOf(found.result));
+  say("note", describeIdleRanks(found));
+}
+
+/// Scripts get every layer with all of its figures.
+void printAllLayers(const Printer &out, const ChosenPlan &chosen) {
+  CostTable table({{"layer"}, {"split"}, {"sync"}}, "why");
+  for (const LayerEstimate &layer : chosen.layers)
+    table.add({layer.layer.empty() ? "(training)" : layer.layer, layer.split,
+               layer.sync},
+              layer, chosen.why(layer));
+  out.line("layers, simulated time per rank and step");
+  out.table(table);
+}
+
+/// Prints the reasons of the layers with which another split would cost most.
+void printReasons(const Printer &out, const ChosenPlan &chosen,
+                  std::vector<LayerRow> rows) {
+  constexpr size_t kMost = 3;
+  llvm::erase_if(rows, [&](const LayerRow &row) {
+    return row.decision < 0 || chosen.why(row).empty();
+  });
+  llvm::stable_sort(rows, [](const LayerRow &a, const LayerRow &b) {
+    return a.loss > b.loss;
+  });
+  if (rows.empty())
+    return;
+  out.blankLine();
+  out.line(rows.size() <= kMost
+               ? "why"
+               : "why, where the split matters most; --html has all layers");
+  for (const LayerRow &row : llvm::ArrayRef(rows).take_front(kMost))
+    printWrapped(out, "  " + row.name + ": " + chosen.why(row));
+}
+
+void printLayers(const Printer &out, const ChosenPlan &chosen) {
+  std::vector<LayerRow> rows = foldLayers(*chosen.found.graph, chosen.layers);
+  bool waits = llvm::any_of(rows, [](const LayerRow &row) {
+    return row.activations + row.exposed > 0;
+  });
+  Table table;
+  table.columns = {{"layer"},
+                   {"split"},
+                   {"sync"},
+                   numberColumn("compute ms"),
+                   numberColumn("exposed ms"),
+                   numberColumn("memory MB")};
+  for (const LayerRow &row : rows) {
+    std::string label = std::string(2 * size_t(row.depth), ' ') + row.label;
+    if (row.isHeading)
+      table.add({label});
+    else
+      table.add({label, row.split, row.sync, millisecondsCell(row.compute),
+                 waits ? millisecondsCell(row.activations + row.exposed) : "",
+                 fixedCell(row.memory / 1e6, 2)});
+  }
+  out.line(llvm::Twine("layers, estimated per rank and step") +
+           (llvm::any_of(rows, [](const auto &row) { return row.count > 1; })
+                ? "; figures are sums over the repetitions"
+                : ""));
+  printFitted(out, table, /*indent=*/0, {"split"});
+  printReasons(out, chosen, std::move(rows));
+}
+
+void printPlans(const Printer &out, const FoundPlan &found) {
+  std::vector<Candidate> plans = plansOf(found);
+  if (plans.size() == 1 && !out.isCsv())
+    return;
+  CostTable table({{"plan"},
+                   {"grid"},
+                   numberColumn("step ms"),
+                   numberColumn("samples/s"),
+                   numberColumn("estimate ms")},
+                  "times");
+  for (const Candidate &plan : plans) {
+    double step = plan.seconds();
+    table.add({plan.name, gridOf(plan), plan.fits ? millisecondsCell(step) : "",
+               plan.fits ? fixedCell(double(found.graph->batch) / step, 1) : "",
+               millisecondsCell(plan.estimate.seconds)},
+              plan.estimate,
+              plan.fits ? fixedCell(step / found.result.chosen.seconds(), 2)
+                        : "does not fit");
+  }
+  // The parts of the estimate, between the throughput and the last column, are
+  // for scripts.
+  constexpr size_t kFirstPart = 4;
+  if (!out.isCsv())
+    for (Row &row : table.rows)
+      std::fill(row.cells.begin() + kFirstPart, row.cells.end() - 1, Cell());
+  out.blankLine();
+  out.line(found.simulated ? "plans, simulated"
+                           : "plans, simulated by the search's estimate only");
+  printFitted(out, table, /*indent=*/0, {"grid"});
+}
+
+void printSearch(const Printer &out, const ChosenPlan &chosen) {
+  const FoundPlan &found = chosen.found;
+  const planner::PlanResult &result = found.result;
+  if (wasSearched(found))
+    printWrapped(out,
+                 formatv("search: {0} grids, {1} anchors in {2} decisions, "
+                         "{3} operations, {4:F3} s",
+                         result.grids, found.graph->anchors.size(),
+                         found.graph->numDecisions, found.graph->numOperations,
+                         found.searchSeconds));
+  else
+    out.line(llvm::Twine("search: ") + kAsGiven);
+  if (found.simulated && wasSearched(found))
+    out.line(formatv("schedules: {0} plans simulated, {1:F3} s",
+                     found.simulated, found.simulatedSeconds));
+  if (llvm::any_of(plansOf(found), std::mem_fn(&Candidate::isExtrapolated)))
+    out.line(llvm::Twine(result.chosen.isExtrapolated ? "" : "other ") +
+             "step times are extrapolated from schedules with two and four of "
+             "the repeated blocks");
+  if (int64_t bytes = result.chosen.bucketBytes;
+      bytes > 0 && (chosen.traffic.has(cost::SimTraffic::gradients) ||
+                    chosen.traffic.has(cost::SimTraffic::gossip)))
+    out.line("bucket size: " + formatBytes(double(bytes)));
+  for (const std::string &line : describeGossip(chosen))
+    printWrapped(out, "gossip: " + line);
+}
+
+/// Simulates a scheduled program as far as ChosenPlan reads it.
+std::optional<Step> simulateProgram(mlir::ModuleOp module,
+                                    const cost::Machine &machine,
+                                    double jitter) {
+  if (!module)
+    return std::nullopt;
+  Step step;
+  step.classes = cost::simulationOf(module, machine, jitter);
+  step.simulation = cost::simulate(step.classes);
+  if (!step.simulation.error.empty())
+    return std::nullopt;
+  step.devices = deviceUseOf(module, machine, step.classes, step.simulation);
+  step.pipeline = pipelineUseOf(module, machine, step.classes, step.simulation);
+  step.accumulation = describeAccumulation(module);
+  return step;
 }
 
 } // namespace
@@ -271,8 +487,8 @@ std::string describeIdleRanks(const FoundPlan &found) {
   int64_t ranks = chosen.grid->shape().numRanks();
   // Data parallelism duplicates nothing.
   const Candidate *ideal = found.result.dataParallel();
-  if (!ideal || ideal->estimate.compute <= 0 || found.graph->batch < ranks ||
-      !chosen.stages.empty())
+  if (!ideal || ideal->estimate.compute <= 0 || ranks == 1 ||
+      found.graph->batch < ranks || chosen.setup.pipeline.hasStages())
     return "";
   double factor = chosen.estimate.compute / ideal->estimate.compute;
   if (factor < 1.2)
@@ -288,78 +504,49 @@ std::string describeIdleRanks(const FoundPlan &found) {
       factor);
 }
 
-void printPlan(const Printer &out, const FoundPlan &found) {
-  const planner::PlanResult &result = found.result;
-  out.line("layers, simulated time per rank and step on " +
-           (found.machine->name.empty() ? "the machine" : found.machine->name));
-  CostTable layers({{"layer"}, {"split"}, {"sync"}}, "why");
-  for (const LayerRow &row : layerRows(result.chosen.estimate, !out.isCsv()))
-    layers.add({row.layer, row.split, row.sync}, row, row.why);
-  out.table(layers, /*indent=*/0);
-
+void printPlan(const Printer &out, const FoundPlan &found,
+               mlir::ModuleOp scheduled, double jitter,
+               llvm::ArrayRef<std::string> accumulation) {
+  std::optional<Step> step = simulateProgram(scheduled, *found.machine, jitter);
+  ChosenPlan chosen(found, step ? &*step : nullptr);
+  printSummary(out, chosen,
+               step ? llvm::ArrayRef(step->accumulation) : accumulation);
   out.blankLine();
-  out.line(found.simulated ? "plans, simulated: step times from full "
-                             "schedules, the rest from the search's estimate"
-                           : "plans, simulated by the search's estimate only");
-  CostTable plans({{"plan"},
-                   {"grid"},
-                   numberColumn("step ms"),
-                   numberColumn("samples/s"),
-                   numberColumn("estimate ms")},
-                  "times");
-  for (const Candidate &plan : plansOf(found)) {
-    double step = plan.seconds();
-    plans.add({plan.name, plan.gridText(),
-               plan.fits ? millisecondsCell(step) : "",
-               plan.fits ? fixedCell(double(found.graph->batch) / step, 1) : "",
-               millisecondsCell(plan.estimate.seconds)},
-              plan.estimate,
-              plan.fits ? fixedCell(step / result.chosen.seconds(), 2)
-                        : "does not fit");
-  }
-  out.table(plans, /*indent=*/0);
-  if (llvm::any_of(plansOf(found), std::mem_fn(&Candidate::isExtrapolated)))
-    out.line(result.chosen.isExtrapolated
-                 ? "step times are extrapolated from schedules with two and "
-                   "four of the repeated blocks"
-                 : "other step times are extrapolated from schedules with two "
-                   "and four of the repeated blocks");
-  if (!result.chosen.stages.empty()) {
+  if (out.isCsv())
+    printAllLayers(out, chosen);
+  else
+    printLayers(out, chosen);
+  printPlans(out, found);
+  if (hasStageLoads(chosen.plan)) {
     out.blankLine();
-    printStages(out, result.chosen);
-  } else if (DeviceUse use = deviceUseOf(found); use.isNotable()) {
-    out.blankLine();
-    printDevices(out, use);
+    printStages(out, chosen.plan);
+  } else if (chosen.devices.isNotable()) {
+    printDeviceTables(out, chosen.devices);
   }
-
   out.blankLine();
-  out.line(formatv("search: {0} grids, {1} anchors in {2} decisions, {3} "
-                   "operations, {4:F3} s",
-                   result.grids, found.graph->anchors.size(),
-                   found.graph->numDecisions, found.graph->numOperations,
-                   found.searchSeconds));
-  if (found.simulated)
-    out.line(formatv("schedules: {0} plans simulated, {1:F3} s",
-                     found.simulated, found.simulatedSeconds));
-  if (int64_t bytes = result.chosen.bucketBytes)
-    out.line("bucket size: " + formatBytes(double(bytes)));
-  if (!result.how.empty())
-    out.line("solver: " + result.how);
-  out.line("optimality gap: " + gapOf(result));
-  out.line("bottleneck: " + bottleneckOf(found));
-  if (std::string idle = describeIdleRanks(found); !idle.empty())
-    out.line("note: " + idle);
-  for (const std::string &line : describeGossip(found))
-    out.line("gossip: " + line);
+  printSearch(out, chosen);
+}
+
+void printWarning(const std::string &text) {
+  if (text.empty())
+    return;
+  // Both streams may go to one file.
+  llvm::outs().flush();
+  printWrapped(Printer(llvm::errs()), "partita: warning: " + text);
 }
 
 void printAlternatives(const Printer &out, const FoundPlan &found,
                        const std::string &layer) {
   const Candidate &chosen = found.result.chosen;
   double step = chosen.estimate.seconds;
-  out.line(formatv("{0} on {1}, {2:F3} ms per step simulated; for each split, "
+  bool isSyncGiven =
+      llvm::any_of(chosen.estimate.layers, [&](const LayerEstimate &each) {
+        return each.layer == layer && each.isSyncGiven;
+      });
+  printWrapped(
+      out, formatv("{0} on {1}, {2:F3} ms per step simulated; for each split, "
                    "the other layers are planned again",
-                   layer, chosen.gridText(), 1e3 * step));
+                   layer, gridOf(chosen), 1e3 * step));
   Table table;
   table.columns = {{"split"},
                    {"sync"},
@@ -370,57 +557,65 @@ void printAlternatives(const Printer &out, const FoundPlan &found,
   for (const planner::Alternative &each :
        alternativesOf(*found.graph, found.result, layer)) {
     const char *remark = each.fits ? "" : "does not fit";
-    table.add({each.split, each.sync, millisecondsCell(each.seconds),
-               millisecondsCell(each.seconds - step),
-               fixedCell(each.memory / 1e6, 2),
-               each.isChosen ? "chosen" : remark});
+    table.add(
+        {each.split, syncInProgram(chosen, each.sync, isSyncGiven),
+         millisecondsCell(each.seconds), millisecondsCell(each.seconds - step),
+         fixedCell(each.memory / 1e6, 2), each.isChosen ? "chosen" : remark});
   }
-  out.table(table, /*indent=*/0);
+  printFitted(out, table, /*indent=*/0);
 }
 
 Report planReport(const std::string &model, const FoundPlan &found,
                   const Step &step) {
+  ChosenPlan chosen(found, step.fits() ? &step : nullptr);
   Facts facts;
   if (step.fits())
     facts = factsOf(step, /*samples=*/0);
   else
     for (const std::string &line : step.accumulation)
       facts.add("accumulation", line);
-  facts.add("dominant cost", bottleneckOf(found), Origin::simulated);
-  facts.add("optimality gap", gapOf(found.result), Origin::simulated);
+  facts.add("dominant cost", bottleneckOf(chosen), Origin::simulated);
+  if (found.result.lowerBound > 0)
+    facts.add("optimality gap", gapOf(found.result), Origin::simulated);
   // No wall-clock times: the same command gives the same page.
   facts.add("search",
-            formatv("{0} grids, {1} decisions, {2} schedules simulated",
-                    found.result.grids, found.graph->numDecisions,
-                    found.simulated));
+            wasSearched(found)
+                ? formatv("{0} grids, {1} decisions, {2} schedules simulated",
+                          found.result.grids, found.graph->numDecisions,
+                          found.simulated)
+                      .str()
+                : kAsGiven);
   if (std::string idle = describeIdleRanks(found); !idle.empty())
     facts.add("note", idle, Origin::simulated);
-  if (found.gossip)
-    facts.add("gain of gossip", llvm::join(describeGossip(found), "; "));
+  if (std::vector<std::string> gossip = describeGossip(chosen); !gossip.empty())
+    facts.add("gain of gossip", llvm::join(gossip, "; "));
 
   Table decisions{"Sharding and gradient sync",
-                  "Other layers follow the sharding of their operands.",
+                  "Other layers follow the sharding of their operands. Layers "
+                  "of repeated blocks are listed once.",
                   {{"layer"},
+                   numberColumn("count", Origin::none),
                    {"split", Origin::planned},
-                   {"gradient sync", Origin::planned},
-                   {"why", Origin::simulated}}};
-  for (const LayerRow &row :
-       layerRows(found.result.chosen.estimate, /*merge=*/true))
-    if (row.decision >= 0)
-      decisions.add({row.layer, row.split, row.sync, row.why});
+                   {"gradient sync", Origin::planned}}};
+  if (wasSearched(found))
+    decisions.columns.push_back({"why", Origin::simulated});
+  for (const LayerRow &row : foldLayers(*found.graph, chosen.layers))
+    if (row.decision >= 0) {
+      decisions.add({row.name, fixedCell(double(row.count), 0), row.split,
+                     row.sync, chosen.why(row)});
+      decisions.rows.back().cells.resize(decisions.columns.size());
+    }
 
   Report page{"The plan for " + model,
               describePlan(found),
               {{"Summary", "", {facts, planBars(found)}},
                {"Decisions", "", {decisions}}}};
-  if (!found.result.chosen.stages.empty())
+  if (hasStageLoads(chosen.plan))
     page.sections.back().parts.insert(page.sections.back().parts.begin(),
-                                      stageTable(found.result.chosen));
-  DeviceUse searched = deviceUseOf(found);
-  DeviceUse use = step.fits() ? step.devices : searched;
-  use.explainBy(searched);
-  if (use.isNotable())
-    page.sections.insert(page.sections.begin() + 1, deviceSection(use));
+                                      stageTable(chosen.plan));
+  if (chosen.devices.isNotable())
+    page.sections.insert(page.sections.begin() + 1,
+                         deviceSection(chosen.devices));
   if (step.fits()) {
     page.sections.front().parts.emplace_back(gainBars(step, step.gains));
     addDetails(page, step);

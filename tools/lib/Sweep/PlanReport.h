@@ -9,7 +9,7 @@
 #define PARTITA_TOOLS_LIB_SWEEP_PLANREPORT_H
 
 #include "passes/Plan/Request/PlanReader.h"
-#include "tools/lib/Report/Printer.h"
+#include "tools/lib/Report/Wrapping.h"
 #include "tools/lib/Sweep/StepSimulator.h"
 
 namespace partita::sweep {
@@ -20,8 +20,14 @@ ModelOptions withPlan(ModelOptions options, const planner::FoundPlan &found);
 /// Advice if ranks duplicate computation, else "".
 std::string describeIdleRanks(const planner::FoundPlan &found);
 
-/// The layers with reasons, the baselines, and statistics of the search.
-void printPlan(const report::Printer &out, const planner::FoundPlan &found);
+/// Prints the decision, its step, memory and bottleneck, then its layers with
+/// repeated blocks once each, and the baselines. `scheduled` is the plan's
+/// program, or null; `accumulation` describes its micro-batches, or is empty.
+void printPlan(const report::Printer &out, const planner::FoundPlan &found,
+               mlir::ModuleOp scheduled, double jitter,
+               llvm::ArrayRef<std::string> accumulation);
+/// Prints a warning to stderr, as wide as the report at most, unless it is "".
+void printWarning(const std::string &text);
 /// The splits that a layer could have, and the step that each leads to.
 void printAlternatives(const report::Printer &out,
                        const planner::FoundPlan &found,

@@ -7,7 +7,7 @@
 
 #include "tools/lib/Sweep/StageReport.h"
 #include "passes/Plan/Request/Choices.h"
-#include "tools/lib/Sweep/DeviceUse.h"
+#include "tools/lib/Report/Wrapping.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -55,7 +55,8 @@ Table stageTable(const planner::Candidate &plan) {
 
 void printStages(const Printer &out, const planner::Candidate &plan) {
   out.line("stages, estimated for one micro-batch");
-  out.table(stageTable(plan));
+  printFitted(out, stageTable(plan), /*indent=*/2, {"layers"});
+  out.blankLine();
   out.line("pipeline ranks, simulated per rank and step");
   Table ranks;
   ranks.columns = {numberColumn("pipeline rank"),
@@ -73,18 +74,19 @@ void printStages(const Printer &out, const planner::Candidate &plan) {
                fixedCell(rank.capacity / 1e6, 2),
                fixedCell(100 * rank.linkSeconds / plan.seconds(), 1),
                fixedCell(100 * rank.idle, 1)});
-  out.table(ranks);
-  const dist::PipelineChoice &pipeline = plan.setup.pipeline;
-  // The table says what is recomputed, whose patterns may be many.
-  dist::PlanSettings settings = plan.setup;
-  settings.recompute.clear();
-  std::string savings = listSavings(settings);
-  out.line(formatv(
-      "schedule: {0} with warm-up {1}, {2} micro-batch{3}{4}",
+  printFitted(out, ranks, /*indent=*/2, {"devices"});
+}
+
+std::string describeSchedule(const dist::PipelineChoice &pipeline,
+                             int64_t microBatches) {
+  std::string text = formatv(
+      "{0} with warm-up {1}",
       spellingOf(pipeline.order.value_or(dist::PipelineOrder::one_f_one_b)),
-      pipeline.warmup, plan.groups.front().trips,
-      plan.groups.front().trips == 1 ? "" : "es",
-      savings.empty() ? "" : "; " + savings));
+      std::max<int64_t>(pipeline.warmup, 1));
+  if (microBatches > 0)
+    text += formatv(", {0} micro-batch{1}", microBatches,
+                    microBatches == 1 ? "" : "es");
+  return text;
 }
 
 std::string bottleneckOfStages(const planner::Candidate &plan) {

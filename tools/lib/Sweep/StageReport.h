@@ -13,11 +13,15 @@
 
 namespace partita::sweep {
 
-// These take a plan with stages.
+/// Returns "1f1b with warm-up 1, 4 micro-batches"; 0 of these are left out.
+std::string describeSchedule(const dist::PipelineChoice &pipeline,
+                             int64_t microBatches);
+
+// These take a plan whose `stages` and `pipeRanks` are not empty.
 
 report::Table stageTable(const planner::Candidate &plan);
 
-/// Prints the stages, the pipeline ranks and the settings of the pipeline.
+/// Prints the tables of the stages and of the pipeline ranks.
 void printStages(const report::Printer &out, const planner::Candidate &plan);
 
 /// Says which pipeline rank or link sets the pace, and what is left to bubbles.

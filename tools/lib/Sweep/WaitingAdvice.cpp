@@ -14,6 +14,7 @@
 #include "passes/Analysis/Simulator/Waiting.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Sweep/PipelineUse.h"
+#include "tools/lib/Sweep/PlanTraffic.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -58,23 +59,10 @@ private:
   }
 
   std::string nameCalls() const {
-    std::string kind = cause.collective.str();
-    std::replace(kind.begin(), kind.end(), '_', '-');
-    switch (cause.traffic) {
-    case SimTraffic::activations:
-      return "the " + kind + " of activations";
-    case SimTraffic::gradients:
-      return "the " + kind + " of gradients";
-    case SimTraffic::parameters:
-      return "the " + kind + " of parameters";
-    case SimTraffic::gossip:
-      return "the mixing of parameters";
-    case SimTraffic::stages:
-      return "transfers between stages";
-    case SimTraffic::other:
-      break;
-    }
-    return "small collectives";
+    bool isPlural = cause.traffic == SimTraffic::stages ||
+                    cause.traffic == SimTraffic::other;
+    return (isPlural ? "" : "the ") +
+           nameOfCalls(cause.traffic, cause.collective);
   }
 
   std::string blameCommunication() {
