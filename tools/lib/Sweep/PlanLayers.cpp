@@ -199,8 +199,10 @@ public:
     StringRef weight = weightOf(operation);
     if (weight.empty())
       return node.str();
-    StringRef module = weight.take_front(weight.rfind(".weight"));
-    return module.str() + (named.insert(module).second ? "" : " (tied)");
+    // An adapter's name goes on after that of the weight which it adapts.
+    auto [owner, adapter] = weight.rsplit(".weight");
+    std::string module = (owner + adapter).str();
+    return module + (named.insert(module).second ? "" : " (tied)");
   }
 
 private:

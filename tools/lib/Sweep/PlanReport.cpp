@@ -164,7 +164,7 @@ std::string memoryOf(const ChosenPlan &chosen) {
   });
   bool isKnown = fullest != groups.end();
   return formatv(
-      "{0} {1}; parameters, gradients and optimizer state take {2}",
+      "{0} {1}; weights, gradients and optimizer: {2}",
       formatBytes(isKnown ? fullest->memory : estimate.memory),
       isKnown
           ? formatv("of {0} on {1}{2}", formatBytes(fullest->capacity),
