@@ -98,7 +98,8 @@ def check_jitter() -> None:
 def check_search() -> None:
     groups, plan = "{nodes: 4, kind: cpu-core}", FOLDER / "plan.json"
     slow = machine(groups, link(100))
-    text = partita("plan", slow, f"-o {plan}")
+    # Long lines are wrapped.
+    text = partita("plan", slow, f"-o {plan}").replace("\n  ", " ")
     assert "gossip" not in json.loads(plan.read_text())
     promised = find(r"gossip: (\w+) takes ([\d.]+) ms.*changes the algorithm \(--allow", text)
     limit = find(r"below about ([\d.]+) (\w?)bit/s between nodes", text)

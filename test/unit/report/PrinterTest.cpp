@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Report/Printer.h"
+#include "tools/lib/Report/Wrapping.h"
 #include "gtest/gtest.h"
 
 using namespace partita::report;
@@ -47,4 +48,30 @@ TEST(Printer, CsvHasNoFormulas) {
   out.table(table);
   EXPECT_EQ(text, "# a,'=1,'\"=2\" =3, -b\n'=title\n'=1+1\n'+A1\n'-2+3\n"
                   "\"'@SUM(1,2)\"\n'\t=1\n\"#1\"\n-1.5e-07\n+5 %\n-\n");
+}
+
+TEST(Wrapping, ShortensNamesBetweenCharacters) {
+  EXPECT_EQ(shortened("model.layers.0.mlp.up_proj", 15), "mode....up_proj");
+  EXPECT_EQ(shortened("\u00e4\u00e4\u00e4\u00e4\u00e4\u00e4\u00e4\u00e4", 12),
+            "\u00e4...\u00e4\u00e4\u00e4");
+}
+
+TEST(Wrapping, BreaksLinesButNoCsv) {
+  std::string word(60, 'a'), text;
+  llvm::raw_string_ostream os(text);
+  printWrapped(Printer(os), "  " + word + " " + word);
+  printWrapped(Printer(os, /*isCsv=*/true), word + " " + word);
+  EXPECT_EQ(text,
+            "  " + word + "\n    " + word + "\n# " + word + " " + word + "\n");
+}
+
+TEST(Wrapping, FitsTables) {
+  Table table{"", "", {{"layer"}, {"none"}, numberColumn("step ms"), {"why"}}};
+  std::string name(200, 'a'), why(80, 'b'), text;
+  table.add({name, "", "1.5", why});
+  llvm::raw_string_ostream os(text);
+  printFitted(Printer(os), table, /*indent=*/0, {"why"});
+  EXPECT_EQ(text, std::string(96, ' ') + "step\nlayer" + std::string(93, ' ') +
+                      "ms\n" + shortened(name, 94) + "   1.5\n    why: " + why +
+                      "\n");
 }
