@@ -1,9 +1,11 @@
 partita_add_passes(Phases
   Configure.cpp
   Inspection.cpp
+  PhaseFlags.cpp
   Pipelines.cpp
   Registration.cpp
   Settings.cpp
+  TrainFlags.cpp
   LINK PartitaSimplify PartitaTrain PartitaFuse PartitaPartition
        PartitaPlanSearch PartitaRecompute PartitaSchedule PartitaVerify
        PartitaPipelineSchedule PartitaRuntimeIO)

@@ -12,10 +12,9 @@
 
 namespace partita {
 
-/// Returns "--flag=value" for the loss and for each other option of the train
-/// phase that changes the mathematics and does not have its default.
-/// Checkpoints record these, so a new option of that kind belongs here.
-std::vector<std::string> trainingSettings(const PipelineOptions &options);
+/// Returns "--flag=value" for the options that TrainFlags.cpp marks as
+/// recorded: the loss, and those others that do not have their default.
+std::vector<std::string> trainingSettings(PipelineOptions options);
 
 } // namespace partita
 

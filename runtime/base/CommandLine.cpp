@@ -51,8 +51,26 @@ std::size_t editDistance(const std::string &a, const std::string &b) {
   return row.back();
 }
 
+/// Returns the words of a text in lower case, each between single spaces.
+std::string asPhrase(const std::string &text) {
+  std::string phrase = " ";
+  for (unsigned char letter : text + ' ')
+    if (std::isalnum(letter))
+      phrase += static_cast<char>(std::tolower(letter));
+    else if (phrase.back() != ' ')
+      phrase += ' ';
+  return phrase;
+}
+
 bool needsValue(const CommandLine::Option &option) {
   return !option.value.empty() && option.value.rfind("[=", 0) != 0;
+}
+
+std::string optionRow(const CommandLine::Option &option,
+                      const std::string &text) {
+  return helpRow("  " + option.name + (needsValue(option) ? " " : "") +
+                     option.value,
+                 text, kHelpColumn);
 }
 
 [[noreturn]] void refuse(const std::string &message) {
@@ -66,8 +84,29 @@ CommandLine::CommandLine(std::string command, std::string usage,
     : command(std::move(command)), usage(std::move(usage)),
       summary(std::move(summary)) {}
 
-void CommandLine::custom(Option option) {
-  options.push_back(std::move(option));
+std::string CommandLine::Option::apply(const std::string &given) const {
+  std::string fault = set(given);
+  return fault.empty() || hasOwnMessages
+             ? fault
+             : "found '" + given + "', expected " + fault;
+}
+
+CommandLine::Option &CommandLine::custom(Option option) {
+  return options.emplace_back(std::move(option));
+}
+
+CommandLine::Option &
+CommandLine::option(std::string name, std::string value, std::string help,
+                    std::function<std::string(const std::string &)> set) {
+  return custom(
+      {std::move(name), std::move(value), std::move(help), std::move(set)});
+}
+
+CommandLine::Option *CommandLine::find(const std::string &name) {
+  for (Option &option : options)
+    if (option.set && option.name == name)
+      return &option;
+  return nullptr;
 }
 
 void CommandLine::heading(std::string text) {
@@ -79,32 +118,35 @@ void CommandLine::subcommand(std::string name, std::string help,
   subcommands.push_back({std::move(name), std::move(help), std::move(run)});
 }
 
-void CommandLine::text(std::string name, std::string value, std::string help,
-                       std::string &target, Path path) {
-  custom({std::move(name), std::move(value), std::move(help),
-          [&target](const std::string &given) {
-            target = given;
-            return given.empty() ? "a value that is not empty" : "";
-          },
-          path});
+CommandLine::Option &CommandLine::text(std::string name, std::string value,
+                                       std::string help, std::string &target,
+                                       Path path) {
+  return custom({std::move(name), std::move(value), std::move(help),
+                 [&target](const std::string &given) {
+                   target = given;
+                   return given.empty() ? "a value that is not empty" : "";
+                 },
+                 path});
 }
 
-void CommandLine::number(std::string name, std::string value, std::string help,
-                         double &target, double low, double high) {
-  custom({std::move(name), std::move(value), std::move(help),
-          [&target, low, high](const std::string &given) -> std::string {
-            // CLI11 would round twice, by way of long double.
-            char *end = nullptr;
-            target = std::strtod(given.c_str(), &end);
-            if (!given.empty() && !*end && target >= low && target <= high)
-              return "";
-            std::ostringstream expected;
-            if (high == std::numeric_limits<double>::max())
-              expected << "a number not below " << low;
-            else
-              expected << "a number between " << low << " and " << high;
-            return expected.str();
-          }});
+CommandLine::Option &CommandLine::number(std::string name, std::string value,
+                                         std::string help, double &target,
+                                         double low, double high) {
+  return custom({std::move(name), std::move(value), std::move(help),
+                 [&target, low, high](const std::string &given) -> std::string {
+                   // CLI11 would round twice, by way of long double.
+                   char *end = nullptr;
+                   target = std::strtod(given.c_str(), &end);
+                   if (!given.empty() && !*end && target >= low &&
+                       target <= high)
+                     return "";
+                   std::ostringstream expected;
+                   if (high == std::numeric_limits<double>::max())
+                     expected << "a number not below " << low;
+                   else
+                     expected << "a number between " << low << " and " << high;
+                   return expected.str();
+                 }});
 }
 
 std::string CommandLine::readInteger(const std::string &text, std::int64_t low,
@@ -122,24 +164,26 @@ std::string CommandLine::readInteger(const std::string &text, std::int64_t low,
                           : "an integer not below " + std::to_string(low);
 }
 
-void CommandLine::choice(std::string name, const Words &choices,
-                         std::string help, std::string &target) {
+CommandLine::Option &CommandLine::choice(std::string name, const Words &choices,
+                                         std::string help,
+                                         std::string &target) {
   std::string value = CLI::detail::join(choices, "|");
-  custom({std::move(name), value, std::move(help),
-          [&target, choices, value](const std::string &given) {
-            target = given;
-            return std::count(choices.begin(), choices.end(), given) ? ""
-                                                                     : value;
-          }});
+  return custom({std::move(name), value, std::move(help),
+                 [&target, choices, value](const std::string &given) {
+                   target = given;
+                   return std::count(choices.begin(), choices.end(), given)
+                              ? ""
+                              : value;
+                 }});
 }
 
-void CommandLine::toggle(std::string name, std::string help, bool &target,
-                         bool to) {
-  custom({std::move(name), "", std::move(help),
-          [&target, to](const std::string &) {
-            target = to;
-            return "";
-          }});
+CommandLine::Option &CommandLine::toggle(std::string name, std::string help,
+                                         bool &target, bool to) {
+  return custom({std::move(name), "", std::move(help),
+                 [&target, to](const std::string &) {
+                   target = to;
+                   return "";
+                 }});
 }
 
 std::string CommandLine::unknown(const std::string &word) const {
@@ -150,16 +194,34 @@ std::string CommandLine::unknown(const std::string &word) const {
                ", ");
   if (word[0] != '-')
     return "found '" + word + "', expected an option that begins with --";
-  std::string hint;
-  std::size_t least = std::max<std::size_t>(4, word.size() / 2);
+  std::string meant = suggest(word);
+  return "unknown option '" + word + "'" +
+         (meant.empty() ? "" : "; did you mean " + meant + "?");
+}
+
+std::string CommandLine::suggest(const std::string &word) const {
+  // A lower rank is better. Other tools' names, such as --learning-rate,
+  // --warmup-steps and --num-epochs, rank between two and three typing errors.
+  constexpr std::size_t kPerEdit = 4, kDescribed = 9, kLeading = 10,
+                        kContained = 11;
+  std::string phrase = asPhrase(word), meant;
+  bool isCompound = std::count(phrase.begin(), phrase.end(), ' ') > 2;
+  std::size_t least = kPerEdit * std::max<std::size_t>(4, word.size() / 2);
   for (const Option &option : options) {
-    std::size_t distance = editDistance(word, option.name);
-    if (option.set && !option.help.empty() && distance < least) {
-      least = distance;
-      hint = "; did you mean " + option.name + "?";
+    if (!option.set || option.help.empty())
+      continue;
+    std::size_t rank = kPerEdit * editDistance(word, option.name);
+    std::size_t at = phrase.find(asPhrase(option.name));
+    if (isCompound && asPhrase(option.brief).find(phrase) != phrase.npos)
+      rank = std::min(rank, kDescribed);
+    if (isCompound && at != phrase.npos)
+      rank = std::min(rank, at == 0 ? kLeading : kContained);
+    if (rank < least) {
+      least = rank;
+      meant = option.name;
     }
   }
-  return "unknown option '" + word + "'" + hint;
+  return meant;
 }
 
 /// CLI11 would take "-o=x" for the file "=x", "-opt" for the file "pt", and the
@@ -175,8 +237,10 @@ CommandLine::Words CommandLine::normalize(const Words &words) const {
       result.push_back(*word);
       continue;
     }
-    if (name == "-h" || name == "--help")
+    if (name == "-h")
       throw CLI::CallForHelp();
+    if (name == "--help")
+      throw CLI::CallForAllHelp();
     auto option =
         std::find_if(options.begin(), options.end(),
                      [&](const Option &each) { return each.name == name; });
@@ -206,10 +270,8 @@ CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
       auto set = [&option, &outcome](const CLI::results_t &given) {
         outcome.given.emplace_back(option.name,
                                    option.value.empty() ? "" : given.back());
-        std::string expected = option.set(given.back());
-        if (!expected.empty())
-          refuse("option " + option.name + ": found '" + given.back() +
-                 "', expected " + expected);
+        if (std::string fault = option.apply(given.back()); !fault.empty())
+          refuse("option " + option.name + ": " + fault);
         return true;
       };
       if (option.set)
@@ -223,6 +285,8 @@ CommandLine::Outcome CommandLine::parseSilently(const Words &words) const {
       refuse(unknown(app.remaining().front()));
     return outcome;
   } catch (const CLI::CallForHelp &) {
+    return {shortHelp(), ""};
+  } catch (const CLI::CallForAllHelp &) {
     return {help(), ""};
   } catch (const CLI::Error &error) {
     return {"", error.what()};
@@ -233,7 +297,10 @@ std::optional<int> CommandLine::parse(const Words &words) const {
   for (const Subcommand &each : subcommands)
     if (!words.empty() && words.front() == each.name)
       return each.run({words.begin() + 1, words.end()});
-  Outcome outcome = parseSilently(words);
+  return report(parseSilently(words));
+}
+
+std::optional<int> CommandLine::report(const Outcome &outcome) const {
   if (!outcome.error.empty())
     return usageError(outcome.error);
   if (outcome.output.empty())
@@ -270,11 +337,24 @@ std::string CommandLine::help() const {
     if (!option.set)
       text += '\n' + option.help + ":\n";
     else if (!option.help.empty())
-      text += helpRow("  " + option.name + (needsValue(option) ? " " : "") +
-                          option.value,
-                      option.help, kHelpColumn);
+      text += optionRow(option, option.help);
   }
   if (!options.empty())
     text += helpRow("  --help", "print this text", kHelpColumn);
   return closing.empty() ? text : text + '\n' + closing;
+}
+
+std::string CommandLine::shortHelp() const {
+  std::string rows;
+  for (const Option &option : options)
+    if (!option.brief.empty())
+      rows += optionRow(option, option.brief);
+  if (rows.empty())
+    return help();
+  std::size_t end = summary.find(". ");
+  return "usage: " + command + ' ' + usage + "\n\n" +
+         helpRow("", summary.substr(0, end == summary.npos ? end : end + 1),
+                 0) +
+         "\ncommon options:\n" + rows +
+         helpRow("  --help", "explain every option", kHelpColumn);
 }

@@ -36,6 +36,18 @@ public:
   /// What the value of an option names. An input is a file or a directory.
   enum class Path { none, input, outputFile, outputDirectory };
 
+  /// How many values an option takes.
+  enum class Arity {
+    /// The last value wins.
+    one,
+    /// The values of all occurrences add up.
+    repeated,
+    /// The last value wins, and is a list with commas.
+    commaSeparated
+  };
+
+  /// The one declaration of an option. Parsing, help, completion, config files,
+  /// partita-opt's pipelines and the settings of checkpoints all read it.
   struct Option {
     /// With its dashes: "--lr" or "-o". Empty for a heading.
     std::string name;
@@ -47,6 +59,48 @@ public:
     /// Takes the value; returns what was expected instead, or "".
     std::function<std::string(const std::string &)> set;
     Path path = Path::none;
+    /// Recognizes the values that are no paths despite `path`; may be null.
+    bool (*isLiteral)(const std::string &) = nullptr;
+    Arity arity = Arity::one;
+    /// The line of a common option in -h, which leaves out all others.
+    std::string brief = {};
+    /// True if `set` returns a whole message instead of what it expected.
+    bool hasOwnMessages = false;
+    /// Returns the value that checkpoints record, or "" for the default. This
+    /// is null if the option does not change what is trained.
+    std::function<std::string()> record = nullptr;
+    /// The name in checkpoints, if it is not `name`.
+    std::string recordedName = {};
+
+    Option &naming(Path kind, bool (*except)(const std::string &) = nullptr) {
+      path = kind;
+      isLiteral = except;
+      return *this;
+    }
+    Option &repeatable() {
+      arity = Arity::repeated;
+      return *this;
+    }
+    Option &commaSeparated() {
+      arity = Arity::commaSeparated;
+      return *this;
+    }
+    Option &common(std::string line) {
+      brief = std::move(line);
+      return *this;
+    }
+    Option &recorded(std::function<std::string()> get, std::string as = "") {
+      record = std::move(get);
+      recordedName = std::move(as);
+      return *this;
+    }
+
+    Path pathOf(const std::string &given) const {
+      return given.empty() || (isLiteral && isLiteral(given)) ? Path::none
+                                                              : path;
+    }
+    /// Calls `set`; returns "found ..., expected ...", or "".
+    std::string apply(const std::string &given) const;
   };
 
   /// `command` is "partita compile", `usage` what follows it: "MODEL
@@ -55,37 +109,42 @@ public:
 
   /// Starts a group of options in the help.
   void heading(std::string text);
-  void custom(Option option);
-  void text(std::string name, std::string value, std::string help,
-            std::string &target, Path path = Path::none);
-  void number(std::string name, std::string value, std::string help,
-              double &target, double low,
-              double high = std::numeric_limits<double>::max());
-  void choice(std::string name, const Words &choices, std::string help,
-              std::string &target);
-  void toggle(std::string name, std::string help, bool &target, bool to = true);
+  /// These return the new option, which is valid until the next one is added.
+  Option &custom(Option option);
+  Option &option(std::string name, std::string value, std::string help,
+                 std::function<std::string(const std::string &)> set);
+  Option &text(std::string name, std::string value, std::string help,
+               std::string &target, Path path = Path::none);
+  Option &number(std::string name, std::string value, std::string help,
+                 double &target, double low,
+                 double high = std::numeric_limits<double>::max());
+  Option &choice(std::string name, const Words &choices, std::string help,
+                 std::string &target);
+  Option &toggle(std::string name, std::string help, bool &target,
+                 bool to = true);
 
   /// `target` is an integer that can hold the range, or an optional one.
   template <typename T>
-  void integer(std::string name, std::string value, std::string help, T &target,
-               std::int64_t low, std::int64_t high = INT64_MAX) {
-    custom({std::move(name), std::move(value), std::move(help),
-            [&target, low, high](const std::string &given) {
-              std::int64_t parsed = 0;
-              std::string expected = readInteger(given, low, high, parsed);
-              target = T(parsed);
-              return expected;
-            }});
+  Option &integer(std::string name, std::string value, std::string help,
+                  T &target, std::int64_t low, std::int64_t high = INT64_MAX) {
+    return custom({std::move(name), std::move(value), std::move(help),
+                   [&target, low, high](const std::string &given) {
+                     std::int64_t parsed = 0;
+                     std::string expected =
+                         readInteger(given, low, high, parsed);
+                     target = T(parsed);
+                     return expected;
+                   }});
   }
 
   /// `target` is a bool or an optional one.
   template <typename T>
-  void onOff(std::string name, std::string help, T &target) {
-    custom({std::move(name), "on|off", std::move(help),
-            [&target](const std::string &given) {
-              target = given == "on";
-              return given == "on" || given == "off" ? "" : "on|off";
-            }});
+  Option &onOff(std::string name, std::string help, T &target) {
+    return custom({std::move(name), "on|off", std::move(help),
+                   [&target](const std::string &given) {
+                     target = given == "on";
+                     return given == "on" || given == "off" ? "" : "on|off";
+                   }});
   }
 
   /// Accepts words that are no options; without this they are errors.
@@ -97,8 +156,9 @@ public:
   void epilogue(std::string text) { closing = std::move(text); }
 
   /// Parses the words after the command. Returns the exit code if the program
-  /// is to end: after a subcommand, a usage error, --help or --list-options.
-  /// The last is for shell completion and prints "NAME<tab>VALUE" lines.
+  /// is to end: after a subcommand, a usage error, -h, --help or
+  /// --list-options. The last is for shell completion and prints
+  /// "NAME<tab>VALUE" lines.
   std::optional<int> parse(const Words &words) const;
   /// Prints a usage error that only the caller can see; returns kUsage.
   int usageError(const std::string &message) const;
@@ -110,7 +170,15 @@ public:
     std::vector<std::pair<std::string, std::string>> given = {};
   };
   Outcome parseSilently(const Words &words) const;
+  /// Prints an outcome; returns the exit code if the program is to end.
+  std::optional<int> report(const Outcome &outcome) const;
   std::string help() const;
+  /// The common options on one screen, or `help` if none is marked as common.
+  std::string shortHelp() const;
+  /// Returns the option of this name, or null.
+  Option *find(const std::string &name);
+  /// Returns the option that a misspelled one probably means, or "".
+  std::string suggest(const std::string &word) const;
   /// With the headings, for a command that passes options on to another.
   const std::vector<Option> &allOptions() const { return options; }
 

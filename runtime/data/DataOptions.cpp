@@ -93,12 +93,14 @@ std::string setArrayName(DataOptions &options, const std::string &given) {
 
 void partita::addDataOptions(CommandLine &line, DataOptions &options) {
   line.heading("Data");
-  line.text(
-      "--data", "DIR",
-      "directory of arrays or images, or a .npz, .safetensors or token file",
-      options.path, CommandLine::Path::input);
+  line.text("--data", "DIR",
+            "directory of arrays or images, or a .npz, .safetensors or token "
+            "file",
+            options.path, CommandLine::Path::input)
+      .common("the training data: arrays, images or tokens");
   line.text("--eval-data", "DIR", "evaluate and predict on this data instead",
-            options.evalPath, CommandLine::Path::input);
+            options.evalPath, CommandLine::Path::input)
+      .common("the data to evaluate on");
   line.toggle("--synthetic", "random samples that depend on the seed only",
               options.synthetic);
   line.toggle("--no-shuffle", "train on the samples in file order",
@@ -107,7 +109,8 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
                "read an input, or the labels, from the array NAME (repeatable)",
                [&options](const std::string &given) {
                  return setArrayName(options, given);
-               }});
+               }})
+      .repeatable();
   addChoice(line, "--token-type",
             "type of a raw .bin file (default: uint16 if the vocabulary fits, "
             "else uint32)",

@@ -66,13 +66,13 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   addDataOptions(line, o.data);
 
   line.heading("Training");
-  line.integer("--epochs", "N", "passes over the data (default 1)", o.epochs,
-               0);
-  line.integer("--steps", "N", "stop after step N of the whole run", o.steps,
-               0);
+  line.integer("--epochs", "N", "passes over the data (default 1)", o.epochs, 0)
+      .common("passes over the data (default 1)");
+  line.integer("--steps", "N", "stop after step N of the whole run", o.steps, 0)
+      .common("stop after step N of the whole run");
   std::ostringstream rate;
   rate << "learning rate (default " << o.lr << ")";
-  line.number("--lr", "X", rate.str(), o.lr, 0);
+  line.number("--lr", "X", rate.str(), o.lr, 0).common(rate.str());
   o.schedule.addOptions(line);
   line.integer("--seed", "N",
                "seed of sample order, dropout and synthetic data (default 0)",
@@ -84,9 +84,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
 
   line.heading("Checkpoints");
   line.text(
-      "--checkpoint", "DIR",
-      "write checkpoints to DIR, also at the end and on errors and signals",
-      o.checkpoint, Path::outputDirectory);
+          "--checkpoint", "DIR",
+          "write checkpoints to DIR, also at the end and on errors and signals",
+          o.checkpoint, Path::outputDirectory)
+      .common("write checkpoints to DIR");
   line.custom(
       {"--checkpoint-every", "N",
        "steps between checkpoints, or a time such as 30s or 2h (default 10m)",
@@ -101,7 +102,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.text("--resume", "DIR",
             "continue from the newest intact checkpoint in DIR; auto: from "
             "that of --checkpoint, if it has one",
-            o.resume, Path::input);
+            o.resume)
+      .naming(Path::input,
+              [](const std::string &given) { return given == "auto"; })
+      .common("continue from the newest checkpoint in DIR");
   line.choice(
       "--snapshots", {"auto", "shared", "first"},
       "shared: ranks with the same state each keep a shard of it for "
@@ -138,7 +142,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
         o.commThread);
 
   line.heading("Evaluation and results");
-  line.toggle("--eval", "print loss and accuracy on --data", o.eval);
+  line.toggle("--eval", "print loss and accuracy on --data", o.eval)
+      .common("print loss and accuracy");
   line.integer("--eval-every", "N", "evaluate every N steps and at the end",
                o.evalEvery, 1);
   line.integer("--top-k", "K", "also report top-K accuracy", o.topK, 1);
@@ -151,7 +156,8 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       o.predict, Path::outputFile);
   line.text("--save", "DIR",
             "write the parameters to DIR/parameters.safetensors", o.save,
-            Path::outputDirectory);
+            Path::outputDirectory)
+      .common("write the trained parameters to DIR");
   line.choice(
       "--save-frozen", {"on", "off", "auto"},
       "off: checkpoints and saved parameters only identify the frozen "

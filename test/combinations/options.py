@@ -158,6 +158,7 @@ IRRELEVANT = {
     "--speeds": "makes a machine, as --machine does",
     "--arch": "is for the C++ compiler",
     "--cpu-arch": "is for the C++ compiler",
+    "--config": "gives other flags their values",
     "--emit": "chooses the output",
     "--save-temps": "chooses the output",
     "--mlir-print-ir-after-all": "changes only messages",

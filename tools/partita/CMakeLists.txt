@@ -3,6 +3,8 @@ partita_add_tool(partita
   Command.cpp
   Compile.cpp
   Completion.cpp
+  Config.cpp
+  ConfigReader.cpp
   Export.cpp
   FrozenReport.cpp
   GpuTarget.cpp

@@ -6,10 +6,33 @@
 //===----------------------------------------------------------------------===//
 
 #include "Command.h"
+#include "Config.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/ToolOutputFile.h"
 
 namespace partita::driver {
+
+void Command::addConfigOption() {
+  heading("Config file");
+  option("--config", "FILE",
+         "read options from a YAML or JSON file. Its keys are their names "
+         "without dashes, and model; paths are relative to the file. The "
+         "command line wins; may be repeated, later ones win",
+         [this](const std::string &file) {
+           configFiles.push_back(file);
+           return file.empty() ? "a value that is not empty" : "";
+         })
+      .repeatable()
+      .common("read options from a YAML file; flags win");
+}
+
+std::optional<int> Command::parse(const Words &words) {
+  Outcome outcome = parseSilently(words);
+  givenOptions = outcome.given;
+  if (outcome.output.empty() && outcome.error.empty())
+    outcome.error = llvm::toString(applyConfigFiles(*this));
+  return report(outcome);
+}
 
 int fail(const llvm::Twine &message) {
   llvm::errs() << "partita: error: " << message << '\n';

@@ -34,18 +34,25 @@ int runTrain(const Words &words);
 /// The command line of a subcommand. Its options point into it.
 struct Command : CommandLine {
   Command(const std::string &name, std::string usage, std::string summary)
-      : CommandLine("partita " + name, std::move(usage), std::move(summary)) {
+      : CommandLine("partita " + name, std::move(usage), std::move(summary)),
+        subcommandName(name) {
     positional(operands);
   }
   Command(const Command &) = delete;
 
-  /// An option whose `set` returns what it expected instead, or "".
-  void option(std::string name, std::string value, std::string help,
-              std::function<std::string(llvm::StringRef)> set) {
-    custom(
-        {std::move(name), std::move(value), std::move(help), std::move(set)});
-  }
+  /// Adds --config, for a command that takes a model.
+  void addConfigOption();
+  /// Parses the words, and takes the options that they lack from the files of
+  /// --config. Returns the exit code if the command is to end.
+  std::optional<int> parse(const Words &words);
 
+  /// The subcommand, such as "train".
+  std::string subcommandName;
+  Words configFiles;
+  /// The name and value of each option that took effect, from words or files.
+  std::vector<std::pair<std::string, std::string>> givenOptions;
+  /// The model of a config file is added if there are this many operands.
+  size_t operandsBeforeModel = 0;
   Words operands;
 };
 

@@ -77,7 +77,7 @@ void Compilation::addBuildOptions() {
          "correct (default refuse)",
          unproven);
   text("--save-temps", "DIR", "also write the IR after every phase into DIR",
-       saveTemps);
+       saveTemps, Path::outputDirectory);
   toggle("--quiet", "print errors only", quiet);
   toggle("--verbose",
          "print the layers that a grid shorthand leaves replicated, and the "
@@ -360,7 +360,8 @@ int runCompile(const Words &words) {
   line.text("-o", "PROGRAM",
             "the program; with --emit=source its source directory, with "
             "another --emit the file to write",
-            line.output);
+            line.output, CommandLine::Path::outputFile)
+      .common("the program to write");
   line.choice("--emit",
               {"import", "train", "plan", "plan-file", "spmd", "schedule",
                "certificate", "source"},

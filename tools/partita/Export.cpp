@@ -27,15 +27,19 @@ int runExport(const Words &words) {
   line.text("--weights", "DIR",
             "what a training program wrote with --save: the directory, or "
             "the .safetensors file",
-            weights);
+            weights, CommandLine::Path::input)
+      .common("what a training program wrote with --save");
   line.text("-o", "TRAINED.onnx",
-            "the model to write; a folder for peft and hf", output);
+            "the model to write; a folder for peft and hf", output,
+            CommandLine::Path::outputFile)
+      .common("the model to write; a folder for peft and hf");
   line.choice(
-      "--format", {"onnx", "torch", "peft", "hf"},
-      "an ONNX model (default); a safetensors state dict with PyTorch's "
-      "names and orientation; the LoRA adapters for PEFT; or a folder for "
-      "from_pretrained, with configuration and tokenizer",
-      format);
+          "--format", {"onnx", "torch", "peft", "hf"},
+          "an ONNX model (default); a safetensors state dict with PyTorch's "
+          "names and orientation; the LoRA adapters for PEFT; or a folder for "
+          "from_pretrained, with configuration and tokenizer",
+          format)
+      .common("ONNX (default), or for PyTorch, PEFT or transformers");
   std::optional<int64_t> shardBytes;
   line.option("--shard-size", "BYTES",
               "with --format hf: the size of a weights file (default 5GB)",
@@ -51,7 +55,8 @@ int runExport(const Words &words) {
       "--base", "FILE",
       "with --format torch: the state dict (safetensors) that the model was "
       "exported from, for tensors and rows that the export left out",
-      base);
+      base, CommandLine::Path::input);
+  line.addConfigOption();
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (line.operands.size() != 1)

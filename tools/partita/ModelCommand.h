@@ -18,7 +18,7 @@ namespace partita::driver {
 struct ModelCommand : Command {
   using Command::Command;
 
-  /// Adds the options about the model, its training and its plan.
+  /// Adds the options about the model, its training and its plan, and --config.
   void addModelOptions();
   /// Adds --target, --arch and --cpu-arch.
   void addTargetOptions();
@@ -26,7 +26,8 @@ struct ModelCommand : Command {
   /// Parses the words and calls `completeMachines`.
   std::optional<int> parse(const Words &words);
   /// Leaves the devices of --machine the memory that a program for --target can
-  /// use, and gives the first machine to `options`. Call it once after parsing.
+  /// use, and gives the first machine to `options` and the target to `build`.
+  /// Call it once after parsing.
   void completeMachines();
   /// What is wrong with the options taken together, or "".
   std::string check() const;
@@ -52,8 +53,6 @@ struct ModelCommand : Command {
   std::vector<cost::Machine> machines;
   /// Whether some GPU among them has lost memory to cost::kReserveNote.
   bool isReserved = false;
-  /// What is wrong with the first faulty --split or --sync, or "".
-  std::string ruleError;
   /// Allows several machines, and leaves the grid to be checked for each.
   bool comparesMachines = false;
 };

@@ -124,18 +124,23 @@ int runPlan(const Words &words) {
   std::string output, html;
   bool isDiff = false;
   std::vector<sweep::WhatIf> whatIfs;
-  line.text("-o", "FILE", "write the plan file, for --plan", output);
+  line.text("-o", "FILE", "write the plan file, for --plan", output,
+            CommandLine::Path::outputFile)
+      .common("write the plan file, for --plan");
   line.text("--html", "FILE",
             "write an HTML report: decisions, timeline, memory over time, and "
             "charts of --what-if",
-            html);
+            html, CommandLine::Path::outputFile)
+      .common("write an HTML report");
   line.option(
-      "--what-if", "KEY=xFACTOR",
-      "plan again with bandwidth, latency, flops, memory, memory-bandwidth or "
-      "ranks multiplied by FACTOR, and print what changes; may be repeated",
-      [&](StringRef text) {
-        return parseWhatIf(text, whatIfs.emplace_back());
-      });
+          "--what-if", "KEY=xFACTOR",
+          "plan again with bandwidth, latency, flops, memory, memory-bandwidth "
+          "or "
+          "ranks multiplied by FACTOR, and print what changes; may be repeated",
+          [&](StringRef text) {
+            return parseWhatIf(text, whatIfs.emplace_back());
+          })
+      .repeatable();
   line.toggle("--diff", "print how two plan files differ", isDiff);
   if (std::optional<int> code = line.parse(words))
     return *code;
@@ -194,7 +199,8 @@ int runExplain(const Words &words) {
   line.text("--layer", "NODE",
             "the ONNX node, a component of its name between slashes, or a "
             "pattern with * and ?",
-            layer);
+            layer)
+      .common("the ONNX node, or a pattern with * and ?");
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (layer.empty() && line.operands.size() == 1)

@@ -308,16 +308,18 @@ ProfileCommand::ProfileCommand()
       "-o", "FILE",
       "the machine file to write (default machine.yaml), or the calibration to "
       "create or extend (default calibration.json)",
-      output);
+      output, Path::outputFile)
+      .common("the machine file or calibration to write");
   number("--minutes", "N",
          "time limit (default 5); the most important measurements come first",
-         minutes, /*low=*/0.001, /*high=*/24 * 60);
+         minutes, /*low=*/0.001, /*high=*/24 * 60)
+      .common("time limit (default 5)");
   toggle("--overwrite",
          "replace a calibration of another machine, or a machine file that was "
          "not measured",
          overwrites);
   text("--save-temps", "DIR", "keep the program that measures a model",
-       saveTemps);
+       saveTemps, Path::outputDirectory);
   heading("Machine file");
   option(
       "--threads", "N", "threads per rank (default: as training chooses them)",
@@ -344,7 +346,7 @@ ProfileCommand::ProfileCommand()
   text("--check", "FILE",
        "measure nothing; predict each point of a calibration from the others "
        "and print the errors",
-       checked);
+       checked, Path::input);
   addTargetOptions();
   addModelOptions();
   build.program = "measure";

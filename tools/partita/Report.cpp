@@ -79,20 +79,27 @@ int runReport(const Words &words) {
       "PROGRAM is the program's source directory (NAME.src), scheduled IR, or "
       "the model with the options it was compiled with. With --metrics, draws "
       "the curves of a run instead.");
+  using Path = CommandLine::Path;
+  line.operandsBeforeModel = 1;
   std::string csv, json, merged, metrics, html;
   line.heading("Curves");
   line.text("--metrics", "FILE",
             "what a program wrote, or is still writing, with --metrics",
-            metrics);
+            metrics, Path::input)
+      .common("draw the curves of this --metrics file");
   line.text("--html", "FILE",
-            "the page to write: loss, learning rate and throughput", html);
+            "the page to write: loss, learning rate and throughput", html,
+            Path::outputFile)
+      .common("the page with the curves");
   line.heading("Output");
-  line.text("--csv", "FILE", "also write the rows as CSV", csv);
-  line.text("--json", "FILE", "also write all figures as JSON", json);
+  line.text("--csv", "FILE", "also write the rows as CSV", csv,
+            Path::outputFile);
+  line.text("--json", "FILE", "also write all figures as JSON", json,
+            Path::outputFile);
   line.text("--trace-out", "FILE",
             "also write a Chrome trace with simulated and measured lanes side "
             "by side",
-            merged);
+            merged, Path::outputFile);
   line.addModelOptions();
   if (std::optional<int> code = line.parse(words))
     return *code;

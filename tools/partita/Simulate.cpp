@@ -54,7 +54,9 @@ SimulateCommand::SimulateCommand()
          "all combinations",
          [this](llvm::StringRef given) {
            return parseSweep(given, queries.dimensions);
-         });
+         })
+      .repeatable()
+      .common("simulate with each value, such as nodes=1,2,4");
   toggle("--sweep-each", "vary one --sweep at a time instead",
          queries.eachAlone);
   integer("--samples", "N", "samples per epoch, for its time and price",
@@ -65,12 +67,15 @@ SimulateCommand::SimulateCommand()
          compares);
   toggle("--timings", "print how long the phases and the simulation took",
          timings);
-  text("--trace", "FILE", "write the step as a Chrome trace", trace);
-  text("--csv", "FILE", "write the results as CSV, in seconds and bytes", csv);
+  text("--trace", "FILE", "write the step as a Chrome trace", trace,
+       Path::outputFile);
+  text("--csv", "FILE", "write the results as CSV, in seconds and bytes", csv,
+       Path::outputFile);
   text("--html", "FILE",
        "write an HTML report: timeline, memory over time, layers, and charts "
        "of sweeps",
-       html);
+       html, Path::outputFile)
+      .common("write an HTML report");
   std::string keys = "sweeps (--sweep):\n";
   for (const sweep::SweepKey &key : sweep::sweepKeys())
     keys += llvm::formatv("  {0,-11}{1}\n", key.name, key.help);

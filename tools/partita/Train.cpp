@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "Compile.h"
+#include "Config.h"
 #include "dialects/NN/Export/ExportHub.h"
 #include "tools/lib/Launch/LocalDevice.h"
 #include "tools/lib/Launch/Training.h"
@@ -24,12 +25,14 @@ A model of partita-torch export also goes back as it came: to the folder adapter
 for PEFT after --lora, and otherwise to the folder model for from_pretrained.
 
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
-The same command then resumes. To start over, remove the run directory.
+The same command then resumes, as does partita train --config RUN/config.yaml.
+To start over, remove the run directory.
 )";
 
 class DriverTraining : public launch::Training {
 public:
-  explicit DriverTraining(Compilation &compiler) : compiler(compiler) {}
+  DriverTraining(Command &line, Compilation &compiler)
+      : line(line), compiler(compiler) {}
 
   bool compile(const PipelineOptions &options,
                const codegen::BuildOptions &target,
@@ -47,6 +50,11 @@ public:
     // This runs in a child process, which ends without destructors.
     options.inspection->report();
     return isCompiled;
+  }
+
+  void writeConfig(const std::string &directory) const override {
+    if (llvm::Error fault = writeRunConfig(line, compiler, directory))
+      warn("the run's options are not saved: " + toString(std::move(fault)));
   }
 
   bool exportModel(const std::string &weights) const override {
@@ -95,28 +103,32 @@ public:
   bool wantsOnnx = false, isLarge = false;
 
 private:
+  Command &line;
   Compilation &compiler;
 };
 
 void addRunOptions(Command &line, launch::Training &training) {
+  using Path = CommandLine::Path;
   line.heading("Run");
   line.text("--run-dir", "DIR",
             "where the outputs go by default (default: MODEL.run, in the "
             "working directory)",
-            training.runDirectory);
-  line.text(
-      "-o", "TRAINED.onnx",
-      "the trained model (default: trained.onnx in the run directory, "
-      "unless it is a pretrained model of more than 500 million parameters)",
-      training.trainedModel);
+            training.runDirectory, Path::outputDirectory)
+      .common("where the outputs go (default: MODEL.run)");
+  line.text("-o", "TRAINED.onnx",
+            "the trained model (default: trained.onnx in the run directory, "
+            "unless it is a pretrained model of more than 500 million "
+            "parameters)",
+            training.trainedModel, Path::outputFile)
+      .common("the trained model (default: in the run directory)");
   line.text("--html", "FILE",
             "the report with the run's curves (default: report.html in the run "
             "directory)",
-            training.report);
+            training.report, Path::outputFile);
   line.text(
       "--cache-dir", "DIR",
       "the cache of compiled programs (default: ~/.cache/partita/programs)",
-      training.cacheDirectory);
+      training.cacheDirectory, Path::outputDirectory);
   line.integer("--max-restarts", "N",
                "how often to restart from the last checkpoint after a rank or "
                "host is lost (default 3)",
@@ -127,7 +139,9 @@ void addRunOptions(Command &line, launch::Training &training) {
               "and the data where it is missing (default: ranks are threads)",
               [&](llvm::StringRef given) {
                 return launch::parseHosts(given, training.hosts);
-              });
+              })
+      .commaSeparated()
+      .common("run on these hosts (default: ranks are threads)");
   line.text("--ssh", "COMMAND",
             "runs a command on a host, for example 'ssh -p 2222 -l me' "
             "(default: $OMPI_MCA_plm_rsh_agent, else ssh)",
@@ -147,13 +161,14 @@ int runTrain(const Words &words) {
   compiler.addModelOptions();
   compiler.addTargetOptions();
   compiler.addBuildOptions();
-  DriverTraining training(compiler);
   Command line(
       "train", "MODEL.onnx --data DIR [options]",
       "Compiles a model, trains it and exports the result. Resumes from the "
       "last checkpoint, also after a rank or a host is lost. Takes the options "
       "of partita compile and of the compiled program.");
+  DriverTraining training(line, compiler);
   addRunOptions(line, training);
+  line.addConfigOption();
   // Both know these. They go to the program, so that a cached one stays valid.
   borrowOptions(line, compiler, training.compileFlags,
                 {"--lr", "--seed", "--quiet"});

@@ -23,7 +23,7 @@ Or step by step:
   ./train --data folder --epochs 3 --save trained
   partita export model.onnx --weights trained -o trained.onnx
 
-partita COMMAND --help explains every option.
+partita COMMAND -h lists the common options, and --help explains every option.
 Exit codes: 0 success, 1 failure, 2 wrong usage.
 )";
 

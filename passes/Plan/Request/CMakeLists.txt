@@ -1,5 +1,6 @@
 partita_add_library(PartitaPlanRequest
   LayerSplits.cpp
+  PlanFlags.cpp
   PlanOptions.cpp
   PlanReader.cpp
   PlanWriter.cpp

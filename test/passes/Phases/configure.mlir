@@ -4,7 +4,7 @@
 
 // RUN: not partita-opt %s -partita-configure=machine=%t.none 2>&1 | FileCheck %s --check-prefix=FILE
 // FILE: error: cannot read the machine file
-// RUN: not partita-opt %s -partita-plan-pipeline=micro-batch=2,x 2>&1 | FileCheck %s --check-prefix=SIZE
+// RUN: not partita-opt %s -partita-configure=micro-batch=2,0 2>&1 | FileCheck %s --check-prefix=SIZE
 // SIZE: error: --micro-batch: expected positive sizes
 
 func.func @forward(%x: tensor<8x6xf32> {nn.batch_dim = 0 : i64}) -> tensor<8x6xf32> {

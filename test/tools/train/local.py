@@ -9,6 +9,7 @@
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -94,6 +95,60 @@ def cache():
     assert len(set(keys)) == len(keys), keys
     assert key() == keys[0]
     assert set(os.listdir("cache")) <= set(keys)
+
+
+def config() -> None:
+    def partita(*words: object) -> str:
+        done = subprocess.run(
+            ["partita", *map(str, words)],
+            cwd="elsewhere",
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    os.mkdir("elsewhere")
+    Path("elsewhere/w1").write_text("A pattern is no path.")
+    Path("#1: two.yaml").write_text(
+        "groups: [{nodes: 2, kind: cpu-core}]\nlinks: {between: 1GbE}"
+    )
+    flags = ["--machine", "#1: two.yaml", "--grid", "2:batch", "--nesterov"]
+    flags += ["--freeze", "w1", "--group", "*2:lr_scale=2,weight_decay=0.1"]
+    flags += ["--class-weights", "1,2,1,1", "--lr", "2e-2", "--overlap", "off"]
+    flags += ["-o", "my \"net\"\\ \u00e9\n.onnx", "--html", RUN / "no"]
+    train(*flags, "--steps", 3, saying="compiling")
+    file = Path("..", RUN, "config.yaml")
+    written = Path(RUN, "config.yaml").read_text()
+    assert 'train.html: "./no"' in written, written
+
+    said = partita("train", "--config", file, "--steps", 6)
+    assert "cached" in said and checkpoint() == 6, said
+    assert metric("step") == [1, 2, 3, 4, 5, 6]
+    assert Path(RUN, "config.yaml").read_text() == written.replace(
+        "steps: 3", "steps: 6"
+    )
+
+    # A copy of the file repeats the run in its own directory.
+    os.mkdir("again")
+    shutil.copy(RUN / "config.yaml", "again")
+    said = partita("train", "../net.onnx", "--config", "../again/config.yaml")
+    assert "cached" in said and metric("loss", "again") == metric("loss"), said
+
+    # Other commands leave the outputs of the run alone.
+    outputs = [*Path().glob("my *.onnx"), RUN / "no"]
+    before = [path.read_bytes() for path in outputs]
+    partita("plan", "--config", file)
+    partita("simulate", "--config", file)
+    partita("compile", "--config", file, "--emit", "plan-file")
+    assert len(before) == 2 and before == [p.read_bytes() for p in outputs]
+    assert os.listdir("elsewhere") == ["w1"]
+
+    os.mkdir("mine")
+    Path("mine/config.yaml").write_text("# mine")
+    train(*flags, "--steps", 1, run="mine", saying="stays as it is")
+    assert Path("mine/config.yaml").read_text() == "# mine"
 
 
 def interruptions(*where):

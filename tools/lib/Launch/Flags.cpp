@@ -33,23 +33,24 @@ CommandLine::Words Flags::words() const {
 
 void borrowOptions(CommandLine &line, const CommandLine &from, Flags &given,
                    const CommandLine::Words &except) {
+  // A heading is added with its first option, as all of them may be left out.
+  std::string heading;
   for (CommandLine::Option option : from.allOptions()) {
-    if (option.set) {
-      auto isSame = [&](const auto &other) {
-        return other.name == option.name;
-      };
-      if (llvm::is_contained(except, option.name) ||
-          llvm::any_of(line.allOptions(), isSame))
-        continue;
-      option.set = [option, &given](const std::string &value) {
-        Flag flag{option.name, value, option.path};
-        if (option.path == CommandLine::Path::none)
-          given.push_back(flag);
-        else
-          given.set(flag);
-        return option.set(value);
-      };
-    }
+    if (!option.set)
+      heading = option.help;
+    if (!option.set || llvm::is_contained(except, option.name) ||
+        line.find(option.name))
+      continue;
+    option.set = [option, &given](const std::string &value) {
+      Flag flag{option.name, value, option.pathOf(value)};
+      if (option.arity == CommandLine::Arity::repeated)
+        given.push_back(flag);
+      else
+        given.set(flag);
+      return option.set(value);
+    };
+    if (!heading.empty())
+      line.heading(std::exchange(heading, ""));
     line.custom(option);
   }
 }

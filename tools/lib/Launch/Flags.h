@@ -23,10 +23,7 @@ struct Flag {
   CommandLine::Path path = CommandLine::Path::none;
 
   std::string word() const { return value.empty() ? name : name + "=" + value; }
-  bool isInput() const {
-    return path == CommandLine::Path::input && !value.empty() &&
-           !(name == "--resume" && value == "auto");
-  }
+  bool isInput() const { return path == CommandLine::Path::input; }
   bool isOutput() const {
     return path == CommandLine::Path::outputFile ||
            path == CommandLine::Path::outputDirectory;

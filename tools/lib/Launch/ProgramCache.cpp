@@ -60,13 +60,20 @@ void CacheKey::add(mlir::ModuleOp model) {
 }
 
 void CacheKey::add(const Flags &flags) {
-  for (const Flag &flag : flags) {
-    addText(flag.name + "=" + flag.value);
+  // Only the order among the values of one option matters.
+  std::vector<Flag> sorted = flags;
+  llvm::stable_sort(
+      sorted, [](const Flag &a, const Flag &b) { return a.name < b.name; });
+  for (const Flag &flag : sorted) {
+    // A path counts by what it holds, however it is spelled.
+    addText(flag.name + "=" +
+            (flag.path == CommandLine::Path::none ? flag.value : ""));
+    if (!flag.isInput())
+      continue;
     if (llvm::sys::fs::is_regular_file(flag.value))
       addText(digestOfFile(flag.value));
     // A pipe, as in --machine <(...), cannot be read again and never matches.
-    else if (llvm::sys::fs::get_file_type(flag.value) ==
-             llvm::sys::fs::file_type::fifo_file)
+    else
       addText(llvm::Twine(
           fs::file_time_type::clock::now().time_since_epoch().count()));
   }

@@ -139,6 +139,8 @@ int Supervisor::runWithRestarts() {
     std::string hosts = printHosts(placement.hosts);
     if (std::exchange(compiledFor, hosts) != hosts)
       provideProgram(placement);
+    if (restarts == 0)
+      training.writeConfig(directory.path());
     throwIfInterrupted();
     if (auto compiled = plan::readPlanFile(
             directory.program() + ".src/plan.json", [](auto, const auto &) {}))

@@ -42,6 +42,8 @@ public:
   virtual bool compile(const PipelineOptions &options,
                        const codegen::BuildOptions &target,
                        const std::string &program) const = 0;
+  /// Saves the options in the run directory, once they have compiled.
+  virtual void writeConfig(const std::string &directory) const = 0;
   virtual bool exportModel(const std::string &weights) const = 0;
   virtual bool writeReport(const std::string &metrics) const = 0;
   virtual void say(llvm::StringRef verb, const std::string &text) const = 0;

@@ -187,7 +187,9 @@ TEST(Options, HelpSaysWhatTheProgramNeeds) {
         "--no-shuffle", "(default 0.001)", "--debug-collectives[=FILE]",
         "keep the last N steps in --trace (default 5)"})
     EXPECT_TRUE(says(help, part));
-  EXPECT_EQ(parse({"-h"}).help, help);
+  std::string common = parse({"-h"}).help;
+  EXPECT_TRUE(says(common, "--epochs N"));
+  EXPECT_FALSE(says(common, "--trace-steps"));
 }
 
 } // namespace

@@ -1,0 +1,272 @@
+//===- TrainFlags.cpp - The options of the train phase --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// An option that changes the mathematics of training is `recorded`, so that a
+// run which resumes with another value can say so. Released checkpoints hold
+// these names and values, which therefore must not change.
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Phases/PhaseFlags.h"
+#include "passes/Plan/Request/OptionBinder.h"
+#include "passes/Train/RuleText.h"
+#include "runtime/io/NumberList.h"
+#include "runtime/text/Quantity.h"
+#include <cmath>
+
+using llvm::StringRef;
+
+namespace partita {
+
+/// Records a number, or an optional one, unless it is `byDefault`.
+template <typename T>
+static auto numberOf(const T &field,
+                     std::optional<double> byDefault = std::nullopt) {
+  return [&field, byDefault] {
+    std::optional<double> value(field);
+    return value && value != byDefault ? formatShortest(*value) : "";
+  };
+}
+
+static auto textOf(const std::string &field) {
+  return [&field] { return field; };
+}
+
+static auto rulesOf(const std::vector<std::string> &field) {
+  return [&field] { return llvm::join(field, " "); };
+}
+
+static bool isNumberList(const std::string &given) {
+  return given.find_first_not_of("0123456789.eE+-, \t\r\n[]") == given.npos;
+}
+
+static void bindLoss(CommandLine &line, PipelineOptions &options) {
+  line.option("--loss", "LOSS",
+              "cross_entropy (integer labels; the default, unless "
+              "partita-torch has "
+              "exported the model for another task), causal_lm (labels are the "
+              "next "
+              "tokens of the input), bce (binary cross-entropy), mse, l1, "
+              "huber, or "
+              "output:NAME for an output that is the loss",
+              [&](StringRef given) {
+                options.loss = given;
+                return isLossName(given) && given != "output:"
+                           ? ""
+                           : kLossNames.data();
+              })
+      .common("cross_entropy, causal_lm, bce, mse, l1 or huber")
+      .recorded(textOf(options.loss));
+  line.text("--output", "NAME",
+            "the model output that feeds the loss (default: the first)",
+            options.output)
+      .recorded(textOf(options.output));
+  line.integer("--class-axis", "N",
+               "class dimension of the output (default 1, for causal_lm the "
+               "last; negative counts from the end)",
+               options.classAxis, INT32_MIN, INT32_MAX)
+      .recorded(numberOf(options.classAxis));
+  line.integer("--ignore-index", "N",
+               "the label that cross_entropy and causal_lm leave out of loss "
+               "and accuracy (default -100)",
+               options.ignoreIndex, INT32_MIN, INT32_MAX)
+      .recorded(numberOf(options.ignoreIndex, -100));
+  line.number("--label-smoothing", "X",
+              "label smoothing of cross_entropy and causal_lm (default 0)",
+              options.labelSmoothing, 0.0, 1.0)
+      .recorded(numberOf(options.labelSmoothing, 0));
+  line.number("--balancing-loss", "X",
+              "add X times the load-balancing loss of a mixture of experts, as "
+              "router_aux_loss_coef in transformers (default 0)",
+              options.balancingLoss, 0.0, 1e6)
+      .recorded(numberOf(options.balancingLoss, 0));
+  line.option("--class-weights", "FILE",
+              "the weight of each class in cross_entropy and causal_lm: a .npy "
+              "or text file, or a list such as 1,2.5,1",
+              [&](const std::string &given) {
+                std::string problem =
+                    readNumberList(given, options.classWeights);
+                return problem.empty()
+                           ? ""
+                           : "numbers, or a file with them (" + problem + ")";
+              })
+      .naming(CommandLine::Path::input, isNumberList)
+      .commaSeparated()
+      .recorded([&] {
+        return llvm::join(llvm::map_range(options.classWeights, formatShortest),
+                          ",");
+      });
+  bindPositive(line, "--huber-delta",
+               "the error from which --loss huber is linear (default 1)",
+               options.huberDelta)
+      .recorded(numberOf(options.huberDelta, 1));
+}
+
+/// Returns the value of a hyperparameter if the optimizer has it, and has
+/// another default.
+static std::string recordHyperparameter(const PipelineOptions &options,
+                                        const std::string &name) {
+  auto given = options.hyperparameters.find(name);
+  const nn::Optimizer *optimizer = nn::findOptimizer(options.optimizer);
+  if (optimizer && given != options.hyperparameters.end())
+    for (const nn::Hyperparameter &each : optimizer->hyperparameters)
+      if (each.name == name && each.defaultValue != given->second)
+        return formatShortest(given->second);
+  return "";
+}
+
+static void bindOptimizer(CommandLine &line, PipelineOptions &options) {
+  CommandLine::Words optimizers;
+  for (const nn::Optimizer &optimizer : nn::optimizers())
+    optimizers.push_back(optimizer.name.str());
+  line.choice("--optimizer", optimizers, "default " + options.optimizer,
+              options.optimizer)
+      .common("default " + options.optimizer);
+  line.option("--lr", "X",
+              "learning rate, which the program's own --lr overrides (default: "
+              "that of a resumed checkpoint, else 0.01)",
+              [&](StringRef given) {
+                double &rate = options.lr.emplace();
+                return !given.getAsDouble(rate) && rate >= 0 &&
+                               std::isfinite(rate)
+                           ? ""
+                           : "a number not below 0";
+              })
+      .common("learning rate (default 0.01)")
+      .recorded(numberOf(options.lr));
+  for (const nn::HyperparameterFlag &each : nn::hyperparameterFlags())
+    line.option("--" + each.flag, each.isBoolean ? "" : "X", each.help,
+                [&](StringRef given) {
+                  double &value = options.hyperparameters[each.name] = 1;
+                  return each.isBoolean || !given.getAsDouble(value)
+                             ? ""
+                             : "a number";
+                })
+        .recorded([&] { return recordHyperparameter(options, each.name); });
+  bindStrings(line, "--group", "PATTERN:NAME=X,...",
+              "lr_scale, weight_decay or other hyperparameters of the "
+              "parameters that match, for example '*norm*:weight_decay=0'; may "
+              "be repeated, later ones win",
+              options.groups)
+      .recorded(rulesOf(options.groups));
+  bindPositive(line, "--clip-norm",
+               "scale the gradients down to a global norm of at most X, as "
+               "clip_grad_norm_ does",
+               options.clipNorm)
+      .recorded(numberOf(options.clipNorm));
+}
+
+static void bindPrecision(CommandLine &line, PipelineOptions &options) {
+  bindChoice(line, "--precision",
+             "mixed precision: the type of matmuls, convolutions, attention "
+             "and their activations; sums and weights stay fp32 (default "
+             "fp32). tf32 only lets tensor cores round the factors of matmuls "
+             "and convolutions. tf32 and fp16 need --target cuda",
+             options.precision)
+      .common("mixed precision (default fp32)")
+      .recorded([&] {
+        return options.precision == Precision::fp32
+                   ? ""
+                   : spellingOf(options.precision).str();
+      });
+  bindChoice(line, "--eval-precision",
+             "the same for evaluation and prediction: fp32 (default) or the "
+             "type of --precision",
+             options.evalPrecision);
+  bindChoice(line, "--attention",
+             "fast lets cuDNN draw its own dropout masks, skip the scores "
+             "between packed samples, and take long sequences; results then "
+             "differ between runs and plans. Needs --target cuda and bf16 or "
+             "fp16 (default reproducible)",
+             options.attention);
+  bindChoice(line, "--comm-precision",
+             "the type in which gradients and tensor-parallel activations are "
+             "sent (default fp32)",
+             options.commPrecision);
+  line.onOff("--fuse-layers",
+             "compute attention, layer and group norms, rotary embeddings and "
+             "recurrent layers with fused kernels (default on)",
+             options.fuseLayers);
+  line.number("--loss-scale", "X",
+              "initial loss scale with --precision fp16; halved when gradients "
+              "overflow, doubled after 2000 steps without (default 65536)",
+              options.lossScale, 1.0, 1e30)
+      .recorded(numberOf(options.lossScale, PipelineOptions().lossScale));
+}
+
+static void bindFineTuning(CommandLine &line, PipelineOptions &options) {
+  line.heading("Fine-tuning");
+  bindStrings(line, "--freeze", "PATTERN",
+              "do not train the parameters or modules that match (with * and "
+              "?); may be repeated",
+              options.freeze)
+      .recorded(rulesOf(options.freeze));
+  line.option(
+          "--lora", "PATTERN=RANK",
+          "freeze the model and train low-rank adapters of the weights that "
+          "match, "
+          "for example q_proj=8, or all-linear=8 for all linear layers but the "
+          "output head; partita export merges them; may be repeated",
+          [&](StringRef given) {
+            options.lora.push_back(given.str());
+            return AdapterRule().parse(given);
+          })
+      .repeatable()
+      .common("train only LoRA adapters, such as all-linear=8")
+      .recorded(rulesOf(options.lora));
+  bindPositive(line, "--lora-alpha",
+               "adapters are scaled by X / RANK (default 8)", options.loraAlpha)
+      .recorded(numberOf(options.loraAlpha, 8));
+  line.option("--lora-dropout", "RATE",
+              "drop the inputs of adapters at this rate (default 0)",
+              [&](StringRef given) {
+                double &rate = options.loraDropout;
+                bool isRate = !given.getAsDouble(rate) && rate >= 0 && rate < 1;
+                return isRate ? "" : "a rate from 0 to below 1";
+              })
+      .recorded(numberOf(options.loraDropout, 0));
+  bindChoice(line, "--frozen-type",
+             "what frozen weights are stored in; auto keeps the 16-bit type "
+             "of their file, nf4 quantises linear layers to 4 bits as QLoRA "
+             "does (default auto)",
+             options.frozenType)
+      .recorded([&] {
+        // The other two types hold the numbers of the file.
+        return options.frozenType == FrozenType::bf16 ||
+                       options.frozenType == FrozenType::nf4
+                   ? spellingOf(options.frozenType).str()
+                   : "";
+      });
+  bindStrings(line, "--unfreeze", "PATTERN",
+              "train these in full despite --freeze and --lora, as a new head; "
+              "may be repeated",
+              options.unfreeze)
+      .recorded(rulesOf(options.unfreeze));
+}
+
+void bindTrainOptions(CommandLine &line, PipelineOptions &options) {
+  line.heading("Training");
+  bindLoss(line, options);
+  bindOptimizer(line, options);
+  bindPrecision(line, options);
+  // The modes are the importer's, which records them as --dropout.
+  line.option("--dropout", "file|training|off|RATE",
+              "which Dropout nodes are active: file (as exported, default), "
+              "training (all), off, or a RATE for all; PATTERN=RATE drops the "
+              "inputs of the layers whose weights match; may be repeated",
+              [&](StringRef given) {
+                options.dropout.push_back(given.str());
+                return DropoutRule().parse(given);
+              })
+      .repeatable()
+      .recorded(rulesOf(options.dropout), "--dropout RATE");
+  line.integer("--seed", "N", "seed of --init and --lora (default 0)",
+               options.seed, 0);
+  bindFineTuning(line, options);
+}
+
+} // namespace partita

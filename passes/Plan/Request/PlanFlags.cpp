@@ -1,0 +1,154 @@
+//===- PlanFlags.cpp - The options of a plan ------------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Request/PlanFlags.h"
+#include "passes/Plan/Request/OptionBinder.h"
+#include "passes/Plan/Request/SyncText.h"
+
+using llvm::StringRef;
+
+namespace partita::plan {
+
+/// Binds a repeatable option whose parser reports faults in whole sentences.
+static void bindRules(CommandLine &line, const char *name, const char *value,
+                      std::string help,
+                      const std::function<llvm::Error(StringRef)> &add) {
+  auto set = [add](StringRef given) { return llvm::toString(add(given)); };
+  line.option(name, value, std::move(help), set).repeatable().hasOwnMessages =
+      true;
+}
+
+static void bindSharding(CommandLine &line, PlanOptions &options) {
+  line.heading("Parallel execution");
+  line.integer("--ranks", "N",
+               "world size (default: that of the grid or plan file, else the "
+               "devices of --machine for a search, ZeRO, gossip or a pipeline, "
+               "else 1 for each stage)",
+               options.ranks, 1)
+      .common("world size");
+  line.text("--grid", "GRID",
+            "the device mesh: named axes (pr=2,pc=2), or a shorthand that also "
+            "shards the heavy layers: 4:batch (data parallel), 4:model (tensor "
+            "parallel), 4:domain (spatial or sequence parallel), "
+            "2x2:model+batch (the default of RxC), 2x2:domain+batch, 2x2:paper "
+            "(convolutions as domain+batch, matmuls as model+batch)",
+            options.grid)
+      .common("the device mesh, such as 4:batch (default: searched)");
+  bindRules(line, "--split", "PATTERN=SPLIT",
+            "how to shard the layers whose ONNX node or parameter matches "
+            "PATTERN (with * and ?), for example "
+            "'conv*=batch:pc,domain.h:pr' or 'fc*=model:pr,batch:pc'; may be "
+            "repeated, later ones win; partita compile --help has the syntax",
+            [&](StringRef given) { return options.addSplit(given); });
+  line.text("--plan", "FILE",
+            "a plan file (JSON, as --emit=plan-file writes it) with the grid "
+            "and the split of every layer; --grid and --split win",
+            options.planFile, CommandLine::Path::input)
+      .common("a plan file, as partita plan -o writes it");
+  bindRules(line, "--sync", "[PATTERN=]METHOD",
+            "how to reduce the gradients of parameters or ONNX nodes (with * "
+            "and ?); may be repeated, later ones win. METHOD: " +
+                syncHelp(),
+            [&](StringRef given) { return options.addSync(given); });
+  line.integer("--mix-every", "N",
+               "with --sync gossip: mix each parameter once in N steps, an "
+               "N-th of the model in each (default 1)",
+               options.mixEvery, 1, dist::GossipAttr::kMostPhases);
+  line.integer("--servers", "N",
+               "dedicated parameter servers, in addition to the ranks that "
+               "train (default: those own the parameters themselves)",
+               options.servers, 1);
+}
+
+static void bindMemory(CommandLine &line, PlanOptions &options) {
+  line.heading("Memory");
+  bindNumbers(
+      line, "--micro-batch", "N[,N...]",
+      "accumulate gradients over micro-batches of N samples per rank, to save "
+      "activation memory; a list has one size per batch shard (default in a "
+      "pipeline: about four micro-batches for each pipeline rank)",
+      options.microBatch, INT32_MAX,
+      "a positive number of samples, or one per batch shard, for "
+      "example 8 or 8,8,2")
+      .common("gradient accumulation over N samples per rank");
+  bindStrings(line, "--recompute", "PATTERN|auto|off",
+              "activation checkpointing: the backward pass computes the "
+              "modules or ONNX nodes that match again, for example 'layers.*'; "
+              "'*': everything, between automatic checkpoints; auto: as the "
+              "search chooses; off: nothing; may be repeated",
+              options.recompute)
+      .common("activation checkpointing, such as 'layers.*'");
+  bindChoice(
+      line, "--zero", "0|1|2|3|auto",
+      "ZeRO stage: ranks shard the optimizer state (1), the gradients "
+      "too (2), the parameters too (3); auto (default): as the plan says "
+      "or the search chooses; --sync wins",
+      [&](StringRef given) {
+        options.zero.reset();
+        if (int stage = 0; !given.getAsInteger(10, stage))
+          options.zero = stage;
+      })
+      .common("ZeRO stage (default auto)");
+  line.integer("--zero-group", "N",
+               "shard within groups of N consecutive ranks, such as a node, "
+               "and replicate across groups (default: one group); with --sync "
+               "gossip, each group is one replica",
+               options.zeroGroup, 2);
+  bindNumbers(line, "--state-shares", "N,N...",
+              "a weight for each rank, such as its memory in GB, to which its "
+              "ZeRO shards are proportional (default: equal, or searched)",
+              options.stateShares, dist::kMostStateShare,
+              "a number from 1 to " + std::to_string(dist::kMostStateShare) +
+                  " for each rank, for example 80,80,48,48");
+}
+
+static void bindStages(CommandLine &line, dist::PipelineChoice &choice) {
+  line.heading("Pipeline parallelism");
+  line.option(
+          "--pipeline", "N|auto|off",
+          "divide the model into N stages of consecutive layers. --ranks is "
+          "divided among them, and --grid is the grid of one pipeline "
+          "rank; auto (default): as the plan says or the search chooses",
+          [&](StringRef given) { return choice.setStages(given); })
+      .common("pipeline stages (default auto)");
+  line.option("--stage", "PATTERN=K",
+              "put the modules or ONNX nodes that match into stage K, counted "
+              "from 0, for example layers.8=1; other layers join the one "
+              "before them; may be repeated, later ones win",
+              [&](StringRef given) { return choice.addRule(given); })
+      .repeatable();
+  bindChoice(
+      line, "--pipeline-schedule", choicesOf(dist::PipelineOrder()).data(),
+      "gpipe: all forward passes first; 1f1b (default): forward and "
+      "backward passes in turn; zero-bubble: weight gradients also wait "
+      "for idle time",
+      [&](StringRef given) { parseChoice(given, choice.order.emplace()); });
+  line.integer("--pipeline-warmup", "N",
+               "forward passes that a stage runs ahead for each later stage; "
+               "more hide slow links, and take more memory (default 1)",
+               choice.warmup, 1, dist::PipelineAttr::kMostMicroBatches);
+  line.option("--pipeline-placement", "linear|interleaved|v|ends|LIST",
+              "the pipeline rank of each stage. On three of them: linear "
+              "0,1,2; interleaved 0,1,2,0,1,2; v 0,1,2,2,1,0; ends 0,1,2,0, "
+              "which keeps tied embeddings together (default: linear, or "
+              "interleaved if there are fewer ranks than stages)",
+              [&](StringRef given) { return choice.setPlacement(given); })
+      .commaSeparated();
+  bindNumbers(line, "--pipeline-widths", "N,N...",
+              "the size of the grid's first axis in each pipeline rank "
+              "(default: --ranks divided evenly)",
+              choice.widths, dist::kMaxRanks,
+              "a positive number for each pipeline rank, for example 2,1");
+}
+
+void bindPlanOptions(CommandLine &line, PlanOptions &options) {
+  bindSharding(line, options);
+  bindMemory(line, options);
+  bindStages(line, options.pipeline);
+}
+
+} // namespace partita::plan

@@ -1,0 +1,160 @@
+//===- ModelFlags.cpp - The options about a model -------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Frontend/ModelFlags.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Phases/PhaseFlags.h"
+#include "passes/Plan/Request/OptionBinder.h"
+#include "passes/Plan/Request/PlanFlags.h"
+#include "tools/lib/Frontend/ThisHost.h"
+#include "tools/lib/Frontend/Workload.h"
+#include "llvm/Support/MemoryBuffer.h"
+
+using llvm::StringRef;
+
+namespace partita::frontend {
+
+namespace {
+
+/// Parses NAME=N of --dim.
+std::string addDim(StringRef given, nn::ImportOptions &options) {
+  auto [name, size] = given.rsplit('=');
+  int64_t parsed = 0;
+  if (name.empty() || size.getAsInteger(10, parsed) || parsed < 1)
+    return "NAME=N with a positive N, for example batch=64";
+  options.dims[name.str()] = parsed;
+  return "";
+}
+
+/// Parses RULE or PATTERN=RULE of --init.
+std::string addInit(StringRef given, nn::ImportOptions &options) {
+  StringRef pattern, rule = given;
+  if (given.contains('='))
+    std::tie(pattern, rule) = given.rsplit('=');
+  if (!nn::isInitRule(rule))
+    return "RULE or PATTERN=RULE, where RULE is he_normal, he_uniform, "
+           "xavier_normal, xavier_uniform, lecun_normal, normal:STD, "
+           "uniform:A or zeros";
+  if (pattern.empty())
+    options.init = rule.str();
+  else
+    options.initPatterns.push_back({pattern.str(), rule.str()});
+  return "";
+}
+
+std::string addMachines(StringRef path, std::vector<cost::Machine> &all) {
+  std::vector<cost::Machine> machines;
+  if (llvm::Error error = cost::loadMachines(path).moveInto(machines))
+    return "a machine file; " + toString(std::move(error));
+  warnOfCalibrations(machines);
+  llvm::append_range(all, machines);
+  return "";
+}
+
+std::string setSpeeds(StringRef path, ModelOptions &options) {
+  auto file = llvm::MemoryBuffer::getFile(path, /*IsText=*/true);
+  std::string error =
+      file
+          ? toString(
+                cost::readSpeeds((*file)->getBuffer()).moveInto(options.speeds))
+          : file.getError().message();
+  return error.empty() ? "" : "the --metrics file of a run; " + error;
+}
+
+void bindImportOptions(CommandLine &line, nn::ImportOptions &import) {
+  line.heading("Model");
+  line.integer("--batch", "N",
+               "global batch size, summed over ranks (default: that of the "
+               "file; required if it is dynamic)",
+               import.batch, 1)
+      .common("global batch size, summed over ranks");
+  line.option("--dim", "NAME=N", "size of a dynamic dimension; may be repeated",
+              [&](StringRef given) { return addDim(given, import); })
+      .repeatable();
+  line.toggle("--strict",
+              "refuse a model whose export removed something that training "
+              "needs (default: warn)",
+              import.strict);
+  line.toggle("--train-constants",
+              "train floating-point Constant and ConstantOfShape nodes",
+              import.trainConstants);
+  line.option("--init", "[PATTERN=]RULE",
+              "reinitialize parameters: he_normal, he_uniform, xavier_normal, "
+              "xavier_uniform, lecun_normal, normal:STD, uniform:A, zeros; may "
+              "be repeated",
+              [&](StringRef given) { return addInit(given, import); })
+      .repeatable();
+  bindChoice(
+      line, "--batch-norm", "global|local|frozen|file",
+      "batch norm statistics: across ranks (as SyncBatchNorm), per rank, "
+      "or the running ones; default: global for nodes in training mode, "
+      "frozen for the others",
+      [&](StringRef given) {
+        import.batchNorm = nn::symbolizeBatchNormMode(given);
+      });
+}
+
+/// Lets the importer see the options of the train phase that concern it too.
+void shareWithImporter(CommandLine &line, ModelOptions &options) {
+  CommandLine::Option &loss = *line.find("--loss");
+  loss.set = [&options, set = loss.set](const std::string &given) {
+    options.hasLoss = true;
+    return set(given);
+  };
+  CommandLine::Option &seed = *line.find("--seed");
+  seed.set = [&options, set = seed.set](const std::string &given) {
+    std::string expected = set(given);
+    options.import.seed = options.pipeline.seed;
+    return expected;
+  };
+  CommandLine::Option &dropout = *line.find("--dropout");
+  dropout.set = [&options, set = dropout.set](const std::string &given) {
+    nn::DropoutMode &mode = options.import.dropout;
+    if (given == "file" || given == "training" || given == "off") {
+      mode = given == "training" ? nn::DropoutMode::training
+             : given == "off"    ? nn::DropoutMode::off
+                                 : nn::DropoutMode::asFile;
+      options.pipeline.dropout.clear();
+      return std::string();
+    }
+    // A rate without a pattern is that of all Dropout nodes.
+    if (StringRef(given).rfind('=') == 0 || !StringRef(given).contains('='))
+      mode = nn::DropoutMode::training;
+    std::string expected = set(given);
+    return expected.empty() ? expected : "file|training|off, or " + expected;
+  };
+}
+
+} // namespace
+
+void bindModelOptions(CommandLine &line, ModelOptions &options,
+                      std::vector<cost::Machine> &machines) {
+  PipelineOptions &pipeline = options.pipeline;
+  bindImportOptions(line, options.import);
+  bindTrainOptions(line, pipeline);
+  shareWithImporter(line, options);
+  plan::bindPlanOptions(line, pipeline);
+
+  line.heading("Search");
+  bindMachineOption(line, pipeline);
+  // Commands need the machines before any pass runs, and some compare several.
+  line.find("--machine")->repeatable().set = [&](StringRef given) {
+    return addMachines(given, machines);
+  };
+  line.option("--speeds", "FILE",
+              "plan for the speeds that the ranks of an earlier run of this "
+              "model had, from its --metrics file",
+              [&](StringRef given) { return setSpeeds(given, options); })
+      .naming(CommandLine::Path::input);
+  bindSearchOptions(line, pipeline);
+
+  bindScheduleOptions(line, pipeline);
+  pipeline.inspection = std::make_shared<Inspection>();
+  bindInspectionOptions(line, *pipeline.inspection);
+}
+
+} // namespace partita::frontend

@@ -1,0 +1,23 @@
+//===- ModelFlags.h - The options about a model -----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_FRONTEND_MODELFLAGS_H
+#define PARTITA_TOOLS_LIB_FRONTEND_MODELFLAGS_H
+
+#include "runtime/base/CommandLine.h"
+#include "tools/lib/Frontend/Model.h"
+
+namespace partita::frontend {
+
+/// Declares the options of the importer and of all phases but --target. The
+/// files of --machine are read at once, into `machines`.
+void bindModelOptions(CommandLine &line, ModelOptions &options,
+                      std::vector<cost::Machine> &machines);
+
+} // namespace partita::frontend
+
+#endif // PARTITA_TOOLS_LIB_FRONTEND_MODELFLAGS_H

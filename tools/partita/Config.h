@@ -1,0 +1,33 @@
+//===- Config.h - Options in a config file ----------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// The keys of --config are the names of the declared options, so a new option
+// needs nothing here. docs/reference/commands.md has the format.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_PARTITA_CONFIG_H
+#define PARTITA_TOOLS_PARTITA_CONFIG_H
+
+#include "Command.h"
+#include "llvm/Support/Error.h"
+
+namespace partita::driver {
+
+/// Sets the options and the model that the command's config files have and its
+/// words have not.
+llvm::Error applyConfigFiles(Command &command);
+
+/// Writes config.yaml into a run directory, with the model and the options that
+/// `train` was given. Those of `shared` mean the same in every command. A file
+/// that the user wrote is left alone.
+llvm::Error writeRunConfig(Command &train, CommandLine &shared,
+                           const std::string &runDirectory);
+
+} // namespace partita::driver
+
+#endif // PARTITA_TOOLS_PARTITA_CONFIG_H
