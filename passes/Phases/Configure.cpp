@@ -37,6 +37,29 @@ static LogicalResult loadMachine(ModuleOp module, StringRef path) {
   return success();
 }
 
+/// Returns the flags that could still save memory, each followed by ", ".
+static std::string listUnusedSavings(ModuleOp module) {
+  auto settings = dist::PlanSettings::of(module);
+  bool hasPeers = cost::ranksOf(module) > 1;
+  bool shardsValues =
+      llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
+        return dist::placementsOf(
+                   each->getAttrOfType<dist::SyncAttr>(dist::kSyncAttr))
+            .shardsValue();
+      });
+  std::string text;
+  for (auto [flag, isUnused] :
+       {std::pair("--micro-batch 1, ",
+                  settings.microBatch.empty() ||
+                      *llvm::max_element(settings.microBatch) > 1),
+        std::pair("--recompute auto, ", settings.recompute.empty()),
+        std::pair("--zero 3, ", hasPeers && !shardsValues),
+        std::pair("--pipeline N, ",
+                  hasPeers && !settings.pipeline.hasStages())})
+    text += isUnused ? flag : "";
+  return text;
+}
+
 LogicalResult verifyFits(ModuleOp module) {
   std::optional<cost::Machine> machine = cost::figuresOf(module);
   if (!machine)
@@ -52,18 +75,21 @@ LogicalResult verifyFits(ModuleOp module) {
            << ", expected one of the devices 0 to " << machine->devices() - 1
            << "; plan again for this machine, or remove \"devices\" from the "
               "plan file";
-  for (const cost::Overflow &overflow : cost::overflowsOf(module, *machine))
+  for (const cost::Overflow &overflow : cost::overflowsOf(module, *machine)) {
+    auto state = double(module.lookupSymbol<spmd::ClassOp>(overflow.inClass)
+                            .getPersistentBytes()
+                            .value_or(0));
     fits = emitError(UnknownLoc::get(context))
            << "--machine: class " << overflow.inClass << " needs "
            << formatBytes(overflow.bytes) << ", expected at most the "
            << formatBytes(overflow.device->memory) << " of '"
-           << overflow.device->name
-           << "'; try more ranks, a smaller batch, or splits of the layers "
-              "with the largest parameters (model) or activations (batch, "
-              "domain), or --micro-batch, --zero or --recompute"
-           << (cost::ranksOf(module) > 1 && !dist::PipelineAttr::of(module)
-                   ? ", or --pipeline"
-                   : "");
+           << overflow.device->name << "'; try more ranks, "
+           << listUnusedSavings(module)
+           << "or --search on without a grid or plan file. Weights, gradients "
+              "and optimizer state take "
+           << formatBytes(state) << ", activations and buffers "
+           << formatBytes(overflow.bytes - state);
+  }
   return fits;
 }
 

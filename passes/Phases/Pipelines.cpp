@@ -249,7 +249,7 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // When it is known which tensors training stores, and which evaluation does.
   manager.addPass(createChunkInference());
   ScheduleProgramOptions schedule;
-  schedule.bucketBytes = options.bucketBytes;
+  schedule.bucketBytes = options.exactBucketBytes();
   schedule.overlap = options.overlap;
   schedule.priorities = options.priorities;
   schedule.overlapHalos = options.overlapHalos;
@@ -385,8 +385,8 @@ LogicalResult partita::runPhases(ModuleOp module, Phase last,
   return success();
 }
 
-std::optional<planner::FoundPlan>
-partita::searchPlan(ModuleOp trained, const PipelineOptions &options) {
+FailureOr<planner::Resolution>
+partita::resolvePlan(ModuleOp trained, const PipelineOptions &options) {
   // Accumulation rewrites the step; otherwise only attributes change.
   OwningOpRef<ModuleOp> copy;
   if (!options.microBatch.empty() || options.givenPlan() ||
@@ -401,9 +401,18 @@ partita::searchPlan(ModuleOp trained, const PipelineOptions &options) {
   PassManager manager(trained.getContext());
   addConfigure(manager, Phase::plan, options);
   if (failed(manager.run(trained)))
-    return std::nullopt;
+    return failure();
   TimingScope timed =
       options.inspection ? options.inspection->time("search") : TimingScope();
   auto threads = useThreads(trained.getContext(), true);
-  return planner::findPlan(trained, options, loweringOf(options));
+  return planner::resolvePlan(trained, options, loweringOf(options));
+}
+
+std::optional<planner::FoundPlan> partita::searchPlan(ModuleOp trained,
+                                                      PipelineOptions options) {
+  options.search = planner::SearchMode::on;
+  // One rank with room to spare is not searched, and needs this for figures.
+  options.explains = planner::ranksAskedFor(options) == 1;
+  FailureOr<planner::Resolution> resolved = resolvePlan(trained, options);
+  return failed(resolved) ? std::nullopt : std::move(resolved->found);
 }

@@ -141,10 +141,15 @@ mlir::LogicalResult runPhase(mlir::ModuleOp module, Phase phase,
 mlir::LogicalResult runPhases(mlir::ModuleOp module, Phase last,
                               const PipelineOptions &options);
 
-/// The search of the plan phase alone, which leaves the module as it is.
-/// Nothing after diagnostics.
+/// Resolves the plan as the plan phase does, but leaves the module as it is.
+/// Fails after diagnostics.
+mlir::FailureOr<planner::Resolution>
+resolvePlan(mlir::ModuleOp trained, const PipelineOptions &options);
+
+/// Returns the figures of the search within some options. It is empty after
+/// diagnostics.
 std::optional<planner::FoundPlan> searchPlan(mlir::ModuleOp trained,
-                                             const PipelineOptions &options);
+                                             PipelineOptions options);
 
 /// Reports ranks and arenas that do not fit on the module's machine.
 mlir::LogicalResult verifyFits(mlir::ModuleOp module);

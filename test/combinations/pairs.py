@@ -19,7 +19,7 @@ import shutil
 import subprocess
 import sys
 import warnings
-from itertools import product
+from itertools import product, zip_longest
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parents[1]
@@ -113,6 +113,26 @@ class Subject:
                 return result.stderr[max(result.stderr.find("error:"), 0) :]
         return ""
 
+    def compare_with_plan(self, row):
+        """Returns how compile differs from plan and compile --plan, or ""."""
+        flags = self.flags(row, ["plan file"])
+        schedule = ["compile", "model.onnx", "--quiet", "--emit=schedule"]
+        reread = [*self.flags(row, [*PLANNED, "plan file"]), "--plan=p.json"]
+        try:
+            run("partita", *schedule, *flags, "-o", "direct.mlir")
+            run("partita", "plan", "model.onnx", *flags, "-o", "p.json")
+            run("partita", *schedule, *reread, "-o", "planned.mlir")
+        except (AssertionError, RuntimeError) as error:
+            return str(error)
+        direct, planned = (
+            Path(name).read_text().splitlines()
+            for name in ("direct.mlir", "planned.mlir")
+        )
+        for one, other in zip_longest(direct, planned):
+            if one != other:
+                return f"compile has\n{one}\nand with its plan\n{other}"
+        return ""
+
     def minimize(self, row, errors):
         """Leaves out the options that the first error does not need."""
         for group, default in DEFAULTS.items():
@@ -185,6 +205,12 @@ def check_model(name, arguments, toolchains):
     trained = fixed_rows(name) + random.Random(arguments.seed).sample(
         covering.rows, min(arguments.train, len(covering.rows))
     )
+    compared = random.Random(arguments.seed).sample(
+        rows, min(arguments.compare, len(rows))
+    )
+    for row in compared:
+        if difference := subject.compare_with_plan(row):
+            yield f"{subject.describe(row)}\n  {difference}"
     for row in rows:
         if errors := subject.compile(row, keeps_ir=row in trained):
             yield f"{subject.describe(subject.minimize(row, errors))}\n  {errors}"
@@ -195,7 +221,8 @@ def check_model(name, arguments, toolchains):
                 yield f"{subject.describe(row)}\n  {error}"
     print(
         f"{name}: {covering.pairs} pairs, {len(excluded)} of them refused; "
-        f"{len(rows)} rows, {len(trained)} of them trained; "
+        f"{len(rows)} rows, {len(trained)} of them trained and "
+        f"{len(compared)} compared with their plan; "
         f"{len(refused)} refusals",
         flush=True,
     )
@@ -210,6 +237,12 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument(
         "--train", type=int, default=sys.maxsize, help="rows of each model"
+    )
+    parser.add_argument(
+        "--compare",
+        type=int,
+        default=sys.maxsize,
+        help="rows of each model that are also compiled from partita plan",
     )
     arguments = parser.parse_args()
     workdir = arguments.workdir.resolve()

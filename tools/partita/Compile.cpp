@@ -142,18 +142,20 @@ int Compilation::run(const frontend::Model &model) {
     if (!savings.empty())
       say() << "memory    saved by " << savings << '\n';
   };
-  options.pipeline.onSavingsChosen = saySavings;
-  options.pipeline.onPlanFound = [this,
-                                  saySavings](const planner::FoundPlan &found) {
-    say() << "planned   " << sweep::describePlan(found) << '\n';
-    if (std::string idle = sweep::describeIdleRanks(found); !idle.empty())
-      say() << "partita: note: " << idle << '\n';
-    if (found.result.isShortOfMemory)
-      saySavings(found.result.chosen.setup.describeSavings());
-    if (std::string left = planner::describeLeftOut(found.result);
-        !left.empty())
-      say() << "partita: note: the plan " << left << '\n';
-  };
+  options.pipeline.onResolved =
+      [this, saySavings](const planner::Resolution &resolved) {
+        if (!resolved.found)
+          return saySavings(resolved.savings);
+        const planner::FoundPlan &found = *resolved.found;
+        say() << "planned   " << sweep::describePlan(found) << '\n';
+        if (std::string idle = sweep::describeIdleRanks(found); !idle.empty())
+          say() << "partita: note: " << idle << '\n';
+        if (found.result.isShortOfMemory)
+          saySavings(found.result.chosen.setup.describeSavings());
+        if (std::string left = planner::describeLeftOut(found.result);
+            !left.empty())
+          say() << "partita: note: the plan " << left << '\n';
+      };
   for (Phase phase : {Phase::train, Phase::plan, Phase::spmd, Phase::schedule})
     if (phase > done && phase <= last && !advance(phase))
       return kFailure;
@@ -168,10 +170,14 @@ int Compilation::run(const frontend::Model &model) {
   if (last == Phase::source)
     return writeProgram();
   FailureOr<std::string> text = emit == "certificate" ? prove()
-                                : emit == "plan-file" ? plan::planAsJson(module)
+                                : emit == "plan-file" ? planAsJson()
                                                       : textOf(module);
   return exitCode(succeeded(text) && writeFile(output.empty() ? "-" : output,
                                                [&](auto &os) { os << *text; }));
+}
+
+std::string Compilation::planAsJson() const {
+  return plan::planAsJson(module, options.pipeline.exactBucketBytes());
 }
 
 bool Compilation::advance(Phase phase) {
@@ -181,7 +187,7 @@ bool Compilation::advance(Phase phase) {
     return false;
   }
   if (phase == Phase::plan) {
-    planJson = plan::planAsJson(module);
+    planJson = planAsJson();
     for (const std::string &line : describeStages(module))
       say() << "pipeline  " << line << '\n';
   }

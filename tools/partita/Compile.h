@@ -36,6 +36,7 @@ private:
   /// program for its GPUs, or "".
   std::string fitToGpus(bool builds);
   bool advance(Phase phase);
+  std::string planAsJson() const;
   void describeProgram();
   mlir::FailureOr<std::string> prove();
   int writeProgram();

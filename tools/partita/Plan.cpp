@@ -10,6 +10,7 @@
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Request/PlanWriter.h"
 #include "tools/lib/Sweep/OtherMachines.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
 #include "llvm/ADT/StringExtras.h"
@@ -20,33 +21,32 @@ namespace partita::driver {
 
 namespace {
 
-/// A subcommand that searches a plan and prints tables about it.
+/// A subcommand that resolves a plan and prints tables about it.
 struct PlanCommand : ModelCommand {
   PlanCommand(const char *name, const char *usage, const char *summary)
       : ModelCommand(name, usage, summary) {
     addModelOptions();
+    addTargetOptions();
     heading("Output");
     toggle("--csv", "print CSV, with remarks as # comments", csv);
   }
 
   /// Fills in the members below; returns an exit code.
-  int search();
+  int resolve();
 
-  bool csv = false, weighsGossip = false;
+  bool csv = false;
   frontend::Context context;
   OwningOpRef<ModuleOp> trained, scheduled;
   std::optional<planner::FoundPlan> found;
   std::vector<std::string> accumulation;
+  /// The plan as a file has it.
+  plan::Plan written;
 };
 
-int PlanCommand::search() {
+int PlanCommand::resolve() {
   PipelineOptions &pipeline = options.pipeline;
   if (operands.size() != 1)
     return usageError("expected one model");
-  if (std::exchange(pipeline.search, planner::SearchMode::on) ==
-      planner::SearchMode::off)
-    return usageError("--search off leaves nothing to do; partita compile "
-                      "--emit plan-file writes the plan of given options");
   if (std::string error = check(); !error.empty())
     return usageError(error);
   trained = lower(context, operands[0], Phase::train);
@@ -56,26 +56,47 @@ int PlanCommand::search() {
     return fail(
         operands[0] + " has been through phase " + phaseName(done) +
         ", expected a model or what --emit=import or --emit=train writes");
-  if (planner::ranksAskedFor(pipeline) < 2)
-    return fail("one rank has nothing to split; expected --ranks N, --grid, or "
-                "a --machine with several devices");
-  PipelineOptions searched = pipeline;
-  searched.weighsGossip = searched.weighsStages = weighsGossip;
-  searched.scheduled = &scheduled;
-  found = searchPlan(*trained, searched);
-  if (!found && isReserved)
-    llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
+  PipelineOptions explained = pipeline;
+  explained.explains = true;
+  explained.scheduled = &scheduled;
+  FailureOr<planner::Resolution> resolved = resolvePlan(*trained, explained);
+  auto refuse = [&] {
+    if (isReserved)
+      llvm::errs() << "partita: note: " << cost::kReserveNote << '\n';
+    return kFailure;
+  };
+  if (failed(resolved))
+    return refuse();
+  found = std::move(resolved->found);
+  const plan::Plan &plan = resolved->plan;
+  bool hasRules = !found || found->result.chosen.given ||
+                  !plan.splitRules.empty() || !plan.syncRules.empty();
+  if (!hasRules)
+    written = found->result.chosen.plan();
+
+  // The passes say what is wrong with a plan of the user's, as they do for
+  // compile. They also turn its rules into splits, and count its micro-batches.
+  if (hasRules || !pipeline.microBatch.empty() || !pipeline.planFile.empty() ||
+      (*trained)->hasAttr(dist::kMicroBatchAttr)) {
+    PipelineOptions applied = pipeline;
+    applied.usePlan(plan);
+    OwningOpRef<ModuleOp> module(trained->clone());
+    if (failed(runPhase(*module, Phase::plan, applied)))
+      return kFailure;
+    if (hasRules) {
+      written = plan::planOf(*module);
+      written.zero = plan.zero;
+    }
+    bool isInDoubt = !found || !found->result.chosen.scheduledSeconds;
+    if (failed(runPhases(*module, isInDoubt ? Phase::schedule : Phase::spmd,
+                         applied)))
+      return refuse();
+    accumulation = describeAccumulation(*module);
+  }
   if (!found)
-    return kFailure;
-  if (pipeline.microBatch.empty() && pipeline.planFile.empty() &&
-      !(*trained)->hasAttr(dist::kMicroBatchAttr))
-    return kSuccess;
-  // Only partitioning decides the trip counts.
-  OwningOpRef<ModuleOp> partitioned(trained->clone());
-  if (failed(runPhases(*partitioned, Phase::spmd,
-                       sweep::withPlan(options, *found).pipeline)))
-    return kFailure;
-  accumulation = describeAccumulation(*partitioned);
+    return fail(operands[0] + " has no training step to plan");
+  written.hasExactBuckets = plan.hasExactBuckets;
+  written.bucketBytes = plan.bucketBytes;
   return kSuccess;
 }
 
@@ -117,10 +138,11 @@ int runPlan(const Words &words) {
       "plan",
       "MODEL.onnx [--machine FILE] [--ranks N] [options]\n       partita plan "
       "--diff A.json B.json",
-      "Searches for the plan with the shortest simulated step on a cluster: "
-      "the grid, the sharding of every layer and the sync method of every "
-      "gradient. Prints the decisions with reasons, and compares the plan with "
-      "data and model parallelism. Options that fix a decision are respected.");
+      "Shows the plan that partita compile builds from the same options: the "
+      "grid, the sharding of every layer and the sync method of every "
+      "gradient, with its simulated step. Unless a grid, split, sync method or "
+      "plan file is given, it is the fastest that a search finds; --search on "
+      "searches within those.");
   std::string output, html;
   bool isDiff = false;
   std::vector<sweep::WhatIf> whatIfs;
@@ -153,8 +175,7 @@ int runPlan(const Words &words) {
       sweep::printDifferences(report::Printer(llvm::outs()), *before, *after);
     return exitCode(before && after);
   }
-  line.weighsGossip = true;
-  if (int code = line.search())
+  if (int code = line.resolve())
     return code;
 
   report::Printer out(llvm::outs(), line.csv);
@@ -165,7 +186,7 @@ int runPlan(const Words &words) {
                    line.options.pipeline.jitter, line.accumulation);
   std::string mark = line.csv ? "# " : "";
   if (!writeOutput(mark + "plan", output,
-                   [&](auto &os) { os << chosen.planText(); }))
+                   [&](auto &os) { os << plan::planAsJson(line.written); }))
     return kFailure;
 
   sweep::StepSimulator simulator(line.context, line.operands[0]);
@@ -205,7 +226,7 @@ int runExplain(const Words &words) {
     return *code;
   if (layer.empty() && line.operands.size() == 1)
     return line.usageError("expected --layer NODE");
-  if (int code = line.search())
+  if (int code = line.resolve())
     return code;
 
   std::vector<std::string> names;

@@ -1,48 +1,52 @@
-//===- ApplyPlan.cpp - The passes that put a plan on a module -------------===//
+//===- ApplyPlan.cpp - Putting a plan on a module -------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
+#include "passes/Plan/Apply/ApplyPlan.h"
+#include "passes/Partition/Passes.h"
+#include "passes/Plan/Apply/ApplyStages.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Recompute/Passes.h"
 #include "passes/Recompute/Recomputation.h"
-
-#include "mlir/Pass/PassManager.h"
 
 using namespace mlir;
 
 namespace partita::plan {
 
-void addPlanPasses(OpPassManager &manager, const PlanOptions &options) {
-  Plan plan = options.merged();
-  // partita-assign-splits reports why there is no arrangement.
-  std::optional<Arrangement> arranged =
-      llvm::expectedToOptional(options.arrange(plan));
-  bool hasStages = arranged && plan.pipeline.hasStages();
-  // Before splits are chosen, since it may change the gradients.
-  if (hasStages && plan.microBatch.empty())
+void applySplits(ModuleOp module, OpPassManager &manager, const Plan &plan) {
+  // Accumulation may change the gradients, so it precedes their splits.
+  if (!plan.microBatch.empty() && !module->hasAttr(dist::kMicroBatchAttr)) {
+    module->setAttr(
+        dist::kMicroBatchAttr,
+        DenseI64ArrayAttr::get(module.getContext(), plan.microBatch));
+    manager.addPass(createPrepareAccumulation());
+  }
+  if (plan.pipeline.hasStages() && plan.microBatch.empty())
     manager.addPass(createPreparePipeline());
-  if (!arranged || options.decisions || !options.grid.empty() ||
-      !options.splits.empty() || !options.planFile.empty())
-    manager.addPass(createAssignSplits(options));
-  // Reductions and point-wise operations say how their shards are reduced.
+  auto shared = std::make_shared<const Plan>(plan);
+  if (!plan.grid.axes.empty())
+    manager.addPass(createAssignSplits(shared));
+  // A softmax or loss whose classes are sharded becomes plain reductions.
   manager.addPass(createExpandCoupled());
-  // Whatever nobody chose follows its operands.
+  // Operations that the plan does not name follow their operands.
   PropagateSplitsOptions propagate;
-  propagate.ranks = std::max<int64_t>(arranged ? arranged->gridRanks : 0, 1);
-  propagate.group = options.zeroGroup;
+  propagate.ranks = plan.gridRanks;
+  propagate.group = plan.flags.zeroGroup;
   manager.addPass(createPropagateSplits(propagate));
-  // The scheduler takes --bucket-size itself and keeps to it exactly, whereas
-  // it may vary the size that a plan has recorded.
-  PlanOptions recorded = options;
-  recorded.bucketBytes = 0;
-  manager.addPass(createChooseSync(recorded));
+  manager.addPass(createChooseSync(shared));
   std::vector<std::string> patterns = plan.recompute;
   llvm::erase(patterns, recompute::kAuto);
   if (!patterns.empty())
     manager.addPass(createChooseRecomputation({patterns}));
+}
+
+void applyPlan(ModuleOp module, OpPassManager &manager, const Plan &plan) {
+  applySplits(module, manager, plan);
+  if (plan.pipeline.hasStages())
+    manager.addPass(stages::createApplyStages(plan));
 }
 
 } // namespace partita::plan

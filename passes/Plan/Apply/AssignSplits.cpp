@@ -112,17 +112,19 @@ public:
     choices.back().matches = layersMatching(layers, rule.pattern);
   }
 
-  void addPlan(const Plan &plan, const PlanOptions &options) {
-    StringRef file = llvm::sys::path::filename(options.planFile);
+  void addPlan(const Plan &plan) {
+    for (const SplitRule &rule : plan.splitRules)
+      addRule(rule);
+    StringRef file = llvm::sys::path::filename(plan.file);
     for (const PlanLayer &layer : plan.layers)
       planChoices.insert(
           {layer.name,
            {file.str() + ":" + std::to_string(layer.position.line), layer.name,
-            layer.items, options.locate(module.getContext(), layer.position),
+            layer.items, plan.locate(module.getContext(), layer.position),
             /*exact=*/true}});
     for (const PlanParameter &parameter : plan.parameters)
       checkParameter(parameter,
-                     options.locate(module.getContext(), parameter.position));
+                     plan.locate(module.getContext(), parameter.position));
   }
 
   /// `shorthand` is what --grid says, for messages.
@@ -596,72 +598,50 @@ private:
 
 struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {
   using AssignSplitsBase::AssignSplitsBase;
-  std::optional<PlanOptions> given;
+  std::shared_ptr<const Plan> given;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(verifyFunctions(module)))
       return signalPassFailure();
-    PlanOptions options = given.value_or(PlanOptions());
-    if (!given) {
-      options.ranks = ranks;
-      options.grid = grid;
-      options.planFile = plan;
-      options.planText = planText;
-    }
-    FailureOr<Plan> planned = options.merged(&getContext());
-    bool sound = succeeded(planned);
-    auto error = [&](const Twine &text) {
-      emitError(UnknownLoc::get(&getContext()), text);
-      sound = false;
-    };
-    for (StringRef text : splitRules(splits))
-      if (llvm::Error fault = options.addSplit(text))
-        error("--split " + quoted(text) + ": " + toString(std::move(fault)));
-    // A plan that cannot be read may have a grid.
-    if (!sound && options.grid.empty())
+    FailureOr<Plan> planned = given ? *given : parseOptions();
+    if (failed(planned))
       return signalPassFailure();
-    llvm::Expected<GridText> chosen =
-        chooseGrid(options, sound ? *planned : Plan());
-    if (!chosen)
-      error(toString(chosen.takeError()));
-    if (!sound)
-      return signalPassFailure();
-    Assignment assignment(module, *chosen);
-    for (const SplitRule &rule : options.splits)
-      assignment.addRule(rule);
-    assignment.addPlan(*planned, options);
+    Assignment assignment(module, planned->grid);
+    assignment.addPlan(*planned);
     unsigned count = 0;
-    if (failed(assignment.run(options.grid.empty()
-                                  ? "--ranks " + std::to_string(options.ranks)
-                                  : "--grid " + options.grid,
-                              count)))
+    if (failed(assignment.run(planned->gridFlag, count)))
       return signalPassFailure();
     numSplit += count;
   }
 
-  /// Returns the grid of --grid or of the plan, else all ranks on one axis.
-  static llvm::Expected<GridText> chooseGrid(const PlanOptions &options,
-                                             const Plan &planned) {
-    llvm::Expected<Arrangement> arranged = options.arrange(planned);
-    if (!arranged)
-      return arranged.takeError();
-    if (!arranged->grid.axes.empty())
-      return arranged->grid;
-    if (arranged->gridRanks <= 0)
-      return llvm::createStringError("there is no grid to split over; give "
-                                     "--grid such as pr=2,pc=2, or --ranks");
-    GridText line{{{"data", arranged->gridRanks}}, GridStyle::batch};
-    if (llvm::Error error = checkGrid(line, arranged->gridRanks))
-      return error;
-    return line;
+  FailureOr<Plan> parseOptions() {
+    PlanRequest request;
+    request.ranks = ranks;
+    request.grid = grid;
+    request.planFile = plan;
+    request.planText = planText;
+    // Unlike the driver, this pass needs a grid even if no layer is named.
+    if (plan.empty() && planText.empty())
+      request.decisions = std::make_shared<Plan>();
+    LogicalResult sound = success();
+    for (StringRef text : splitRules(splits))
+      if (llvm::Error fault = request.addSplit(text))
+        sound = emitError(UnknownLoc::get(&getContext()))
+                << "--split " << quoted(text) << ": "
+                << toString(std::move(fault));
+    if (failed(sound) && grid.empty())
+      return failure();
+    FailureOr<Plan> planned = request.toPlan(&getContext());
+    return failed(sound) ? FailureOr<Plan>() : planned;
   }
 };
 
 } // namespace
 
-std::unique_ptr<mlir::Pass> partita::createAssignSplits(PlanOptions options) {
+std::unique_ptr<mlir::Pass>
+partita::createAssignSplits(std::shared_ptr<const Plan> plan) {
   auto pass = std::make_unique<AssignSplitsPass>();
-  pass->given = std::move(options);
+  pass->given = std::move(plan);
   return pass;
 }

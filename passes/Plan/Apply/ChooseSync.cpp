@@ -83,12 +83,14 @@ public:
     rules.pop_back();
   }
 
-  void addPlan(const Plan &plan, const PlanOptions &options) {
+  void addPlan(const Plan &plan) {
+    for (const SyncRule &rule : plan.syncRules)
+      addRule(rule);
     for (const PlanParameter &parameter : plan.parameters)
       if (parameter.sync)
         planned.insert({parameter.name,
-                        {*parameter.sync, options.locate(module.getContext(),
-                                                         parameter.position)}});
+                        {*parameter.sync, plan.locate(module.getContext(),
+                                                      parameter.position)}});
   }
 
   LogicalResult run() {
@@ -272,7 +274,7 @@ private:
 
 struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
   using ChooseSyncBase::ChooseSyncBase;
-  std::optional<PlanOptions> given;
+  std::shared_ptr<const Plan> given;
 
   void runOnOperation() override {
     ModuleOp module = getOperation();
@@ -280,27 +282,18 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
       module.emitError("has no dist.grid; propagate splits first");
       return signalPassFailure();
     }
-    FailureOr<PlanOptions> options = given ? *given : parseOptions();
-    if (failed(options))
+    FailureOr<Plan> planned = given ? *given : parseOptions();
+    if (failed(planned))
       return signalPassFailure();
-    // The faults of a file have been reported when its splits were read.
-    Plan planned = options->merged();
-    if (planned.pipeline.hasStages()) {
-      llvm::Expected<Arrangement> arranged = options->arrange(planned);
-      if (!arranged) {
-        emitError(UnknownLoc::get(&getContext()),
-                  toString(arranged.takeError()));
-        return signalPassFailure();
-      }
-      planned.pipeline = arranged->pipeline;
-    }
-    if (failed(planned.writeTo(module)))
+    // The scheduler may vary the size that a module records, and gets an exact
+    // one as an option of its own.
+    if (planned->hasExactBuckets)
+      planned->bucketBytes = 0;
+    if (failed(planned->writeTo(module)))
       return signalPassFailure();
-    Choices choices(module, planned.defaultMethod(module));
-    for (const SyncRule &rule : options->syncs)
-      choices.addRule(rule);
-    choices.addPlan(planned, *options);
-    if (failed(choices.run()) || failed(options->verifyEffect(module)))
+    Choices choices(module, planned->defaultMethod(module));
+    choices.addPlan(*planned);
+    if (failed(choices.run()) || failed(planned->flags.verifyEffect(module)))
       return signalPassFailure();
     for (auto variable : module.getOps<nn::VariableOp>()) {
       auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
@@ -309,8 +302,8 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
     }
   }
 
-  FailureOr<PlanOptions> parseOptions() {
-    PlanOptions options;
+  FailureOr<Plan> parseOptions() {
+    PlanRequest options;
     options.planFile = plan;
     options.planText = planText;
     options.servers = servers;
@@ -325,14 +318,20 @@ struct ChooseSyncPass : partita::impl::ChooseSyncBase<ChooseSyncPass> {
         sound = emitError(UnknownLoc::get(&getContext()))
                 << "--sync " << quoted(text) << ": "
                 << toString(std::move(fault));
-    return failed(sound) ? FailureOr<PlanOptions>(failure()) : options;
+    if (failed(sound))
+      return failure();
+    // The faults of a file have been reported when its splits were read.
+    Plan planned = options.merged();
+    return planned.pipeline.hasStages() ? options.toPlan(&getContext())
+                                        : planned;
   }
 };
 
 } // namespace
 
-std::unique_ptr<mlir::Pass> partita::createChooseSync(PlanOptions options) {
+std::unique_ptr<mlir::Pass>
+partita::createChooseSync(std::shared_ptr<const Plan> plan) {
   auto pass = std::make_unique<ChooseSyncPass>();
-  pass->given = std::move(options);
+  pass->given = std::move(plan);
   return pass;
 }

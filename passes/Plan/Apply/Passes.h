@@ -13,7 +13,7 @@
 #define PARTITA_PASSES_PLAN_APPLY_PASSES_H
 
 #include "mlir/Pass/Pass.h"
-#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include <memory>
 #include <string>
 
@@ -25,9 +25,11 @@ namespace partita {
 #define GEN_PASS_REGISTRATION
 #include "passes/Plan/Apply/Passes.h.inc"
 
-/// These take options that have been parsed, in place of the textual ones.
-std::unique_ptr<mlir::Pass> createAssignSplits(plan::PlanOptions options);
-std::unique_ptr<mlir::Pass> createChooseSync(plan::PlanOptions options);
+/// These take a plan in place of their textual options.
+std::unique_ptr<mlir::Pass>
+createAssignSplits(std::shared_ptr<const plan::Plan> plan);
+std::unique_ptr<mlir::Pass>
+createChooseSync(std::shared_ptr<const plan::Plan> plan);
 
 /// Returns a line about the pipeline of a module after the plan phase, and one
 /// about each stage; none if it has no stages.

@@ -1,5 +1,6 @@
 partita_add_library(PartitaPlanCost
   ChainCost.cpp
+  Corrections.cpp
   DeviceCost.cpp
   Divisions.cpp
   Footprint.cpp

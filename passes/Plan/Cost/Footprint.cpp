@@ -165,19 +165,18 @@ void countBytes(Footprint &made, const Inventory &inventory) {
     for (Footprint::RankKind &kind : made.kinds) {
       double bytes = Shards(made, kind).bytesOf(weight);
       kind.weights.resize(made.sets.size());
-      Footprint::WeightBytes &sum = kind.weights[index];
-      sum.values += bytes;
+      Footprint::SetBytes &sum = kind.weights[index];
+      sum += WeightBytes::of(bytes, weight.isTrained, weight.hasCopy,
+                             weight.stateFactor);
       sum.filters += weight.tensor->shape.dims.size() > 2 ? bytes : 0;
       sum.buckets += std::min(bytes / kBucketBytes, 1.0);
-      sum.copied += weight.hasCopy ? bytes : 0;
-      sum.state += bytes * weight.stateFactor;
       sum.largest = std::max(sum.largest, bytes);
     }
   }
   for (Footprint::RankKind &kind : made.kinds) {
     double trained = 0;
     for (auto [set, bytes] : llvm::zip(made.sets, kind.weights))
-      trained += set.isTrained && set.axes ? bytes.values : 0;
+      trained += set.axes ? bytes.gradients : 0;
     made.trainedBytes = std::max(made.trainedBytes, trained);
     Shards shards(made, kind);
     for (const Inventory::Stored &saved : inventory.saved)
@@ -245,6 +244,12 @@ std::vector<double> Footprint::secondsOf(const Inventory &inventory,
                                          int64_t samples) const {
   RankKind kind{&device, kinds.front().fractions};
   return Shards(*this, kind).secondsOf(inventory, samples);
+}
+
+bool Footprint::hasReplicatedState() const {
+  return llvm::any_of(sets, [&](const WeightSet &set) {
+    return !set.isGiven && grid->costs().partsOf(set.owners) > 1;
+  });
 }
 
 double Footprint::bytesOf(const Inventory::Stored &stored) const {

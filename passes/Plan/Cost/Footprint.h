@@ -27,18 +27,12 @@ struct Footprint {
     /// As in Inventory::Weight, of all of them.
     double serial = 0, overlapped = 0;
   };
-  /// Of a rank's shards of a set, before ZeRO.
-  struct WeightBytes {
-    double values = 0, state = 0, largest = 0;
-    /// The part of `values` in the filters of convolutions.
-    double filters = 0;
+  /// A rank's shards of a set, before ZeRO.
+  struct SetBytes : WeightBytes {
+    /// The bytes of the largest weight, and of the filters of convolutions.
+    double largest = 0, filters = 0;
     /// A weight that is larger than a bucket has one to itself.
     double buckets = 0;
-    /// The part of `values` that has 16-bit copies.
-    double copied = 0;
-
-    /// Of the values that layers read.
-    double read() const { return values - copied / 2; }
   };
   /// Ranks with the same device and the same shards, but for the batch.
   struct RankKind {
@@ -46,7 +40,7 @@ struct Footprint {
     /// By axis, its fraction if shards follow speed.
     llvm::SmallVector<double, 2> fractions;
     /// By set.
-    std::vector<WeightBytes> weights = {};
+    std::vector<SetBytes> weights = {};
     /// Of activations at their peak.
     double fixedBytes = 0, bytesPerSample = 0;
     /// Of the forward and backward pass.
@@ -71,6 +65,9 @@ struct Footprint {
                                 int64_t samples) const;
   /// The bytes of a tensor on such a rank; for each sample, if it has samples.
   double bytesOf(const Inventory::Stored &stored) const;
+
+  /// Whether several ranks hold weights alike that a ZeRO stage would shard.
+  bool hasReplicatedState() const;
 
   std::shared_ptr<GridProblem> grid;
   search::Choice choice;

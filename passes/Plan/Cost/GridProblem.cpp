@@ -75,17 +75,6 @@ SyncMethod methodUnder(SyncMethod chosen, int zero, bool accumulates) {
   return chosen;
 }
 
-double stateCopies(SyncMethod method, const Parameter &parameter,
-                   double share) {
-  dist::Placements placements = dist::definitionOf(method).placements(false);
-  double value = placements.shardsValue() ? share : 1;
-  // Beside a 16-bit copy, every stage of ZeRO shards the f32 values.
-  if (parameter.hasCopy)
-    value = value / 2 + (dist::zeroStageOf(method) > 0 ? share : 1);
-  return value + (placements.shardsGradient() ? share : 1) +
-         (placements.shardsState() ? share : 1) * parameter.stateFactor;
-}
-
 const search::Problem &GridProblem::problem() {
   if (!priced) {
     priced = build({});
@@ -219,10 +208,18 @@ void GridProblem::listOptions(const Constraints &constraints) {
         it != constraints.splits.end())
       options[anchor.decision] = {
           givenOption(graph.operations[anchor.operation], it->second)};
-  for (const Anchor &anchor : graph.anchors)
-    if (options[anchor.decision].empty())
-      options[anchor.decision] =
-          freeOptions(anchor, constraints.isTensorParallel);
+  std::vector<bool> isListed(options.size());
+  for (const Anchor &anchor : graph.anchors) {
+    std::vector<SplitOption> &list = options[anchor.decision];
+    if (isListed[anchor.decision] ||
+        (!list.empty() && !constraints.listsAlternatives))
+      continue;
+    isListed[anchor.decision] = true;
+    for (SplitOption &option :
+         freeOptions(anchor, constraints.isTensorParallel))
+      if (list.empty() || option.split != list.front().split)
+        list.push_back(std::move(option));
+  }
 }
 
 void GridProblem::listSyncs(const Constraints &constraints) {
@@ -296,8 +293,12 @@ double GridProblem::copiesOf(int parameter, Axes axes, int zero) const {
   SyncMethod method =
       methodUnder(fixedSync[parameter], isSyncGiven[parameter] ? 0 : zero,
                   /*accumulates=*/false);
-  return stateCopies(method, graph.parameters[parameter],
-                     1 / double(cost.partsOf(axes)));
+  const Parameter &own = graph.parameters[parameter];
+  int64_t owners = cost.partsOf(axes);
+  return StateCost(WeightBytes::of(1, /*isTrained=*/true, own.hasCopy,
+                                   own.stateFactor),
+                   StatePlacements::of(method, owners))
+      .onRank(1 / double(owners));
 }
 
 /// Whether a tensor is kept for the backward pass in memory of its own.
@@ -424,6 +425,23 @@ search::Problem GridProblem::build(MemoryShares shares) {
     for (auto [amount, layout] : llvm::zip(amounts, layouts->values))
       amount.memory += shares.activations * cost.savedBytes(tensor, layout);
   }
+  auto allAxes = Axes((1U << shape().sizes.size()) - 1);
+  for (const Parameter &frozen : graph.frozen) {
+    const Table *layouts = walk.layoutsOf(frozen.value);
+    if (!layouts)
+      continue;
+    for (auto [amount, layout] :
+         llvm::zip(tableOf(layouts->decisions), layouts->values)) {
+      int64_t owners =
+          cost.partsOf(Axes(allAxes & ~cost.layout(layout).cutAxes()));
+      double bytes = cost.localBytes(graph.tensors[frozen.value].shape, layout);
+      amount.memory +=
+          StateCost({bytes}, StatePlacements::of(
+                                 dist::methodOfZeroStage(shares.zero), owners))
+              .onRank(1 / double(owners));
+    }
+  }
+
   for (auto [p, times] : alikeParameters(walk)) {
     const Parameter &parameter = graph.parameters[p];
     const Table *gradients = walk.layoutsOf(parameter.gradient);

@@ -18,6 +18,7 @@
 #define PARTITA_PASSES_PLAN_COST_GRIDPROBLEM_H
 
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "passes/Plan/Cost/StateCost.h"
 #include "passes/Plan/Cost/Walk.h"
 #include "passes/Plan/Request/PlanWriter.h"
 #include "passes/Plan/Solver/Solvers.h"
@@ -35,6 +36,9 @@ struct Constraints : dist::PlanSettings {
   /// Only the last axis shards the model, as Megatron does where the model has
   /// attention, and all others shard the batch.
   bool isTensorParallel = false;
+  /// If true, a given split is only the first option of its layer, so that a
+  /// report can price the others.
+  bool listsAlternatives = false;
 };
 
 /// What is decided beside the splits and sync methods.
@@ -158,11 +162,6 @@ struct Estimate {
 dist::SyncMethod methodUnder(dist::SyncMethod chosen, int zero,
                              bool accumulates);
 
-/// The bytes of a parameter, its copy, gradient and optimizer state for each
-/// byte of the parameter, on a rank that owns `share` of what is sharded.
-double stateCopies(dist::SyncMethod method, const Parameter &parameter,
-                   double share);
-
 class GridProblem {
 public:
   GridProblem(const StepGraph &graph, const cost::Machine &machine,
@@ -279,7 +278,8 @@ private:
   /// The first of each set of parameters that cost the same under every choice,
   /// as in repeated blocks, and how many they are.
   std::map<size_t, double> alikeParameters(const Walk &walk) const;
-  /// Parameter, gradient and optimizer state, in multiples of the first.
+  /// Returns the bytes that a rank keeps for each byte of its shard of a
+  /// parameter whose gradient is reduced over `axes`.
   double copiesOf(int parameter, Axes axes, int zero) const;
   bool takesMemory(const Tensor &tensor) const;
   Factors factorsOf(int product, const Evaluated &evaluated) const;

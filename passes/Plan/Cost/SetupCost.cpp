@@ -16,9 +16,9 @@ namespace partita::planner {
 
 namespace {
 
-/// Of a device, for what the estimate misses.
-constexpr double kUsableMemory = 0.95;
-/// Of a micro-step.
+/// Arenas are whole bytes, so a smaller excess is an error of rounding.
+constexpr double kRounding = 0.25;
+/// The share of the backward pass in a micro-step.
 constexpr double kBackward = 2.0 / 3;
 
 double usualBucketOf(double bytes) {
@@ -48,16 +48,16 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
                      Recomputing recomputing, const Corrections &corrections,
                      Accumulation accumulation)
     : footprint(footprint), setup(std::move(chosen)),
-      recompute(std::move(recomputing)),
-      correction(corrections.transient[!recompute.patterns.empty()]),
+      recompute(std::move(recomputing)), corrections(corrections),
       accumulates(accumulation != Accumulation::none),
       sumsApart(accumulation == Accumulation::apart),
       lockstep(corrections.isLockstep || footprint.reshardSeconds > 0),
       ranks(footprint.kindOfRank.size()), kinds(footprint.kinds.size()) {
   setup.recompute = recompute.patterns;
   for (auto [rank, kind] : llvm::enumerate(footprint.kindOfRank))
-    kinds[kind].work = recompute.work *
-                       (corrections.pace.empty() ? 1 : corrections.pace[rank]);
+    kinds[kind].work =
+        recompute.work *
+        (corrections.timeFactors.empty() ? 1 : corrections.timeFactors[rank]);
   const GridCost &cost = footprint.grid->costs();
   Axes inGroup =
       setup.zeroGroup > 0 ? cost.shape().lastAxesOf(setup.zeroGroup) : Axes(~0);
@@ -67,18 +67,17 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
                     : methodUnder(set.method, setup.zeroStage(), accumulates);
     const dist::SyncDefinition &definition = dist::definitionOf(method);
     Axes shardAxes = set.owners & inGroup;
-    dist::Placements placements;
-    if (cost.partsOf(shardAxes) > 1 &&
-        (set.axes != 0 || definition.shardsReplicas()))
-      placements = definition.placements(/*hasServers=*/false);
-    if (set.axes == 0 || sumsApart)
-      placements.gradient = dist::Holders::replicated;
+    StatePlacements placements =
+        StatePlacements::of(method, cost.partsOf(shardAxes),
+                            /*reducesGradient=*/set.axes != 0,
+                            /*reducesEachMicroBatch=*/!sumsApart);
+    placements.keepsGradientShard =
+        placements.shardsState() && cost.partsOf(set.axes & ~shardAxes) > 1;
+    placements.keepsGradientSums = sumsApart;
     std::vector<double> shares = ownerShares(shardAxes);
-    bool gathersCopies =
-        placements.shardsState() && dist::zeroStageOf(method) > 0;
-    addMemory(index, placements, gathersCopies, shares);
+    addMemory(index, placements, shares);
     if (definition.reducesGradient()) {
-      addTime(index, placements, gathersCopies, shardAxes, shares);
+      addTime(index, placements, shardAxes, shares);
       continue;
     }
     once += set.overlapped;
@@ -105,52 +104,41 @@ std::vector<double> SetupCost::ownerShares(Axes axes) const {
   return shares;
 }
 
-void SetupCost::addMemory(size_t set, dist::Placements placements,
-                          bool gathersCopies, ArrayRef<double> shares) {
-  bool isTrained = footprint.sets[set].isTrained;
+void SetupCost::addMemory(size_t set, const StatePlacements &placements,
+                          ArrayRef<double> shares) {
   for (auto [rank, kind, share] :
        llvm::zip(ranks, footprint.kindOfRank, shares)) {
-    const Footprint::WeightBytes &bytes = footprint.kinds[kind].weights[set];
-    for (auto [size, isSharded] :
-         {std::pair(bytes.read(), placements.shardsValue()),
-          std::pair(bytes.copied, gathersCopies),
-          std::pair(isTrained ? bytes.values : 0, placements.shardsGradient()),
-          std::pair(bytes.state, placements.shardsState())}) {
-      if (!isSharded) {
-        rank.replicated += size;
-      } else if (size > 0) {
-        rank.shards += size * share;
-        rank.stateShare = share;
-      }
+    const WeightBytes &bytes = footprint.kinds[kind].weights[set];
+    rank.held += bytesOnRank(bytes, placements, share);
+    if (double sharded = StateCost(bytes, placements).sharded; sharded > 0) {
+      rank.shards += sharded * share;
+      rank.stateShare = share;
     }
   }
-  // One bucket is in use and one on its way, of values and of gradients.
   for (auto [state, kind] : llvm::zip(kinds, footprint.kinds)) {
-    const Footprint::WeightBytes &bytes = kind.weights[set];
-    double two = std::min(
-        bytes.values, 2 * std::max(bytes.largest, usualBucketOf(bytes.values)));
-    double buffers = placements.shardsValue()
-                         ? two * bytes.read() / std::max(bytes.values, 1.0)
-                         : 0;
-    if (isTrained && placements.shardsGradient())
-      buffers += two;
-    else if (isTrained && accumulates)
-      buffers += sumsApart ? bytes.values : bytes.largest;
+    const Footprint::SetBytes &bytes = kind.weights[set];
+    // No more buckets are in flight than the set has.
+    double values = std::max(bytes.values(), 1.0);
+    double share =
+        std::min(0.5, std::max(bytes.largest, usualBucketOf(values)) / values);
+    double buffers = bucketBufferBytes(placements, share * bytes.read,
+                                       share * bytes.gradients);
+    if (bytes.gradients > 0 && accumulates && !placements.shardsGradient())
+      buffers += bytes.largest;
     state.buffers = std::max(state.buffers, buffers);
   }
 }
 
-void SetupCost::addTime(size_t index, dist::Placements placements,
-                        bool gathersCopies, Axes shardAxes,
-                        ArrayRef<double> shares) {
+void SetupCost::addTime(size_t index, const StatePlacements &placements,
+                        Axes shardAxes, ArrayRef<double> shares) {
   GridCost &cost = footprint.grid->costs();
   const Footprint::WeightSet &set = footprint.sets[index];
   double bytes = 0, gathered = 0, buckets = 0,
          largest = usualBucketOf(footprint.trainedBytes);
   for (const Footprint::RankKind &kind : footprint.kinds) {
-    bytes = std::max(bytes, kind.weights[index].values);
-    gathered =
-        std::max(gathered, gathersCopies ? kind.weights[index].read() : bytes);
+    bytes = std::max(bytes, kind.weights[index].values());
+    gathered = std::max(
+        gathered, placements.shardsMaster ? kind.weights[index].read : bytes);
     buckets = std::max(buckets, std::ceil(kind.weights[index].buckets));
     largest = std::max(largest, kind.weights[index].largest);
   }
@@ -168,6 +156,7 @@ void SetupCost::addTime(size_t index, dist::Placements placements,
     tail = std::max(tail, std::min(largest, bytes) /
                               std::max(footprint.trainedBytes, 1.0));
   bool isClipped = footprint.grid->step().needsGradientNorm;
+  bytes *= footprint.grid->step().wireShare;
   if (sumsApart) {
     afterwards += call(cost::CallKind::all_reduce, bytes, set.axes);
   } else if (placements.shardsState() && set.axes != 0) {
@@ -186,14 +175,12 @@ void SetupCost::addTime(size_t index, dist::Placements placements,
     updated[kind] = std::max(updated[kind], share);
   double beside = 0;
   for (auto [state, kind, share] : llvm::zip(kinds, footprint.kinds, updated)) {
-    const Footprint::WeightBytes &own = kind.weights[index];
+    const Footprint::SetBytes &own = kind.weights[index];
     // A kernel reads the sum that it adds to. Only the gradient of a filter is
     // written out and read again first.
     if (accumulates && !placements.shardsGradient())
-      state.accumulate += kind.device->stream(own.values + 2 * own.filters);
-    // It reads gradient, parameter and state, and writes the latter two.
-    double update = kind.device->stream(
-        share * (3 * own.values + 2 * own.state + own.copied / 2));
+      state.accumulate += kind.device->stream(own.gradients + 2 * own.filters);
+    double update = kind.device->stream(share * own.updateTraffic());
     if (kind.device->group.isHost() || cost.partsOf(set.axes) == 1)
       state.serial += update;
     else
@@ -211,27 +198,30 @@ double SetupCost::memoryOf(size_t rank) const {
   return footprint.kinds[footprint.kindOfRank[rank]].device->group.kind.memory;
 }
 
-double SetupCost::transientBytes(size_t rank, int64_t samples) const {
+TransientBytes SetupCost::transientBytes(size_t rank, int64_t samples) const {
   size_t index = footprint.kindOfRank[rank];
   const Footprint::RankKind &kind = footprint.kinds[index];
-  return correction *
-         (kinds[index].buffers + kind.fixedBytes +
-          recompute.memory * kind.bytesPerSample * double(samples));
+  return {kinds[index].buffers + kind.fixedBytes,
+          recompute.memory * kind.bytesPerSample * double(samples)};
 }
 
 double SetupCost::freeBytes(size_t rank, int64_t samples) const {
-  return kUsableMemory * memoryOf(rank) - ranks[rank].replicated -
-         transientBytes(rank, samples);
+  return corrections.usable * memoryOf(rank) - ranks[rank].held.total() +
+         ranks[rank].shards - corrections.expect(transientBytes(rank, samples));
 }
 
 std::vector<int64_t> SetupCost::largestMicroBatches(int64_t limit,
                                                     bool withShards) const {
   std::vector<int64_t> most(footprint.kindOfShard.size(), limit);
   for (auto [rank, shard] : llvm::enumerate(footprint.shardOfRank)) {
-    double room = freeBytes(rank, 0) - (withShards ? shardBytes(rank) : 0);
-    double sample =
-        std::max(transientBytes(rank, 1) - transientBytes(rank, 0), 1.0);
-    most[shard] = int64_t(std::clamp(room / sample, 0.0, double(most[shard])));
+    auto fits = [&, rank = rank](int64_t samples) {
+      return freeBytes(rank, samples) + kRounding >=
+             (withShards ? shardBytes(rank) : 0);
+    };
+    if (!fits(most[shard]))
+      most[shard] =
+          *llvm::partition_point(llvm::seq<int64_t>(1, most[shard] + 1), fits) -
+          1;
   }
   return most;
 }
@@ -290,17 +280,18 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
     load.microBatch = size;
     load.trips = batches.trips[shard] + 1;
     load.stateShare = ranks[rank].stateShare;
-    load.persistent = ranks[rank].replicated + ranks[rank].shards;
-    load.memory = load.persistent + transientBytes(rank, size);
+    load.state = ranks[rank].held;
+    load.transient = transientBytes(rank, size);
+    load.memory = load.state.total() + corrections.expect(load.transient);
     load.busySeconds = full * secondsOf(own, size) + secondsOf(own, last) +
                        kinds[index].serial;
-    if (double fullness = load.memory / memoryOf(rank);
+    if (double fullness = (load.memory - kRounding) / memoryOf(rank);
         fullness > made.fullness) {
       made.fullness = fullness;
       made.fullest = rank;
     }
   }
-  made.fits = made.fullness <= kUsableMemory;
+  made.fits = made.fullness <= corrections.usable;
 
   double window = end - backward;
   if (lockstep) {
@@ -316,7 +307,8 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
   made.gradients = (trips + 1) * repeated + once + afterwards;
   made.exposed = trips * exposed(repeated, perMicroStep().overlap * microStep) +
                  exposed(repeated + once, window) + afterwards;
-  made.seconds = end + footprint.reshardSeconds + made.exposed;
+  made.reshards = footprint.reshardSeconds;
+  made.seconds = end + made.reshards + made.exposed;
   return made;
 }
 

@@ -8,9 +8,37 @@
 #ifndef PARTITA_PASSES_PLAN_COST_SETUPCOST_H
 #define PARTITA_PASSES_PLAN_COST_SETUPCOST_H
 
-#include "passes/Plan/Search/Allocator.h"
+#include "passes/Plan/Cost/Corrections.h"
+#include "passes/Plan/Cost/Footprint.h"
+#include "passes/Plan/Cost/MemorySavings.h"
 
 namespace partita::planner {
+
+/// A setup with the step that it is estimated to give.
+struct Allocated {
+  struct Rank {
+    int64_t samples = 0, microBatch = 0, trips = 0;
+    /// Its fraction of what is sharded.
+    double stateShare = 0;
+    /// What it holds between steps, and its temporaries before corrections.
+    WeightBytes state;
+    TransientBytes transient;
+    /// The bytes of its arena, with corrections.
+    double memory = 0;
+    double busySeconds = 0;
+  };
+
+  Setup setup;
+  std::vector<Rank> ranks;
+  double seconds = 0;
+  /// The seconds of the gradients' collectives, and how long the step waits for
+  /// them and for reshards.
+  double gradients = 0, exposed = 0, reshards = 0;
+  /// The rank whose memory is fullest, and whether that is enough.
+  size_t fullest = 0;
+  double fullness = 0;
+  bool fits = false;
+};
 
 /// Where gradients add up over micro-steps. `apart`: see
 /// Savings::defersDivisor.
@@ -44,7 +72,8 @@ public:
 
 private:
   struct RankState {
-    double replicated = 0, shards = 0, stateShare = 0;
+    WeightBytes held;
+    double shards = 0, stateShare = 0;
   };
   struct KindState {
     /// Buckets that are whole for a while, and a gradient before it is added.
@@ -55,20 +84,19 @@ private:
     double work = 1;
   };
 
-  /// With `gathersCopies`, f32 values that have a 16-bit copy are sharded.
-  void addMemory(size_t set, dist::Placements placements, bool gathersCopies,
+  void addMemory(size_t set, const StatePlacements &placements,
                  llvm::ArrayRef<double> shares);
-  void addTime(size_t set, dist::Placements placements, bool gathersCopies,
-               Axes shardAxes, llvm::ArrayRef<double> shares);
+  void addTime(size_t set, const StatePlacements &placements, Axes shardAxes,
+               llvm::ArrayRef<double> shares);
   /// By rank, the fraction that it owns of what `axes` shard.
   std::vector<double> ownerShares(Axes axes) const;
-  double transientBytes(size_t rank, int64_t samples) const;
+  TransientBytes transientBytes(size_t rank, int64_t samples) const;
   double memoryOf(size_t rank) const;
 
   const Footprint &footprint;
   Setup setup;
   Recomputing recompute;
-  double correction;
+  const Corrections &corrections;
   bool accumulates, sumsApart, lockstep, gathersValues = false;
   std::vector<RankState> ranks;
   std::vector<KindState> kinds;

@@ -42,15 +42,24 @@ StatePlacements StatePlacements::of(dist::SyncMethod method, int64_t owners,
   return made;
 }
 
-StateCost::StateCost(const WeightBytes &weights,
-                     const StatePlacements &placements) {
-  for (auto [bytes, isSharded] :
-       {std::pair(weights.read, placements.shardsValue()),
-        std::pair(weights.master, placements.shardsMaster),
-        std::pair(weights.gradients, placements.shardsGradient()),
-        std::pair(weights.optimizer, placements.shardsState())})
-    (isSharded ? sharded : replicated) += bytes;
+WeightBytes bytesOnRank(const WeightBytes &weights,
+                        const StatePlacements &placements, double share) {
+  auto held = [&](bool isSharded) { return isSharded ? share : 1; };
+  double gradients = held(placements.shardsGradient());
+  if (placements.keepsGradientShard && !placements.shardsGradient())
+    gradients += share;
+  if (placements.keepsGradientSums)
+    ++gradients;
+  return {weights.read * held(placements.shardsValue()),
+          weights.master * held(placements.shardsMaster),
+          weights.gradients * gradients,
+          weights.optimizer * held(placements.shardsState())};
 }
+
+StateCost::StateCost(const WeightBytes &weights,
+                     const StatePlacements &placements)
+    : replicated(bytesOnRank(weights, placements, 0).total()),
+      sharded(bytesOnRank(weights, placements, 1).total() - replicated) {}
 
 double bucketBufferBytes(const dist::Placements &placements, double largestRead,
                          double largestGradient) {

@@ -33,6 +33,7 @@ struct WeightBytes {
 
   /// Returns the bytes of the weights in their own type.
   double values() const { return read + master / 2; }
+  double total() const { return read + master + gradients + optimizer; }
   /// Returns the bytes that an update of all the weights reads and writes.
   double updateTraffic() const {
     return 3 * gradients + 2 * optimizer + master / 2;
@@ -46,6 +47,11 @@ struct WeightBytes {
 struct StatePlacements : dist::Placements {
   /// True if the fp32 values are sharded and only their copies are gathered.
   bool shardsMaster = false;
+  /// True if shards are also reduced across ZeRO groups, for which each rank
+  /// keeps its shard of the gradients beside the whole ones.
+  bool keepsGradientShard = false;
+  /// True if micro-batches add up their gradients outside the buckets.
+  bool keepsGradientSums = false;
 
   /// Returns the placements that the scheduler gives to weights of `method`
   /// that `owners` ranks hold alike. `reducesGradient` is false if their
@@ -66,6 +72,10 @@ struct StateCost {
   /// Returns the bytes on a rank that owns `share` of the shards.
   double onRank(double share) const { return replicated + share * sharded; }
 };
+
+/// Returns the bytes of each kind on a rank that owns `share` of the shards.
+WeightBytes bytesOnRank(const WeightBytes &weights,
+                        const StatePlacements &placements, double share);
 
 /// Returns the temporary bytes in which sharded values are gathered and sharded
 /// gradients are produced, given the largest bucket of each.

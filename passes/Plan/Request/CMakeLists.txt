@@ -1,7 +1,7 @@
 partita_add_library(PartitaPlanRequest
   LayerSplits.cpp
+  PlanRequest.cpp
   PlanFlags.cpp
-  PlanOptions.cpp
   PlanReader.cpp
   PlanWriter.cpp
   SplitText.cpp

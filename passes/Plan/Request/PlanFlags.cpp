@@ -22,7 +22,7 @@ static void bindRules(CommandLine &line, const char *name, const char *value,
       true;
 }
 
-static void bindSharding(CommandLine &line, PlanOptions &options) {
+static void bindSharding(CommandLine &line, PlanRequest &options) {
   line.heading("Parallel execution");
   line.integer("--ranks", "N",
                "world size (default: that of the grid or plan file, else the "
@@ -64,7 +64,7 @@ static void bindSharding(CommandLine &line, PlanOptions &options) {
                options.servers, 1);
 }
 
-static void bindMemory(CommandLine &line, PlanOptions &options) {
+static void bindMemory(CommandLine &line, PlanRequest &options) {
   line.heading("Memory");
   bindNumbers(
       line, "--micro-batch", "N[,N...]",
@@ -145,7 +145,7 @@ static void bindStages(CommandLine &line, dist::PipelineChoice &choice) {
               "a positive number for each pipeline rank, for example 2,1");
 }
 
-void bindPlanOptions(CommandLine &line, PlanOptions &options) {
+void bindPlanOptions(CommandLine &line, PlanRequest &options) {
   bindSharding(line, options);
   bindMemory(line, options);
   bindStages(line, options.pipeline);

@@ -8,13 +8,13 @@
 #ifndef PARTITA_PASSES_PLAN_REQUEST_PLANFLAGS_H
 #define PARTITA_PASSES_PLAN_REQUEST_PLANFLAGS_H
 
-#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include "runtime/base/CommandLine.h"
 
 namespace partita::plan {
 
 /// Declares the options that fix parts of a plan, pipeline stages included.
-void bindPlanOptions(CommandLine &line, PlanOptions &options);
+void bindPlanOptions(CommandLine &line, PlanRequest &options);
 
 } // namespace partita::plan
 

@@ -92,6 +92,12 @@ public:
          {"axis_order", [&](auto &e) { axisOrder.emplace(e); }},
          {"servers", [&](auto &e) { readServers(e); }},
          {"bucket_bytes", [&](auto &e) { readBucketBytes(e); }},
+         {"exact_buckets",
+          [&](auto &e) {
+            plan.hasExactBuckets =
+                expect(e, e.value.is_boolean(), "true or false") &&
+                e.value == true;
+          }},
          {"micro_batch", [&](auto &e) { readMicroBatch(e); }},
          {"zero", [&](auto &e) { plan.zero = int(bounded(e, 0, 3)); }},
          {"zero_group",

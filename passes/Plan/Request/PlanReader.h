@@ -39,7 +39,8 @@ struct PlanParameter {
   PlanPosition position;
 };
 
-/// What a plan file says, or what the search has chosen.
+/// The decisions about how ranks share a step. A plan file may leave some of
+/// them open, and `planner::resolvePlan` returns a plan that leaves none.
 struct Plan : dist::PlanSettings {
   /// Without axes where the file names none.
   GridText grid;
@@ -51,6 +52,28 @@ struct Plan : dist::PlanSettings {
   /// In the order of the file, as the parameters.
   std::vector<PlanLayer> layers;
   std::vector<PlanParameter> parameters;
+  /// True if buckets have exactly `bucketBytes`, as with --bucket-size.
+  /// Otherwise the scheduler may give the last gradients a bucket of their own.
+  bool hasExactBuckets = false;
+
+  // Plan files do not store the remaining fields, but their effect.
+
+  /// True if it is a result of `planner::resolvePlan`.
+  bool isComplete = false;
+  /// The rules win over `layers` and `parameters`, and later over earlier ones.
+  std::vector<SplitRule> splitRules;
+  std::vector<SyncRule> syncRules;
+  /// The settings that flags have asked for, which get a warning or an error
+  /// if they have no effect.
+  dist::PlanSettings flags;
+  /// The number of data-parallel ranks if `grid` has no axes.
+  int64_t gridRanks = 1;
+  /// The plan file and the flag that gave the grid, for messages.
+  std::string file, gridFlag;
+
+  mlir::Location locate(mlir::MLIRContext *context, PlanPosition at) const {
+    return mlir::FileLineColLoc::get(context, file, at.line, at.column);
+  }
 };
 
 /// Takes a finding: where it is (line 0: the file as a whole) and what.

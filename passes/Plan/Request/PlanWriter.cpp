@@ -102,6 +102,8 @@ static std::string writePlan(const Plan &plan, const Annotations *notes) {
   for (const Setting &setting : listSettings(plan))
     if (setting.isWritten)
       json.attribute(setting.key, setting.value);
+  if (plan.hasExactBuckets)
+    json.attribute("exact_buckets", true);
   if (notes && notes->semantics)
     json.attribute("semantics", notes->semantics.getValue());
   if (!plan.rewrites.empty())
@@ -129,12 +131,12 @@ static std::string writePlan(const Plan &plan, const Annotations *notes) {
 
 std::string planAsJson(const Plan &plan) { return writePlan(plan, nullptr); }
 
-std::string planAsJson(ModuleOp module) {
+static Plan readPlanOf(ModuleOp module, Annotations &notes) {
   Plan plan;
   plan.overrideWith(dist::PlanSettings::of(module));
   // Every parameter is listed with its own method.
   plan.zero.reset();
-  Annotations notes{module->getAttrOfType<StringAttr>(kSemanticsAttr), {}};
+  notes.semantics = module->getAttrOfType<StringAttr>(kSemanticsAttr);
   if (auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr))
     for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes()))
       plan.grid.axes.emplace_back(axis.str(), size);
@@ -158,6 +160,20 @@ std::string planAsJson(ModuleOp module) {
       for (StringAttr axis : sync.getAxes())
         parameter.axes.push_back(axis.str());
     }
+  return plan;
+}
+
+Plan planOf(ModuleOp module) {
+  Annotations unused;
+  return readPlanOf(module, unused);
+}
+
+std::string planAsJson(ModuleOp module, int64_t exactBucketBytes) {
+  Annotations notes;
+  Plan plan = readPlanOf(module, notes);
+  plan.hasExactBuckets = exactBucketBytes > 0;
+  if (plan.hasExactBuckets)
+    plan.bucketBytes = exactBucketBytes;
   return writePlan(plan, &notes);
 }
 

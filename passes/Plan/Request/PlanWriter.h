@@ -21,9 +21,12 @@ describeSettings(const dist::PlanSettings &settings);
 /// The text that parsePlan reads back.
 std::string planAsJson(const Plan &plan);
 
-/// The plan of a module after the plan phase, in program order, with what helps
-/// people: the operation of each layer and the axes of each parameter.
-std::string planAsJson(mlir::ModuleOp module);
+/// Returns the plan of a module after the plan phase, in program order.
+Plan planOf(mlir::ModuleOp module);
+
+/// Writes that plan with what helps people: the operation of each layer and the
+/// axes of each parameter. A module does not record an exact bucket size.
+std::string planAsJson(mlir::ModuleOp module, int64_t exactBucketBytes = 0);
 
 } // namespace partita::plan
 

@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Allocator.h"
-#include "passes/Plan/Cost/SetupCost.h"
+
 #include <cmath>
 #include <numeric>
 
@@ -18,7 +18,7 @@ namespace partita::planner {
 namespace {
 
 /// A less simple setup must take less than this share of the step.
-constexpr double kWorthwhile = 0.98;
+constexpr double kWorthwhile = 0.995;
 
 /// Small whole numbers in nearly the proportion of `values`; none if they are
 /// all equal.
@@ -72,11 +72,9 @@ public:
 
   Allocations run() {
     std::vector<Allocated> list;
-    bool shardsState = llvm::any_of(footprint.sets, [&](const auto &set) {
-      return !set.isGiven && footprint.grid->costs().partsOf(set.owners) > 1;
-    });
-    int first = given.zeroStage();
-    int last = given.zero.value_or(shardsState ? 3 : 0);
+    std::optional<int> only = given.zero ? given.zero : options.zeroStage;
+    int first = only.value_or(0);
+    int last = only.value_or(footprint.hasReplicatedState() ? 3 : 0);
     for (int stage = first; stage <= last && (stage == first || isShort);
          ++stage) {
       best.reset();

@@ -16,32 +16,9 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_ALLOCATOR_H
 #define PARTITA_PASSES_PLAN_SEARCH_ALLOCATOR_H
 
-#include "passes/Plan/Cost/Footprint.h"
 #include "passes/Plan/Search/Planner.h"
 
 namespace partita::planner {
-
-/// A setup with the step that it is estimated to give.
-struct Allocated {
-  struct Rank {
-    int64_t samples = 0, microBatch = 0, trips = 0;
-    /// Its fraction of what is sharded.
-    double stateShare = 0;
-    /// Of parameters, gradients and optimizer state, and of all.
-    double persistent = 0, memory = 0;
-    double busySeconds = 0;
-  };
-
-  Setup setup;
-  std::vector<Rank> ranks;
-  double seconds = 0;
-  /// Of the gradients' collectives, and what the step waits for them.
-  double gradients = 0, exposed = 0;
-  /// The rank whose memory is fullest, and whether that is enough.
-  size_t fullest = 0;
-  double fullness = 0;
-  bool fits = false;
-};
 
 /// What batch shares are proportional to.
 enum class ShareRule { speed, equal, dataSheet };

@@ -9,10 +9,9 @@
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Math/IR/Math.h"
-#include "passes/Analysis/Calibration/MachineFile.h"
-#include "passes/Plan/Search/Lowered.h"
+#include "passes/Plan/Apply/ApplyPlan.h"
 #include "passes/Plan/Search/Passes.h"
-#include "passes/Plan/Search/Savings.h"
+#include "passes/Plan/Search/Search.h"
 
 using namespace mlir;
 
@@ -49,27 +48,13 @@ struct AutoPlanPass : impl::AutoPlanBase<AutoPlanPass> {
     ModuleOp module = getOperation();
     SearchOptions given = options;
     given.ranks = ranks;
-    if (!given.machine)
-      if (llvm::Error error = cost::machineOf(module).moveInto(given.machine)) {
-        emitError(module.getLoc(), toString(std::move(error)));
-        return signalPassFailure();
-      }
-    // These say nothing about one rank, which is the default without a search.
-    if (given.sharesWork() && !wantsSearch(given) && given.grid.empty())
-      given.ranks = ranksAskedFor(given);
-    if (wantsSearch(given) || oneRankNeedsSearch(module, given)) {
-      std::optional<FoundPlan> found = findPlan(module, given, lowering);
-      if (!found)
-        return signalPassFailure();
-      if (given.onPlanFound)
-        given.onPlanFound(*found);
-      given.usePlan(found->result.chosen.plan());
-    } else if (std::string savings = fitWithoutSearch(module, given, lowering);
-               !savings.empty() && given.onSavingsChosen) {
-      given.onSavingsChosen(savings);
-    }
+    FailureOr<Resolution> resolved = resolvePlan(module, given, lowering);
+    if (failed(resolved))
+      return signalPassFailure();
+    if (given.onResolved)
+      given.onResolved(*resolved);
     OpPassManager apply(ModuleOp::getOperationName());
-    addPlanPassesFor(module, apply, given);
+    plan::applyPlan(module, apply, resolved->plan);
     if (failed(runPipeline(apply, module)))
       signalPassFailure();
   }

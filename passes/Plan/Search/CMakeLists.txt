@@ -5,6 +5,7 @@ partita_add_passes(PlanSearch
   CutSearch.cpp
   DeviceChoice.cpp
   Finalists.cpp
+  GivenSplits.cpp
   GossipSearch.cpp
   Lowered.cpp
   PipelineCandidate.cpp
@@ -12,10 +13,12 @@ partita_add_passes(PlanSearch
   PipelineSearch.cpp
   Planner.cpp
   Recipes.cpp
+  Refinement.cpp
   Remedy.cpp
   RepeatedBlocks.cpp
+  Resolve.cpp
   Savings.cpp
-  Search.cpp
+  Selection.cpp
   ShortTrials.cpp
   StageChoice.cpp
   StepPlanner.cpp

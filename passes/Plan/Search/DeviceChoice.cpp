@@ -7,6 +7,9 @@
 
 #include "passes/Plan/Search/DeviceChoice.h"
 #include "dialects/Dist/Machine/RankDevices.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+
 #include <numeric>
 #include <set>
 
@@ -15,11 +18,13 @@ using namespace mlir;
 namespace partita::planner {
 namespace {
 
-/// Operations of all subsets together that are estimated, and that are searched
-/// although their estimate promises nothing.
-constexpr int64_t kEstimatedOperations = 60000, kSearchedOperations = 3000;
-/// Subsets that are searched beyond that because of their estimate.
-constexpr int kMostPromising = 2;
+/// The operations of all subsets together that are listed, that are searched,
+/// and that are searched although another subset has better devices.
+constexpr int64_t kListedOperations = 200000, kSearchedOperations = 30000,
+                  kDominatedOperations = 3000;
+/// Beyond this, equal devices are taken for a cluster that was sized for the
+/// job.
+constexpr int64_t kMostEqualDevices = 16;
 /// Fusion may take a step this far below the sum of its operations.
 constexpr double kSlack = 1.05;
 
@@ -70,7 +75,7 @@ std::vector<LeftOut> leftOutOf(const cost::Machine &machine, int64_t ranks,
                                ArrayRef<int64_t> used) {
   std::vector<LeftOut> list;
   for (int64_t device = 0; device < ranks; ++device) {
-    if (llvm::binary_search(used, device))
+    if (llvm::is_contained(used, device))
       continue;
     size_t group = cost::placeOf(machine, device).group;
     if (list.empty() || list.back().group != group)
@@ -80,110 +85,164 @@ std::vector<LeftOut> leftOutOf(const cost::Machine &machine, int64_t ranks,
   return list;
 }
 
-/// Schedules are compared with schedules only.
-bool isFaster(const Candidate &a, const Candidate &b) {
-  if (!a.fits || !b.fits)
-    return a.fits;
-  return a.scheduledSeconds && b.scheduledSeconds
-             ? *a.scheduledSeconds < *b.scheduledSeconds
-             : a.estimate.seconds < b.estimate.seconds;
+/// Returns the least bytes of state that all ranks hold together.
+double stateBytesOf(const StepGraph &graph) {
+  WeightBytes all;
+  for (const auto *list : {&graph.parameters, &graph.frozen})
+    for (const Parameter &each : *list)
+      if (each.value >= 0)
+        all += WeightBytes::of(graph.tensors[each.value].bytes(),
+                               list == &graph.parameters, each.hasCopy,
+                               each.stateFactor);
+  return all.total();
+}
+
+/// True if a subset uses a device although it leaves out one of another group
+/// that is faster, has as much memory, and is as well connected.
+bool isDominated(const cost::Machine &machine, const Counts &counts,
+                 const Counts &all, ArrayRef<double> speeds) {
+  for (auto [i, used] : llvm::enumerate(machine.groups))
+    for (auto [j, spare] : llvm::enumerate(machine.groups))
+      if (counts[i] > 0 && counts[j] < all[j] && used.devices == 1 &&
+          std::pair(speeds[j], i) > std::pair(speeds[i], j) &&
+          spare.kind.memory >= used.kind.memory)
+        return true;
+  return false;
 }
 
 struct Subset {
-  std::unique_ptr<StepPlanner> planner;
-  /// Data parallel at first, then the best plan.
-  Candidate plan;
-  /// If nothing but computation took time.
+  PlannerOptions problem;
+  /// The step if nothing but computation took time.
   double leastSeconds = 0;
-  bool isFastAlone = false;
+  bool isDominated = false;
 };
 
 } // namespace
 
 LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
                             bool mayLeaveOut, Finalists &finalists,
-                            Trials &trials) {
+                            SubsetSearch search) {
   const cost::Machine &machine = *found.machine;
   const StepGraph &graph = *found.graph;
+  bool areEqual = machine.groups.size() == 1;
+  if (areEqual && (!mayLeaveOut || problem.ranks > kMostEqualDevices))
+    return success();
   Counts all;
-  std::vector<double> speeds;
+  std::vector<double> speeds, memories;
   int64_t first = 0;
   for (const cost::DeviceGroup &group : machine.groups) {
     all.push_back(std::clamp<int64_t>(problem.ranks - first, 0, group.size()));
     RankCosts alone(graph, cost::selectDevices(machine, first), /*ranks=*/1);
     speeds.push_back(all.back() ? alone.of(0).samplesPerSecond : 0);
+    memories.push_back(group.kind.memory);
     first += group.size();
   }
+  auto sumOf = [](const Counts &counts, ArrayRef<double> figures) {
+    return std::inner_product(counts.begin(), counts.end(), figures.begin(),
+                              0.0);
+  };
+  auto subsetOf = [&](const Counts &counts) {
+    Subset subset{problem, double(graph.batch) / sumOf(counts, speeds),
+                  isDominated(machine, counts, all, speeds)};
+    subset.problem.constraints.devices = devicesOf(machine, counts);
+    subset.problem.ranks = int64_t(subset.problem.constraints.devices.size());
+    return subset;
+  };
+
+  int64_t operations = std::max(graph.numOperations, 1);
+  double state = stateBytesOf(graph);
+  std::vector<Subset> subsets;
+  if (mayLeaveOut)
+    for (const Counts &counts :
+         subsetsOf(machine, all, speeds,
+                   size_t(std::clamp<int64_t>(kListedOperations / operations,
+                                              17, 256))))
+      if (counts != all && sumOf(counts, memories) > state)
+        subsets.push_back(subsetOf(counts));
+  // A subset of few devices is planned quickly, and its step prunes the others.
+  llvm::stable_sort(subsets, [](const Subset &a, const Subset &b) {
+    return std::tie(a.isDominated, a.problem.ranks, a.leastSeconds) <
+           std::tie(b.isDominated, b.problem.ranks, b.leastSeconds);
+  });
+
+  PlanResult &best = found.result;
+  Candidate withAll = best.chosen;
+  std::vector<Candidate> allocations = best.allocations;
+  // Fusion speeds up computation on fewer devices as it does on all.
+  double fused =
+      withAll.fits
+          ? std::clamp(busySecondsOf(withAll) / subsetOf(all).leastSeconds, 0.5,
+                       1.0)
+          : 0.5;
+  // A program for equal devices is expected to use them all, unless that hurts.
+  double margin = areEqual ? 1 + found.worthwhile : 1;
+  constexpr int64_t kLeastSearched = 4;
+  int64_t budget = std::max(kSearchedOperations / operations, kLeastSearched),
+          ofDominated = kDominatedOperations / operations;
+  std::optional<Subset> winner;
+  for (const Subset &subset : subsets) {
+    double limit = best.chosen.fits ? best.chosen.seconds() : HUGE_VAL;
+    if (fused * subset.leastSeconds > kSlack * limit ||
+        (subset.isDominated ? ofDominated : budget)-- <= 0)
+      continue;
+    FailureOr<PlanResult> result = search(subset.problem, best.chosen);
+    if (failed(result))
+      return failure();
+    if (!result->chosen.fits ||
+        result->chosen.seconds() * (winner ? 1 : margin) >= limit)
+      continue;
+    best = std::move(*result);
+    winner = subset;
+  }
+
   Counts fast = all;
   for (auto [count, speed] : llvm::zip(fast, speeds))
     if (kSlack * speed < *llvm::max_element(speeds))
       count = 0;
-
-  int64_t operations = std::max(graph.numOperations, 1);
-  std::set<Counts> counts;
-  if (mayLeaveOut)
-    counts = subsetsOf(
-        machine, all, speeds,
-        size_t(std::clamp<int64_t>(kEstimatedOperations / operations, 9, 256)));
-  counts.insert(fast);
-  counts.erase(all);
-  counts.erase(Counts(all.size(), 0));
-
-  PlanResult &best = found.result;
-  auto mayWin = [&](const Subset &subset) {
-    return mayLeaveOut &&
-           (!best.chosen.fits ||
-            subset.leastSeconds < kSlack * best.chosen.estimate.seconds);
-  };
-  std::vector<Subset> subsets;
-  for (const Counts &each : counts) {
-    Subset subset;
-    subset.isFastAlone = each == fast;
-    subset.leastSeconds =
-        double(graph.batch) /
-        std::inner_product(each.begin(), each.end(), speeds.begin(), 0.0);
-    if (!subset.isFastAlone && !mayWin(subset))
-      continue;
-    PlannerOptions fewer = problem;
-    fewer.constraints.devices = devicesOf(machine, each);
-    fewer.ranks = int64_t(fewer.constraints.devices.size());
-    subset.planner = std::make_unique<StepPlanner>(graph, machine, fewer);
-    subset.plan = subset.planner->dataParallel();
-    if (subset.isFastAlone && subset.plan.fits &&
-        finalists.budgetFor(best.chosen) > 1)
-      trials.simulate(&subset.plan);
-    subsets.push_back(std::move(subset));
+  if (fast != all && best.chosen.stages.empty()) {
+    PlannerOptions alone = subsetOf(fast).problem;
+    Candidate plan = winner && winner->problem.constraints.devices ==
+                                   alone.constraints.devices
+                         ? best.chosen
+                         : StepPlanner(graph, machine, alone).dataParallel();
+    if (plan.fits && !plan.scheduledSeconds && finalists.budgetFor(plan) > 1)
+      finalists.simulate(&plan);
+    allocations.emplace_back(std::move(plan)).name = "fast devices alone";
   }
-  llvm::stable_sort(subsets, [](const Subset &a, const Subset &b) {
-    return std::pair(!a.plan.fits, a.plan.estimate.seconds) <
-           std::pair(!b.plan.fits, b.plan.estimate.seconds);
-  });
-
-  Candidate withAll = best.chosen;
-  std::vector<Candidate> allocations = best.allocations;
-  int64_t budget = kSearchedOperations / operations;
-  int promising = kMostPromising;
-  for (Subset &subset : subsets) {
-    if (mayWin(subset) &&
-        (budget-- > 0 ||
-         (isFaster(subset.plan, best.chosen) && promising-- > 0))) {
-      FailureOr<PlanResult> result =
-          finalists.select(*subset.planner, /*saysWhatFits=*/false);
-      if (failed(result))
-        return failure();
-      subset.plan = result->chosen;
-      if (isFaster(subset.plan, best.chosen))
-        best = std::move(*result);
-    }
-    if (subset.isFastAlone)
-      allocations.emplace_back(subset.plan).name = "fast devices alone";
-  }
-  if (!best.chosen.setup.devices.empty()) {
-    best.leftOut = leftOutOf(machine, problem.ranks, best.chosen.setup.devices);
+  if (winner) {
+    best.leftOut =
+        leftOutOf(machine, problem.ranks, winner->problem.constraints.devices);
     allocations.emplace_back(withAll).name = kAllDevices;
   }
   best.allocations = std::move(allocations);
-  return failure(trials.foundBug());
+  return success();
+}
+
+std::string describeLeftOut(const PlanResult &result) {
+  if (result.leftOut.empty())
+    return "";
+  SmallVector<std::string> groups;
+  for (const LeftOut &each : result.leftOut)
+    groups.push_back(
+        each.devices.size() == 1
+            ? llvm::formatv("device {0} ({1})", each.devices[0], each.device)
+                  .str()
+            : llvm::formatv("devices {0}-{1} ({2})", each.devices.front(),
+                            each.devices.back(), each.device)
+                  .str());
+  std::string text = "leaves out " + llvm::join(groups, " and ") + ": ";
+  const Candidate &all = result.allocations.back();
+  if (all.fits)
+    text += llvm::formatv("with all devices, a simulated step takes {0:F3} ms "
+                          "instead of {1:F3} ms",
+                          1e3 * all.seconds(), 1e3 * result.chosen.seconds());
+  else
+    text += "with all devices, no plan fits in memory";
+  size_t ranks = size_t(result.chosen.numRanks());
+  return llvm::formatv(
+      "{0}; the program has {1} rank{2}, and --ranks {3} would "
+      "use all devices",
+      text, ranks, ranks == 1 ? "" : "s", all.numRanks());
 }
 
 } // namespace partita::planner

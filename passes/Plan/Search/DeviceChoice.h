@@ -7,9 +7,9 @@
 //
 // A subset takes the first few devices of each group. Its plan depends on
 // nothing but these, so that the best of all subsets can only improve with a
-// new device. Subsets that compute too slowly to win are dropped. The rest are
-// ranked by their data-parallel estimate, and searched in that order as far as
-// a budget allows.
+// new device. Subsets that compute too slowly to win, or cannot hold the state,
+// are dropped. The rest are searched as far as a budget allows, first those
+// that no exchange of a device for a faster and larger one would improve.
 //
 //===----------------------------------------------------------------------===//
 
@@ -20,13 +20,18 @@
 
 namespace partita::planner {
 
+/// Returns the best plan on the devices of some options, which counts only if
+/// it beats the rival.
+using SubsetSearch = llvm::function_ref<mlir::FailureOr<PlanResult>(
+    const PlannerOptions &, const Candidate &rival)>;
+
 /// Compares `found.result`, the plan for all ranks of `problem`, with plans for
 /// some of their devices. Adds the fast devices alone to its allocations, and
 /// with `mayLeaveOut` replaces it by a faster one. Fails after diagnostics.
 mlir::LogicalResult chooseDevices(FoundPlan &found,
                                   const PlannerOptions &problem,
                                   bool mayLeaveOut, Finalists &finalists,
-                                  Trials &trials);
+                                  SubsetSearch search);
 
 } // namespace partita::planner
 

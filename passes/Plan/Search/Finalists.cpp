@@ -6,7 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Finalists.h"
-#include <numeric>
+#include "passes/Plan/Search/Refinement.h"
 
 using namespace mlir;
 
@@ -106,10 +106,9 @@ Trials &Finalists::trialsOf(const Candidate &candidate) {
 
 int64_t Finalists::affordable(const Candidate &candidate) {
   if (!isShortened(candidate))
-    return budgetFor(candidate);
-  return std::min<int64_t>(
-      options.finalists,
-      std::max<int64_t>(plansWithin(candidate, shortened->numOperations()), 2));
+    return plansWithin(candidate, found.graph->numOperations);
+  return std::max<int64_t>(plansWithin(candidate, shortened->numOperations()),
+                           2);
 }
 
 void Finalists::simulate(ArrayRef<Candidate *> candidates) {
@@ -123,235 +122,188 @@ void Finalists::simulate(ArrayRef<Candidate *> candidates) {
 }
 
 bool Finalists::confirm(Candidate &candidate) {
-  if (candidate.isExtrapolated && !fitsWith(candidate, kDoubt))
-    trials.simulate(&candidate);
-  return candidate.fits;
+  return (fitsWith(candidate, kDoubt) && trials.surelyFits(candidate)) ||
+         trials.confirm(candidate);
 }
 
-void Finalists::compare(PlanResult &result) {
-  int64_t budget = affordable(result.chosen);
+std::vector<Candidate> Finalists::compare(PlanResult &result) {
+  int64_t budget =
+      std::min<int64_t>(options.finalists, affordable(result.chosen));
   std::vector<Candidate *> finalists = {&result.chosen};
   auto add = [&](Candidate &candidate) {
     if (candidate.fits && int64_t(finalists.size()) < budget)
       finalists.push_back(&candidate);
   };
   llvm::for_each(result.baselines, add);
-  // Estimates are not so wrong that a plan this much slower could win.
+  // Estimates are not so wrong that a plan this much slower could win. Recipes
+  // stand for the other plans that have shares and savings.
   constexpr double kHopeless = 1.5;
   for (Candidate &other : result.others)
-    if (other.estimate.seconds <= kHopeless * result.chosen.estimate.seconds)
+    if (!other.isAllocated &&
+        other.estimate.seconds <= kHopeless * result.chosen.estimate.seconds)
       add(other);
-  // Reports compare them with the winner.
+  // Reports compare these with the winner.
   for (Candidate &other : result.allocations)
     if (other.fits && budget > 1)
       finalists.push_back(&other);
   simulate(finalists);
-  // Beyond the budget: what costs nothing, and data parallelism if the choice
-  // has turned out to be slower than its estimate.
-  for (Candidate &baseline : result.baselines)
-    if (baseline.isAllocated && baseline.fits &&
-        (trialsOf(baseline).knows(baseline) ||
-         (&baseline == result.dataParallel() &&
-          baseline.estimate.seconds < result.chosen.seconds())))
-      simulate(finalists.emplace_back(&baseline));
+  std::vector<Candidate> measured;
+  for (Candidate *each : finalists)
+    if (each->scheduledSeconds)
+      measured.push_back(*each);
+  return measured;
+}
 
-  auto secondsOf = [](const Candidate *candidate) {
-    return candidate->scheduledSeconds.value_or(HUGE_VAL);
+/// Replaces each baseline by the fastest measured plan of its name.
+static void noteBaselines(ArrayRef<Candidate> measured, PlanResult &result) {
+  for (const Candidate &each : measured)
+    for (Candidate &baseline : result.baselines)
+      if (baseline.name == each.name &&
+          (!baseline.scheduledSeconds || each.score(0) < baseline.score(0)))
+        baseline = each;
+}
+
+/// Lists the first measured plan of each kind that people write by hand.
+static void notePlansByHand(ArrayRef<Candidate> measured, PlanResult &result) {
+  for (const Candidate &each : measured) {
+    std::string name = each.name;
+    if (each.isDataParallel && each.setup.zero == 3)
+      name = each.setup.zeroGroup > 0 ? "HSDP" : "FSDP";
+    else if (name != "tensor parallel")
+      continue;
+    if (result.isShortOfMemory &&
+        llvm::none_of(result.byHand, [&](const Candidate &known) {
+          return known.name == name;
+        }))
+      result.byHand.emplace_back(each).name = name;
+  }
+}
+
+void Finalists::choose(std::vector<Candidate> measured, double limit,
+                       PlanResult &result) {
+  auto sort = [&] {
+    llvm::stable_sort(measured, [&](const Candidate &a, const Candidate &b) {
+      return a.score(found.worthwhile) < b.score(found.worthwhile);
+    });
   };
-  Candidate best = **llvm::min_element(
-      finalists, [&](auto *a, auto *b) { return secondsOf(a) < secondsOf(b); });
-  if (trials.foundBug() || !best.scheduledSeconds)
-    return;
-  if (budgetFor(result.chosen) > 1 && !best.isExtrapolated &&
-      options.bucketBytes == 0 && options.planFile.empty())
-    best = withBestBuckets(best, trials);
-  if (const Candidate *simple = result.dataParallel();
-      simple && secondsOf(simple) <= best.seconds() * (1 + found.worthwhile) &&
-      llvm::none_of(result.allocations, [&](const Candidate &other) {
-        return secondsOf(&other) < secondsOf(simple);
-      }))
-    best = *simple;
-  result.chosen = std::move(best);
+  sort();
+  // Other buckets seldom gain more than this.
+  constexpr double kReach = 1.1;
+  constexpr int64_t kAmpleBudget = 8;
+  limit = kReach * std::min(limit, measured.front().score(found.worthwhile));
+  bool areBucketsOpen = options.bucketBytes == 0 && options.planFile.empty() &&
+                        measured.front().numRanks() > 1;
+  int64_t budget = budgetFor(measured.front());
+  int tuned = budget >= kAmpleBudget ? 3 : budget > 1;
+  std::set<std::string> seen;
+  for (Candidate &each : measured)
+    if (areBucketsOpen && tuned > 0 && !each.isExtrapolated &&
+        each.score(found.worthwhile) < limit &&
+        seen.insert(each.planText()).second) {
+      each = withBestBuckets(each, trials);
+      --tuned;
+    }
+  sort();
+  noteBaselines(measured, result);
+  notePlansByHand(measured, result);
+  result.chosen = std::move(measured.front());
 }
 
-/// Makes the estimate of a simulated plan agree with its schedule.
-void Finalists::learn(const Candidate &estimated, Corrections &corrections) {
-  if (trialsOf(estimated).isRefused(estimated))
-    return corrections.refused.push_back(
-        {estimated.grid.get(), estimated.choice});
-  corrections.areMeasured = true;
-  Candidate scheduled = estimated;
-  simulate(&scheduled);
-  constexpr double kLeast = 0.25;
-  double factor = kLeast;
-  for (auto [before, after] : llvm::zip(estimated.groups, scheduled.groups)) {
-    factor =
-        std::max(factor, (after.memory - before.persistent) /
-                             std::max(before.memory - before.persistent, 1.0));
-    corrections.isLockstep |= before.trips != estimated.groups.front().trips &&
-                              trialsOf(estimated).isInLockstep(estimated);
+FailureOr<PlanResult>
+Finalists::select(StepPlanner &planner,
+                  function_ref<double(const Candidate &)> rival,
+                  bool isFallback) {
+  bool knowsMemory = planner.getOptions().knowsMemory;
+  PlanResult result = planner.plan();
+  Candidate first = result.chosen;
+  // Without a machine, or with room to spare, a step that is too large to lower
+  // twice is left to its estimate.
+  if (budgetFor(first) < 2 && !result.isShortOfMemory && !trials.knows(first) &&
+      (!knowsMemory ||
+       (first.fits && fitsWith(first, kDoubt) && !isShortened(first)))) {
+    rival(first);
+    return result;
   }
-  corrections.transient[!estimated.setup.recompute.empty()] *= factor;
 
-  if (!scheduled.scheduledSeconds)
-    return;
-  std::vector<double> pace;
-  for (auto [before, after] : llvm::zip(estimated.groups, scheduled.groups)) {
-    if (before.idle >= 1 || after.idle >= 1)
-      return;
-    pace.insert(pace.end(), size_t(before.ranks),
-                (1 - after.idle) / (1 - before.idle));
-  }
-  for (auto [own, earlier] : llvm::zip(pace, corrections.pace))
-    own *= earlier;
-  double sum = std::accumulate(pace.begin(), pace.end(), 0.0);
-  for (double &own : pace)
-    own *= double(pace.size()) / sum;
-  corrections.pace = std::move(pace);
-}
-
-FailureOr<PlanResult> Finalists::select(StepPlanner &planner,
-                                        bool saysWhatFits) {
-  constexpr int kRounds = 6;
-  // The share of the step that another round must promise.
-  constexpr double kWorthwhile = 0.97;
-  Corrections corrections;
-  std::optional<PlanResult> best;
-  std::optional<Candidate> refused;
-  PlanResult result;
-  for (int round = 0; round < kRounds; ++round) {
-    result = planner.plan(corrections);
-    Candidate first = result.chosen;
-    // One correction is worth a try unless lowering takes long.
-    if (best && (!first.fits || trialsOf(first).knows(first) ||
-                 ((round > 1 || budgetFor(first) < 2) &&
-                  first.estimate.seconds >
-                      kWorthwhile * best->chosen.estimate.seconds)))
-      break;
-    bool isGuess = !first.isAllocated && !planner.knowsMemory();
-    if (!isGuess && !fitsWith(first, round == 0 ? 1 / kDoubt : 1))
-      break;
-    if (budgetFor(first) < 2 && round == 0 && !result.isShortOfMemory &&
-        (isGuess ||
-         (first.fits && fitsWith(first, kDoubt) && !isShortened(first))))
-      return result;
-    compare(result);
-    if (trials.foundBug())
-      return failure();
-    if (result.chosen.scheduledSeconds &&
-        (!best || result.chosen.seconds() < best->chosen.seconds()))
-      best = result;
-    if (trialsOf(first).isRefused(first) && !refused)
-      refused = first;
-    // A balanced plan stands unless memory has decided for it.
-    const Candidate *simple = result.dataParallel();
-    if (!first.isAllocated &&
-        (refused || (best && (isGuess || !simple || simple->fits))))
-      break;
-    // Or servers have no devices, which the pipeline reports.
-    if (!best && !refused && (isGuess || result.chosen.fits)) {
+  std::vector<Candidate> measured;
+  // A fallback is simulated only if it may win, by a generous margin.
+  constexpr double kLuck = 0.5;
+  if (!result.isShortOfMemory &&
+      (!isFallback || kLuck * first.seconds() < rival(first))) {
+    measured = compare(result);
+    // Servers may have no devices, which a later pass reports. A nominal
+    // machine is no reason to fail either.
+    if (measured.empty() && !trialsOf(first).isRefused(first) &&
+        (result.chosen.fits || !knowsMemory)) {
       result.chosen = first;
+      return trials.foundBug() ? FailureOr<PlanResult>() : result;
+    }
+    result.isShortOfMemory = knowsMemory && !result.chosen.fits;
+  }
+
+  double limit = HUGE_VAL, memoryFactor = 1;
+  std::optional<Candidate> refused;
+  if (trialsOf(first).knows(first) && trialsOf(first).isRefused(first))
+    refused = first;
+  if (knowsMemory && !trials.foundBug()) {
+    // The limits count lowered plans, so that every host finds the same plan.
+    constexpr int64_t kLeastShort = 12, kMostShort = 48, kLeastAmple = 3,
+                      kMostAmple = 24, kMostLarge = 4, kUsualFinalists = 8;
+    int64_t plans = affordable(first);
+    int64_t budget = plans < 2 ? kMostLarge
+                     : result.isShortOfMemory
+                         ? std::clamp(4 * plans, kLeastShort, kMostShort)
+                         : std::clamp(plans, kLeastAmple, kMostAmple);
+    budget =
+        llvm::divideCeilSigned(budget * options.finalists, kUsualFinalists);
+    Refinement refinement(planner, *this, found.worthwhile, timeFactor,
+                          result.isShortOfMemory || plans > kLeastAmple,
+                          std::move(measured));
+    // Reports and the search for stages want some plan that fits.
+    if (!isFallback)
+      refinement.findOneThatFits();
+    result.chosen.fits = false;
+    limit = rival(refinement.best() ? *refinement.best() : result.chosen);
+    refinement.improve(limit, budget);
+    timeFactor = refinement.timeFactor;
+    memoryFactor = refinement.memoryFactor;
+    result.isShortOfMemory |= refinement.hasOverflowed;
+    measured = std::move(refinement.measured);
+    if (refinement.leanest)
+      result.chosen = std::move(*refinement.leanest);
+    if (!refused)
+      refused = std::move(refinement.refused);
+    if (measured.empty() && refinement.lacksDevices)
       return result;
+    // The comparisons of reports are worth their time for a plan that is used.
+    if (first.isAllocated && !measured.empty() && plans > 1 &&
+        llvm::any_of(measured, [&](const Candidate &each) {
+          return each.score(found.worthwhile) < limit;
+        })) {
+      result.chosen = measured.front();
+      noteBaselines(measured, result);
+      llvm::append_range(measured, compare(result));
     }
-    learn(first, corrections);
   }
-  if (best) {
-    if (best->chosen.groups.empty()) {
-      planner.describeBalanced(best->chosen);
-      simulate(&best->chosen);
+  if (trials.foundBug())
+    return failure();
+  if (!measured.empty()) {
+    choose(std::move(measured), limit, result);
+    if (result.chosen.groups.empty()) {
+      planner.describeBalanced(result.chosen);
+      simulate(&result.chosen);
     }
-    return std::move(*best);
+    return result;
   }
-  if (refused) {
+  if (refused && !isFallback) {
+    trials.simulate(&*refused);
     trials.reportRefusal(*refused);
     return failure();
   }
-  // What was learned from other splits need not hold for the closest ones.
-  if (corrections.areMeasured &&
-      !trialsOf(result.chosen).knows(result.chosen) &&
-      fitsWith(result.chosen, 1 / kDoubt)) {
-    simulate(&result.chosen);
-    if (result.chosen.scheduledSeconds)
-      return result;
-  }
   result.chosen.fits = false;
-  if (saysWhatFits)
-    result.error = planner.whatIsMissing(result.chosen, corrections);
+  if (!isFallback)
+    result.error = planner.whatIsMissing(result.chosen, memoryFactor);
   return result;
-}
-
-void Finalists::challenge(StepPlanner &planner, PlanResult &result,
-                          double limit) {
-  // A simulated step may take this share of what is expected.
-  constexpr double kLuck = 0.9;
-  constexpr double kWorthwhile = 0.005, kNearly = 0.8;
-  constexpr int kRounds = 3, kMostPlans = 10, kMostLargePlans = 2;
-  if (!result.isShortOfMemory || !planner.knowsMemory())
-    return;
-  // Fusion shortens their computation as it has that of the chosen plan.
-  double fused = std::clamp(busySecondsOf(result.chosen) /
-                                std::max(result.chosen.estimate.compute, 1e-15),
-                            0.5, 1.0);
-  // The allocator prices gradients in f32, and they are half of what ZeRO
-  // sends.
-  double luck = kLuck * (1 + found.graph->wireShare) / 2;
-  auto leastOf = [&](const Estimate &estimate) {
-    return luck * std::max(estimate.seconds - (1 - fused) * estimate.compute,
-                           std::min(estimate.gradients, estimate.seconds));
-  };
-  // Recipes are ranked by what they would take if their activations were half
-  // as large as estimated.
-  Corrections hopeful;
-  hopeful.transient = {0.5, 0.5};
-  std::vector<StepPlanner::Recipe> recipes =
-      planner.recipesByHand(result.chosen);
-  std::vector<std::pair<double, size_t>> order;
-  for (auto [i, recipe] : llvm::enumerate(recipes))
-    if (Candidate made = planner.follow(recipe, hopeful);
-        fitsWith(made, 2 / kDoubt))
-      order.emplace_back(leastOf(made.estimate), i);
-  llvm::sort(order);
-  int64_t budget = affordable(result.chosen) > 1 ? kMostPlans : kMostLargePlans;
-  Candidate &chosen = result.chosen;
-  for (auto [least, index] : order) {
-    Corrections corrections;
-    for (int round = 0; round < kRounds && budget > 0; ++round) {
-      Candidate estimated = planner.follow(recipes[index], corrections);
-      if (chosen.fits)
-        limit = std::min(limit, chosen.seconds());
-      bool isKnown = trialsOf(estimated).knows(estimated);
-      if (round == 0 ? least > limit
-                     : isKnown || !estimated.fits ||
-                           leastOf(estimated.estimate) > limit)
-        break;
-      budget -= !isKnown;
-      Candidate made = estimated;
-      simulate(&made);
-      // Extrapolation is not close enough to rule out a plan at the limit.
-      if (made.isExtrapolated && !made.fits && fitsWith(made, kNearly))
-        trials.simulate(&made);
-      if (trials.foundBug())
-        return;
-      learn(estimated, corrections);
-      if (!made.scheduledSeconds)
-        continue;
-      auto same = llvm::find_if(result.byHand, [&](const Candidate &other) {
-        return other.name == made.name;
-      });
-      if (same != result.byHand.end() && made.seconds() < same->seconds())
-        *same = made;
-      else if (same == result.byHand.end() && recipes[index].isByHand)
-        result.byHand.push_back(made);
-      bool leavesSimple =
-          chosen.name == "data parallel" && made.estimate.activations > 0;
-      if (chosen.fits && made.seconds() * (1 + (leavesSimple ? found.worthwhile
-                                                             : kWorthwhile)) >=
-                             chosen.seconds())
-        continue;
-      chosen = std::move(made);
-      result.error.clear();
-    }
-  }
 }
 
 } // namespace partita::planner

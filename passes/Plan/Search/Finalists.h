@@ -33,26 +33,29 @@ public:
       : trials(trials), options(options), found(found),
         shorten(std::move(shorten)) {}
 
-  /// Simulates the planner's choice, the baselines and the best other plans,
-  /// then other bucket sizes for the fastest, which becomes the chosen one. A
-  /// large step is simulated with fewer of its blocks. If it has none, only the
-  /// choice is lowered, and only if it may not fit.
+  /// Simulates the best of the planner's candidates, the baselines and the
+  /// recipes that may win, and returns the fastest. If nothing fits, the chosen
+  /// plan is the leanest, and `error` says what would fit. Fails after
+  /// diagnostics.
   ///
-  /// Where memory is short or devices differ, the schedule corrects the
-  /// estimate, and the planner chooses again. If nothing fits, `error` of the
-  /// result says what would. Fails after diagnostics.
-  mlir::FailureOr<PlanResult> select(StepPlanner &planner, bool saysWhatFits);
+  /// `rival` returns the score of the best plan from elsewhere, given the best
+  /// plan so far. Plans that cannot beat it are not simulated. With
+  /// `isFallback`, the result only counts if it does beat it.
+  mlir::FailureOr<PlanResult>
+  select(StepPlanner &planner,
+         llvm::function_ref<double(const Candidate &)> rival, bool isFallback);
 
-  /// Where memory is short, simulates the plans that people write by hand and
-  /// that may take less than `limit` seconds, and chooses one that is faster.
-  /// Each learns from its own schedules only.
-  void challenge(StepPlanner &planner, PlanResult &result, double limit);
-
-  /// Lowers the whole step of an extrapolated plan that may not fit. Returns
-  /// whether it does; if not, another selection avoids it.
+  /// Makes sure that the whole program of a plan fits, where the trials have
+  /// left out blocks or functions. If it does not, another selection avoids it.
   bool confirm(Candidate &candidate);
+
   /// Makes later selections lower whole steps only.
   void stopShortening() { isShortening = false; }
+
+  /// Lowers and simulates plans. A large step is simulated with fewer blocks.
+  void simulate(llvm::ArrayRef<Candidate *> candidates);
+  /// Returns the trials that `simulate` uses for a plan.
+  Trials &trialsOf(const Candidate &candidate);
 
   /// How many plans like this one may be lowered.
   int64_t budgetFor(const Candidate &candidate) const;
@@ -62,12 +65,13 @@ public:
 private:
   /// Whether short steps stand in for this plan's.
   bool isShortened(const Candidate &candidate);
-  Trials &trialsOf(const Candidate &candidate);
-  /// As `budgetFor`, with short steps where they stand in.
+  /// Returns how many plans like this one the operations of the budget allow,
+  /// with short steps where they stand in.
   int64_t affordable(const Candidate &candidate);
-  void simulate(llvm::ArrayRef<Candidate *> candidates);
-  void compare(PlanResult &result);
-  void learn(const Candidate &estimated, Corrections &corrections);
+  /// Simulates the finalists of a result, and returns those that fit.
+  std::vector<Candidate> compare(PlanResult &result);
+  void choose(std::vector<Candidate> measured, double limit,
+              PlanResult &result);
 
   Trials &trials;
   const SearchOptions &options;
@@ -75,6 +79,8 @@ private:
   std::function<std::unique_ptr<ShortTrials>()> shorten;
   std::unique_ptr<ShortTrials> shortened;
   bool isShortening = true;
+  /// Simulated over estimated computation, as the last refinement has found it.
+  double timeFactor = 0.7;
 };
 
 } // namespace partita::planner

@@ -143,7 +143,7 @@ LogicalResult GossipSearch::run(const dist::PlanSettings &given,
 }
 
 void GossipSearch::weigh(const dist::PlanSettings &given) {
-  if (!options.allowsGossip && !options.weighsGossip)
+  if (!options.allowsGossip && !options.explains)
     return;
   GossipGain &gain = found.gossip.emplace();
   Candidate exact = found.result.chosen;
@@ -197,7 +197,7 @@ GossipGain GossipSearch::compare(Candidate &exact, Candidate &best) {
       gain.seconds = seconds;
     }
   }
-  if (!options.weighsGossip)
+  if (!options.explains)
     return gain;
 
   // The best exact plan is another on another link, so the yardstick is this

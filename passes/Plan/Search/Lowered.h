@@ -8,6 +8,7 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_LOWERED_H
 #define PARTITA_PASSES_PLAN_SEARCH_LOWERED_H
 
+#include "mlir/Pass/PassManager.h"
 #include "passes/Plan/Search/Search.h"
 
 namespace partita::planner {
@@ -28,11 +29,6 @@ struct Lowered {
   void run(llvm::function_ref<void(mlir::OpPassManager &)> build,
            bool verifies = false);
 };
-
-/// Appends the passes that apply the options to `module`, and gives it the
-/// micro-batches of a plan that the search has made.
-void addPlanPassesFor(mlir::ModuleOp module, mlir::OpPassManager &manager,
-                      const plan::PlanOptions &options);
 
 } // namespace partita::planner
 

@@ -91,7 +91,8 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
   made.hourPrice = cost::selectDevices(machine, setup.devices).price();
   if (llvm::all_equal(pipeline.widths))
     pipeline.widths.clear();
-  if (setup.devices == cost::devicesOfRanks(int64_t(setup.devices.size())))
+  if (options.constraints.devices.empty() &&
+      setup.devices == cost::devicesOfRanks(int64_t(setup.devices.size())))
     setup.devices.clear();
   made.groups = groupsOf(made, machine, loads, graph.batch);
 

@@ -119,6 +119,23 @@ private:
   std::optional<Candidate> best, last;
 };
 
+/// Returns the savings that the user's flags have kept from the search and that
+/// could help, each followed by ", ".
+std::string listWithheld(const PlannerOptions &problem, const StepGraph &graph,
+                         const PipeRankLoad &fullest) {
+  std::string text;
+  if (problem.constraints.zero && *problem.constraints.zero < 3 &&
+      fullest.devices.size() > 1)
+    text += "--zero auto, ";
+  if (fullest.persistent > fullest.capacity)
+    return text;
+  if (!graph.microBatch.empty() && *llvm::max_element(graph.microBatch) > 1)
+    text += "a smaller --micro-batch, ";
+  if (problem.recompute)
+    text += "--recompute auto, ";
+  return text;
+}
+
 func::FuncOp stepIn(ModuleOp module) {
   return module.lookupSymbol<func::FuncOp>("step");
 }
@@ -155,14 +172,15 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
       !chosen->fits && problem.knowsMemory)
     return error() << llvm::formatv(
                           "no plan with {0} stages fits: the closest needs {1} "
-                          "on pipeline rank {2}, and a device has {3}; try {4}",
+                          "on pipeline rank {2}, and a device has {3}; "
+                          "weights, gradients and "
+                          "optimizer state take {4}; try {5}more ranks, or "
+                          "devices with more memory",
                           stages, formatBytes(fullest.memory),
                           &fullest - chosen->pipeRanks.data(),
                           formatBytes(fullest.capacity),
-                          fullest.persistent > fullest.capacity
-                              ? "more ranks, or devices with more memory"
-                              : "more ranks, a smaller --micro-batch, or "
-                                "--recompute auto")
+                          formatBytes(fullest.persistent),
+                          listWithheld(problem, *found.graph, fullest))
                           .str();
   PlanResult result;
   result.chosen = std::move(*chosen);

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Planner.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Parallel.h"
@@ -170,6 +171,7 @@ void tryUniform(const std::shared_ptr<GridProblem> &problem,
                                    options.constraints.bucketBytes);
     if (pure) {
       *pure = made;
+      pure->isDataParallel = wanted[0] == "batch";
       pure->name = wanted[0] == "batch" ? "data parallel" : "model parallel";
     }
     if (isBetter(made, uniform))
@@ -179,7 +181,23 @@ void tryUniform(const std::shared_ptr<GridProblem> &problem,
 
 } // namespace
 
+double Candidate::score(double worthwhile) const {
+  constexpr double kAnyStage = 0.007, kEachStage = 0.001;
+  double ofZero = setup.zero > 0 ? kAnyStage + kEachStage * *setup.zero : 0;
+  return seconds() * (1 + std::max(isDataParallel ? 0 : worthwhile, ofZero));
+}
+
+double Candidate::fullness() const {
+  double most = 0;
+  for (const GroupLoad &group : groups)
+    most = std::max(most, group.memory / group.capacity);
+  return most;
+}
+
 int64_t Candidate::numRanks() const {
+  if (const dist::PipelineChoice &stages = setup.pipeline;
+      pipeRanks.empty() && stages.hasStages())
+    return plan::ranksOfPipeline(stages, grid->shape().numRanks());
   int64_t ranks = 0;
   for (const PipeRankLoad &each : pipeRanks)
     ranks += int64_t(each.devices.size());

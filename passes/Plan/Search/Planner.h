@@ -19,46 +19,11 @@
 #ifndef PARTITA_PASSES_PLAN_SEARCH_PLANNER_H
 #define PARTITA_PASSES_PLAN_SEARCH_PLANNER_H
 
-#include "passes/Plan/Cost/GridProblem.h"
-#include <array>
+#include "passes/Plan/Cost/SetupCost.h"
+
 #include <memory>
 
 namespace partita::planner {
-
-/// What patterns of --recompute do to a micro-step.
-struct Recomputing {
-  std::vector<std::string> patterns;
-  /// Factors on the peak of its activations, and on its time.
-  double memory = 1, work = 1;
-};
-
-/// The ways to save memory that a step allows.
-struct Savings {
-  /// Whether it can run in micro-batches, and then gives the same results.
-  bool canAccumulate = false, isExact = true;
-  /// Its loss divides by a count, so that micro-steps sum their gradients
-  /// outside the buckets, and these are reduced after the last.
-  bool defersDivisor = false;
-  /// Recomputation between automatic checkpoints, and that of each module in a
-  /// list of modules, such as the blocks of a transformer.
-  std::optional<Recomputing> everything, blocks;
-};
-
-/// What scheduled programs have shown the estimate to miss.
-struct Corrections {
-  /// Whether any has been scheduled.
-  bool areMeasured = false;
-  /// Factors on all memory but the persistent state, without and with
-  /// recomputation.
-  std::array<double, 2> transient = {1, 1};
-  /// By rank, a factor on its compute time, with a mean of 1: fusion helps some
-  /// devices more than others. Empty: none.
-  std::vector<double> pace;
-  /// Ranks wait for each other inside a micro-step.
-  bool isLockstep = false;
-  /// Choices that cannot be compiled with the user's options.
-  std::vector<std::pair<const GridProblem *, search::Choice>> refused;
-};
 
 struct PlannerOptions {
   int64_t ranks = 1;
@@ -71,8 +36,11 @@ struct PlannerOptions {
   std::function<Savings()> findSavings;
   /// Whether micro-batches may be chosen though batch norm would notice.
   bool acceptsBatchStatistics = false;
-  /// Samples over all ranks stay the plan unless another one is faster by this
-  /// share of the step: predictions are not better than that.
+  /// The only ZeRO stage to try. Unlike a stage of the user's, it leaves the
+  /// groups that share the state open.
+  std::optional<int> zeroStage;
+  /// Data parallelism stays the plan unless another one is faster by this share
+  /// of the step.
   double worthwhile = 0.01;
   /// False where the devices' memory is a guess.
   bool knowsMemory = true;
@@ -128,10 +96,18 @@ struct PipeRankLoad {
   double linkSeconds = 0;
 };
 
+/// The name of a plan whose splits are all the user's.
+constexpr llvm::StringLiteral kAsGiven = "as given";
+
 /// A plan with its simulated step.
 struct Candidate {
-  /// "data parallel", "model parallel", "best uniform grid", "searched".
+  /// "data parallel", "model parallel", "best uniform grid", "searched", or
+  /// `kAsGiven`.
   std::string name;
+  bool isDataParallel = false;
+  /// The plan, if the request leaves no split to the search. `grid` and
+  /// `choice` then only serve the estimate.
+  std::shared_ptr<const plan::Plan> given;
   /// Nothing where no such plan exists on that many ranks.
   std::shared_ptr<GridProblem> grid;
   search::Choice choice;
@@ -150,6 +126,12 @@ struct Candidate {
   /// scheduled program if it was simulated, else estimates. On equal devices
   /// with enough memory only the chosen plan is sure to have them.
   std::vector<GroupLoad> groups;
+  /// The estimate of the fullest rank's weights, gradients and optimizer state.
+  WeightBytes state;
+  /// By rank, if it has been scheduled: the bytes of the arena, and the share
+  /// of the step in which the rank computes. The latter needs
+  /// `scheduledSeconds`.
+  std::vector<double> arenas, utilisation;
   /// Of the devices in use; 0 if unknown.
   double hourPrice = 0;
   /// Empty without a pipeline. With one, `grid` is that of a pipeline rank.
@@ -162,7 +144,14 @@ struct Candidate {
   std::string gridText() const;
   /// The best that is known of a step.
   double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
-  plan::Plan plan() const { return grid->planOf(choice, setup, bucketBytes); }
+  /// Returns the seconds with a surcharge for what is less plain than data
+  /// parallelism without ZeRO, by which plans are compared.
+  double score(double worthwhile) const;
+  /// Returns the largest share of a device's memory that a rank needs.
+  double fullness() const;
+  plan::Plan plan() const {
+    return given ? *given : grid->planOf(choice, setup, bucketBytes);
+  }
   std::string planText() const { return plan::planAsJson(plan()); }
 };
 

@@ -1,7 +1,7 @@
-//===- Recipes.cpp - The plans that people write by hand ------------------===//
+//===- Recipes.cpp - The families of plans without stages -----------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
-// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
@@ -9,69 +9,79 @@
 
 namespace partita::planner {
 
-std::vector<StepPlanner::Recipe>
-StepPlanner::recipesByHand(const Candidate &chosen) {
+std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
   const Constraints &given = options.constraints;
-  Savings savings = options.findSavings ? options.findSavings() : Savings();
-  std::vector<Recomputing> recomputations = {
-      options.recompute.value_or(Recomputing())};
-  for (const auto &each : {savings.blocks, savings.everything})
-    if (each && !options.recompute)
-      recomputations.push_back(*each);
-  std::vector<Recipe> list;
-  auto add = [&](Recipe recipe) {
-    for (const Recomputing &each : recomputations) {
-      recipe.options.recompute = each;
-      list.push_back(recipe);
+  std::vector<Recipe> plain;
+  auto add = [&](const std::string &name, const Grid &grid,
+                 const search::Choice &choice, int leastZero = 0) {
+    for (bool followsSpeed : {false, true}) {
+      const Footprint &footprint = footprintOf(grid, choice, followsSpeed);
+      if (llvm::any_of(plain, [&](const Recipe &known) {
+            return known.footprint == &footprint;
+          }))
+        return;
+      int last = given.zero.value_or(footprint.hasReplicatedState() ? 3 : 0);
+      for (int zero = given.zero.value_or(leastZero); zero <= last; ++zero)
+        plain.push_back({name, &footprint, zero,
+                         options.recompute.value_or(Recomputing())});
+      if (!footprint.hasUnevenShards || !given.splits.empty())
+        return;
     }
   };
-  if (savings.blocks && !options.recompute) {
-    list.push_back(
-        {chosen.name, chosen.grid, chosen.choice, options, /*isByHand=*/false});
-    list.back().options.recompute = savings.blocks;
-  }
-  if (options.ranks == 1 || !given.splits.empty() || options.grid ||
-      given.placesShards() || graph.microBatch.size() > 1)
-    return list;
+  for (const Candidate &baseline : splits->result.baselines)
+    if (isThorough || baseline.isDataParallel)
+      add(baseline.name, baseline.grid, baseline.choice);
+  add("searched", splits->best.grid, splits->best.choice);
+  bool areSplitsOpen = options.ranks > 1 && given.splits.empty() &&
+                       !options.grid && !given.placesShards() &&
+                       graph.microBatch.size() <= 1;
+  if (Grid grid = gridByNodes(); grid && areSplitsOpen && !given.zero)
+    add("data parallel", grid, grid->uniform({"batch", "batch"}),
+        /*leastZero=*/1);
 
-  auto addSharded = [&](const char *name, const Grid &grid, int64_t group) {
-    std::vector<std::string> roles(grid->shape().sizes.size(), "batch");
-    Recipe recipe{name, grid, grid->uniform(roles), options};
-    recipe.options.constraints.zero = given.zero.value_or(3);
-    recipe.options.constraints.zeroGroup = group;
-    if (recipe.options.constraints.zero == 3)
-      add(recipe);
-  };
-  addSharded("FSDP", grids.front(), /*group=*/0);
-  if (Grid grid = gridByNodes())
-    addSharded("HSDP", grid, grid->shape().sizes.back());
-
-  if (!tensorParallel) {
-    tensorParallel.emplace();
-    Constraints constraints = given;
-    constraints.isTensorParallel = true;
+  if (isThorough && options.ranks > 1) {
     bool hasAttention = llvm::any_of(
         graph.anchors, [](const Anchor &each) { return each.modelLoop >= 0; });
-    for (int64_t count = 2; hasAttention && count <= selected.devicesOfNode();
+    Constraints megatron = given;
+    megatron.isTensorParallel = true;
+    for (int64_t count = 2;
+         hasAttention && areSplitsOpen && count <= selected.devicesOfNode();
          ++count) {
       if (options.ranks % count != 0)
         continue;
       auto grid = std::make_shared<GridProblem>(
-          graph, selected, tensorParallelGrid(options.ranks, count),
-          constraints);
-      tensorParallel->emplace_back(grid, searchFastestSplits(*grid));
+          graph, selected, tensorParallelGrid(options.ranks, count), megatron);
+      add("tensor parallel", grid, searchFastestSplits(*grid));
     }
+    for (const Candidate &other :
+         llvm::ArrayRef(splits->result.others).take_front(kMostGrids))
+      add("searched", other.grid, other.choice);
+    for (const auto &[grid, choice] : leanSplits())
+      add("searched", grid, choice);
+    // With so many activations no choice fits, and the solver returns the
+    // leanest.
+    constexpr MemoryShares kTooMuch{1e3, 0};
+    for (const Grid &grid : llvm::ArrayRef(grids).take_front(kMostGrids))
+      add("searched", grid, searchLeanSplits(*grid, kTooMuch, grids.size()));
   }
-  for (const auto &[grid, choice] : *tensorParallel)
-    add({"tensor parallel", grid, choice, options});
+
+  std::vector<Recipe> list = plain;
+  if (options.recompute || !options.findSavings || !isThorough)
+    return list;
+  Savings savings = options.findSavings();
+  for (const auto &recompute : {savings.everything, savings.blocks})
+    if (recompute)
+      for (const Recipe &recipe : plain)
+        list.emplace_back(recipe).recompute = *recompute;
   return list;
 }
 
-Candidate StepPlanner::follow(const Recipe &recipe,
-                              const Corrections &corrections) {
-  return candidatesOf(recipe.name, recipe.grid, recipe.choice, ShareRule::speed,
-                      corrections, &recipe.options)
-      .front();
+Allocations StepPlanner::follow(const Recipe &recipe,
+                                const Corrections &corrections) const {
+  PlannerOptions narrowed = options;
+  narrowed.zeroStage = recipe.zero;
+  narrowed.recompute = recipe.recompute;
+  return allocate(*recipe.footprint, narrowed, corrections, ShareRule::speed);
 }
 
 } // namespace partita::planner

@@ -43,23 +43,60 @@ std::string optionsOf(const Candidate &candidate, unsigned freedoms,
   return llvm::join(words, " ");
 }
 
+const GroupLoad &fullestOf(const Candidate &plan) {
+  return *llvm::max_element(plan.groups, [](const auto &a, const auto &b) {
+    return a.memory / a.capacity < b.memory / b.capacity;
+  });
+}
+
+/// Returns changes to what is trained that would shrink the largest part of the
+/// memory, each followed by ", or ".
+std::string adviseOnTraining(const Candidate &closest, const StepGraph &graph) {
+  const WeightBytes &state = closest.state;
+  const GroupLoad &fullest = fullestOf(closest);
+  if (2 * fullest.persistent < fullest.memory)
+    return "shorter or smaller samples, or ";
+  if (state.gradients + state.optimizer > state.read / 2)
+    return "--lora or --freeze to train fewer weights, or ";
+  bool decodes = llvm::any_of(graph.frozen, [&](const Parameter &frozen) {
+    return graph.tensors[frozen.value].shape.elementBytes == 1;
+  });
+  return graph.frozen.empty() || decodes ? "" : "--frozen-type nf4, or ";
+}
+
 } // namespace
 
-std::string StepPlanner::whatIsMissing(const Candidate &closest,
-                                       const Corrections &measured) const {
-  const GroupLoad &fullest =
-      *llvm::max_element(closest.groups, [](const auto &a, const auto &b) {
-        return a.memory / a.capacity < b.memory / b.capacity;
-      });
-  std::string text = "no plan fits: the one with the least memory needs " +
-                     formatBytes(fullest.memory) +
+static std::string describeOverflow(const Candidate &closest) {
+  const GroupLoad &fullest = fullestOf(closest);
+  std::string text = formatBytes(fullest.memory) +
                      " on a rank, and a device has " +
                      formatBytes(fullest.capacity);
   if (closest.groups.size() > 1)
     text += " ('" + fullest.device + "')";
-  text += "; try ";
-  Corrections corrections = measured;
-  corrections.refused.clear();
+  // The schedule may have shown another rank to be fuller than the estimate's.
+  WeightBytes state = closest.state;
+  if (state.total() > 0)
+    state *= fullest.persistent / state.total();
+  llvm::SmallVector<std::string> parts;
+  for (auto [name, bytes] :
+       {std::pair("weights", state.read + state.master),
+        std::pair("gradients", state.gradients),
+        std::pair("optimizer state", state.optimizer),
+        std::pair(state.total() > 0 ? "activations and buffers" : "",
+                  fullest.memory - fullest.persistent)})
+    if (bytes > 0 && *name)
+      parts.push_back(formatBytes(bytes) + " of " + name);
+  return parts.empty() ? text : text + "; it holds " + llvm::join(parts, ", ");
+}
+
+std::string StepPlanner::whatIsMissing(const Candidate &closest,
+                                       double memoryFactor) const {
+  const GroupLoad &fullest = fullestOf(closest);
+  std::string text = "no plan fits: the one with the least memory needs " +
+                     describeOverflow(closest) + "; try ";
+  // Advice must also hold if the estimate misses as much as it has here.
+  Corrections corrections;
+  corrections.memoryFactor = std::max(1.0, memoryFactor);
 
   // Other options cost nothing but time: the fewest, then the fastest.
   const Constraints &given = options.constraints;
@@ -106,6 +143,10 @@ std::string StepPlanner::whatIsMissing(const Candidate &closest,
                            (fullest.memory - fullest.persistent));
       room > 0 && batch >= options.ranks && fullest.trips == 1)
     text += "--batch " + std::to_string(batch) + ", or ";
+  text += adviseOnTraining(closest, graph);
+  if (given.pipeline.numStages() == 1 && options.ranks > 1)
+    text += "--pipeline auto, or ";
+
   constexpr int64_t kMostTimes = 64;
   PlannerOptions more = options;
   more.constraints.stateShares.clear();

@@ -6,8 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Savings.h"
-#include "dialects/Dist/Machine/MachineAttribute.h"
-#include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
@@ -102,11 +100,10 @@ Savings savingsOf(ModuleOp trained, const cost::DeviceKind &device) {
   return savings;
 }
 
-/// Rather too much than too little, for a rank of a planned module, or for one
-/// that does everything.
-static double generousBytesOf(ModuleOp module) {
+bool fitsLooseBound(ModuleOp module, const cost::Machine &machine) {
   func::FuncOp step = stepOf(module);
-  double variables = 0, whole = 1, own = 1;
+  // A parameter has a gradient and at most two 16-bit or temporary copies.
+  double variables = 0, whole = 1, own = 1, largest = 0;
   for (auto variable : module.getOps<nn::VariableOp>())
     if (!variable->hasAttr(nn::kUnreadAttr))
       variables += double(nn::byteSize(variable.getTensorType())) *
@@ -121,84 +118,15 @@ static double generousBytesOf(ModuleOp module) {
       if (auto type = dyn_cast<RankedTensorType>(result.getType())) {
         whole += double(nn::byteSize(type));
         own += double(nn::byteSize(type)) / parts;
+        // Evaluation may hold in fp32 what training holds in 16 bits.
+        largest = std::max(largest, double(sizeof(float)) *
+                                        double(type.getNumElements()) / parts);
       }
   }
-  return variables + 2 * peakBytesOf(step) * own / whole;
-}
-
-static double leastMemoryOf(const cost::Machine &machine) {
-  double least = HUGE_VAL;
-  for (const cost::DeviceGroup &group : machine.groups)
-    least = std::min(least, group.kind.memory);
-  return least;
-}
-
-bool oneRankNeedsSearch(ModuleOp trained, const SearchOptions &options) {
-  bool isDecided = trained->hasAttr(dist::kMicroBatchAttr) &&
-                   !options.recompute.empty() &&
-                   !llvm::is_contained(options.recompute, recompute::kAuto);
-  return options.machine && !isDecided && leavesPlanOpen(options) &&
-         ranksAskedFor(options) == 1 && stepOf(trained) &&
-         generousBytesOf(trained) > leastMemoryOf(*options.machine);
-}
-
-std::string fitWithoutSearch(ModuleOp trained, SearchOptions &options,
-                             const Lowering &lowering) {
-  int64_t ranks = ranksAskedFor(options);
-  if (options.ranks == 0 && options.grid.empty())
-    ranks = 1;
-  bool mayShard = options.machine && !options.zero && ranks > 1;
-  bool mayRecompute = options.recompute == std::vector{recompute::kAuto.str()};
-  if ((!mayShard && !mayRecompute) || options.decisions ||
-      !options.planFile.empty() || options.extraRanks() > 0 ||
-      !stepOf(trained) || ranks > plan::kMaxRanks)
-    return "";
-  cost::Machine machine = options.machine.value_or(cost::nominalMachine(
-      ranks, options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu));
-  double least = leastMemoryOf(machine);
-  if (generousBytesOf(trained) <= least)
-    return "";
-
-  for (bool recomputes : {false, true})
-    for (int stage = 0; stage <= (mayShard ? 3 : 0); ++stage) {
-      if (recomputes && !mayRecompute)
-        break;
-      dist::PlanSettings savings;
-      if (stage > 0)
-        savings.zero = stage;
-      if (recomputes)
-        savings.recompute = {recompute::kEverything.str()};
-      auto given = static_cast<const plan::PlanOptions &>(options);
-      given.overrideWith(savings);
-      Lowered trial{trained.clone()};
-      trial.run([&](OpPassManager &manager) {
-        addPlanPassesFor(*trial.module, manager, given);
-      });
-      if (trial.error.empty() && generousBytesOf(*trial.module) > least) {
-        trial.run(lowering.partition);
-        trial.run(lowering.schedule);
-      }
-      // The pipeline will report it.
-      if (!trial.error.empty())
-        return "";
-      // A nominal machine is no reason to fail.
-      if (cost::overflowsOf(*trial.module, machine).empty() ||
-          (recomputes && !options.machine)) {
-        options.overrideWith(savings);
-        return savings.describeSavings();
-      }
-      // No stage makes activations smaller.
-      double transient = 0, most = 0;
-      for (auto classOp : trial.module->getOps<spmd::ClassOp>())
-        transient = std::max(transient,
-                             double(classOp.getArenaBytes().value_or(0) -
-                                    classOp.getPersistentBytes().value_or(0)));
-      for (const cost::DeviceGroup &group : machine.groups)
-        most = std::max(most, group.kind.memory);
-      if (transient > most)
-        break;
-    }
-  return "";
+  double bytes = variables + 2 * peakBytesOf(step) * own / whole + largest;
+  return llvm::all_of(machine.groups, [&](const cost::DeviceGroup &group) {
+    return bytes <= group.kind.memory;
+  });
 }
 
 } // namespace partita::planner

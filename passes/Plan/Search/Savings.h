@@ -20,15 +20,10 @@ mlir::FailureOr<Recomputing> recomputingOf(mlir::ModuleOp trained,
 
 Savings savingsOf(mlir::ModuleOp trained, const cost::DeviceKind &device);
 
-/// True if the options leave one rank on a known machine to choose its
-/// micro-batch or its recomputation, and the step may not fit without them.
-bool oneRankNeedsSearch(mlir::ModuleOp trained, const SearchOptions &options);
-
-/// Where the options decide the splits: sets what they leave to `auto`, to the
-/// least recomputation and then the lowest ZeRO stage that fit the machine.
-/// Returns what it has chosen, for people, or "".
-std::string fitWithoutSearch(mlir::ModuleOp trained, SearchOptions &options,
-                             const Lowering &lowering);
+/// True if a loose upper bound of the arena fits the smallest device, so that
+/// no schedule is needed to know that the program fits. The module may be
+/// planned; otherwise one rank computes all of it.
+bool fitsLooseBound(mlir::ModuleOp module, const cost::Machine &machine);
 
 } // namespace partita::planner
 

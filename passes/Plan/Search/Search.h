@@ -14,7 +14,7 @@
 #define PARTITA_PASSES_PLAN_SEARCH_SEARCH_H
 
 #include "passes/Plan/Request/Choices.h"
-#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include "passes/Plan/Search/Planner.h"
 
 namespace partita::planner {
@@ -36,7 +36,7 @@ struct GossipGain {
 /// The result of a search. Its plans point into the graph and the machine.
 struct FoundPlan {
   std::shared_ptr<const cost::Machine> machine;
-  std::shared_ptr<const StepGraph> graph;
+  std::shared_ptr<StepGraph> graph;
   PlanResult result;
   /// The share of a step that a plan must save over data parallelism.
   double worthwhile = 0;
@@ -45,16 +45,18 @@ struct FoundPlan {
   double simulatedSeconds = 0;
   /// The wall time of all the rest.
   double searchSeconds = 0;
-  /// With SearchOptions::weighsGossip, unless the user has asked for gossip.
+  /// With SearchOptions::explains, unless the user has asked for gossip.
   std::optional<GossipGain> gossip;
 };
+
+struct Resolution;
 
 /// `automatic` searches where nothing but the ranks is given.
 enum class SearchMode { automatic, on, off };
 constexpr llvm::StringLiteral choicesOf(SearchMode) { return "auto|on|off"; }
 
 /// What the user has decided constrains the search.
-struct SearchOptions : plan::PlanOptions {
+struct SearchOptions : plan::PlanRequest {
   SearchMode search = SearchMode::automatic;
   /// None: that of the module, else a nominal one.
   std::optional<cost::Machine> machine;
@@ -68,21 +70,18 @@ struct SearchOptions : plan::PlanOptions {
   bool verifiesAll = false;
   /// `ranks` is not the user's wish, and the search may take fewer.
   bool ranksAreLimit = false;
-  /// The search may choose gossip, which changes the algorithm; and it finds
-  /// out what that would gain.
-  bool allowsGossip = false, weighsGossip = false;
-  /// Also estimates the best plan without stages if the user asks for some.
-  bool weighsStages = false;
+  /// The search may choose gossip, which changes the algorithm.
+  bool allowsGossip = false;
+  /// Asks for the figures of a plan even if nothing is searched, and for its
+  /// comparisons with gossip and with a plan without stages.
+  bool explains = false;
   /// If set, receives the scheduled step of the chosen plan, unless the search
   /// has not lowered all of it.
   mlir::OwningOpRef<mlir::ModuleOp> *scheduled = nullptr;
   /// See cost::simulationOf.
   double jitter = 0;
   /// Called by the pass, before it applies the plan.
-  std::function<void(const FoundPlan &)> onPlanFound;
-  /// Called instead if there is no search, but the splits need these savings to
-  /// fit the machine.
-  std::function<void(const std::string &)> onSavingsChosen;
+  std::function<void(const Resolution &)> onResolved;
 };
 
 /// Builds the pipelines that follow the plan phase, without their verifiers.
@@ -101,10 +100,22 @@ bool leavesPlanOpen(const SearchOptions &options);
 /// short of memory.
 bool wantsSearch(const SearchOptions &options);
 
-/// Searches a plan for a module after the train phase, which stays as it is.
-/// Nothing after diagnostics.
-std::optional<FoundPlan> findPlan(mlir::ModuleOp module, SearchOptions options,
-                                  const Lowering &lowering);
+/// A complete plan, and how it came about.
+struct Resolution {
+  plan::Plan plan;
+  /// The figures of the search. A plan that needed none has them only with
+  /// `SearchOptions::explains`, and if it can be applied.
+  std::optional<FoundPlan> found = {};
+  /// The savings that the user's splits need to fit, for people, or "".
+  std::string savings = {};
+};
+
+/// Decides all that the options leave open about a module after the train
+/// phase, which stays as it is. Every command gets its plan from here, and a
+/// complete plan is returned unchanged. Fails after diagnostics.
+mlir::FailureOr<Resolution> resolvePlan(mlir::ModuleOp trained,
+                                        SearchOptions options,
+                                        const Lowering &lowering);
 
 /// Which devices the plan leaves out and why; "" if none.
 std::string describeLeftOut(const PlanResult &result);

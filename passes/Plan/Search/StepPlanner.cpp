@@ -13,21 +13,11 @@ namespace partita::planner {
 
 namespace {
 
-/// Grids whose best splits get an allocation.
-constexpr size_t kMostGrids = 6;
-
-double fullnessOf(const Candidate &candidate) {
-  double most = 0;
-  for (const GroupLoad &group : candidate.groups)
-    most = std::max(most, group.memory / group.capacity);
-  return most;
-}
-
 bool isPreferred(const Candidate &a, const Candidate &b) {
   if (a.fits != b.fits)
     return a.fits;
   return a.fits ? a.estimate.seconds < b.estimate.seconds
-                : fullnessOf(a) < fullnessOf(b);
+                : a.fullness() < b.fullness();
 }
 
 search::Choice overSamples(const GridProblem &grid) {
@@ -65,14 +55,14 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
   double compute = 0;
   for (const Allocated::Rank &rank : allocated.ranks)
     compute = std::max(compute, rank.busySeconds);
-  double transient = ratio(fullest.memory - fullest.persistent,
+  double transient = ratio(fullest.memory - fullest.state.total(),
                            estimate.memory - estimate.persistent);
   for (LayerEstimate &layer : estimate.layers) {
     layer.compute *= ratio(compute, estimate.compute);
     layer.gradients *= ratio(allocated.gradients, estimate.gradients);
     layer.exposed *= ratio(allocated.exposed, estimate.exposed);
     layer.memory = (layer.memory - layer.persistent) * transient;
-    layer.persistent *= ratio(fullest.persistent, estimate.persistent);
+    layer.persistent *= ratio(fullest.state.total(), estimate.persistent);
     layer.memory += layer.persistent;
     if (auto method = dist::symbolizeSyncMethod(layer.sync);
         method && !layer.isSyncGiven)
@@ -85,7 +75,7 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
   estimate.gradients = allocated.gradients;
   estimate.exposed = allocated.exposed;
   estimate.memory = fullest.memory;
-  estimate.persistent = fullest.persistent;
+  estimate.persistent = fullest.state.total();
 }
 
 } // namespace
@@ -113,6 +103,7 @@ void StepPlanner::describe(Candidate &candidate,
   std::vector<int64_t> devices =
       cost::devicesOfRanks(options.ranks, options.constraints.devices);
   candidate.setup = allocated.setup;
+  candidate.state = allocated.ranks[allocated.fullest].state;
   candidate.hourPrice = cost::selectDevices(machine, devices).price();
   double samples = 0, state = 0;
   for (const Allocated::Rank &rank : allocated.ranks) {
@@ -132,7 +123,7 @@ void StepPlanner::describe(Candidate &candidate,
     group.microBatch = std::max(group.microBatch, rank.microBatch);
     group.trips = std::max(group.trips, rank.trips);
     group.memory = std::max(group.memory, rank.memory);
-    group.persistent = std::max(group.persistent, rank.persistent);
+    group.persistent = std::max(group.persistent, rank.state.total());
     group.capacity = machine.groups[index].kind.memory;
     group.idle +=
         std::max(0.0, 1 - rank.busySeconds / candidate.estimate.seconds);
@@ -141,35 +132,46 @@ void StepPlanner::describe(Candidate &candidate,
     group.idle /= double(group.ranks);
 }
 
-/// The best first.
+Candidate StepPlanner::candidateOf(const Recipe &recipe,
+                                   const Allocated &allocated) const {
+  Candidate made;
+  made.name = recipe.name;
+  made.isDataParallel = recipe.name == "data parallel";
+  made.isAllocated = true;
+  made.grid = recipe.footprint->grid;
+  made.choice = recipe.footprint->choice;
+  made.bucketBytes = options.constraints.bucketBytes;
+  made.estimate = made.grid->estimate(made.choice, made.bucketBytes);
+  made.fits = allocated.fits;
+  rescale(made.estimate, allocated);
+  describe(made, allocated);
+  return made;
+}
+
+Candidate StepPlanner::asGiven(int zero, const Recomputing &recompute) {
+  const Grid &grid = grids.front();
+  search::Choice first(overSamples(*grid).size(), 0);
+  PlannerOptions narrowed = options;
+  narrowed.constraints.zero = zero;
+  narrowed.recompute = recompute;
+  const Footprint &footprint = footprintOf(grid, first);
+  return candidateOf({kAsGiven.str(), &footprint},
+                     allocateAsGiven(footprint, narrowed, {}));
+}
+
+/// Returns the best setup of some splits for each ZeRO stage, the best first.
 std::vector<Candidate>
 StepPlanner::candidatesOf(const std::string &name, const Grid &grid,
                           const search::Choice &choice, ShareRule rule,
-                          const Corrections &corrections,
-                          const PlannerOptions *narrowed) {
-  Candidate base;
-  base.name = name;
-  base.isAllocated = true;
-  base.grid = grid;
-  base.choice = choice;
-  base.bucketBytes = options.constraints.bucketBytes;
-  base.estimate = grid->estimate(choice, options.constraints.bucketBytes);
-  bool isRefused = llvm::is_contained(
-      corrections.refused,
-      std::pair<const GridProblem *, search::Choice>(grid.get(), choice));
+                          const Corrections &corrections) {
   std::vector<Candidate> list;
   for (bool followsSpeed : {false, true}) {
     const Footprint &footprint = footprintOf(grid, choice, followsSpeed);
-    Allocations made =
-        allocate(footprint, narrowed ? *narrowed : options, corrections, rule);
+    Allocations made = allocate(footprint, options, corrections, rule);
     isShortOfMemory |= made.isShortOfMemory && name == "data parallel";
     size_t first = list.size();
-    for (const Allocated &allocated : made.list) {
-      Candidate &candidate = list.emplace_back(base);
-      candidate.fits = allocated.fits && !isRefused;
-      rescale(candidate.estimate, allocated);
-      describe(candidate, allocated);
-    }
+    for (const Allocated &allocated : made.list)
+      list.push_back(candidateOf({name, &footprint}, allocated));
     if (isPreferred(list[first], list.front()))
       std::swap(list[first], list.front());
     if (!footprint.hasUnevenShards || rule != ShareRule::speed ||
@@ -238,34 +240,29 @@ Candidate StepPlanner::quickPlan(const Corrections &corrections) {
   return best;
 }
 
-bool StepPlanner::describeBalanced(Candidate &candidate,
-                                   const Corrections &corrections) {
+bool StepPlanner::describeBalanced(Candidate &candidate) {
   Allocated allocated = allocateAsGiven(
-      footprintOf(candidate.grid, candidate.choice), options, corrections);
+      footprintOf(candidate.grid, candidate.choice), options, {});
   describe(candidate, allocated);
   // Near the limit, the schedule shall decide.
   constexpr double kNear = 1.3;
-  return allocated.fits || !options.knowsMemory ||
-         (!corrections.areMeasured && allocated.fullness < kNear);
+  return !options.knowsMemory || allocated.fullness < kNear;
 }
 
 /// Completes the balanced plans if there is no reason for others.
-bool StepPlanner::keepBalanced(PlanResult &result,
-                               const Corrections &corrections) {
-  if (grids.front()->costs().devices().kinds.size() > 1 ||
-      !result.chosen.fits || !corrections.refused.empty())
+bool StepPlanner::keepBalanced(PlanResult &result) {
+  if (grids.front()->costs().devices().kinds.size() > 1 || !result.chosen.fits)
     return false;
   if (const Candidate *simple = result.dataParallel();
       simple && !simple->fits && options.knowsMemory)
     return false;
-  if (!describeBalanced(result.chosen, corrections))
+  if (!describeBalanced(result.chosen))
     return false;
   for (auto *list : {&result.baselines, &result.others})
     for (Candidate &candidate : *list) {
       candidate.setup = result.chosen.setup;
       candidate.hourPrice = result.chosen.hourPrice;
-      if (&candidate == result.dataParallel() &&
-          !describeBalanced(candidate, corrections))
+      if (&candidate == result.dataParallel() && !describeBalanced(candidate))
         return false;
     }
   return true;
@@ -273,7 +270,10 @@ bool StepPlanner::keepBalanced(PlanResult &result,
 
 /// The balanced search has paid for memory with splits. Other savings may be
 /// cheaper, or needed as well.
-void StepPlanner::addLeanChoices() {
+const std::vector<std::pair<StepPlanner::Grid, search::Choice>> &
+StepPlanner::leanSplits() {
+  if (leanChoices)
+    return *leanChoices;
   Savings savings = options.findSavings ? options.findSavings() : Savings();
   MemoryShares shares{1, options.constraints.zero.value_or(3)};
   if (auto recompute =
@@ -297,57 +297,41 @@ void StepPlanner::addLeanChoices() {
   for (const auto &uniform : uniformChoices())
     if (llvm::is_contained(promising, uniform.first))
       leanChoices->push_back(uniform);
+  return *leanChoices;
 }
 
-PlanResult StepPlanner::plan(const Corrections &corrections) {
-
+PlanResult StepPlanner::plan() {
   if (!splits)
     splits = searchSplits(grids, options);
-  if (PlanResult result = splits->result; keepBalanced(result, corrections))
+  if (PlanResult result = splits->result; keepBalanced(result))
     return result;
 
   PlanResult result = splits->result;
   result.others.clear();
   isShortOfMemory = !splits->result.chosen.fits;
-  std::vector<std::pair<const GridProblem *, search::Choice>> seen;
-  // Returns the best setup of some splits, and keeps the others.
-  auto keepOthers = [&](std::vector<Candidate> list) {
-    seen.emplace_back(list.front().grid.get(), list.front().choice);
-    llvm::append_range(result.others, llvm::drop_begin(list));
-    return list.front();
-  };
+  std::set<std::pair<const GridProblem *, search::Choice>> seen;
+  for (Candidate &baseline : result.baselines) {
+    seen.emplace(baseline.grid.get(), baseline.choice);
+    baseline = baseline.isDataParallel
+                   ? dataParallel()
+                   : candidatesOf(baseline.name, baseline.grid, baseline.choice,
+                                  ShareRule::speed)
+                         .front();
+  }
   auto add = [&](const Grid &grid, const search::Choice &choice) {
-    if (!llvm::is_contained(seen,
-                            decltype(seen)::value_type(grid.get(), choice)))
-      result.others.push_back(keepOthers(candidatesOf(
-          "searched", grid, choice, ShareRule::speed, corrections)));
+    if (seen.emplace(grid.get(), choice).second)
+      result.others.push_back(
+          candidatesOf("searched", grid, choice, ShareRule::speed).front());
   };
-  for (Candidate &baseline : result.baselines)
-    baseline = keepOthers(&baseline == result.dataParallel()
-                              ? dataParallelPlans(ShareRule::speed, corrections)
-                              : candidatesOf(baseline.name, baseline.grid,
-                                             baseline.choice, ShareRule::speed,
-                                             corrections));
   add(splits->best.grid, splits->best.choice);
   for (const Candidate &other :
        llvm::ArrayRef(splits->result.others).take_front(kMostGrids))
     add(other.grid, other.choice);
   isShortOfMemory |= !result.dataParallel() &&
                      grids.front()->costs().devices().kinds.size() == 1;
-  if (isShortOfMemory && !leanChoices)
-    addLeanChoices();
   if (isShortOfMemory)
-    for (const auto &[grid, choice] : *leanChoices)
+    for (const auto &[grid, choice] : leanSplits())
       add(grid, choice);
-  // Schedules have shown more memory than the searches counted on.
-  auto fits = [](const Candidate &each) { return each.fits; };
-  if (corrections.areMeasured && llvm::none_of(result.baselines, fits) &&
-      llvm::none_of(result.others, fits))
-    for (const Grid &grid : llvm::ArrayRef(grids).take_front(kMostGrids)) {
-      // No choice fits then, and the solver returns the leanest.
-      constexpr MemoryShares kTooMuch{1e3, 0};
-      add(grid, searchLeanSplits(*grid, kTooMuch, grids.size()));
-    }
   result.isShortOfMemory = isShortOfMemory;
 
   llvm::stable_sort(result.others, isPreferred);
@@ -364,8 +348,7 @@ PlanResult StepPlanner::plan(const Corrections &corrections) {
     for (auto [rule, name] :
          {std::pair(ShareRule::equal, "equal shares"),
           std::pair(ShareRule::dataSheet, "shares by data-sheet FLOP/s")})
-      result.allocations.emplace_back(dataParallel(rule, corrections)).name =
-          name;
+      result.allocations.emplace_back(dataParallel(rule)).name = name;
   return result;
 }
 

@@ -24,9 +24,9 @@ public:
   StepPlanner(const StepGraph &graph, const cost::Machine &machine,
               PlannerOptions options);
 
-  /// If no plan fits, the chosen one comes closest; `error` stays empty. A
-  /// second call repeats no search.
-  PlanResult plan(const Corrections &corrections = {});
+  /// Ranks plans by their estimate alone. If none fits, the chosen one comes
+  /// closest; `error` stays empty. A second call repeats no search.
+  PlanResult plan();
 
   /// Data parallelism with its best setup, which needs no search.
   Candidate dataParallel(ShareRule rule = ShareRule::speed,
@@ -35,43 +35,49 @@ public:
   /// layers.
   Candidate quickPlan(const Corrections &corrections = {});
 
-  /// Splits, with options that leave the allocator only some of its choices.
+  /// Plans with the same splits, ZeRO stage and recomputation, which differ in
+  /// shares and micro-batches. Their schedules err from the estimate alike.
   struct Recipe {
     std::string name;
-    std::shared_ptr<GridProblem> grid;
-    search::Choice choice;
-    PlannerOptions options;
-    /// False for the splits of the search.
-    bool isByHand = true;
+    const Footprint *footprint = nullptr;
+    int zero = 0;
+    Recomputing recompute = {};
   };
-  /// Returns the plans that people write where memory is short, as far as the
-  /// options allow them: FSDP, HSDP and Megatron's tensor parallelism, each
-  /// with and without recomputation. The splits of `chosen` also get the
-  /// recomputation of blocks, which the allocator does not try by itself.
-  std::vector<Recipe> recipesByHand(const Candidate &chosen);
-  Candidate follow(const Recipe &recipe, const Corrections &corrections);
+  /// Returns the recipes that the options allow, those without recomputation
+  /// first. They have the splits of `plan`, which must have been called. With
+  /// `isThorough` they also have those that people write by hand, and those
+  /// that save most memory.
+  std::vector<Recipe> recipes(bool isThorough);
+  /// Returns the fastest setup of a recipe that fits, or else the leanest.
+  Allocations follow(const Recipe &recipe,
+                     const Corrections &corrections) const;
+  Candidate candidateOf(const Recipe &recipe, const Allocated &allocated) const;
+
+  /// Returns the plan in which every layer has the first option of the only
+  /// grid, with equal shares and just these savings.
+  Candidate asGiven(int zero, const Recomputing &recompute);
 
   /// Gives a balanced plan its groups. Returns whether they may fit.
-  bool describeBalanced(Candidate &candidate,
-                        const Corrections &corrections = {});
+  bool describeBalanced(Candidate &candidate);
+  const PlannerOptions &getOptions() const { return options; }
 
-  bool knowsMemory() const { return options.knowsMemory; }
-
-  /// Says how much memory `closest` lacks, and the cheapest change that would
-  /// make a plan fit.
+  /// Says what fills the memory under `closest`, and the cheapest change that
+  /// would make a plan fit and that the search could not try. `memoryFactor`
+  /// is how much larger its temporaries are than estimated.
   std::string whatIsMissing(const Candidate &closest,
-                            const Corrections &corrections = {}) const;
+                            double memoryFactor = 1) const;
 
 private:
   using Grid = std::shared_ptr<GridProblem>;
+  /// The most grids whose best splits get an allocation.
+  static constexpr size_t kMostGrids = 6;
 
   const Footprint &footprintOf(const Grid &grid, const search::Choice &choice,
                                bool followsSpeed = false);
   std::vector<Candidate> candidatesOf(const std::string &name, const Grid &grid,
                                       const search::Choice &choice,
                                       ShareRule rule,
-                                      const Corrections &corrections,
-                                      const PlannerOptions *narrowed = nullptr);
+                                      const Corrections &corrections = {});
   /// Returns the grid of nodes and of the ranks inside them, if ZeRO groups may
   /// be chosen and the nodes are alike.
   Grid gridByNodes();
@@ -79,8 +85,8 @@ private:
                                            const Corrections &corrections);
   std::vector<std::pair<Grid, search::Choice>> uniformChoices() const;
   void describe(Candidate &candidate, const Allocated &allocated) const;
-  bool keepBalanced(PlanResult &result, const Corrections &corrections);
-  void addLeanChoices();
+  bool keepBalanced(PlanResult &result);
+  const std::vector<std::pair<Grid, search::Choice>> &leanSplits();
 
   const StepGraph &graph;
   const cost::Machine &machine;
@@ -90,7 +96,6 @@ private:
   std::vector<Grid> grids;
   /// Data parallelism over an axis of nodes and one inside them.
   Grid byNodes;
-  std::optional<std::vector<std::pair<Grid, search::Choice>>> tensorParallel;
   std::optional<SplitSearch> splits;
   std::optional<std::vector<std::pair<Grid, search::Choice>>> leanChoices;
   std::map<std::tuple<const GridProblem *, search::Choice, bool>, Footprint>

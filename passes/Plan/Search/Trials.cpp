@@ -11,7 +11,9 @@
 #include "mlir/IR/Threading.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
+#include "passes/Plan/Apply/ApplyPlan.h"
 #include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Search/Savings.h"
 #include "passes/Verify/Passes.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
@@ -44,14 +46,12 @@ static std::error_code writeTemporary(StringRef text,
   return error;
 }
 
-/// The share of a device above which the other functions decide whether a plan
-/// fits, since they keep a few variables of their own.
-constexpr double kNearlyFull = 0.95;
-
 void Outcome::describe(Candidate &candidate,
                        const cost::Machine &machine) const {
   candidate.scheduledSeconds = seconds;
   candidate.fits = fits;
+  candidate.arenas = arenas;
+  candidate.utilisation = utilisation;
   std::vector<int64_t> devices =
       cost::devicesOfRanks(candidate.numRanks(), candidate.setup.devices);
   auto sumUp = [&](auto &load, auto has) {
@@ -83,6 +83,29 @@ Trials::Trials(ModuleOp trained, const SearchOptions &options,
       machine(machine), trained(trained), isShortened(isShortened) {}
 
 void Trials::simulate(ArrayRef<Candidate *> candidates) {
+  simulate(candidates, isShortened || needsAllFunctions);
+}
+
+bool Trials::confirm(Candidate &candidate) {
+  auto known = plans.find(plan::planAsJson(withoutBuckets(candidate)));
+  bool lackedFunctions = known != plans.end() && !known->second.isComplete;
+  if (lackedFunctions)
+    plans.erase(known);
+  simulate(&candidate, /*isComplete=*/true);
+  if (candidate.fits || !lackedFunctions)
+    return candidate.fits;
+  needsAllFunctions = true;
+  for (auto it = plans.begin(); it != plans.end();)
+    it = it->second.isComplete ? std::next(it) : plans.erase(it);
+  return false;
+}
+
+bool Trials::surelyFits(const Candidate &candidate) const {
+  Lowered planned = apply(candidate, trained);
+  return planned.error.empty() && fitsLooseBound(*planned.module, machine);
+}
+
+void Trials::simulate(ArrayRef<Candidate *> candidates, bool isComplete) {
   auto watch = stopwatch(elapsed);
   if (!step) {
     // The other functions decide nothing and take time.
@@ -104,11 +127,11 @@ void Trials::simulate(ArrayRef<Candidate *> candidates) {
   }
   parallelForEach(context, newPlans, [&](Candidate *each) {
     Trial &trial = trialOf(*each);
-    // Stages are cut to fill their devices, and are better lowered only once.
-    trial.isComplete =
-        isShortened || llvm::any_of(each->pipeRanks, [](const auto &rank) {
-          return rank.memory > kNearlyFull * rank.capacity;
-        });
+    // A plan that fills its devices is better lowered once than confirmed
+    // later.
+    constexpr double kNearlyFull = 0.9;
+    trial.isComplete = isComplete || ((each->given || !each->stages.empty()) &&
+                                      each->fullness() > kNearlyFull);
     trial.partitioned = partition(*each, trial.isComplete ? trained : *step);
   });
   parallelForEach(context, newSchedules,
@@ -123,6 +146,7 @@ void Trials::simulate(ArrayRef<Candidate *> candidates) {
   for (Candidate *each : candidates) {
     each->scheduledSeconds.reset();
     each->isExtrapolated = false;
+    each->arenas.clear();
     if (const auto &outcome = outcomeOf(*each))
       outcome->describe(*each, machine);
   }
@@ -161,7 +185,6 @@ bool Trials::isInLockstep(const Candidate &candidate) {
 }
 
 Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
-  auto given = static_cast<const plan::PlanOptions &>(options);
   plan::Plan plan = withoutBuckets(candidate);
   if (isShortened) {
     plan::Layers layers = plan::layersOf(from);
@@ -173,16 +196,18 @@ Lowered Trials::apply(const Candidate &candidate, ModuleOp from) const {
       return !variables.lookup(parameter.name);
     });
   }
-  given.usePlan(std::move(plan));
   Lowered made{from.clone()};
-  // Stages are cut and their calls ordered by the speed of their devices.
-  if (!candidate.stages.empty())
+  // The calls of stages are ordered by the speed of their devices.
+  if (candidate.setup.pipeline.hasStages())
     cost::setMachine(*made.module, machine);
   made.run([&](OpPassManager &manager) {
-    addPlanPassesFor(*made.module, manager, given);
+    if (FailureOr<plan::Plan> complete =
+            candidate.given ? plan : options.constrain(plan, context);
+        succeeded(complete))
+      plan::applyPlan(*made.module, manager, *complete);
   });
   made.isRefused |=
-      !made.error.empty() && (given.hasRules() || given.placesShards() ||
+      !made.error.empty() && (options.hasRules() || options.placesShards() ||
                               candidate.setup.changesAlgorithm());
   return made;
 }
@@ -196,7 +221,7 @@ Lowered Trials::partition(const Candidate &candidate, ModuleOp from) const {
 Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
   ModuleOp module = *made.module;
   module->setAttr(dist::kMachineAttr, cost::machineAttr(context, machine));
-  if (candidate.bucketBytes > 0)
+  if (candidate.bucketBytes > 0 && !candidate.given && options.bucketBytes == 0)
     module->setAttr(dist::kBucketBytesAttr,
                     Builder(context).getI64IntegerAttr(candidate.bucketBytes));
   made.run(lowering.schedule);
@@ -211,18 +236,14 @@ void Trials::measure(const Candidate &candidate) {
   Schedule &made = scheduleOf(candidate);
   Lowered &lowered = made.lowered;
   lowered = schedule(candidate, trialOf(candidate).partitioned.clone());
-  auto fits = [&](double share) {
-    return lowered.error.empty() &&
-           cost::overflowsOf(*lowered.module, machine, share).empty();
-  };
-  if (!trialOf(candidate).isComplete && fits(1) && !fits(kNearlyFull))
-    lowered = schedule(candidate, partition(candidate, trained));
+  // The search has chosen nothing that could be to blame in a given plan.
+  lowered.isRefused |= candidate.given && !lowered.error.empty();
   if (!lowered.error.empty())
     return;
   ModuleOp module = *lowered.module;
   int64_t ranks = cost::ranksOf(module);
   Outcome outcome;
-  outcome.fits = fits(1);
+  outcome.fits = cost::overflowsOf(module, machine).empty();
   outcome.arenas.resize(size_t(ranks));
   for (auto classOp : module.getOps<spmd::ClassOp>())
     for (int64_t rank : classOp.getRanks())

@@ -39,6 +39,13 @@ public:
   /// memory of their groups, and for those that do, seconds and idle times.
   void simulate(llvm::ArrayRef<Candidate *> candidates);
 
+  /// Schedules a candidate with all functions of the program, of which
+  /// `simulate` may leave out evaluation and prediction. Returns whether it
+  /// fits. If only these keep it from fitting, all later trials have them.
+  bool confirm(Candidate &candidate);
+  /// True if a loose bound already shows that a candidate fits.
+  bool surelyFits(const Candidate &candidate) const;
+
   /// Whether it has been simulated, under this or another name.
   bool knows(const Candidate &candidate) const;
 
@@ -84,7 +91,9 @@ private:
   };
 
   static plan::Plan withoutBuckets(const Candidate &candidate) {
-    return candidate.grid->planOf(candidate.choice, candidate.setup);
+    return candidate.given
+               ? *candidate.given
+               : candidate.grid->planOf(candidate.choice, candidate.setup);
   }
   Trial &trialOf(const Candidate &candidate) {
     return plans.at(plan::planAsJson(withoutBuckets(candidate)));
@@ -93,6 +102,7 @@ private:
     return trialOf(candidate).schedules.at(candidate.bucketBytes);
   }
 
+  void simulate(llvm::ArrayRef<Candidate *> candidates, bool isComplete);
   Lowered apply(const Candidate &candidate, mlir::ModuleOp from) const;
   Lowered partition(const Candidate &candidate, mlir::ModuleOp from) const;
   Lowered schedule(const Candidate &candidate, Lowered made) const;
@@ -110,7 +120,7 @@ private:
   std::map<std::string, Trial> plans;
   int count = 0;
   double elapsed = 0;
-  bool isShortened, hasBug = false;
+  bool isShortened, hasBug = false, needsAllFunctions = false;
 };
 
 } // namespace partita::planner

@@ -121,7 +121,7 @@ def check_search() -> None:
 def check_shares() -> None:
     file = machine("{nodes: 2, kind: a40}, {nodes: 2, kind: t4}", "infiniband-400")
     plan = FOLDER / "shares.json"
-    text = partita("plan", file, f"--sync gossip:ring --mix-every 2 -o {plan}")
+    text = partita("plan", file, f"--sync gossip:ring --mix-every 2 --search on -o {plan}")
     written = json.loads(plan.read_text())
     assert (written["gossip"], written["mix_every"]) == ("ring", 2)
     searched = step_ms(file, "--sync gossip:ring --mix-every 2 --search on")

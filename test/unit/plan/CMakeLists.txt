@@ -1,6 +1,6 @@
 if(TARGET PartitaPlanApply)
   partita_add_unit_test(PartitaPlanTests
-    PlanOptionsTest.cpp
+    PlanRequestTest.cpp
     PlanReaderTest.cpp
     SplitTextTest.cpp
     SyncMethodsTest.cpp

@@ -28,7 +28,7 @@ std::optional<ModelPasses> ModelPasses::lower(MLIRContext &context,
                  : batch ? batch
                          : kMostSamples;
   // How ranks share the work is what the profile helps to decide.
-  static_cast<plan::PlanOptions &>(pipeline) = {};
+  static_cast<plan::PlanRequest &>(pipeline) = {};
   pipeline.ranks = 1;
   pipeline.search = planner::SearchMode::off;
   pipeline.machine.reset();

@@ -225,10 +225,11 @@ bool StepSimulator::partition(ModuleOp module, PipelineOptions &options) {
   layers.clear();
   search.clear();
   searched = {};
-  // Fewer than for one machine, since there may be thousands of queries.
-  options.finalists = 3;
   double searchSeconds = 0;
-  options.onPlanFound = [&](const planner::FoundPlan &found) {
+  options.onResolved = [&](const planner::Resolution &resolved) {
+    if (!resolved.found)
+      return;
+    const planner::FoundPlan &found = *resolved.found;
     search = describePlan(found);
     searched = deviceUseOf(found);
     searchSeconds = found.searchSeconds + found.simulatedSeconds;

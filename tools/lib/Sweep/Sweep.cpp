@@ -160,9 +160,16 @@ std::string Sweep::enumerate(const ModelOptions &options) {
 llvm::LogicalResult Sweep::run(StepSimulator &simulator) {
   // In this order neighbours share the most phases.
   std::multimap<StepSimulator::Keys, SweepPoint *> queries;
-  for (SweepPoint &point : points)
+  // A long sweep searches each point less thoroughly than partita compile does.
+  constexpr size_t kLongSweep = 16;
+  constexpr int kFewFinalists = 3;
+  for (SweepPoint &point : points) {
+    if (points.size() > kLongSweep)
+      point.asked.pipeline.finalists = point.options.pipeline.finalists =
+          kFewFinalists;
     if (point.result.fits())
       queries.emplace(StepSimulator::keysOf(point.options), &point);
+  }
   Progress progress(queries.size());
   bool isHopeless = !queries.empty();
   for (auto [done, query] : llvm::enumerate(queries)) {

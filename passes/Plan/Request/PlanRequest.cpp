@@ -1,11 +1,11 @@
-//===- PlanOptions.cpp - What a user decides about a plan -----------------===//
+//===- PlanRequest.cpp - What a user decides about a plan -----------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "passes/Recompute/Recomputation.h"
 
@@ -13,14 +13,23 @@ using namespace mlir;
 
 namespace partita::plan {
 
-llvm::Error PlanOptions::addSplit(StringRef text) {
+int64_t ranksOfPipeline(const dist::PipelineChoice &pipeline, int64_t widest) {
+  if (pipeline.widths.empty())
+    return widest * pipeline.numPipeRanks();
+  int64_t ranks = 0;
+  for (int64_t width : pipeline.widths)
+    ranks += widest / *llvm::max_element(pipeline.widths) * width;
+  return ranks;
+}
+
+llvm::Error PlanRequest::addSplit(StringRef text) {
   llvm::Expected<SplitRule> rule = parseSplitRule(text);
   if (rule)
     splits.push_back(*rule);
   return rule.takeError();
 }
 
-llvm::Error PlanOptions::addSync(StringRef text) {
+llvm::Error PlanRequest::addSync(StringRef text) {
   llvm::Expected<SyncRule> rule = parseSyncRule(text);
   if (rule && rule->choice.gossip)
     gossip = rule->choice.gossip;
@@ -29,15 +38,26 @@ llvm::Error PlanOptions::addSync(StringRef text) {
   return rule.takeError();
 }
 
-std::optional<Plan> PlanOptions::givenPlan(PlanReport report) const {
+std::optional<Plan> PlanRequest::givenPlan(PlanReport report) const {
   if (decisions)
     return *decisions;
   if (!planText.empty())
     return parsePlan(planText, report);
-  return planFile.empty() ? std::nullopt : readPlanFile(planFile, report);
+  if (planFile.empty())
+    return std::nullopt;
+  if (loaded->path != planFile) {
+    *loaded = {planFile, {}, {}};
+    loaded->plan =
+        readPlanFile(planFile, [&](PlanPosition at, const std::string &text) {
+          loaded->findings.emplace_back(at, text);
+        });
+  }
+  for (const auto &[at, text] : loaded->findings)
+    report(at, text);
+  return loaded->plan;
 }
 
-static Plan merge(const PlanOptions &flags, Plan plan) {
+static Plan merge(const PlanRequest &flags, Plan plan) {
   // In a plan, stage 0 is the same as none. The flag --zero, however, also
   // replaces the methods that the plan gives to single parameters.
   if (plan.zero == 0)
@@ -53,24 +73,32 @@ static Plan merge(const PlanOptions &flags, Plan plan) {
   if (!plan.recompute.empty())
     llvm::erase(settings.recompute, recompute::kAuto);
   plan.overrideWith(settings);
+  plan.hasExactBuckets |= flags.bucketBytes > 0;
+  plan.flags = flags;
+  plan.splitRules = flags.splits;
+  plan.syncRules = flags.syncs;
+  plan.file = flags.planFile;
   return plan;
 }
 
-Plan PlanOptions::merged() const {
+Plan PlanRequest::merged() const {
   return merge(*this, givenPlan().value_or(Plan()));
 }
 
-FailureOr<Plan> PlanOptions::merged(MLIRContext *context) const {
+FailureOr<Plan> PlanRequest::merged(MLIRContext *context) const {
   bool isSound = true;
-  Plan plan = givenPlan([&](PlanPosition at, const std::string &text) {
-                emitError(locate(context, at), text);
-                isSound = false;
-              }).value_or(Plan());
+  Plan plan =
+      givenPlan([&](PlanPosition at, const std::string &text) {
+        emitError(FileLineColLoc::get(context, planFile, at.line, at.column),
+                  text);
+        isSound = false;
+      }).value_or(Plan());
   if (!isSound)
     return failure();
+  plan = merge(*this, std::move(plan));
   if (!decisions && !plan.gridWarning.empty())
-    emitWarning(locate(context, plan.gridPosition), plan.gridWarning);
-  return merge(*this, std::move(plan));
+    emitWarning(plan.locate(context, plan.gridPosition), plan.gridWarning);
+  return plan;
 }
 
 /// Returns the grid of the flags or of the plan, which must have `ranks` ranks
@@ -90,7 +118,7 @@ static llvm::Expected<GridText> namedGrid(const std::string &flag,
                                  toString(parsed.takeError()));
 }
 
-llvm::Expected<Arrangement> PlanOptions::arrange(const Plan &plan) const {
+llvm::Expected<Arrangement> PlanRequest::arrange(const Plan &plan) const {
   bool hasStages = plan.pipeline.hasStages();
   // The size of this shorthand follows from the arrangement.
   bool isOpen = hasStages && grid == "batch";
@@ -114,25 +142,66 @@ llvm::Expected<Arrangement> PlanOptions::arrange(const Plan &plan) const {
     return widest.takeError();
   if (llvm::Error error = settings.checkPipeline())
     return error;
-  Arrangement made{*named, *widest, 0, settings.pipeline};
+  Arrangement made{*named, *widest, ranksOfPipeline(settings.pipeline, *widest),
+                   settings.pipeline};
   if (isOpen)
     made.grid = {{{"data", *widest}}, GridStyle::batch};
-  const std::vector<int64_t> &widths = made.pipeline.widths;
-  for (int64_t width : widths)
-    made.ranks += *widest / *llvm::max_element(widths) * width;
-  if (widths.empty())
-    made.ranks = *widest * made.pipeline.numPipeRanks();
   return made;
 }
 
-llvm::Expected<GridText> PlanOptions::gridOver(const Plan &plan) const {
+llvm::Expected<GridText> PlanRequest::gridOver(const Plan &plan) const {
   llvm::Expected<Arrangement> arranged = arrange(plan);
   if (!arranged)
     return arranged.takeError();
   return arranged->grid;
 }
 
-int64_t PlanOptions::fixedRanks() const {
+FailureOr<Plan> PlanRequest::toPlan(MLIRContext *context) const {
+  FailureOr<Plan> plan = merged(context);
+  // The grid of the flags is checked even if the file has faults.
+  if (failed(plan) && grid.empty())
+    return failure();
+  auto fail = [&](const Twine &text) {
+    return emitError(UnknownLoc::get(context), text);
+  };
+  llvm::Expected<Arrangement> arranged = arrange(failed(plan) ? Plan() : *plan);
+  if (!arranged)
+    return fail(toString(arranged.takeError()));
+  if (failed(plan))
+    return failure();
+  if (plan->pipeline.hasStages())
+    plan->pipeline = arranged->pipeline;
+  plan->grid = arranged->grid;
+  plan->gridRanks = std::max<int64_t>(arranged->gridRanks, 1);
+  plan->gridFlag =
+      grid.empty() ? "--ranks " + std::to_string(ranks) : "--grid " + grid;
+  bool namesLayers =
+      decisions || !splits.empty() || !planFile.empty() || !planText.empty();
+  if (!plan->grid.axes.empty() || !namesLayers)
+    return plan;
+  // The layers that nobody has named are data parallel.
+  if (arranged->gridRanks <= 0)
+    return fail("there is no grid to split over; give --grid such as "
+                "pr=2,pc=2, or --ranks");
+  plan->grid = {{{"data", plan->gridRanks}}, GridStyle::batch};
+  if (llvm::Error error = checkGrid(plan->grid, plan->gridRanks))
+    return fail(toString(std::move(error)));
+  return plan;
+}
+
+FailureOr<Plan> PlanRequest::constrain(Plan chosen,
+                                       MLIRContext *context) const {
+  PlanRequest decided = *this;
+  decided.usePlan(std::move(chosen));
+  return decided.toPlan(context);
+}
+
+int64_t PlanRequest::exactBucketBytes() const {
+  Plan plan = merged();
+  return plan.hasExactBuckets ? plan.bucketBytes : 0;
+}
+
+int64_t PlanRequest::fixedRanks() const {
   if (ranks > 0)
     return ranks;
   Plan plan = merged();
@@ -143,18 +212,18 @@ int64_t PlanOptions::fixedRanks() const {
              : 0;
 }
 
-bool PlanOptions::hasRules() const {
+bool PlanRequest::hasRules() const {
   return !splits.empty() || !syncs.empty() || !planFile.empty() ||
          extraRanks() > 0 || changesAlgorithm() || pipeline.hasStages();
 }
 
-bool PlanOptions::sharesWork() const {
+bool PlanRequest::sharesWork() const {
   return needsSeveralRanks() || llvm::any_of(syncs, [](const SyncRule &rule) {
            return dist::definitionOf(rule.choice.method).shardsReplicas();
          });
 }
 
-std::vector<std::string> PlanOptions::shrinkTo(int64_t slots) {
+std::vector<std::string> PlanRequest::shrinkTo(int64_t slots) {
   decisions = nullptr;
   // Accumulation stays, as memory only gets scarcer.
   microBatch = merged().microBatch;

@@ -1,11 +1,11 @@
-//===- PlanOptionsTest.cpp - Flags over plan files ------------------------===//
+//===- PlanRequestTest.cpp - Flags over plan files ------------------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
-#include "passes/Plan/Request/PlanOptions.h"
+#include "passes/Plan/Request/PlanRequest.h"
 #include "passes/Plan/Request/PlanWriter.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "gtest/gtest.h"
@@ -15,8 +15,8 @@ using namespace partita::plan;
 
 namespace {
 
-PlanOptions withPlan() {
-  PlanOptions options;
+PlanRequest withPlan() {
+  PlanRequest options;
   options.planText = R"({"version": 1, "grid": {"data": 4}, "bucket_bytes": 64,
     "micro_batch": [2], "zero": 2, "zero_group": 2, "mix_every": 3,
     "state_shares": [1, 1, 2, 2], "gossip": "ring", "recompute": ["a"],
@@ -25,14 +25,14 @@ PlanOptions withPlan() {
   return options;
 }
 
-TEST(PlanOptions, WithoutFlagsThePlanStands) {
-  PlanOptions options = withPlan();
+TEST(PlanRequest, WithoutFlagsThePlanStands) {
+  PlanRequest options = withPlan();
   ASSERT_TRUE(options.givenPlan());
   EXPECT_EQ(planAsJson(options.merged()), planAsJson(*options.givenPlan()));
 }
 
-TEST(PlanOptions, EveryFlagWins) {
-  PlanOptions options = withPlan();
+TEST(PlanRequest, EveryFlagWins) {
+  PlanRequest options = withPlan();
   options.servers = 1;
   options.bucketBytes = 128;
   options.microBatch = {3};
@@ -47,8 +47,8 @@ TEST(PlanOptions, EveryFlagWins) {
   EXPECT_TRUE(options.syncs.empty());
 }
 
-TEST(PlanOptions, AStageReplacesTheMethodsOfThePlan) {
-  PlanOptions options = withPlan();
+TEST(PlanRequest, AStageReplacesTheMethodsOfThePlan) {
+  PlanRequest options = withPlan();
   options.zero = 0;
   Plan plan = options.merged();
   EXPECT_EQ(syncText(*plan.parameters[0].sync), "all_reduce");
@@ -58,8 +58,8 @@ TEST(PlanOptions, AStageReplacesTheMethodsOfThePlan) {
     EXPECT_FALSE(parameter.sync) << parameter.name;
 }
 
-TEST(PlanOptions, AutoLeavesRecomputationToThePlan) {
-  PlanOptions options = withPlan();
+TEST(PlanRequest, AutoLeavesRecomputationToThePlan) {
+  PlanRequest options = withPlan();
   options.recompute = {"auto"};
   EXPECT_EQ(options.merged().recompute, std::vector<std::string>{"a"});
 }
@@ -68,7 +68,7 @@ TEST(PlanOptions, AutoLeavesRecomputationToThePlan) {
 std::string arranged(int64_t ranks, const char *grid, const char *stages,
                      const char *placement = nullptr,
                      std::vector<int64_t> widths = {}) {
-  PlanOptions options;
+  PlanRequest options;
   options.ranks = ranks;
   options.grid = grid;
   options.pipeline.setStages(stages);
@@ -84,7 +84,7 @@ std::string arranged(int64_t ranks, const char *grid, const char *stages,
                        made->gridRanks, made->ranks);
 }
 
-TEST(PlanOptions, RanksAreDividedAmongStages) {
+TEST(PlanRequest, RanksAreDividedAmongStages) {
   EXPECT_EQ(arranged(0, "", "3"), "012 /  / 1 / 3");
   EXPECT_EQ(arranged(3, "", "2"), "01 / 21 / 2 / 3");
   EXPECT_EQ(arranged(2, "", "5"), "01010 /  / 1 / 2");
@@ -100,8 +100,8 @@ TEST(PlanOptions, RanksAreDividedAmongStages) {
   EXPECT_EQ(arranged(4, "", "off"), " /  / 4 / 4");
 }
 
-TEST(PlanOptions, OtherStagesReplaceTheCutsOfThePlan) {
-  PlanOptions options;
+TEST(PlanRequest, OtherStagesReplaceTheCutsOfThePlan) {
+  PlanRequest options;
   options.planText = R"({"version": 1, "first_layers": ["b", "c"],
     "pipeline_placement": [0, 1, 0], "pipeline_schedule": "gpipe",
     "devices": [1, 0]})";

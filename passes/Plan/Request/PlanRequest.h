@@ -1,14 +1,13 @@
-//===- PlanOptions.h - What a user decides about a plan ---------*- C++ -*-===//
+//===- PlanRequest.h - What a user decides about a plan ---------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 
-#ifndef PARTITA_PASSES_PLAN_REQUEST_PLANOPTIONS_H
-#define PARTITA_PASSES_PLAN_REQUEST_PLANOPTIONS_H
+#ifndef PARTITA_PASSES_PLAN_REQUEST_PLANREQUEST_H
+#define PARTITA_PASSES_PLAN_REQUEST_PLANREQUEST_H
 
-#include "mlir/Pass/PassManager.h"
 #include "passes/Plan/Request/PlanReader.h"
 
 namespace partita::plan {
@@ -24,8 +23,13 @@ struct Arrangement {
   dist::PipelineChoice pipeline;
 };
 
-/// What the flags say. They win over the plan that they name.
-struct PlanOptions : dist::PlanSettings {
+/// Returns the ranks of all pipeline ranks of an arranged pipeline, of which
+/// the widest has `widest`.
+int64_t ranksOfPipeline(const dist::PipelineChoice &pipeline, int64_t widest);
+
+/// The constraints that the user puts on a plan: flags, and a plan file over
+/// which the flags win.
+struct PlanRequest : dist::PlanSettings {
   /// The number of ranks in all pipeline ranks; 0: as grid and stages say, and
   /// one without either.
   int64_t ranks = 0;
@@ -48,16 +52,19 @@ struct PlanOptions : dist::PlanSettings {
   /// Takes the plan and its grid. The other flags stay, and win over the plan.
   void usePlan(Plan plan) {
     decisions = std::make_shared<const Plan>(std::move(plan));
-    ranks = 0;
+    if (!decisions->grid.axes.empty())
+      ranks = 0;
     grid.clear();
     if (!decisions->pipeline.placement.empty())
       pipeline.style.reset();
   }
 
-  /// Returns the plan in memory or in the file, if there is a sound one.
+  /// Returns the plan in memory or in the file, if there is a sound one. All
+  /// copies of a request read the file only once, since it may be a pipe.
   std::optional<Plan> givenPlan(PlanReport report = [](auto, const auto &) {
   }) const;
-  /// Returns that plan, or an empty one, with the settings of the flags.
+  /// Returns that plan, or an empty one, with the settings and rules of the
+  /// flags.
   Plan merged() const;
   /// Does the same, but fails after diagnostics if the file has faults.
   mlir::FailureOr<Plan> merged(mlir::MLIRContext *context) const;
@@ -70,9 +77,14 @@ struct PlanOptions : dist::PlanSettings {
   /// Returns the number of all ranks if --ranks, a grid or the widths of a
   /// pipeline fix it, else 0.
   int64_t fixedRanks() const;
-  mlir::Location locate(mlir::MLIRContext *context, PlanPosition at) const {
-    return mlir::FileLineColLoc::get(context, planFile, at.line, at.column);
-  }
+  /// Returns `merged` with its grid and with its stages placed on ranks, ready
+  /// to be applied. Fails after diagnostics.
+  mlir::FailureOr<Plan> toPlan(mlir::MLIRContext *context) const;
+  /// Does the same for a plan of the search, which replaces grid and file.
+  mlir::FailureOr<Plan> constrain(Plan chosen,
+                                  mlir::MLIRContext *context) const;
+  /// Returns the size that the scheduler must give all buckets, or 0.
+  int64_t exactBucketBytes() const;
 
   /// True if the user has said how some layer or parameter is treated.
   bool hasRules() const;
@@ -82,12 +94,16 @@ struct PlanOptions : dist::PlanSettings {
   /// Adapts the flags to a job that is left with `slots` ranks in all. Returns
   /// those that held for the old number only, and have been dropped.
   std::vector<std::string> shrinkTo(int64_t slots);
-};
 
-/// Appends the passes that give every operation its split and its stage, and
-/// every parameter its sync method.
-void addPlanPasses(mlir::OpPassManager &manager, const PlanOptions &options);
+private:
+  struct LoadedFile {
+    std::string path;
+    std::optional<Plan> plan;
+    std::vector<std::pair<PlanPosition, std::string>> findings;
+  };
+  std::shared_ptr<LoadedFile> loaded = std::make_shared<LoadedFile>();
+};
 
 } // namespace partita::plan
 
-#endif // PARTITA_PASSES_PLAN_REQUEST_PLANOPTIONS_H
+#endif // PARTITA_PASSES_PLAN_REQUEST_PLANREQUEST_H

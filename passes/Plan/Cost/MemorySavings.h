@@ -1,0 +1,38 @@
+//===- MemorySavings.h - How a step can save memory -------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_PASSES_PLAN_COST_MEMORYSAVINGS_H
+#define PARTITA_PASSES_PLAN_COST_MEMORYSAVINGS_H
+
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace partita::planner {
+
+/// The effect of some patterns of --recompute on a micro-step.
+struct Recomputing {
+  std::vector<std::string> patterns;
+  /// These are factors on the peak of its activations, and on its time.
+  double memory = 1, work = 1;
+};
+
+/// The ways to save memory that a step allows.
+struct Savings {
+  /// Whether it can run in micro-batches, and then gives the same results.
+  bool canAccumulate = false, isExact = true;
+  /// Its loss divides by a count, so that micro-steps sum their gradients
+  /// outside the buckets, and these are reduced after the last.
+  bool defersDivisor = false;
+  /// Recomputation between automatic checkpoints, and that of each module in a
+  /// list of modules, such as the blocks of a transformer.
+  std::optional<Recomputing> everything, blocks;
+};
+
+} // namespace partita::planner
+
+#endif // PARTITA_PASSES_PLAN_COST_MEMORYSAVINGS_H

@@ -1,0 +1,213 @@
+//===- GivenSplits.cpp - Completing a plan of the user --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Where flags or a plan file fix the splits, the generators have one plan for
+// each ZeRO stage and recomputation. They estimate it for the report, and the
+// trials decide whether it fits.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Plan/Apply/ApplyPlan.h"
+#include "passes/Plan/Search/PipelinePlanner.h"
+#include "passes/Plan/Search/Savings.h"
+#include "passes/Plan/Search/Selection.h"
+#include "passes/Plan/Search/StageChoice.h"
+#include "passes/Recompute/Recomputation.h"
+
+using namespace mlir;
+
+namespace partita::planner {
+
+/// Returns a copy of a module with a plan applied, but for its stages.
+static Lowered splitCopyOf(ModuleOp trained, const plan::Plan &plan) {
+  Lowered copy{trained.clone()};
+  copy.run([&](OpPassManager &manager) {
+    plan::applySplits(*copy.module, manager, plan);
+  });
+  return copy;
+}
+
+FailureOr<plan::Plan> Selection::withStages(plan::Plan plan) {
+  if (!plan.pipeline.hasStages() ||
+      (!plan.microBatch.empty() && !plan.pipeline.firstLayers.empty()))
+    return plan;
+  // Cuts depend on all that the other passes decide.
+  Lowered copy = splitCopyOf(trained, plan);
+  if (!copy.error.empty())
+    return plan;
+  std::optional<dist::PlanSettings> chosen =
+      chooseStages(*copy.module, plan.pipeline);
+  if (!chosen)
+    return failure();
+  if (!chosen->microBatch.empty())
+    plan.microBatch = chosen->microBatch;
+  if (!chosen->pipeline.firstLayers.empty())
+    plan.pipeline.firstLayers = chosen->pipeline.firstLayers;
+  return plan;
+}
+
+void Selection::keepSplitsOf(const plan::Plan &applied) {
+  Constraints &constraints = problem.constraints;
+  constraints.splits.clear();
+  for (const plan::PlanLayer &layer : applied.layers)
+    constraints.splits[layer.name] = layer.items;
+  // Repeated blocks are one decision only if the user has split them alike.
+  std::map<int, std::string> ofDecision;
+  bool areAlike = true;
+  for (const Anchor &anchor : found.graph->anchors) {
+    std::string split = plan::printSplit(constraints.splits[anchor.layer]);
+    areAlike &=
+        ofDecision.emplace(anchor.decision, split).first->second == split;
+  }
+  if (!areAlike)
+    found.graph =
+        std::make_shared<StepGraph>(readStep(trained, /*ties=*/false));
+  // A ZeRO stage may still replace the default method, where no rule names it.
+  for (const plan::PlanParameter &parameter : applied.parameters)
+    if (parameter.sync->method != dist::SyncMethod::all_reduce ||
+        constraints.syncs.contains(parameter.name))
+      constraints.syncs[parameter.name] = parameter.sync->method;
+}
+
+Candidate Selection::describe(StepPlanner &planner, const plan::Plan &plan,
+                              const Recomputing &recompute) {
+  Candidate made = planner.asGiven(plan.zeroStage(), recompute);
+  if (plan.pipeline.hasStages()) {
+    PlannerOptions staged = problem;
+    staged.recompute = recompute;
+    staged.constraints.zero = plan.zeroStage();
+    dist::PipelineChoice &choice = staged.constraints.pipeline = plan.pipeline;
+    choice.order = choice.order.value_or(dist::PipelineOrder::one_f_one_b);
+    choice.warmup = std::max<int64_t>(choice.warmup, 1);
+    staged.constraints.devices =
+        cost::devicesOfRanks(staged.ranks, plan.devices);
+    StepGraph &graph = *found.graph;
+    graph.microBatch.assign(plan.microBatch.begin(), plan.microBatch.end());
+    made.groups.clear();
+    if (std::optional<Candidate> stages =
+            PipelinePlanner(trained.lookupSymbol<func::FuncOp>("step"), graph,
+                            *found.machine, staged,
+                            sizesOf(plan.pipeline, plan.gridRanks))
+                .next(HUGE_VAL))
+      made = std::move(*stages);
+  }
+  made.name = kAsGiven;
+  made.given = std::make_shared<const plan::Plan>(plan);
+  made.setup.overrideWith(plan);
+  llvm::erase(made.setup.recompute, recompute::kAuto);
+  llvm::erase(made.setup.recompute, recompute::kOff);
+  for (LayerEstimate &layer : made.estimate.layers)
+    if (plan.changesAlgorithm() && layer.gradientBytes > 0)
+      layer.sync = "gossip";
+  return made;
+}
+
+/// True if the parameters, gradients and optimizer state alone are too large.
+static bool overflowsWithState(const Candidate &plan) {
+  return llvm::any_of(plan.groups, [](const GroupLoad &group) {
+    return group.persistent > group.capacity;
+  });
+}
+
+FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
+  // A plan file has made these choices, and servers hold the state themselves.
+  bool isOpen =
+      !options.decisions && options.planFile.empty() && given.extraRanks() == 0;
+  bool mayShard =
+      isOpen && options.machine && !given.zero && given.gridRanks > 1;
+  bool mayRecompute =
+      isOpen && given.recompute == std::vector{recompute::kAuto.str()};
+  int64_t ranks = given.pipeline.hasStages()
+                      ? plan::ranksOfPipeline(given.pipeline, given.gridRanks)
+                      : given.gridRanks;
+  auto unchanged = [&]() -> FailureOr<Resolution> {
+    std::optional<plan::Plan> plan = withStages(given);
+    return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
+  };
+  if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
+      (!options.explains && !mayShard && !mayRecompute))
+    return unchanged();
+  Lowered split = splitCopyOf(trained, given);
+  if (!split.error.empty())
+    return unchanged();
+  plan::Plan applied = plan::planOf(*split.module);
+  cost::Machine machine = options.machine.value_or(cost::nominalMachine(
+      1, options.forGpus ? cost::DeviceType::cuda : cost::DeviceType::cpu));
+  bool surelyFits = fitsLooseBound(*split.module, machine);
+  if (!options.explains && (surelyFits || applied.grid.axes.size() > kMaxAxes))
+    return unchanged();
+
+  if (failed(prepare(given, applied.grid, ranks)))
+    return failure();
+  keepSplitsOf(applied);
+  PlannerOptions flat = problem;
+  flat.ranks = given.gridRanks;
+  flat.constraints.pipeline = {};
+  flat.constraints.listsAlternatives = true;
+  if (!flat.constraints.devices.empty())
+    flat.constraints.devices.resize(flat.ranks);
+  StepPlanner planner(*found.graph, *found.machine, flat);
+
+  // The user expects the plan of the flags, so the least savings that fit win,
+  // even if more would be faster.
+  std::vector<Recomputing> recomputations = {
+      problem.recompute.value_or(Recomputing())};
+  if (mayRecompute && !surelyFits && problem.findSavings().everything)
+    recomputations.push_back(*savings->everything);
+  Candidate &chosen = found.result.chosen;
+  dist::PlanSettings saved;
+  auto tryPlan = [&](const Recomputing &recompute, int zero, bool isLast) {
+    dist::PlanSettings more;
+    if (zero > 0)
+      more.zero = zero;
+    if (mayRecompute)
+      more.recompute = recompute.patterns;
+    plan::Plan plan = given;
+    plan.overrideWith(more);
+    plan.flags.overrideWith(more);
+    std::optional<plan::Plan> staged = withStages(plan);
+    if (!staged)
+      return failure();
+    Candidate made = describe(planner, *staged, recompute);
+    made.fits = false;
+    if (isLast ? options.explains : !overflowsWithState(made))
+      trials->confirm(made);
+    // Savings that conflict with the options are no remedy.
+    bool isRefused = trials->knows(made) && trials->isRefused(made);
+    if (!isRefused || !chosen.given) {
+      chosen = std::move(made);
+      saved = more;
+    }
+    return success();
+  };
+  int lastStage = mayShard && !surelyFits ? 3 : 0;
+  for (const Recomputing &recompute : recomputations)
+    for (int zero = 0; zero <= lastStage && !(chosen.given && chosen.fits);
+         ++zero)
+      if (failed(tryPlan(recompute, zero,
+                         zero == lastStage &&
+                             &recompute == &recomputations.back())))
+        return failure();
+
+  Resolution resolved{*chosen.given, std::nullopt, saved.describeSavings()};
+  if (!options.explains)
+    return resolved;
+  chosen.setup.gossip = applied.gossip;
+  if (!chosen.arenas.empty())
+    chosen.estimate.memory = *llvm::max_element(chosen.arenas);
+  found.result.isShortOfMemory = !resolved.savings.empty();
+  found.result.lowerBound = lowerBoundOf(
+      *found.graph, RankCosts(*found.graph,
+                              cost::selectDevices(*found.machine,
+                                                  problem.constraints.devices),
+                              ranks));
+  resolved.found = finish();
+  return resolved;
+}
+
+} // namespace partita::planner

@@ -1,0 +1,98 @@
+//===- Resolve.cpp - From a request to a complete plan --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/NNOps.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Search/Savings.h"
+#include "passes/Plan/Search/Selection.h"
+#include "passes/Recompute/Recomputation.h"
+#include "passes/Simplify/Rewrites.h"
+
+using namespace mlir;
+
+namespace partita::planner {
+
+int64_t ranksAskedFor(const SearchOptions &options) {
+  if (int64_t ranks = options.fixedRanks())
+    return ranks;
+  return options.machine ? options.machine->devices()
+                         : options.merged().pipeline.numPipeRanks();
+}
+
+bool leavesPlanOpen(const SearchOptions &options) {
+  if (options.search == SearchMode::off || options.decisions)
+    return false;
+  // On a known machine, a number of stages leaves the rest to the search.
+  plan::PlanRequest flags = options;
+  if (options.machine && flags.pipeline.rules.empty())
+    flags.pipeline = {};
+  return options.search == SearchMode::on || options.allowsGossip ||
+         (options.grid.empty() && !flags.hasRules() &&
+          (options.zeroGroup == 0 || options.machine));
+}
+
+bool wantsSearch(const SearchOptions &options) {
+  return leavesPlanOpen(options) && ranksAskedFor(options) > 1;
+}
+
+/// True if the options leave one rank on a known machine to choose its
+/// micro-batch or its recomputation, and either may pay.
+static bool oneRankNeedsSearch(ModuleOp trained, const SearchOptions &options) {
+  bool isDecided = trained->hasAttr(dist::kMicroBatchAttr) &&
+                   !options.recompute.empty() &&
+                   !llvm::is_contained(options.recompute, recompute::kAuto);
+  return options.machine && !isDecided && leavesPlanOpen(options) &&
+         ranksAskedFor(options) == 1 &&
+         trained.lookupSymbol<func::FuncOp>("step") &&
+         !fitsLooseBound(trained, *options.machine);
+}
+
+static FailureOr<Resolution> search(ModuleOp trained,
+                                    const SearchOptions &options,
+                                    const Lowering &lowering) {
+  MLIRContext *context = trained.getContext();
+  Selection selection(trained, options, lowering);
+  FailureOr<FoundPlan> found = selection.search();
+  if (failed(found))
+    return failure();
+  FailureOr<plan::Plan> plan =
+      options.constrain(found->result.chosen.plan(), context);
+  if (failed(plan))
+    return failure();
+  return Resolution{std::move(*plan), std::move(*found)};
+}
+
+static FailureOr<Resolution> keepSplits(ModuleOp trained, SearchOptions options,
+                                        const Lowering &lowering) {
+  // Without a search one rank is the default, unless a flag needs several.
+  if (options.sharesWork() && options.grid.empty())
+    options.ranks = ranksAskedFor(options);
+  FailureOr<plan::Plan> given = options.toPlan(trained.getContext());
+  if (failed(given))
+    return failure();
+  given->isComplete = true;
+  given->rewrites = simplify::rewritesOf(trained);
+  return Selection(trained, options, lowering).complete(*given);
+}
+
+FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,
+                                  const Lowering &lowering) {
+  if (options.decisions && options.decisions->isComplete)
+    return Resolution{*options.decisions};
+  if (!options.machine)
+    if (llvm::Error error = cost::machineOf(trained).moveInto(options.machine))
+      return emitError(trained.getLoc(), toString(std::move(error)));
+  FailureOr<Resolution> resolved =
+      wantsSearch(options) || oneRankNeedsSearch(trained, options)
+          ? search(trained, options, lowering)
+          : keepSplits(trained, options, lowering);
+  if (succeeded(resolved))
+    resolved->plan.isComplete = true;
+  return resolved;
+}
+
+} // namespace partita::planner

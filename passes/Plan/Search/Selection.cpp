@@ -1,0 +1,282 @@
+//===- Selection.cpp - Choosing among all candidates ----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "passes/Plan/Search/Selection.h"
+#include "dialects/NN/IR/NamePatterns.h"
+#include "passes/Analysis/Calibration/MachineFile.h"
+#include "passes/Plan/Request/LayerSplits.h"
+#include "passes/Plan/Search/DeviceChoice.h"
+#include "passes/Plan/Search/GossipSearch.h"
+#include "passes/Plan/Search/PipelineSearch.h"
+#include "passes/Plan/Search/Savings.h"
+#include "passes/Recompute/Recomputation.h"
+
+using namespace mlir;
+
+namespace partita::planner {
+
+/// Predictions for a nominal machine are no better than this share of a step.
+constexpr double kNominalDoubt = 0.25;
+
+/// Later rules win over earlier ones, and all over the plan.
+static Constraints constraintsOf(const plan::Plan &planned, ModuleOp module,
+                                 const StepGraph &graph) {
+  Constraints given;
+  given.overrideWith(planned);
+  given.makeExact();
+  for (const plan::PlanLayer &layer : planned.layers)
+    given.splits[layer.name] = layer.items;
+  for (const plan::PlanParameter &parameter : planned.parameters)
+    if (parameter.sync)
+      given.syncs[parameter.name] = parameter.sync->method;
+  for (const plan::SplitRule &rule : planned.splitRules)
+    for (const std::string &layer :
+         plan::layersMatching(plan::layersOf(module), rule.pattern))
+      given.splits[layer] = rule.items;
+  for (const plan::SyncRule &rule : planned.syncRules)
+    for (const Parameter &each : graph.parameters)
+      if (nn::matchesPattern(rule.pattern, each.name) ||
+          (each.anchor >= 0 &&
+           nn::matchesPattern(rule.pattern, graph.anchors[each.anchor].layer)))
+        given.syncs[each.name] = rule.choice.method;
+  return given;
+}
+
+/// Returns the patterns that hold, or nothing if the search decides.
+static std::optional<std::vector<std::string>>
+patternsOf(ArrayRef<std::string> given) {
+  std::optional<std::vector<std::string>> patterns;
+  for (const std::string &pattern : given) {
+    if (pattern == recompute::kAuto)
+      continue;
+    if (!patterns || pattern == recompute::kOff)
+      patterns.emplace();
+    if (pattern != recompute::kOff)
+      patterns->push_back(pattern);
+  }
+  return patterns;
+}
+
+/// Whether an option holds for one number of ranks only.
+static bool countsRanks(const PlannerOptions &problem, const StepGraph &graph) {
+  const Constraints &given = problem.constraints;
+  return problem.grid || !given.devices.empty() || !given.splits.empty() ||
+         given.placesShards() || given.extraRanks() > 0 ||
+         graph.microBatch.size() > 1;
+}
+
+std::vector<int64_t> sizesOf(const dist::PipelineChoice &pipeline,
+                             int64_t widest) {
+  std::vector<int64_t> sizes(pipeline.numPipeRanks(), widest);
+  for (auto [size, width] : llvm::zip(sizes, pipeline.widths))
+    size = size / *llvm::max_element(pipeline.widths) * width;
+  return sizes;
+}
+
+LogicalResult Selection::prepare(const plan::Plan &given,
+                                 const plan::GridText &grid, int64_t ranks) {
+  auto fail = [&](const Twine &text) {
+    return emitError(UnknownLoc::get(context), text);
+  };
+  if (failed(nn::verifyFunctions(trained)) ||
+      failed(cost::verifyCosts(trained)))
+    return failure();
+  // The search is for an exact step; GossipSearch builds on its result.
+  options.makeExact();
+  problem.ranks = ranks;
+  if (grid.axes.size() > kMaxAxes)
+    return fail("the planner takes grids of at most " + Twine(kMaxAxes) +
+                " axes; merge axes, or pass --search off to partita compile");
+  if (!grid.axes.empty()) {
+    GridShape &shape = problem.grid.emplace();
+    llvm::append_range(shape.names, llvm::make_first_range(grid.axes));
+    llvm::append_range(shape.sizes, llvm::make_second_range(grid.axes));
+  }
+  if (ranks > plan::kMaxRanks)
+    return fail("found " + Twine(ranks) + " ranks, expected at most " +
+                Twine(plan::kMaxRanks));
+
+  if (!options.machine) {
+    problem.worthwhile = kNominalDoubt;
+    // Guessed latencies are no reason to leave the ranks unused.
+    problem.triesReplication = false;
+    problem.knowsMemory = false;
+  }
+  found.machine = std::make_shared<cost::Machine>(
+      options.machine ? *options.machine
+                      : cost::nominalMachine(
+                            ranks, options.forGpus ? cost::DeviceType::cuda
+                                                   : cost::DeviceType::cpu));
+  if (failed(cost::verifyRanks(context, *found.machine, ranks)))
+    return failure();
+  found.graph = std::make_shared<StepGraph>(readStep(trained, options.ties));
+  found.worthwhile = problem.worthwhile;
+  problem.constraints = constraintsOf(given, trained, *found.graph);
+  if (int64_t(given.devices.size()) != ranks + given.extraRanks())
+    problem.constraints.devices.clear();
+  const cost::DeviceKind &device = found.machine->groups.front().kind;
+  if (auto patterns = patternsOf(given.recompute)) {
+    problem.recompute = recomputingOf(trained, *patterns, device);
+    if (!problem.recompute)
+      return failure();
+  }
+  problem.findSavings = [this, &device] {
+    return savings ? *savings : savings.emplace(savingsOf(trained, device));
+  };
+  trials.emplace(trained, options, lowering, *found.machine);
+  finalists.emplace(*trials, options, found, [this] {
+    return ShortTrials::create(trained, options, lowering, *found.machine);
+  });
+  return success();
+}
+
+LogicalResult Selection::searchWithStages(const plan::Plan &given) {
+  plan::PlanRequest counted = options;
+  counted.ranks = problem.ranks;
+  llvm::Expected<plan::Arrangement> arranged = counted.arrange(given);
+  if (!arranged)
+    return emitError(UnknownLoc::get(context), toString(arranged.takeError()));
+  PlannerOptions staged = problem;
+  staged.constraints.gossip = given.gossip;
+  FailureOr<PlanResult> result = planStages(
+      trained, found, staged, sizesOf(arranged->pipeline, arranged->gridRanks),
+      *finalists, *trials);
+  if (failed(result))
+    return failure();
+  found.result = std::move(*result);
+  if (options.explains && !staged.grid && !given.changesAlgorithm()) {
+    staged.constraints.pipeline = {};
+    staged.constraints.devices.clear();
+    found.result.withoutStages =
+        StepPlanner(*found.graph, *found.machine, staged).plan().chosen;
+  }
+  onAllDevices = found.result;
+  return success();
+}
+
+FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
+                                          const Candidate *rival) {
+  PlannerOptions flat = devices;
+  flat.constraints.pipeline = {};
+  if (options.pipeline.stages == 1)
+    flat.constraints.pipeline.stages = 1;
+  StepPlanner planner(*found.graph, *found.machine, flat);
+  std::optional<Candidate> pipeline;
+  bool mayTryStages = allowsStages(options, devices);
+  auto scoreOf = [&](const Candidate *plan) {
+    return plan && plan->fits ? plan->score(found.worthwhile) : HUGE_VAL;
+  };
+  auto isSimulated = [&] { return pipeline && pipeline->scheduledSeconds; };
+  auto limit = [&](const Candidate &best) {
+    if (std::exchange(mayTryStages, false))
+      pipeline = tryStages(trained, found, devices, rival ? *rival : best,
+                           *finalists, *trials);
+    return std::min(scoreOf(rival),
+                    scoreOf(isSimulated() ? &*pipeline : nullptr));
+  };
+  FailureOr<PlanResult> result =
+      finalists->select(planner, limit, /*isFallback=*/rival != nullptr);
+  if (failed(result) || trials->foundBug())
+    return failure();
+  if (!rival)
+    onAllDevices = *result;
+  if (!isSimulated() || scoreOf(&result->chosen) <= scoreOf(&*pipeline)) {
+    result->withStages = pipeline;
+    return result;
+  }
+  // A plan on fewer devices that was not simulated is nothing to compare with.
+  Candidate without = std::exchange(result->chosen, *pipeline);
+  if (!rival || without.fits)
+    result->withoutStages = std::move(without);
+  result->allocations.clear();
+  result->error.clear();
+  return result;
+}
+
+LogicalResult Selection::searchFreely(const plan::Plan &given) {
+  // Gossip is put on a pipeline only if the user asks for both.
+  if (given.changesAlgorithm())
+    problem.constraints.pipeline.stages = 1;
+  FailureOr<PlanResult> result = searchOn(problem, nullptr);
+  if (failed(result))
+    return failure();
+  found.result = std::move(*result);
+  if (given.changesAlgorithm() || !problem.knowsMemory ||
+      countsRanks(problem, *found.graph))
+    return success();
+  return chooseDevices(
+      found, problem, options.ranks == 0 || options.ranksAreLimit, *finalists,
+      [&](const PlannerOptions &fewer, const Candidate &rival) {
+        return searchOn(fewer, &rival);
+      });
+}
+
+FailureOr<FoundPlan> Selection::search() {
+  auto fail = [&](const Twine &text) {
+    return emitError(UnknownLoc::get(context), text);
+  };
+  if (!trained.lookupSymbol<func::FuncOp>("step"))
+    return fail("there is no @step to plan; run the train phase first");
+  FailureOr<plan::Plan> given = options.merged(context);
+  if (failed(given) || failed(given->verify(context)))
+    return failure();
+  llvm::Expected<plan::GridText> grid = options.gridOver(*given);
+  if (!grid)
+    return fail(toString(grid.takeError()));
+  if (failed(prepare(*given, *grid, ranksAskedFor(options))))
+    return failure();
+
+  // A winner that turns out too large is known to the next round. After two of
+  // them no step is extrapolated, and after a third no function is left out.
+  constexpr int kMostExtrapolated = 2;
+  for (int misses = 0;; ++misses) {
+    if (misses == kMostExtrapolated)
+      finalists->stopShortening();
+    if (failed(given->pipeline.hasStages() ? searchWithStages(*given)
+                                           : searchFreely(*given)))
+      return failure();
+    if (!found.result.error.empty())
+      return fail(found.result.error);
+    if (failed(GossipSearch(found, onAllDevices, options, *trials, *finalists)
+                   .run(*given, context)))
+      return failure();
+    if (!problem.knowsMemory || finalists->confirm(found.result.chosen) ||
+        trials->foundBug())
+      break;
+    if (misses > kMostExtrapolated + 1)
+      return fail("no plan fits: evaluation or prediction needs more memory "
+                  "than a device has; try a smaller --micro-batch or --batch");
+  }
+  // Later passes verify the plan too, but cannot blame the search.
+  const Candidate &chosen = found.result.chosen;
+  if (chosen.scheduledSeconds && !chosen.isExtrapolated &&
+      finalists->budgetFor(chosen) > 1)
+    trials->verify(chosen);
+  if (trials->foundBug())
+    return failure();
+  return finish();
+}
+
+FoundPlan Selection::finish() {
+  // The search chooses the topology of gossip after it has scheduled the plan.
+  const Candidate &chosen = found.result.chosen;
+  if (options.scheduled && chosen.scheduledSeconds && !chosen.isExtrapolated &&
+      (chosen.given || !chosen.setup.changesAlgorithm()) &&
+      trials->knows(chosen))
+    *options.scheduled = trials->takeModuleOf(chosen);
+  found.simulated = trials->simulated();
+  found.simulatedSeconds = trials->seconds();
+  if (ShortTrials *shortened = finalists->shortTrials()) {
+    found.simulated += shortened->trials().simulated();
+    found.simulatedSeconds += shortened->seconds();
+  }
+  std::chrono::duration<double> all = std::chrono::steady_clock::now() - begin;
+  found.searchSeconds = all.count() - found.simulatedSeconds;
+  return std::move(found);
+}
+
+} // namespace partita::planner
