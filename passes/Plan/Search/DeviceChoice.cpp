@@ -22,9 +22,6 @@ namespace {
 /// and that are searched although another subset has better devices.
 constexpr int64_t kListedOperations = 200000, kSearchedOperations = 30000,
                   kDominatedOperations = 3000;
-/// Beyond this, equal devices are taken for a cluster that was sized for the
-/// job.
-constexpr int64_t kMostEqualDevices = 16;
 /// Fusion may take a step this far below the sum of its operations.
 constexpr double kSlack = 1.05;
 
@@ -124,8 +121,8 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
                             SubsetSearch search) {
   const cost::Machine &machine = *found.machine;
   const StepGraph &graph = *found.graph;
-  bool areEqual = machine.groups.size() == 1;
-  if (areEqual && (!mayLeaveOut || problem.ranks > kMostEqualDevices))
+  // Scripts start a program for equal devices on all of them.
+  if (machine.groups.size() == 1)
     return success();
   Counts all;
   std::vector<double> speeds, memories;
@@ -174,8 +171,6 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
           ? std::clamp(busySecondsOf(withAll) / subsetOf(all).leastSeconds, 0.5,
                        1.0)
           : 0.5;
-  // A program for equal devices is expected to use them all, unless that hurts.
-  double margin = areEqual ? 1 + found.worthwhile : 1;
   constexpr int64_t kLeastSearched = 4;
   int64_t budget = std::max(kSearchedOperations / operations, kLeastSearched),
           ofDominated = kDominatedOperations / operations;
@@ -188,8 +183,7 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
     FailureOr<PlanResult> result = search(subset.problem, best.chosen);
     if (failed(result))
       return failure();
-    if (!result->chosen.fits ||
-        result->chosen.seconds() * (winner ? 1 : margin) >= limit)
+    if (!result->chosen.fits || result->chosen.seconds() >= limit)
       continue;
     best = std::move(*result);
     winner = subset;

@@ -200,7 +200,7 @@ def given_parts() -> None:
     )
     assert found.plan["pipeline_placement"] == [0, 1, 1, 0]
     assert "gpipe with warm-up 1, 4 micro-batches" in found.text, found.text
-    found = search(f"{model} {hosts} --stage layers.1=1")
+    found = search(f"{model} {hosts} --stage layers.1=1 --search on")
     assert "first_layers" not in found.plan and len(found.table("stage")) == 2
     hosts = machine("{nodes: 2, kind: rtx-4090, memory: 200 MB}", "ethernet-10")
     result = run(f"partita plan {model} {hosts} --pipeline 2", check=False)
