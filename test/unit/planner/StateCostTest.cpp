@@ -11,6 +11,7 @@
 #include "passes/Analysis/Simulator/MemoryCurve.h"
 #include "passes/Plan/Request/PlanWriter.h"
 #include "tools/lib/Frontend/ModelFlags.h"
+#include "llvm/ADT/StringExtras.h"
 #include "gtest/gtest.h"
 
 using namespace mlir;
