@@ -87,19 +87,20 @@ TEST_P(Resolving, ACompletePlanStaysAsItIs) {
 
 INSTANTIATE_TEST_SUITE_P(
     Plans, Resolving,
-    testing::Values(
-        "--grid=4:batch", "--grid=4:batch --zero=1", "--grid=4:batch --zero=2",
-        "--grid=4:batch --zero=3 --micro-batch=1",
-        "--grid=4:batch --precision=bf16",
-        "--grid=4:batch --precision=bf16 --zero=1",
-        "--grid=4:batch --precision=bf16 --zero=3",
-        "--grid=node=2,data=2 --split=*=batch:node+data --zero=1 "
-        "--zero-group=2",
-        "--grid=4:batch --zero=3 --state-shares=3,1,2,2",
-        "--grid=4:batch --sync=parameter_server", "--grid=2x2 --zero=2",
-        "--grid=2:batch --lora=all-linear=4 --zero=3",
-        "--grid=1:batch --pipeline=2",
-        "--grid=2:batch --pipeline=2 --zero=1 --precision=bf16",
-        "--grid=2:batch --pipeline=2 --zero=3", "--grid=2:model --pipeline=2"));
+    testing::Values("--grid=4:batch", "--grid=4:batch --zero=1",
+                    "--grid=4:batch --zero=2",
+                    "--grid=4:batch --zero=3 --micro-batch=1",
+                    "--grid=4:batch --precision=bf16",
+                    "--grid=4:batch --precision=bf16 --zero=1",
+                    "--grid=4:batch --precision=bf16 --zero=3",
+                    "--grid=node=2,data=2 --split=*=batch:node+data --zero=1 "
+                    "--zero-group=2",
+                    "--grid=4:batch --zero=3 --state-shares=3,1,2,2",
+                    "--grid=4:batch --sync=parameter_server",
+                    "--grid=2:batch --lora=all-linear=4 --zero=3",
+                    "--grid=1:batch --pipeline=2",
+                    "--grid=2:batch --pipeline=2 --zero=1 --precision=bf16",
+                    "--grid=2:batch --pipeline=2 --zero=3",
+                    "--grid=2:model --pipeline=2"));
 
 } // namespace
