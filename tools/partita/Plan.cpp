@@ -85,7 +85,9 @@ int PlanCommand::resolve() {
       return kFailure;
     if (hasRules) {
       written = plan::planOf(*module);
-      written.zero = plan.zero;
+      // The stage would also shard frozen weights that a sync rule has spared.
+      if (plan.syncRules.empty())
+        written.zero = plan.zero;
     }
     bool isInDoubt = !found || !found->result.chosen.scheduledSeconds;
     if (failed(runPhases(*module, isInDoubt ? Phase::schedule : Phase::spmd,

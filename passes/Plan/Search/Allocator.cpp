@@ -18,7 +18,7 @@ namespace partita::planner {
 namespace {
 
 /// A less simple setup must take less than this share of the step.
-constexpr double kWorthwhile = 0.995;
+constexpr double kWorthwhile = 0.98;
 
 /// Small whole numbers in nearly the proportion of `values`; none if they are
 /// all equal.
