@@ -73,12 +73,16 @@ int64_t Rings::countAlive(const RingUsers &users) const {
     while (kept[ended].last < life.first)
       ++ended;
     most = std::max(most, kept.size() - ended);
-    // Lifetimes within the function say nothing about other calls.
-    for (size_t i = life.first; i < life.last && !isInterrupted; ++i)
-      if (std::optional<size_t> fragment = events[i].fragment)
+    // Lifetimes within the function say nothing about other calls, nor about
+    // calls in another order than the function's.
+    size_t previous = *users.fragments.begin();
+    for (size_t i = life.first; i <= life.last && !isInterrupted; ++i)
+      if (std::optional<size_t> fragment = events[i].fragment) {
         isInterrupted = events[i].microBatch != microBatch ||
-                        *fragment < *users.fragments.begin() ||
+                        *fragment < previous ||
                         *fragment > *users.fragments.rbegin();
+        previous = *fragment;
+      }
   }
   return isInterrupted ? int64_t(most) : 0;
 }

@@ -37,18 +37,22 @@ std::vector<int64_t> divideByWeights(int64_t count, ArrayRef<int64_t> weights) {
   return parts;
 }
 
+/// True if ranks along `axis` hold different parts of a variable.
+static bool isCutAlong(Operation *variable, StringAttr axis) {
+  auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr);
+  return layout && llvm::any_of(layout.getDims(), [&](ArrayAttr dim) {
+           return llvm::is_contained(dim, axis);
+         });
+}
+
 SmallVector<StringAttr> replicatingAxes(Operation *variable) {
   GridAttr grid = gridOf(variable);
-  auto layout = variable->getAttrOfType<LayoutAttr>(kLayoutAttr);
   SmallVector<StringAttr> axes;
   int64_t holder = holdersOf(variable).front();
   for (auto [i, axis, size] :
        llvm::enumerate(grid.getAxes(), grid.getSizes())) {
-    auto shards = [axis = axis](ArrayAttr dim) {
-      return llvm::is_contained(dim, axis);
-    };
     if (size > 1 && spansAxis(variable, holder, int(i)) &&
-        !(layout && llvm::any_of(layout.getDims(), shards)))
+        !isCutAlong(variable, axis))
       axes.push_back(axis);
   }
   return synchronousAxes(variable, axes);
@@ -58,6 +62,10 @@ SmallVector<StringAttr> ownerAxes(Operation *variable) {
   auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
   SmallVector<StringAttr> axes =
       synchronousAxes(variable, sync ? sync.getAxes() : std::nullopt);
+  // A gradient may be partial along an axis that also cuts its variable. A
+  // reshard reduces it there, and those ranks have no value in common.
+  llvm::erase_if(axes,
+                 [&](StringAttr axis) { return isCutAlong(variable, axis); });
   return axes.empty() ? replicatingAxes(variable) : axes;
 }
 

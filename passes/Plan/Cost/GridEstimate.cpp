@@ -377,9 +377,13 @@ Inventory GridProblem::inventoryOf(const search::Choice &choice) {
   for (const Parameter &parameter : graph.frozen)
     made.weights.push_back({stored(parameter.value)});
   unsigned all = (1u << shape().sizes.size()) - 1;
-  for (Inventory::Weight &weight : made.weights)
+  // These are the owners of dist::ownerAxes.
+  for (Inventory::Weight &weight : made.weights) {
+    auto replicating = Axes(all & ~weight.layout.cutAxes());
+    weight.owners &= replicating;
     if (weight.owners == 0)
-      weight.owners = Axes(all & ~weight.layout.cutAxes());
+      weight.owners = replicating;
+  }
   return made;
 }
 

@@ -116,7 +116,14 @@ cost::AlphaBeta StageSpeeds::linkBetween(int64_t sender,
   auto isElsewhere = [&](int64_t other) { return other != node; };
   bool leavesNode = llvm::any_of(nodes[sender], isElsewhere) ||
                     llvm::any_of(nodes[receiver], isElsewhere);
-  return cost::linkOfMessages(machine, leavesNode,
+  auto groupOf = [&](int64_t pipeRank) {
+    return places[llvm::find(pipeRanks, pipeRank) - pipeRanks.begin()].group;
+  };
+  std::optional<cost::Bottleneck> network;
+  if (leavesNode)
+    network =
+        cost::Bottleneck::between(machine, groupOf(sender), groupOf(receiver));
+  return cost::linkOfMessages(machine, network,
                               llvm::count(nodes[sender], node));
 }
 
