@@ -192,6 +192,28 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
   return fused;
 }
 
+/// True for a loop that only adds two huge results of matmuls, such as those of
+/// a layer and of its adapter. Done at once and in place, it frees one of them,
+/// whereas a later loop that took it in would keep all such pairs alive.
+bool freesHugeTensor(FusedOp loop) {
+  // Below this size the extra pass over memory costs more than the room gains.
+  constexpr int64_t kHugeBytes = int64_t(1) << 30;
+  return loop.getInputs().size() == 2 && loop.getOutputs().size() == 1 &&
+         llvm::all_of(loop.getInputs(),
+                      [&](Value input) {
+                        Value product = input;
+                        while (auto view = product.getDefiningOp<ReshapeOp>())
+                          product = view.getX();
+                        return product.getDefiningOp<MatmulOp>() &&
+                               input.hasOneUse() &&
+                               input.getType() ==
+                                   loop.getOutputs()[0].getType() &&
+                               byteSize(tensorType(input)) >= kHugeBytes;
+                      }) &&
+         isa<arith::AddFOp>(loop.getBody().front().front()) &&
+         loop.getBody().front().getOperations().size() == 2;
+}
+
 /// Whether joining is allowed and worth it.
 bool shouldJoin(FusedOp producer, FusedOp consumer) {
   if (producer->getBlock() != consumer->getBlock() ||
@@ -200,6 +222,8 @@ bool shouldJoin(FusedOp producer, FusedOp consumer) {
   // The loops of gradients stay what they are without recomputation, and so
   // does their rounding.
   if (isRecomputed(producer) && !isRecomputed(consumer))
+    return false;
+  if (freesHugeTensor(producer))
     return false;
   size_t operands = producer.getInputs().size() + consumer.getInputs().size();
   if (operands > kMaxOperands)

@@ -292,13 +292,14 @@ def ChunkInference : Pass<"partita-chunk-inference", "::mlir::ModuleOp"> {
     func.func @step(%x: tensor<4x8xf32>) -> tensor<4x8xf32> attributes {spmd.phase = #spmd.phase<step>} {
       return %x : tensor<4x8xf32>
     }
-    func.func @eval(%x: tensor<2x8xf32>, %w: tensor<8x2097152xf32>, %t: tensor<2xi64>) -> tensor<2xf32> attributes {spmd.phase = #spmd.phase<eval>} {
-      %z = nn.matmul %x, %w : tensor<2x8xf32>, tensor<8x2097152xf32>
-      %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<2x2097152xf32>, tensor<2xi64>
+    func.func @eval(%x: tensor<2x8xf32>, %w: tensor<8x4096xf32>, %t: tensor<2xi64>) -> tensor<2xf32> attributes {spmd.phase = #spmd.phase<eval>} {
+      %z = nn.matmul %x, %w : tensor<2x8xf32>, tensor<8x4096xf32>
+      %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<2x4096xf32>, tensor<2xi64>
       return %l : tensor<2xf32>
     }
     ```
-    computes the logits of one row at a time, and concatenates the losses.
+    With `min-bytes=16384`, this computes the logits of one row at a time, and
+    concatenates the losses.
 
     Refuses: nothing. Left as they are: small tensors, and those that a
     collective or another operation needs as a whole.

@@ -80,7 +80,16 @@ private:
   bool isCheap(Value value) const {
     Operation *op = value.getDefiningOp();
     return isa_and_nonnull<PointwiseOpInterface, NormalizeOp>(op) &&
-           !kept.contains(value);
+           !kept.contains(value) && !isRoundedProduct(value);
+  }
+
+  /// A matmul writes its rounded result itself, so keeping that takes half the
+  /// room of keeping what it is rounded from.
+  static bool isRoundedProduct(Value value) {
+    auto cast = value.getDefiningOp<CastOp>();
+    return cast &&
+           simplify::withoutReshapes(cast.getX()).getDefiningOp<MatmulOp>() &&
+           bytesOf(value) < bytesOf(cast.getX());
   }
 
   static int64_t bytesOf(ArrayRef<Value> values) {

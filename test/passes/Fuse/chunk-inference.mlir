@@ -3,6 +3,21 @@
 
 // SMALL-NOT: {{nn.slice|host_buffer}}
 
+// The example of the pass's description.
+// CHECK-LABEL: func.func @eval(
+// CHECK-COUNT-2: nn.matmul {{.*}} tensor<1x8xf32>
+// CHECK: nn.concat
+func.func @step(%x: tensor<4x8xf32>) -> tensor<4x8xf32> attributes {spmd.phase = #spmd.phase<step>} {
+  return %x : tensor<4x8xf32>
+}
+func.func @eval(%x: tensor<2x8xf32>, %w: tensor<8x4096xf32>, %t: tensor<2xi64>) -> tensor<2xf32> attributes {spmd.phase = #spmd.phase<eval>} {
+  %z = nn.matmul %x, %w : tensor<2x8xf32>, tensor<8x4096xf32>
+  %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<2x4096xf32>, tensor<2xi64>
+  return %l : tensor<2xf32>
+}
+
+// -----
+
 // Training holds 30720 bytes, so a chunk of logits may have 7680.
 func.func @step(%x: tensor<15x8xf32>, %w: tensor<8x512xf32>) -> tensor<15x512xf32> attributes {spmd.phase = #spmd.phase<step>} {
   %y = nn.matmul %x, %w : tensor<15x8xf32>, tensor<8x512xf32>
