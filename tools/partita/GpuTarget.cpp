@@ -21,7 +21,8 @@ architecturesOf(const cost::Machine &machine,
   };
   for (const cost::DeviceGroup &group : machine.groups) {
     const cost::DeviceKind *preset = cost::findDeviceKind(group.kind.name);
-    if (int capability = preset ? cost::computeCapabilityOf(*preset) : 0)
+    if (int capability =
+            cost::computeCapabilityOf(preset ? *preset : group.kind))
       add("sm_" + std::to_string(capability));
     else
       llvm::for_each(otherwise, add);

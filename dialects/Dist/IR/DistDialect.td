@@ -416,6 +416,7 @@ def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
     `calibration` which of the module's `dist.calibrations` has measured times.
     `profile` lists pairs of a micro-batch size and the seconds that a device
     took for its forward and backward pass, with the model `profile_model`.
+    `site` names the place of the nodes, for the `pairs` of the machine.
 
     Constraints: (C1) the kind has a name; (C2) nodes and devices are from 1 to
     1048576; (C3) memory, flops and bandwidth are positive and finite, as are
@@ -438,7 +439,8 @@ def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
                         "::mlir::StringAttr":$source,
                         "::mlir::StringAttr":$calibration,
                         "::mlir::DenseF64ArrayAttr":$profile,
-                        "::mlir::StringAttr":$profileModel);
+                        "::mlir::StringAttr":$profileModel,
+                        "::mlir::StringAttr":$site);
 }
 
 def Dist_LinkAttr : Dist_Attr<"Link", "link"> {
@@ -452,7 +454,8 @@ def Dist_LinkAttr : Dist_Attr<"Link", "link"> {
     (device, where not said). `oversubscription`: what all ports together could
     send over what the switch can pass on (1 where not said). `burst`: bytes
     that may pass at once after a pause (0 where not said). With a
-    `calibration`, the name is the level that was measured.
+    `calibration`, the name is the level that was measured. `from` and `to` are
+    the two sites that a link among the `pairs` of a machine joins.
 
     Constraints: (C1) the link has a name; (C2) the bandwidth is positive (it is
     infinite where no cost of bytes was measured), the latency finite and not
@@ -466,7 +469,8 @@ def Dist_LinkAttr : Dist_Attr<"Link", "link"> {
                         APFloatParameter<"ratio">:$oversubscription,
                         APFloatParameter<"bytes">:$burst,
                         "::mlir::StringAttr":$source,
-                        "::mlir::StringAttr":$calibration);
+                        "::mlir::StringAttr":$calibration,
+                        "::mlir::StringAttr":$from, "::mlir::StringAttr":$to);
 }
 
 def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
@@ -478,6 +482,9 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
         dist.machine = #dist.machine<"home",
           groups = [#dist.devices<"cpu-core", nodes = 4, ...>],
           between = #dist.link<"ethernet-1", ...>>
+
+    `pairs` lists links that take the place of `between` for the nodes of two
+    sites.
 
     Measured times stand beside it, as the text of the calibration files
     (passes/Analysis/Calibration/Calibration.h):
@@ -491,7 +498,8 @@ def Dist_MachineAttr : Dist_Attr<"Machine", "machine"> {
                         ArrayRefParameter<"::partita::dist::DeviceGroupAttr">
                             :$groups,
                         OptionalParameter<"::partita::dist::LinkAttr">:$inside,
-                        OptionalParameter<"::partita::dist::LinkAttr">:$between);
+                        OptionalParameter<"::partita::dist::LinkAttr">:$between,
+                        ArrayRefParameter<"::partita::dist::LinkAttr">:$pairs);
 }
 
 #endif // PARTITA_DIALECTS_DIST_IR_DISTDIALECT_TD

@@ -123,7 +123,7 @@ LogicalResult verifyPositive(Verifier emitError, StringRef what, StringRef name,
 
 Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
   SMLoc where = parser.getCurrentLocation();
-  std::string kind, source, calibration, profileModel;
+  std::string kind, source, calibration, profileModel, site;
   int64_t nodes = 1, devices = 1, cores = 0, threads = 0, containers = 1;
   double memory = 0, flops = 0, bandwidth = 0, price = 0, nodePrice = 0;
   double tf32Flops = 0, halfFlops = 0;
@@ -142,7 +142,8 @@ Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
       {"containers", nullptr, &containers},
       {"source", nullptr, nullptr, &source},
       {"calibration", nullptr, nullptr, &calibration},
-      {"profile_model", nullptr, nullptr, &profileModel}};
+      {"profile_model", nullptr, nullptr, &profileModel},
+      {"site", nullptr, nullptr, &site}};
   auto profile = DenseF64ArrayAttr::get(parser.getContext(), {});
   auto parseProfile = [&](StringRef field) -> OptionalParseResult {
     if (field != "profile")
@@ -157,7 +158,8 @@ Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
       nodes, devices, APFloat(memory), APFloat(flops), APFloat(tf32Flops),
       APFloat(halfFlops), APFloat(bandwidth), APFloat(price),
       APFloat(nodePrice), cores, threads, containers, textAttr(parser, source),
-      textAttr(parser, calibration), profile, textAttr(parser, profileModel));
+      textAttr(parser, calibration), profile, textAttr(parser, profileModel),
+      textAttr(parser, site));
 }
 
 void DeviceGroupAttr::print(AsmPrinter &printer) const {
@@ -186,16 +188,16 @@ void DeviceGroupAttr::print(AsmPrinter &printer) const {
   if (!getProfile().empty())
     printer << ", profile = " << Attribute(getProfile());
   printText(printer, "profile_model", getProfileModel());
+  printText(printer, "site", getSite());
   printer << '>';
 }
 
-LogicalResult
-DeviceGroupAttr::verify(Verifier emitError, StringAttr kind, int64_t nodes,
-                        int64_t devices, APFloat memory, APFloat flops,
-                        APFloat tf32Flops, APFloat halfFlops, APFloat bandwidth,
-                        APFloat price, APFloat nodePrice, int64_t cores,
-                        int64_t threads, int64_t containers, StringAttr,
-                        StringAttr, DenseF64ArrayAttr profile, StringAttr) {
+LogicalResult DeviceGroupAttr::verify(
+    Verifier emitError, StringAttr kind, int64_t nodes, int64_t devices,
+    APFloat memory, APFloat flops, APFloat tf32Flops, APFloat halfFlops,
+    APFloat bandwidth, APFloat price, APFloat nodePrice, int64_t cores,
+    int64_t threads, int64_t containers, StringAttr, StringAttr,
+    DenseF64ArrayAttr profile, StringAttr, StringAttr) {
   constexpr StringLiteral kWhat = "a group of devices";
   // C1
   if (kind.getValue().empty())
@@ -253,7 +255,7 @@ DeviceGroupAttr::verify(Verifier emitError, StringAttr kind, int64_t nodes,
 
 Attribute LinkAttr::parse(AsmParser &parser, Type) {
   SMLoc where = parser.getCurrentLocation();
-  std::string name, source, calibration;
+  std::string name, source, calibration, from, to;
   double bandwidth = 0, latency = 0, oversubscription = 1, burst = 0;
   Sharing sharing = Sharing::device;
   const Field fields[] = {
@@ -262,7 +264,9 @@ Attribute LinkAttr::parse(AsmParser &parser, Type) {
       {"oversubscription", &oversubscription},
       {"burst", &burst},
       {"source", nullptr, nullptr, &source},
-      {"calibration", nullptr, nullptr, &calibration}};
+      {"calibration", nullptr, nullptr, &calibration},
+      {"from", nullptr, nullptr, &from},
+      {"to", nullptr, nullptr, &to}};
   auto parseSharing = [&](StringRef field) -> OptionalParseResult {
     if (field != "sharing")
       return std::nullopt;
@@ -283,7 +287,8 @@ Attribute LinkAttr::parse(AsmParser &parser, Type) {
   return LinkAttr::getChecked(
       errorAt(parser, where), parser.getContext(), textAttr(parser, name),
       APFloat(bandwidth), APFloat(latency), sharing, APFloat(oversubscription),
-      APFloat(burst), textAttr(parser, source), textAttr(parser, calibration));
+      APFloat(burst), textAttr(parser, source), textAttr(parser, calibration),
+      textAttr(parser, from), textAttr(parser, to));
 }
 
 void LinkAttr::print(AsmPrinter &printer) const {
@@ -298,13 +303,15 @@ void LinkAttr::print(AsmPrinter &printer) const {
     printNumber(printer, "burst", getBurst());
   printText(printer, "source", getSource());
   printText(printer, "calibration", getCalibration());
+  printText(printer, "from", getFrom());
+  printText(printer, "to", getTo());
   printer << '>';
 }
 
 LogicalResult LinkAttr::verify(Verifier emitError, StringAttr name,
                                APFloat bandwidth, APFloat latency, Sharing,
                                APFloat oversubscription, APFloat burst,
-                               StringAttr, StringAttr) {
+                               StringAttr, StringAttr, StringAttr, StringAttr) {
   // C1
   if (name.getValue().empty())
     return emitError() << "a link has no name";
@@ -336,6 +343,7 @@ Attribute MachineAttr::parse(AsmParser &parser, Type) {
   std::string name;
   SmallVector<DeviceGroupAttr> groups;
   LinkAttr inside, between;
+  SmallVector<LinkAttr> pairs;
   auto parseGroup = [&]() -> ParseResult {
     return parser.parseAttribute(groups.emplace_back());
   };
@@ -343,6 +351,10 @@ Attribute MachineAttr::parse(AsmParser &parser, Type) {
     if (part == "groups")
       return parser.parseCommaSeparatedList(AsmParser::Delimiter::Square,
                                             parseGroup);
+    if (part == "pairs")
+      return parser.parseCommaSeparatedList(AsmParser::Delimiter::Square, [&] {
+        return parser.parseAttribute(pairs.emplace_back());
+      });
     if (part == "inside")
       return parser.parseAttribute(inside);
     if (part == "between")
@@ -352,9 +364,10 @@ Attribute MachineAttr::parse(AsmParser &parser, Type) {
   if (parser.parseLess() || parser.parseString(&name) ||
       parseFields(parser, "a machine", {}, parsePart))
     return {};
-  return MachineAttr::getChecked(
-      errorAt(parser, where), parser.getContext(), textAttr(parser, name),
-      ArrayRef<DeviceGroupAttr>(groups), inside, between);
+  return MachineAttr::getChecked(errorAt(parser, where), parser.getContext(),
+                                 textAttr(parser, name),
+                                 ArrayRef<DeviceGroupAttr>(groups), inside,
+                                 between, ArrayRef<LinkAttr>(pairs));
 }
 
 void MachineAttr::print(AsmPrinter &printer) const {
@@ -368,6 +381,12 @@ void MachineAttr::print(AsmPrinter &printer) const {
     printer << ", inside = " << getInside();
   if (getBetween())
     printer << ", between = " << getBetween();
+  if (!getPairs().empty()) {
+    printer << ", pairs = [";
+    llvm::interleaveComma(getPairs(), printer,
+                          [&](LinkAttr link) { printer << link; });
+    printer << ']';
+  }
   printer << '>';
 }
 
@@ -380,7 +399,8 @@ static int64_t nodesOf(ArrayRef<DeviceGroupAttr> groups) {
 
 LogicalResult MachineAttr::verify(Verifier emitError, StringAttr,
                                   ArrayRef<DeviceGroupAttr> groups,
-                                  LinkAttr inside, LinkAttr between) {
+                                  LinkAttr inside, LinkAttr between,
+                                  ArrayRef<LinkAttr>) {
   // C1
   if (groups.empty())
     return emitError() << "a machine has no groups of devices, expected at "

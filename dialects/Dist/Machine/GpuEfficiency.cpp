@@ -13,6 +13,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/GpuEfficiency.h"
+#include "dialects/Dist/Machine/DerivedGpus.h"
+#include "llvm/ADT/StringMap.h"
 #include "llvm/ADT/StringSwitch.h"
 
 namespace partita::cost {
@@ -96,8 +98,8 @@ constexpr GpuEfficiency kRtx5090 = fromMatmuls(120, 170, 0.90, {0.70, 95, 243},
 
 } // namespace
 
-const GpuEfficiency *efficiencyOf(const DeviceKind &device) {
-  return llvm::StringSwitch<const GpuEfficiency *>(device.name)
+static const GpuEfficiency *publishedEfficiencyOf(llvm::StringRef name) {
+  return llvm::StringSwitch<const GpuEfficiency *>(name)
       .Case("titanx-maxwell", &kTitanMaxwell)
       .Case("titanx-pascal", &kTitanPascal)
       .Cases("p100", "p100-pcie", &kP100)
@@ -116,7 +118,42 @@ const GpuEfficiency *efficiencyOf(const DeviceKind &device) {
       .Default(nullptr);
 }
 
+/// Returns 86 for a name that ends in "(sm_86)", and 0 without such an end.
+static int capabilityInName(llvm::StringRef name) {
+  int capability = 0;
+  return name.consume_back(")") &&
+                 !name.rsplit("(sm_").second.getAsInteger(10, capability)
+             ? capability
+             : 0;
+}
+
+const GpuEfficiency *efficiencyOf(const DeviceKind &device) {
+  if (const GpuEfficiency *published = publishedEfficiencyOf(device.name))
+    return published;
+  static const llvm::StringMap<GpuEfficiency> derived = [] {
+    llvm::StringMap<GpuEfficiency> all;
+    for (const DerivedGpu &gpu : kDerivedGpus) {
+      GpuEfficiency &made = all[gpu.name] =
+          *publishedEfficiencyOf(gpu.relative);
+      made.capability = gpu.capability;
+      made.multiprocessors = gpu.cores / kCoresOfMultiprocessor;
+    }
+    return all;
+  }();
+  if (auto found = derived.find(device.name); found != derived.end())
+    return &found->second;
+  // Any other GPU has the curves of the latest generation up to its own.
+  int capability = capabilityInName(device.name);
+  for (const GpuEfficiency *gpu : {&kRtx5090, &kB200, &kH100, &kRtx4090,
+                                   &kRtx3090, &kA100, &kT4, &kV100, &kP100})
+    if (gpu->capability <= capability)
+      return gpu;
+  return nullptr;
+}
+
 int computeCapabilityOf(const DeviceKind &device) {
+  if (int capability = capabilityInName(device.name))
+    return capability;
   const GpuEfficiency *gpu = efficiencyOf(device);
   return gpu ? gpu->capability : 0;
 }

@@ -13,10 +13,13 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/Machine.h"
+#include "dialects/Dist/Machine/DerivedGpus.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSwitch.h"
+#include "llvm/Support/FormatVariadic.h"
 
 namespace partita::cost {
 
@@ -47,6 +50,20 @@ static std::vector<DeviceKind> completed(std::vector<DeviceKind> kinds) {
                     ? DeviceType::cpu
                     : DeviceType::cuda;
     kind.tensorCores = tensorCoresOf(kind);
+  }
+  auto place = llvm::find_if(kinds, [](const DeviceKind &kind) {
+    return kind.type == DeviceType::cpu;
+  });
+  for (const DerivedGpu &gpu : kDerivedGpus) {
+    // A core does a multiplication and an addition in each cycle.
+    DeviceKind kind{gpu.name.str(), gpu.gigabytes * kGiga,
+                    2e6 * gpu.cores * gpu.boostMegahertz,
+                    gpu.gigabytesPerSecond * kGiga,
+                    llvm::formatv("NVIDIA: {0} cores at {1} MHz", gpu.cores,
+                                  gpu.boostMegahertz)};
+    kind.type = DeviceType::cuda;
+    kind.tensorCores = {gpu.halfSpeedup / 2.0, double(gpu.halfSpeedup)};
+    place = std::next(kinds.insert(place, kind));
   }
   return kinds;
 }
@@ -194,7 +211,39 @@ double LinkKind::betaOf(int64_t senders) const {
   return cost.beta * sharers * oversubscription;
 }
 
+const DeviceKind *findProduct(llvm::StringRef product, double memory) {
+  // These words name the maker, the generation or the form of a card.
+  constexpr llvm::StringLiteral kIncidental[] = {
+      "nvidia",      "geforce", "tesla",   "generation", "blackwell",
+      "workstation", "server",  "edition", "pcie",       "nvl"};
+  std::string lower = product.lower();
+  llvm::SmallVector<llvm::StringRef> words;
+  llvm::SplitString(lower, words, " -");
+  llvm::erase_if(words, [&](llvm::StringRef word) {
+    int gigabytes = 0;
+    if (word.consume_back("gb") && !word.getAsInteger(10, gigabytes))
+      memory = gigabytes * kGiga;
+    return gigabytes > 0 || word.starts_with("sxm") ||
+           word.starts_with("hbm") || llvm::is_contained(kIncidental, word);
+  });
+  std::string model = llvm::join(words, "-");
+  const DeviceKind *best = nullptr;
+  for (const DeviceKind &kind : deviceKinds()) {
+    bool matches =
+        kind.name == model ||
+        kind.name == model + "-" + formatDecimals(kind.memory / kGiga, 0);
+    if (matches && kind.type == DeviceType::cuda &&
+        (!best || (memory > 0 && std::abs(kind.memory - memory) <
+                                     std::abs(best->memory - memory))))
+      best = &kind;
+  }
+  return best;
+}
+
 const DeviceKind *findDeviceKind(llvm::StringRef name) {
+  for (llvm::StringRef brand : {"NVIDIA ", "GeForce ", "Tesla "})
+    if (name.starts_with_insensitive(brand))
+      return findProduct(name);
   // Data sheets call a100-80 "A100 80GB", and t4 "T4 16GB".
   name.consume_back_insensitive("gb");
   for (const DeviceKind &kind : deviceKinds())
@@ -219,6 +268,20 @@ int64_t DeviceGroup::threadsOf(int64_t ranks) const {
   if (threads > 0)
     return threads;
   return std::max<int64_t>(cores / std::max<int64_t>(ranks, 1), 1);
+}
+
+const LinkKind &Machine::linkBetween(const DeviceGroup &a,
+                                     const DeviceGroup &b) const {
+  for (const LinkKind &link : pairs)
+    if (std::minmax(link.from, link.to) == std::minmax(a.site, b.site))
+      return link;
+  return between;
+}
+
+std::vector<LinkKind *> Machine::networkLinks() {
+  std::vector<LinkKind *> links = {&between};
+  llvm::append_range(links, llvm::make_pointer_range(pairs));
+  return links;
 }
 
 int64_t Machine::nodes() const {
@@ -262,14 +325,12 @@ Machine nominalMachine(int64_t ranks, DeviceType type) {
 }
 
 bool DeviceGroup::keepUsableMemory(bool forGpus) {
-  // The reserve is nominal: cuDNN's workspace takes 0.5 GB at most. A memory
-  // below kSmallestGpu is a budget for the arena, and a profile has measured
-  // what is free.
-  constexpr double kReserve = 2e9, kSmallestGpu = 8e9;
+  // The reserve is nominal: cuDNN's workspace takes 0.5 GB at most. A profile
+  // has measured what is free.
   bool isGpu = forGpus || kind.type == DeviceType::cuda;
   if (!isGpu || kind.memory < kSmallestGpu || !profile.points.empty())
     return false;
-  kind.memory -= kReserve;
+  kind.memory -= kGpuReserve;
   return true;
 }
 
@@ -290,6 +351,11 @@ double Machine::price() const {
 LinkKind Machine::linkOf(int64_t ranks) const {
   bool isInside = !groups.empty() && ranks <= groups.front().devices;
   LinkKind link = isInside ? inside : between;
+  for (const DeviceGroup &group : groups)
+    if (const LinkKind &other = linkBetween(groups.front(), group);
+        !isInside && &group != &groups.front() &&
+        other.cost.beta > link.cost.beta)
+      link = other;
   link.cost.beta = link.betaOf(isInside ? ranks : devicesOfNode());
   // Counted once.
   link.sharing = Sharing::device;

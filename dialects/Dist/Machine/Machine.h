@@ -107,6 +107,8 @@ struct LinkKind {
   double burst = 0;
   /// Measured times; null: alpha and beta are all that is known.
   std::shared_ptr<const LinkTimes> curves = nullptr;
+  /// The two sites that a link of `Machine::pairs` joins, in both directions.
+  std::string from = {}, to = {};
 
   /// Seconds for each byte of a device when `senders` devices of every node
   /// send at the same time.
@@ -141,6 +143,8 @@ struct DeviceGroup {
   /// Nodes that are containers of one machine, with links of their own.
   int64_t containers = 1;
   StepProfile profile = {};
+  /// The name of the nodes' place, such as a room, for `Machine::pairs`.
+  std::string site = {};
 
   int64_t size() const { return nodes * devices; }
   bool isHost() const { return cores > 0; }
@@ -161,6 +165,13 @@ struct Machine {
   LinkKind inside, between;
   /// The files that measured times come from.
   std::vector<std::shared_ptr<const Calibration>> calibrations;
+  /// These links take the place of `between` for the nodes of two sites.
+  std::vector<LinkKind> pairs = {};
+
+  /// Returns the link between a node of each of two groups.
+  const LinkKind &linkBetween(const DeviceGroup &a, const DeviceGroup &b) const;
+  /// Returns `between` and the links of `pairs`.
+  std::vector<LinkKind *> networkLinks();
 
   int64_t nodes() const;
   /// How many ranks it has place for.
@@ -176,6 +187,9 @@ struct Machine {
   const DeviceGroup &slowest() const;
 };
 
+/// A GPU keeps `kGpuReserve` bytes beside its arena. A memory below
+/// `kSmallestGpu` is a budget for the arena alone.
+constexpr double kGpuReserve = 2e9, kSmallestGpu = 8e9;
 constexpr char kReserveNote[] =
     "2 GB of each GPU are left to CUDA, NCCL and library workspaces";
 
@@ -185,7 +199,13 @@ llvm::ArrayRef<LinkKind> linkKinds();
 const DeviceKind *findDeviceKind(llvm::StringRef name);
 const LinkKind *findLinkKind(llvm::StringRef name);
 
-/// As 90 for 9.0; 0 for a device that is no GPU preset.
+/// Returns the preset of a GPU by the name that its driver gives it, such as
+/// "NVIDIA A100-SXM4-80GB", or null. Of cards with several sizes, it is the one
+/// nearest to `memory`.
+const DeviceKind *findProduct(llvm::StringRef product, double memory = 0);
+
+/// Returns the compute capability, as 90 for 9.0, of a GPU preset or of a
+/// device whose name ends like "(sm_90)". It is 0 for other devices.
 int computeCapabilityOf(const DeviceKind &device);
 
 /// What is assumed without a machine file: cores of one host, or nodes of eight

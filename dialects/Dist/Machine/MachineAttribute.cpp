@@ -31,7 +31,8 @@ static dist::LinkAttr linkAttr(MLIRContext *context, const LinkKind &link) {
       APFloat(link.oversubscription), APFloat(link.burst),
       StringAttr::get(context, link.source),
       // Curves come from the source (MachineReader.cpp).
-      StringAttr::get(context, link.curves ? link.source : ""));
+      StringAttr::get(context, link.curves ? link.source : ""),
+      StringAttr::get(context, link.from), StringAttr::get(context, link.to));
 }
 
 dist::MachineAttr machineAttr(MLIRContext *context, const Machine &machine) {
@@ -50,11 +51,15 @@ dist::MachineAttr machineAttr(MLIRContext *context, const Machine &machine) {
         StringAttr::get(context, group.kind.source),
         StringAttr::get(context, group.kind.curves ? group.kind.source : ""),
         DenseF64ArrayAttr::get(context, profile),
-        StringAttr::get(context, group.profile.model)));
+        StringAttr::get(context, group.profile.model),
+        StringAttr::get(context, group.site)));
   }
+  SmallVector<dist::LinkAttr> pairs;
+  for (const LinkKind &link : machine.pairs)
+    pairs.push_back(linkAttr(context, link));
   return dist::MachineAttr::get(context, StringAttr::get(context, machine.name),
                                 groups, linkAttr(context, machine.inside),
-                                linkAttr(context, machine.between));
+                                linkAttr(context, machine.between), pairs);
 }
 
 static DeviceGroup groupOf(dist::DeviceGroupAttr given) {
@@ -74,6 +79,7 @@ static DeviceGroup groupOf(dist::DeviceGroupAttr given) {
   group.cores = given.getCores();
   group.threads = given.getThreads();
   group.containers = given.getContainers();
+  group.site = given.getSite().str();
   group.profile.model = given.getProfileModel().str();
   ArrayRef<double> profile = given.getProfile();
   for (size_t i = 0; i < profile.size(); i += 2)
@@ -93,6 +99,8 @@ static LinkKind linkOf(dist::LinkAttr given) {
                                                            : Sharing::device;
   link.oversubscription = given.getOversubscription().convertToDouble();
   link.burst = given.getBurst().convertToDouble();
+  link.from = given.getFrom().str();
+  link.to = given.getTo().str();
   return link;
 }
 
@@ -106,6 +114,8 @@ std::optional<Machine> figuresOf(ModuleOp module) {
     machine.groups.push_back(groupOf(group));
   machine.inside = linkOf(attribute.getInside());
   machine.between = linkOf(attribute.getBetween());
+  for (dist::LinkAttr link : attribute.getPairs())
+    machine.pairs.push_back(linkOf(link));
   return machine;
 }
 

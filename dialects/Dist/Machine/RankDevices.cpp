@@ -67,6 +67,31 @@ Machine selectDevices(const Machine &machine, ArrayRef<int64_t> devices) {
   return selected;
 }
 
+std::vector<int64_t> inNetworkOrder(const Machine &machine,
+                                    ArrayRef<int64_t> devices) {
+  std::vector<int64_t> order = devices;
+  for (auto next = order.begin(); !machine.pairs.empty() &&
+                                  next != order.end() &&
+                                  ++next != order.end();) {
+    DevicePlace last = placeOf(machine, next[-1]);
+    auto distance = [&](int64_t device) {
+      DevicePlace place = placeOf(machine, device);
+      return place.node == last.node
+                 ? 0
+                 : machine
+                       .linkBetween(machine.groups[last.group],
+                                    machine.groups[place.group])
+                       .cost.beta;
+    };
+    auto nearest =
+        std::min_element(next, order.end(), [&](int64_t a, int64_t b) {
+          return distance(a) < distance(b);
+        });
+    std::rotate(next, nearest, std::next(nearest));
+  }
+  return order;
+}
+
 DevicesInUse::DevicesInUse(ModuleOp module, const Machine &all)
     : ofRanks(devicesOfRanks(ranksOf(module))) {
   ArrayRef<int64_t> devices = devicesOf(module);

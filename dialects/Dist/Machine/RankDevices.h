@@ -37,6 +37,13 @@ DevicePlace placeOf(const Machine &machine, int64_t device);
 /// are in the order in which the list first names them.
 Machine selectDevices(const Machine &machine, llvm::ArrayRef<int64_t> devices);
 
+/// Returns `devices` in an order in which each node is followed by the best
+/// connected one that is left. A ring or a pipeline in this order crosses a
+/// slow link as seldom as it can, and without `Machine::pairs` it is the given
+/// one.
+std::vector<int64_t> inNetworkOrder(const Machine &machine,
+                                    llvm::ArrayRef<int64_t> devices);
+
 /// The devices that the ranks of a module run on.
 struct DevicesInUse {
   DevicesInUse(mlir::ModuleOp module, const Machine &all);

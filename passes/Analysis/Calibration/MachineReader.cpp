@@ -25,6 +25,7 @@
 #include "llvm/Support/YAMLParser.h"
 #include <cmath>
 #include <cstring>
+#include <set>
 
 namespace partita::cost {
 
@@ -98,6 +99,7 @@ public:
       completeLinks(machine);
     if (error.empty())
       checkLinks(machine);
+    checkPairs(machine);
     for (const auto &[path, file] : calibrations)
       machine.calibrations.push_back(file);
     if (stream.failed())
@@ -255,6 +257,7 @@ private:
          {"cores", [&](Node *n) { group.cores = count(n); }},
          {"threads", [&](Node *n) { group.threads = count(n); }},
          {"containers", [&](Node *n) { group.containers = count(n); }},
+         {"site", [&](Node *n) { group.site = textOf(n); }},
          {"calibration", [&](Node *n) { measured = calibration(n); }},
          {"profile", [&](Node *n) { readProfile(n, group.profile); }}});
     groupNodes.push_back({mapping, measured});
@@ -335,6 +338,8 @@ private:
                  "machines lists them, or a name of its own");
     if (own.type)
       kind.type = own.type;
+    else if (computeCapabilityOf(kind) > 0)
+      kind.type = DeviceType::cuda;
     if (measured && !measured->launches.empty()) {
       checkType(kind.type, node, *measured);
       kind.type = measured->fingerprint.device;
@@ -486,7 +491,54 @@ private:
       machine.between = readLink(n, LinkLevel::hosts, Sharing::node);
     };
     readMapping(node, "'inside' and 'between'",
-                {{"inside", inside}, {"between", between}});
+                {{"inside", inside},
+                 {"between", between},
+                 {"pairs", [&](Node *n) { readPairs(n, machine); }}});
+  }
+
+  void readPairs(Node *node, Machine &machine) {
+    auto *list = llvm::dyn_cast_or_null<llvm::yaml::SequenceNode>(node);
+    if (!list)
+      return fail(node, "found no list, expected for example [{from: home, to: "
+                        "office, link: 1GbE}]");
+    for (Node &entry : *list) {
+      LinkKind link;
+      std::string from, to;
+      readMapping(&entry, "'from', 'to' and 'link'",
+                  {{"from", [&](Node *n) { from = textOf(n); }},
+                   {"to", [&](Node *n) { to = textOf(n); }},
+                   {"link", [&](Node *n) {
+                      link = readLink(n, LinkLevel::hosts, Sharing::node);
+                    }}});
+      if (from.empty() || to.empty() || link.name.empty())
+        fail(&entry, "a pair needs 'from', 'to' and 'link'");
+      if (link.curves)
+        fail(&entry, "the link of a pair has a 'calibration'; give its "
+                     "'bandwidth' and 'latency'");
+      if (!error.empty())
+        return;
+      std::tie(link.from, link.to) = std::pair(from, to);
+      machine.pairs.push_back(link);
+      pairNodes.push_back(&entry);
+    }
+  }
+
+  void checkPairs(const Machine &machine) {
+    std::set<std::pair<StringRef, StringRef>> seen;
+    for (size_t i = 0; i < machine.pairs.size(); ++i) {
+      const LinkKind &link = machine.pairs[i];
+      Node *node = pairNodes[i];
+      for (StringRef site : {StringRef(link.from), StringRef(link.to)})
+        if (llvm::none_of(machine.groups, [&](const DeviceGroup &group) {
+              return group.site == site;
+            }))
+          fail(node, "no group has the 'site' '" + site +
+                         "'; add it to the groups at that place");
+      if (!seen.insert(std::minmax({StringRef(link.from), StringRef(link.to)}))
+               .second)
+        fail(node, "the sites '" + link.from + "' and '" + link.to +
+                       "' have a link already; it holds in both directions");
+    }
   }
 
   /// `sharing` is that of links without a preset.
@@ -607,6 +659,7 @@ private:
   std::vector<std::pair<Node *, std::shared_ptr<const Calibration>>> groupNodes;
   /// The same of links.
   std::vector<std::pair<Node *, std::shared_ptr<const Calibration>>> linkNodes;
+  std::vector<Node *> pairNodes;
   llvm::SourceMgr sources;
   llvm::yaml::Stream stream;
 };

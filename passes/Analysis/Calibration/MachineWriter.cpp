@@ -57,6 +57,8 @@ static void printGroup(const DeviceGroup &group, llvm::raw_ostream &os) {
         speedup > 0 &&
         (isOwn(&DeviceKind::flops) || preset->tensorCores.*rate != speedup))
       printFigure(os, key, speedup * kind.flops / 1e9, " G");
+  if (!group.site.empty())
+    os << "    site: " << yamlText(group.site) << '\n';
   if (group.price > 0)
     printFigure(os, "price", group.price);
   if (group.nodePrice > 0)
@@ -115,6 +117,18 @@ void printMachine(const Machine &machine, llvm::raw_ostream &os) {
   os << "links:\n";
   printLink("inside", machine.inside, os);
   printLink("between", machine.between, os);
+  if (!machine.pairs.empty())
+    os << "  pairs:\n";
+  for (const LinkKind &link : machine.pairs) {
+    os << "    - from: " << yamlText(link.from)
+       << "\n      to: " << yamlText(link.to) << '\n';
+    std::string text;
+    llvm::raw_string_ostream nested(text);
+    printLink("link", link, nested);
+    for (llvm::StringRef line :
+         llvm::split(llvm::StringRef(text).rtrim(), '\n'))
+      os << "    " << line << '\n';
+  }
 }
 
 } // namespace partita::cost

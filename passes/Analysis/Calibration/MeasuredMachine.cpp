@@ -101,22 +101,6 @@ void regroup(llvm::ArrayRef<Member> members, Machine &machine) {
     machine.between = machine.inside;
 }
 
-/// The preset of a product such as "NVIDIA A100-SXM4-80GB", if there is one.
-const DeviceKind *presetOf(StringRef product, double memory) {
-  std::string words = "-" + product.lower() + "-";
-  std::replace(words.begin(), words.end(), ' ', '-');
-  const DeviceKind *best = nullptr;
-  for (const DeviceKind &kind : deviceKinds()) {
-    StringRef name = kind.name;
-    name.consume_back("-" + std::to_string(std::lround(kind.memory / 1e9)));
-    if (StringRef(words).contains(("-" + name + "-").str()) &&
-        (!best ||
-         std::abs(kind.memory - memory) < std::abs(best->memory - memory)))
-      best = &kind;
-  }
-  return best;
-}
-
 LinkKind profiledLink(const llvm::json::Object *link, Sharing sharing) {
   if (!link)
     return {};
@@ -175,8 +159,9 @@ std::optional<Machine> profiledMachine(StringRef json, DeviceType type,
   regroup(members, machine);
   for (DeviceGroup &group : machine.groups) {
     const DeviceKind *preset =
-        type == DeviceType::cuda ? presetOf(group.kind.name, group.kind.memory)
-                                 : nullptr;
+        type == DeviceType::cuda
+            ? findProduct(group.kind.name, group.kind.memory)
+            : nullptr;
     DeviceKind kind = preset ? *preset : nominalMachine(1, type).groups[0].kind;
     if (!preset) {
       auto [samples, seconds] = group.profile.points.back();

@@ -13,13 +13,28 @@
 #include "passes/Analysis/Cost/MeasuredTimes.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/SmallVector.h"
+#include "llvm/ADT/SmallVectorExtras.h"
 
 namespace partita::cost {
 
 namespace {
 
-const LinkKind &levelOf(const Placement &place, const Machine &machine) {
-  return place.nodes() > 1 ? machine.between : machine.inside;
+Bottleneck bottleneckOf(const Placement &place, const Machine &machine) {
+  if (place.bottleneck || machine.pairs.empty())
+    return place.bottleneck.value_or(Bottleneck());
+  return Bottleneck::among(
+      machine,
+      llvm::map_to_vector(machine.groups, [](const DeviceGroup &group) {
+        return group.nodes;
+      }));
+}
+
+/// GeForce cards cannot copy to each other, so data between them passes through
+/// the host's memory.
+bool lacksPeerCopies(const DeviceGroup &group) {
+  llvm::StringRef name = group.kind.name;
+  return group.devices > 1 && name.consume_front("rtx-") && name.size() >= 4 &&
+         name[1] == '0' && name[2] != '0';
 }
 
 /// Whether NCCL runs the collectives, rather than the MPI backend.
@@ -30,17 +45,21 @@ bool usesNccl(const Machine &machine) {
   return computeCapabilityOf(device) > 0 || device.tensorCores.half > 0;
 }
 
-/// The share of a link's bandwidth that collectives reach. It is known for the
-/// NVLink presets; a bandwidth that the user gives is taken as reached.
-double reachedShare(const LinkKind &link) {
-  constexpr double kOnNvlink = 0.8;
-  if (!llvm::StringRef(link.name).starts_with("nvlink"))
+/// The share of the bandwidth inside a node that collectives reach. It is known
+/// for presets; a bandwidth that the user gives is taken as reached.
+double reachedShare(const Machine &machine) {
+  // A copy to the host and one from it follow each other.
+  constexpr double kOnNvlink = 0.8, kThroughHost = 0.5;
+  const LinkKind &link = machine.inside;
+  bool isNvlink = llvm::StringRef(link.name).starts_with("nvlink");
+  if (!isNvlink && !(llvm::StringRef(link.name).starts_with("pcie") &&
+                     llvm::any_of(machine.groups, lacksPeerCopies)))
     return 1;
   const LinkKind *preset = findLinkKind(link.name);
-  return preset && (preset->source == link.source ||
-                    preset->cost.beta == link.cost.beta)
-             ? kOnNvlink
-             : 1;
+  if (!preset ||
+      (preset->source != link.source && preset->cost.beta != link.cost.beta))
+    return 1;
+  return isNvlink ? kOnNvlink : kThroughHost;
 }
 
 /// Whether NVLink's switches add up an all-reduce (NCCL's NVLS), which makes up
@@ -50,15 +69,21 @@ bool switchReduces(const Placement &place, const Machine &machine) {
          llvm::is_contained({"nvlink-4", "nvlink-5"}, machine.inside.name);
 }
 
-/// A link on which all devices of a node send at once.
-AlphaBeta crowded(const LinkKind &link, const Placement &place) {
+/// The link inside a node, on which all its devices send at once.
+AlphaBeta crowdedInside(const Placement &place, const Machine &machine) {
+  const LinkKind &link = machine.inside;
   return {link.cost.alpha, link.betaOf(place.perNode * place.groupsPerNode) /
-                               reachedShare(link)};
+                               reachedShare(machine)};
 }
 
 /// Everybody sends to everybody.
 AlphaBeta direct(const Placement &place, const Machine &machine) {
-  return crowded(levelOf(place, machine), place);
+  if (place.nodes() <= 1)
+    return crowdedInside(place, machine);
+  Bottleneck network = bottleneckOf(place, machine);
+  const LinkKind &link = network.in(machine);
+  return {link.cost.alpha,
+          link.betaOf(place.perNode * place.groupsPerNode) * network.crowding};
 }
 
 double others(double bytes, const Placement &place) {
@@ -74,11 +99,11 @@ bool hasLevels(const Placement &place) {
 /// The slower level of links sets the pace.
 double ringBeta(const Placement &place, const Machine &machine) {
   double inside =
-      place.ranks > place.nodes() ? crowded(machine.inside, place).beta : 0;
-  double between =
-      place.nodes() > 1 ? machine.between.betaOf(place.groupsPerNode) : 0;
+      place.ranks > place.nodes() ? crowdedInside(place, machine).beta : 0;
+  const LinkKind &network = levelOf(place, machine);
+  double between = place.nodes() > 1 ? network.betaOf(place.groupsPerNode) : 0;
   // NCCL divides a buffer among rings through different ports.
-  if (usesNccl(machine) && machine.between.sharing == Sharing::device)
+  if (usesNccl(machine) && network.sharing == Sharing::device)
     between /= double(place.fewest());
   return std::max(inside, between);
 }
@@ -90,7 +115,7 @@ double shardSeconds(double bytes, const Placement &place,
                     const Machine &machine) {
   if (usesNccl(machine))
     return double(place.ranks - place.nodes()) * machine.inside.cost.alpha +
-           double(place.nodes() - 1) * machine.between.cost.alpha +
+           double(place.nodes() - 1) * levelOf(place, machine).cost.alpha +
            others(bytes, place) * ringBeta(place, machine);
   AlphaBeta all = direct(place, machine);
   double directly = all.message(others(bytes, place));
@@ -101,7 +126,7 @@ double shardSeconds(double bytes, const Placement &place,
   double atPort = bytes / double(place.ranks) *
                   double(std::max(place.ranks - place.fewest(),
                                   place.perNode * (place.nodes() - 1)));
-  AlphaBeta inside = crowded(machine.inside, place);
+  AlphaBeta inside = crowdedInside(place, machine);
   return std::min(directly,
                   all.alpha + inside.alpha +
                       std::max(atPort / perNode * all.beta,
@@ -118,16 +143,54 @@ double allReduceSeconds(llvm::StringRef algorithm, double bytes,
     return allReduceByDoubling(bytes, place.ranks, all);
   if (algorithm == "hierarchical" && hasLevels(place))
     return allReduceInHierarchy(bytes, place.nodes(), place.perNode,
-                                crowded(machine.inside, place), all);
+                                crowdedInside(place, machine), all);
   if (!usesNccl(machine))
     return 2 * all.message(others(bytes, place));
   // NCCL has no direct algorithm; its trees take a latency for each level.
   if (switchReduces(place, machine))
-    all.beta *= reachedShare(machine.inside);
+    all.beta *= reachedShare(machine);
   return allReduce(bytes, place.ranks, all);
 }
 
 } // namespace
+
+Bottleneck Bottleneck::among(const Machine &machine,
+                             llvm::ArrayRef<int64_t> nodes) {
+  if (machine.pairs.empty())
+    return {};
+  const LinkKind *slowest = nullptr;
+  const DeviceGroup *end = nullptr;
+  for (auto [a, count] : llvm::zip(machine.groups, nodes))
+    for (auto [b, others] : llvm::zip(machine.groups, nodes))
+      if (const LinkKind &link = machine.linkBetween(a, b);
+          count > 0 && others > (&a == &b ? 1 : 0) &&
+          (!slowest || link.cost.beta > slowest->cost.beta))
+        std::tie(slowest, end) = std::pair(&link, &a);
+  if (!slowest || slowest == &machine.between)
+    return {};
+  // The nodes on one side of the link are those with a faster way to its end.
+  double all = 0, near = 0;
+  for (auto [group, count] : llvm::zip(machine.groups, nodes)) {
+    all += double(count);
+    if (machine.linkBetween(*end, group).cost.beta < slowest->cost.beta)
+      near += double(count);
+  }
+  return {size_t(slowest - machine.pairs.data()),
+          std::max(1.0, near * (all - near) / (all - 1))};
+}
+
+Bottleneck Bottleneck::between(const Machine &machine, size_t a, size_t b) {
+  const LinkKind &link =
+      machine.linkBetween(machine.groups[a], machine.groups[b]);
+  return &link == &machine.between
+             ? Bottleneck()
+             : Bottleneck{size_t(&link - machine.pairs.data())};
+}
+
+const LinkKind &levelOf(const Placement &place, const Machine &machine) {
+  return place.nodes() > 1 ? bottleneckOf(place, machine).in(machine)
+                           : machine.inside;
+}
 
 constexpr llvm::StringRef kCallNames[] = {"all_reduce", "reduce_scatter",
                                           "all_gather", "exchange"};
@@ -235,11 +298,11 @@ double callSeconds(const CallShape &call, const Machine &machine) {
   return estimateCall(call, machine).seconds;
 }
 
-AlphaBeta linkOfMessages(const Machine &machine, bool isBetweenNodes,
-                         int64_t senders) {
+AlphaBeta linkOfMessages(const Machine &machine,
+                         std::optional<Bottleneck> network, int64_t senders) {
   constexpr double kUsualBytes = 16 << 20;
   CallShape call{CallKind::exchange, "", /*bytes=*/1,
-                 placementOfMessage(isBetweenNodes, senders)};
+                 placementOfMessage(network, senders)};
   if (!levelOf(call.place, machine).curves)
     return direct(call.place, machine);
   double latency = callSeconds(call, machine);

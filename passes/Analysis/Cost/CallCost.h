@@ -22,6 +22,24 @@
 
 namespace partita::cost {
 
+/// The slowest link among some nodes.
+struct Bottleneck {
+  /// Its place in `Machine::pairs`, or nothing for `Machine::between`.
+  std::optional<size_t> pair;
+  /// If every node sends to every other, the link carries so many times what
+  /// one node sends, because all nodes of the two sites share it.
+  double crowding = 1;
+
+  /// `nodes` has the number of nodes in each group of the machine.
+  static Bottleneck among(const Machine &machine,
+                          llvm::ArrayRef<int64_t> nodes);
+  /// Takes a node of each of two groups.
+  static Bottleneck between(const Machine &machine, size_t a, size_t b);
+  const LinkKind &in(const Machine &machine) const {
+    return pair ? machine.pairs[*pair] : machine.between;
+  }
+};
+
 /// How a communicator lies on the machine.
 struct Placement {
   int64_t ranks = 1;
@@ -31,6 +49,8 @@ struct Placement {
   /// The members on each node. It may be empty if nodes are filled in turn with
   /// `perNode` members.
   llvm::SmallVector<int64_t, 0> onNodes = {};
+  /// If the nodes are not known, all of the machine's are assumed.
+  std::optional<Bottleneck> bottleneck = std::nullopt;
 
   int64_t nodes() const {
     return onNodes.empty() ? (ranks + perNode - 1) / perNode
@@ -49,10 +69,13 @@ Placement placementOf(llvm::ArrayRef<int64_t> sizes,
                       llvm::ArrayRef<int64_t> axes, int64_t devices);
 
 /// The two ends of a message, which is priced as an exchange. `senders` ranks
-/// of a node send or receive such a message at the same time.
-inline Placement placementOfMessage(bool isBetweenNodes, int64_t senders = 1) {
+/// of a node send or receive such a message at the same time. A message within
+/// a node has no `network`.
+inline Placement placementOfMessage(std::optional<Bottleneck> network,
+                                    int64_t senders = 1) {
   Placement place{/*ranks=*/2, /*perNode=*/1, /*groupsPerNode=*/senders};
-  if (!isBetweenNodes)
+  place.bottleneck = network;
+  if (!network)
     place.onNodes = {2};
   return place;
 }
@@ -83,6 +106,9 @@ struct CallShape {
   Placement place;
 };
 
+/// Returns the link that sets the pace of a communicator.
+const LinkKind &levelOf(const Placement &place, const Machine &machine);
+
 /// What a rank sends.
 double callBytes(const CallShape &call);
 /// What of an all-reduce by the fastest algorithm leaves a rank's node, on
@@ -96,8 +122,8 @@ Estimate estimateCall(const CallShape &call, const Machine &machine);
 double callSeconds(const CallShape &call, const Machine &machine);
 /// Returns what a link between two stages takes while `senders` ranks of a node
 /// use it at once. Measured links are fitted at the usual size of a message.
-AlphaBeta linkOfMessages(const Machine &machine, bool isBetweenNodes,
-                         int64_t senders);
+AlphaBeta linkOfMessages(const Machine &machine,
+                         std::optional<Bottleneck> network, int64_t senders);
 /// Seconds of the processors that a rank's part of the call takes meanwhile; 0
 /// where that has not been measured, as on devices that communicate without
 /// their host.

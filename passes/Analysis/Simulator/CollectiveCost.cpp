@@ -59,7 +59,9 @@ CollectiveCost::CollectiveCost(ModuleOp module, const Machine &machine,
       places(places) {
   for (const RankGroups &groups : mixingGroupsOf(module))
     rounds.push_back(places.connect(groups));
-  withoutLatency.inside.cost.alpha = withoutLatency.between.cost.alpha = 0;
+  withoutLatency.inside.cost.alpha = 0;
+  for (LinkKind *link : withoutLatency.networkLinks())
+    link->cost.alpha = 0;
   withoutLatency.inside.curves = withoutLatency.between.curves = nullptr;
 }
 
@@ -146,10 +148,11 @@ SimAction CollectiveCost::message(int64_t channel, SimDirection direction,
   action.communicator = "channel " + std::to_string(channel) + " from " +
                         std::to_string(sends ? issuer.index : other) + " to " +
                         std::to_string(sends ? other : issuer.index);
-  bool isBetween = !places.shareNode(places.firstRankOf(issuer.index), peer);
+  std::optional<Bottleneck> network =
+      places.networkBetween(places.firstRankOf(issuer.index), peer);
   price(action,
         {CallKind::exchange, "", bytes,
-         placementOfMessage(isBetween, places.mostOnNode(issuer.index))},
+         placementOfMessage(network, places.mostOnNode(issuer.index))},
         issuer);
   // In an exchange a rank both sends and receives, and here it does one.
   action.cpuSeconds /= 2;
@@ -171,7 +174,7 @@ void CollectiveCost::price(SimAction &action, const CallShape &shape,
     action.wireSeconds = wire;
     action.link = isBetween ? SimLink::between : SimLink::inside;
   }
-  const LinkKind &link = isBetween ? machine.between : machine.inside;
+  const LinkKind &link = levelOf(shape.place, machine);
   action.burstSeconds = link.burst * link.cost.beta;
   if (!issuer.isHost)
     return;

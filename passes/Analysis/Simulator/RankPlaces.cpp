@@ -135,8 +135,10 @@ std::vector<RankPlaces::Communicator> RankPlaces::connect(
     Communicator &communicator = made[it->second];
     std::map<size_t, int64_t> here;
     std::set<size_t> parts;
+    std::vector<int64_t> nodesInGroup(machine.groups.size());
     for (int64_t rank : members) {
-      ++here[nodeOf[size_t(rank)]];
+      if (++here[nodeOf[size_t(rank)]] == 1)
+        ++nodesInGroup[groups[size_t(rank)]];
       parts.insert(classOf[size_t(rank)]);
     }
     for (size_t c : parts)
@@ -144,6 +146,11 @@ std::vector<RankPlaces::Communicator> RankPlaces::connect(
         communicator.classes.push_back(c);
     Placement &place = communicator.place;
     place.ranks = std::max(place.ranks, int64_t(members.size()));
+    if (Bottleneck own = Bottleneck::among(machine, nodesInGroup);
+        here.size() > 1 &&
+        (!place.bottleneck ||
+         own.in(machine).cost.beta > place.bottleneck->in(machine).cost.beta))
+      place.bottleneck = own;
     // The group on the most nodes stands for all.
     if (here.size() > place.onNodes.size())
       place.onNodes = llvm::to_vector<0>(llvm::make_second_range(here));

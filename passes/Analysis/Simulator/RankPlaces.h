@@ -43,6 +43,12 @@ public:
   bool shareNode(int64_t a, int64_t b) const {
     return nodeOf[size_t(a)] == nodeOf[size_t(b)];
   }
+  /// Returns the link between two ranks, or nothing if they share a node.
+  std::optional<Bottleneck> networkBetween(int64_t a, int64_t b) const {
+    if (shareNode(a, b))
+      return std::nullopt;
+    return Bottleneck::between(machine, groups[size_t(a)], groups[size_t(b)]);
+  }
   /// Returns the most ranks that a class has on one node.
   int64_t mostOnNode(size_t inClass) const { return most[inClass]; }
 

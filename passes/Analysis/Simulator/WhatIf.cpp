@@ -79,10 +79,12 @@ Machine withMore(Machine machine, Resource resource, double factor) {
     machine.inside.cost.alpha /= factor;
     break;
   case Resource::betweenBandwidth:
-    machine.between.cost.beta /= factor;
+    for (LinkKind *link : machine.networkLinks())
+      link->cost.beta /= factor;
     break;
   case Resource::betweenLatency:
-    machine.between.cost.alpha /= factor;
+    for (LinkKind *link : machine.networkLinks())
+      link->cost.alpha /= factor;
     break;
   case Resource::devices:
   case Resource::insideLink:

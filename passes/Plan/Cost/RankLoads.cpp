@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Cost/RankLoads.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 
 namespace partita::planner {
 
@@ -54,7 +55,8 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
     rank.seconds = &costs.secondsOn(*devices.slowest, rank.samples);
     rank.pace = corrections.pace *
                 (corrections.paces.empty() ? 1 : corrections.paces[i]);
-    if (i > 0 && devices.slowest == division[i - 1].slowest &&
+    if (i > 0 && machine.pairs.empty() &&
+        devices.slowest == division[i - 1].slowest &&
         devices.size() == division[i - 1].size() &&
         devices.perNode == division[i - 1].perNode) {
       rank.stream = ranks[i - 1].stream;
@@ -69,6 +71,9 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
     cost::Placement place = cost::placementOf(
         {replicas, std::max<int64_t>(devices.size() / replicas, 1)},
         /*axes=*/{0}, devices.perNode);
+    place.bottleneck = cost::Bottleneck::between(
+        machine, cost::placeOf(machine, devices.devices.front()).group,
+        cost::placeOf(machine, devices.devices.back()).group);
     rank.collective = cost::callSeconds({cost::CallKind::all_gather, "",
                                          4 * kTypicalBytes, place},
                                         machine) /
@@ -104,8 +109,15 @@ RankLoads::RankLoads(const PipelineShape &shape, const cost::Machine &machine,
 
 cost::AlphaBeta RankLoads::linkBetween(int64_t from, int64_t to) const {
   int64_t a = (*shape.division)[from].node, b = (*shape.division)[to].node;
+  auto groupOf = [&](int64_t rank) {
+    return cost::placeOf(machine, (*shape.division)[rank].devices.front())
+        .group;
+  };
+  std::optional<cost::Bottleneck> network;
+  if (a != b)
+    network = cost::Bottleneck::between(machine, groupOf(from), groupOf(to));
   cost::AlphaBeta link = cost::linkOfMessages(
-      machine, a != b,
+      machine, network,
       a == b ? 1 : std::max<int64_t>({senders.at(a), senders.at(b), 1}));
   link.beta *= corrections.link;
   return link;

@@ -102,7 +102,7 @@ bool isDominated(const cost::Machine &machine, const Counts &counts,
     for (auto [j, spare] : llvm::enumerate(machine.groups))
       if (counts[i] > 0 && counts[j] < all[j] && used.devices == 1 &&
           std::pair(speeds[j], i) > std::pair(speeds[i], j) &&
-          spare.kind.memory >= used.kind.memory)
+          spare.kind.memory >= used.kind.memory && spare.site == used.site)
         return true;
   return false;
 }

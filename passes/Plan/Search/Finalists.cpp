@@ -142,14 +142,17 @@ std::vector<Candidate> Finalists::compare(PlanResult &result) {
     if (!other.isAllocated &&
         other.estimate.seconds <= kHopeless * result.chosen.estimate.seconds)
       add(other);
+  size_t contenders = finalists.size();
   // Reports compare these with the winner.
   for (Candidate &other : result.allocations)
     if (other.fits && budget > 1)
       finalists.push_back(&other);
   simulate(finalists);
   std::vector<Candidate> measured;
-  for (Candidate *each : finalists)
-    if (each->scheduledSeconds)
+  for (auto [place, each] : llvm::enumerate(finalists))
+    // Their shares are a guess, so an extrapolation is too little to make one
+    // of them the winner.
+    if (each->scheduledSeconds && (place < contenders || !each->isExtrapolated))
       measured.push_back(*each);
   return measured;
 }

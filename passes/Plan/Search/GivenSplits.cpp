@@ -32,7 +32,8 @@ static Lowered splitCopyOf(ModuleOp trained, const plan::Plan &plan) {
   return copy;
 }
 
-FailureOr<plan::Plan> Selection::withStages(plan::Plan plan) {
+FailureOr<plan::Plan> Selection::withStages(plan::Plan plan,
+                                            int64_t mostSamples) {
   if (!plan.pipeline.hasStages() ||
       (!plan.microBatch.empty() && !plan.pipeline.firstLayers.empty()))
     return plan;
@@ -41,7 +42,7 @@ FailureOr<plan::Plan> Selection::withStages(plan::Plan plan) {
   if (!copy.error.empty())
     return plan;
   std::optional<dist::PlanSettings> chosen =
-      chooseStages(*copy.module, plan.pipeline);
+      chooseStages(*copy.module, plan.pipeline, mostSamples);
   if (!chosen)
     return failure();
   if (!chosen->microBatch.empty())
@@ -114,6 +115,40 @@ static bool overflowsWithState(const Candidate &plan) {
   });
 }
 
+/// True if the micro-batch of a pipeline is the compiler's to choose, and the
+/// memory that it must fit is known.
+static bool hasOpenMicroBatch(const plan::Plan &plan,
+                              const SearchOptions &options) {
+  return options.machine && plan.pipeline.hasStages() &&
+         plan.microBatch.empty();
+}
+
+FailureOr<Candidate> Selection::tryGiven(StepPlanner &planner,
+                                         const plan::Plan &plan,
+                                         const Recomputing &recompute,
+                                         bool isLast) {
+  bool mayShrink = hasOpenMicroBatch(plan, options);
+  Candidate made;
+  for (int64_t most = INT64_MAX; most > 0;) {
+    std::optional<plan::Plan> staged = withStages(plan, most);
+    if (!staged)
+      return failure();
+    int64_t size = staged->microBatch.empty() ? 1 : staged->microBatch.front();
+    if (size > most)
+      break;
+    made = describe(planner, *staged, recompute);
+    made.fits = false;
+    bool isHopeless = overflowsWithState(made);
+    most = mayShrink && !isHopeless ? size - 1 : 0;
+    // The verdict on the very last plan changes nothing, but a report shows it.
+    if (isLast && most == 0 ? !options.explains : isHopeless)
+      break;
+    if (trials->confirm(made) || trials->isRefused(made))
+      break;
+  }
+  return made;
+}
+
 FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
   // A plan file has made these choices, and servers hold the state themselves.
   bool isOpen =
@@ -130,7 +165,8 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
   };
   if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
-      (!options.explains && !mayShard && !mayRecompute))
+      (!options.explains && !mayShard && !mayRecompute &&
+       !hasOpenMicroBatch(given, options)))
     return unchanged();
   Lowered split = splitCopyOf(trained, given);
   if (!split.error.empty())
@@ -170,17 +206,13 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     plan::Plan plan = given;
     plan.overrideWith(more);
     plan.flags.overrideWith(more);
-    std::optional<plan::Plan> staged = withStages(plan);
-    if (!staged)
+    std::optional<Candidate> made = tryGiven(planner, plan, recompute, isLast);
+    if (!made)
       return failure();
-    Candidate made = describe(planner, *staged, recompute);
-    made.fits = false;
-    if (isLast ? options.explains : !overflowsWithState(made))
-      trials->confirm(made);
     // Savings that conflict with the options are no remedy.
-    bool isRefused = trials->knows(made) && trials->isRefused(made);
+    bool isRefused = trials->knows(*made) && trials->isRefused(*made);
     if (!isRefused || !chosen.given) {
-      chosen = std::move(made);
+      chosen = std::move(*made);
       saved = more;
     }
     return success();

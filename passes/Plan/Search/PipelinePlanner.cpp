@@ -63,7 +63,7 @@ PipelinePlanner::PipelinePlanner(mlir::func::FuncOp step,
 
   bool isOrderOpen = given.devices.empty() || !given.pipeline.hasStages();
   std::vector<int64_t> devices =
-      isOrderOpen ? pool.sorted
+      isOrderOpen ? cost::inNetworkOrder(machine, pool.sorted)
                   : cost::devicesOfRanks(options.ranks, given.devices);
   std::vector<std::vector<int64_t>> allSizes =
       sizesOfPipeRanks(machine, devices);

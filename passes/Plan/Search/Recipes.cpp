@@ -20,10 +20,7 @@ std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
             return known.footprint == &footprint;
           }))
         return;
-      // Shards that follow speed get a ZeRO stage only to save memory.
-      bool mayShard =
-          footprint.hasReplicatedState() && (!followsSpeed || isShortOfMemory);
-      int last = given.zero.value_or(mayShard ? 3 : 0);
+      int last = given.zero.value_or(footprint.hasReplicatedState() ? 3 : 0);
       for (int zero = given.zero.value_or(leastZero); zero <= last; ++zero)
         plain.push_back({name, &footprint, zero,
                          options.recompute.value_or(Recomputing())});

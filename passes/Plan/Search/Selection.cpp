@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Selection.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Plan/Request/LayerSplits.h"
@@ -162,6 +163,12 @@ FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
                                           const Candidate *rival) {
   PlannerOptions flat = devices;
   flat.constraints.pipeline = {};
+  // A ring follows the order of the ranks.
+  if (std::vector<int64_t> order = cost::inNetworkOrder(
+          *found.machine,
+          cost::devicesOfRanks(flat.ranks, flat.constraints.devices));
+      !countsRanks(problem, *found.graph) && !llvm::is_sorted(order))
+    flat.constraints.devices = order;
   if (options.pipeline.stages == 1)
     flat.constraints.pipeline.stages = 1;
   StepPlanner planner(*found.graph, *found.machine, flat);
@@ -215,6 +222,26 @@ LogicalResult Selection::searchFreely(const plan::Plan &given) {
       });
 }
 
+bool Selection::confirmWinner() {
+  PlanResult &result = found.result;
+  double before = result.chosen.seconds();
+  bool wasExtrapolated = result.chosen.isExtrapolated;
+  if (!finalists->confirm(result.chosen))
+    return false;
+  if (!wasExtrapolated)
+    return true;
+  // The plans that reports set beside the winner were extrapolated as it was,
+  // and are taken to be off by as much.
+  auto correct = [&](Candidate &other) {
+    if (other.isExtrapolated && other.scheduledSeconds)
+      *other.scheduledSeconds *= result.chosen.seconds() / before;
+  };
+  for (auto *list :
+       {&result.baselines, &result.others, &result.allocations, &result.byHand})
+    llvm::for_each(*list, correct);
+  return true;
+}
+
 FailureOr<FoundPlan> Selection::search() {
   auto fail = [&](const Twine &text) {
     return emitError(UnknownLoc::get(context), text);
@@ -244,8 +271,7 @@ FailureOr<FoundPlan> Selection::search() {
     if (failed(GossipSearch(found, onAllDevices, options, *trials, *finalists)
                    .run(*given, context)))
       return failure();
-    if (!problem.knowsMemory || finalists->confirm(found.result.chosen) ||
-        trials->foundBug())
+    if (!problem.knowsMemory || confirmWinner() || trials->foundBug())
       break;
     if (misses > kMostExtrapolated + 1)
       return fail("no plan fits: evaluation or prediction needs more memory "

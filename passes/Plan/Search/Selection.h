@@ -45,6 +45,9 @@ private:
   /// Returns `found` with the counts and times of the trials.
   FoundPlan finish();
 
+  /// Returns whether the whole program of the chosen plan fits.
+  bool confirmWinner();
+
   mlir::LogicalResult searchWithStages(const plan::Plan &given);
   mlir::LogicalResult searchFreely(const plan::Plan &given);
   /// Returns the best plan on some devices, with or without stages. With a
@@ -53,7 +56,14 @@ private:
                                        const Candidate *rival);
 
   /// Chooses the cuts and the micro-batch that a plan with stages leaves open.
-  mlir::FailureOr<plan::Plan> withStages(plan::Plan plan);
+  mlir::FailureOr<plan::Plan> withStages(plan::Plan plan,
+                                         int64_t mostSamples = INT64_MAX);
+  /// Returns `plan` with its stages, and with the largest open micro-batch that
+  /// fits. `isLast` says that no further savings are left to try.
+  mlir::FailureOr<Candidate> tryGiven(StepPlanner &planner,
+                                      const plan::Plan &plan,
+                                      const Recomputing &recompute,
+                                      bool isLast);
   /// Constrains `problem` to the splits and sync methods of `applied`.
   void keepSplitsOf(const plan::Plan &applied);
   /// Returns the estimate of a plan whose splits `problem` keeps.

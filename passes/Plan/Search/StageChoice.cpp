@@ -138,7 +138,8 @@ static LogicalResult refuseTooFewLayers(const StepChain &chain,
 }
 
 FailureOr<dist::PlanSettings> chooseStages(ModuleOp planned,
-                                           const dist::PipelineChoice &given) {
+                                           const dist::PipelineChoice &given,
+                                           int64_t mostSamples) {
   dist::PlanSettings decided;
   if (!dist::PipelineAttr::of(planned))
     return decided;
@@ -150,6 +151,8 @@ FailureOr<dist::PlanSettings> chooseStages(ModuleOp planned,
   std::vector<int64_t> sizes;
   if (planned->hasAttr(kOpenMicroBatchAttr)) {
     sizes = stages::defaultMicroBatches(step);
+    while (sizes.size() > 1 && sizes.front() > mostSamples)
+      sizes.erase(sizes.begin());
     decided.microBatch = {sizes.front()};
   }
   bool needsCuts =

@@ -18,9 +18,11 @@ namespace partita::planner {
 /// The result has `microBatch` if partita-prepare-pipeline has left it open,
 /// and `pipeline.firstLayers` unless the first layers or rules of `given`, or
 /// else those of the module, name every stage. The choice is for the module's
-/// machine, or for equal CPUs if it has none. Fails after a diagnostic.
+/// machine, or for equal CPUs if it has none. An open micro-batch has at most
+/// `mostSamples`, if there is such a size. Fails after a diagnostic.
 mlir::FailureOr<dist::PlanSettings>
-chooseStages(mlir::ModuleOp planned, const dist::PipelineChoice &given = {});
+chooseStages(mlir::ModuleOp planned, const dist::PipelineChoice &given = {},
+             int64_t mostSamples = INT64_MAX);
 
 } // namespace partita::planner
 

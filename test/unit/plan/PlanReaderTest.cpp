@@ -88,6 +88,7 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "such as \"batch:pc\", or \"whole\"",
           "10:3 key 'layer': there is no such key; the keys here are "
           "'version', 'grid', 'axis_order', 'servers', 'bucket_bytes', "
+          "'exact_buckets', "
           "'micro_batch', 'zero', 'zero_group', 'state_shares', 'gossip', "
           "'mix_every', 'recompute', 'devices', 'pipeline', 'first_layers', "
           "'stage', 'pipeline_placement', 'pipeline_widths', "

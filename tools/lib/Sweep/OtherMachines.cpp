@@ -31,10 +31,12 @@ int64_t timesAsMany(int64_t count, double factor) {
 cost::Machine changed(cost::Machine machine, const WhatIf &change) {
   if (change.key == "bandwidth") {
     machine.inside.cost.beta /= change.factor;
-    machine.between.cost.beta /= change.factor;
+    for (cost::LinkKind *link : machine.networkLinks())
+      link->cost.beta /= change.factor;
   } else if (change.key == "latency") {
     machine.inside.cost.alpha *= change.factor;
-    machine.between.cost.alpha *= change.factor;
+    for (cost::LinkKind *link : machine.networkLinks())
+      link->cost.alpha *= change.factor;
   }
   for (cost::DeviceGroup &group : machine.groups) {
     if (change.key == "flops")
