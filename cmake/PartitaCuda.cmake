@@ -32,10 +32,19 @@ if(NOT CMAKE_CUDA_COMPILER)
   return()
 endif()
 
-# Machine code for three generations, and code that newer ones translate.
+# PTX needs a driver as new as the toolkit, so the common generations get
+# machine code. Blackwell's cards need CUDA 12.8.
 if(NOT DEFINED CMAKE_CUDA_ARCHITECTURES)
-  set(CMAKE_CUDA_ARCHITECTURES "75-real;80-real;90" CACHE STRING
+  set(architectures "75-real;80-real;90")
+  execute_process(COMMAND "${CMAKE_CUDA_COMPILER}" --list-gpu-code
+    OUTPUT_VARIABLE known ERROR_QUIET)
+  if(known MATCHES "sm_120")
+    list(APPEND architectures "120-real")
+  endif()
+  set(CMAKE_CUDA_ARCHITECTURES "${architectures}" CACHE STRING
     "GPU generations the runtime is compiled for")
+  unset(architectures)
+  unset(known)
 endif()
 if(PARTITA_CCACHE AND NOT CMAKE_CUDA_COMPILER_LAUNCHER)
   set(CMAKE_CUDA_COMPILER_LAUNCHER "${PARTITA_CCACHE}")
@@ -78,6 +87,10 @@ function(partita_find_cuda_library name header major minor versionHeader)
     return()
   endif()
   message(STATUS "${name} ${version} in ${folder}")
+  if(name STREQUAL "CUDNN" AND version VERSION_LESS 9.18)
+    message(WARNING "with cuDNN ${version}, the backward pass of attention will "
+      "not use tensor cores; install cuDNN 9.18.1 or newer")
+  endif()
   set(PARTITA_${name}_FOUND ON PARENT_SCOPE)
 endfunction()
 

@@ -172,7 +172,8 @@ AttentionPlan kernels::planAttention(const AttentionSizes &sizes,
                                      const AttentionStrides &strides,
                                      const AttentionDropout &dropout) {
   const char *kernel = "attention";
-  libraryCalls().emplace_back(AttentionCall{sizes, /*isGradient=*/false});
+  libraryCalls().emplace_back(
+      AttentionCall{sizes, /*isGradient=*/false, strides, strides});
   AttentionPlan plan = planPass(kernel, sizes, strides, dropout);
   checkApart(kernel, "y", strides.y,
              {plan.batch, plan.heads, plan.queries, plan.valueDepth});
@@ -184,7 +185,8 @@ AttentionPlan kernels::planAttentionGrad(const AttentionSizes &sizes,
                                          const AttentionStrides &gradients,
                                          const AttentionDropout &dropout) {
   const char *kernel = "attention_grad";
-  libraryCalls().emplace_back(AttentionCall{sizes, /*isGradient=*/true});
+  libraryCalls().emplace_back(
+      AttentionCall{sizes, /*isGradient=*/true, strides, gradients});
   AttentionPlan plan = planPass(kernel, sizes, strides, dropout);
   plan.gradients = gradients;
   plan.trainsBias = plan.biased && sizes.trainsBias;

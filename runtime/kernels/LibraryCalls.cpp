@@ -12,6 +12,11 @@
 using namespace partita;
 using namespace partita::kernels;
 
+std::atomic<bool> &kernels::trustsLibraryAttention() {
+  static std::atomic<bool> trusts{true};
+  return trusts;
+}
+
 std::vector<LibraryCall> &kernels::libraryCalls() {
   thread_local std::vector<LibraryCall> calls;
   return calls;

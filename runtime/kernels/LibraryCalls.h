@@ -10,6 +10,7 @@
 
 #include "partita/attention.h"
 
+#include <atomic>
 #include <variant>
 
 namespace partita::kernels {
@@ -33,12 +34,18 @@ struct ConvCall {
 struct AttentionCall {
   AttentionSizes sizes;
   bool isGradient;
+  /// The strides of the gradients are those of the values in a forward call.
+  AttentionStrides strides, gradients;
 };
 
 using LibraryCall = std::variant<MatmulCall, ConvCall, AttentionCall>;
 
 /// The calling thread's. Constructors add to it, and --self-check reads it.
 std::vector<LibraryCall> &libraryCalls();
+
+/// This is false in a process in which a library's attention has been found
+/// wrong. It must not change once training has begun.
+std::atomic<bool> &trustsLibraryAttention();
 
 /// For example "the input gradient of the convolution of [8, 3, 32, 32] with
 /// [16, 3, 3, 3] in bf16". Calls that need different kernels have different

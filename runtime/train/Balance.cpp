@@ -15,7 +15,9 @@
 
 #include <algorithm>
 #include <cmath>
+#include <csignal>
 #include <cstring>
+#include <unistd.h>
 #include <utility>
 
 using namespace partita;
@@ -115,11 +117,34 @@ static double balancedSeconds(const std::vector<RankLoad> &loads,
   return seconds;
 }
 
+/// Returns the seconds of a step that better shares would save, or 0 if these
+/// are so few that they come and go with what else the hosts do.
+static double lostSecondsOf(const std::vector<RankLoad> &loads,
+                            double stepSeconds, bool hasStages) {
+  constexpr double kLeastShare = 0.1;
+  double slowest = 0;
+  for (const RankLoad &load : loads)
+    slowest = std::max(slowest, load.computeSeconds);
+  double lost = slowest - balancedSeconds(loads, !hasStages);
+  return lost < kLeastShare * stepSeconds ? 0 : lost;
+}
+
+bool ImbalanceWatch::add(const std::vector<RankLoad> &loads, double stepSeconds,
+                         std::int64_t steps, std::int64_t stepsLeft,
+                         bool hasStages) {
+  // One long stall is no change of speed.
+  constexpr int kFewestWindows = 3;
+  double lost = lostSecondsOf(loads, stepSeconds, hasStages);
+  lostSeconds = lost > 0 ? lostSeconds + lost * double(steps) : 0;
+  windows = lost > 0 ? windows + 1 : 0;
+  return windows >= kFewestWindows && lostSeconds > restartSeconds &&
+         lost * double(stepsLeft) > restartSeconds;
+}
+
 std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
                                        double stepSeconds, std::int64_t steps,
                                        bool hasStages) {
-  // Smaller differences come and go with what else the hosts do.
-  constexpr double kLeastShare = 0.1, kLeastSeconds = 1;
+  constexpr double kLeastSeconds = 1;
   constexpr std::int64_t kFewestSteps = 3;
   if (loads.size() < 2 || steps < kFewestSteps)
     return "";
@@ -127,8 +152,8 @@ std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
       loads.begin(), loads.end(), [](const RankLoad &a, const RankLoad &b) {
         return a.computeSeconds < b.computeSeconds;
       });
-  double lost = slow->computeSeconds - balancedSeconds(loads, !hasStages);
-  if (lost < kLeastShare * stepSeconds || lost * double(steps) < kLeastSeconds)
+  double lost = lostSecondsOf(loads, stepSeconds, hasStages);
+  if (lost * double(steps) < kLeastSeconds)
     return "";
   auto describe = [&](auto load) {
     return "rank " + std::to_string(load - loads.begin()) + " (" + load->host +
@@ -145,63 +170,111 @@ std::string partita::describeImbalance(const std::vector<RankLoad> &loads,
 
 namespace {
 
+/// A rank's times in some steps.
+struct Window {
+  std::int64_t steps = 0;
+  double wall = 0, computing = 0;
+
+  double stepSeconds() const { return wall / double(steps); }
+};
+
 class Balance final : public Callback {
 public:
   using Callback::Callback;
 
+  void onTrainBegin() override {
+    if (options.rebalanceCost > 0 && program.workers() > 1)
+      watch.emplace(options.rebalanceCost + secondsSince(run.job.start));
+  }
+
   void onStepEnd(StepResult &result) override {
     // Libraries prepare their kernels in the first step.
-    if (steps == 1 && !std::exchange(isWarm, true)) {
-      steps = 0;
-      wall = computing = 0;
+    if (whole.steps == 1 && !std::exchange(isWarm, true))
+      whole = latest = {};
+    for (Window *window : {&whole, &latest}) {
+      ++window->steps;
+      window->wall += secondsSince(result.start);
+      window->computing += std::max(result.computeSeconds, 0.0);
     }
-    ++steps;
-    wall += secondsSince(result.start);
-    computing += std::max(result.computeSeconds, 0.0);
   }
 
   void onPause(const StepControl &) override {
-    if (steps >= 2 * checkedSteps)
-      check();
+    constexpr std::int64_t kFewestSteps = 3;
+    if (watch && latest.steps >= kFewestSteps)
+      checkLatest();
+    else if (!watch && whole.steps >= 2 * checkedSteps)
+      checkWhole();
   }
 
-  void onTrainEnd() override { check(); }
+  void onTrainEnd() override { checkWhole(); }
 
 private:
-  /// Gathers the ranks' loads, and warns once if they are out of balance.
-  void check();
+  /// Returns the loads of all ranks on rank 0, and none elsewhere.
+  std::vector<RankLoad> gatherLoads(const Window &window);
+  /// Notes the loads for the metrics, and warns once if they are out of
+  /// balance.
+  void checkWhole();
+  /// Stops the run if another plan would pay.
+  void checkLatest();
 
-  std::int64_t steps = 0, checkedSteps = 4;
+  Window whole, latest;
+  std::int64_t checkedSteps = 4;
   bool isWarm = false, hasWarned = false;
-  double wall = 0, computing = 0;
+  std::optional<ImbalanceWatch> watch;
+  /// Rank 0 keeps the loads that have stopped the run, for the next plan.
+  std::vector<RankLoad> unbalanced;
 };
 
 } // namespace
 
-void Balance::check() {
+std::vector<RankLoad> Balance::gatherLoads(const Window &window) {
   RankLog::Doing doing(run.log, Activity::ranks);
-  checkedSteps = steps;
   struct Figures {
     double computing;
     std::int64_t snapshotBytes, resumedBytes;
-  } figures{computing, run.snapshotBytes, run.resumedBytes};
+  } figures{window.computing, run.snapshotBytes, run.resumedBytes};
   std::string mine(reinterpret_cast<const char *>(&figures), sizeof(figures));
   mine += hostName();
   auto all = run.world.gather(mine.data(), mine.size());
-  if (all.empty() || steps == 0)
-    return;
-  std::vector<RankLoad> &loads = run.closing.loads = plannedLoads(program);
+  if (all.empty() || window.steps == 0)
+    return {};
+  std::vector<RankLoad> loads = plannedLoads(program);
   for (std::size_t rank = 0; rank < loads.size(); ++rank) {
     const auto *bytes = reinterpret_cast<const char *>(all[rank].data());
     std::memcpy(&figures, bytes, sizeof(figures));
-    loads[rank].computeSeconds = figures.computing / double(steps);
+    loads[rank].computeSeconds = figures.computing / double(window.steps);
     loads[rank].snapshotBytes = figures.snapshotBytes;
     loads[rank].resumedBytes = figures.resumedBytes;
     loads[rank].host.assign(bytes + sizeof(figures), bytes + all[rank].size());
   }
-  std::string verdict = describeImbalance(loads, wall / double(steps), steps,
-                                          !program.placement.empty());
-  if (verdict.empty() || !run.isLoggingRank() || std::exchange(hasWarned, true))
+  return loads;
+}
+
+void Balance::checkLatest() {
+  Window window = std::exchange(latest, {});
+  std::vector<RankLoad> loads = gatherLoads(window);
+  bool hasStages = !program.placement.empty();
+  if (loads.empty() || !unbalanced.empty() ||
+      !watch->add(loads, window.stepSeconds(), window.steps,
+                  plan->last - state.step, hasStages))
+    return;
+  run.job.findings["unbalanced"] =
+      describeImbalance(loads, window.stepSeconds(), plan->last, hasStages);
+  unbalanced = std::move(loads);
+  // The vote after the next step takes the signal to all ranks.
+  kill(getpid(), SIGUSR1);
+}
+
+void Balance::checkWhole() {
+  checkedSteps = whole.steps;
+  std::vector<RankLoad> loads = gatherLoads(whole);
+  if (loads.empty())
+    return;
+  run.closing.loads = unbalanced.empty() ? loads : unbalanced;
+  std::string verdict = describeImbalance(
+      loads, whole.stepSeconds(), whole.steps, !program.placement.empty());
+  if (verdict.empty() || !unbalanced.empty() || !run.isLoggingRank() ||
+      std::exchange(hasWarned, true))
     return;
   run.progress->finish();
   std::string advice =

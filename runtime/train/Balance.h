@@ -26,6 +26,25 @@ std::string describeImbalance(const std::vector<RankLoad> &loads,
                               double stepSeconds, std::int64_t steps,
                               bool hasStages = false);
 
+/// Decides when an imbalance has lasted long enough to plan again. Waiting
+/// until it has cost as much as a restart never costs more than twice the best
+/// choice.
+class ImbalanceWatch {
+public:
+  explicit ImbalanceWatch(double restartSeconds)
+      : restartSeconds(restartSeconds) {}
+
+  /// Takes the loads of the latest `steps` steps, and returns whether to stop.
+  bool add(const std::vector<RankLoad> &loads, double stepSeconds,
+           std::int64_t steps, std::int64_t stepsLeft, bool hasStages);
+
+private:
+  double restartSeconds;
+  /// These count since the ranks were last in balance.
+  double lostSeconds = 0;
+  int windows = 0;
+};
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_TRAIN_BALANCE_H

@@ -36,6 +36,7 @@ public:
   void onRunBegin() override;
   void onTrainBegin() override;
   void control(std::int64_t step, StepControl &due) const override;
+  void onStepEnd(StepResult &) override;
   StopRequest request(double stepSeconds) const override;
   void onSettled(double seconds) override;
   void onPause(const StepControl &due) override;
@@ -58,6 +59,9 @@ private:
   Clock::time_point lastSnapshot, lastCheckpoint;
   /// The last snapshot has cost this many seconds.
   double snapshotCost = 0;
+  /// The last checkpoint has taken this long. It is written beside the steps,
+  /// but takes the links from them, so all of its time counts.
+  double checkpointCost = 0;
 };
 
 } // namespace
@@ -144,13 +148,19 @@ void Checkpointing::control(std::int64_t step, StepControl &due) const {
                                      isDue(step, options.checkpointSteps));
 }
 
+void Checkpointing::onStepEnd(StepResult &) {
+  if (saver && saver->isBusy())
+    checkpointCost = snapshotCost + secondsSince(lastCheckpoint);
+}
+
 StopRequest Checkpointing::request(double stepSeconds) const {
   // Snapshots between checkpoints take at most this share of the time.
   constexpr double kSnapshotShare = 0.01;
   if (!run.isFirst() || !saver || saver->isBusy())
     return StopRequest::none;
   if (!options.checkpoint.empty() && options.checkpointSteps == 0 &&
-      secondsSince(lastCheckpoint) + stepSeconds >= options.checkpointSeconds)
+      secondsSince(lastCheckpoint) + stepSeconds >=
+          options.secondsBetweenCheckpoints(checkpointCost))
     return StopRequest::checkpoint;
   bool isStale =
       secondsSince(lastSnapshot) + stepSeconds >=
@@ -183,6 +193,7 @@ void Checkpointing::onPause(const StepControl &due) {
   snapshotState = state;
   if (!due.saves || run.signal)
     return;
+  checkpointCost = snapshotCost;
   saver->startCheckpoint(state);
   lastCheckpoint = Clock::now();
 }

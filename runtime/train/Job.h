@@ -42,6 +42,8 @@ public:
   Options options;
   const Backend &backend;
   Failure &failure;
+  const std::chrono::steady_clock::time_point start =
+      std::chrono::steady_clock::now();
   /// These are the threads per rank, and whether ranks communicate while they
   /// compute; see MachineShare.
   int threads = 1;
@@ -66,6 +68,8 @@ public:
   CheckpointIndex index;
   Resumption resumption;
   HostState hostState;
+  /// Rank 0 adds keys to the file of --status here.
+  std::map<std::string, std::string> findings;
 
 private:
   /// Returns true if the run compares or saves the model's weights.

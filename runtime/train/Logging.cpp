@@ -107,9 +107,18 @@ void Logging::greet() const {
   std::fflush(stdout);
 }
 
+/// Returns the length of a row of token ids, or 0 if no input has such rows.
+static std::int64_t tokensOfSample(const Program &program) {
+  for (const Input &input : program.inputs)
+    if (!input.isLabel && input.limit > 0 && input.tensor.dims.size() == 2 &&
+        input.tensor.type != DType::f32)
+      return input.tensor.dims[1];
+  return 0;
+}
+
 void Logging::onTrainBegin() {
   run.progress.emplace(!run.isLoggingRank(), /*rewrites=*/run.job.oneProcess,
-                       *plan);
+                       *plan, tokensOfSample(program));
   if (run.isLoggingRank() && plan->samples % plan->batch != 0)
     std::printf("each epoch leaves out %lld of %lld samples, which do not fill "
                 "a batch\n",
@@ -175,7 +184,8 @@ std::string Logging::onFault(const Fault &fault, const Replay &) {
 
 void Logging::onTrainEnd() {
   run.progress->finish();
-  if (run.signal && run.isLoggingRank())
+  if (run.signal && run.isLoggingRank() &&
+      !run.job.findings.count("unbalanced"))
     std::printf("stopped by signal %d after step %lld\n", run.signal,
                 static_cast<long long>(state.step));
   Metrics::Closing &closing = run.closing;

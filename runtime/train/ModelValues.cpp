@@ -7,6 +7,8 @@
 
 #include "train/ModelValues.h"
 
+#include "base/HostShare.h"
+#include "base/Parallel.h"
 #include "base/Replicas.h"
 #include "base/Tile.h"
 #include "io/Digest.h"
@@ -126,6 +128,20 @@ std::string ModelValues::digestOfModel(Getter get) {
   for (const Variable &variable : program.hostVariables)
     if (variable.isFolded)
       variables[nameInFiles(variable)] = &variable;
+  // Hashing reads all weights, so the cores share it.
+  std::vector<std::tuple<StoredValue, bool, std::string *>> missing;
+  for (const auto &[name, variable] : variables)
+    if (std::optional<StoredValue> value = (start.*get)(*variable))
+      if (auto [entry, isNew] =
+              digests.try_emplace({value->array.data, value->array.bytes});
+          isNew)
+        missing.emplace_back(*value, holdsFloats(*variable), &entry->second);
+  forEachInParallel(std::int64_t(missing.size()), threadsPerRank(1, 1),
+                    [&](std::int64_t index) {
+                      auto &[value, isFloat, result] =
+                          missing[std::size_t(index)];
+                      *result = value.digest(isFloat);
+                    });
   Digest digest;
   for (const auto &[name, variable] : variables) {
     std::optional<StoredValue> value = (start.*get)(*variable);

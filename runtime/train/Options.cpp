@@ -43,7 +43,7 @@ static bool setCheckpointInterval(const std::string &text, Options &o) {
   if (steps >> o.checkpointSteps && steps.eof())
     return o.checkpointSteps > 0;
   o.checkpointSteps = 0;
-  o.checkpointSeconds = 0;
+  double seconds = 0;
   while (!times.eof()) {
     double number = 0;
     std::string unit;
@@ -51,9 +51,17 @@ static bool setCheckpointInterval(const std::string &text, Options &o) {
       unit += static_cast<char>(std::tolower(times.get()));
     if (number < 0 || units.count(unit) == 0)
       return false;
-    o.checkpointSeconds += number * units.at(unit);
+    seconds += number * units.at(unit);
   }
-  return o.checkpointSeconds > 0;
+  o.checkpointSeconds = seconds;
+  return seconds > 0;
+}
+
+double Options::secondsBetweenCheckpoints(double cost) const {
+  // Checkpoints may take 5 % of a run. Half of that is left for the copy that
+  // partita train makes when rank 0 is on another host.
+  constexpr double kUsualSeconds = 600, kShare = 0.025;
+  return checkpointSeconds.value_or(std::max(kUsualSeconds, cost / kShare));
 }
 
 bool partita::usesNccl(const Program &program, const Options &options) {
@@ -90,7 +98,9 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       .common("write checkpoints to DIR");
   line.custom(
       {"--checkpoint-every", "N",
-       "steps between checkpoints, or a time such as 30s or 2h (default 10m)",
+       "steps between checkpoints, or a time such as 30s or 2h (default 10m, "
+       "or "
+       "longer if checkpoints would take more than 5 % of the run)",
        [&o](const std::string &given) {
          return setCheckpointInterval(given, o)
                     ? ""
@@ -127,6 +137,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
               o.channel);
   line.integer("--threads", "N", "threads per rank (default: cores / ranks)",
                o.threads, 1, 4096);
+  if (!program.target.empty())
+    line.number(
+        "--rebalance-cost", "SECONDS",
+        "stop with a checkpoint when unbalanced ranks have cost this much more "
+        "than a restart, so that the caller can plan again with --speeds",
+        o.rebalanceCost, 0);
   // partita train asks without a target, and gets the options of both.
   if (program.target != "cpu")
     line.onOff("--graphs",
@@ -171,6 +187,15 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
         "--self-check",
         "check libraries, devices, links and kernels, in place of the run",
         o.selfCheck);
+  if (!program.target.empty()) {
+    line.toggle("--check-kernels",
+                "check the libraries' kernels before the run, and do without "
+                "cuDNN's attention if that is wrong",
+                o.checkKernels);
+    line.toggle("--libraries",
+                "print the versions of the libraries, in place of the run",
+                o.libraries);
+  }
   line.number(
       "--watchdog", "SECONDS",
       "end the job after this long without progress (default 60; 0: never)",
@@ -323,7 +348,7 @@ Options partita::parseOptions(int argc, const char *const *argv,
   if (!outcome.error.empty())
     throw UsageError(outcome.error);
   options.help = outcome.output;
-  if (!options.help.empty())
+  if (!options.help.empty() || options.libraries)
     return options;
   if (options.selfCheck) {
     checkAgainstProgram(options, program);

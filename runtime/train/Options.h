@@ -59,7 +59,8 @@ struct Options {
   std::string checkpoint, resume;
   /// Steps between checkpoints; 0: the seconds count.
   std::int64_t checkpointSteps = 0;
-  double checkpointSeconds = 600;
+  /// If the time is not given, it follows from what a checkpoint costs.
+  std::optional<double> checkpointSeconds;
   std::int64_t keep = 3;
 
   bool eval = false;
@@ -100,6 +101,13 @@ struct Options {
   bool quiet = false;
   /// Checks the machine in place of a run.
   bool selfCheck = false;
+  /// Checks the libraries' kernels before the run.
+  bool checkKernels = false;
+  /// Prints the versions of the libraries in place of a run.
+  bool libraries = false;
+  /// What a restart with a new plan costs beside loading, in seconds. If it is
+  /// positive, the run stops when a lasting imbalance has cost as much.
+  double rebalanceCost = 0;
 
   /// Training is what a program does unless it is asked only to evaluate or to
   /// predict.
@@ -107,6 +115,9 @@ struct Options {
     return epochs || steps || evalEvery > 0 ||
            (!eval && predict.empty() && !selfCheck);
   }
+  /// Returns the seconds between checkpoints of which each takes `cost`
+  /// seconds.
+  double secondsBetweenCheckpoints(double cost) const;
   bool takesSnapshots() const {
     return trains() && !(save.empty() && checkpoint.empty());
   }

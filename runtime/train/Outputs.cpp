@@ -78,17 +78,18 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
 }
 
 void partita::writeStatus(const Options &options, int exitCode,
-                          std::int64_t step, const std::string &message) {
+                          std::int64_t step, const std::string &message,
+                          const std::map<std::string, std::string> &findings) {
   if (options.status.empty())
     return;
   const char *outcome = exitCode == 0    ? "finished"
                         : exitCode > 128 ? "stopped"
                                          : "failed";
+  Json status = {{"outcome", outcome}, {"step", step}, {"message", message}};
+  for (const auto &[key, value] : findings)
+    status[key] = value;
   try {
-    writeFile(
-        options.status,
-        dumpJson({{"outcome", outcome}, {"step", step}, {"message", message}}) +
-            '\n');
+    writeFile(options.status, dumpJson(status) + '\n');
   } catch (const Error &error) {
     std::fprintf(stderr, "warning: %s\n", error.what());
   }

@@ -38,7 +38,8 @@ RunCheckpoints openCheckpoints(const Options &options, const Program &program);
 
 /// Writes the file of --status, if any; does not throw.
 void writeStatus(const Options &options, int exitCode, std::int64_t step,
-                 const std::string &message);
+                 const std::string &message,
+                 const std::map<std::string, std::string> &findings);
 
 } // namespace partita
 

@@ -36,7 +36,8 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
     log.trace(job.options.traceSteps);
   rank.seed = job.options.seed;
   rank.lr = static_cast<float>(job.options.lr);
-  loadVariables(program, *job.values, world.rank, *device, arena.data());
+  loadVariables(program, *job.values, world.rank, *device, arena.data(),
+                job.threads, world.rank == 0 && !job.options.quiet);
   steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
                                        job.overlaps);
 }

@@ -77,6 +77,8 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
     RankLog::Doing doing(run.log, Activity::comm);
     run.parts.pipe->connect();
   }
+  if (job.options.checkKernels)
+    checkKernelsForRun(run, checks);
   run.steps->prepare(run.world, allowsGraphs(run));
   notify(callbacks, &Callback::onRunBegin);
   run.steps->refresh();

@@ -179,9 +179,10 @@ static std::string durationOf(double seconds) {
   return text;
 }
 
-ProgressLine::ProgressLine(bool quiet, bool rewrites, const StepPlan &plan)
+ProgressLine::ProgressLine(bool quiet, bool rewrites, const StepPlan &plan,
+                           std::int64_t tokensOfSample)
     : quiet(quiet), terminal(rewrites && isatty(STDOUT_FILENO)), plan(plan),
-      last(std::chrono::steady_clock::now()) {}
+      tokensOfSample(tokensOfSample), last(std::chrono::steady_clock::now()) {}
 
 void ProgressLine::step(std::int64_t done, double loss, double seconds) {
   if (quiet)
@@ -200,13 +201,18 @@ void ProgressLine::step(std::int64_t done, double loss, double seconds) {
   double rate =
       seconds > 0 ? double((done - plan.first) * plan.batch) / seconds : 0;
   double left = double(plan.last - done) * seconds / double(done - plan.first);
-  char text[200];
-  int length =
-      std::snprintf(text, sizeof(text),
-                    "epoch %" PRId64 "/%" PRId64 "  step %" PRId64 "/%" PRId64
-                    "  loss %.6g  %.4g samples/s  %s left",
-                    epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
-                    plan.perEpoch, loss, rate, durationOf(left).c_str());
+  std::string tokens =
+      tokensOfSample > 0
+          ? "  " + std::to_string(std::llround(rate * double(tokensOfSample))) +
+                " tokens/s"
+          : "";
+  char text[240];
+  int length = std::snprintf(
+      text, sizeof(text),
+      "epoch %" PRId64 "/%" PRId64 "  step %" PRId64 "/%" PRId64
+      "  loss %.6g  %.4g samples/s%s  %s left",
+      epoch, plan.positionAfter(plan.last - 1).epoch + 1, inEpoch,
+      plan.perEpoch, loss, rate, tokens.c_str(), durationOf(left).c_str());
   if (epochEnds)
     std::snprintf(text + length, sizeof(text) - length, "  (mean loss %.6g)",
                   epochLoss / double(epochCount));

@@ -116,7 +116,8 @@ class ProgressLine {
 public:
   /// `rewrites` is set where standard output may be a terminal; mpirun gives
   /// its processes one even when nobody looks at it.
-  ProgressLine(bool quiet, bool rewrites, const StepPlan &plan);
+  ProgressLine(bool quiet, bool rewrites, const StepPlan &plan,
+               std::int64_t tokensOfSample = 0);
 
   /// Called after each step. On a terminal the line is rewritten in place a few
   /// times per second, elsewhere a new one is written every few seconds.
@@ -129,6 +130,8 @@ private:
   bool quiet;
   bool terminal;
   const StepPlan &plan;
+  /// This is 0 for samples that are no text.
+  std::int64_t tokensOfSample;
   std::chrono::steady_clock::time_point last;
   bool open = false;
   double epochLoss = 0;

@@ -104,9 +104,14 @@ static int runAsProcess(const std::string &executable, Job &job,
   std::unique_ptr<RankLog> log;
   std::unique_ptr<Watchdog> watchdog;
   try {
-    world = processes.joinAs
-                ? processes.joinAs(ranksByDevice(job.program), failure)
-                : processes.join(failure);
+    // Processes of a large job start at different times.
+    constexpr double kStartFactor = 2;
+    supervisor.limitJoining(kStartFactor * job.options.watchdog, [&] {
+      world = processes.joinAs
+                  ? processes.joinAs(ranksByDevice(job.program), failure)
+                  : processes.join(failure);
+      world->barrier();
+    });
     job.openTogether(*world, launch, arguments);
     signals.emplace().onBusError([&] { supervisor.reportBusError(); });
     int localRank = processes.localRank();
@@ -194,6 +199,12 @@ int partita::runProgramOn(int argc, char **argv, const Program &program,
     if (!options.help.empty()) {
       if (speaks)
         std::fputs(options.help.c_str(), stdout);
+      return 0;
+    }
+    if (options.libraries) {
+      if (speaks)
+        std::printf("%s\n",
+                    describeLibraries(checks, backend.processes).c_str());
       return 0;
     }
     checkTables(program);

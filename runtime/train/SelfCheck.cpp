@@ -120,6 +120,43 @@ static std::string checkGroup(RankContext &run, Communicator &group,
                       : "the plan had no machine file\n");
 }
 
+std::string partita::describeLibraries(const TargetChecks &target,
+                                       const ProcessLauncher *processes) {
+  std::string libraries = std::string("Partita ") + runtimeVersion();
+  if (target.libraries)
+    libraries += ", " + target.libraries();
+  if (processes)
+    libraries += ", " + processes->library();
+  return libraries;
+}
+
+void partita::checkKernelsForRun(RankContext &run, const TargetChecks &target) {
+  std::string who =
+      run.program.nameOf(run.world.rank) + " on " + hostName() + ": ";
+  std::string replaced, complaint;
+  try {
+    RankLog::Doing doing(run.log, Activity::files);
+    if (target.repairKernels)
+      replaced = target.repairKernels(*run.compute);
+    else if (target.kernels)
+      target.kernels(*run.compute);
+  } catch (const JobEnded &) {
+    throw;
+  } catch (const Error &error) {
+    complaint = who + error.what();
+  }
+  RankLog::Doing doing(run.log, Activity::ranks);
+  complaint = agreeOnText(run.world, complaint);
+  if (!complaint.empty())
+    throw AgreedError("self-check: " + complaint);
+  replaced = concatenateTexts(
+      run.world, replaced.empty() ? "" : "warning: " + who + replaced + "\n");
+  if (!run.isFirst())
+    return;
+  std::fputs(replaced.c_str(), stderr);
+  run.job.findings["kernels"] = replaced.empty() ? "right" : "replaced";
+}
+
 void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
   // Prints the lines of all ranks, or ends them all with the first complaint.
   auto conclude = [&](const std::string &lines,
@@ -136,11 +173,8 @@ void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
       std::fputs(all.c_str(), stdout);
     std::fflush(stdout);
   };
-  std::string libraries = std::string("Partita ") + runtimeVersion();
-  if (target.libraries)
-    libraries += ", " + target.libraries();
-  if (!run.job.oneProcess)
-    libraries += ", " + run.job.backend.processes->library();
+  std::string libraries = describeLibraries(
+      target, run.job.oneProcess ? nullptr : run.job.backend.processes);
   conclude(run.isFirst() ? "libraries   " + libraries + "\n" + loadedLibraries()
                          : "");
   conclude("device      " + run.program.nameOf(run.world.rank) + " on " +

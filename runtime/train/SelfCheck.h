@@ -18,12 +18,26 @@ struct TargetChecks {
   /// Compares kernels with references and says what was compared. Throws
   /// `Error` for the first that is wrong.
   std::function<std::string(Stream &)> kernels;
+  /// Does the same, but replaces wrong kernels where the target has its own.
+  /// Returns what was wrong with those, or "".
+  std::function<std::string(Stream &)> repairKernels = nullptr;
 };
+
+struct ProcessLauncher;
+
+/// Returns a list such as "Partita 0.1.0, NCCL 2.28.9, Open MPI v4.1.4".
+/// `processes` may be null.
+std::string describeLibraries(const TargetChecks &target,
+                              const ProcessLauncher *processes);
 
 struct RankContext;
 
 /// Checks the machine in place of a run. Throws `AgreedError` for a defect.
 void runSelfCheck(RankContext &run, const TargetChecks &target);
+
+/// Checks the kernels before a run, and warns of those that are replaced.
+/// Throws `AgreedError` for a wrong one that has no replacement.
+void checkKernelsForRun(RankContext &run, const TargetChecks &target);
 
 } // namespace partita
 

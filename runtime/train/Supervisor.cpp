@@ -7,8 +7,12 @@
 
 #include "train/Supervisor.h"
 
+#include "base/HostShare.h"
+#include "text/Quantity.h"
+
 #include "train/Vote.h"
 
+#include <future>
 #include <new>
 #include <unistd.h>
 
@@ -33,7 +37,7 @@ void Supervisor::reportBusError() {
 int Supervisor::conclude(bool isFirst) const {
   int code = failure.raised() ? 1 : signal ? 128 + signal : 0;
   if (isFirst && !halted)
-    writeStatus(job.options, code, stepsDone, failure.message());
+    writeStatus(job.options, code, stepsDone, failure.message(), job.findings);
   return code;
 }
 
@@ -56,6 +60,25 @@ void Supervisor::endProcess() const {
   if (!job.oneProcess)
     job.backend.processes->abort(1);
   _exit(1);
+}
+
+void Supervisor::limitJoining(double seconds,
+                              const std::function<void()> &join) const {
+  std::promise<void> joined;
+  auto timer = std::async(std::launch::async, [&, done = joined.get_future()] {
+    if (seconds == 0 || done.wait_for(std::chrono::duration<double>(seconds)) ==
+                            std::future_status::ready)
+      return;
+    print(-1, "the ranks did not connect within " + formatSeconds(seconds) +
+                  ", as seen from host " + hostName() +
+                  "; open TCP ports between the hosts, or choose the network "
+                  "with OMPI_MCA_btl_tcp_if_include=INTERFACE. --watchdog "
+                  "SECONDS changes how long is waited");
+    _exit(1);
+  });
+  // Destroying the promise ends the timer, after an exception too.
+  std::promise<void> untilJoined = std::move(joined);
+  join();
 }
 
 void Supervisor::limitEnding() {

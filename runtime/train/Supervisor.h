@@ -31,6 +31,10 @@ public:
   std::unique_ptr<Watchdog> startWatchdog(const std::vector<RankLog *> &logs,
                                           std::unique_ptr<Beacon> beacon);
 
+  /// Calls `join`, and ends the process if that takes longer than `seconds`,
+  /// unless these are 0. MPI waits for ever for a peer that it cannot reach.
+  void limitJoining(double seconds, const std::function<void()> &join) const;
+
   /// Turns the exception that is being handled into the job's failure.
   void noteException(int rank);
   /// Ends the process unless `liftLimit` follows within some seconds, because a

@@ -12,9 +12,12 @@
 
 #include "train/Variables.h"
 
+#include "base/Clock.h"
+#include "base/Parallel.h"
 #include "base/Replicas.h"
 
 #include <algorithm>
+#include <cstdio>
 #include <cstring>
 #include <map>
 #include <tuple>
@@ -44,9 +47,33 @@ std::int64_t partita::loadVariable(const Program &program,
 }
 
 void partita::loadVariables(const Program &program, const StartValues &values,
-                            int rank, Device &device, std::byte *arena) {
+                            int rank, Device &device, std::byte *arena,
+                            int threads, bool showsProgress) {
+  constexpr double kSecondsBetweenLines = 5;
+  // A smaller piece is read faster than a thread starts.
+  constexpr std::int64_t kLeastPiece = 1 << 14;
+  double all = 0, done = 0;
+  for (const Variable &variable : program.variables)
+    for (LocalShard shard : shardsOf(program, variable.tensor, rank))
+      all += double(shard.range.size());
+  auto shown = std::chrono::steady_clock::now();
   auto read = [&](const Variable &variable, const Tile &tile, Range range,
-                  std::byte *out) { values.read(variable, tile, range, out); };
+                  std::byte *out) {
+    std::int64_t piece = std::max(range.size() / threads + 1, kLeastPiece);
+    auto width = std::int64_t(sizeOf(variable.tensor.type));
+    forEachInParallel(
+        (range.size() + piece - 1) / piece, threads, [&](std::int64_t index) {
+          std::int64_t begin = range.begin + index * piece;
+          values.read(variable, tile, range.within({begin, begin + piece}),
+                      out + index * piece * width);
+        });
+    done += double(range.size());
+    if (!showsProgress || secondsSince(shown) < kSecondsBetweenLines)
+      return;
+    std::printf("loading weights     %.0f %%\n", 100 * done / all);
+    std::fflush(stdout);
+    shown = std::chrono::steady_clock::now();
+  };
   for (const Variable &variable : program.variables)
     if (loadVariable(program, variable, read, rank, device, arena) > 0)
       values.evict();

@@ -32,9 +32,12 @@ std::int64_t loadVariable(const Program &program, const Variable &variable,
                           const TileReader &read, int rank, Device &device,
                           std::byte *arena);
 
-/// The same for the start values of all variables.
+/// The same for the start values of all variables, which `threads` threads
+/// convert and quantize. With `showsProgress`, a long load prints how far it
+/// is.
 void loadVariables(const Program &program, const StartValues &values, int rank,
-                   Device &device, std::byte *arena);
+                   Device &device, std::byte *arena, int threads,
+                   bool showsProgress);
 
 /// Returns what this rank contributes to a range of a tensor; nothing where
 /// another rank owns its tile. Its streams are idle.

@@ -395,6 +395,13 @@ def self_check(setting):
         check(result.returncode == 1, result.stdout)
         says(result, "error: self-check: rank 1: ", text,
              "is wrong on emulated GPU 1")
+    # Before a run, the runtime's own attention replaces a wrong one.
+    flags = ["--check-kernels", "--synthetic", "--steps", "2"]
+    result = with_environment(
+        setting, {"PARTITA_EMULATION_DROP": "Graph::execute"}, program, 2, flags)
+    check(result.returncode == 0, result.stderr)
+    check("Partita's own attention takes its place" in result.stderr,
+          result.stderr)
 
 
 def library_program(setting):

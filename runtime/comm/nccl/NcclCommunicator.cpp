@@ -452,8 +452,22 @@ struct Card {
   cudaUUID_t gpu;
   /// Random, and equal for the threads of a process.
   std::uint64_t process;
+  int version;
 };
 } // namespace
+
+/// Returns the version of the loaded library, which need not be the header's.
+static int loadedVersion() {
+  int version = 0;
+  check(ncclGetVersion(&version), "ncclGetVersion", nullptr);
+  return version;
+}
+
+static std::string describeVersion(int version) {
+  return "NCCL " + std::to_string(version / 10000) + "." +
+         std::to_string(version / 100 % 100) + "." +
+         std::to_string(version % 100);
+}
 
 /// The cards of all ranks of the world.
 static std::vector<Card> exchangeCards(World &world, const Card &mine) {
@@ -476,9 +490,14 @@ partita::makeNcclCommunicator(World &world, const std::vector<int> &members,
     return std::uint64_t(source()) << 32 | source();
   }();
   mine.process = process;
+  mine.version = loadedVersion();
   if (world.rank == members.front())
     check(ncclGetUniqueId(&mine.id), "ncclGetUniqueId", nullptr);
   std::vector<Card> cards = exchangeCards(world, mine);
+  if (cards.front().version != mine.version)
+    throw Error("found " + describeVersion(mine.version) + ", expected " +
+                describeVersion(cards.front().version) +
+                " as on rank 0; install the same version on all hosts");
   for (std::size_t i = 0; i < members.size(); ++i)
     for (std::size_t j = 0; j < i; ++j)
       if (std::memcmp(&cards[members[i]].gpu, &cards[members[j]].gpu,
@@ -499,7 +518,4 @@ partita::makeNcclCommunicator(World &world, const std::vector<int> &members,
       static_cast<int>(members.size()), /*blocks=*/isAlone);
 }
 
-std::string partita::ncclLibrary() {
-  return "NCCL " + std::to_string(NCCL_MAJOR) + "." +
-         std::to_string(NCCL_MINOR) + "." + std::to_string(NCCL_PATCH);
-}
+std::string partita::ncclLibrary() { return describeVersion(loadedVersion()); }

@@ -16,6 +16,7 @@
 #include <algorithm>
 #include <cstdio>
 #include <cstdlib>
+#include <fstream>
 
 using namespace partita;
 
@@ -62,7 +63,17 @@ CudaDevice::CudaDevice(int rank, int localRank, Failure &failure)
 
 CudaDevice::~CudaDevice() = default;
 
+/// Tells a launcher how large an arena would have fitted, in the file that it
+/// names, so that it can plan again.
+static void reportUsableMemory(int rank, double bytes) {
+  if (const char *path = std::getenv("PARTITA_MEMORY_REPORT"))
+    std::ofstream(path, std::ios::app)
+        << rank << ' ' << std::int64_t(bytes) << '\n';
+}
+
 void *CudaDevice::allocate(std::size_t bytes) {
+  // A rank allocates on its own thread, and its largest buffer is the arena.
+  thread_local std::size_t arena = 0;
   void *memory = nullptr;
   // An empty buffer has an address, too.
   std::size_t size = std::max<std::size_t>(bytes, 1);
@@ -72,12 +83,16 @@ void *CudaDevice::allocate(std::size_t bytes) {
     cudaGetLastError();
     std::size_t free = 0, total = 0;
     PARTITA_CHECK(cudaMemGetInfo(&free, &total));
+    reportUsableMemory(rank, bytes > arena
+                                 ? double(free)
+                                 : double(arena + free) - double(bytes));
     throw Error("rank " + std::to_string(rank) + " found no memory for " +
                 std::to_string(bytes) + " bytes on its GPU (" + name() + ", " +
                 std::to_string(free) + " of " + std::to_string(total) +
                 " bytes free); compile for more ranks or for a smaller batch");
   }
   cuda::check(status, "cudaMalloc");
+  arena = std::max(arena, bytes);
   try {
     staging->zero(memory, size);
   } catch (...) {

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Fallback.h"
+#include "../LibraryCalls.h"
 #include "CudnnPass.h"
 #include "KernelState.h"
 
@@ -55,7 +56,7 @@ struct AttentionState final : Kernel::State {
   }
 
   bool usesCudnnFor(std::initializer_list<const void *> tensors) const {
-    if (!cudnn)
+    if (!cudnn || !trustsLibraryAttention())
       return false;
     if (std::all_of(tensors.begin(), tensors.end(), [](const void *tensor) {
           return reinterpret_cast<std::uintptr_t>(tensor) % kCudnnAlignment ==

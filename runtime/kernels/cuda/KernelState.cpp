@@ -151,8 +151,10 @@ std::string partita::kernelLibraries() {
     return std::string(name) + " " + std::to_string(major) + "." +
            std::to_string(minor) + "." + std::to_string(patch);
   };
+  // Attention depends on the cuDNN that is loaded, whatever the header was.
+  std::size_t cudnn = cudnnGetVersion();
   return text("cuBLAS", CUBLAS_VER_MAJOR, CUBLAS_VER_MINOR, CUBLAS_VER_PATCH) +
-         ", " + text("cuDNN", CUDNN_MAJOR, CUDNN_MINOR, CUDNN_PATCHLEVEL);
+         ", " + text("cuDNN", cudnn / 10000, cudnn / 100 % 100, cudnn % 100);
 }
 
 //===----------------------------------------------------------------------===//

@@ -9,6 +9,7 @@
 #include "train/check/Trial.h"
 
 #include <algorithm>
+#include <array>
 #include <cmath>
 
 using namespace partita;
@@ -78,29 +79,89 @@ Operand makeMask(Trial &trial, const AttentionSizes &s) {
                         : Operand(trial.device, values, DType::f32);
 }
 
-/// As a projection gives them: [batch, rows, heads, features].
-HeadStrides byToken(std::int64_t heads, std::int64_t rows, std::int64_t depth) {
-  return {0, rows * heads * depth, depth, heads * depth};
+/// The sizes of a tensor of attention: samples, heads, rows and features.
+using Extent = std::array<std::int64_t, 4>;
+
+std::array<Extent, 4> extentsOf(const AttentionSizes &s) {
+  return {Extent{s.batch, s.heads, s.queries, s.depth},
+          Extent{s.batch, s.keyHeads, s.keys, s.depth},
+          Extent{s.batch, s.keyHeads, s.keys, s.valueDepth},
+          Extent{s.batch, s.heads, s.queries, s.valueDepth}};
+}
+
+/// Returns strides for a small tensor that lies as the program's does: with its
+/// axes in the same order, and with gaps and an offset of the same alignment.
+HeadStrides stridesLike(const HeadStrides &given, const Extent &large,
+                        const Extent &small) {
+  constexpr std::int64_t kMostGap = 64;
+  std::array<std::int64_t, 3> strides = {given.batch, given.head, given.row};
+  // The stride of a single index says nothing, so such axes come last.
+  std::array<std::size_t, 3> order = {2, 1, 0};
+  std::stable_sort(order.begin(), order.end(),
+                   [&](std::size_t a, std::size_t b) {
+                     return (large[a] > 1 ? strides[a] : INT64_MAX) <
+                            (large[b] > 1 ? strides[b] : INT64_MAX);
+                   });
+  std::int64_t largeSpan = large[3], span = small[3];
+  for (std::size_t axis : order) {
+    std::int64_t stride = strides[axis];
+    if (large[axis] > 1 && stride == 0)
+      continue;
+    if (large[axis] > 1) {
+      span += shrunk(std::max<std::int64_t>(stride - largeSpan, 0), kMostGap);
+      largeSpan = stride * large[axis];
+    }
+    strides[axis] = span;
+    span *= small[axis];
+  }
+  return {shrunk(given.offset, kMostGap), strides[0], strides[1], strides[2]};
+}
+
+AttentionStrides stridesLike(const AttentionStrides &given,
+                             const AttentionSizes &large,
+                             const AttentionSizes &small) {
+  std::array<Extent, 4> from = extentsOf(large), to = extentsOf(small);
+  return {stridesLike(given.q, from[0], to[0]),
+          stridesLike(given.k, from[1], to[1]),
+          stridesLike(given.v, from[2], to[2]),
+          stridesLike(given.y, from[3], to[3])};
+}
+
+/// Calls `visit` with the position and the feature of each element.
+void forEachElement(
+    const HeadStrides &strides, const Extent &extent,
+    const std::function<void(std::int64_t, std::int64_t)> &visit) {
+  for (std::int64_t b = 0; b < extent[0]; ++b)
+    for (std::int64_t head = 0; head < extent[1]; ++head)
+      for (std::int64_t row = 0; row < extent[2]; ++row)
+        for (std::int64_t f = 0; f < extent[3]; ++f)
+          visit(rowAt(strides, b, head, row) + f, f);
 }
 
 /// The tensors of both passes.
 struct AttentionCase {
-  AttentionCase(Trial &trial, const AttentionSizes &sizes)
-      : s(sizes), strides{byToken(s.heads, s.queries, s.depth),
-                          byToken(s.keyHeads, s.keys, s.depth),
-                          byToken(s.keyHeads, s.keys, s.valueDepth),
-                          byToken(s.heads, s.queries, s.valueDepth)},
-        q(draw(trial, strides.q)), k(draw(trial, strides.k)),
-        v(draw(trial, strides.v)), y(draw(trial, strides.y)),
-        dq(draw(trial, strides.q)), dk(draw(trial, strides.k)),
-        dv(draw(trial, strides.v)), dy(draw(trial, strides.y)),
-        mask(makeMask(trial, s)),
+  AttentionCase(Trial &trial, const AttentionSizes &sizes,
+                const AttentionCall &call)
+      : s(sizes), extents(extentsOf(s)),
+        strides(stridesLike(call.strides, call.sizes, s)),
+        gradients(stridesLike(call.gradients, call.sizes, s)),
+        q(draw(trial, strides.q, extents[0])),
+        k(draw(trial, strides.k, extents[1])),
+        v(draw(trial, strides.v, extents[2])),
+        y(draw(trial, strides.y, extents[3])),
+        dq(draw(trial, gradients.q, extents[0])),
+        dk(draw(trial, gradients.k, extents[1])),
+        dv(draw(trial, gradients.v, extents[2])),
+        dy(draw(trial, gradients.y, extents[3])), mask(makeMask(trial, s)),
         bias(trial.draw(elementsOf(s.bias), DType::f32)),
         dbias(trial.draw(bias.size(), DType::f32)),
         statistics(trial.draw(2 * s.batch * s.heads * s.queries, DType::f32)) {}
 
-  Operand draw(Trial &trial, const HeadStrides &of) const {
-    return trial.draw(s.batch * of.batch, s.type);
+  Operand draw(Trial &trial, const HeadStrides &of,
+               const Extent &extent) const {
+    return trial.draw(rowAt(of, extent[0] - 1, extent[1] - 1, extent[2] - 1) +
+                          extent[3],
+                      s.type);
   }
 
   void run(Trial &trial, bool withGradient,
@@ -112,7 +173,7 @@ struct AttentionCase {
     trial.stream.sync();
     if (!withGradient)
       return;
-    const AttentionGrad backward(trial.device, s, strides, strides, dropout);
+    const AttentionGrad backward(trial.device, s, strides, gradients, dropout);
     backward(trial.stream, dy.data(), y.data(), statistics.data<float>(),
              q.data(), k.data(), v.data(), mask.data<float>(), dq.data(),
              dk.data(), dv.data(), {}, bias.data<float>(), dbias.data<float>());
@@ -138,15 +199,30 @@ struct AttentionCase {
   }
 
   AttentionSizes s;
-  AttentionStrides strides;
+  std::array<Extent, 4> extents;
+  AttentionStrides strides, gradients;
   Operand q, k, v, y, dq, dk, dv, dy, mask, bias, dbias, statistics;
 };
+
+/// Returns zeros for the elements of a result, and in the gaps between them the
+/// values that a kernel must leave alone.
+Doubles cleared(const Operand &result, const HeadStrides &strides,
+                const Extent &extent) {
+  Doubles values(result.size());
+  for (std::int64_t i = 0; i < result.size(); ++i)
+    values[i] = result[i];
+  forEachElement(strides, extent,
+                 [&](std::int64_t at, std::int64_t) { values[at] = 0; });
+  return values;
+}
 
 /// The result and the gradients without dropout.
 struct AttentionDefinition {
   explicit AttentionDefinition(const AttentionCase &c)
-      : y(c.y.size()), dq(c.q.size()), dk(c.k.size()), dv(c.v.size()),
-        dbias(c.bias.size()) {
+      : y(cleared(c.y, c.strides.y, c.extents[3])),
+        dq(cleared(c.dq, c.gradients.q, c.extents[0])),
+        dk(cleared(c.dk, c.gradients.k, c.extents[1])),
+        dv(cleared(c.dv, c.gradients.v, c.extents[2])), dbias(c.bias.size()) {
     for (std::int64_t b = 0; b < c.s.batch; ++b)
       for (std::int64_t head = 0; head < c.s.heads; ++head)
         for (std::int64_t query = 0; query < c.s.queries; ++query)
@@ -159,6 +235,8 @@ struct AttentionDefinition {
     const std::int64_t keyHead = head / (s.heads / s.keyHeads);
     const std::int64_t atQ = rowAt(c.strides.q, b, head, query);
     const std::int64_t atY = rowAt(c.strides.y, b, head, query);
+    const std::int64_t atDq = rowAt(c.gradients.q, b, head, query);
+    const std::int64_t atDy = rowAt(c.gradients.y, b, head, query);
     Doubles p(s.keys), dp(s.keys), slope(s.keys, 1);
     double total = 0, mean = 0;
     for (std::int64_t j = 0; j < s.keys; ++j) {
@@ -171,7 +249,7 @@ struct AttentionDefinition {
       for (std::int64_t f = 0; f < s.depth; ++f)
         score += s.scale * c.q[atQ + f] * c.k[atK + f];
       for (std::int64_t f = 0; f < s.valueDepth; ++f)
-        dp[j] += c.dy[atY + f] * c.v[atV + f];
+        dp[j] += c.dy[atDy + f] * c.v[atV + f];
       if (s.softcap > 0) {
         const double ratio = std::tanh(score / s.softcap);
         score = s.softcap * ratio;
@@ -187,17 +265,19 @@ struct AttentionDefinition {
         continue;
       const std::int64_t atK = rowAt(c.strides.k, b, keyHead, j);
       const std::int64_t atV = rowAt(c.strides.v, b, keyHead, j);
+      const std::int64_t atDk = rowAt(c.gradients.k, b, keyHead, j);
+      const std::int64_t atDv = rowAt(c.gradients.v, b, keyHead, j);
       const double share = p[j] / total, dterm = share * (dp[j] - mean / total);
       if (!s.bias.empty())
         dbias[broadcastAt(s.bias, {b, head, query, j})] += dterm;
       const double dscore = s.scale * slope[j] * dterm;
       for (std::int64_t f = 0; f < s.depth; ++f) {
-        dq[atQ + f] += dscore * c.k[atK + f];
-        dk[atK + f] += dscore * c.q[atQ + f];
+        dq[atDq + f] += dscore * c.k[atK + f];
+        dk[atDk + f] += dscore * c.q[atQ + f];
       }
       for (std::int64_t f = 0; f < s.valueDepth; ++f) {
         y[atY + f] += share * c.v[atV + f];
-        dv[atV + f] += share * c.dy[atY + f];
+        dv[atDv + f] += share * c.dy[atDy + f];
       }
     }
   }
@@ -240,14 +320,25 @@ static void checkDropout(Trial &trial, AttentionCase &c, double tolerance) {
         {0.5f, 0, {s.batch, s.heads, s.queries, s.keys}, {0, 0, 0, 0}});
   c.y.fetch(trial.device);
   c.dv.fetch(trial.device);
-  auto byFeature = [&](const Operand &value, const Operand &gradient) {
+  auto byFeature = [&](const Operand &value, const HeadStrides &ofValue,
+                       const Operand &gradient, const HeadStrides &ofGradient,
+                       const Extent &extent) {
+    Doubles values;
+    forEachElement(ofValue, extent, [&](std::int64_t at, std::int64_t) {
+      values.push_back(value[at]);
+    });
     std::vector<float> sums(s.valueDepth);
-    for (std::int64_t i = 0; i < value.size(); ++i)
-      sums[i % s.valueDepth] += float(value[i] * gradient[i]);
+    auto next = values.begin();
+    forEachElement(ofGradient, extent, [&](std::int64_t at, std::int64_t f) {
+      sums[f] += float(*next++ * gradient[at]);
+    });
     return sums;
   };
-  const std::vector<float> expected = byFeature(c.y, c.dy);
-  Operand found(trial.device, byFeature(c.v, c.dv), DType::f32);
+  const std::vector<float> expected =
+      byFeature(c.y, c.strides.y, c.dy, c.gradients.y, c.extents[3]);
+  Operand found(trial.device,
+                byFeature(c.v, c.strides.v, c.dv, c.gradients.v, c.extents[2]),
+                DType::f32);
   trial.expect(found, tolerance, [&](std::int64_t at) { return expected[at]; });
 }
 
@@ -256,7 +347,7 @@ void check::run(Trial &trial, const AttentionCall &call) {
   if (elementsOf({given.batch, given.heads, given.queries, given.keys,
                   given.depth, given.valueDepth}) == 0)
     return;
-  AttentionCase c(trial, withShortSequences(given));
+  AttentionCase c(trial, withShortSequences(given), call);
   const AttentionDefinition exact(c);
   const double tolerance = given.type == DType::f32 ? 1e-4 : 5e-2;
   auto expect = [&](Operand &found, const Doubles &expected) {

@@ -17,6 +17,10 @@ namespace partita {
 /// differs from its definition.
 std::string checkKernels(Stream &stream);
 
+/// Does the same, but turns off a library's attention if that is wrong and the
+/// runtime's own is right. Returns what was wrong, or "".
+std::string repairKernels(Stream &stream);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_TRAIN_CHECK_KERNELCHECKS_H

@@ -15,6 +15,11 @@
 
 namespace partita::check {
 
+/// A kernel has run, and its result is not that of its definition.
+struct WrongResult : Error {
+  using Error::Error;
+};
+
 /// Elements on the device and, as floats, on the host.
 class Operand {
 public:

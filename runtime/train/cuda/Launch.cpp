@@ -18,7 +18,7 @@
 
 using namespace partita;
 
-static std::string describeLibraries() {
+static std::string cudaLibraries() {
   auto text = [](int version) {
     return std::to_string(version / 1000) + "." +
            std::to_string(version % 1000 / 10);
@@ -38,5 +38,5 @@ int partita::runProgram(int argc, char **argv, const Program &program) {
   backend.processes = &mpiLauncher();
 #endif
   return runProgramOn(argc, argv, program, backend,
-                      {describeLibraries, checkKernels});
+                      {cudaLibraries, checkKernels, repairKernels});
 }

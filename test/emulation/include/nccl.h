@@ -61,6 +61,10 @@ typedef struct {
 } ncclConfig_t;
 #define NCCL_CONFIG_INITIALIZER {0xcafebeefu, 1}
 
+inline ncclResult_t ncclGetVersion(int *version) {
+  *version = 0;
+  return ncclSuccess;
+}
 ncclResult_t ncclGetUniqueId(ncclUniqueId *id);
 ncclResult_t ncclCommInitRankConfig(ncclComm_t *comm, int ranks,
                                     ncclUniqueId id, int rank,

@@ -40,6 +40,24 @@ TEST(Balance, IsSilentWhereOtherSharesWouldNotHelp) {
             "");
 }
 
+TEST(Balance, StopsOnceALastingImbalanceHasCostARestart) {
+  // Each window of five steps loses 7.5 s.
+  auto add = [](ImbalanceWatch &watch, double slow, std::int64_t left = 999) {
+    return watch.add({loadOf(16, 1), loadOf(16, slow)}, slow, 5, left, false);
+  };
+  ImbalanceWatch watch(30);
+  for (int window = 0; window < 3; ++window)
+    EXPECT_FALSE(add(watch, 3));
+  // A balanced window starts the count again.
+  EXPECT_FALSE(add(watch, 1));
+  for (int window = 0; window < 3; ++window)
+    EXPECT_FALSE(add(watch, 3));
+  EXPECT_FALSE(add(watch, 3, /*left=*/10));
+  EXPECT_TRUE(add(watch, 3));
+  ImbalanceWatch stalled(30);
+  EXPECT_FALSE(add(stalled, 100));
+}
+
 TEST(Balance, RanksThatShardLayersDivideTheirSamples) {
   Program program;
   program.grid = {{"data", 2}, {"model", 2}};

@@ -46,6 +46,15 @@ std::string complaint(const std::vector<const char *> &arguments) {
   return "";
 }
 
+TEST(Options, CostlyCheckpointsAreRareUnlessATimeIsGiven) {
+  Options options;
+  EXPECT_EQ(options.secondsBetweenCheckpoints(1), 600);
+  // Writing takes four minutes, and mirroring as long again.
+  EXPECT_LE(2 * 240 / options.secondsBetweenCheckpoints(240), 0.05);
+  options.checkpointSeconds = 30;
+  EXPECT_EQ(options.secondsBetweenCheckpoints(240), 30);
+}
+
 TEST(Options, Defaults) {
   Options options = parse({"--data", "d"});
   EXPECT_EQ(options.data.path, "d");
