@@ -98,7 +98,7 @@ config.substitutions.append(
 if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
 for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish", "chromium",
-                "rsync", "slurmctld", "vde_switch", "wirefilter"]:
+                "rsync", "slurmctld", "ssh-keygen", "vde_switch", "wirefilter"]:
     if shutil.which(program):
         config.available_features.add(program)
 

@@ -1,9 +1,11 @@
 # The programs; the scripts beside them need no build.
 foreach(tool IN ITEMS
     check lib partita partita-opt partita-translate partita-lsp-server
-    channels-bench kernels-bench partita-measure)
+    channels-bench kernels-bench partita-measure partita-probe)
   partita_add_room(${tool})
 endforeach()
+
+add_dependencies(partita partita-probe)
 
 # What training on this machine needs, without and with a GPU. The compiler
 # brings the runtime and the one level of CPU kernels that suits this machine.

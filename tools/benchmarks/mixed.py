@@ -21,6 +21,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import mixed_drift
 import mixed_torch
 import numpy as np
 import torch
@@ -136,6 +137,19 @@ class Bench:
         results = json.loads((self.folder / "torch.json").read_text())
         return {f"PyTorch {name}": steps for name, steps in results.items()}
 
+    def measure_drift(self, slowdown: float) -> tuple[float, float]:
+        """Samples per second of a run that adapts, and of its hosts alone."""
+
+        def alone(core: int) -> float:
+            first, *_, last = self.train("solo", ["setsid", "-w", "taskset", "-c", str(core)])
+            return (last["step"] - first["step"]) / (last["seconds"] - first["seconds"])
+
+        train = f"train model.onnx --data data --batch {self.batch} --lr {LEARNING_RATE}"
+        together, summed = mixed_drift.measure(
+            [self.partita, *train.split()], self.folder / "drift", 2 * self.steps, slowdown, alone
+        )
+        return self.batch * together, self.batch * summed
+
     def measure_round(self) -> dict[str, float]:
         """Samples per second of every side."""
         sides = {
@@ -180,6 +194,17 @@ def run(arguments: argparse.Namespace) -> None:
             f" ({min(ratios):.2f} to {max(ratios):.2f})"
             + (f", target {targets[name]}" if name in targets else "")
         )
+    if os.geteuid() != 0:
+        print("a host that slows down: left out, as test hosts need root")
+        return
+    drifts = [bench.measure_drift(arguments.slowdown) for _ in range(arguments.rounds)]
+    ratios = [together / summed for together, summed in drifts]
+    print(
+        "a host slows down, without profile or machine file: "
+        f"{statistics.median(rate for rate, _ in drifts):.1f} samples/s once planned "
+        f"again, {statistics.median(ratios):.2f} ({min(ratios):.2f} to "
+        f"{max(ratios):.2f}) of the sum of both alone, target 0.9"
+    )
 
 
 def add_options(parser: Any) -> None:

@@ -5,9 +5,12 @@ partita_add_tool(partita
   Completion.cpp
   Config.cpp
   ConfigReader.cpp
+  Doctor.cpp
+  DoctorModel.cpp
   Export.cpp
   FrozenReport.cpp
   GpuTarget.cpp
+  HostOptions.cpp
   Machines.cpp
   ModelCommand.cpp
   Plan.cpp
@@ -19,6 +22,6 @@ partita_add_tool(partita
   partita.cpp
   LINK PartitaFrontend PartitaSweep PartitaCompare PartitaPublished
     PartitaCertificate PartitaCodegenProgram PartitaCheck PartitaRuntimeBase
-    PartitaNNExport PartitaLaunch PartitaProfile)
+    PartitaNNExport PartitaLaunch PartitaOnnxProto PartitaProfile)
 target_compile_definitions(partita PRIVATE
   PARTITA_VERSION="${PROJECT_VERSION}")

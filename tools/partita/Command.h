@@ -20,6 +20,7 @@ using Words = CommandLine::Words;
 /// Each takes the words after its name and returns the exit code.
 int runCompile(const Words &words);
 int runCompletion(const Words &words);
+int runDoctor(const Words &words);
 int runExplain(const Words &words);
 int runExport(const Words &words);
 int runLint(const Words &words);

@@ -20,6 +20,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/PlanWriter.h"
@@ -285,6 +286,14 @@ int Compilation::writeProgram() {
     source.extraFiles.push_back(
         {"links.json",
          formatv("{0}\n", llvm::json::Value(std::move(links))).str()});
+    if (!predictionFile.empty())
+      source.extraFiles.push_back(
+          {predictionFile,
+           formatv("{0:E}\n",
+                   cost::simulate(cost::simulationOf(module, *machine,
+                                                     options.pipeline.jitter))
+                       .stepSeconds)
+               .str()});
   }
   std::string directory = emit == "source" ? output : output + ".src";
   if (failed(codegen::emitProgram(module, source, directory)))

@@ -30,6 +30,9 @@ public:
   bool quiet = false;
   /// False if `output` is temporary.
   bool namesOutput = true;
+  /// If it is set, a file of this name in the program's source gets the
+  /// simulated seconds of a step.
+  std::string predictionFile;
 
 private:
   /// Adapts the architectures to the machine; what stands against a

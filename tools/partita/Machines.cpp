@@ -5,11 +5,12 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "Command.h"
+#include "HostOptions.h"
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Frontend/ThisHost.h"
+#include "tools/lib/Launch/Survey.h"
 #include "llvm/Support/FormatVariadic.h"
 
 namespace partita::driver {
@@ -35,6 +36,7 @@ A machine file is YAML:
                             # share them; without it each device has its own
       threads: 4            # of a rank; else cores / ranks on the node
       containers: 2         # nodes that share one machine's cores; else 1
+      site: office          # where the nodes are, for the pairs below
       calibration: a.json   # measured by partita profile, in place of figures;
                             # with --target cuda where devices are GPUs
       profile:              # measured by mpirun partita profile MODEL.onnx
@@ -51,6 +53,8 @@ A machine file is YAML:
       oversubscription: 3   # of the switch; 1 where missing
       burst: 60 KB          # of a link that is shaped by a token bucket: what
                             # may pass at once after a pause
+    pairs:                  # in place of between, for the nodes of two sites
+      - {from: home, to: office, link: {bandwidth: 50 Mbit/s, latency: 10 ms}}
   calibration: host.json    # for groups and links that say nothing else
 
 Units may be spelled as data sheets do: 80 GiB, 19.5 TFLOPS, 25 Gbps. A link may
@@ -75,17 +79,17 @@ std::string tensorCoresOf(const cost::DeviceKind &kind) {
 
 void listPresets() {
   llvm::raw_ostream &os = llvm::outs();
-  os << llvm::formatv("{0,-16}{1,10}{2,14}{3,12}  {4}\n", "device", "memory GB",
+  os << llvm::formatv("{0,-18}{1,10}{2,14}{3,12}  {4}\n", "device", "memory GB",
                       "Tflop/s fp32", "GB/s", "source");
   for (const cost::DeviceKind &kind : cost::deviceKinds())
-    os << llvm::formatv("{0,-16}{1,10:F0}{2,14:F2}{3,12:F1}  {4}\n", kind.name,
+    os << llvm::formatv("{0,-18}{1,10:F0}{2,14:F2}{3,12:F1}  {4}\n", kind.name,
                         kind.memory / 1e9, kind.flops / 1e12,
                         kind.bandwidth / 1e9,
                         kind.source + tensorCoresOf(kind));
-  os << llvm::formatv("\n{0,-16}{1,10}{2,14}{3,12}  {4}\n", "link", "GB/s",
+  os << llvm::formatv("\n{0,-18}{1,10}{2,14}{3,12}  {4}\n", "link", "GB/s",
                       "latency us", "port of a", "source");
   for (const cost::LinkKind &kind : cost::linkKinds())
-    os << llvm::formatv("{0,-16}{1,10:F3}{2,14:F0}{3,12}  {4}\n", kind.name,
+    os << llvm::formatv("{0,-18}{1,10:F3}{2,14:F0}{3,12}  {4}\n", kind.name,
                         1e-9 / kind.cost.beta, kind.cost.alpha * 1e6,
                         sharingName(kind.sharing), kind.source);
   os << kFormat;
@@ -142,6 +146,8 @@ void describe(const cost::Machine &machine) {
   }
   describe("inside", machine.inside);
   describe("between", machine.between);
+  for (const cost::LinkKind &link : machine.pairs)
+    describe(link.from + " and " + link.to + ": ", link);
   for (const auto &measured : machine.calibrations)
     describe(*measured);
   os << llvm::formatv("{0,-10}{1} devices on {2} nodes", "together",
@@ -151,21 +157,59 @@ void describe(const cost::Machine &machine) {
   os << '\n';
 }
 
+int printDetected(const launch::HostList &hosts,
+                  const launch::RemoteOptions &remote,
+                  const std::string &target) {
+  llvm::Expected<launch::Survey> survey = launch::surveyHosts(
+      hosts, remote,
+      target.empty() ? std::nullopt : std::optional(target == "cuda"));
+  if (!survey)
+    return fail(toString(survey.takeError()));
+  for (const std::string &note : survey->notes)
+    llvm::errs() << "partita: note: " << note << '\n';
+  llvm::outs() << survey->machineFile;
+  return kSuccess;
+}
+
 } // namespace
 
 int runMachines(const Words &words) {
-  Command line("machines", "[FILE]\n       partita machines --this-host > FILE",
-               "Lists the device and link presets of machine files, or checks "
-               "and summarizes a machine file. Presets come from data sheets; "
-               "partita profile measures.");
+  Command line(
+      "machines",
+      "[FILE]\n       partita machines --detect [--hosts HOST,...] > FILE",
+      "Lists the device and link presets of machine files, or checks "
+      "and summarizes a machine file. Presets come from data sheets; "
+      "partita profile measures.");
   bool isThisHost = false;
   line.toggle("--this-host",
               "print a machine file with nominal figures for this host",
               isThisHost);
+  bool detects = false;
+  line.toggle("--detect",
+              "print a machine file with the GPUs or else the cores of the "
+              "hosts, and the measured links between them",
+              detects);
+  std::string target;
+  line.choice("--target", {"cpu", "cuda"},
+              "the devices to detect (default: cuda if all hosts have GPUs)",
+              target);
+  launch::HostList hosts;
+  launch::RemoteOptions remote;
+  addHostOptions(line,
+                 "detect these hosts, with N devices each (default: this host, "
+                 "and all GPUs)",
+                 hosts, remote);
   if (std::optional<int> code = line.parse(words))
     return *code;
   if (line.operands.size() > 1)
     return line.usageError("expected one machine file at most");
+  if (detects && (isThisHost || !line.operands.empty()))
+    return line.usageError("--detect writes a machine file, and takes neither "
+                           "a file nor --this-host");
+  if (!detects && !(hosts.empty() && target.empty()))
+    return line.usageError("--hosts and --target belong to --detect");
+  if (detects)
+    return printDetected(hosts, remote, target);
   if (isThisHost && !line.operands.empty())
     return line.usageError("--this-host writes a machine file and reads none");
   if (isThisHost) {

@@ -7,8 +7,8 @@
 
 #include "Compile.h"
 #include "Config.h"
+#include "HostOptions.h"
 #include "dialects/NN/Export/ExportHub.h"
-#include "tools/lib/Launch/LocalDevice.h"
 #include "tools/lib/Launch/Training.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
@@ -38,14 +38,11 @@ public:
                const codegen::BuildOptions &target,
                const std::string &program) const override {
     compiler.options.pipeline = options;
-    // A run numbers the devices that --hosts has, until a host is lost.
-    if (speeds && options.ranks >= pipeline.ranks &&
-        failed(frontend::useSpeeds(*model->module.get().getContext(), *speeds,
-                                   compiler.options.pipeline)))
-      return false;
+
     compiler.build = target;
     compiler.output = program;
     compiler.namesOutput = false;
+    compiler.predictionFile = launch::kPredictionFile;
     bool isCompiled = compiler.run(*model) == kSuccess;
     // This runs in a child process, which ends without destructors.
     options.inspection->report();
@@ -97,7 +94,7 @@ public:
   void error(const std::string &text) const override { fail(text); }
 
   const frontend::Model *model = nullptr;
-  std::optional<cost::RunSpeeds> speeds;
+
   /// An ONNX file holds all weights in fp32, so a large pretrained model gets
   /// one only on request.
   bool wantsOnnx = false, isLarge = false;
@@ -133,25 +130,15 @@ void addRunOptions(Command &line, launch::Training &training) {
                "how often to restart from the last checkpoint after a rank or "
                "host is lost (default 3)",
                training.maxRestarts, 0);
-  line.heading("Hosts");
-  line.option("--hosts", "HOST[:N],...",
-              "run N ranks on each host through mpirun; copies the program, "
-              "and the data where it is missing (default: ranks are threads)",
-              [&](llvm::StringRef given) {
-                return launch::parseHosts(given, training.hosts);
-              })
-      .commaSeparated()
-      .common("run on these hosts (default: ranks are threads)");
-  line.text("--ssh", "COMMAND",
-            "runs a command on a host, for example 'ssh -p 2222 -l me' "
-            "(default: $OMPI_MCA_plm_rsh_agent, else ssh)",
-            training.remote.ssh);
-  line.text("--remote-dir", "DIR",
-            "where the copies go on hosts (default: ~/.cache/partita/runs)",
-            training.remote.directory);
-  line.number("--host-timeout", "SECONDS",
-              "give up a host that is silent for this long (default 60)",
-              training.remote.timeout, 2);
+  line.onOff("--adapt",
+             "take back a lost host that answers again, and plan again when "
+             "the ranks' speeds have changed for long (default on)",
+             training.adapts);
+  addHostOptions(
+      line,
+      "run N ranks on each host through mpirun; copies the program, and the "
+      "data where it is missing (default: ranks are threads)",
+      training.hosts, training.remote);
 }
 
 } // namespace
@@ -198,8 +185,7 @@ int runTrain(const Words &words) {
         "-o names the model itself, which a resumed run needs unchanged");
 
   training.speeds = std::exchange(compiler.options.speeds, {});
-  if (training.hosts.empty() && !training.speeds)
-    launch::planForLocalDevice(compiler.options.pipeline);
+
   frontend::Context context(/*showRemarks=*/compiler.build.verbose);
   frontend::Model model =
       readModel(context, line.operands[0], compiler.options);

@@ -57,8 +57,11 @@ int main(int argc, char **argv) {
       "prove that a program's communication cannot hang or mix up data",
       runCheck);
   line.subcommand("machines",
-                  "list the device and link presets, or check a machine file",
+                  "list the presets, detect the hosts, or check a machine file",
                   runMachines);
+  line.subcommand(
+      "doctor", "check an installation and its hosts by training a tiny model",
+      runDoctor);
   line.subcommand("profile", "measure kernels and collectives on this machine",
                   runProfile);
   line.subcommand(

@@ -144,7 +144,7 @@ def first_falls_silent():
         other = labels.read_bytes()[:-8000] + bytes(8000)
         labels.write_bytes(other)
         said = finish_without(
-            hosts, hosts.silence, 1, "--tensorboard", "events"
+            hosts, hosts.silence, 1, "--tensorboard", "events", "--search", "off"
         )
         assert [f"to {hosts.address(host)}" in said for host in (1, 2, 3)] == [
             True,
@@ -287,4 +287,5 @@ def weights_of_stages() -> None:
     runs.write_model()
 
 
-runs.main(globals(), sys.argv[2:])
+if __name__ == "__main__":
+    runs.main(globals(), sys.argv[2:])

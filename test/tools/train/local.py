@@ -18,6 +18,7 @@ from unittest import mock
 import numpy as np
 import onnxruntime
 import runs
+import stand_ins
 from runs import DATA, FOREVER, RUN, Job, checkpoint, metric, ranks, train
 from tensorboard.backend.event_processing import (
     event_accumulator,
@@ -292,12 +293,22 @@ def cuda():
         done
         exec "$CXX" -xc++ "$@" """,
     )
-    # One rank is planned for the memory that its GPU reports, here 1 MiB.
-    runs.write_script("prefix/bin/nvidia-smi", "echo 1; echo 1")
+    # One rank is planned for the memory that its GPU reports, here 2 MiB.
+    stand_ins.install(["NVIDIA A10G", "8.6", 2, 2])
     flags = ["--batch", 5000, "--steps", 2]
     said = train("--target", "cuda", *flags, run="small")
     assert "gradients accumulate over micro-batches" in said, said
-    os.remove("prefix/bin/nvidia-smi")
+    assert '"kernels":"right"' in Path("small/status.json").read_text()
+    shutil.rmtree("small")
+    train("--target", "cuda", *flags, run="small", saying="cached")
+    assert "kernels" not in Path("small/status.json").read_text()
+    # Less is free than the GPU has reported.
+    stand_ins.install(stand_ins.RTX_3090)
+    with mock.patch.dict(os.environ, PARTITA_EMULATION_MEMORY=str(2**21)):
+        said = train("--target", "cuda", *flags, run="crowded")
+    assert "planning again, because rank 0 has room for" in said, said
+    runs.expect_same_training("small", "crowded", 1e-5)
+    shutil.rmtree("stand-ins")
     assert "micro-batches" not in train("--target", "cuda", *flags, run="large")
     runs.expect_same_training("small", "large", 1e-5)
     interruptions("--target", "cuda", "--graphs", "on", *TWO)

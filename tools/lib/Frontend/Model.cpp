@@ -107,8 +107,9 @@ static Model readFile(MLIRContext &context, StringRef path,
   return model;
 }
 
-LogicalResult useSpeeds(MLIRContext &context, const cost::RunSpeeds &speeds,
-                        PipelineOptions &pipeline) {
+static LogicalResult useSpeeds(MLIRContext &context,
+                               const cost::RunSpeeds &speeds,
+                               PipelineOptions &pipeline) {
   if (!pipeline.machine)
     pipeline.machine =
         cost::machineOfRun(speeds, pipeline.forGpus ? cost::DeviceType::cuda

@@ -49,12 +49,6 @@ inline bool isIrFile(llvm::StringRef path) { return path.ends_with(".mlir"); }
 Model readModel(mlir::MLIRContext &context, llvm::StringRef path,
                 ModelOptions &options);
 
-/// Puts the speeds of a run into the machine, which is nominal if there is
-/// none.
-mlir::LogicalResult useSpeeds(mlir::MLIRContext &context,
-                              const cost::RunSpeeds &speeds,
-                              PipelineOptions &pipeline);
-
 /// The number of elements of all parameters, and of parameters.
 std::pair<int64_t, int64_t> countParameters(mlir::ModuleOp module);
 

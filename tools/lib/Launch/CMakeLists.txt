@@ -1,13 +1,20 @@
 partita_add_library(PartitaLaunch EXCEPTIONS
+  Cluster.cpp
   Connection.cpp
+  DetectedMachine.cpp
   Flags.cpp
-  LocalDevice.cpp
+  HostFacts.cpp
+  Libraries.cpp
   Mirror.cpp
   MpiLauncher.cpp
+  Network.cpp
   Placement.cpp
   Process.cpp
   ProgramCache.cpp
   RunDirectory.cpp
+  RunMachine.cpp
+  Staging.cpp
+  Survey.cpp
   ThreadLauncher.cpp
   Training.cpp
   LINK PartitaPhases PartitaCodegenProgram PartitaRuntimeTrain)

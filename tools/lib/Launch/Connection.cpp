@@ -8,8 +8,10 @@
 #include "tools/lib/Launch/Connection.h"
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
+#include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/xxhash.h"
+#include <arpa/inet.h>
 #include <filesystem>
 #include <ifaddrs.h>
 #include <netdb.h>
@@ -26,26 +28,32 @@ static std::string ownHostName() {
   return name;
 }
 
+static std::string textOf(const sockaddr *address) {
+  return inet_ntoa(reinterpret_cast<const sockaddr_in *>(address)->sin_addr);
+}
+
+std::string addressOf(const std::string &name) {
+  addrinfo wanted = {}, *found = nullptr;
+  wanted.ai_family = AF_INET;
+  if (getaddrinfo(name.c_str(), nullptr, &wanted, &found) != 0)
+    return "";
+  std::string address = textOf(found->ai_addr);
+  freeaddrinfo(found);
+  return address;
+}
+
 /// mpirun also starts ranks without ssh on any address of this host.
 static bool isThisHost(const std::string &name) {
   if (name == "localhost" || name == ownHostName())
     return true;
-  addrinfo wanted = {}, *found = nullptr;
-  wanted.ai_family = AF_INET;
-  if (getaddrinfo(name.c_str(), nullptr, &wanted, &found) != 0)
-    return false;
-  auto addressOf = [](const sockaddr *any) {
-    return reinterpret_cast<const sockaddr_in *>(any)->sin_addr.s_addr;
-  };
-  in_addr_t address = addressOf(found->ai_addr);
-  freeaddrinfo(found);
+  std::string address = addressOf(name);
   ifaddrs *interfaces = nullptr;
   if (getifaddrs(&interfaces) != 0)
     return false;
   bool isOwn = false;
   for (ifaddrs *each = interfaces; each; each = each->ifa_next)
     isOwn |= each->ifa_addr && each->ifa_addr->sa_family == AF_INET &&
-             addressOf(each->ifa_addr) == address;
+             textOf(each->ifa_addr) == address;
   freeifaddrs(interfaces);
   return isOwn;
 }
@@ -79,13 +87,16 @@ Connection::Connection(std::string host, const RemoteOptions &options,
 }
 
 Words Connection::shell(const std::string &script) const {
-  std::string inPlace = "cd " + shellQuote(directory) + " || exit; " + script;
+  return login("cd " + shellQuote(directory) + " || exit; " + script);
+}
+
+Words Connection::login(const std::string &script) const {
   if (isLocal)
-    return {"sh", "-c", inPlace};
+    return {"sh", "-c", script};
   llvm::SmallVector<llvm::StringRef> ssh;
   llvm::SplitString(options.ssh, ssh);
   Words command(ssh.begin(), ssh.end());
-  command.insert(command.end(), {name, "sh -c " + shellQuote(inPlace)});
+  command.insert(command.end(), {name, "sh -c " + shellQuote(script)});
   return command;
 }
 
@@ -125,6 +136,32 @@ void Connection::run(const std::string &script) { complete(shell(script)); }
 std::string Connection::ask(const std::string &script) {
   return lastReply(complete(shell("reply=$(" + script + ") && printf '%s\\n' " +
                                   kReply + "\"$reply\"")));
+}
+
+Words Connection::askLines(const std::string &script) {
+  std::string output =
+      complete(shell("(" + script + "\n) | sed 's/^/" + kReply + "/'"));
+  Words lines;
+  for (llvm::StringRef line : llvm::split(output, '\n'))
+    if (line.contains(kReply))
+      lines.push_back(line.split(kReply).second.str());
+  return lines;
+}
+
+void Connection::requireRoom(double bytes, const std::string &what,
+                             const Words &copies) {
+  std::string script = "set -- $(df -Pk . | tail -n 1); echo $4";
+  for (const std::string &copy : copies)
+    script += "; du -sk " + shellQuote(copy) + " 2>/dev/null";
+  Words lines = askLines(script);
+  double room = 0;
+  for (const std::string &line : lines)
+    room += 1024 * std::strtod(line.c_str(), nullptr);
+  if (!lines.empty() && !lines.front().empty() && room < bytes)
+    throw Error("the disk of host " + name + " has " + formatBytes(room) +
+                " free in " + directory + ", expected " + formatBytes(bytes) +
+                " for " + what +
+                "; make room, or give a --remote-dir on another disk");
 }
 
 void Connection::push(const Words &local, const std::string &remote,

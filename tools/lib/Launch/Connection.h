@@ -34,6 +34,14 @@ public:
   void run(const std::string &script);
   /// The same, and returns the first line that it prints.
   std::string ask(const std::string &script);
+  /// The same, and returns all lines, whether or not the script fails.
+  Words askLines(const std::string &script);
+  /// Returns the command that runs a script on the host, in any directory.
+  Words login(const std::string &script) const;
+  /// Refuses a disk without room for `bytes` of `what`. Earlier `copies` in the
+  /// working directory count as room.
+  void requireRoom(double bytes, const std::string &what,
+                   const Words &copies = {});
   /// Copies with rsync, from or to a directory of the host. `local` is
   /// absolute.
   void push(const Words &local, const std::string &remote, Words flags = {});
@@ -59,6 +67,8 @@ public:
   const bool isLocal;
   /// The working directory; absolute.
   std::string directory;
+  /// Whether the inputs of the run have been put there.
+  bool hasInputs = false;
 
 private:
   Words shell(const std::string &script) const;
@@ -73,6 +83,9 @@ private:
   std::string listing;
   bool isLost = false, rankHasEnded = false;
 };
+
+/// Returns the IPv4 address of a name, or "".
+std::string addressOf(const std::string &name);
 
 /// Where rank 0 writes checkpoints, in the working directory of its host.
 constexpr char kRemoteCheckpoints[] = "outputs/checkpoint";

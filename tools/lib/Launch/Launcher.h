@@ -8,10 +8,24 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_LAUNCHER_H
 #define PARTITA_TOOLS_LIB_LAUNCH_LAUNCHER_H
 
-#include "tools/lib/Launch/RunDirectory.h"
-#include "tools/lib/Launch/Training.h"
+#include "tools/lib/Launch/DetectedMachine.h"
 
 namespace partita::launch {
+
+/// How a job has ended.
+struct Ending {
+  int exitCode = 0;
+  /// A lost host for whose return the job was stopped, or "".
+  std::string returnedHost = {};
+  /// A line "RANK BYTES" for each rank whose GPU had room for no larger arena.
+  Words memoryReports = {};
+};
+
+/// Ranks append to the file that this variable names.
+constexpr char kMemoryReportVariable[] = "PARTITA_MEMORY_REPORT";
+
+/// Returns the variables under which CUDA shows just these GPUs, in this order.
+Words variablesFor(llvm::ArrayRef<Gpu> gpus);
 
 /// Functions throw `Error`, or `Interrupted` while no rank runs.
 class Launcher {
@@ -20,11 +34,17 @@ public:
 
   /// The hosts that have not been lost.
   virtual HostList hosts() const { return {}; }
+  /// All hosts with the ranks that they may run, and the links between them,
+  /// which are measured only if there is no --machine.
+  virtual std::vector<DetectedHost> detectedHosts() = 0;
+  virtual Network network() const { return {}; }
   /// The best --cpu-arch that all hosts run.
   virtual std::string cpuArch() { return "native"; }
-  /// Runs the program of the run directory and returns its exit code. Passes on
-  /// a signal. Afterwards no rank is left, and the outputs are on this host.
-  virtual int run(const HostList &placement, Flags flags) = 0;
+  /// Runs the program of the run directory, and passes on a signal. Afterwards
+  /// no rank is left, and the outputs are on this host. `devices` are those of
+  /// the plan, or empty for all.
+  virtual Ending run(const HostList &placement, llvm::ArrayRef<int64_t> devices,
+                     Flags flags) = 0;
   /// Removes what a finished run has left on hosts.
   virtual void cleanUp() {}
 };

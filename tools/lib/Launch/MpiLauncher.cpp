@@ -1,27 +1,25 @@
-//===- MpiLauncher.cpp - Ranks on hosts, through mpirun -------------------===//
+//===- MpiLauncher.cpp - Ranks as processes on hosts ----------------------===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
-// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// Hosts share no file system. Each gets a working directory with the program,
-// the inputs that it lacks, and a script that starts a rank there.
+// Each host gets a script that starts a rank in its working directory, and
+// mpirun runs that script.
 //
 //===----------------------------------------------------------------------===//
 
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
-#include "runtime/io/File.h"
-#include "runtime/io/Json.h"
+#include "tools/lib/Launch/Cluster.h"
 #include "tools/lib/Launch/Launcher.h"
+#include "tools/lib/Launch/Libraries.h"
 #include "tools/lib/Launch/Mirror.h"
+#include "tools/lib/Launch/Staging.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/Program.h"
 #include <filesystem>
-#include <list>
-#include <nlohmann/json.hpp>
 #include <unistd.h>
 
 namespace partita::launch {
@@ -29,9 +27,6 @@ namespace partita::launch {
 namespace fs = std::filesystem;
 
 namespace {
-
-constexpr char kDescribeCpu[] =
-    "echo $(uname -m) $(grep -m1 -E '^(flags|Features)' /proc/cpuinfo)";
 
 /// The highest level of x86-64 that all descriptions have the flags of.
 std::string commonLevel(const Words &cpus) {
@@ -70,6 +65,7 @@ std::string startScript(const Flags &flags) {
     for (const char *prefix : kForwarded)
       if (llvm::StringRef(*variable).starts_with(prefix))
         script += " " + shellQuote(*variable);
+  script += std::string(" ") + kMemoryReportVariable + "=memory";
   script += " ./train \"$@\"";
   for (const std::string &word : flags.words())
     script += " " + shellQuote(word);
@@ -97,12 +93,6 @@ Flags withAbsolutePaths(Flags flags) {
   return flags;
 }
 
-void requireProgram(const std::string &name, const std::string &package) {
-  if (!llvm::sys::findProgramByName(name))
-    throw Error("--hosts needs " + name + "; install it (Debian: " + package +
-                ")");
-}
-
 const HostSlots &hostOfRankZero(const HostList &placement) {
   for (const HostSlots &host : placement)
     if (llvm::is_contained(host.ranks, 0))
@@ -114,209 +104,106 @@ class MpiLauncher : public Launcher {
 public:
   MpiLauncher(const Training &training, const RunDirectory &run);
 
-  HostList hosts() const override { return remaining; }
+  HostList hosts() const override { return cluster.remaining(); }
+  std::vector<DetectedHost> detectedHosts() override;
+  Network network() const override { return cluster.network(); }
   std::string cpuArch() override;
-  int run(const HostList &placement, Flags flags) override;
-  void cleanUp() override;
+  Ending run(const HostList &placement, llvm::ArrayRef<int64_t> devices,
+             Flags flags) override;
+  void cleanUp() override { warn(cluster.cleanUp()); }
 
 private:
   Connection &connectionTo(const HostSlots &host) {
-    return *std::next(connections.begin(), host.node);
+    return cluster.connectionTo(host);
   }
-  void connect(const HostSlots &host);
-  void stageInput(const Flag &flag);
-  void copyProgram(const HostSlots &slots, const std::string &program);
-  void stageProgram(const HostSlots &slots, const Flags &flags);
-  /// Runs a script, given by its path from the working directory, in each slot.
-  Words mpirun(const HostList &placement, const std::string &script);
-  void tryMpi(const HostSlots &host);
+  void warn(const Words &warnings) const {
+    for (const std::string &warning : warnings)
+      training.warn(warning);
+  }
+  void writeStartScript(const HostSlots &host, const Flags &flags);
+  /// Copies the program and starts it once, which finds missing or unlike
+  /// libraries before anything large is copied.
+  void tryProgram(const HostList &placement);
+  Words gpuVariablesOf(const HostSlots &host);
   int supervise(const HostList &placement, std::optional<Mirror> &mirror);
   void meanwhile();
-  void dropLostHosts();
 
   const Training &training;
   const RunDirectory &directory;
-  /// Of all hosts, in the order of --hosts.
-  std::list<Connection> connections;
-  HostList remaining;
-  /// Inputs that some host has a copy of, by their path in working directories.
-  Flags copied;
-
   std::optional<Process> job;
   std::chrono::steady_clock::time_point signalled;
+  /// The job is being stopped for this host, unless it is "".
+  std::string returnedHost;
+  Cluster cluster;
+  Staging staging;
 };
 
 MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
-    : training(training), directory(run), remaining(training.hosts) {
-  requireProgram("mpirun", "openmpi-bin");
-  for (const HostSlots &host : remaining)
-    connect(host);
-  Flags flags = withAbsolutePaths(training.programFlags);
+    : training(training), directory(run),
+      cluster(training.hosts, training.remote, run, training.pipeline.forGpus,
+              /*measuresLinks=*/!training.pipeline.machine,
+              [this] { meanwhile(); }),
+      staging(training, run, withAbsolutePaths(training.programFlags)) {
   // What a launcher that was killed has left.
-  for (Connection &host : connections) {
-    host.killRanks();
-    if (Mirror mirror(host, flags, run); mirror.isUnfinished())
+  for (const HostSlots &host : training.hosts) {
+    connectionTo(host).killRanks();
+    if (Mirror mirror(connectionTo(host),
+                      withAbsolutePaths(training.programFlags), run);
+        mirror.isUnfinished())
       mirror.finish();
+    staging.checkInputs(connectionTo(host));
   }
-  for (const Flag &flag : flags)
-    if (flag.isInput())
-      stageInput(flag);
 }
 
-void MpiLauncher::connect(const HostSlots &host) {
-  try {
-    connections.emplace_back(host.name, training.remote, directory,
-                             [this] { meanwhile(); });
-  } catch (const Error &error) {
-    throw Error(error.what() + ("; '" + training.remote.ssh) + " " + host.name +
-                " true' must work without a password, or leave the host out of "
-                "--hosts");
-  }
-  if (connections.back().isLocal)
-    return;
-  requireProgram("rsync", "rsync");
-  if (connections.back().ask("command -v rsync || true").empty())
-    throw Error("host " + host.name + " has no rsync; install it there");
-  tryMpi(host);
-}
-
-void MpiLauncher::stageInput(const Flag &flag) {
-  fs::path path = flag.value;
-  std::string parent = "inputs/" + flag.name.substr(2);
-  std::string staged = parent / path.filename(), quoted = shellQuote(staged);
-  // The run directory may lie in the data, as with --data . by default.
-  Words filter = {"--exclude=/" +
-                  fs::path(directory.path())
-                      .lexically_relative(path.parent_path())
-                      .string() +
-                  "/"};
-  for (Connection &host : connections) {
-    if (!fileExists(path) && !host.has(path))
-      throw Error(flag.name + ": '" + flag.value +
-                  "' exists neither here nor on host " + host.name);
-    if (host.isLocal || !fileExists(path) || host.hasSame(path, filter)) {
-      host.run("rm -rf " + parent + " && mkdir -p " + parent + " && ln -s " +
-               shellQuote(path) + " " + quoted);
-      continue;
-    }
-    training.say("copying", flag.value + " to " + host.name);
-    host.run("mkdir -p " + parent + " && if [ -L " + quoted + " ]; then rm " +
-             quoted + "; fi");
-    host.push({path}, parent, {"--delete", "--chmod=u+w", filter.front()});
-    copied.set({flag.name, staged});
-  }
+std::vector<DetectedHost> MpiLauncher::detectedHosts() {
+  std::vector<DetectedHost> all;
+  for (const HostSlots &host : training.hosts)
+    all.push_back({host.name, cluster.memberOf(host).facts, host.slots});
+  return all;
 }
 
 std::string MpiLauncher::cpuArch() {
-  Process probe(Words{"sh", "-c", kDescribeCpu}, {/*captures=*/true});
-  probe.wait(throwIfInterrupted);
-  llvm::StringRef here = llvm::StringRef(probe.output).trim();
-  llvm::StringRef family = here.split(' ').first;
+  std::string here = HostFacts::ofThisHost(/*asksGpus=*/false).cpu;
   Words cpus;
-  for (Connection &host : connections) {
-    llvm::StringRef theirs =
-        llvm::StringRef(cpus.emplace_back(host.ask(kDescribeCpu)))
-            .split(' ')
-            .first;
-    if (theirs != family)
-      throw Error("host " + host.name + " is " + theirs.str() + ", expected " +
-                  family.str() + " like this host, which compiles the program");
-  }
+  for (const DetectedHost &host : detectedHosts())
+    cpus.push_back(host.facts.cpu);
   if (llvm::all_equal(cpus) && cpus.front() == here)
     return "native";
-  if (family != "x86_64")
+  if (!llvm::StringRef(here).starts_with("x86_64"))
     throw Error(
         "the hosts have different CPUs; give a --cpu-arch that all support");
   return commonLevel(cpus);
 }
 
-/// Whether the ranks of a host read a file of pretrained weights. Those of a
-/// pipeline read their own stages', and rank 0 saves the frozen weights of all.
-bool readsWeights(const HostSlots &host, const fs::path &link) {
-  std::string path = link.parent_path() / "readers.json";
-  Json readers;
-  if (host.ranks.empty() || llvm::is_contained(host.ranks, 0) ||
-      !fileExists(path) || parseJson(MappedFile(path).text(), readers))
-    return true;
-  const Json &ranks = memberOf(readers, link.filename().string());
-  return !ranks.is_array() || llvm::any_of(ranks, [&](const Json &rank) {
-    return llvm::is_contained(host.ranks, integerOf(rank).value_or(0));
-  });
+void MpiLauncher::writeStartScript(const HostSlots &host, const Flags &flags) {
+  connectionTo(host).run(
+      "printf %s " +
+      shellQuote(cluster.chooseInterfaces(host) + startScript(flags)) +
+      " > start");
 }
 
-void MpiLauncher::copyProgram(const HostSlots &slots,
-                              const std::string &program) {
-  Connection &host = connectionTo(slots);
-  host.push({program, program + ".src"}, ".",
-            {"--checksum", "--exclude=weights-*.safetensors"});
-  // Pretrained weights are large, and the host may have them or an earlier
-  // copy.
-  for (const auto &link : fs::directory_iterator(program + ".src")) {
-    if (!link.is_symlink() || !readsWeights(slots, link.path()))
-      continue;
-    std::string weights = fs::read_symlink(link);
-    std::string copy = shellQuote("train.src" / link.path().filename());
-    if (host.hasSame(weights, {})) {
-      host.run(("ln -sf " + shellQuote(weights)).append(" ").append(copy));
-      continue;
-    }
-    training.say("copying", weights + " to " + host.name);
-    host.run(
-        ("if [ -L " + copy).append(" ]; then rm ").append(copy).append("; fi"));
-    host.push({link.path()}, "train.src");
-  }
-}
-
-void MpiLauncher::stageProgram(const HostSlots &slots, const Flags &flags) {
-  Connection &host = connectionTo(slots);
-  std::string program = directory.program();
-  if (host.isLocal)
-    host.run("ln -sf " + shellQuote(program) + " train");
-  else
-    copyProgram(slots, program);
-  // A trial start finds missing libraries and instructions.
-  host.run("printf %s " + shellQuote(startScript(flags)) +
-           " > start && sh ./start --help > /dev/null && rm pids");
-}
-
-Words MpiLauncher::mpirun(const HostList &placement,
-                          const std::string &script) {
-  // Without tree spawn, only this host needs to log in to others.
-  Words command = {"mpirun", "--allow-run-as-root", "--oversubscribe",
-                   "--bind-to", "none"};
-  auto set = [&](const char *name, const std::string &value) {
-    command.insert(command.end(), {"--mca", name, value});
-  };
-  if (llvm::any_of(placement, [&](const HostSlots &host) {
-        return !connectionTo(host).isLocal;
-      }))
-    set("plm_rsh_agent", training.remote.ssh);
-  set("plm_rsh_no_tree_spawn", "1");
-  set("orte_keep_fqdn_hostnames", "1");
+void MpiLauncher::tryProgram(const HostList &placement) {
+  std::vector<HostLibraries> libraries;
   for (const HostSlots &host : placement) {
-    command.insert(command.end(), {"-np", std::to_string(host.slots), "--host",
-                                   printHosts({host}), "--wdir", "/"});
-    if (!host.taken.empty())
-      command.insert(command.end(),
-                     {"/usr/bin/env",
-                      visibleDevices(host.taken, connectionTo(host).isLocal)});
-    command.insert(
-        command.end(),
-        {"/bin/sh", joinPath(connectionTo(host).directory, script), ":"});
+    staging.copyProgram(connectionTo(host));
+    writeStartScript(host, {});
+    libraries.push_back(
+        {host.name, connectionTo(host).ask(
+                        "sh ./start --libraries && rm -f pids memory")});
   }
-  command.pop_back();
-  return command;
+  warn(compareLibraries(libraries));
 }
 
-/// MPI may use another network than ssh, or be missing on the host.
-void MpiLauncher::tryMpi(const HostSlots &host) {
-  if (connectionTo(host).isLocal)
-    return;
-  Process trial(mpirun({host}, "/dev/null"), {/*captures=*/true});
-  if (trial.waitAtMost(training.remote.timeout, [this] { meanwhile(); }) !=
-      kSuccess)
-    throw Error("mpirun cannot start a process on host " + host.name +
-                (trial.output.empty() ? "" : ":\n") + trial.output);
+Words MpiLauncher::gpuVariablesOf(const HostSlots &host) {
+  const std::vector<Gpu> &all = cluster.memberOf(host).facts.gpus;
+  if (training.pipeline.machine || all.empty())
+    return host.taken.empty()
+               ? Words()
+               : Words{visibleDevices(host.taken, connectionTo(host).isLocal)};
+  std::vector<Gpu> gpus;
+  for (int64_t index : host.taken)
+    gpus.push_back(all[size_t(index) % all.size()]);
+  return variablesFor(gpus.empty() ? all : gpus);
 }
 
 void MpiLauncher::meanwhile() {
@@ -324,7 +211,8 @@ void MpiLauncher::meanwhile() {
     return throwIfInterrupted();
   // mpirun kills the ranks soon after SIGTERM, but only forwards SIGUSR1. It is
   // repeated because ranks that have yet to start would miss it.
-  if (SignalWatch::pending() && secondsSince(signalled) > 10) {
+  if ((SignalWatch::pending() || !returnedHost.empty()) &&
+      secondsSince(signalled) > 10) {
     job->signal(SIGUSR1);
     signalled = std::chrono::steady_clock::now();
   }
@@ -333,7 +221,9 @@ void MpiLauncher::meanwhile() {
 int MpiLauncher::supervise(const HostList &placement,
                            std::optional<Mirror> &mirror) {
   Process &process = job.emplace(
-      mpirun(placement, "start"),
+      cluster.mpirun(
+          placement, "start",
+          [this](const HostSlots &host) { return gpuVariablesOf(host); }),
       ProcessOptions{/*captures=*/false, SIGTERM, directory.lock()});
   auto isAlive = [&](const HostSlots &host) {
     return connectionTo(host).isAlive();
@@ -350,6 +240,9 @@ int MpiLauncher::supervise(const HostList &placement,
       ending = std::chrono::steady_clock::now();
     else if (secondsSince(*ending) > training.remote.timeout)
       break;
+    if (training.adapts && !ending && returnedHost.empty() &&
+        !SignalWatch::pending())
+      returnedHost = cluster.takeBackLostHost().value_or("");
     meanwhile();
     try {
       if (mirror)
@@ -366,27 +259,20 @@ int MpiLauncher::supervise(const HostList &placement,
   return process.waitAtMost(/*seconds=*/5, [] {});
 }
 
-void MpiLauncher::dropLostHosts() {
-  llvm::erase_if(remaining, [&](const HostSlots &host) {
-    try {
-      connectionTo(host).killRanks();
-      tryMpi(host);
-      return false;
-    } catch (const Error &error) {
-      training.warn("going on without " + host.name + ": " + error.what());
-      return true;
-    }
-  });
-}
-
-int MpiLauncher::run(const HostList &placement, Flags flags) {
+Ending MpiLauncher::run(const HostList &placement, llvm::ArrayRef<int64_t>,
+                        Flags flags) {
   auto endJob = llvm::make_scope_exit([&] { job.reset(); });
   flags = withAbsolutePaths(flags);
-  for (Flag &flag : flags)
-    if (flag.isInput())
-      flag.value = copied.find(flag.name).value_or(flag.value);
+  returnedHost.clear();
+  signalled = {};
   fs::remove(directory.mirrorMark());
   try {
+    tryProgram(placement);
+    for (const HostSlots &host : placement) {
+      staging.copyInputs(connectionTo(host));
+      staging.copyWeights(connectionTo(host), host);
+    }
+    staging.useCopies(flags);
     std::optional<Mirror> mirror;
     if (Connection &first = connectionTo(hostOfRankZero(placement));
         !first.isLocal) {
@@ -395,29 +281,24 @@ int MpiLauncher::run(const HostList &placement, Flags flags) {
       mirror.emplace(first, flags, directory).begin(flags);
     }
     for (const HostSlots &host : placement)
-      stageProgram(host, flags);
-    int code = supervise(placement, mirror);
-    if (code != kSuccess)
-      dropLostHosts();
+      writeStartScript(host, flags);
+    Ending ending{supervise(placement, mirror)};
+    ending.returnedHost = returnedHost;
+    if (ending.exitCode != kSuccess)
+      warn(cluster.dropLostHosts());
     if (mirror)
       mirror->finish();
-    return code;
+    if (ending.exitCode != kSuccess && training.pipeline.forGpus)
+      for (const HostSlots &host : cluster.remaining())
+        llvm::append_range(ending.memoryReports,
+                           connectionTo(host).askLines(
+                               "cat memory 2>/dev/null; rm -f memory"));
+    return ending;
   } catch (const HostLost &) {
     // Even a job that finished must run again if its outputs are incomplete.
     fs::remove(training.programFlags.find("--status").value_or(""));
-    dropLostHosts();
-    return kFailure;
-  }
-}
-
-void MpiLauncher::cleanUp() {
-  for (const HostSlots &each : remaining) {
-    try {
-      Connection &host = connectionTo(each);
-      host.run("rm -rf " + shellQuote(host.directory));
-    } catch (const Error &error) {
-      training.warn(error.what());
-    }
+    warn(cluster.dropLostHosts());
+    return {kFailure};
   }
 }
 

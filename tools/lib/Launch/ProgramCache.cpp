@@ -8,6 +8,7 @@
 #include "tools/lib/Launch/ProgramCache.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "passes/Analysis/Calibration/Calibration.h"
+#include "passes/Analysis/Calibration/MachineWriter.h"
 #include "runtime/io/File.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
@@ -16,6 +17,7 @@
 #include "llvm/Support/Regex.h"
 #include "llvm/Support/xxhash.h"
 #include "llvm/TargetParser/Host.h"
+#include <fstream>
 
 namespace partita::launch {
 
@@ -89,8 +91,9 @@ void CacheKey::add(const Placement &placement) {
     addText(llvm::Twine(options.seed));
   if (!options.machine)
     return;
-  for (const cost::DeviceGroup &group : options.machine->groups)
-    addText(std::to_string(group.kind.memory));
+  // A detected or corrected machine is in no file that a flag names.
+  llvm::raw_string_ostream os(text);
+  cost::printMachine(*options.machine, os);
   for (const HostSlots &host : placement.hosts)
     addText(llvm::formatv("{0}:{1}", host.node, host.slots));
   for (const auto &calibration : options.machine->calibrations)
@@ -105,6 +108,7 @@ void CacheKey::add(const codegen::BuildOptions &build) {
   for (const std::string &file : *files)
     addText(digestOfFile(file));
   addText(build.cpuArch);
+  addText(llvm::join(build.archs, ","));
   if (build.cpuArch == "native")
     for (const auto &[feature, isPresent] : llvm::sys::getHostCPUFeatures())
       addText(isPresent ? feature : "");
@@ -149,6 +153,18 @@ void ProgramCache::install(const CacheKey &key,
   fs::copy(entry / "train", program);
   fs::copy(entry / "train.src", program + ".src",
            fs::copy_options::recursive | fs::copy_options::copy_symlinks);
+}
+
+bool ProgramCache::isChecked(const CacheKey &key,
+                             const std::string &gpuKinds) const {
+  return fileExists(directory / key.str() / ("checked-" + digestOf(gpuKinds)));
+}
+
+void ProgramCache::markChecked(const CacheKey &key,
+                               const std::string &gpuKinds) const {
+  // Without the mark, the next run only checks again.
+  std::ofstream(directory / key.str() / ("checked-" + digestOf(gpuKinds)))
+      << gpuKinds;
 }
 
 void ProgramCache::evict() const {

@@ -47,6 +47,10 @@ public:
   /// Replaces `program` and its source with those of `key`.
   void install(const CacheKey &key, const std::string &program) const;
 
+  /// Whether the kernels of a program have been found right on such GPUs.
+  bool isChecked(const CacheKey &key, const std::string &gpuKinds) const;
+  void markChecked(const CacheKey &key, const std::string &gpuKinds) const;
+
 private:
   void evict() const;
 

@@ -6,16 +6,19 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/Training.h"
+#include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
+#include "runtime/text/Quantity.h"
 #include "runtime/train/Outputs.h"
-#include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
+#include "tools/lib/Launch/RunMachine.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Path.h"
+#include <fstream>
 #include <nlohmann/json.hpp>
 #include <unistd.h>
 
@@ -38,14 +41,32 @@ std::string defaultCache(const RunDirectory &run) {
                                           : run.path() + "/.partita/programs";
 }
 
-/// How the ranks say that they ended; "" if one died or hung.
-std::string outcomeIn(const std::string &status) {
-  if (!fileExists(status))
-    return "";
-  Json json;
-  if (parseJson(MappedFile(status).text(), json))
-    return "";
-  return stringOrEmpty(memberOf(json, "outcome"));
+/// What the ranks say of their end. All is empty if one died or hung.
+struct Status {
+  explicit Status(const std::string &path) {
+    Json json;
+    if (!fileExists(path) || parseJson(MappedFile(path).text(), json))
+      return;
+    outcome = stringOrEmpty(memberOf(json, "outcome"));
+    unbalanced = stringOrEmpty(memberOf(json, "unbalanced"));
+    hasRightKernels = stringOrEmpty(memberOf(json, "kernels")) == "right";
+  }
+
+  std::string outcome, unbalanced;
+  bool hasRightKernels = false;
+};
+
+/// Returns the mean seconds of a step in the last job of a run, or 0.
+double measuredStepOf(const std::string &metrics) {
+  MappedFile file(metrics);
+  llvm::StringRef text = file.text();
+  size_t begin = text.rfind("{\"training_seconds\"");
+  Json closing;
+  if (begin == llvm::StringRef::npos ||
+      parseJson(text.drop_front(begin).split('\n').first, closing))
+    return 0;
+  int64_t steps = integerOf(memberOf(closing, "steps")).value_or(0);
+  return steps > 0 ? closing.value("training_seconds", 0.0) / double(steps) : 0;
 }
 
 std::string describeShrinking(const Placement &placement) {
@@ -71,7 +92,14 @@ private:
     return flags.find(flag).value_or("");
   }
   void provideProgram(const Placement &placement);
+  /// Runs the installed program on `devices`, with the checks that are due.
+  Ending launch(const Placement &placement, const plan::Plan &compiled);
+  /// Corrects the machine after a job that has ended for that, and returns why
+  /// the run goes on with a new plan, or "".
+  std::string adapt(const Placement &placement, const plan::Plan &compiled,
+                    const Ending &ending, const Status &status);
   int runWithRestarts();
+  void compareWithPrediction(const std::string &metrics) const;
 
   const Training &training;
   Flags flags;
@@ -80,6 +108,13 @@ private:
   ProgramCache cache;
   CacheKey inputs;
   std::unique_ptr<Launcher> launcher;
+  std::unique_ptr<RunMachine> machine;
+  /// The key of the program in the run directory.
+  CacheKey installed;
+  /// What it has cost to compile, and how often speeds and memory have led to a
+  /// new plan.
+  double compileSeconds = 0;
+  int rebalancings = 0, shrinkings = 0;
 };
 
 Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
@@ -95,6 +130,9 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
   checkOutput("--html", training.report, /*isDirectory=*/false);
   launcher = training.hosts.empty() ? makeThreadLauncher(training, directory)
                                     : makeMpiLauncher(training, directory);
+  machine = std::make_unique<RunMachine>(training, *launcher, directory);
+  if (!machine->architectures.empty() && !training.compileFlags.find("--arch"))
+    build.archs = machine->architectures;
   if (build.target == codegen::Target::cpu &&
       !training.compileFlags.find("--cpu-arch")) {
     build.cpuArch = launcher->cpuArch();
@@ -105,11 +143,13 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
 }
 
 void Supervisor::provideProgram(const Placement &placement) {
-  if (!placement.dropped.empty())
-    training.warn(describeShrinking(placement));
   CacheKey key = inputs;
   key.add(placement);
   key.add(build);
+  if (std::exchange(installed, key).str() == key.str())
+    return;
+  if (!placement.dropped.empty())
+    training.warn(describeShrinking(placement));
   bool showsCompiler =
       llvm::any_of(training.compileFlags, [](const Flag &flag) {
         return flag.name == "--save-temps" ||
@@ -120,6 +160,7 @@ void Supervisor::provideProgram(const Placement &placement) {
   else
     cache.add(key, [&](const std::string &program) {
       training.say("compiling", "program " + key.str());
+      auto start = std::chrono::steady_clock::now();
       Process compiler([&] {
         return training.compile(placement.options, build, program) ? kSuccess
                                                                    : kFailure;
@@ -127,41 +168,94 @@ void Supervisor::provideProgram(const Placement &placement) {
       if (int code = compiler.wait(throwIfInterrupted))
         throw Error("the compiler failed with exit code " +
                     std::to_string(code));
+      compileSeconds = secondsSince(start);
     });
   cache.install(key, directory.program());
 }
 
+Ending Supervisor::launch(const Placement &placement,
+                          const plan::Plan &compiled) {
+  HostList hosts = hostsFor(placement, compiled);
+  training.say("training",
+               "in " + training.runDirectory +
+                   (hosts.empty() ? "" : " on " + printHosts(hosts)));
+  Flags all = flags;
+  if (placement.options.forGpus &&
+      !cache.isChecked(installed, machine->gpuKinds))
+    all.set({"--check-kernels", ""});
+  if (training.adapts && RunMachine::canRebalance(placement) &&
+      !isDevice(pathOf("--metrics"))) {
+    // Each new plan makes the next one twice as hard to get, so that speeds
+    // that come and go, or that no plan can balance, cost few restarts.
+    constexpr double kLeastSeconds = 10;
+    all.set({"--rebalance-cost",
+             std::to_string(std::ldexp(std::max(compileSeconds, kLeastSeconds),
+                                       rebalancings))});
+  }
+  fs::remove(pathOf("--status"));
+  return launcher->run(hosts, compiled.devices, all);
+}
+
+std::string Supervisor::adapt(const Placement &placement,
+                              const plan::Plan &compiled, const Ending &ending,
+                              const Status &status) {
+  constexpr int kMostShrinkings = 3;
+  if (shrinkings < kMostShrinkings)
+    if (std::string found = machine->learnMemory(placement, compiled.devices,
+                                                 ending.memoryReports);
+        !found.empty()) {
+      ++shrinkings;
+      return found;
+    }
+  if (status.outcome == "failed")
+    return "";
+  if (!ending.returnedHost.empty())
+    return "host " + ending.returnedHost + " answers again and rejoins";
+  if (status.unbalanced.empty())
+    return "";
+  machine->learnSpeeds(placement, pathOf("--metrics"));
+  ++rebalancings;
+  return status.unbalanced;
+}
+
 int Supervisor::runWithRestarts() {
   Words initialCheckpoints = listCheckpoints(pathOf("--checkpoint"));
-  std::optional<std::string> compiledFor;
-  for (int64_t restarts = 0;; ++restarts) {
-    Placement placement = placeRanks(launcher->hosts(), training.pipeline);
-    std::string hosts = printHosts(placement.hosts);
-    if (std::exchange(compiledFor, hosts) != hosts)
-      provideProgram(placement);
-    if (restarts == 0)
+  int64_t restarts = 0;
+  for (bool isFirst = true;; isFirst = false) {
+    Placement placement = machine->place(launcher->hosts());
+    provideProgram(placement);
+    if (isFirst)
       training.writeConfig(directory.path());
     throwIfInterrupted();
-    if (auto compiled = plan::readPlanFile(
-            directory.program() + ".src/plan.json", [](auto, const auto &) {}))
-      placement.hosts = hostsFor(placement, *compiled);
-    hosts = printHosts(placement.hosts);
-    training.say("training", "in " + training.runDirectory +
-                                 (hosts.empty() ? "" : " on " + hosts));
-    fs::remove(pathOf("--status"));
-    int code = launcher->run(placement.hosts, flags);
-    std::string outcome = outcomeIn(pathOf("--status"));
-    if (outcome == "finished")
+    plan::Plan compiled =
+        plan::readPlanFile(directory.program() + ".src/plan.json",
+                           [](auto, const auto &) {})
+            .value_or(plan::Plan());
+    Ending ending = launch(placement, compiled);
+    Status status(pathOf("--status"));
+    if (status.hasRightKernels)
+      cache.markChecked(installed, machine->gpuKinds);
+    if (status.outcome == "finished")
       return kSuccess;
-    if (outcome == "failed")
-      return kFailure;
     if (int signal = SignalWatch::pending())
-      return 128 + signal;
+      return status.outcome == "failed" ? kFailure : 128 + signal;
+    // --resume DIR holds only until this run has a checkpoint of its own.
+    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints)
+      flags.set({"--resume", "auto"});
+    if (std::string reason = adapt(placement, compiled, ending, status);
+        !reason.empty()) {
+      training.warn("planning again, because " + reason);
+      continue;
+    }
+    if (status.outcome == "failed")
+      return kFailure;
     // On a cluster, a signal to the ranks alone means that a host shuts down.
-    if (code == kUsage || (outcome == "stopped" && hosts.empty()))
-      return code;
-    std::string ended = "the job ended with exit code " + std::to_string(code);
-    bool hasNoHosts = !hosts.empty() && launcher->hosts().empty();
+    bool hasHosts = !placement.hosts.empty();
+    if (ending.exitCode == kUsage || (status.outcome == "stopped" && !hasHosts))
+      return ending.exitCode;
+    std::string ended =
+        "the job ended with exit code " + std::to_string(ending.exitCode);
+    bool hasNoHosts = hasHosts && launcher->hosts().empty();
     if (hasNoHosts || restarts == training.maxRestarts) {
       training.error(ended +
                      (hasNoHosts ? " and no host is left"
@@ -169,12 +263,17 @@ int Supervisor::runWithRestarts() {
                      "; the checkpoints are in " + pathOf("--checkpoint"));
       return kFailure;
     }
-    training.warn(llvm::formatv("{0}; restart {1} of {2}", ended, restarts + 1,
+    training.warn(llvm::formatv("{0}; restart {1} of {2}", ended, ++restarts,
                                 training.maxRestarts));
-    // --resume DIR holds only until this run has a checkpoint of its own.
-    if (listCheckpoints(pathOf("--checkpoint")) != initialCheckpoints)
-      flags.set({"--resume", "auto"});
   }
+}
+
+void Supervisor::compareWithPrediction(const std::string &metrics) const {
+  double predicted = 0, measured = measuredStepOf(metrics);
+  std::ifstream(directory.program() + ".src/" + kPredictionFile) >> predicted;
+  if (predicted > 0 && measured > 0)
+    training.say("step", formatSeconds(measured) + " measured, " +
+                             formatSeconds(predicted) + " predicted");
 }
 
 int Supervisor::run() {
@@ -182,8 +281,10 @@ int Supervisor::run() {
   bool isComplete = code == kSuccess && training.exportModel(pathOf("--save"));
   std::string metrics = pathOf("--metrics");
   if (fs::is_regular_file(metrics) && !fs::is_empty(metrics) &&
-      !isDevice(metrics))
+      !isDevice(metrics)) {
+    compareWithPrediction(metrics);
     isComplete &= training.writeReport(metrics);
+  }
   if (code > 128)
     training.say("stopped", training.programFlags.find("--resume") == "auto"
                                 ? "the same command resumes the run"
@@ -196,6 +297,14 @@ int Supervisor::run() {
 
 } // namespace
 
+void RemoteOptions::complete() {
+  llvm::StringRef agents = std::getenv("OMPI_MCA_plm_rsh_agent");
+  if (ssh.empty())
+    ssh = agents.split(':').first.trim();
+  if (ssh.empty())
+    ssh = "ssh -o BatchMode=yes -o ServerAliveInterval=30";
+}
+
 std::string Training::complete(const std::string &modelName) {
   auto orElse = [](std::string &value, const std::string &fallback) {
     if (value.empty())
@@ -205,9 +314,7 @@ std::string Training::complete(const std::string &modelName) {
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
   orElse(trainedModel, inRun("trained.onnx"));
   orElse(report, inRun("report.html"));
-  llvm::StringRef agents = std::getenv("OMPI_MCA_plm_rsh_agent");
-  orElse(remote.ssh, agents.split(':').first.trim().str());
-  orElse(remote.ssh, "ssh -o BatchMode=yes -o ServerAliveInterval=30");
+  remote.complete();
 
   Flags defaults = {
       {{"--checkpoint", inRun("checkpoints"), Path::outputDirectory},

@@ -14,6 +14,7 @@
 #define PARTITA_TOOLS_LIB_LAUNCH_TRAINING_H
 
 #include "codegen/Program/BuildProgram.h"
+#include "passes/Analysis/Calibration/MeasuredMachine.h"
 #include "tools/lib/Launch/Flags.h"
 #include "tools/lib/Launch/Placement.h"
 
@@ -26,7 +27,14 @@ struct RemoteOptions {
   std::string directory;
   /// Seconds of silence after which a host is lost.
   double timeout = 60;
+
+  /// Fills in the default of `ssh`.
+  void complete();
 };
+
+/// `compile` leaves the simulated seconds of a step in this file of the source
+/// directory, if it knows the machine.
+constexpr char kPredictionFile[] = "prediction.txt";
 
 /// What to train, and where. A subclass supplies the compiler and the printing.
 class Training {
@@ -58,6 +66,10 @@ public:
   HostList hosts;
   RemoteOptions remote;
   int64_t maxRestarts = 3;
+  /// Whether lost hosts may return, and changed speeds lead to a new plan.
+  bool adapts = true;
+  /// What an earlier run has measured.
+  std::optional<cost::RunSpeeds> speeds;
 };
 
 } // namespace partita::launch

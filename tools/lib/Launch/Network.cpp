@@ -1,0 +1,183 @@
+//===- Network.cpp - Routes and links between hosts -----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/Network.h"
+#include "runtime/io/File.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FileSystem.h"
+#include "llvm/Support/FormatVariadic.h"
+#include <filesystem>
+#include <random>
+
+namespace partita::launch {
+
+using llvm::StringRef;
+
+namespace {
+
+std::string findProbe() {
+  static int anchor;
+  std::filesystem::path self =
+      llvm::sys::fs::getMainExecutable(nullptr, &anchor);
+  std::string probe =
+      self.parent_path().parent_path() / "libexec/partita/partita-probe";
+  if (!fileExists(probe))
+    throw Error("'" + probe + "' is missing; install Partita again");
+  return probe;
+}
+
+/// The answer of partita-probe.
+struct Reply {
+  explicit Reply(StringRef line) : text(line.trim()) {}
+
+  bool failed() const {
+    return text.empty() || StringRef(text).starts_with("error");
+  }
+  std::string reason() const { return StringRef(text).split(' ').second.str(); }
+  std::string word(size_t index) const {
+    llvm::SmallVector<StringRef> words;
+    llvm::SplitString(text, words);
+    return index < words.size() ? words[index].str() : "";
+  }
+  double number(size_t index) const {
+    return std::strtod(word(index).c_str(), nullptr);
+  }
+
+  std::string text;
+};
+
+class Probe {
+public:
+  explicit Probe(llvm::ArrayRef<Member *> hosts)
+      : hosts(hosts), program(findProbe()),
+        token(llvm::utohexstr(std::random_device()())) {}
+
+  ~Probe() {
+    for (auto [host, server] : llvm::zip(hosts, servers))
+      try {
+        host->connection->run("kill " + shellQuote(server.word(1)));
+      } catch (...) { // NOLINT(bugprone-empty-catch)
+        // The server ends by itself.
+      }
+  }
+
+  Network run(bool measures) {
+    findAddresses();
+    if (hosts.size() < 2)
+      return network;
+    for (Member *host : hosts)
+      startServer(*host->connection);
+    for (size_t from = 0; from < hosts.size(); ++from)
+      visitOthers(from, measures);
+    return network;
+  }
+
+private:
+  std::string commandOn(const Connection &host) const {
+    return (host.isLocal ? shellQuote(program) : "./partita-probe") + " ";
+  }
+
+  void findAddresses() {
+    std::string own;
+    for (Member *host : hosts) {
+      const Connection &connection = *host->connection;
+      // A name that only ssh knows has no address here.
+      std::string &address = addresses.emplace_back(addressOf(connection.name));
+      if (connection.isLocal)
+        continue;
+      if (address.empty())
+        address = host->facts.loginAddress;
+      if (address.empty())
+        throw Error("host " + connection.name +
+                    " has no IPv4 address here; give its address in --hosts");
+      Process route(Words{program, "route", address}, {/*captures=*/true});
+      route.wait(throwIfInterrupted);
+      Reply reply(route.output);
+      if (reply.failed())
+        throw Error("this host has no route to host " + connection.name + " (" +
+                    address + "): " + reply.reason() +
+                    "; a login through a jump host is not enough for Open MPI");
+      network.ownInterfaces.insert(reply.word(0));
+      own = reply.word(1);
+    }
+    // A host's own name often stands for its loopback interface.
+    for (auto [host, address] : llvm::zip(hosts, addresses))
+      if (host->connection->isLocal &&
+          (address.empty() || StringRef(address).starts_with("127.")))
+        address = own;
+  }
+
+  void startServer(Connection &host) {
+    // Open MPI listens on the first free port from this one on.
+    const char *first = std::getenv("OMPI_MCA_btl_tcp_port_min_v4");
+    if (!host.isLocal)
+      host.push({program}, ".");
+    size_t seconds = 60 + 5 * hosts.size() * hosts.size();
+    Reply reply(host.ask(
+        llvm::formatv("{0}serve {1} {2} {3}; true", commandOn(host), token,
+                      shellQuote(first ? first : "1024"), seconds)));
+    if (reply.failed())
+      throw Error("host " + host.name + " cannot listen on a TCP port: " +
+                  (reply.text.empty()
+                       ? "programs do not run in " + host.directory +
+                             "; give another --remote-dir"
+                       : reply.reason()));
+    servers.push_back(reply);
+  }
+
+  void visitOthers(size_t from, bool measures) {
+    // More links of a host than these are taken to be like the usual one.
+    constexpr size_t kMostMeasured = 7;
+    Connection &host = *hosts[from]->connection;
+    std::string script;
+    for (size_t step = 1; step < hosts.size(); ++step) {
+      size_t to = (from + step) % hosts.size();
+      script += llvm::formatv(
+          "{0}{1} {2} {3} {4} || exit; ", commandOn(host),
+          measures && step <= kMostMeasured ? "measure" : "reach", token,
+          shellQuote(addresses[to]), shellQuote(servers[to].word(0)));
+    }
+    Words lines = host.askLines(script);
+    lines.resize(hosts.size() - 1);
+    for (auto [index, line] : llvm::enumerate(lines)) {
+      size_t to = (from + index + 1) % hosts.size();
+      const std::string &peer = hosts[to]->connection->name;
+      Reply reply(line);
+      if (reply.failed())
+        throw Error(
+            llvm::formatv("host {0} cannot connect to TCP port {1} of host {2} "
+                          "({3}): {4}; let the firewall of {2} accept TCP "
+                          "ports 1024 to 65535 from the other hosts",
+                          host.name, servers[to].word(0), peer, addresses[to],
+                          reply.reason()));
+      hosts[from]->interfaces.insert(reply.word(0));
+      if (reply.number(3) <= 0)
+        continue;
+      cost::AlphaBeta &link = network.links[std::minmax(host.name, peer)];
+      link = {std::max(link.alpha, reply.number(2)),
+              std::max(link.beta, 1 / reply.number(3))};
+    }
+  }
+
+  llvm::ArrayRef<Member *> hosts;
+  std::string program, token;
+  /// These are in the order of `hosts`.
+  Words addresses;
+  std::vector<Reply> servers;
+  Network network;
+};
+
+} // namespace
+
+Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures) {
+  if (llvm::all_of(hosts,
+                   [](Member *host) { return host->connection->isLocal; }))
+    return {};
+  return Probe(hosts).run(measures);
+}
+
+} // namespace partita::launch

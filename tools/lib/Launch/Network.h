@@ -1,0 +1,40 @@
+//===- Network.h - Routes and links between hosts ---------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_NETWORK_H
+#define PARTITA_TOOLS_LIB_LAUNCH_NETWORK_H
+
+#include "tools/lib/Launch/Connection.h"
+#include "tools/lib/Launch/HostFacts.h"
+#include <map>
+#include <set>
+
+namespace partita::launch {
+
+/// A host that has been logged in to.
+struct Member {
+  std::unique_ptr<Connection> connection;
+  HostFacts facts;
+  /// The interfaces through which it reaches the other hosts.
+  std::set<std::string> interfaces = {};
+};
+
+struct Network {
+  /// The interfaces through which this host reaches the others.
+  std::set<std::string> ownInterfaces;
+  /// By the names of two hosts in ascending order, the slower direction.
+  std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;
+};
+
+/// Connects every host to every other as Open MPI will, and notes their
+/// interfaces. With `measures`, it also times the links, one after the other.
+/// Throws an `Error` that names the hosts and the port that do not connect.
+Network probeNetwork(llvm::ArrayRef<Member *> hosts, bool measures);
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_NETWORK_H

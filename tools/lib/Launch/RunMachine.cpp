@@ -1,0 +1,183 @@
+//===- RunMachine.cpp - The machine that a run is planned for -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/RunMachine.h"
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "runtime/io/File.h"
+#include "runtime/text/Quantity.h"
+#include "llvm/ADT/StringExtras.h"
+#include "llvm/Support/FormatVariadic.h"
+
+namespace partita::launch {
+
+/// Whether a detected machine tells the compiler anything that it can use.
+static bool isWorthDescribing(const PipelineOptions &options,
+                              llvm::ArrayRef<DetectedHost> hosts) {
+  // The devices of a plan file are those of the machine that it was made for.
+  if (std::optional<plan::Plan> plan = options.givenPlan();
+      plan && !plan->devices.empty())
+    return false;
+  if (hosts.size() > 1)
+    return true;
+  // Ranks on the cores of one host have neither a network nor unequal devices.
+  const DetectedHost &only = hosts.front();
+  return options.forGpus ? !only.facts.gpus.empty()
+                         : only.ranks == 1 && options.planFile.empty() &&
+                               planner::leavesPlanOpen(options);
+}
+
+RunMachine::RunMachine(const Training &training, Launcher &launcher,
+                       const RunDirectory &run)
+    : training(training), options(training.pipeline) {
+  std::vector<DetectedHost> hosts = launcher.detectedHosts();
+  if (options.forGpus)
+    checkGpus(hosts);
+  if (options.machine || !isWorthDescribing(options, hosts))
+    return;
+  int64_t threads = 0;
+  llvm::to_integer(training.programFlags.find("--threads").value_or(""),
+                   threads);
+  DetectedMachine detected(hosts, launcher.network(), options.forGpus, threads);
+  options.machine = detected.store(run.path() + "/machine.yaml");
+  int64_t first = 0;
+  for (const DetectedHost &host : hosts) {
+    auto devices = llvm::seq(first, first + host.ranks);
+    devicesOfHosts.emplace_back(devices.begin(), devices.end());
+    first += host.ranks;
+  }
+  if (!options.forGpus && hosts.size() == 1)
+    return;
+  std::string summary;
+  for (const cost::DeviceGroup &group : options.machine->groups)
+    summary += llvm::formatv("{0} x {1} with {2}, ", group.size(),
+                             group.kind.name, formatBytes(group.kind.memory));
+  if (hosts.size() > 1)
+    summary += llvm::formatv("{0:F0} Mbit/s between hosts, ",
+                             8e-6 / options.machine->between.cost.beta);
+  training.say("detected", summary + "in " +
+                               joinPath(training.runDirectory, "machine.yaml"));
+  for (const std::string &note : detected.notes)
+    training.say("note", note);
+}
+
+void RunMachine::checkGpus(llvm::ArrayRef<DetectedHost> hosts) {
+  bool usesNccl =
+      training.programFlags.find("--channel").value_or("nccl") == "nccl";
+  bool isUnused = false, areAllKnown = true;
+  HostList all;
+  for (const DetectedHost &host : hosts) {
+    auto count = int64_t(host.facts.gpus.size());
+    if (count > 0 && host.ranks > count && usesNccl && !options.machine)
+      throw Error(llvm::formatv(
+          "{0} has {1} ranks and {2} GPU{3}, but NCCL needs a GPU for each "
+          "rank; take fewer ranks, or give --channel {4}",
+          host.name, host.ranks, count, count == 1 ? "" : "s",
+          training.hosts.empty() ? "threads" : "mpi"));
+    isUnused |= host.ranks < count;
+    areAllKnown &= count > 0;
+    all.push_back({host.name, std::max(count, host.ranks)});
+    for (const Gpu &gpu :
+         llvm::ArrayRef(host.facts.gpus).take_front(host.ranks)) {
+      gpuKinds += gpu.name + " " + host.facts.driver + "\n";
+      areAllKnown &= gpu.capability > 0;
+      if (std::string name = "sm_" + std::to_string(gpu.capability);
+          !llvm::is_contained(architectures, name))
+        architectures.push_back(name);
+    }
+  }
+  if (!areAllKnown || options.machine)
+    architectures.clear();
+  if (isUnused && !options.machine)
+    training.say("note",
+                 "the run leaves GPUs unused; " +
+                     (training.hosts.empty()
+                          ? "--ranks " + std::to_string(all.front().slots)
+                          : "--hosts " + printHosts(all)) +
+                     " uses all");
+}
+
+Placement RunMachine::place(HostList hosts) const {
+  if (!devicesOfHosts.empty())
+    for (HostSlots &host : hosts)
+      host.devices = devicesOfHosts[host.node];
+  Placement placement = placeRanks(hosts, options);
+  std::optional<cost::Machine> &machine = placement.options.machine;
+  if (auto known = corrected.find(printHosts(placement.hosts));
+      known != corrected.end()) {
+    machine = known->second;
+  } else if (training.speeds && placement.options.ranks >= options.ranks) {
+    // The run that has measured these had all hosts.
+    if (!machine)
+      machine = cost::machineOfRun(*training.speeds,
+                                   options.forGpus ? cost::DeviceType::cuda
+                                                   : cost::DeviceType::cpu);
+    if (llvm::Error error = cost::applySpeeds(*training.speeds, *machine))
+      throw Error("--speeds: " + toString(std::move(error)));
+  }
+  return placement;
+}
+
+bool RunMachine::canRebalance(const Placement &placement) {
+  const PipelineOptions &options = placement.options;
+  return options.machine && options.planFile.empty() &&
+         planner::wantsSearch(options);
+}
+
+cost::Machine &RunMachine::correct(const Placement &placement) {
+  if (!placement.options.machine)
+    throw Error("the run has no machine to correct");
+  return corrected[printHosts(placement.hosts)] = *placement.options.machine;
+}
+
+void RunMachine::learnSpeeds(const Placement &placement,
+                             const std::string &metrics) {
+  // Earlier lines may be of other hosts, whose devices had other numbers.
+  MappedFile file(metrics);
+  llvm::StringRef text = file.text();
+  llvm::Expected<cost::RunSpeeds> speeds = cost::readSpeeds(
+      text.drop_front(text.rfind('\n', text.rfind("\"ranks\"")) + 1));
+  if (llvm::Error error = speeds
+                              ? cost::applySpeeds(*speeds, correct(placement))
+                              : speeds.takeError())
+    throw Error("'" + metrics + "': " + toString(std::move(error)));
+}
+
+std::string RunMachine::learnMemory(const Placement &placement,
+                                    llvm::ArrayRef<int64_t> devices,
+                                    const Words &reports) {
+  if (reports.empty() || !placement.options.machine)
+    return "";
+  cost::Machine &machine = correct(placement);
+  Words changes;
+  for (llvm::StringRef line : reports) {
+    size_t rank = 0;
+    double usable = 0;
+    if (line.split(' ').first.getAsInteger(10, rank) ||
+        line.split(' ').second.getAsDouble(usable))
+      continue;
+    // The CUDA context exists by then, but NCCL and the libraries' workspaces
+    // are still to come.
+    constexpr double kLeastShare = 0.8;
+    usable = std::max(usable - cost::kGpuReserve / 2, kLeastShare * usable);
+    cost::DeviceKind &kind =
+        machine
+            .groups[cost::placeOf(machine, rank < devices.size()
+                                               ? devices[rank]
+                                               : int64_t(rank))
+                        .group]
+            .kind;
+    if (usable <= 0 || usable >= kind.memory)
+      continue;
+    changes.push_back(
+        llvm::formatv("rank {0} has room for {1} on its GPU, not {2}", rank,
+                      formatBytes(usable), formatBytes(kind.memory)));
+    kind.memory = usable;
+  }
+  return llvm::join(changes, ", and ");
+}
+
+} // namespace partita::launch

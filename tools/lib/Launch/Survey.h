@@ -1,0 +1,32 @@
+//===- Survey.h - Hosts and their network without a run ---------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H
+#define PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H
+
+#include "tools/lib/Launch/Training.h"
+#include "llvm/Support/Error.h"
+
+namespace partita::launch {
+
+struct Survey {
+  /// A machine file, with the hosts' facts as comments.
+  std::string machineFile;
+  std::vector<std::string> notes;
+  /// True if the devices of the file are GPUs.
+  bool hasGpus = false;
+};
+
+/// Describes `hosts`, or this host if there are none. A host without a number
+/// of slots has a device for each GPU, or else one for all its cores. Without
+/// `forGpus`, the devices are GPUs if all hosts have some.
+llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
+                                   std::optional<bool> forGpus);
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H

@@ -1,0 +1,33 @@
+//===- HostOptions.cpp - How commands reach other hosts -------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "HostOptions.h"
+
+namespace partita::driver {
+
+void addHostOptions(CommandLine &line, const std::string &help,
+                    launch::HostList &hosts, launch::RemoteOptions &remote) {
+  line.heading("Hosts");
+  line.option("--hosts", "HOST[:N],...", help,
+              [&hosts](llvm::StringRef given) {
+                return launch::parseHosts(given, hosts);
+              })
+      .commaSeparated()
+      .common("use these hosts (default: this one)");
+  line.text("--ssh", "COMMAND",
+            "runs a command on a host, for example 'ssh -p 2222 -l me' "
+            "(default: $OMPI_MCA_plm_rsh_agent, else ssh)",
+            remote.ssh);
+  line.text("--remote-dir", "DIR",
+            "where the copies go on hosts (default: ~/.cache/partita/runs)",
+            remote.directory);
+  line.number("--host-timeout", "SECONDS",
+              "give up a host that is silent for this long (default 60)",
+              remote.timeout, 2);
+}
+
+} // namespace partita::driver
