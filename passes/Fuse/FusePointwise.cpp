@@ -16,6 +16,7 @@
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
+#include "passes/Fuse/HugeTensors.h"
 #include "passes/Fuse/Passes.h"
 
 using namespace mlir;
@@ -130,10 +131,12 @@ bool gainsByHoisting(FusedOp producer, FusedOp consumer) {
     if (source != producer)
       continue;
     // Within one loop a product may be contracted with a sum. Recomputation
-    // could prevent the hoisting, and would then change the rounding.
+    // could prevent the hoisting, and would then change the rounding. That is
+    // accepted only for a huge tensor.
     Operation *yield = producer.getBody().front().getTerminator();
     if (yield->getOperand(cast<OpResult>(input).getResultNumber())
-            .getDefiningOp<arith::MulFOp>())
+            .getDefiningOp<arith::MulFOp>() &&
+        !isHuge(input))
       return false;
     if (input.hasOneUse())
       gain += byteSize(tensorType(input));
@@ -196,8 +199,7 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
 /// a layer and of its adapter. Done at once and in place, it frees one of them,
 /// whereas a later loop that took it in would keep all such pairs alive.
 bool freesHugeTensor(FusedOp loop) {
-  // Below this size the extra pass over memory costs more than the room gains.
-  constexpr int64_t kHugeBytes = int64_t(1) << 30;
+
   return loop.getInputs().size() == 2 && loop.getOutputs().size() == 1 &&
          llvm::all_of(loop.getInputs(),
                       [&](Value input) {
@@ -208,7 +210,7 @@ bool freesHugeTensor(FusedOp loop) {
                                input.hasOneUse() &&
                                input.getType() ==
                                    loop.getOutputs()[0].getType() &&
-                               byteSize(tensorType(input)) >= kHugeBytes;
+                               isHuge(input);
                       }) &&
          isa<arith::AddFOp>(loop.getBody().front().front()) &&
          loop.getBody().front().getOperations().size() == 2;

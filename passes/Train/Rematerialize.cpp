@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
+#include "passes/Fuse/HugeTensors.h"
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Train/Passes.h"
 #include "llvm/ADT/IntEqClasses.h"
@@ -80,16 +81,16 @@ private:
   bool isCheap(Value value) const {
     Operation *op = value.getDefiningOp();
     return isa_and_nonnull<PointwiseOpInterface, NormalizeOp>(op) &&
-           !kept.contains(value) && !isRoundedProduct(value);
+           !kept.contains(value) && !isHugeRoundedProduct(value);
   }
 
   /// A matmul writes its rounded result itself, so keeping that takes half the
   /// room of keeping what it is rounded from.
-  static bool isRoundedProduct(Value value) {
+  static bool isHugeRoundedProduct(Value value) {
     auto cast = value.getDefiningOp<CastOp>();
     return cast &&
            simplify::withoutReshapes(cast.getX()).getDefiningOp<MatmulOp>() &&
-           bytesOf(value) < bytesOf(cast.getX());
+           bytesOf(value) < bytesOf(cast.getX()) && isHuge(cast.getX());
   }
 
   static int64_t bytesOf(ArrayRef<Value> values) {

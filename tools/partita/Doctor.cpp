@@ -62,7 +62,8 @@ private:
                 const std::string &found = "");
   /// Trains the tiny model, and returns its losses or none.
   std::vector<double> train(const std::string &name, Words flags);
-  Words clusterFlags(bool hasGpus, const std::string &machineFile) const;
+  Words clusterFlags(const launch::Survey &survey,
+                     const std::string &machineFile) const;
 
   launch::HostList hosts;
   launch::RemoteOptions remote;
@@ -122,10 +123,12 @@ std::vector<double> Doctor::train(const std::string &name, Words flags) {
   return losses;
 }
 
-Words Doctor::clusterFlags(bool hasGpus, const std::string &machineFile) const {
+Words Doctor::clusterFlags(const launch::Survey &survey,
+                           const std::string &machineFile) const {
   // Without a search, all devices of the file train data parallel.
-  Words flags = {"--machine=" + machineFile, "--grid=batch",
-                 hasGpus ? "--target=cuda" : "--target=cpu"};
+  Words flags = {"--machine=" + machineFile,
+                 "--ranks=" + std::to_string(survey.devices),
+                 survey.hasGpus ? "--target=cuda" : "--target=cpu"};
   if (hosts.empty())
     return flags;
   Words names;
@@ -160,7 +163,7 @@ bool Doctor::run(const std::string &target) {
   if (!writeFile(machineFile, [&](auto &os) { os << survey->machineFile; }))
     return false;
   std::vector<double> found = train(survey->hasGpus ? "gpus" : "cluster",
-                                    clusterFlags(survey->hasGpus, machineFile));
+                                    clusterFlags(*survey, machineFile));
   if (found.empty())
     return false;
   constexpr double kTolerance = 1e-4;

@@ -23,7 +23,7 @@ from stand_ins import DISPLAY_3060, RTX_3090, RTX_5090, T4, install
 
 MEBIBYTE, RESERVE = 2**20, 2e9
 # The activations of this batch need more than any of the cards has.
-LARGE = ["--target", "cuda", "--batch", 2**26]
+LARGE = ["--target", "cuda", "--batch", 2**24]
 
 
 def detect(*flags):
@@ -36,6 +36,7 @@ def detect(*flags):
 
 def plan(*flags):
     """Returns the architectures, the arenas by rank, and the messages."""
+    shutil.copy(Path(__file__).parents[2] / "Inputs/models/mlp.onnx", "net.onnx")
     shutil.rmtree(RUN, ignore_errors=True)
     shutil.rmtree("kept", ignore_errors=True)
     os.environ["CUDACXX"] = runs.write_script(

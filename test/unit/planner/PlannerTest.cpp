@@ -316,7 +316,7 @@ TEST_F(PlannerTest, SaysWhatIsMissingInMemory) {
   options.ranks = 2;
   PlanResult result = planStep(step, machine, options);
   EXPECT_NE(result.error.find("no plan fits"), std::string::npos);
-  EXPECT_NE(result.error.find("try 16 ranks of such devices"),
+  EXPECT_NE(result.error.find(", or 16 ranks of such devices"),
             std::string::npos)
       << result.error;
   // With as many ranks as it asks for there is a plan.

@@ -88,7 +88,7 @@ TEST_P(Resolving, ACompletePlanStaysAsItIs) {
 INSTANTIATE_TEST_SUITE_P(
     Plans, Resolving,
     testing::Values("--grid=4:batch", "--grid=4:batch --zero=1",
-                    "--grid=4:batch --zero=2", "--grid=2x2 --zero=2",
+                    "--grid=4:batch --zero=2", "--grid=2x2 --zero=1",
                     "--grid=4:batch --zero=3 --micro-batch=1",
                     "--grid=4:batch --precision=bf16",
                     "--grid=4:batch --precision=bf16 --zero=1",

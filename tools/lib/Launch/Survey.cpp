@@ -18,12 +18,15 @@ static Survey describe(std::vector<DetectedHost> hosts, const Network &network,
                        std::optional<bool> forGpus) {
   bool hasGpus = forGpus.value_or(llvm::none_of(
       hosts, [](const DetectedHost &host) { return host.facts.gpus.empty(); }));
-  for (DetectedHost &host : hosts)
+  int64_t devices = 0;
+  for (DetectedHost &host : hosts) {
     if (host.ranks == 0)
       host.ranks =
           hasGpus ? std::max<int64_t>(int64_t(host.facts.gpus.size()), 1) : 1;
+    devices += host.ranks;
+  }
   DetectedMachine machine(hosts, network, hasGpus);
-  return {machine.text, machine.notes, hasGpus};
+  return {machine.text, machine.notes, hasGpus, devices};
 }
 
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,

@@ -19,6 +19,7 @@ struct Survey {
   std::vector<std::string> notes;
   /// True if the devices of the file are GPUs.
   bool hasGpus = false;
+  int64_t devices = 0;
 };
 
 /// Describes `hosts`, or this host if there are none. A host without a number

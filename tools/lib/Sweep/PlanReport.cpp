@@ -209,9 +209,10 @@ std::string bottleneckOf(const ChosenPlan &chosen) {
   const cost::Machine &machine = *chosen.found.machine;
   const std::string &link =
       (traffic.isBetweenNodes ? machine.between : machine.inside).name;
-  std::string links = (traffic.isBetweenNodes ? "the links between nodes"
-                                              : "the links inside the node") +
-                      (link.empty() ? "" : " (" + link + ")");
+  std::string links =
+      (traffic.isBetweenNodes ? "the links between nodes"
+                              : "the links inside the node") +
+      (link.empty() || !machine.pairs.empty() ? "" : " (" + link + ")");
   if (waits <= computes)
     return computation + ", then " + links;
   return formatv("{0}: ranks wait for them {1:F0} % of the step", links,

@@ -103,6 +103,9 @@ private:
       suggest("fewer ranks");
       break;
     }
+    // Where links differ by pair, no single figure describes them.
+    if (cause.isBetweenNodes && !machine.pairs.empty())
+      return formatv("for {0} on the links between nodes", nameCalls());
     const cost::LinkKind &link =
         cause.isBetweenNodes ? machine.between : machine.inside;
     return formatv("for {0} on the link {1} nodes ({2})", nameCalls(),
