@@ -170,7 +170,8 @@ def dropout() -> None:
     # Replayed steps get their own seeds and lengths.
     assert metrics(f"--steps {STEPS} --graphs on") == losses
     assert metrics("--steps 1 --seed 1") != losses[:1]
-    assert "3 attentions are right" in run("./train --self-check")
+    # The recomputed forward pass writes another layout than the first.
+    assert "4 attentions are right" in run("./train --self-check")
 
 
 def plans() -> None:
