@@ -15,6 +15,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from unittest import mock
 
 import runs
 from hosts import REMOTE, Hosts, network
@@ -97,6 +98,9 @@ def names_what_is_wrong():
         refuses(
             f"host {hosts.address(1)} cannot connect to TCP port 1024 of host {hosts.address(2)}"
         )
+        # Open MPI may have been given another way.
+        with mock.patch.dict(os.environ, OMPI_MCA_btl_tcp_if_include="eth0"):
+            assert "kind: ethernet-1" in partita(hosts, "machines", "--detect")
         ip(hosts, 1, f"rule delete {rule}")
         network.run(
             "mount", "-t", "tmpfs", "-o", "size=1m", "small", str(hosts.disk(2))

@@ -33,10 +33,28 @@ Cluster::Cluster(HostList given, const RemoteOptions &options,
       launcher(HostFacts::ofThisHost(/*asksGpus=*/false)) {
   for (const HostSlots &host : hosts)
     members.push_back(logIn(host));
-  probed = probeNetwork(llvm::to_vector(llvm::make_pointer_range(members)),
-                        measuresLinks);
+  probed =
+      probe(llvm::to_vector(llvm::make_pointer_range(members)), measuresLinks);
   for (const HostSlots &host : hosts)
     tryMpi(host);
+}
+
+Network Cluster::probe(llvm::ArrayRef<Member *> some, bool measures) const {
+  try {
+    return probeNetwork(some, measures);
+  } catch (const HostLost &) {
+    throw;
+  } catch (const Error &error) {
+    // Whoever has chosen a network for Open MPI may have closed that of the
+    // hosts' names on purpose.
+    if (!launcher.configuresMpi &&
+        !std::getenv("OMPI_MCA_btl_tcp_if_include") &&
+        !std::getenv("OMPI_MCA_btl_tcp_if_exclude"))
+      throw;
+    for (Member *member : some)
+      member->interfaces.clear();
+    return {{}, {}, error.what()};
+  }
 }
 
 Member Cluster::logIn(const HostSlots &host) {
@@ -177,7 +195,7 @@ bool Cluster::tryToReturn(const HostSlots &host) {
     std::vector<Member *> all = {&member};
     for (const HostSlots &other : remaining())
       all.push_back(&memberOf(other));
-    probeNetwork(all, /*measures=*/false);
+    probe(all, /*measures=*/false);
     memberOf(host) = std::move(member);
     tryMpi(host);
     return true;

@@ -56,6 +56,7 @@ private:
     std::unique_ptr<Process> login;
   };
 
+  Network probe(llvm::ArrayRef<Member *> some, bool measures) const;
   Member logIn(const HostSlots &host);
   void tryMpi(const HostSlots &host);
   bool tryToReturn(const HostSlots &host);

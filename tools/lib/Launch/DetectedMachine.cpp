@@ -182,7 +182,11 @@ DetectedMachine::DetectedMachine(llvm::ArrayRef<DetectedHost> hosts,
     : text(kHeading), forGpus(forGpus) {
   cost::Machine machine;
   machine.name = hosts.size() == 1 ? "this host" : "the hosts";
-  machine.between = *cost::findLinkKind("memory");
+  machine.between =
+      *cost::findLinkKind(network.obstacle.empty() ? "memory" : "ethernet-1");
+  if (!network.obstacle.empty())
+    notes.push_back("the links are taken for gigabit Ethernet, because " +
+                    network.obstacle);
   addLinks(network, machine);
   bool hasSites = !machine.pairs.empty();
   for (const DetectedHost &host : hosts) {

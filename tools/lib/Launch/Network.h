@@ -28,6 +28,8 @@ struct Network {
   std::set<std::string> ownInterfaces;
   /// By the names of two hosts in ascending order, the slower direction.
   std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;
+  /// If the links could not be tried, this says why.
+  std::string obstacle = {};
 };
 
 /// Connects every host to every other as Open MPI will, and notes their

@@ -66,6 +66,10 @@ private:
   /// Returns the detected GPUs that the plan uses, in ascending order.
   std::vector<Gpu> gpusOf(llvm::ArrayRef<int64_t> devices) const {
     std::vector<Gpu> gpus;
+    // For a plan of a larger machine, the user has chosen the GPUs.
+    if (!devices.empty() &&
+        *llvm::max_element(devices) >= int64_t(facts.gpus.size()))
+      return gpus;
     for (auto [index, gpu] : llvm::enumerate(facts.gpus))
       if (!training.pipeline.machine &&
           (devices.empty() || llvm::is_contained(devices, int64_t(index))))
