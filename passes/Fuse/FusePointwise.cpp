@@ -199,7 +199,6 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
 /// a layer and of its adapter. Done at once and in place, it frees one of them,
 /// whereas a later loop that took it in would keep all such pairs alive.
 bool freesHugeTensor(FusedOp loop) {
-
   return loop.getInputs().size() == 2 && loop.getOutputs().size() == 1 &&
          llvm::all_of(loop.getInputs(),
                       [&](Value input) {

@@ -105,8 +105,8 @@ struct Options {
   bool checkKernels = false;
   /// Prints the versions of the libraries in place of a run.
   bool libraries = false;
-  /// What a restart with a new plan costs beside loading, in seconds. If it is
-  /// positive, the run stops when a lasting imbalance has cost as much.
+  /// A restart with a new plan costs this many seconds beside loading. If that
+  /// is positive, the run stops once a lasting imbalance has cost as much.
   double rebalanceCost = 0;
 
   /// Training is what a program does unless it is asked only to evaluate or to

@@ -27,7 +27,7 @@ struct DetectedMachine {
   /// A machine file with a device for each rank, and the hosts' facts as
   /// comments.
   std::string text;
-  /// What is estimated.
+  /// Each note tells the user of a figure that is a guess.
   Words notes;
 
   /// Returns the machine as the compiler reads it. The file at `path` is

@@ -16,8 +16,7 @@ namespace partita::launch {
 /// A GPU as nvidia-smi describes it. Figures that it does not know are 0.
 struct Gpu {
   std::string name;
-  /// What CUDA_VISIBLE_DEVICES selects it by: its UUID, or its place on the
-  /// bus.
+  /// CUDA_VISIBLE_DEVICES selects the GPU by this UUID or nvidia-smi index.
   std::string id;
   double totalBytes = 0, freeBytes = 0;
   /// The compute capability, as 86 for 8.6.
@@ -34,7 +33,7 @@ struct HostFacts {
   std::string cpu;
   int64_t cores = 1;
   double gigahertz = 0, memoryBytes = 0, freeDiskBytes = 0;
-  /// Those that CUDA shows to a program, in CUDA's order.
+  /// These are the GPUs that a program on the host sees, in CUDA's order.
   std::vector<Gpu> gpus;
   /// These are empty where nothing is installed.
   std::string driver, openMpi;

@@ -26,7 +26,8 @@ struct Member {
 struct Network {
   /// The interfaces through which this host reaches the others.
   std::set<std::string> ownInterfaces;
-  /// By the names of two hosts in ascending order, the slower direction.
+  /// The key has the names of two hosts in ascending order. The value is the
+  /// cost of the slower direction between them.
   std::map<std::pair<std::string, std::string>, cost::AlphaBeta> links;
   /// If the links could not be tried, this says why.
   std::string obstacle = {};

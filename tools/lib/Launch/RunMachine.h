@@ -43,7 +43,7 @@ private:
 
   const Training &training;
   PipelineOptions options;
-  /// By host, its devices in a detected machine.
+  /// Each entry lists a host's devices in the detected machine.
   std::vector<std::vector<int64_t>> devicesOfHosts;
   /// The corrected machines by their hosts, since those number the devices.
   std::map<std::string, cost::Machine> corrected;

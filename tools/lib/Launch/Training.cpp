@@ -41,7 +41,7 @@ std::string defaultCache(const RunDirectory &run) {
                                           : run.path() + "/.partita/programs";
 }
 
-/// What the ranks say of their end. All is empty if one died or hung.
+/// Reads the file of --status. All fields stay empty if a rank died or hung.
 struct Status {
   explicit Status(const std::string &path) {
     Json json;
@@ -111,9 +111,9 @@ private:
   std::unique_ptr<RunMachine> machine;
   /// The key of the program in the run directory.
   CacheKey installed;
-  /// What it has cost to compile, and how often speeds and memory have led to a
-  /// new plan.
+  /// The last compilation has taken this long.
   double compileSeconds = 0;
+  /// These count the new plans for changed speeds and for too little memory.
   int rebalancings = 0, shrinkings = 0;
 };
 

@@ -68,7 +68,7 @@ public:
   int64_t maxRestarts = 3;
   /// Whether lost hosts may return, and changed speeds lead to a new plan.
   bool adapts = true;
-  /// What an earlier run has measured.
+  /// --speeds gives these times of an earlier run's ranks.
   std::optional<cost::RunSpeeds> speeds;
 };
 
