@@ -90,11 +90,15 @@ PLANS = {
         2: {"data": "--batch-norm local", "domain": "--grid 2:domain",
             "server": "--batch-norm local --sync '*=parameter_server'"},
         4: {"data": "--batch-norm local"}}),
+    "transformer": (32, {
+        2: {"data": "", "model": "--grid 2:model",
+            "pipeline": "--pipeline 2"},
+        4: {"data": "", "2x2": "--grid 2x2", "pipeline": "--pipeline 4"}}),
 }
 # Beside these, what the compiler takes by itself.
 CHOSEN = "chosen"
 # Built by cluster_nets.py, which needs PyTorch.
-BUILT = ["connected", "convolutional"]
+BUILT = ["connected", "convolutional", "transformer"]
 ENVIRONMENTS = ["threads", "processes", "hosts:100mbit", "hosts:1gbit",
                 "hosts:unshaped"]
 
@@ -291,6 +295,8 @@ class Program:
     def words(self):
         words = ["--ranks", str(self.ranks), "--batch", str(self.batch),
                  "--loss", "cross_entropy", *shlex.split(self.options)]
+        if self.model == "transformer":
+            words += ["--class-axis", "-1"]
         if "--grid" in self.options:  # It says how many ranks there are.
             return words[2:]
         return words if self.plan == CHOSEN else [*words, "--search", "off"]
@@ -478,6 +484,8 @@ def summarise(results, arguments):
     """Accuracy and rank correlation, over everything and by model."""
     everything = [program for programs in results.values()
                   for program in programs]
+    if not everything:
+        fail("no program was measured")
     print("\naccuracy of the simulated step time, and Kendall's tau of plans "
           "(pairs in the right order, in the wrong one, ties)")
     total = [0, 0, 0]
