@@ -34,17 +34,45 @@ def shell(commands):
     return done.stdout
 
 
+def in_source(commands):
+    """Runs commands that name the models of the tests."""
+    Path("test").symlink_to(ROOT / "test")
+    try:
+        return shell(commands)
+    finally:
+        Path("test").unlink()
+
+
+def assert_excerpt(lines, text):
+    """Finds the lines in the text, in order; `...` stands for anything."""
+    rest = (" ".join(line.split()) for line in text.splitlines())
+    for line in lines:
+        pieces = " ".join(line.split()).split("...")
+        pattern = ".*".join(map(re.escape, pieces))
+        assert any(re.match(pattern, each) for each in rest), line
+
+
 def example():
-    # The third block is the job of test/python/chat_job.py.
-    setup, commands, _ = (text for kind, text in blocks(README) if kind == "sh")
+    # The second block is the job of test/python/chat_job.py.
+    setup, _ = (text for kind, text in blocks(README) if kind == "sh")
     # These two are what runs this test.
     for line in setup.splitlines():
         subprocess.run([ROOT / line.split()[0], "--help"], check=True)
-    Path("test").symlink_to(ROOT / "test")
-    shell(commands)
-    Path("test").unlink()
+    (_, commands), *_ = blocks(ROOT / "docs" / "reference" / "commands.md")
+    in_source(commands)
     assert "<svg" in Path("report.html").read_text()
     shell("partita lint trained.onnx --batch 1")
+
+
+def transcripts():
+    """Runs the `$` lines of console blocks, which must print the others."""
+    for page in README, GUIDE / "planning.md":
+        found = [text for kind, text in blocks(page) if kind == "console"]
+        assert found, page
+        for text in found:
+            commands = re.findall(r"^\$ (.*)", text, re.M)
+            shown = text.splitlines()[len(commands) :]
+            assert_excerpt(shown, in_source("\n".join(commands)))
 
 
 def without_measurements(text):
@@ -89,16 +117,10 @@ def worked_example():
     """Finds the lines of each block, in order, in the file that it names."""
     page = ROOT / "docs" / "internals" / "architecture.md"
     (_, command), *excerpts = blocks(page)
-    Path("test").symlink_to(ROOT / "test")
-    shell(command)
-    Path("test").unlink()
+    in_source(command)
     for _, text in excerpts:
         name, *lines = text.splitlines()
-        written = Path(name.split()[1]).read_text().splitlines()
-        rest = (" ".join(line.split()) for line in written)
-        for line in lines:
-            pattern = ".*".join(map(re.escape, line.strip().split("...")))
-            assert any(re.match(pattern, each) for each in rest), line
+        assert_excerpt(lines, Path(name.split()[1]).read_text())
 
 
 def anchors(page):
@@ -151,5 +173,5 @@ def messages():
 
 
 if __name__ == "__main__":
-    checks = (example, tutorial, worked_example, links, messages)
+    checks = (example, transcripts, tutorial, worked_example, links, messages)
     {f.__name__: f for f in checks}[sys.argv[1]]()

@@ -4,7 +4,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""Wang et al., ICLR 2025, with the extensions of docs/guide/slow-networks.md.
+"""Wang et al., ICLR 2025, as extended in docs/reference/slow-networks.md.
 
 It shares no code with the compiler, and computes in double precision.
 """
