@@ -21,6 +21,7 @@ set(PARTITA_TEST_ENVIRONMENT
   "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1"
   "OMPI_MCA_rmaps_base_oversubscribe=1"
   "OMPI_MCA_hwloc_base_binding_policy=none"
+  "PRTE_MCA_rmaps_default_mapping_policy=:oversubscribe"
   "OMPI_MCA_btl_vader_single_copy_mechanism=none"
   "ASAN_OPTIONS=allow_user_poisoning=0:detect_leaks=0"
   "UBSAN_OPTIONS=print_stacktrace=1"

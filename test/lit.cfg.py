@@ -32,7 +32,7 @@ for name in ["HOME", "CCACHE_DIR", "XDG_CACHE_HOME", "ASAN_OPTIONS",
     if name in os.environ:
         config.environment[name] = os.environ[name]
 for name, value in os.environ.items():
-    if name.startswith("OMPI_"):
+    if name.startswith(("OMPI_", "PRTE_")):
         config.environment[name] = value
 # Small programs on shared cores: one thread per rank, unless a test says so.
 config.environment["OMP_NUM_THREADS"] = "1"
@@ -98,7 +98,8 @@ config.substitutions.append(
 if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
 for program in ["qemu-x86_64", "dpkg-shlibdeps", "zsh", "fish", "chromium",
-                "rsync", "slurmctld", "ssh-keygen", "vde_switch", "wirefilter"]:
+                "rsync", "slurmctld", "ssh-keygen", "vde_switch", "wirefilter",
+                "debootstrap"]:
     if shutil.which(program):
         config.available_features.add(program)
 

@@ -4,15 +4,10 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
-//
-// What to pass to the compiler is in a link file, which CMake writes beside the
-// runtime's libraries (see RuntimeLink.cmake): one argument per line, library
-// files and include folders relative to the file itself.
-//
-//===----------------------------------------------------------------------===//
 
 #include "codegen/Program/BuildProgram.h"
 #include "codegen/Program/CMakeFile.h"
+#include "codegen/Program/LinkFile.h"
 #include "llvm/ADT/SmallString.h"
 #include "llvm/ADT/SmallVectorExtras.h"
 #include "llvm/ADT/StringExtras.h"
@@ -35,88 +30,11 @@ Error fail(const Twine &message) {
   return createStringError(inconvertibleErrorCode(), message);
 }
 
-/// What a link file says.
-struct RuntimeLink {
-  std::vector<std::string> compile, link;
-  /// The oldest GPU that the runtime has code for; 0 if it does not say.
-  int lowestArch = 0;
-};
-
-StringRef linkFileName(const BuildOptions &options) {
-  bool isCuda = options.target == Target::cuda;
-  if (options.program == "measure")
-    return isCuda ? "PartitaMeasureCuda.link" : "PartitaMeasureCpu.link";
-  return isCuda ? "PartitaRuntimeCuda.link" : "PartitaRuntimeCpu.link";
-}
-
-Expected<std::string> findLinkFile(const BuildOptions &options) {
-  StringRef name = linkFileName(options);
-  std::vector<std::string> folders;
-  if (!options.runtimeFolder.empty()) {
-    folders = {options.runtimeFolder, options.runtimeFolder + "/lib"};
-  } else {
-    static int anchor;
-    std::string self = fs::getMainExecutable(nullptr, &anchor);
-    SmallString<128> prefix = path::parent_path(path::parent_path(self));
-    for (StringRef lib :
-         {"lib", "lib64", "lib/x86_64-linux-gnu", "lib/aarch64-linux-gnu"}) {
-      SmallString<128> folder = prefix;
-      path::append(folder, lib);
-      folders.push_back(folder.str().str());
-    }
-  }
-  for (const std::string &folder : folders) {
-    SmallString<128> file(folder);
-    path::append(file, name);
-    if (fs::exists(file))
-      return file.str().str();
-  }
-  return fail("the runtime for this target was not found: no '" + name +
-              "' in " + join(folders, ", ") +
-              (options.target == Target::cuda
-                   ? "; build Partita where CUDA is installed"
-                   : "; build or install the runtime with the compiler"));
-}
-
-Expected<RuntimeLink> readLinkFile(StringRef file) {
-  auto buffer = MemoryBuffer::getFile(file, /*IsText=*/true);
-  if (!buffer)
-    return fail("cannot read '" + file + "': " + buffer.getError().message());
-  StringRef folder = path::parent_path(file);
-  auto absolute = [&](StringRef name) {
-    SmallString<128> full = folder;
-    path::append(full, name);
-    path::remove_dots(full, /*remove_dot_dot=*/true);
-    return full.str().str();
-  };
-  RuntimeLink result;
-  SmallVector<StringRef> lines;
-  (*buffer)->getBuffer().split(lines, '\n', -1, /*KeepEmpty=*/false);
-  for (StringRef line : lines) {
-    auto [kind, value] = line.split(' ');
-    if (kind == "include")
-      result.compile.push_back(
-          "-I" + (path::is_absolute(value) ? value.str() : absolute(value)));
-    else if (kind == "compile")
-      result.compile.push_back(value.str());
-    else if (kind == "lowest-arch")
-      result.lowestArch = numberOfArch(value);
-    else if (kind == "library")
-      result.link.push_back(absolute(value));
-    else if (kind == "link")
-      result.link.push_back(value.str());
-    else
-      return fail("'" + file + "' has the line '" + line +
-                  "', which no link file of this version has; build the "
-                  "runtime and the compiler together");
-  }
-  return result;
-}
-
 /// The first of these programs that exists.
 Expected<std::string> findCompiler(StringRef chosen, const char *variable,
                                    StringRef builtWith,
-                                   ArrayRef<StringRef> names, StringRef what) {
+                                   ArrayRef<StringRef> names,
+                                   StringRef advice) {
   std::vector<StringRef> candidates;
   if (!chosen.empty())
     candidates = {chosen};
@@ -132,17 +50,20 @@ Expected<std::string> findCompiler(StringRef chosen, const char *variable,
     if (!candidate.empty())
       if (auto program = sys::findProgramByName(candidate))
         return *program;
-  return fail("no " + what + " found; install one or set " + variable);
+  return fail(advice + " or set " + variable);
 }
 
-Expected<std::string> findCxx(StringRef chosen) {
-  return findCompiler(chosen, "CXX", PARTITA_CXX_COMPILER,
-                      {"c++", "g++", "clang++"}, "C++ compiler");
+Expected<std::string> findCxx(StringRef chosen, const LinkFile &runtime) {
+  return findCompiler(
+      chosen, "CXX", runtime.tools.lookup("cxx"), {"c++", "g++", "clang++"},
+      "no C++ compiler found; install one (the package g++ or gcc-c++)");
 }
 
-Expected<std::string> findNvcc(StringRef chosen) {
-  return findCompiler(chosen, "CUDACXX", PARTITA_CUDA_COMPILER,
-                      {"nvcc", "/usr/local/cuda/bin/nvcc"}, "CUDA compiler");
+Expected<std::string> findNvcc(StringRef chosen, const LinkFile &runtime) {
+  return findCompiler(chosen, "CUDACXX", runtime.tools.lookup("nvcc"),
+                      {"nvcc", "/usr/local/cuda/bin/nvcc"},
+                      "no CUDA compiler found; install one (the wheel's extra "
+                      "'cuda' has nvcc)");
 }
 
 /// Runs a command; the result or the error holds what it wrote.
@@ -180,7 +101,7 @@ Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
 }
 
 /// Links the variant of the CPU kernels that goes with the flags of `compile`.
-Error chooseKernels(std::vector<std::string> compile, RuntimeLink &runtime) {
+Error chooseKernels(std::vector<std::string> compile, LinkFile &runtime) {
   compile.insert(compile.end(), {"-E", "-dM", "-include", "partita/cpu_check.h",
                                  "-xc++", "/dev/null"});
   Expected<std::string> macros = run(compile);
@@ -202,19 +123,16 @@ struct Toolchain {
 };
 
 Expected<Toolchain> findToolchain(const BuildOptions &options) {
-  Expected<std::string> linkFile = findLinkFile(options);
-  if (!linkFile)
-    return linkFile.takeError();
-  Expected<RuntimeLink> runtime = readLinkFile(*linkFile);
+  Expected<LinkFile> runtime = LinkFile::read(options);
   if (!runtime)
     return runtime.takeError();
-  Expected<std::string> compiler = findCxx(options.compiler);
+  Expected<std::string> compiler = findCxx(options.compiler, *runtime);
   if (!compiler)
     return compiler.takeError();
 
   std::vector<std::string> compile;
   if (options.target == Target::cuda) {
-    Expected<std::string> nvcc = findNvcc(options.cudaCompiler);
+    Expected<std::string> nvcc = findNvcc(options.cudaCompiler, *runtime);
     if (!nvcc)
       return nvcc.takeError();
     // The level of the host code, which only launches kernels and is long;
@@ -250,7 +168,7 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
     if (path::filename(file).starts_with("libPartita") && !fs::exists(file))
       return fail("this program needs '" + file +
                   "', which was not built; 'tools/quickstart --all' builds it");
-  return Toolchain{*linkFile, *compiler, compile, runtime->link};
+  return Toolchain{runtime->path, *compiler, compile, runtime->link};
 }
 
 } // namespace
@@ -262,7 +180,10 @@ Error checkCpuArch(StringRef arch) {
     return isAlnum(c) || StringRef("-+._").contains(c);
   });
   // Without a compiler, source can still be emitted for another host to build.
-  std::optional<std::string> compiler = expectedToOptional(findCxx(""));
+  LinkFile runtime =
+      expectedToOptional(LinkFile::read({})).value_or(LinkFile());
+  std::optional<std::string> compiler =
+      expectedToOptional(findCxx("", runtime));
   if (isValid && compiler)
     isValid = !errorToBool(run({*compiler, "-march=" + arch.str(),
                                 "-fsyntax-only", "-xc++", "/dev/null"})
@@ -282,13 +203,10 @@ int numberOfArch(StringRef arch) {
 }
 
 Error checkGpuArchs(const BuildOptions &options) {
-  Expected<std::string> linkFile = findLinkFile(options);
-  if (!linkFile)
-    return linkFile.takeError();
-  Expected<RuntimeLink> runtime = readLinkFile(*linkFile);
+  Expected<LinkFile> runtime = LinkFile::read(options);
   if (!runtime)
     return runtime.takeError();
-  Expected<std::string> nvcc = findNvcc(options.cudaCompiler);
+  Expected<std::string> nvcc = findNvcc(options.cudaCompiler, *runtime);
   if (!nvcc)
     return nvcc.takeError();
   // A wrapper of nvcc may not know the option.

@@ -2,6 +2,7 @@ partita_add_library(PartitaCodegenProgram
   BuildProgram.cpp
   CMakeFile.cpp
   EmitProgram.cpp
+  LinkFile.cpp
   MeasuringProgram.cpp
   RankCalls.cpp
   RankFunctions.cpp
@@ -37,6 +38,3 @@ foreach(target IN ITEMS PartitaRuntimeCpu PartitaRuntimeCuda
   endif()
 endforeach()
 add_dependencies(PartitaCodegenProgram PartitaRuntimeCpu-libraries)
-set_property(SOURCE BuildProgram.cpp APPEND PROPERTY COMPILE_DEFINITIONS
-  "PARTITA_CXX_COMPILER=\"${CMAKE_CXX_COMPILER}\""
-  "PARTITA_CUDA_COMPILER=\"${CMAKE_CUDA_COMPILER}\"")

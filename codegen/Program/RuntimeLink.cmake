@@ -12,6 +12,13 @@
 #   library FILE      of the runtime, relative to the file
 #   link ARGUMENT     any other argument of the linker
 #   lowest-arch N     the oldest GPU that the runtime has code for
+#   tool NAME FILE    the cxx, nvcc or mpirun that goes with the runtime
+#
+# The wheel's files have two more kinds of line:
+#
+#   search FOLDER     relative to the file, or absolute
+#   find NAME         a library whose file name begins so, in the folders of
+#                     $PARTITA_LIBRARY_PATH or else in those of "search"
 #
 # The compiler replaces the CPU kernels by the variant that suits --cpu-arch.
 #
@@ -42,6 +49,11 @@ function(partita_walk_link item)
       list(APPEND links "$<TARGET_FILE:${target}>")
     endif()
     if(options)
+      # Newer versions of CMake hand out MPI's options in their own notation.
+      list(TRANSFORM options REPLACE "^\\$<HOST_LINK:(.*)>$" "\\1")
+      list(TRANSFORM options REPLACE "^SHELL:" "")
+      string(REPLACE "$<COMMA>" "," options "${options}")
+      string(REPLACE " " ";" options "${options}")
       list(APPEND links ${options})
     endif()
     if(flags)
@@ -49,6 +61,7 @@ function(partita_walk_link item)
         # Flags for one language are those of C++.
         string(REGEX REPLACE "^\\$<\\$<COMPILE_LANGUAGE:CXX>:(.*)>$" "\\1"
           flag "${flag}")
+        string(REGEX REPLACE "^SHELL:" "" flag "${flag}")
         if(NOT flag MATCHES "^\\$<")
           list(APPEND compiles "${flag}")
         endif()
@@ -88,6 +101,14 @@ function(partita_write_link_file target)
     list(SORT archs COMPARE NATURAL)
     list(GET archs 0 oldest)
     string(APPEND text "lowest-arch ${oldest}\n")
+  endif()
+  string(APPEND text "tool cxx ${CMAKE_CXX_COMPILER}\n")
+  if(target MATCHES "Cuda$" AND CMAKE_CUDA_COMPILER)
+    string(APPEND text "tool nvcc ${CMAKE_CUDA_COMPILER}\n")
+  endif()
+  if(MPI_CXX_FOUND AND MPIEXEC_EXECUTABLE)
+    get_filename_component(folder "${MPIEXEC_EXECUTABLE}" DIRECTORY)
+    string(APPEND text "tool mpirun ${folder}/mpirun\n")
   endif()
   foreach(flag IN LISTS compiles sanitizeFlags)
     string(APPEND text "compile ${flag}\n")

@@ -13,6 +13,7 @@ partita_add_runtime_library(PartitaRuntimeBase
   HostShare.cpp
   Launch.cpp
   Parallel.cpp
+  ProgramPath.cpp
   Replicas.cpp
   ServerGroups.cpp
   Signals.cpp

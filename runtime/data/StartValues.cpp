@@ -7,18 +7,16 @@
 
 #include "data/StartValues.h"
 
+#include "base/ProgramPath.h"
 #include "io/Encoding.h"
 
 #include <algorithm>
-#include <filesystem>
 
 using namespace partita;
 
 /// The weights that the compiler wrote for the program that is running.
 static std::string ownWeightsPath() {
-  std::error_code error;
-  return std::filesystem::read_symlink("/proc/self/exe", error).string() +
-         ".src/weights.safetensors";
+  return programPath() + ".src/weights.safetensors";
 }
 
 static std::string weightsFileOf(const std::string &path) {

@@ -14,6 +14,7 @@
 #include "trace/Expected.h"
 
 #include "base/Grid.h"
+#include "base/ProgramPath.h"
 #include "base/Replicas.h"
 #include "io/File.h"
 
@@ -305,11 +306,7 @@ std::vector<ExpectedCall> Expected::calls(int rank, const std::string &phase,
 }
 
 std::string partita::findCertificate() {
-  char buffer[4096];
-  ssize_t length = readlink("/proc/self/exe", buffer, sizeof(buffer));
-  if (length <= 0 || length == static_cast<ssize_t>(sizeof(buffer)))
-    return "";
-  std::string program(buffer, static_cast<std::size_t>(length));
+  std::string program = programPath();
   std::string folder = program.substr(0, program.find_last_of('/'));
   for (const std::string &path : {program + ".src/certificate.json",
                                   joinPath(folder, "certificate.json")})

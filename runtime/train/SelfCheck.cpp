@@ -15,6 +15,7 @@
 
 #include "base/Clock.h"
 #include "base/HostShare.h"
+#include "base/ProgramPath.h"
 #include "io/File.h"
 #include "io/Json.h"
 #include "partita/host.h"
@@ -52,10 +53,7 @@ static std::string loadedLibraries() {
 /// Bytes per second of the link "inside" or "between" nodes in the machine that
 /// was planned for; 0 without one.
 static double plannedBandwidth(const char *link) {
-  std::error_code ignored;
-  std::string path =
-      std::filesystem::read_symlink("/proc/self/exe", ignored).string() +
-      ".src/links.json";
+  std::string path = programPath() + ".src/links.json";
   Json links;
   if (!fileExists(path) || parseJson(MappedFile(path).text(), links))
     return 0;

@@ -113,6 +113,7 @@ string(APPEND text "link -Wl,--end-group\n")
 foreach(link IN LISTS links compiles sanitizeFlags)
   string(APPEND text "link ${link}\n")
 endforeach()
+string(APPEND text "tool cxx ${CMAKE_CXX_COMPILER}\n")
 file(GENERATE
   OUTPUT "${CMAKE_ARCHIVE_OUTPUT_DIRECTORY}/PartitaEmulatedRuntime.link"
   CONTENT "${text}")

@@ -51,7 +51,11 @@ set(source "${CMAKE_CURRENT_BINARY_DIR}/measure.cu")
 partita_print_measure(cuda "${source}")
 # The tests also run it emulated.
 add_custom_target(partita-measure-cuda-source ALL DEPENDS "${source}")
-if(TARGET PartitaMeasureCuda)
+option(PARTITA_BUILD_MEASURE_CUDA
+  "Build partita-measure-cuda; OFF installs its source for partita profile" ON)
+if(NOT PARTITA_BUILD_MEASURE_CUDA)
+  install(FILES "${source}" DESTINATION share/partita)
+elseif(TARGET PartitaMeasureCuda)
   add_executable(partita-measure-cuda "${source}")
   target_link_libraries(partita-measure-cuda PRIVATE PartitaMeasureCuda)
   add_dependencies(partita-measure-cuda partita-measure-cuda-source)

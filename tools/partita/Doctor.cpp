@@ -7,6 +7,7 @@
 
 #include "DoctorModel.h"
 #include "HostOptions.h"
+#include "codegen/Program/LinkFile.h"
 #include "runtime/base/HostShare.h"
 #include "tools/lib/Launch/Survey.h"
 #include "llvm/ADT/ScopeExit.h"
@@ -145,8 +146,8 @@ Words Doctor::clusterFlags(const launch::Survey &survey,
 
 bool Doctor::run(const std::string &target) {
   for (const char *tool : {"c++", "nvcc", "mpirun"})
-    if (auto path = llvm::sys::findProgramByName(tool))
-      call({*path, "--version"});
+    if (std::string path = codegen::findClusterTool(tool); !path.empty())
+      call({path, "--version"});
   llvm::Expected<launch::Survey> survey = launch::surveyHosts(
       hosts, remote,
       target.empty() ? std::nullopt : std::optional(target == "cuda"));

@@ -11,13 +11,16 @@
 //===----------------------------------------------------------------------===//
 
 #include "GpuTarget.h"
+#include "HostOptions.h"
 #include "ModelCommand.h"
+#include "codegen/Program/LinkFile.h"
 #include "codegen/Program/MeasuringProgram.h"
 #include "passes/Analysis/Calibration/Curves.h"
 #include "passes/Analysis/Calibration/MachineWriter.h"
 #include "runtime/base/HostShare.h"
 #include "runtime/base/Launch.h"
 #include "runtime/text/Quantity.h"
+#include "tools/lib/Launch/Survey.h"
 #include "tools/lib/Profile/ModelPasses.h"
 #include "tools/lib/Profile/SharedBuild.h"
 #include "tools/lib/Report/Printer.h"
@@ -75,25 +78,6 @@ static int checkCalibration(const std::string &path) {
   return kSuccess;
 }
 
-/// Becomes the measuring program, which then has this process's place under
-/// mpirun and gets its signals.
-static int measureMachine(bool isCuda, Words arguments) {
-  static int anchor;
-  std::string self = llvm::sys::fs::getMainExecutable(nullptr, &anchor);
-  std::string program = llvm::sys::path::parent_path(self).str() +
-                        (isCuda ? "/partita-measure-cuda" : "/partita-measure");
-  if (!llvm::sys::fs::can_execute(program))
-    return fail("the program that measures is missing: no '" + program +
-                "'; 'tools/quickstart --all' builds it" +
-                (isCuda ? " where CUDA is installed" : ""));
-  std::vector<char *> argv = {program.data()};
-  for (std::string &word : arguments)
-    argv.push_back(word.data());
-  argv.push_back(nullptr);
-  execv(program.c_str(), argv.data());
-  return fail("cannot start '" + program + "': " + llvm::sys::StrError(errno));
-}
-
 namespace {
 
 /// Holds the source of a measuring program: --save-temps, or a temporary one.
@@ -131,13 +115,22 @@ struct ProfileCommand : ModelCommand {
   ProfileCommand();
 
   int calibrateModel();
+  int calibrateMachine();
   int profileRanks();
+  /// Returns the path of the program, or "" after printing an error.
+  std::string buildOnce(const WorkDirectory &work, const std::string &source);
+  /// Returns the program that measures a machine, like `buildOnce`.
+  std::string findMeasuringProgram(WorkDirectory &work);
+  int measureOnHosts(std::function<std::string(const std::string &)> program,
+                     const Words &flags, const std::string &file);
 
   std::string output, checked, saveTemps;
   double minutes = 5;
   bool overwrites = false;
   /// What only one kind of measuring program takes.
   Words calibrationFlags, profileFlags;
+  launch::HostList hosts;
+  launch::RemoteOptions remote;
 };
 
 } // namespace
@@ -175,7 +168,81 @@ int ProfileCommand::calibrateModel() {
   std::string program = work.path + "/measure";
   if (llvm::Error error = codegen::buildProgram(work.path, program, build))
     return fail(llvm::toString(std::move(error)));
+  llvm::append_values(calibrationFlags, "-o", output);
   return runMeasuring(program, calibrationFlags);
+}
+
+std::string ProfileCommand::buildOnce(const WorkDirectory &work,
+                                      const std::string &source) {
+  llvm::Expected<std::string> program =
+      profile::buildShared(work.path, source, build);
+  if (program)
+    return *program;
+  fail(llvm::toString(program.takeError()));
+  return "";
+}
+
+std::string ProfileCommand::findMeasuringProgram(WorkDirectory &work) {
+  static int anchor;
+  std::string self = llvm::sys::fs::getMainExecutable(nullptr, &anchor);
+  std::string prefix =
+      llvm::sys::path::parent_path(llvm::sys::path::parent_path(self)).str();
+  bool isCuda = options.pipeline.forGpus;
+  // Links do not depend on the kernels, so other hosts get those that all run.
+  std::string program =
+      prefix + (isCuda          ? "/bin/partita-measure-cuda"
+                : hosts.empty() ? "/bin/partita-measure"
+                                : "/libexec/partita/partita-measure-baseline");
+  if (llvm::sys::fs::can_execute(program))
+    return program;
+  // The wheel has the source instead, as it cannot know where CUDA will be.
+  if (auto file =
+          llvm::MemoryBuffer::getFile(prefix + "/share/partita/measure.cu");
+      file && isCuda) {
+    std::string source = (*file)->getBuffer().str();
+    return work.create(source, isCuda) ? buildOnce(work, source) : "";
+  }
+  fail("the program that measures is missing: no '" + program +
+       "'; 'tools/quickstart --all' builds it" +
+       (isCuda ? " where CUDA is installed" : ""));
+  return "";
+}
+
+int ProfileCommand::measureOnHosts(
+    std::function<std::string(const std::string &)> program, const Words &flags,
+    const std::string &file) {
+  llvm::Expected<int> code = launch::measureHosts(
+      hosts, remote,
+      {std::move(program), flags, file, options.pipeline.forGpus});
+  return code ? *code : fail(llvm::toString(code.takeError()));
+}
+
+/// Without --hosts this process becomes the measuring program, which then has
+/// its place under mpirun and gets its signals.
+int ProfileCommand::calibrateMachine() {
+  WorkDirectory work(saveTemps);
+  if (!hosts.empty())
+    return measureOnHosts(
+        [&](const std::string &) { return findMeasuringProgram(work); },
+        calibrationFlags, output);
+  std::string program = findMeasuringProgram(work);
+  if (program.empty())
+    return kFailure;
+  // The program starts itself again under the mpirun that it finds first.
+  if (std::string mpirun = codegen::findClusterTool("mpirun"); !mpirun.empty())
+    setenv("PATH",
+           (llvm::sys::path::parent_path(mpirun) + ":" +
+            StringRef(std::getenv("PATH")))
+               .str()
+               .c_str(),
+           /*overwrite=*/1);
+  llvm::append_values(calibrationFlags, "-o", output);
+  std::vector<char *> argv = {program.data()};
+  for (std::string &word : calibrationFlags)
+    argv.push_back(word.data());
+  argv.push_back(nullptr);
+  execv(program.c_str(), argv.data());
+  return fail("cannot start '" + program + "': " + llvm::sys::StrError(errno));
 }
 
 /// Begins the machine files that may be replaced unasked.
@@ -252,14 +319,21 @@ int ProfileCommand::profileRanks() {
   if (isFirst)
     llvm::errs() << "profile: " << passes->modules().size()
                  << " micro-batch sizes of " << passes->workload << '\n';
-  llvm::Expected<std::string> program =
-      profile::buildShared(work.path, source, build);
-  if (!program)
-    return fail(llvm::toString(program.takeError()));
+  auto program = [&](const std::string &commonArch) {
+    if (build.cpuArch == "native")
+      build.cpuArch = commonArch;
+    return buildOnce(work, source);
+  };
   std::string times = work.path + "/profile.json";
-  profileFlags.insert(profileFlags.end(),
-                      {"-o", times, "--minutes", std::to_string(minutes)});
-  if (int code = runMeasuring(*program, profileFlags); code || !isFirst)
+  llvm::append_values(profileFlags, "--minutes", std::to_string(minutes));
+  int code = kFailure;
+  if (!hosts.empty()) {
+    code = measureOnHosts(program, profileFlags, times);
+  } else if (std::string own = program("native"); !own.empty()) {
+    llvm::append_values(profileFlags, "-o", times);
+    code = runMeasuring(own, profileFlags);
+  }
+  if (code || !isFirst)
     return code;
 
   auto json = llvm::MemoryBuffer::getFile(times);
@@ -286,14 +360,17 @@ int ProfileCommand::profileRanks() {
 ProfileCommand::ProfileCommand()
     : ModelCommand(
           "profile",
-          "[MODEL.onnx] [options]\n       mpirun -np N partita profile "
+          "[MODEL.onnx] [--hosts HOST,...] [options]\n       mpirun -np N "
+          "partita profile "
           "MODEL.onnx [options]",
-          "Under mpirun and with a model, or if -o ends in .yaml: measures the "
+          "With a model and --hosts or mpirun, or if -o ends in .yaml: "
+          "measures the "
           "model's time against the micro-batch size on every rank, and the "
           "memory and links, and writes a machine file.\n\n"
           "Otherwise: measures kernels and collectives on this machine and "
           "writes a calibration for machine files: one for its CPUs, another "
-          "for its GPUs. Under mpirun it measures the links between the "
+          "for its GPUs. With --hosts or under mpirun it measures the links "
+          "between the "
           "processes. With a model it measures exactly the kernels of its "
           "training program. Results add to those in the file, so it can be "
           "stopped and restarted at any time.") {
@@ -347,6 +424,10 @@ ProfileCommand::ProfileCommand()
        "measure nothing; predict each point of a calibration from the others "
        "and print the errors",
        checked, Path::input);
+  addHostOptions(*this,
+                 "measure these hosts, with N ranks each (default: one for "
+                 "each GPU, or one); they need no Partita and no compiler",
+                 hosts, remote);
   addTargetOptions();
   addModelOptions();
   build.program = "measure";
@@ -377,16 +458,24 @@ int runProfile(const Words &words) {
       !line.options.pipeline.forGpus && !error.empty())
     return line.usageError(error);
 
+  bool hasHosts = !line.hosts.empty();
+  if (hasHosts && detectLaunch())
+    return line.usageError("--hosts starts the ranks itself; leave out mpirun");
+  if (hasHosts && llvm::is_contained(line.calibrationFlags, "--devices"))
+    return line.usageError("--hosts measures a model's ranks or the links; for "
+                           "--devices, leave it out");
+
   StringRef extension = llvm::sys::path::extension(line.output);
   if (extension == ".yaml" || extension == ".yml" ||
-      (models && detectLaunch())) {
+      (models && (hasHosts || detectLaunch()))) {
     if (!models || frontend::isIrFile(line.operands[0]))
       return line.usageError("a machine file is measured with an ONNX model; "
                              "give one, or -o FILE.json for a calibration");
     if (extension == ".json" || !line.calibrationFlags.empty())
       return line.usageError(
           "a calibration of a model is that of one rank, so start it without "
-          "mpirun; for a machine file, give -o FILE.yaml and no --devices");
+          "mpirun or --hosts; for a machine file, give -o FILE.yaml and no "
+          "--devices");
     if (line.output.empty())
       line.output = "machine.yaml";
     return line.profileRanks();
@@ -396,13 +485,12 @@ int runProfile(const Words &words) {
                            " is for a machine file; give a model and -o "
                            "FILE.yaml");
   Words &flags = line.calibrationFlags;
-  flags.insert(flags.end(),
-               {"-o", line.output.empty() ? "calibration.json" : line.output,
-                "--minutes", std::to_string(line.minutes)});
+  if (line.output.empty())
+    line.output = "calibration.json";
+  llvm::append_values(flags, "--minutes", std::to_string(line.minutes));
   if (line.overwrites)
     flags.emplace_back("--overwrite");
-  return models ? line.calibrateModel()
-                : measureMachine(line.options.pipeline.forGpus, flags);
+  return models ? line.calibrateModel() : line.calibrateMachine();
 }
 
 } // namespace partita::driver

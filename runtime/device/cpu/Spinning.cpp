@@ -12,10 +12,12 @@
 
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
 #include <thread>
 #include <unistd.h>
+#include <vector>
 
-void partita::limitSpinning(char **argv) {
+void partita::limitSpinning() {
   // 0.1 ms are longer than most loops are uneven.
   constexpr const char *kSpins = "2000";
   if (std::thread::hardware_concurrency() < 2 || getenv("OMP_WAIT_POLICY") ||
@@ -25,6 +27,15 @@ void partita::limitSpinning(char **argv) {
   // By its own name, which is what lists of processes show.
   std::error_code ignored;
   auto self = std::filesystem::read_symlink("/proc/self/exe", ignored);
+  // Unlike the arguments of main, these include the options of a dynamic loader
+  // that has started the program.
+  std::vector<std::string> words;
+  std::ifstream commandLine("/proc/self/cmdline");
+  for (std::string word; std::getline(commandLine, word, '\0');)
+    words.push_back(word);
+  std::vector<char *> argv(words.size() + 1, nullptr);
+  for (std::size_t i = 0; i < words.size(); ++i)
+    argv[i] = words[i].data();
   // Returns only when it fails; then the program is slower on a busy machine.
-  execv(self.c_str(), argv);
+  execv(self.c_str(), argv.data());
 }

@@ -16,7 +16,7 @@ namespace partita {
 /// ms at the end of every loop: where another program has one of the cores, a
 /// step takes up to ten times as long. libgomp reads the number before main is
 /// called. Does nothing where the environment says how long they wait.
-void limitSpinning(char **argv);
+void limitSpinning();
 
 } // namespace partita
 

@@ -379,14 +379,14 @@ int partita::runMeasurement(int argc, char **argv,
                             std::initializer_list<LaunchToMeasure> launches,
                             bool isWhole) {
   // As programs do.
-  limitSpinning(argv);
+  limitSpinning();
   return runMeasurementOn(argc, argv, launches, isWhole, makeTarget);
 }
 
 int partita::runProfile(int argc, char **argv,
                         std::initializer_list<LaunchToMeasure> launches,
                         std::initializer_list<PassToMeasure> passes) {
-  limitSpinning(argv);
+  limitSpinning();
 #ifdef __SSE__
   // Made-up weights may let gradients fade into denormal numbers, which are
   // slow. Threads inherit the mode.

@@ -25,7 +25,7 @@ makeHostCommunicator(World &world, const std::vector<int> &members,
 }
 
 int partita::runProgram(int argc, char **argv, const Program &program) {
-  limitSpinning(argv);
+  limitSpinning();
   Backend backend{"cpu", makeCpuDevice, makeHostCommunicator, makeThreadWorlds,
                   nullptr};
   backend.makeSquareSum = makeSquareSum;

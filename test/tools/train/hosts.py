@@ -30,14 +30,22 @@ from safetensors.numpy import save_file
 sys.path.insert(0, sys.argv[1])
 import network
 
-# In place of ssh. A silent host neither answers nor refuses.
+# In place of ssh. A silent host neither answers nor refuses. Other files on a
+# host's disk give it another processor, C library or system, or hide files.
 AGENT = """host=$((${{1##*.}} - 1))
 shift
 disk=${{0%/*}}/disk$host
 [ -e $disk/silent ] && exec sleep 600
 exec ip netns exec {prefix}$host unshare --uts --mount sh -c '
   [ -e $0/cpuinfo ] && mount --bind $0/cpuinfo /proc/cpuinfo
-  hostname $1 && mount --bind $0 "$2" && cd "$2" && exec sh -c "$3"
+  [ -e $0/getconf ] && mount --bind $0/getconf /usr/bin/getconf
+  hostname $1
+  if [ -e $0/root ]; then
+    for each in dev proc sys; do mount --rbind /$each $0/root/$each; done
+    exec env -i PATH=/usr/bin:/usr/sbin chroot $0/root sh -c "cd /tmp; $3"
+  fi
+  [ -e $0/hidden ] && xargs -n1 mount --bind /dev/null < $0/hidden
+  mount --bind $0 "$2" && cd "$2" && exec sh -c "$3"
 ' $disk host$host {here} "$*"
 """
 REMOTE = "-work 'dir' [1] $(touch hacked)"

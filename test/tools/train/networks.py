@@ -227,4 +227,5 @@ def lost_host_rejoins():
     assert "restart 2" not in said, said
 
 
-runs.main(globals(), sys.argv[2:])
+if __name__ == "__main__":
+    runs.main(globals(), sys.argv[2:])

@@ -1,6 +1,7 @@
 partita_add_library(PartitaLaunch EXCEPTIONS
   Cluster.cpp
   Connection.cpp
+  Dependencies.cpp
   DetectedMachine.cpp
   Flags.cpp
   HostFacts.cpp
@@ -8,11 +9,13 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   Mirror.cpp
   MpiLauncher.cpp
   Network.cpp
+  OpenMpi.cpp
   Placement.cpp
   Process.cpp
   ProgramCache.cpp
   RunDirectory.cpp
   RunMachine.cpp
+  Shipping.cpp
   Staging.cpp
   Survey.cpp
   ThreadLauncher.cpp

@@ -8,22 +8,45 @@
 #include "tools/lib/Launch/Cluster.h"
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/Launcher.h"
+#include "tools/lib/Launch/Shipping.h"
 #include "llvm/ADT/StringExtras.h"
-#include "llvm/Support/Program.h"
+#include <filesystem>
+#include <unistd.h>
 
 namespace partita::launch {
 
-static void requireProgram(const std::string &name,
-                           const std::string &package) {
-  if (!llvm::sys::findProgramByName(name))
-    throw Error("--hosts needs " + name + "; install it (Debian: " + package +
-                ")");
+namespace fs = std::filesystem;
+
+/// The highest level of x86-64 that all descriptions have the flags of.
+static std::string commonLevel(const Words &cpus) {
+  constexpr std::pair<const char *, const char *> kLevels[] = {
+      {"x86-64-v2", "cx16 lahf_lm popcnt pni ssse3 sse4_1 sse4_2"},
+      {"x86-64-v3", "avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"},
+      {"x86-64-v4", "avx512f avx512bw avx512cd avx512dq avx512vl"}};
+  std::string best = "x86-64";
+  for (auto [level, flags] : kLevels) {
+    for (const std::string &cpu : cpus)
+      for (llvm::StringRef flag : llvm::split(flags, ' '))
+        if (!llvm::is_contained(llvm::split(cpu, ' '), flag))
+          return best;
+    best = level;
+  }
+  return best;
 }
 
-/// Returns "4.1" for "4.1.4". Open MPI's daemons work together within a series.
-static llvm::StringRef seriesOf(llvm::StringRef version) {
-  return version.take_front(version.find('.', version.find('.') + 1));
-}
+/// How the variables begin that ranks get from this environment. Which GPUs are
+/// visible differs between hosts, so CUDA_VISIBLE_DEVICES is not among them.
+constexpr const char *kForwarded[] = {"CUBLAS",
+                                      "CUDA_DEVICE_ORDER=",
+                                      "CUDA_LAUNCH_BLOCKING=",
+                                      "CUDNN_",
+                                      "FI_",
+                                      "LD_LIBRARY_PATH=",
+                                      "NCCL_",
+                                      "OMP_",
+                                      "PARTITA_",
+                                      "UCX_"};
 
 Cluster::Cluster(HostList given, const RemoteOptions &options,
                  const RunDirectory &run, bool asksGpus, bool measuresLinks,
@@ -72,9 +95,6 @@ Member Cluster::logIn(const HostSlots &host) {
       HostFacts::parse(connection.askLines(HostFacts::script(asksGpus)));
   if (connection.isLocal)
     return member;
-  requireProgram("rsync", "rsync");
-  if (connection.ask("command -v rsync || true").empty())
-    throw Error("host " + host.name + " has no rsync; install it there");
   auto familyOf = [](const HostFacts &of) {
     return of.cpu.substr(0, of.cpu.find(' '));
   };
@@ -82,15 +102,79 @@ Member Cluster::logIn(const HostSlots &host) {
     throw Error("host " + host.name + " is " + familyOf(facts) + ", expected " +
                 familyOf(launcher) +
                 " like this host, which compiles the program");
-  if (!facts.openMpi.empty() && !launcher.openMpi.empty() &&
-      seriesOf(facts.openMpi) != seriesOf(launcher.openMpi))
-    throw Error("host " + host.name + " has Open MPI " + facts.openMpi +
-                ", expected " + launcher.openMpi +
-                " like this host; install the same version on both");
   // The program and its source need this much, before any data or weights.
   constexpr double kLeastBytes = 64e6;
   connection.requireRoom(kLeastBytes, "the program");
+  provide(member);
   return member;
+}
+
+void Cluster::provide(Member &member) {
+  if (!dependencies)
+    dependencies.emplace(mpi);
+  if (member.providedFiles == dependencies->files().size())
+    return;
+  ship(*dependencies, *member.connection,
+       /*needsGlibc=*/member.facts.glibc < launcher.glibc, options);
+  member.providedFiles = dependencies->files().size();
+}
+
+std::string Cluster::cpuArch() const {
+  Words cpus;
+  for (const Member &member : members)
+    cpus.push_back(member.facts.cpu);
+  if (llvm::all_equal(cpus) && cpus.front() == launcher.cpu)
+    return "native";
+  if (!llvm::StringRef(launcher.cpu).starts_with("x86_64"))
+    throw Error(
+        "the hosts have different CPUs; give a --cpu-arch that all support");
+  return commonLevel(cpus);
+}
+
+/// The arguments are in a script because mpirun would interpret some of them.
+void Cluster::prepareStart(const HostSlots &host, const std::string &program,
+                           const Words &arguments) {
+  Connection &connection = connectionTo(host);
+  std::string script =
+      chooseInterfaces(host) + "cd \"${0%/*}\" && echo $$ >> pids && exec env";
+  for (char **variable = environ; *variable; ++variable)
+    for (const char *prefix : kForwarded)
+      if (llvm::StringRef(*variable).starts_with(prefix))
+        script += " " + shellQuote(*variable);
+  script += std::string(" ") + kMemoryReportVariable + "=memory";
+  if (!connection.isLocal) {
+    dependencies->addLibrariesOf(program);
+    provide(memberOf(host));
+    script += std::string(" sh ") + kRunner;
+  }
+  script += " " + shellQuote("." / fs::path(program).filename()) + " \"$@\"";
+  for (const std::string &word : arguments)
+    script += " " + shellQuote(word);
+  connection.run("printf %s " + shellQuote(script) + " > start");
+}
+
+/// This word stands for the daemon in the command that mpirun has for a host.
+static const std::string kDaemon = "partita-daemon";
+
+/// mpirun logs in through this script. It drops what mpirun puts around the
+/// daemon's command, which assumes the same installation everywhere.
+void Cluster::writeLoginScript(const HostList &placement) {
+  std::string script = "host=$1; shift; words=$*; words=${words#*" + kDaemon +
+                       " }; words=${words% )*}\ncd " +
+                       shellQuote(fs::current_path()) + "\ncase $host in\n";
+  for (const HostSlots &host : placement) {
+    const Connection &connection = connectionTo(host);
+    if (connection.isLocal)
+      continue;
+    Words command = connection.login(
+        "exec sh " + shellQuote(joinPath(connection.directory, kRunner)) + " " +
+        fs::path(mpi.daemon).filename().string() + " \"$@\"");
+    script += shellQuote(host.name) + ") exec";
+    for (const std::string &word : command)
+      script += " " + shellQuote(word);
+    script += "\" sh $words\";;\n";
+  }
+  writeFile(run.scripts() + "/login", script + "esac\nexit 255\n");
 }
 
 HostList Cluster::remaining() const {
@@ -103,19 +187,26 @@ HostList Cluster::remaining() const {
 Words Cluster::mpirun(
     const HostList &placement, const std::string &script,
     const std::function<Words(const HostSlots &)> &variablesOf) {
-  requireProgram("mpirun", "openmpi-bin");
-  // Without tree spawn, only this host needs to log in to others.
-  Words command = {"mpirun", "--allow-run-as-root", "--oversubscribe",
-                   "--bind-to", "none"};
-  auto set = [&](const char *name, const std::string &value) {
-    command.insert(command.end(), {"--mca", name, value});
+  // mpirun splits the login command at spaces, so it gets a relative path. If
+  // it were itself called by its path, it would impose that on all ranks.
+  Words command = {"sh",
+                   "-c",
+                   "cd \"$0\" && PATH=$1:$PATH && shift && exec mpirun \"$@\"",
+                   run.scripts(),
+                   fs::path(mpi.mpirun).parent_path(),
+                   "--allow-run-as-root",
+                   "--oversubscribe",
+                   "--bind-to",
+                   "none"};
+  auto set = [&](OpenMpi::Parameter parameter, const std::string &value) {
+    llvm::append_range(command, mpi.option(parameter, value));
   };
-  if (llvm::any_of(placement, [&](const HostSlots &host) {
-        return !connectionTo(host).isLocal;
-      }))
-    set("plm_rsh_agent", options.ssh);
-  set("plm_rsh_no_tree_spawn", "1");
-  set("orte_keep_fqdn_hostnames", "1");
+  writeLoginScript(placement);
+  set(OpenMpi::loginCommand, "sh ./login");
+  set(OpenMpi::daemonCommand, kDaemon);
+  // Without tree spawn, only this host needs to log in to others.
+  set(OpenMpi::noTreeSpawn, "1");
+  set(OpenMpi::keepHostNames, "1");
   // One list serves all daemons, and each ignores the names that it lacks.
   std::set<std::string> interfaces = probed.ownInterfaces;
   bool isChosen = launcher.configuresMpi ||
@@ -127,7 +218,7 @@ Words Cluster::mpirun(
     isChosen |= member.facts.configuresMpi || member.interfaces.empty();
   }
   if (!isChosen)
-    set("oob_tcp_if_include", llvm::join(interfaces, ","));
+    set(OpenMpi::daemonInterfaces, llvm::join(interfaces, ","));
   for (const HostSlots &host : placement) {
     command.insert(command.end(), {"-np", std::to_string(host.slots), "--host",
                                    printHosts({host}), "--wdir", "/"});
@@ -159,7 +250,7 @@ std::string Cluster::chooseInterfaces(const HostSlots &host) {
   return script;
 }
 
-/// MPI may use another network than ssh, or be missing on the host.
+/// MPI may use another network than ssh.
 void Cluster::tryMpi(const HostSlots &host) {
   if (connectionTo(host).isLocal)
     return;
@@ -168,7 +259,7 @@ void Cluster::tryMpi(const HostSlots &host) {
   Process trial(mpirun({one}, "/dev/null"), {/*captures=*/true});
   if (trial.waitAtMost(options.timeout, meanwhile) != kSuccess)
     throw Error("mpirun cannot start a process on host " + host.name +
-                "; it needs Open MPI, and this host must accept its TCP "
+                "; this host must accept its TCP "
                 "connections on ports 1024 to 65535" +
                 (trial.output.empty() ? "" : ":\n") + trial.output);
 }

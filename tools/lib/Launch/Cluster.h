@@ -8,14 +8,16 @@
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_CLUSTER_H
 #define PARTITA_TOOLS_LIB_LAUNCH_CLUSTER_H
 
+#include "tools/lib/Launch/Dependencies.h"
 #include "tools/lib/Launch/Network.h"
 
 namespace partita::launch {
 
 class Cluster {
 public:
-  /// Logs in to all hosts, and tries their network and Open MPI. `meanwhile` is
-  /// called during every wait. Throws an `Error` that names the host at fault.
+  /// Logs in to all hosts, ships Open MPI, and tries it and the network.
+  /// `meanwhile` is called during every wait. Throws an `Error` that names the
+  /// host at fault.
   Cluster(HostList hosts, const RemoteOptions &options, const RunDirectory &run,
           bool asksGpus, bool measuresLinks, std::function<void()> meanwhile);
 
@@ -32,9 +34,12 @@ public:
   Words
   mpirun(const HostList &placement, const std::string &script,
          const std::function<Words(const HostSlots &)> &variablesOf = nullptr);
-  /// Returns shell commands that choose the network of a rank, unless the user
-  /// has done so.
-  std::string chooseInterfaces(const HostSlots &host);
+  /// Ships the libraries of `program` if the host lacks them, and writes the
+  /// script "start", which runs the program's copy in the working directory.
+  void prepareStart(const HostSlots &host, const std::string &program,
+                    const Words &arguments);
+  /// Returns the best --cpu-arch that all hosts run.
+  std::string cpuArch() const;
 
   /// Sets aside the hosts that no longer work, and returns a warning for each.
   Words dropLostHosts();
@@ -58,6 +63,11 @@ private:
 
   Network probe(llvm::ArrayRef<Member *> some, bool measures) const;
   Member logIn(const HostSlots &host);
+  void provide(Member &member);
+  /// Returns shell commands that choose the network of a rank, unless the user
+  /// has done so.
+  std::string chooseInterfaces(const HostSlots &host);
+  void writeLoginScript(const HostList &placement);
   void tryMpi(const HostSlots &host);
   bool tryToReturn(const HostSlots &host);
 
@@ -70,6 +80,9 @@ private:
   std::vector<Member> members;
   std::vector<Absence> absences;
   HostFacts launcher;
+  OpenMpi mpi;
+  /// These are looked up when the first other host needs them.
+  std::optional<Dependencies> dependencies;
   Network probed;
 };
 

@@ -9,6 +9,7 @@
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
 #include "runtime/text/Quantity.h"
+#include "tools/lib/Launch/OpenMpi.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/xxhash.h"
 #include <arpa/inet.h>
@@ -65,8 +66,8 @@ static std::string lastReply(llvm::StringRef output) {
 Connection::Connection(std::string host, const RemoteOptions &options,
                        const RunDirectory &run, std::function<void()> meanwhile)
     : name(std::move(host)), isLocal(isThisHost(name)), directory("."),
-      options(options), meanwhile(std::move(meanwhile)),
-      heard(std::chrono::steady_clock::now()) {
+      options(options), sourceFile(run.scripts() + "/source"),
+      meanwhile(std::move(meanwhile)), heard(std::chrono::steady_clock::now()) {
   std::string root = options.directory.empty()
                          ? "\"${XDG_CACHE_HOME:-$HOME/.cache}\"/partita/runs"
                          : shellQuote(options.directory);
@@ -102,12 +103,12 @@ Words Connection::login(const std::string &script) const {
 
 Words Connection::rsync(const std::string &remote, Words arguments) const {
   // The path goes to cd, because rsync would expand wildcards in it.
-  std::string server = "cd " +
-                       shellQuote(std::filesystem::path(directory) / remote) +
-                       " && rsync";
+  std::string server =
+      "cd " + shellQuote(std::filesystem::path(directory) / remote) +
+      " && sh " + shellQuote(joinPath(directory, kRunner)) + " rsync";
   arguments.insert(arguments.begin(),
-                   {"rsync", "--recursive", "--times", "--omit-dir-times",
-                    "--copy-links", "--modify-window=-1",
+                   {requireTool("rsync", "rsync"), "--recursive", "--times",
+                    "--omit-dir-times", "--copy-links", "--modify-window=-1",
                     "--rsh=" + options.ssh, "--rsync-path=" + server});
   return arguments;
 }
@@ -122,12 +123,13 @@ std::string Connection::complete(const Words &command) {
     if (!isAlive())
       throw lost();
   });
-  if (code == 0 || (code == kVanished && command.front() == "rsync"))
+  std::string program = std::filesystem::path(command.front()).filename();
+  if (code == 0 || (code == kVanished && program == "rsync"))
     return process.output;
   if (heartbeat && !answers())
     throw lost();
-  throw Error("host " + name + ": " + command.front() +
-              " failed with exit code " + std::to_string(code) + ": " +
+  throw Error("host " + name + ": " + program + " failed with exit code " +
+              std::to_string(code) + ": " +
               llvm::StringRef(process.output).trim().take_back(2000).str());
 }
 
@@ -138,9 +140,16 @@ std::string Connection::ask(const std::string &script) {
                                   kReply + "\"$reply\"")));
 }
 
-Words Connection::askLines(const std::string &script) {
-  std::string output =
-      complete(shell("(" + script + "\n) | sed 's/^/" + kReply + "/'"));
+Words Connection::askLines(const std::string &script,
+                           const std::string &source) {
+  Words command = shell("(" + script + "\n) | sed 's/^/" + kReply + "/'");
+  if (!source.empty()) {
+    // A file has no limit of length, as an argument has.
+    writeFile(sourceFile, source);
+    command.insert(command.begin(),
+                   {"sh", "-c", "sh \"$0\" | \"$@\"", sourceFile});
+  }
+  std::string output = complete(command);
   Words lines;
   for (llvm::StringRef line : llvm::split(output, '\n'))
     if (line.contains(kReply))

@@ -34,8 +34,9 @@ public:
   void run(const std::string &script);
   /// The same, and returns the first line that it prints.
   std::string ask(const std::string &script);
-  /// The same, and returns all lines, whether or not the script fails.
-  Words askLines(const std::string &script);
+  /// The same, and returns all lines, whether or not the script fails. It reads
+  /// what the script `source` prints on this host, which may be long.
+  Words askLines(const std::string &script, const std::string &source = "");
   /// Returns the command that runs a script on the host, in any directory.
   Words login(const std::string &script) const;
   /// Refuses a disk without room for `bytes` of `what`. Earlier `copies` in the
@@ -77,6 +78,7 @@ private:
   void startHeartbeat();
 
   const RemoteOptions &options;
+  std::string sourceFile;
   std::function<void()> meanwhile;
   std::optional<Process> heartbeat;
   std::chrono::steady_clock::time_point connected, heard;
@@ -86,6 +88,10 @@ private:
 
 /// Returns the IPv4 address of a name, or "".
 std::string addressOf(const std::string &name);
+
+/// This script in the working directory of another host runs rsync, Open MPI's
+/// daemon or a program there, with the libraries that were shipped for them.
+constexpr char kRunner[] = "run";
 
 /// Where rank 0 writes checkpoints, in the working directory of its host.
 constexpr char kRemoteCheckpoints[] = "outputs/checkpoint";

@@ -29,7 +29,7 @@ echo kibibytes $(grep '^MemTotal' /proc/meminfo | tr -cd 0-9)
 echo limit $(cat "/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/memory.max")
 set -- $(df -Pk . | tail -n 1); echo disk $4
 set -- $SSH_CONNECTION; echo login $3
-echo mpi $(mpirun --version | sed -n 's/.*(Open\( MPI\|RTE\)) //p')
+getconf GNU_LIBC_VERSION
 grep -qE '^ *(btl|oob)_tcp_if_(in|ex)clude' ~/.openmpi/mca-params.conf \
   /etc/openmpi/openmpi-mca-params.conf && echo mpi-interface yes
 grep -q '^NCCL_SOCKET_IFNAME' ~/.nccl.conf /etc/nccl.conf && echo nccl-interface yes
@@ -162,7 +162,8 @@ HostFacts HostFacts::parse(const Words &lines) {
     host.memoryBytes = std::min(host.memoryBytes, limit);
   host.freeDiskBytes = 1024 * numberOf(valueOf("disk"));
   host.loginAddress = valueOf("login");
-  host.openMpi = valueOf("mpi");
+  if (host.glibc.tryParse(valueOf("glibc")))
+    host.glibc = {};
   host.configuresMpi = !valueOf("mpi-interface").empty();
   host.configuresNccl = !valueOf("nccl-interface").empty();
 
@@ -199,8 +200,7 @@ Words HostFacts::describe() const {
   Words lines = {llvm::formatv("{0} cores, {1} of memory, {2} of free disk",
                                cores, formatBytes(memoryBytes),
                                formatBytes(freeDiskBytes))};
-  if (!openMpi.empty())
-    lines.front() += ", Open MPI " + openMpi;
+
   if (!driver.empty())
     lines.front() += ", driver " + driver;
   if (hasPeerAccess)

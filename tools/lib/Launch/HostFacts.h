@@ -10,6 +10,7 @@
 
 #include "dialects/Dist/Machine/Machine.h"
 #include "tools/lib/Launch/Process.h"
+#include "llvm/Support/VersionTuple.h"
 
 namespace partita::launch {
 
@@ -35,8 +36,10 @@ struct HostFacts {
   double gigahertz = 0, memoryBytes = 0, freeDiskBytes = 0;
   /// These are the GPUs that a program on the host sees, in CUDA's order.
   std::vector<Gpu> gpus;
-  /// These are empty where nothing is installed.
-  std::string driver, openMpi;
+  /// This is empty where none is installed.
+  std::string driver;
+  /// This is empty on a host with another C library.
+  llvm::VersionTuple glibc;
   /// Whether the GPUs can copy to each other, if nvidia-smi says so.
   std::optional<bool> hasPeerAccess;
   /// The NVLinks between two GPUs, if all have some.

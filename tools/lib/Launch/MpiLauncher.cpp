@@ -20,57 +20,12 @@
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/ADT/StringExtras.h"
 #include <filesystem>
-#include <unistd.h>
 
 namespace partita::launch {
 
 namespace fs = std::filesystem;
 
 namespace {
-
-/// The highest level of x86-64 that all descriptions have the flags of.
-std::string commonLevel(const Words &cpus) {
-  constexpr std::pair<const char *, const char *> kLevels[] = {
-      {"x86-64-v2", "cx16 lahf_lm popcnt pni ssse3 sse4_1 sse4_2"},
-      {"x86-64-v3", "avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"},
-      {"x86-64-v4", "avx512f avx512bw avx512cd avx512dq avx512vl"}};
-  std::string best = "x86-64";
-  for (auto [level, flags] : kLevels) {
-    for (const std::string &cpu : cpus)
-      for (llvm::StringRef flag : llvm::split(flags, ' '))
-        if (!llvm::is_contained(llvm::split(cpu, ' '), flag))
-          return best;
-    best = level;
-  }
-  return best;
-}
-
-/// How the variables begin that ranks get from this environment. Which GPUs are
-/// visible differs between hosts, so CUDA_VISIBLE_DEVICES is not among them.
-constexpr const char *kForwarded[] = {"CUBLAS",
-                                      "CUDA_DEVICE_ORDER=",
-                                      "CUDA_LAUNCH_BLOCKING=",
-                                      "CUDNN_",
-                                      "FI_",
-                                      "LD_LIBRARY_PATH=",
-                                      "NCCL_",
-                                      "OMP_",
-                                      "PARTITA_",
-                                      "UCX_"};
-
-/// The arguments are in a script because mpirun would interpret some of them.
-std::string startScript(const Flags &flags) {
-  std::string script = "cd \"${0%/*}\" && echo $$ >> pids && exec env";
-  for (char **variable = environ; *variable; ++variable)
-    for (const char *prefix : kForwarded)
-      if (llvm::StringRef(*variable).starts_with(prefix))
-        script += " " + shellQuote(*variable);
-  script += std::string(" ") + kMemoryReportVariable + "=memory";
-  script += " ./train \"$@\"";
-  for (const std::string &word : flags.words())
-    script += " " + shellQuote(word);
-  return script;
-}
 
 /// The variable that hides all GPUs but `taken`, which count those that are
 /// visible now.
@@ -107,7 +62,7 @@ public:
   HostList hosts() const override { return cluster.remaining(); }
   std::vector<DetectedHost> detectedHosts() override;
   Network network() const override { return cluster.network(); }
-  std::string cpuArch() override;
+  std::string cpuArch() override { return cluster.cpuArch(); }
   Ending run(const HostList &placement, llvm::ArrayRef<int64_t> devices,
              Flags flags) override;
   void cleanUp() override { warn(cluster.cleanUp()); }
@@ -120,7 +75,7 @@ private:
     for (const std::string &warning : warnings)
       training.warn(warning);
   }
-  void writeStartScript(const HostSlots &host, const Flags &flags);
+
   /// Copies the program and starts it once, which finds missing or unlike
   /// libraries before anything large is copied.
   void tryProgram(const HostList &placement);
@@ -162,31 +117,11 @@ std::vector<DetectedHost> MpiLauncher::detectedHosts() {
   return all;
 }
 
-std::string MpiLauncher::cpuArch() {
-  std::string here = HostFacts::ofThisHost(/*asksGpus=*/false).cpu;
-  Words cpus;
-  for (const DetectedHost &host : detectedHosts())
-    cpus.push_back(host.facts.cpu);
-  if (llvm::all_equal(cpus) && cpus.front() == here)
-    return "native";
-  if (!llvm::StringRef(here).starts_with("x86_64"))
-    throw Error(
-        "the hosts have different CPUs; give a --cpu-arch that all support");
-  return commonLevel(cpus);
-}
-
-void MpiLauncher::writeStartScript(const HostSlots &host, const Flags &flags) {
-  connectionTo(host).run(
-      "printf %s " +
-      shellQuote(cluster.chooseInterfaces(host) + startScript(flags)) +
-      " > start");
-}
-
 void MpiLauncher::tryProgram(const HostList &placement) {
   std::vector<HostLibraries> libraries;
   for (const HostSlots &host : placement) {
     staging.copyProgram(connectionTo(host));
-    writeStartScript(host, {});
+    cluster.prepareStart(host, directory.program(), {});
     libraries.push_back(
         {host.name, connectionTo(host).ask(
                         "sh ./start --libraries && rm -f pids memory")});
@@ -281,7 +216,7 @@ Ending MpiLauncher::run(const HostList &placement, llvm::ArrayRef<int64_t>,
       mirror.emplace(first, flags, directory).begin(flags);
     }
     for (const HostSlots &host : placement)
-      writeStartScript(host, flags);
+      cluster.prepareStart(host, directory.program(), flags.words());
     Ending ending{supervise(placement, mirror)};
     ending.returnedHost = returnedHost;
     if (ending.exitCode != kSuccess)

@@ -21,6 +21,8 @@ struct Member {
   HostFacts facts;
   /// The interfaces through which it reaches the other hosts.
   std::set<std::string> interfaces = {};
+  /// It has been given this many of the dependencies, which only grow.
+  size_t providedFiles = 0;
 };
 
 struct Network {

@@ -24,6 +24,8 @@ public:
   std::string program() const { return root + "/program/train"; }
   /// The working directory of MPI ranks on this host.
   std::string localRanks() const { return root + "/.partita/ranks"; }
+  /// The launcher keeps the scripts that it writes for this host here.
+  std::string scripts() const { return root + "/.partita"; }
   /// Exists while a host may have outputs that are newer than those here.
   std::string mirrorMark() const { return root + "/.partita/mirror"; }
   /// The descriptor that holds the lock.

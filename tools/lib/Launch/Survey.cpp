@@ -7,12 +7,18 @@
 
 #include "tools/lib/Launch/Survey.h"
 #include "runtime/base/Signals.h"
+#include "runtime/io/File.h"
 #include "tools/lib/Launch/Cluster.h"
 #include "tools/lib/Launch/DetectedMachine.h"
 #include "llvm/ADT/ScopeExit.h"
 #include "llvm/Support/FileSystem.h"
+#include <filesystem>
 
 namespace partita::launch {
+
+static int64_t devicesOf(const HostFacts &facts, bool hasGpus) {
+  return hasGpus ? std::max<int64_t>(int64_t(facts.gpus.size()), 1) : 1;
+}
 
 static Survey describe(std::vector<DetectedHost> hosts, const Network &network,
                        std::optional<bool> forGpus) {
@@ -21,32 +27,44 @@ static Survey describe(std::vector<DetectedHost> hosts, const Network &network,
   int64_t devices = 0;
   for (DetectedHost &host : hosts) {
     if (host.ranks == 0)
-      host.ranks =
-          hasGpus ? std::max<int64_t>(int64_t(host.facts.gpus.size()), 1) : 1;
+      host.ranks = devicesOf(host.facts, hasGpus);
     devices += host.ranks;
   }
   DetectedMachine machine(hosts, network, hasGpus);
   return {machine.text, machine.notes, hasGpus, devices};
 }
 
+/// Calls `visit` with a temporary run directory, and returns what it throws.
+template <typename Result>
+static llvm::Expected<Result>
+withScratch(llvm::function_ref<Result(const RunDirectory &)> visit) {
+  SignalWatch watch;
+  llvm::SmallString<128> scratch;
+  if (std::error_code error =
+          llvm::sys::fs::createUniqueDirectory("partita-survey", scratch))
+    return llvm::createStringError("cannot create a temporary directory: " +
+                                   error.message());
+  auto remove = llvm::make_scope_exit([&] {
+    llvm::consumeError(
+        llvm::errorCodeToError(llvm::sys::fs::remove_directories(scratch)));
+  });
+  try {
+    return visit(RunDirectory(scratch.c_str()));
+  } catch (const Interrupted &) {
+    return llvm::createStringError("interrupted");
+  } catch (const std::exception &error) {
+    return llvm::createStringError(llvm::Twine(error.what()));
+  }
+}
+
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
                                    std::optional<bool> forGpus) {
-  SignalWatch watch;
   remote.complete();
-  try {
+  return withScratch<Survey>([&](const RunDirectory &run) {
     if (hosts.empty())
       return describe(
           {{"this host", HostFacts::ofThisHost(/*asksGpus=*/true), 0}}, {},
           forGpus);
-    llvm::SmallString<128> scratch;
-    if (std::error_code error =
-            llvm::sys::fs::createUniqueDirectory("partita-survey", scratch))
-      throw Error("cannot create a temporary directory: " + error.message());
-    auto remove = llvm::make_scope_exit([&] {
-      llvm::consumeError(
-          llvm::errorCodeToError(llvm::sys::fs::remove_directories(scratch)));
-    });
-    RunDirectory run(scratch.c_str());
     Cluster cluster(hosts, remote, run, /*asksGpus=*/true,
                     /*measuresLinks=*/true, throwIfInterrupted);
     std::vector<DetectedHost> all;
@@ -55,11 +73,59 @@ llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
     Survey survey = describe(all, cluster.network(), forGpus);
     llvm::append_range(survey.notes, cluster.cleanUp());
     return survey;
-  } catch (const Interrupted &) {
-    return llvm::createStringError("interrupted");
-  } catch (const std::exception &error) {
-    return llvm::createStringError(llvm::Twine(error.what()));
-  }
+  });
+}
+
+llvm::Expected<int> measureHosts(HostList hosts, RemoteOptions remote,
+                                 const Measurement &measurement) {
+  namespace fs = std::filesystem;
+  remote.complete();
+  return withScratch<int>([&](const RunDirectory &run) -> int {
+    Cluster cluster(hosts, remote, run, measurement.forGpus,
+                    /*measuresLinks=*/false, throwIfInterrupted);
+    auto cleanUp = llvm::make_scope_exit([&] {
+      try {
+        cluster.cleanUp();
+      } catch (const Interrupted &) { // NOLINT(bugprone-empty-catch)
+        // The user would rather not wait for the hosts.
+      }
+    });
+    std::string program = measurement.build(cluster.cpuArch());
+    if (program.empty())
+      return kFailure;
+    // Messages of the program name the file as the user knows it.
+    std::string output = absolutePath(measurement.output);
+    fs::path name = fs::path(output).filename();
+    Connection &first = cluster.connectionTo(hosts.front());
+    Words arguments = measurement.arguments;
+    llvm::append_values(arguments, "-o",
+                        first.isLocal ? output : ("output" / name).string());
+    for (HostSlots &host : hosts) {
+      if (host.slots == 0)
+        host.slots =
+            devicesOf(cluster.memberOf(host).facts, measurement.forGpus);
+      Connection &connection = cluster.connectionTo(host);
+      if (connection.isLocal)
+        connection.run("ln -s " + shellQuote(program) + " .");
+      else
+        connection.push({program}, ".");
+      cluster.prepareStart(host, program, arguments);
+    }
+    first.run("mkdir output");
+    if (!first.isLocal && fileExists(output))
+      first.push({output}, "output");
+    Process job(cluster.mpirun(hosts, "start"), {/*captures=*/false, SIGTERM});
+    int code = job.wait([&] {
+      if (SignalWatch::pending())
+        job.signal(SIGTERM);
+      for (const HostSlots &host : hosts)
+        if (!cluster.connectionTo(host).isAlive())
+          throw HostLost("host " + host.name + " does not answer");
+    });
+    if (code == kSuccess && !first.isLocal)
+      first.pull("output", fs::path(output).parent_path());
+    return code;
+  });
 }
 
 } // namespace partita::launch

@@ -28,6 +28,23 @@ struct Survey {
 llvm::Expected<Survey> surveyHosts(const HostList &hosts, RemoteOptions remote,
                                    std::optional<bool> forGpus);
 
+/// A program that measures all hosts at once, such as that of `partita
+/// profile`.
+struct Measurement {
+  /// Returns the path of the program for a --cpu-arch, or "" after a message.
+  std::function<std::string(const std::string &cpuArch)> build;
+  /// The program also gets -o with a file, which rank 0 writes or extends.
+  std::vector<std::string> arguments;
+  /// The file is copied from and to this path.
+  std::string output;
+  bool forGpus = false;
+};
+
+/// Ships the program, runs it with a rank for each device as `surveyHosts`
+/// counts them, and returns its exit code.
+llvm::Expected<int> measureHosts(HostList hosts, RemoteOptions remote,
+                                 const Measurement &measurement);
+
 } // namespace partita::launch
 
 #endif // PARTITA_TOOLS_LIB_LAUNCH_SURVEY_H

@@ -315,6 +315,9 @@ std::string Training::complete(const std::string &modelName) {
   orElse(trainedModel, inRun("trained.onnx"));
   orElse(report, inRun("report.html"));
   remote.complete();
+  remote.say = [this](llvm::StringRef verb, const std::string &text) {
+    say(verb, text);
+  };
 
   Flags defaults = {
       {{"--checkpoint", inRun("checkpoints"), Path::outputDirectory},

@@ -21,12 +21,17 @@
 namespace partita::launch {
 
 struct RemoteOptions {
-  /// Runs a command on a host. It is split at spaces, as mpirun does.
+  /// Runs a command on a host. It is split at spaces.
   std::string ssh;
   /// Holds working directories on hosts. Empty: in the user's cache directory.
   std::string directory;
   /// Seconds of silence after which a host is lost.
   double timeout = 60;
+  /// Tells the user of a copy that may take long.
+  std::function<void(llvm::StringRef verb, const std::string &text)> say =
+      [](llvm::StringRef verb, const std::string &text) {
+        llvm::errs() << verb << ' ' << text << '\n';
+      };
 
   /// Fills in the default of `ssh`.
   void complete();

@@ -1,0 +1,52 @@
+//===- OpenMpi.cpp - The Open MPI of this host ----------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/OpenMpi.h"
+#include "codegen/Program/LinkFile.h"
+#include "partita/types.h"
+
+namespace partita::launch {
+
+std::string requireTool(const std::string &name, const std::string &package) {
+  std::string path = codegen::findClusterTool(name);
+  if (path.empty())
+    throw Error("--hosts needs " + name +
+                " on this host; install it (Debian: " + package + ")");
+  return path;
+}
+
+OpenMpi::OpenMpi() : mpirun(requireTool("mpirun", "openmpi-bin")) {
+  Process info(Words{"sh", "-c",
+                     "\"$0\" --version && \"$0\" --parsable --path all",
+                     requireTool("ompi_info", "openmpi-bin")},
+               {/*captures=*/true});
+  int code = info.wait(throwIfInterrupted);
+  auto after = [&](llvm::StringRef key) {
+    return llvm::StringRef(info.output).split(key).second.split('\n').first;
+  };
+  int major = 0;
+  if (code != 0 || after("Open MPI v").consumeInteger(10, major))
+    throw Error("--hosts needs Open MPI, but its ompi_info says: " +
+                info.output);
+  hasPrrte = major >= 5;
+  daemon = requireTool(hasPrrte ? "prted" : "orted", "openmpi-bin");
+  plugins = after("path:pkglibdir:");
+  messages = after("path:pkgdatadir:");
+  settings = after("path:sysconfdir:");
+}
+
+Words OpenMpi::option(Parameter parameter, const std::string &value) const {
+  constexpr const char *kNames[][2] = {
+      {"plm_rsh_agent", "plm_ssh_agent"},
+      {"orte_launch_agent", "prte_launch_agent"},
+      {"plm_rsh_no_tree_spawn", "plm_ssh_no_tree_spawn"},
+      {"orte_keep_fqdn_hostnames", "prte_keep_fqdn_hostnames"},
+      {"oob_tcp_if_include", "prte_if_include"}};
+  return {hasPrrte ? "--prtemca" : "--mca", kNames[parameter][hasPrrte], value};
+}
+
+} // namespace partita::launch

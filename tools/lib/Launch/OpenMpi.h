@@ -1,0 +1,46 @@
+//===- OpenMpi.h - The Open MPI of this host --------------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_TOOLS_LIB_LAUNCH_OPENMPI_H
+#define PARTITA_TOOLS_LIB_LAUNCH_OPENMPI_H
+
+#include "tools/lib/Launch/Process.h"
+
+namespace partita::launch {
+
+/// The Open MPI that programs are linked with. Version 5 has another launcher
+/// than version 4, with other names for the daemon and for its parameters.
+class OpenMpi {
+public:
+  /// Throws an `Error` if there is none.
+  OpenMpi();
+
+  enum Parameter : uint8_t {
+    loginCommand,
+    daemonCommand,
+    noTreeSpawn,
+    keepHostNames,
+    daemonInterfaces
+  };
+  /// Returns the options of mpirun that set a parameter of its daemons.
+  Words option(Parameter parameter, const std::string &value) const;
+
+  std::string mpirun, daemon;
+  /// These are the directories of its plugins, messages and settings.
+  std::string plugins, messages, settings;
+
+private:
+  bool hasPrrte = false;
+};
+
+/// Returns the path of a program that --hosts needs here, or throws an `Error`
+/// that names its Debian package.
+std::string requireTool(const std::string &name, const std::string &package);
+
+} // namespace partita::launch
+
+#endif // PARTITA_TOOLS_LIB_LAUNCH_OPENMPI_H
