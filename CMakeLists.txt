@@ -22,7 +22,7 @@ option(PARTITA_REQUIRE_TESTS "Fail if GoogleTest or lit is missing" OFF)
 # warn of more.
 set(testedCompiler OFF)
 if((CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
-    CMAKE_CXX_COMPILER_VERSION MATCHES "^12\\.") OR
+    CMAKE_CXX_COMPILER_VERSION MATCHES "^12\\.2") OR
    (CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND
     CMAKE_CXX_COMPILER_VERSION MATCHES "^19\\."))
   set(testedCompiler ON)

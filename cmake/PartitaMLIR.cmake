@@ -3,9 +3,9 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
-# Defines the interface target PartitaCompilerFlags: what a library of the
-# compiler is compiled with. Debian's version file refuses the request for
-# version "19", so the major version is compared afterwards.
+# Defines the interface targets PartitaCompilerFlags and PartitaMLIR: what the
+# compiler is compiled and linked with. Debian's version file refuses the request
+# for version "19", so the major version is compared afterwards.
 #
 #===----------------------------------------------------------------------===#
 
@@ -24,6 +24,24 @@ foreach(library IN ITEMS MLIR LLVM)
   endif()
 endforeach()
 message(STATUS "MLIR ${LLVM_PACKAGE_VERSION} in ${MLIR_DIR}")
+
+option(PARTITA_STATIC_MLIR
+  "Link only the parts of MLIR and LLVM that are used, statically" OFF)
+add_library(PartitaMLIR INTERFACE)
+if(PARTITA_STATIC_MLIR)
+  # The archives go by file, because their targets ask for the shared libLLVM.
+  file(GLOB archives "${LLVM_LIBRARY_DIR}/libMLIR*.a"
+    "${LLVM_LIBRARY_DIR}/libLLVM*.a")
+  list(JOIN archives "\" \"" archives)
+  set(script "${PROJECT_BINARY_DIR}/StaticMLIR.ld")
+  file(CONFIGURE OUTPUT "${script}" CONTENT "GROUP(\"${archives}\")")
+  find_package(ZLIB REQUIRED)
+  find_library(PARTITA_ZSTD_LIBRARY zstd REQUIRED)
+  target_link_libraries(PartitaMLIR INTERFACE "${script}" ZLIB::ZLIB
+    "${PARTITA_ZSTD_LIBRARY}" pthread rt ${CMAKE_DL_LIBS})
+else()
+  target_link_libraries(PartitaMLIR INTERFACE MLIR LLVM)
+endif()
 
 list(APPEND CMAKE_MODULE_PATH "${MLIR_CMAKE_DIR}" "${LLVM_CMAKE_DIR}")
 include(TableGen)

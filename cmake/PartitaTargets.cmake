@@ -62,13 +62,13 @@ endfunction()
 # partita_add_library(NAME source... [EXCEPTIONS] [LINK library...]
 #                     [DEPENDS target...])
 # A static library of the compiler. LINK names the other libraries of ours
-# (and third ones) it uses; the shared MLIR and LLVM are always there. DEPENDS
+# (and third ones) it uses; MLIR and LLVM are always there. DEPENDS
 # names the tablegen targets whose headers its sources include. EXCEPTIONS is
 # for sources that must catch what a third library throws.
 function(partita_add_library name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "EXCEPTIONS" "" "LINK;DEPENDS")
   add_library(${name} STATIC ${arg_UNPARSED_ARGUMENTS})
-  target_link_libraries(${name} PUBLIC ${arg_LINK} MLIR LLVM)
+  target_link_libraries(${name} PUBLIC ${arg_LINK} PartitaMLIR)
   partita_set_up_compiler_target(${name} "${arg_EXCEPTIONS}")
   if(arg_DEPENDS)
     add_dependencies(${name} ${arg_DEPENDS})
@@ -90,7 +90,7 @@ endfunction()
 function(partita_add_tool name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "EXCEPTIONS" "" "LINK;DEPENDS")
   add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
-  target_link_libraries(${name} PRIVATE ${arg_LINK} MLIR LLVM)
+  target_link_libraries(${name} PRIVATE ${arg_LINK} PartitaMLIR)
   partita_set_up_compiler_target(${name} "${arg_EXCEPTIONS}")
   if(arg_DEPENDS)
     add_dependencies(${name} ${arg_DEPENDS})
@@ -114,7 +114,7 @@ function(partita_add_unit_test name)
   add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
   target_link_libraries(${name} PRIVATE ${arg_LINK} GTest::gtest_main)
   if(NOT arg_RUNTIME)
-    target_link_libraries(${name} PRIVATE MLIR LLVM)
+    target_link_libraries(${name} PRIVATE PartitaMLIR)
     partita_set_up_compiler_target(${name} "${arg_EXCEPTIONS}")
   else()
     partita_optimize(-Og ${name})

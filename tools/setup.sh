@@ -5,7 +5,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # Sourced by tools/quickstart and tools/run-tests: progress lines with elapsed
-# time, installation of missing packages, configuring and building a preset,
+# time, installation of missing tools, configuring and building a preset,
 # and Python packages from PyPI. The caller sets `root` (the repository) and
 # `logs` (where to write what commands print).
 #
@@ -14,6 +14,8 @@
 # shellcheck disable=SC2154
 
 started=$SECONDS
+# The distribution's Python is preferred, as any other may lack the wheels.
+python=${PARTITA_TOOLCHAIN:-/usr}/bin/python3
 
 # say TEXT...: a progress line with the time since the script started.
 say() {
@@ -51,12 +53,11 @@ as_root() {
 }
 
 # install_packages GROUP...: installs what is missing of the groups of
-# tools/packages.txt.
+# tools/packages.txt. Returns 1, and says why, where apt cannot provide them.
 install_packages() {
   local missing=() group package wanted
   command -v dpkg-query >/dev/null ||
-    fail "this is not Debian; install the packages named in" \
-      "tools/packages.txt by hand and pass --no-install"
+    { say "this is not Debian" && return 1; }
   while read -r group package; do
     for wanted in "$@"; do
       [ "$group" = "$wanted" ] || continue
@@ -68,17 +69,72 @@ install_packages() {
     say "all Debian packages are installed"
     return
   fi
-  [ "$(id -u)" = 0 ] || command -v sudo >/dev/null ||
-    fail "${#missing[@]} packages are missing and installing them needs root" \
-      "or sudo: ${missing[*]}"
-  say "installing ${#missing[@]} Debian packages: ${missing[*]}"
+  as_root true 2>/dev/null ||
+    { say "${#missing[@]} packages are missing, and need root" && return 1; }
   as_root apt-get update -q &>"$logs/apt-update.log" ||
     say "apt-get update failed ($logs/apt-update.log); trying to install" \
       "with the lists at hand"
+  apt-get install --simulate "${missing[@]}" &>"$logs/apt-install.log" ||
+    { say "apt lacks some packages ($logs/apt-install.log)" && return 1; }
+  say "installing ${#missing[@]} Debian packages: ${missing[*]}"
   run_logged "$logs/apt-install.log" as_root env \
     DEBIAN_FRONTEND=noninteractive apt-get install -y -q \
     --no-install-recommends "${missing[@]}" ||
     fail "could not install the packages"
+}
+
+# use_toolchain [--cuda] [--tests]: installs the pinned conda-forge toolchain
+# without root, and makes this shell build with it.
+use_toolchain() {
+  local variables
+  say "using the pinned toolchain of tools/packaging"
+  command -v python3 >/dev/null || fail "python3 is missing; install it"
+  variables=$(python3 "$root/tools/packaging/toolchain.py" "$@") ||
+    fail "could not install the toolchain"
+  eval "$variables"
+  python=$PARTITA_TOOLCHAIN/bin/python3
+}
+
+has_gpu() {
+  [[ $(nvidia-smi --list-gpus 2>/dev/null) == GPU* ]]
+}
+
+# provide_tools HOW GROUP...: provides the groups of tools/packages.txt. HOW is
+# "conda" for the pinned toolchain, "no" for what is there, and "yes" for apt's
+# packages where they serve. A build stays with the toolchain once it has it.
+provide_tools() {
+  local how=$1 cache="$root/build/release/CMakeCache.txt" options=()
+  shift
+  if grep -qs '^PARTITA_TOOLCHAIN:' "$cache"; then
+    how=conda
+  elif [ "$how" = no ] || { [ "$how" = yes ] && install_packages "$@"; }; then
+    return 0
+  else
+    rm -rf "$cache" "$root/build/release/CMakeFiles"
+  fi
+  [[ " $* " != *" tests "* ]] || options+=(--tests)
+  if has_gpu || grep -qs '^CMAKE_CUDA_COMPILER:.*/nvidia/cu13/' "$cache"; then
+    options+=(--cuda)
+  fi
+  use_toolchain "${options[@]}"
+}
+
+# find_fashion_mnist DIRECTORY: prints where the data set's idx files are, after
+# fetching them into DIRECTORY if Debian's package is not installed.
+find_fashion_mnist() {
+  local place=usr/share/datasets/fashion-mnist name
+  local origin=https://github.com/zalandoresearch/fashion-mnist/raw/master
+  [ ! -d "/$place" ] || { echo "/$place" && return; }
+  mkdir -p "$1/$place"
+  if (cd "$1" && apt-get download dataset-fashion-mnist) &>/dev/null; then
+    dpkg-deb --extract "$1"/dataset-fashion-mnist_*.deb "$1" || return 1
+  else
+    for name in {train,t10k}-{images-idx3,labels-idx1}-ubyte.gz; do
+      "$python" -c 'import sys, urllib.request as u; u.urlretrieve(*sys.argv[1:])' \
+        "$origin/data/fashion/$name" "$1/$place/$name" || return 1
+    done
+  fi
+  echo "$1/$place"
 }
 
 # parallel_jobs: how many compilers to run at once: the cores, but no more than
@@ -109,9 +165,8 @@ build_preset() {
 # versions of tools/constraints.txt. Needs no network once they are there.
 install_python() {
   local folder="$root/build/python"
-  # The distribution's Python: any other may lack the wheels.
   "$folder/bin/python3" -m pip --version &>/dev/null ||
-    run_logged "$logs/python.log" /usr/bin/python3 -m venv "$folder" ||
+    run_logged "$logs/python.log" "$python" -m venv "$folder" ||
     return 1
   run_logged "$logs/python.log" "$folder/bin/python3" -m pip install \
     --no-compile --constraint "$root/tools/constraints.txt" "$@"

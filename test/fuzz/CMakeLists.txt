@@ -47,7 +47,7 @@ partita_add_fuzzed(Io runtime/io
 partita_add_fuzzed(Npz runtime/decode NpzFile.cpp LINK Io zip)
 partita_add_fuzzed(Checkpoint runtime/checkpoint Index.cpp LINK Io)
 
-set(compiler Io PartitaCompilerFlags MLIR LLVM)
+set(compiler Io PartitaCompilerFlags PartitaMLIR)
 set(dialects SPMD NNKernels NN Optimizers Dist Dialect)
 partita_add_fuzzed(Onnx dialects/NN/Import
   Constant.cpp ExternalData.cpp TensorData.cpp WireFormat.cpp

@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+# Runs in a clone in a fresh system, as root, with the wheel in /opt. It removes
+# the clone, and goes on as a new user who has only Python and g++.
+set -euxo pipefail
+
+if [ "$(id -u)" = 0 ]; then
+  apt-get update -qq
+  apt-get install -qq --no-install-recommends python3-venv >/dev/null
+  useradd --create-home user
+  sed -n '/^MODEL=/,/^```/{/^```/!p}' README.md >/home/user/job.sh
+  cp "$0" test/Inputs/models/lenet5.onnx /home/user
+  cd /home/user
+  rm -rf /partita
+  runuser -u user -- bash use-wheel.sh without-compiler
+  apt-get install -qq --no-install-recommends g++ >/dev/null
+  exec runuser -u user -- bash use-wheel.sh
+fi
+
+refuses() {
+  local saying=$1 status=0
+  shift
+  "$@" 2>said || status=$?
+  grep -F -- "$saying" said
+  test $status = 1
+}
+
+wheel=$(echo /opt/partita-*.whl)
+PATH=$PWD/venv/bin:$PATH
+if [ $# = 1 ]; then
+  python3 -m venv venv
+  pip install --quiet "$wheel"
+  refuses "no C++ compiler found" partita train lenet5.onnx --synthetic
+  refuses "with the extra 'hub'" partita-torch --help
+  exit
+fi
+
+partita doctor
+refuses "with the extra 'cuda'" partita compile lenet5.onnx --target cuda -o gpu
+partita compile lenet5.onnx --batch 8 --ranks 2 -o train
+partita-mpirun --oversubscribe -np 2 ./train --synthetic --steps 3
+
+pip install --quiet --no-compile "${wheel}[hub,cuda]"
+partita compile lenet5.onnx --target cuda --arch sm_86 -o gpu
+ldd gpu | tee libraries
+grep -q "libcudnn.* => $PWD/venv" libraries
+if grep "not found" libraries; then exit 1; fi
+refuses "driver" ./gpu --synthetic --steps 1
+
+for number in $(seq 60); do
+  printf '{"messages": [%s, %s]}\n' \
+    "{\"role\": \"user\", \"content\": \"What follows $number?\"}" \
+    "{\"role\": \"assistant\", \"content\": \"It is $((number + 1)).\"}"
+done >chats.jsonl
+bash -ex job.sh
+test -s model.run/adapter/adapter_model.safetensors
+grep -q '"loss"' model.run/metrics.jsonl
