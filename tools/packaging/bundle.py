@@ -200,6 +200,9 @@ class Bundle:
             if package["name"] not in COMPILED_IN and not files & self.sources:
                 continue
             texts = Path(package["extracted_package_dir"], "info/licenses")
+            if "GCC-exception" in package["license"]:
+                # GCC's packages install the exception; rsync brings the GPL.
+                texts = self.toolchain / "share/licenses/gcc"
             if not texts.is_dir():
                 raise BuildError(
                     f"the licence of {record.stem} is not in {texts}; remove "

@@ -64,7 +64,7 @@ def build_installation() -> Path:
     return prefix
 
 
-class BuildHook(BuildHookInterface[Any, Any]):
+class BuildHook(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         try:
             build_data["force_include"][str(build_installation())] = "partita"

@@ -54,8 +54,9 @@ class _Regions:
         undo.callback(self._switch_to, list(self._entered))
         self._switch_to([*self._entered, region] if is_on else [])
         mark = {_KEY: "on" if is_on else "off"}
-        undo.enter_context(torch.fx.traceback.preserve_node_meta())
+        # In the other order, PyTorch 2.11 keeps the mark after the region.
         undo.enter_context(torch.fx.traceback.annotate(mark))
+        undo.enter_context(torch.fx.traceback.preserve_node_meta())
         self._open.append(undo)
         return region
 
