@@ -1,0 +1,161 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Runs Partita's commands on tiny models, for all tests in this directory.
+
+The helpers agree on paths in the working directory: the checkpoint is `hub`,
+its export `model.onnx`, the data folder `data` and the run `model.run`. A
+helper that runs a command checks its exit status and returns what it printed.
+"""
+
+import contextlib
+import io
+import json
+import shlex
+import subprocess
+from pathlib import Path
+
+import numpy as np
+import tokenizers
+import transformers
+from partita_torch import cli
+
+IGNORED = -100
+SPECIAL_TOKENS = "<pad> <s> </s> <system> <user> <assistant> <tool> <end>"
+PAD, BOS, EOS = 0, 1, 2
+VOCABULARY_SIZE = len(SPECIAL_TOKENS.split()) + 256
+CHAT_TEMPLATE = (
+    "{% for m in messages %}<{{ m.role }}>{{ m.content }}</s>{% endfor %}"
+    "{% if add_generation_prompt %}<assistant>{% endif %}"
+)
+
+
+def _words(command):
+    """Splits the first argument as a shell would and keeps the others whole."""
+    first, *others = command
+    words = shlex.split(first) if isinstance(first, str) else [first]
+    return [str(word) for word in (*words, *others)]
+
+
+def run(*command, status=0):
+    """Runs a program, as in `run("partita lint", path, status=1)`."""
+    words = _words(command)
+    done = subprocess.run(
+        words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
+    print("$", shlex.join(words), f"\n{done.stdout}", end="", flush=True)
+    assert done.returncode == status, done.stdout
+    return done.stdout
+
+
+def partita_torch(*command, status=0):
+    """Runs partita-torch in this process, which has imported PyTorch."""
+    words, output = _words(command), io.StringIO()
+    with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
+        try:
+            found = cli.main(words)
+        except SystemExit as stop:
+            found = stop.code
+    said = output.getvalue()
+    print("$ partita-torch", shlex.join(words), f"\n{said}", end="", flush=True)
+    assert found == status, said
+    return said
+
+
+def export(*flags, model="hub", length=12, status=0):
+    command = "export --no-dropout -o model.onnx --sequence-length"
+    return partita_torch(command, length, model, *flags, status=status)
+
+
+def tokenize(source, *flags, model="hub", length=12, status=0):
+    """Tokenizes a file, or a list of records as JSON Lines."""
+    if isinstance(source, list):
+        source = write_json_lines("rows.jsonl", source)
+    command = "tokenize -o data --sequence-length"
+    return partita_torch(command, length, model, source, *flags, status=status)
+
+
+def train(*flags, steps=1, rate=0.2, status=0):
+    """Takes steps of SGD, each on all rows of the data folder."""
+    return run(
+        "partita train model.onnx --data data --no-shuffle --threads 1",
+        *("--cache-dir", "cache", "--batch", len(array("input_ids"))),
+        *("--steps", steps, "--lr", rate, *flags),
+        status=status,
+    )
+
+
+def metrics(key, file="model.run/metrics.jsonl"):
+    """Returns all values that a run has logged under `key`."""
+    rows = map(json.loads, Path(file).read_text().splitlines())
+    return [row[key] for row in rows if key in row]
+
+
+def write_json_lines(file, records):
+    Path(file).write_text("".join(json.dumps(row) + "\n" for row in records))
+    return file
+
+
+def write_arrays(**arrays):
+    Path("data").mkdir(exist_ok=True)
+    for name, value in arrays.items():
+        np.save(f"data/{name}.npy", value)
+
+
+def array(name):
+    return np.load(f"data/{name}.npy")
+
+
+def save_tokenizer(folder="hub", special_tokens=(), **settings):
+    """Saves a tokenizer that has SPECIAL_TOKENS and a token for each byte."""
+    special = SPECIAL_TOKENS.split()
+    words = special + sorted(tokenizers.pre_tokenizers.ByteLevel.alphabet())
+    core = tokenizers.Tokenizer(
+        tokenizers.models.BPE({word: i for i, word in enumerate(words)}, [])
+    )
+    core.pre_tokenizer = tokenizers.pre_tokenizers.ByteLevel(False)
+    core.decoder = tokenizers.decoders.ByteLevel()
+    core.add_special_tokens([*special, *special_tokens])
+    defaults = dict(
+        pad_token="<pad>",
+        bos_token="<s>",
+        eos_token="</s>",
+        chat_template=CHAT_TEMPLATE,
+    )
+    tokenizer = transformers.PreTrainedTokenizerFast(
+        tokenizer_object=core, **defaults | settings
+    )
+    tokenizer.save_pretrained(folder)
+    return tokenizer
+
+
+def tiny_config(kind="llama", **settings):
+    """Returns a configuration of one layer that fits `save_tokenizer`."""
+    defaults = dict(
+        vocab_size=VOCABULARY_SIZE,
+        hidden_size=16,
+        intermediate_size=24,
+        num_hidden_layers=1,
+        num_attention_heads=2,
+        num_key_value_heads=2,
+        initializer_range=0.3,
+        pad_token_id=PAD,
+        bos_token_id=BOS,
+        eos_token_id=EOS,
+    )
+    return transformers.AutoConfig.for_model(kind, **defaults | settings)
+
+
+def save_model(kind="llama", task="CausalLM", folder="hub", **settings):
+    """Saves a tiny model in bf16 and in several files, as large ones come."""
+    auto = getattr(transformers, f"AutoModelFor{task}")
+    model = auto.from_config(tiny_config(kind, **settings))
+    model.bfloat16().save_pretrained(folder, max_shard_size=4000)
+
+
+def load_model(folder="hub", task="CausalLM", **options):
+    auto = getattr(transformers, f"AutoModelFor{task}")
+    return auto.from_pretrained(folder, dtype="float32", **options)
+
+
+def load_tokenizer(folder="hub"):
+    return transformers.AutoTokenizer.from_pretrained(folder)
