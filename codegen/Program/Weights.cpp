@@ -11,8 +11,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Program/Weights.h"
+#include "dialects/NN/IR/Pretrained.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "partita/philox.h"
+#include "runtime/io/CheckpointKeys.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
 #include "llvm/ADT/SmallString.h"
@@ -78,7 +80,8 @@ RankedTensorType storedType(nn::VariableOp op) {
   if (auto dense = dyn_cast<DenseElementsAttr>(op.getInitial()))
     return type.clone(dense.getElementType());
   auto file = dyn_cast<nn::FileAttr>(op.getInitial());
-  if (file && file.getElement() && !file.getElement().isF64())
+  if (file && file.getElement() && !file.getElement().isF64() &&
+      !nn::holdsFourBitCodes(file))
     return type.clone(file.getElement());
   return type;
 }
@@ -86,6 +89,10 @@ RankedTensorType storedType(nn::VariableOp op) {
 /// Holds one tensor in memory where the file has it in another form.
 LogicalResult writeFile(nn::VariableOp op, nn::FileAttr file,
                         llvm::raw_ostream &os) {
+  if (nn::holdsFourBitCodes(file))
+    return op.emitError() << "initial value of '" << op.getSymName()
+                          << "' is no 4-bit weight of '" << file.getPath()
+                          << "'; has that changed since it was read?";
   Type element = storedType(op).getElementType();
   bool converts = file.getElement() && file.getElement() != element;
   if (!converts && !file.getTransposed())
@@ -121,9 +128,12 @@ public:
       read(file.getPath(), header);
     auto found = header.byOffset.find(file.getOffset());
     RankedTensorType type = storedType(op);
-    if (found == header.byOffset.end() ||
-        ArrayRef(found->second.shape) != type.getShape() ||
-        found->second.type != nn::safetensorsType(type.getElementType()))
+    if (found == header.byOffset.end())
+      return nullptr;
+    // A program finds the shape of a 4-bit weight beside its codes.
+    if (!nn::holdsFourBitCodes(file) &&
+        (ArrayRef(found->second.shape) != type.getShape() ||
+         found->second.type != nn::safetensorsType(type.getElementType())))
       return nullptr;
     links[header.link].path = header.path;
     if (variable.isInArena)
@@ -266,6 +276,11 @@ LogicalResult writeWeights(ArrayRef<ProgramVariable> variables,
   safetensors::Metadata metadata;
   if (!linked.empty())
     metadata[kLinkedKey] = dumpJson(linked);
+  if (!variables.empty())
+    if (auto keys =
+            variables.front().op->getParentOp()->getAttrOfType<StringAttr>(
+                nn::kCheckpointKeysAttr))
+      metadata[kCheckpointKeysKey] = keys.str();
   os << safetensors::header(tensors, metadata);
   for (nn::VariableOp op : copied) {
     Attribute initial = op.getInitial();

@@ -13,6 +13,7 @@
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pretrained.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Transforms/Passes.h"
@@ -130,9 +131,9 @@ void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
   if (!options.dropout.empty())
     manager.addPass(createSetDropout({options.dropout}));
   std::vector<std::string> frozen = options.freeze;
-  // As in PEFT, adapters are trained in place of the whole model.
+  // As in PEFT, adapters are trained in place of all but the head.
   if (!options.lora.empty())
-    frozen.emplace_back("*");
+    frozen.push_back(nn::kAllPretrained.str());
   if (!frozen.empty())
     manager.addPass(createFreezeParameters({frozen, options.unfreeze}));
   if (options.lora.empty())

@@ -11,10 +11,13 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Adapters.h"
+#include "dialects/NN/IR/Pretrained.h"
 #include "passes/Train/LinearLayers.h"
 #include "passes/Train/Passes.h"
 #include "passes/Train/RuleText.h"
+#include "runtime/io/CheckpointKeys.h"
 #include "llvm/ADT/TypeSwitch.h"
+#include <numeric>
 
 using namespace mlir;
 using namespace partita;
@@ -271,7 +274,22 @@ StringRef tiedHeadOf(VariableOp weight, ArrayRef<ReadOp> reads) {
 /// The ranks of a weight's own adapter and of its tied head's; 0 for none.
 struct Ranks {
   int64_t own = 0, head = 0;
+  /// For stacked experts, the ranks that rules give to the projections which
+  /// the checkpoint stores apart, such as gate_proj and up_proj.
+  SmallVector<int64_t, 2> parts;
+
+  bool hasAllParts() const {
+    return !parts.empty() && !llvm::is_contained(parts, 0);
+  }
 };
+
+/// True if `pattern` names a projection of all experts. `part` is its key, with
+/// "*" for the expert.
+bool namesProjection(StringRef pattern, StringRef part) {
+  auto [experts, projection] = part.split(".*.");
+  return matchesNameOrModule(pattern, part) ||
+         matchesNameOrModule(pattern, (experts + "." + projection).str());
+}
 
 struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
   using AddAdaptersBase::AddAdaptersBase;
@@ -285,10 +303,14 @@ struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
       module.emitError("--lora-dropout: expected a rate from 0 to below 1");
       return signalPassFailure();
     }
+    if (auto json = module->getAttrOfType<StringAttr>(kCheckpointKeysAttr))
+      keys = CheckpointKeys::parse(json.getValue());
     DenseMap<VariableOp, Ranks> chosen;
     for (const std::string &text : rules)
       if (failed(choose(text, parameters, chosen)))
         signalPassFailure();
+    if (failed(checkFusedProjections(parameters, chosen)))
+      return signalPassFailure();
     inputDropout = {dropout, firstFreeStream(module)};
     for (VariableOp weight : llvm::to_vector(module.getOps<VariableOp>())) {
       Ranks ranks = chosen.lookup(weight);
@@ -296,7 +318,13 @@ struct AddAdaptersPass : partita::impl::AddAdaptersBase<AddAdaptersPass> {
       if (ranks.head)
         adapt(weight, tiedHeadOf(weight, reads), reads, ranks.head,
               Scope::head);
-      if (ranks.own)
+      // As in PEFT, fused projections add up their ranks and their alphas.
+      if (ranks.hasAllParts())
+        adapt(
+            weight, weight.getSymName(), reads,
+            std::accumulate(ranks.parts.begin(), ranks.parts.end(), int64_t(0)),
+            Scope::all, ranks.parts.size());
+      else if (ranks.own)
         adapt(weight, weight.getSymName(), reads, ranks.own,
               ranks.head ? Scope::lookUps : Scope::all);
     }
@@ -306,8 +334,20 @@ private:
   /// Empty after an error.
   SmallVector<VariableOp> select(StringRef pattern,
                                  const Parameters &parameters) {
-    if (pattern != AdapterRule::kAllLinear)
-      return parameters.select("--lora", pattern);
+    if (pattern != AdapterRule::kAllLinear) {
+      SmallVector<VariableOp> weights = parameters.select("--lora", pattern);
+      // Stacked experts have no ".weight", so a pattern such as *down_proj
+      // matches them by name and the dense layers only by module.
+      auto isStack = [&](VariableOp each) {
+        return Readers(parameters.readsOf(each)).areRouted;
+      };
+      if (llvm::any_of(weights, isStack))
+        for (VariableOp each : parameters.all())
+          if (matchesNameOrModule(pattern, each.getSymName()) &&
+              !llvm::is_contained(weights, each))
+            weights.push_back(each);
+      return weights;
+    }
     auto weights =
         llvm::map_to_vector(hiddenLinearWeights(getOperation(), parameters),
                             [](LinearWeight each) { return each.variable; });
@@ -340,15 +380,77 @@ private:
               : "";
   }
 
+  /// Gives the rule's rank to the projections of stacked experts that it names
+  /// as their checkpoint does. Returns false if there are none.
+  bool chooseProjections(const AdapterRule &rule, const Parameters &parameters,
+                         DenseMap<VariableOp, Ranks> &ranks) {
+    bool isFound = false;
+    for (VariableOp weight : parameters.all()) {
+      auto parts = keys.stacked.find(weight.getSymName().str());
+      if (parts == keys.stacked.end() || weight.getRole() == Role::parameter ||
+          matchesNameOrModule(rule.pattern, weight.getSymName()) ||
+          !obstacleOf(weight, parameters.readsOf(weight)).empty())
+        continue;
+      for (auto [i, part] : llvm::enumerate(parts->second))
+        if (namesProjection(rule.pattern, part)) {
+          ranks[weight].parts.resize(parts->second.size());
+          ranks[weight].parts[i] = rule.rank;
+          isFound = true;
+        }
+    }
+    return isFound;
+  }
+
+  /// Reports experts of whose fused projections the rules name only some. That
+  /// is an error if nothing is adapted at all.
+  LogicalResult
+  checkFusedProjections(const Parameters &parameters,
+                        const DenseMap<VariableOp, Ranks> &chosen) {
+    for (VariableOp weight : parameters.all()) {
+      Ranks ranks = chosen.lookup(weight);
+      if (ranks.parts.empty() || ranks.hasAllParts())
+        continue;
+      StringRef part =
+          keys.stacked[weight.getSymName().str()]
+                      [llvm::find(ranks.parts, 0) - ranks.parts.begin()];
+      bool isUseless = llvm::none_of(chosen, [](const auto &each) {
+        return each.second.own || each.second.head || each.second.hasAllParts();
+      });
+      Location unknown = UnknownLoc::get(&getContext());
+      (isUseless ? emitError(unknown) : emitWarning(unknown))
+          << "--lora names only some of the projections that are fused in '"
+          << weight.getSymName()
+          << "', so that rule does not reach the experts; add --lora "
+          << part.split(".*.").second.split('.').first << "=RANK";
+      return failure(isUseless);
+    }
+    return success();
+  }
+
   LogicalResult choose(StringRef text, const Parameters &parameters,
                        DenseMap<VariableOp, Ranks> &ranks) {
     auto refuse = [&] { return emitRuleError(&getContext(), "--lora", text); };
     AdapterRule rule;
     if (std::string expected = rule.parse(text); !expected.empty())
       return refuse() << "expected " << expected;
+    if (chooseProjections(rule, parameters, ranks) &&
+        llvm::none_of(parameters.all(), [&](VariableOp each) {
+          return matchesNameOrModule(rule.pattern, each.getSymName());
+        }))
+      return success();
     SmallVector<VariableOp> weights = select(rule.pattern, parameters);
     if (weights.empty())
       return failure();
+    if (llvm::all_of(weights, [](VariableOp each) {
+          return each.getRole() == Role::parameter && belongsToHead(each);
+        })) {
+      emitWarning(UnknownLoc::get(&getContext()))
+          << "--lora '" << text
+          << "' matches only the head, which is trained in full; to adapt it "
+             "instead, add --freeze '"
+          << rule.pattern << "'";
+      return success();
+    }
     llvm::erase_if(weights, [](VariableOp each) {
       return each.getRole() == Role::parameter ||
              each.getTensorType().getRank() < 2;
@@ -364,7 +466,7 @@ private:
       else if (namesHead(rule.pattern, weight, parameters.readsOf(weight)))
         ranks[weight].head = rule.rank;
       else
-        ranks[weight].own = rule.rank;
+        ranks[weight] = {rule.rank, ranks[weight].head, {}};
     if (obstacles.empty())
       return success();
     bool isUseless = obstacles.size() == weights.size();
@@ -381,9 +483,10 @@ private:
     return failure(isUseless);
   }
 
-  /// The adapter's variables are named after `owner`.
+  /// The adapter's variables are named after `owner`. The weight holds so many
+  /// fused `projections`.
   void adapt(VariableOp weight, StringRef owner, ArrayRef<ReadOp> reads,
-             int64_t rank, Scope scope) {
+             int64_t rank, Scope scope, size_t projections = 1) {
     Readers readers(reads, scope);
     RankedTensorType type = weight.getTensorType();
     bool isTransposed = !readers.hasOutputsFirst;
@@ -414,9 +517,10 @@ private:
     };
     VariableOp a = add(kAdapterA, Role::parameter, shapeA, 0);
     VariableOp b = add(kAdapterB, Role::parameter, shapeB, 0);
-    VariableOp scale =
-        add(isTransposed ? kAdapterScaleTransposed : kAdapterScale,
-            Role::frozen, {}, alpha / static_cast<double>(rank));
+    VariableOp scale = add(
+        isTransposed ? kAdapterScaleTransposed : kAdapterScale, Role::frozen,
+        {},
+        alpha * static_cast<double>(projections) / static_cast<double>(rank));
     // One factor stays 0, so that training starts from the model as it is.
     if (readers.areLookUps)
       b.setInitialAttr(
@@ -442,6 +546,7 @@ private:
   }
 
   InputDropout inputDropout;
+  CheckpointKeys keys;
 };
 
 } // namespace

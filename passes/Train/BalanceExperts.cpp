@@ -45,15 +45,23 @@ public:
     return simplify::reshaped(*this, getLoc(), x, shape);
   }
 
-  /// Returns [tokens], 0 for padding and else 1; null without an attention
-  /// mask.
+  /// Returns [tokens], 0 for padding and else 1; null if no input tells.
   Value unpadded() {
     auto step = layer->getParentOfType<func::FuncOp>();
-    for (BlockArgument mask : step.getArguments())
-      if (nameOfInput(mask) == "attention_mask" &&
-          tensorType(mask).getNumElements() == tokens)
-        return create<CastOp>(RankedTensorType::get({tokens}, getF32Type()),
-                              reshaped(mask, {tokens}));
+    auto type = RankedTensorType::get({tokens}, getF32Type());
+    auto input = [&](StringRef name) -> Value {
+      for (BlockArgument each : step.getArguments())
+        if (nameOfInput(each) == name &&
+            tensorType(each).getNumElements() == tokens)
+          return create<CastOp>(type, reshaped(each, {tokens}));
+      return {};
+    };
+    if (Value mask = input("attention_mask"))
+      return mask;
+    // In a packed row, each position of padding is a sample of one token.
+    if (Value lengths = input("sample_lengths"))
+      return create<CastOp>(
+          type, create<CompareOp>(Predicate::gt, lengths, number(1)));
     return {};
   }
 

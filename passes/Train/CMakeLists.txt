@@ -16,4 +16,4 @@ partita_add_passes(Train
   RuleText.cpp
   SetDropout.cpp
   StabilizeNumerics.cpp
-  LINK PartitaNN PartitaSimplify)
+  LINK PartitaNN PartitaRuntimeIO PartitaSimplify)

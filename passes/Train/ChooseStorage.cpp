@@ -10,6 +10,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Pretrained.h"
 #include "passes/Train/LinearLayers.h"
 #include "passes/Train/Passes.h"
 
@@ -28,6 +29,14 @@ bool canShrink(VariableOp weight) {
   RankedTensorType type = weight.getTensorType();
   return weight.getRole() == Role::frozen && type.getElementType().isF32() &&
          type.getRank() > 0 && type.getNumElements() > 0;
+}
+
+/// True if bitsandbytes has saved the weight in NF4, with its blocks along the
+/// input features.
+bool isSavedInNf4(LinearWeight weight) {
+  auto file = dyn_cast<FileAttr>(weight.variable.getInitial());
+  return file && holdsFourBitCodes(file) &&
+         file.getElement().isSignlessInteger() && weight.inputDim == 1;
 }
 
 struct ChooseStoragePass : partita::impl::ChooseStorageBase<ChooseStoragePass> {
@@ -49,7 +58,9 @@ struct ChooseStoragePass : partita::impl::ChooseStorageBase<ChooseStoragePass> {
     for (VariableOp weight : frozen)
       if (Type storage = storageOf(weight))
         weight->setAttr(kStorageAttr, TypeAttr::get(storage));
-    if (type == "nf4" && !markLinearLayers(parameters))
+    if (type == "bf16" || frozen.empty())
+      return;
+    if (!markLinearLayers(parameters) && type == "nf4")
       refuse("no frozen weight is that of a linear layer; embeddings, "
              "convolutions and output heads are not quantised, but "
              "--frozen-type bf16 halves them");
@@ -72,6 +83,10 @@ private:
     if (auto file = dyn_cast<FileAttr>(weight.getInitial());
         file && isa_and_present<BFloat16Type, Float16Type>(file.getElement()))
       return file.getElement();
+    // The scales of a 4-bit file have all the digits of an f32.
+    if (auto file = dyn_cast<FileAttr>(weight.getInitial());
+        file && holdsFourBitCodes(file))
+      return {};
     if (type == "nf4" && precision == "bf16")
       return builder.getBF16Type();
     if (type == "nf4" && precision == "fp16")
@@ -83,9 +98,9 @@ private:
   bool markLinearLayers(const Parameters &parameters) {
     Builder builder(&getContext());
     bool isFound = false;
-    for (auto [weight, inputDim] :
-         hiddenLinearWeights(getOperation(), parameters)) {
-      if (!canShrink(weight))
+    for (LinearWeight layer : hiddenLinearWeights(getOperation(), parameters)) {
+      auto [weight, inputDim] = layer;
+      if (!canShrink(weight) || (type == "auto" && !isSavedInNf4(layer)))
         continue;
       isFound = true;
       weight->setAttr(kNf4AxisAttr, builder.getI64IntegerAttr(inputDim));

@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Pretrained.h"
 #include "passes/Train/Parameters.h"
 #include "passes/Train/Passes.h"
 
@@ -30,9 +31,13 @@ struct FreezeParametersPass
   void runOnOperation() override {
     Parameters parameters(getOperation());
     auto change = [&](StringRef flag, StringRef pattern, Role role) {
-      SmallVector<VariableOp> matches = parameters.select(flag, pattern);
+      bool sparesHead = pattern == kAllPretrained;
+      SmallVector<VariableOp> matches =
+          parameters.select(flag, sparesHead ? "*" : pattern);
       if (matches.empty())
         signalPassFailure();
+      if (sparesHead)
+        llvm::erase_if(matches, belongsToHead);
       for (VariableOp weight : matches) {
         if (!isConstant(weight.getRole())) {
           weight.setRole(role);

@@ -39,6 +39,8 @@ std::vector<const Tensor *> HostState::tensors() const {
 }
 
 void HostState::annotate(SafetensorsWriter &writer) const {
+  for (const auto &[key, text] : notes)
+    writer.note(key, text);
   if (!digests.empty())
     writer.note(kOmittedKey, dumpJson(digests));
 }

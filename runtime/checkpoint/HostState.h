@@ -27,7 +27,7 @@ public:
 
   /// Returns names, types and shapes as they are saved.
   std::vector<const Tensor *> tensors() const;
-  /// Names the omitted tensors in the metadata of a file.
+  /// Writes `notes` and the omitted tensors into the metadata of a file.
   void annotate(SafetensorsWriter &writer) const;
   /// True for the results of `tensors`.
   bool has(const Tensor &tensor) const;
@@ -36,6 +36,9 @@ public:
   void
   write(const Tensor &tensor, std::int64_t step,
         const std::function<void(const std::byte *, std::size_t)> &take) const;
+
+  /// These are the entries of io/TrainingNotes.h.
+  safetensors::Metadata notes;
 
 private:
   struct Entry {

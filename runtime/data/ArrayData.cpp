@@ -7,6 +7,7 @@
 
 #include "data/ArrayData.h"
 
+#include "data/Description.h"
 #include "data/Tokens.h"
 #include "io/File.h"
 
@@ -83,6 +84,8 @@ std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
   if (counted.empty()) {
     counted = describeShards(shards);
     data.samples = source->samples();
+    if (request.trains)
+      readDescription(request, shards[0].name, data);
   } else if (source->samples() != data.samples) {
     throw Error(describeShards(shards) + " has " +
                 std::to_string(source->samples()) + " samples, and " + counted +

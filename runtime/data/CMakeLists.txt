@@ -11,6 +11,7 @@ partita_add_runtime_library(PartitaRuntimeData
   ArraySource.cpp
   ClassNames.cpp
   DataOptions.cpp
+  Description.cpp
   FileNames.cpp
   ImageData.cpp
   ImageFolder.cpp

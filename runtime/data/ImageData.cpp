@@ -11,6 +11,10 @@
 #include "data/ImageTransform.h"
 #include "io/ArrayView.h"
 #include "io/File.h"
+#include "io/Json.h"
+#include "io/TrainingNotes.h"
+
+#include <nlohmann/json.hpp>
 
 #include <algorithm>
 #include <array>
@@ -224,6 +228,7 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
       data.sources[i] = std::make_unique<ClassSource>(
           folder, numberClasses(request, input, *folder, data.notes),
           tensor.type);
+      data.description[kClassesNote] = dumpJson(folder->classes());
     } else {
       throw Error(
           data.name +

@@ -16,6 +16,7 @@
 
 #include "base/Tile.h"
 
+#include <map>
 #include <memory>
 
 namespace partita {
@@ -50,6 +51,8 @@ struct DataSet {
   std::string name;
   /// What the user should know about how the data is read.
   std::vector<std::string> notes;
+  /// What a model that is trained on it must keep; see io/TrainingNotes.h.
+  std::map<std::string, std::string> description;
 };
 
 /// A shape or a shard without its first dimension, which counts samples.

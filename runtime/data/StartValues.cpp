@@ -21,17 +21,39 @@ static std::string ownWeightsPath() {
          ".src/weights.safetensors";
 }
 
-static std::string weightsFileOf(const std::string &path) {
+static CheckpointKeys readCheckpointKeys() {
+  try {
+    safetensors::Metadata metadata = Safetensors(ownWeightsPath()).metadata();
+    return CheckpointKeys::parse(metadata[kCheckpointKeysKey]);
+  } catch (const Error &) {
+    // A program runs without its own weights if the user's have everything.
+    return {};
+  }
+}
+
+/// Returns the folder of the PEFT adapter that `path` is or has, or "".
+static std::string adapterFolderOf(const std::string &path) {
+  std::filesystem::path folder = std::filesystem::path(".") / path;
+  if (folder.filename() == kAdapterWeightsFile)
+    return folder.parent_path().lexically_normal();
+  return fileExists(folder / kAdapterConfigFile) ? path : "";
+}
+
+/// Returns "" for an adapter that has no whole model beside it.
+static std::string weightsFileOf(const std::string &path, bool hasAdapter) {
   if (!isFolder(path))
-    return path;
+    return hasAdapter ? "" : path;
   for (const char *name : {"parameters.safetensors", "model.safetensors",
                            "model.safetensors.index.json"})
     if (fileExists(joinPath(path, name)))
       return joinPath(path, name);
+  if (hasAdapter)
+    return "";
   throw Error(
       "'" + path +
       "' has neither parameters.safetensors nor model.safetensors; expected "
-      "the directory of --save, or one checkpoint (DIR/step-N)");
+      "the directory of --save, one checkpoint (DIR/step-N), or a folder of "
+      "save_pretrained");
 }
 
 /// Integers in place of floats are quantized weights without their scales.
@@ -77,7 +99,10 @@ StartValues::StartValues(const Program &program, const std::string &weights,
                          const VariableFilter &needs)
     : program(program) {
   if (!weights.empty()) {
-    chosen = WeightsFile::open(program, weightsFileOf(weights), needs);
+    HubLayout layout{readCheckpointKeys(), adapterFolderOf(weights)};
+    std::string file = weightsFileOf(weights, !layout.adapter.empty());
+    isAdapterOnly = file.empty();
+    chosen = WeightsFile::open(program, file, needs, layout);
     checkAdapters(*chosen, program);
   }
   std::vector<const Variable *> variables = allVariables(program);
@@ -116,7 +141,8 @@ StartValues::StartValues(const Program &program, const std::string &weights,
 std::string StartValues::locate(const Variable &variable) {
   std::optional<StoredValue> value =
       chosen && !variable.isFolded ? chosen->find(variable) : std::nullopt;
-  if (!value && chosen && isRequired(variable) && !chosen->omitted(variable))
+  if (!value && chosen && !isAdapterOnly && isRequired(variable) &&
+      !chosen->omitted(variable))
     return "is missing in '" + chosen->path() + "'" +
            (variable.onnxName
                 ? " (if that holds the ONNX file's initializers, put it into "

@@ -41,6 +41,8 @@ private:
 
   const Program &program;
   std::shared_ptr<const WeightsFile> chosen, own;
+  /// True if `chosen` is a PEFT adapter, which leaves the rest to the model.
+  bool isAdapterOnly = false;
   std::map<const Variable *, StoredValue> stored;
 };
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "io/ArrayView.h"
+#include "io/FourBitWeight.h"
 #include "partita/bfloat16.h"
 #include "partita/float16.h"
 
@@ -126,8 +127,14 @@ Dims stridesOf(const ArrayView &array) {
 void gather(const ArrayView &array, std::int64_t first, std::int64_t count,
             std::byte *out) {
   std::size_t width = sizeOf(array.type);
+  auto copy = [&](std::int64_t from, std::int64_t size, std::byte *to) {
+    if (array.fourBit)
+      array.fourBit->decode(from, size, to);
+    else
+      std::memcpy(to, array.data + from * width, size * width);
+  };
   if (array.strides.empty()) {
-    std::memcpy(out, array.data + first * width, count * width);
+    copy(first, count, out);
   } else {
     for (std::int64_t done = 0; done < count;) {
       std::int64_t offset = 0, rest = first + done;
@@ -138,7 +145,7 @@ void gather(const ArrayView &array, std::int64_t first, std::int64_t count,
         rest /= array.dims[dim];
       }
       for (; done < rowEnd; ++done, offset += array.strides.back())
-        std::memcpy(out + done * width, array.data + offset * width, width);
+        copy(offset, 1, out + done * width);
     }
   }
   if (array.isBigEndian)
@@ -180,7 +187,7 @@ std::int64_t ArrayView::read(std::int64_t first, std::int64_t count,
     return count;
   }
   Converter converter = converterOf(type, target);
-  if (strides.empty() && !isBigEndian)
+  if (strides.empty() && !isBigEndian && !fourBit)
     return converter(data + first * sizeOf(type), count, out);
   std::byte dense[4096];
   std::int64_t chunk = sizeof(dense) / sizeOf(type);

@@ -17,6 +17,8 @@
 
 namespace partita {
 
+class FourBitWeight;
+
 bool isFloating(DType type);
 
 /// Owns nothing. Elements are numbered row-major, however they are stored.
@@ -29,6 +31,8 @@ struct ArrayView {
   bool isBigEndian = false;
   /// In elements; empty for row-major order.
   Dims strides = {};
+  /// If this is set, `data` has its codes, which are read as f32.
+  const FourBitWeight *fourBit = nullptr;
 
   /// The same array with its dimensions in reverse order.
   ArrayView transposed() const;

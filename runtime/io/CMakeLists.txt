@@ -7,13 +7,16 @@
 
 partita_add_runtime_library(PartitaRuntimeIO
   ArrayView.cpp
+  CheckpointKeys.cpp
   Digest.cpp
   Encoding.cpp
   File.cpp
   FileLock.cpp
+  FourBitWeight.cpp
   Json.cpp
   NpyFile.cpp
   NumberList.cpp
+  PeftReader.cpp
   RangeFile.cpp
   Safetensors.cpp
   SafetensorsFormat.cpp

@@ -35,9 +35,11 @@ static DType typeOf(const safetensors::Tensor &tensor,
 
 ArrayView partita::arrayOf(const safetensors::Tensor &tensor,
                            const std::string &path) {
-  return {typeOf(tensor, path), tensor.shape,
-          reinterpret_cast<const std::byte *>(tensor.bytes.data()),
-          tensor.bytes.size()};
+  ArrayView array{typeOf(tensor, path), tensor.shape,
+                  reinterpret_cast<const std::byte *>(tensor.bytes.data()),
+                  tensor.bytes.size()};
+  array.fourBit = tensor.fourBit.get();
+  return array;
 }
 
 Safetensors::Safetensors(const std::string &path) : file(path) {

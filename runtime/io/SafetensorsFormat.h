@@ -16,9 +16,14 @@
 
 #include <cstdint>
 #include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
+
+namespace partita {
+class FourBitWeight;
+} // namespace partita
 
 namespace partita::safetensors {
 
@@ -31,6 +36,8 @@ struct Tensor {
   std::vector<std::int64_t> shape;
   /// Of a tensor that was read: dense, row-major, perhaps not aligned.
   std::string_view bytes = {};
+  /// If this is set, `bytes` has its codes, and type and shape are as decoded.
+  std::shared_ptr<const FourBitWeight> fourBit = nullptr;
 };
 
 struct Contents {

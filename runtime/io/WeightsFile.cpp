@@ -50,13 +50,20 @@ std::vector<const Variable *> partita::allVariables(const Program &program) {
 
 std::shared_ptr<const WeightsFile>
 WeightsFile::open(const Program &program, const std::string &path,
-                  const VariableFilter &needs) {
+                  const VariableFilter &needs, const HubLayout &layout) {
   auto file = std::make_shared<WeightsFile>();
-  file->name = path;
+  file->name = path.empty() ? layout.adapter : path;
+  file->keys = layout.keys;
   if (std::filesystem::path(path).extension() == ".json")
     file->readIndex();
-  else
+  else if (!path.empty())
     file->readFile();
+  if (!layout.adapter.empty())
+    file->adapter = readPeftAdapter(program, layout.adapter, layout.keys);
+  for (const auto &[key, array] : file->adapter.arrays) {
+    file->links.erase(key);
+    file->arrays[key] = array;
+  }
   while (!needs && !file->links.empty())
     file->follow(std::string(file->links.begin()->first));
   for (const Variable *variable : allVariables(program))
@@ -80,9 +87,11 @@ static Json parseObject(std::string_view text, const std::string &what) {
 void WeightsFile::readFile() {
   const Safetensors &file = files.try_emplace(name, name).first->second;
   arrays = file.all();
+  for (auto &[key, array] : arrays)
+    decodeIfQuantized(array, file, key);
   auto entry = [&](const char *key) {
-    auto found = file.metadata().find(key);
-    return parseObject(found == file.metadata().end() ? "{}" : found->second,
+    std::string text = metadata(key);
+    return parseObject(text.empty() ? "{}" : text,
                        "'" + name + "', metadata " + key);
   };
   const Json omitted = entry(kOmittedKey), linked = entry(kLinkedKey);
@@ -116,19 +125,79 @@ void WeightsFile::follow(const std::string &as) {
                 "' are missing, which '" + path +
                 "' links to; put them back, or copy the program with its links "
                 "followed (cp -L, rsync --copy-links)");
-  const ArrayView *array =
-      files.try_emplace(path, path).first->second.find(key);
+  const Safetensors &shard = files.try_emplace(path, path).first->second;
+  const ArrayView *array = shard.find(key);
   if (!array)
     throw Error("'" + path + "' has no tensor '" + key + "', which '" + name +
                 "' expects there; has the file changed?");
-  arrays[as] = *array;
+  decodeIfQuantized(arrays[as] = *array, shard, key);
 }
 
-const ArrayView *WeightsFile::take(const std::string &key) {
-  taken.insert(key);
-  follow(key);
-  auto found = arrays.find(key);
-  return found == arrays.end() ? nullptr : &found->second;
+void WeightsFile::decodeIfQuantized(ArrayView &array, const Safetensors &file,
+                                    const std::string &key) {
+  auto bytesOf = [](const ArrayView &view) {
+    return std::string_view(reinterpret_cast<const char *>(view.data),
+                            view.bytes);
+  };
+  // The scales of a weight may lie in another shard than its codes.
+  auto lookup =
+      [&](const std::string &other) -> std::optional<std::string_view> {
+    const ArrayView *found = file.find(other);
+    if (!found && has(other))
+      found = take(other);
+    return found ? std::optional(bytesOf(*found)) : std::nullopt;
+  };
+  if (!FourBitWeight::isStoredAt(key, lookup))
+    return;
+  FourBitWeight &weight = quantized.emplace_back();
+  if (std::string fault = weight.read(key, bytesOf(array), lookup);
+      !fault.empty())
+    throw Error("'" + file.path() + "' is damaged: " + fault);
+  array.type = DType::f32;
+  array.dims = weight.shape();
+  array.fourBit = &weight;
+}
+
+const ArrayView *WeightsFile::take(const std::string &wanted) {
+  for (const std::string &key : keys.spellingsOf(wanted)) {
+    taken.insert(key);
+    follow(key);
+    if (auto found = arrays.find(key); found != arrays.end())
+      return &found->second;
+  }
+  return nullptr;
+}
+
+std::optional<ArrayView> WeightsFile::stackExperts(const Program &program,
+                                                   const Variable &variable) {
+  auto parts = keys.stacked.find(nameInFiles(variable));
+  const Dims &dims = savedDims(program, variable.tensor);
+  if (parts == keys.stacked.end() || dims.size() != 3)
+    return std::nullopt;
+  const Dims expected = {dims[1] / std::int64_t(parts->second.size()), dims[2]};
+  std::vector<const ArrayView *> matrices;
+  for (std::int64_t expert = 0; expert < dims[0]; ++expert)
+    for (const std::string &part : parts->second) {
+      std::string key = CheckpointKeys::keyOfExpert(part, expert);
+      const ArrayView *matrix = matrices.emplace_back(take(key));
+      if (!matrices.front())
+        return std::nullopt;
+      if (!matrix || matrix->dims != expected ||
+          matrix->type != matrices.front()->type)
+        throw Error("'" + name + "' lacks the expert's matrix '" + key +
+                    "' of shape " + toString(expected) + " and type " +
+                    nameOf(matrices.front()->type));
+    }
+  if (matrices.empty())
+    return std::nullopt;
+  DType type = matrices.front()->type;
+  std::vector<std::byte> &stack =
+      stacks.emplace_back(elementsOf(dims) * sizeOf(type));
+  std::int64_t size = elementsOf(expected);
+  for (std::size_t i = 0; i < matrices.size(); ++i)
+    matrices[i]->read(0, size, type, &stack[i * size * sizeOf(type)]);
+  evict();
+  return ArrayView{type, dims, stack.data(), stack.size()};
 }
 
 std::optional<ArrayView> WeightsFile::locate(const Program &program,
@@ -155,6 +224,8 @@ std::optional<ArrayView> WeightsFile::locate(const Program &program,
   }
   if (array)
     return *array;
+  if (std::optional<ArrayView> stack = stackExperts(program, variable))
+    return stack;
   const ArrayView *onnx =
       variable.onnxName ? take(*variable.onnxName) : nullptr;
   if (!onnx)
@@ -208,6 +279,14 @@ std::optional<StoredValue> WeightsFile::find(const Variable &variable) const {
 const std::string *WeightsFile::omitted(const Variable &variable) const {
   auto found = digests.find(nameInFiles(variable));
   return found == digests.end() ? nullptr : &found->second;
+}
+
+std::string WeightsFile::metadata(const std::string &key) const {
+  auto file = files.find(name);
+  if (file == files.end())
+    return "";
+  auto found = file->second.metadata().find(key);
+  return found == file->second.metadata().end() ? "" : found->second;
 }
 
 std::vector<std::string> WeightsFile::surplus() const {

@@ -8,7 +8,8 @@
 #ifndef PARTITA_RUNTIME_IO_WEIGHTSFILE_H
 #define PARTITA_RUNTIME_IO_WEIGHTSFILE_H
 
-#include "io/Safetensors.h"
+#include "io/FourBitWeight.h"
+#include "io/PeftReader.h"
 
 #include <deque>
 #include <set>
@@ -48,6 +49,13 @@ std::vector<const Variable *> allVariables(const Program &program);
 /// Says which variables a process needs. An empty function stands for all.
 using VariableFilter = std::function<bool(const Variable &)>;
 
+/// What a checkpoint of the Hub needs besides its files.
+struct HubLayout {
+  CheckpointKeys keys;
+  /// The folder of a PEFT adapter whose tensors are added, or "".
+  std::string adapter;
+};
+
 /// Safetensors files as the values of a program's variables. It knows the other
 /// names and forms under which a file may hold a variable.
 class WeightsFile : public std::enable_shared_from_this<WeightsFile> {
@@ -55,10 +63,10 @@ public:
   /// `path` is a safetensors file, or the JSON index of a model in shards.
   /// Throws `Error` if it cannot be read, or if it has different values for the
   /// names of a tied tensor. Shards without a variable that it `needs` are not
-  /// opened, and need not exist.
+  /// opened, and need not exist. With an adapter, `path` may be empty.
   static std::shared_ptr<const WeightsFile>
   open(const Program &program, const std::string &path,
-       const VariableFilter &needs = {});
+       const VariableFilter &needs = {}, const HubLayout &layout = {});
 
   std::optional<StoredValue> find(const Variable &variable) const;
   bool has(const std::string &name) const {
@@ -70,6 +78,11 @@ public:
   /// Returns the names of the tensors that stand for no variable.
   std::vector<std::string> surplus() const;
 
+  /// Returns an entry of the file's metadata, or "".
+  std::string metadata(const std::string &key) const;
+  /// Returns what the user should know about how the tensors are used.
+  const std::vector<std::string> &notes() const { return adapter.notes; }
+
   const std::string &path() const { return name; }
   /// Lets go of the pages that have been read.
   void evict() const;
@@ -79,10 +92,16 @@ private:
   void readIndex();
   /// Moves a tensor from `links` to `arrays`, if it is there.
   void follow(const std::string &as);
+  /// Lets `array`, the tensor `key` of `file`, decode itself if it has 4 bits.
+  void decodeIfQuantized(ArrayView &array, const Safetensors &file,
+                         const std::string &key);
   std::optional<ArrayView> locate(const Program &program,
                                   const Variable &variable);
+  std::optional<ArrayView> stackExperts(const Program &program,
+                                        const Variable &variable);
   std::optional<ArrayView> mergeStatistics(const Variable &variable);
-  const ArrayView *take(const std::string &key);
+  /// Returns the tensor of a state dict name in any of its spellings, or null.
+  const ArrayView *take(const std::string &wanted);
 
   std::string name;
   std::map<std::string, Safetensors> files;
@@ -91,6 +110,11 @@ private:
   std::map<std::string, std::pair<std::string, std::string>> links;
   std::map<std::string, std::string> digests;
   std::set<std::string> taken;
+  CheckpointKeys keys;
+  /// The arrays that no file has in this form point into these.
+  PeftTensors adapter;
+  std::deque<FourBitWeight> quantized;
+  std::deque<std::vector<std::byte>> stacks;
   std::deque<std::vector<float>> merged;
 };
 

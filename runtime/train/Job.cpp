@@ -10,6 +10,7 @@
 #include "base/HostShare.h"
 #include "base/ServerGroups.h"
 #include "data/OpenData.h"
+#include "io/TrainingNotes.h"
 #include "train/Identity.h"
 #include "train/Vote.h"
 
@@ -55,6 +56,21 @@ void Job::openInputs(const VariableFilter &needs) {
   }
 }
 
+/// What the data does not say is kept from the weights that the run starts
+/// from.
+static safetensors::Metadata trainingNotesOf(const Program &program,
+                                             const DataSet &training,
+                                             const WeightsFile *start) {
+  safetensors::Metadata notes = training.description;
+  for (const char *key : {kClassesNote, kChatNote})
+    if (std::string text = start ? start->metadata(key) : ""; !text.empty())
+      notes.emplace(key, text);
+  for (const auto &[flag, value] : program.settings)
+    if (flag == "--lora-dropout")
+      notes[kLoraDropoutNote] = value;
+  return notes;
+}
+
 void Job::describe(const std::string &digests) {
   const std::optional<Checkpoint> &resumed = checkpoints.resumed;
   ModelValues model(program, *values);
@@ -68,6 +84,8 @@ void Job::describe(const std::string &digests) {
   if (!options.save.empty() || !options.keepBest.empty() || checkpoints.store)
     hostState =
         model.toSave(options.saveFrozen, stored, checkpoints.start().step);
+  hostState.notes = trainingNotesOf(program, training,
+                                    stored ? stored : values->chosenFile());
   index = {checkpoints.start(),
            program.name,
            program.hyper.optimizer,

@@ -109,6 +109,8 @@ void ModelValues::check(const WeightsFile &file) {
                   "it again");
   }
   warnOfRounding(file);
+  for (const std::string &note : file.notes())
+    std::fprintf(stderr, "note: %s\n", note.c_str());
   for (const std::string &name : program.lostBuffers)
     if (file.has(name))
       std::fprintf(

@@ -41,8 +41,8 @@ endfunction()
 
 partita_add_fuzzed(Text runtime/text Quantity.cpp Spelling.cpp TextFile.cpp)
 partita_add_fuzzed(Io runtime/io
-  ArrayView.cpp File.cpp Json.cpp NpyFile.cpp Safetensors.cpp
-  SafetensorsFormat.cpp
+  ArrayView.cpp File.cpp FourBitWeight.cpp Json.cpp NpyFile.cpp
+  Safetensors.cpp SafetensorsFormat.cpp
   BUILT RuntimeBase LINK Text)
 partita_add_fuzzed(Npz runtime/decode NpzFile.cpp LINK Io zip)
 partita_add_fuzzed(Checkpoint runtime/checkpoint Index.cpp LINK Io)

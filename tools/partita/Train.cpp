@@ -9,7 +9,9 @@
 #include "Config.h"
 #include "HostOptions.h"
 #include "dialects/NN/Export/ExportHub.h"
+#include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/Training.h"
+#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -28,6 +30,16 @@ SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes, as does partita train --config RUN/config.yaml.
 To start over, remove the run directory.
 )";
+
+/// Joins words for a shell, and quotes only those that need it.
+std::string commandOf(Words words) {
+  for (std::string &word : words)
+    if (!llvm::all_of(word, [](char c) {
+          return llvm::isAlnum(c) || llvm::StringRef("-_./").contains(c);
+        }))
+      word = launch::shellQuote(word);
+  return llvm::join(words, " ");
+}
 
 class DriverTraining : public launch::Training {
 public:
@@ -63,11 +75,16 @@ public:
         say("exported", path);
     };
     nn::HubReport forHub;
-    if (failed(nn::exportForHub(
-            context, compiler.operands[0], weights,
-            {runDirectory + "/adapter", runDirectory + "/model"}, forHub)))
+    nn::HubTargets targets{runDirectory + "/adapter", runDirectory + "/model"};
+    if (failed(nn::exportForHub(context, compiler.operands[0], weights, targets,
+                                forHub)))
       return false;
     tell(forHub, forHub.written);
+    if (forHub.written == targets.adapter)
+      say("merge",
+          "with " +
+              commandOf({"partita", "export", compiler.operands[0], "--weights",
+                         weights, "--format", "hf", "-o", targets.model}));
     if (!wantsOnnx && !forHub.written.empty() && (isLarge || !forHub.fitsOnnx))
       return true;
     nn::ExportReport exported;

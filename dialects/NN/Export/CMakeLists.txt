@@ -6,4 +6,5 @@ partita_add_library(PartitaNNExport
   ModelWriter.cpp
   PeftAdapter.cpp
   TrainedModel.cpp
+  TrainedSettings.cpp
   LINK PartitaNNImport PartitaRuntimeIO)

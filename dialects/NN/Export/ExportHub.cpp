@@ -6,10 +6,13 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/ExportHub.h"
+#include "dialects/NN/Export/FourBitEntries.h"
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/PeftAdapter.h"
+#include "dialects/NN/Export/TrainedSettings.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/Import/FourBitTensors.h"
 #include "runtime/io/Json.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Regex.h"
@@ -74,8 +77,10 @@ public:
     return writeComplete(pathOf(name), [&](raw_ostream &os) { os << text; });
   }
 
-  /// Copies the tokenizer and its like, as far as the source has them.
-  Error copyCompanions(const HubSource &source) const {
+  /// Copies the tokenizer and its like, as far as the source has them, and
+  /// writes the settings that the model was trained with over them.
+  Error addCompanions(const TrainedModel &model,
+                      const HubSource &source) const {
     std::error_code error;
     for (const char *name : kCompanions)
       if (files::path path = files::path(source.folder) / name;
@@ -84,6 +89,16 @@ public:
         if (error)
           return check(error);
       }
+    std::map<std::string, std::string> settings =
+        settingsFilesOf(model, source);
+    // The source's other templates were not trained.
+    if (settings.count("chat_template.jinja") > 0)
+      files::remove_all(pathOf("additional_chat_templates"), error);
+    for (const auto &[name, text] : settings) {
+      files::create_directories(files::path(pathOf(name)).parent_path(), error);
+      if (Error fault = writeText(name, text))
+        return fault;
+    }
     return Error::success();
   }
 
@@ -149,7 +164,8 @@ void prepareWeights(StateEntries &state, const TrainedModel &model,
         continue;
       if (name != names.front() && !isUntied)
         state.erase(entry);
-      else if (model.file->getHubExtent(tensor))
+      else if (model.file->getHubExtent(tensor) &&
+               !fourBitTypeOf(builder.getContext(), tensor))
         entry->second.writtenAs =
             storedTypeOf(builder.getContext(), tensor.data_type());
       else if (origin->isParameter &&
@@ -202,6 +218,7 @@ Error writeWholeModel(StateEntries state, const TrainedModel &model,
                                              : "float32";
   if (!model.untiedHead().empty())
     config["tie_word_embeddings"] = false;
+  completeConfig(config, model);
   prepareWeights(state, model, source);
   if (Error error = writeShards(state, shardBytes, folder))
     return error;
@@ -253,13 +270,20 @@ Error writeForHub(TrainedModel &model, const HubTargets &targets,
     mlir::emitWarning(reporter.getFileLoc())
         << quote(source->folder)
         << " is gone, so the result has no tokenizer; copy that of "
-        << quote(source->name) << " into it";
+        << quote(source->name) << " into it"
+        << (adapter && source->name == source->folder
+                ? ", and name the model's new place in adapter_config.json"
+                : "");
+
+  decodeFourBitEntries(model, adapter ? adapter->tensors : state, reporter);
+  if (reporter.failed())
+    return Error::success();
 
   StagedFolder folder(path);
   if (Error error = folder.create())
     return error;
   if (source)
-    if (Error error = folder.copyCompanions(*source))
+    if (Error error = folder.addCompanions(model, *source))
       return error;
   if (adapter) {
     report.replaced = static_cast<int64_t>(adapter->tensors.size());

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/ExportOnnx.h"
+#include "runtime/io/FourBitWeight.h"
 
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
@@ -375,8 +376,10 @@ void Exporter::collectPayloads() {
 void Exporter::run(StringRef outPath) {
   // The graph computes in f32, whatever type the Hub's files have.
   for (TensorProto &tensor : *graph.mutable_initializer())
-    if (file.getHubExtent(tensor))
+    if (file.getHubExtent(tensor)) {
       tensor.set_data_type(TensorProto::FLOAT);
+      tensor.clear_metadata_props();
+    }
   erase_if(*model.mutable_metadata_props(),
            [](const auto &entry) { return entry.key() == kHubWeightsKey; });
   separateStatistics();
@@ -436,7 +439,11 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
     weight.bytes =
         model.owned.emplace_back(mergeAdapter(reporter.getContext(), adapter));
     weight.type = "F32";
+    weight.fourBit = nullptr;
   }
+  for (StoredTensor &weight : make_second_range(model.weights->tensors))
+    if (auto fourBit = std::exchange(weight.fourBit, nullptr))
+      weight.bytes = model.owned.emplace_back(fourBit->decodeAll());
   noteMerge(model, reporter);
   // Weights go back into the graph that they were trained in.
   std::unique_ptr<ModelFile> original;

@@ -11,10 +11,12 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/Export/FourBitEntries.h"
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/RestorePasses.h"
 
@@ -226,6 +228,21 @@ StateEntries collectStateDict(TrainedModel &model, const SafetensorsFile *base,
   return StateDict(model, base, reporter, report).collect();
 }
 
+void decodeFourBitEntries(TrainedModel &model, StateEntries &entries,
+                          Reporter &reporter) {
+  for (const onnx::TensorProto &tensor :
+       model.file->getModel().graph().initializer()) {
+    auto entry = entries.find(tensor.name());
+    if (entry == entries.end() || !fourBitTypeOf(reporter.getContext(), tensor))
+      continue;
+    std::optional<StoredTensor> stored = model.initialValue(tensor, reporter);
+    if (stored && stored->fourBit &&
+        entry->second.bytes.data() == stored->bytes.data())
+      entry->second.bytes =
+          model.owned.emplace_back(stored->fourBit->decodeAll());
+  }
+}
+
 Error writeStateDict(const StateEntries &entries, StringRef path) {
   std::vector<StoredTensor> tensors;
   for (const auto &[name, entry] : entries)
@@ -267,6 +284,7 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
   auto write = [&](TrainedModel &model, Reporter &reporter) -> Error {
     StateEntries entries =
         collectStateDict(model, base.get(), reporter, report);
+    decodeFourBitEntries(model, entries, reporter);
     if (reporter.failed())
       return Error::success();
     noteMerge(model, reporter);

@@ -8,6 +8,7 @@
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "runtime/io/FourBitWeight.h"
 #include <cstring>
 
 using namespace llvm;
@@ -20,8 +21,10 @@ struct Matrix {
   Matrix(mlir::MLIRContext *context, const StoredTensor &stored,
          bool transposed = false) {
     mlir::Type element = typeOf(context, stored).getElementType();
-    std::string bytes =
-        convertFloats(stored.bytes, element, mlir::Float32Type::get(context));
+    std::string bytes = stored.fourBit
+                            ? stored.fourBit->decodeAll()
+                            : convertFloats(stored.bytes, element,
+                                            mlir::Float32Type::get(context));
     values.resize(bytes.size() / sizeof(float));
     rows = stored.shape.empty() ? 1 : stored.shape.front();
     columns = static_cast<int64_t>(values.size()) / rows;

@@ -10,6 +10,7 @@
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/StringSwitch.h"
 #include "llvm/Support/Regex.h"
 #include <nlohmann/json.hpp>
@@ -53,6 +54,10 @@ public:
       return refuse(
           "the weights have no adapter, since the program was compiled "
           "without --lora");
+    if (StringRef change =
+            metadataOf(model.file->getModel(), "partita.base_change");
+        !change.empty())
+      return refuse("an adapter would not fit the base model, since " + change);
     const Adapter &first = model.adapters.begin()->second;
     Json task = peftTaskOf(metadataOf(model.file->getModel(), "partita.task"));
     config = {{"peft_type", "LORA"},
@@ -69,9 +74,12 @@ public:
     for (const auto &[name, adapter] : model.adapters)
       if (Error error = add(name, adapter))
         return error;
+    addDropout();
     std::set<std::string> changed = changedTensors();
-    if (source)
+    if (source) {
+      noteUntrained(source->fresh, changed);
       changed.insert(source->fresh.begin(), source->fresh.end());
+    }
     if (Error error =
             addWholeModules(changed, task == "SEQ_CLS" || task == "TOKEN_CLS"))
       return error;
@@ -85,6 +93,31 @@ private:
 
   static Json alphaOf(const Adapter &adapter) {
     return roundedJson(double(adapter.scale) * double(adapter.rank()), 7);
+  }
+
+  void addDropout() {
+    double rate = 0;
+    if (StringRef(model.weights->metadata[kLoraDropoutNote]).getAsDouble(rate))
+      rate = 0;
+    if (rate > 0 && config.contains("target_parameters")) {
+      reporter.finding(
+          "the adapter's lora_dropout is 0, as PEFT takes no other "
+          "rate for adapters of experts");
+      rate = 0;
+    }
+    config["lora_dropout"] = rate;
+  }
+
+  /// Names a new matrix that training has left at its random start values.
+  void noteUntrained(ArrayRef<std::string> fresh,
+                     const std::set<std::string> &changed) {
+    for (const std::string &name : fresh)
+      if (auto entry = state.find(name);
+          entry != state.end() && entry->second.type.getRank() > 1 &&
+          changed.count(name) == 0 && model.adapters.count(name) == 0)
+        return reporter.finding(quote(name) +
+                                " is new and still has its start values; "
+                                "--unfreeze trains it");
   }
 
   /// Tells whether Gather nodes read a weight, and whether others do.

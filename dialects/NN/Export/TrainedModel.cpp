@@ -13,6 +13,7 @@
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/Import/FourBitTensors.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
 #include "llvm/Support/FileSystem.h"
@@ -59,11 +60,16 @@ TrainedModel::initialValue(const onnx::TensorProto &tensor,
                            Reporter &reporter) {
   bool isInFile = tensor.has_segment() ||
                   tensor.data_location() == onnx::TensorProto::EXTERNAL;
+  std::shared_ptr<const FourBitWeight> fourBit;
   auto read = [&]() -> Expected<StringRef> {
     if (Error error = file->getInitialValue(tensor).takeError())
       return error;
-    if (isInFile && !file->isTransposed(tensor))
+    if (isInFile && !file->isTransposed(tensor)) {
+      if (fourBitTypeOf(file->getContext(), tensor))
+        if (Error error = openFourBit(*file, tensor).moveInto(fourBit))
+          return error;
       return file->mapBytes(tensor);
+    }
     if (Error error = file->getBytes(tensor).moveInto(owned.emplace_back()))
       return error;
     return StringRef(owned.back());
@@ -78,7 +84,8 @@ TrainedModel::initialValue(const onnx::TensorProto &tensor,
       tensor.name(),
       safetensorsType(storedTypeOf(file->getContext(), tensor.data_type())),
       {tensor.dims().begin(), tensor.dims().end()},
-      *bytes};
+      *bytes,
+      fourBit};
 }
 
 /// Adds the tensors that the weights file only identifies.

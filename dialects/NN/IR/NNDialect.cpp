@@ -64,10 +64,10 @@ LogicalResult NNDialect::verifyRegionArgAttribute(Operation *op, unsigned,
 LogicalResult FileAttr::verify(function_ref<InFlightDiagnostic()> emitError,
                                StringRef path, int64_t offset, int64_t length,
                                Type element, bool) {
-  if (element &&
+  if (element && !element.isInteger(4) &&
       !llvm::isa<Float16Type, BFloat16Type, Float32Type, Float64Type>(element))
     return emitError() << "file reference has elements " << element
-                       << ", expected f16, bf16, f32 or f64";
+                       << ", expected f16, bf16, f32, f64 or 4-bit codes";
   // C1
   if (path.empty())
     return emitError() << "file reference needs a path";

@@ -11,6 +11,7 @@
 
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pretrained.h"
 #include "dialects/NN/Optimizers/Optimizer.h"
 
 using namespace mlir;
@@ -109,10 +110,12 @@ LogicalResult VariableOp::verify() {
                            << " is no matrix";
     RankedTensorType stored =
         file.getElement() ? type.clone(file.getElement()) : type;
-    if (file.getLength() != byteSize(stored))
+    int64_t bytes = holdsFourBitCodes(file) ? (type.getNumElements() + 1) / 2
+                                            : byteSize(stored);
+    if (file.getLength() != bytes)
       return emitOpError() << "is initialised by " << file.getLength()
                            << " bytes of a file, but " << stored << " takes "
-                           << byteSize(stored);
+                           << bytes;
   } else if (isa<RandomAttr>(getInitial())) {
     if (!isa<FloatType>(type.getElementType()))
       return emitOpError() << "has a random initial value but no "

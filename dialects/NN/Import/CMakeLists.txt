@@ -20,6 +20,7 @@ partita_add_library(PartitaNNImport
   Expr.cpp
   ExternalData.cpp
   Fold.cpp
+  FourBitTensors.cpp
   Functions.cpp
   GateBlocks.cpp
   Graph.cpp

@@ -7,6 +7,7 @@
 
 #include "dialects/NN/Import/HubSource.h"
 
+#include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/Reporter.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/Json.h"
@@ -36,9 +37,16 @@ std::optional<HubSource> HubSource::of(const ModelFile &file) {
   if (const Json &beside = memberOf(json, "beside"); beside.is_string()) {
     SmallString<128> moved(sys::path::parent_path(file.getPath()));
     sys::path::append(moved, stringOrEmpty(beside));
-    if (sys::fs::exists(moved + "/config.json") &&
-        !sys::fs::make_absolute(moved))
-      source.folder = moved.str();
+    // A folder outside the model's own may be another one of the same name.
+    bool mayHaveMoved = !StringRef(stringOrEmpty(beside)).starts_with("..") ||
+                        !sys::fs::exists(source.folder + "/config.json");
+    SmallString<128> real;
+    if (mayHaveMoved && sys::fs::exists(moved + "/config.json") &&
+        !sys::fs::real_path(moved, real)) {
+      if (source.name == source.folder)
+        source.name = real.str();
+      source.folder = real.str();
+    }
   }
   return source;
 }
@@ -78,7 +86,14 @@ public:
     auto found = (*shard)->tensors.find(key);
     if (found == (*shard)->tensors.end())
       return refuse(quote((*shard)->path) + " has no tensor " + quote(key));
-    const safetensors::Tensor &stored = found->second;
+    safetensors::Tensor stored = found->second;
+    auto decodedShape = markIfFourBit(tensor, **shard, key);
+    if (!decodedShape)
+      return refuse(toString(decodedShape.takeError()));
+    if (*decodedShape) {
+      stored.type = "F32";
+      stored.shape = **decodedShape;
+    }
     tensor.set_name(input.name());
     tensor.set_data_type(StringSwitch<int>(stored.type)
                              .Case("F32", onnx::TensorProto::FLOAT)

@@ -13,10 +13,13 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/Pretrained.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TorchMetadata.h"
+#include "runtime/io/Json.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/xxhash.h"
+#include <nlohmann/json.hpp>
 
 using namespace llvm;
 using namespace mlir;
@@ -106,7 +109,23 @@ static std::string digestOfGraph(const ModelFile &file) {
   return utohexstr(xxh3_64bits(text), /*LowerCase=*/true);
 }
 
+/// Passes on what `partita-torch export` has recorded of a pretrained model.
+static void recordPretrained(const onnx::ModelProto &model, ModuleOp module) {
+  mlir::Builder builder(module.getContext());
+  if (StringRef keys = metadataOf(model, "partita.checkpoint_keys");
+      !keys.empty())
+    module->setAttr(kCheckpointKeysAttr, builder.getStringAttr(keys));
+  Json head;
+  if (parseJson(metadataOf(model, "partita.head"), head))
+    return;
+  SmallVector<Attribute> names;
+  for (const Json &name : head)
+    names.push_back(builder.getStringAttr(stringOrEmpty(name)));
+  module->setAttr(kHeadParametersAttr, builder.getArrayAttr(names));
+}
+
 void Importer::recordSettings() {
+  recordPretrained(file.getModel(), *module);
   report.task = metadataOf(file.getModel(), "partita.task");
   report.readsHubWeights = !metadataOf(file.getModel(), kHubWeightsKey).empty();
   addSetting(*module, "graph", digestOfGraph(file));

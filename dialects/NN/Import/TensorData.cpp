@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/ExternalData.h"
+#include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/WireFormat.h"
 #include "llvm/ADT/APFloat.h"
@@ -239,7 +240,7 @@ const Extent *ModelFile::getHubExtent(const TensorProto &tensor) const {
 Expected<Extent> ModelFile::locateOutside(const TensorProto &tensor,
                                           int64_t bytes) const {
   if (const Extent *extent = getHubExtent(tensor);
-      extent && extent->length == bytes)
+      extent && (extent->length == bytes || fourBitTypeOf(context, tensor)))
     return *extent;
   return locateExternalData(path, tensor.external_data(), bytes);
 }
@@ -296,6 +297,12 @@ Expected<std::optional<Extent>> ModelFile::locate(const TensorProto &tensor,
 
 Expected<std::string> ModelFile::readBytes(const TensorProto &tensor,
                                            RankedTensorType type) const {
+  if (fourBitTypeOf(context, tensor)) {
+    auto weight = openFourBit(*this, tensor);
+    if (!weight)
+      return weight.takeError();
+    return (*weight)->decodeAll();
+  }
   Expected<std::optional<Extent>> extent = locate(tensor, type);
   if (!extent)
     return extent.takeError();
@@ -400,7 +407,8 @@ ModelFile::getInitialValue(const TensorProto &tensor) const {
   if (*extent && !elementType.isInteger(1))
     return FileAttr::get(context, (*extent)->path, (*extent)->offset,
                          (*extent)->length,
-                         stored == *type ? Type() : stored.getElementType(),
+                         stored == *type ? fourBitTypeOf(context, tensor)
+                                         : stored.getElementType(),
                          isTransposed(tensor));
   Expected<std::string> bytes = getBytes(tensor);
   if (!bytes)

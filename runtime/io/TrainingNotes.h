@@ -1,0 +1,27 @@
+//===- TrainingNotes.h - What saved weights were trained on -----*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Programs write these entries into the metadata of the weights that they save,
+// and `partita export` puts them into the result.
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_IO_TRAININGNOTES_H
+#define PARTITA_RUNTIME_IO_TRAININGNOTES_H
+
+namespace partita {
+
+/// A JSON list with the names of the classes, in the order of their numbers.
+inline constexpr char kClassesNote[] = "classes";
+/// The data folder's chat.json, with the chat template and the stop tokens.
+inline constexpr char kChatNote[] = "chat";
+/// The rate of --lora-dropout.
+inline constexpr char kLoraDropoutNote[] = "lora_dropout";
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_IO_TRAININGNOTES_H
