@@ -5,6 +5,7 @@
 import argparse
 import contextlib
 import dataclasses
+import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,6 +13,7 @@ from pathlib import Path
 from . import data_folder, hub, pretrained
 from .errors import InputError, summary
 from .formats import FORMATS
+from .heads import head_parameters
 from .packed_rows import require_packable
 from .preprocessing import image_options
 
@@ -47,6 +49,12 @@ def _add_export_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("-o", "--output", type=Path, required=True, help="the ONNX file")
     add("--num-labels", type=_size, metavar="N", help="classify into N classes")
+    add(
+        "--vocab-size",
+        type=_size,
+        metavar="N",
+        help="grow the embedding table to N rows, for added tokens",
+    )
     add("--image-size", type=_size, metavar="N", help="default: the model's")
     add("--batch", type=_size, metavar="N", help="default: dynamic")
     add("--no-dropout", action="store_true", help="switch all dropout off")
@@ -177,6 +185,7 @@ def _export(flags: argparse.Namespace) -> None:
         flags.task,
         flags.num_labels,
         flags.seed,
+        flags.vocab_size,
         {} if copies else tensors,
     )
     module, places = loaded.module, loaded.places
@@ -192,15 +201,21 @@ def _export(flags: argparse.Namespace) -> None:
     metadata["partita.source"] = hub.describe_source(
         flags.model, loaded, tensors, flags.output
     )
+    if head := head_parameters(loaded, task):
+        metadata["partita.head"] = json.dumps(head)
+    if loaded.base_change:
+        metadata["partita.base_change"] = loaded.base_change
+    if not hasattr(module, "pretrained_cfg"):
+        from .checkpoint_keys import describe_keys
+
+        metadata["partita.checkpoint_keys"] = describe_keys(module)
     if "pixel_values" in inputs:
         size = inputs["pixel_values"].shape[2:]
         if options := image_options(flags.model, module, size):
             metadata["partita.image_options"] = options
-    from .experts import write_stacked
     from .exporter import export
+    from .side_files import place_of, write_side_files
 
-    stacked = [tensor for tensor in places.values() if tensor.parts]
-    beside = flags.output.with_name(f"{flags.output.name}.experts")
     with contextlib.ExitStack() as undo:
         if flags.pack_samples:
             require_packable(task)
@@ -217,20 +232,22 @@ def _export(flags: argparse.Namespace) -> None:
             dropout=not flags.no_dropout,
             dynamic_batch=not flags.batch,
             metadata=metadata,
-            stored={
-                name: (t.file.name, t.key, *([beside.name] if t.parts else []))
-                for name, t in places.items()
-            },
+            stored={n: place_of(t, flags.output) for n, t in places.items()},
         )
-    if stacked:
-        write_stacked(stacked, beside)
+    side_folders = write_side_files([*places.values()], flags.output)
     count = sum(parameter.numel() for parameter in module.parameters())
     print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
     if places:
         folder = next(iter(tensors.values())).file.parent
         print(f"weights   stay in {folder}; --copy-weights copies them")
-    if stacked:
-        print(f"experts   are stacked in {beside}")
+    for side in side_folders:
+        if side.suffix == ".experts":
+            print(f"experts   are stacked in {side}")
+        else:
+            print(f"weights   that span two shards are joined in {side}")
+    if loaded.fresh:
+        layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
+        print(f"new       {', '.join(layers)}, which --lora trains in full")
     for name, value in inputs.items():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
@@ -238,6 +255,8 @@ def _export(flags: argparse.Namespace) -> None:
         print(f"images    {metadata['partita.image_options']}")
     if task:
         print(f"compile   with {pretrained.loss_flags(module, task)}")
+    for note in loaded.notes:
+        print(f"note: {note}")
 
 
 def _tokenize(flags: argparse.Namespace) -> None:

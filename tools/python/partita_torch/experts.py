@@ -53,23 +53,47 @@ def with_stacked_experts(
     `module` need not have values.
     """
     result = dict(tensors)
+    for name, weight in _stacks(module):
+        if name in tensors:
+            continue
+        keys = _stored_keys(module, name, len(weight))
+        parts = tuple(tensors[key] for key in keys if key in tensors)
+        if len(parts) == len(keys) and _fill(parts, weight.shape):
+            for key in keys:
+                del result[key]
+            result[name] = StoredTensor(
+                Path(f"{name}.safetensors"),
+                name,
+                parts[0].dtype,
+                tuple(weight.shape),
+                parts,
+            )
+    return result
+
+
+def keys_of_experts(module: Any) -> dict[str, list[str]]:
+    """For each stack, the keys of one expert's matrices, with * for its number."""
+    found = {}
+    for name, _ in _stacks(module):
+        keys = _stored_keys(module, name, 2)
+        count = len(keys) // 2
+        parts = [
+            ".".join(
+                a if a == b else "*"
+                for a, b in zip(x.split("."), y.split("."), strict=False)
+            )
+            for x, y in zip(keys[:count], keys[count:], strict=False)
+        ]
+        if parts and keys == [p.replace("*", n) for n in "01" for p in parts]:
+            found[name] = parts
+    return found
+
+
+def _stacks(module: Any) -> Iterator[tuple[str, torch.Tensor]]:
     for owner, layer in _expert_layers(module):
         for name, weight in layer.named_parameters(owner):
-            if weight.dim() != 3 or name in tensors:
-                continue
-            keys = _stored_keys(module, name, len(weight))
-            parts = tuple(tensors[key] for key in keys if key in tensors)
-            if len(parts) == len(keys) and _fill(parts, weight.shape):
-                for key in keys:
-                    del result[key]
-                result[name] = StoredTensor(
-                    Path(f"{name}.safetensors"),
-                    name,
-                    parts[0].dtype,
-                    tuple(weight.shape),
-                    parts,
-                )
-    return result
+            if weight.dim() == 3:
+                yield name, weight
 
 
 def _stored_keys(module: Any, name: str, experts: int) -> list[str]:
@@ -95,15 +119,8 @@ def _fill(parts: tuple[StoredTensor, ...], shape: torch.Size) -> bool:
     )
 
 
-def write_stacked(tensors: list[StoredTensor], folder: Path) -> None:
-    """Writes a file for each parameter, in the type that its parts have."""
+def write_stacked(tensor: StoredTensor, file: Path) -> None:
+    """Writes a parameter in the type that its parts have."""
     import safetensors.torch
 
-    folder.mkdir(exist_ok=True)
-    for tensor in tensors:
-        parts = []
-        for part in tensor.parts:
-            with safetensors.safe_open(part.file, "pt") as opened:
-                parts.append(opened.get_tensor(part.key))
-        stacked = {tensor.key: torch.cat(parts).view(tensor.shape)}
-        safetensors.torch.save_file(stacked, folder / tensor.file)
+    safetensors.torch.save_file({tensor.key: tensor.read()}, file)

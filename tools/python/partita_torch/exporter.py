@@ -24,6 +24,7 @@ from .evaluation import drawing_modules, draws_in_training_only, is_draw
 from .experts import static_experts
 from .failures import explaining_trace, explaining_translation
 from .gradients import custom_backwards
+from .longrope import longrope_by_sample
 from .names import name_interface
 from .nodes import STACK_TRACE
 from .staging import staged
@@ -78,6 +79,7 @@ def export(
         torch.inference_mode(False),
         _training(module, keep_modes),
         static_experts(module),
+        longrope_by_sample(module),
     ):
         args, kwargs = _examples(module, inputs, dynamic_batch)
         translate = functools.partial(

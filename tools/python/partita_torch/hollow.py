@@ -15,7 +15,6 @@ import mmap
 import zlib
 from typing import Any
 
-import safetensors
 import torch
 
 from .hub import Pretrained, StoredTensor, fresh_names
@@ -33,12 +32,15 @@ def load_hollow(
     `options` are those of `kind.from_pretrained`, with `output_loading_info`.
     """
     shapes = collections.Counter(
-        tensor.shape for tensor in tensors.values() if not tensor.parts
+        tensor.shape for tensor in tensors.values() if _may_be_tied(tensor)
     )
     state = {
-        key: _placeholder(tensor, 1 < shapes[tensor.shape] <= _MOST_TIES)
+        key: _placeholder(
+            tensor,
+            _may_be_tied(tensor) and 1 < shapes[tensor.shape] <= _MOST_TIES,
+        )
         if _is_weight(tensor)
-        else _read(tensor)
+        else tensor.read()
         for key, tensor in tensors.items()
     }
     addresses = {
@@ -60,7 +62,7 @@ def load_hollow(
             if isinstance(value, torch.nn.Parameter):
                 places[name] = tensor
             else:
-                value.copy_(_read(tensor))
+                value.copy_(tensor.read())
         elif (
             value.is_floating_point()
             and value.numel() > 1
@@ -76,24 +78,21 @@ def _is_weight(tensor: StoredTensor) -> bool:
     return is_float and math.prod(tensor.shape) > 1
 
 
-def _read(tensor: StoredTensor, rows: slice | None = None) -> torch.Tensor:
-    with safetensors.safe_open(tensor.file, "pt") as opened:
-        if rows is None:
-            return opened.get_tensor(tensor.key).clone()
-        return opened.get_slice(tensor.key)[rows].clone()
+def _may_be_tied(tensor: StoredTensor) -> bool:
+    return not tensor.parts and not tensor.encoding
 
 
-def _placeholder(tensor: StoredTensor, may_be_tied: bool) -> torch.Tensor:
+def _placeholder(tensor: StoredTensor, has_checksum: bool) -> torch.Tensor:
     """Zeros that take no memory until they are written."""
     memory = mmap.mmap(-1, 4 * math.prod(tensor.shape), mmap.MAP_PRIVATE)
     values = torch.frombuffer(memory, dtype=torch.float32)
     # transformers ties two stored tensors only if they are equal, so these
     # begin with a checksum of their values.
-    if may_be_tied:
+    if has_checksum:
         checksum = 0
         step = max(1, 2**24 // math.prod(tensor.shape[1:]))
         for row in range(0, tensor.shape[0], step):
-            rows = _read(tensor, slice(row, min(row + step, tensor.shape[0])))
+            rows = tensor.read(slice(row, min(row + step, tensor.shape[0])))
             checksum = zlib.crc32(rows.float().numpy().data, checksum)
         values[:2] = torch.tensor(divmod(checksum, 2**16)) / 2**16
     return values.view(tensor.shape)

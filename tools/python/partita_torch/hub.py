@@ -8,10 +8,15 @@ import contextlib
 import copy
 import dataclasses
 import json
+import os
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
+from . import four_bit
 from .errors import InputError, summary
+
+if TYPE_CHECKING:
+    import torch
 
 _SINGLE = "model.safetensors"
 _INDEX = "model.safetensors.index.json"
@@ -30,6 +35,22 @@ class StoredTensor:
     shape: tuple[int, ...]
     # Stacked experts are the rows of these tensors, until `file` is written.
     parts: tuple[StoredTensor, ...] = ()
+    # A 4-bit weight is decoded from these tensors, of which the codes are first.
+    encoding: tuple[StoredTensor, ...] = ()
+
+    def read(self, rows: slice | None = None) -> torch.Tensor:
+        import safetensors
+        import torch
+
+        if self.parts:
+            stack = torch.cat([part.read() for part in self.parts])
+            return stack.view(self.shape)[rows or ...]
+        if self.encoding:
+            return four_bit.decode(self)[rows or ...]
+        with safetensors.safe_open(self.file, "pt") as opened:
+            if rows is None:
+                return opened.get_tensor(self.key).clone()
+            return opened.get_slice(self.key)[rows].clone()
 
 
 @dataclasses.dataclass
@@ -41,6 +62,10 @@ class Pretrained:
     places: dict[str, StoredTensor] = dataclasses.field(default_factory=dict)
     # The tensors that the stored model lacks, such as a new head.
     fresh: list[str] = dataclasses.field(default_factory=list)
+    # This says why loading the stored model does not give these weights, if it
+    # does not. No PEFT adapter can then name that model as its base.
+    base_change: str = ""
+    notes: list[str] = dataclasses.field(default_factory=list)
 
 
 def fresh_names(report: dict[str, Any]) -> list[str]:
@@ -76,6 +101,7 @@ def stored_tensors(name: str) -> dict[str, StoredTensor]:
                     tensors[key] = StoredTensor(
                         file, key, part.get_dtype(), shape
                     )
+        return four_bit.as_decoded(tensors)
     except (
         safetensors.SafetensorError,
         KeyError,
@@ -85,7 +111,6 @@ def stored_tensors(name: str) -> dict[str, StoredTensor]:
             f"the weights of '{name}' are damaged: {summary(error)}; download "
             "or copy them again"
         ) from error
-    return tensors
 
 
 def _shard(name: str, shard: str) -> Path:
@@ -104,6 +129,7 @@ def is_worth_copying(tensors: dict[str, StoredTensor]) -> bool:
         len(files) <= 1
         and all(file.stat().st_size < _LARGEST_COPY for file in files)
         and not any(t.dtype in ("BF16", "F16") for t in tensors.values())
+        and not any(t.encoding for t in tensors.values())
     )
 
 
@@ -130,10 +156,9 @@ def describe_source(
         else _transformers_config(original, module),
         "dtype": _commonest_type(tensors),
         "fresh": loaded.fresh,
+        # The two folders may be moved together.
+        "beside": os.path.relpath(folder, model.resolve().parent),
     }
-    # The two folders may be moved together.
-    with contextlib.suppress(ValueError):
-        source["beside"] = str(folder.relative_to(model.resolve().parent))
     return json.dumps(source)
 
 
@@ -154,7 +179,9 @@ def _commonest_type(tensors: dict[str, StoredTensor]) -> str:
     floats = [
         t.dtype
         for t in tensors.values()
-        if t.dtype in ("F32", "BF16", "F16") and len(t.shape) > 1
+        if t.dtype in ("F32", "BF16", "F16")
+        and len(t.shape) > 1
+        and not t.encoding
     ]
     return max(sorted(set(floats)), key=floats.count, default="F32")
 

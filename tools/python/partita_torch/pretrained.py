@@ -12,8 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .errors import InputError, summary
-from .hub import Pretrained, StoredTensor, fresh_names
+from .heads import require_backbone
+from .hub import Pretrained, StoredTensor, fresh_names, stored_tensors
+from .stored_adapter import apply_adapter, has_adapter, refuse_bare_adapter
 from .tokenization import is_model_token, load_tokenizer, pad_id
+from .vocabulary import grow_vocabulary
 
 if TYPE_CHECKING:
     import torch
@@ -50,6 +53,7 @@ def load_pretrained(
     task: str | None = None,
     num_labels: int | None = None,
     seed: int = 0,
+    vocab_size: int | None = None,
 ) -> torch.nn.Module:
     """Loads the float32 module that `partita-torch export` would export.
 
@@ -61,11 +65,12 @@ def load_pretrained(
         num_labels: Classes of the head, which is new if the checkpoint has
             none of that size.
         seed: Seeds the weights of a new head.
+        vocab_size: Grows the embedding table to so many rows.
 
     Raises:
         InputError: The model is not found or does not fit the task.
     """
-    loaded = load_for_tracing(name, task, num_labels, seed, {})
+    loaded = load_for_tracing(name, task, num_labels, seed, vocab_size, {})
     module: torch.nn.Module = loaded.module
     return module
 
@@ -75,6 +80,7 @@ def load_for_tracing(
     task: str | None,
     num_labels: int | None,
     seed: int,
+    vocab_size: int | None,
     stored: dict[str, StoredTensor],
 ) -> Pretrained:
     """As load_pretrained, but leaves the tensors of `stored` in their files."""
@@ -89,8 +95,12 @@ def load_for_tracing(
         with torch.random.fork_rng(devices=[]):
             torch.default_generator.manual_seed(seed)
             if is_timm:
-                return Pretrained(_load_timm(name, task, num_labels))
-            return _load_transformers(name, task, num_labels, stored)
+                loaded = _load_timm(name, task, num_labels)
+            else:
+                loaded = _load_transformers(name, task, num_labels, stored)
+            if vocab_size:
+                grow_vocabulary(name, loaded, vocab_size)
+            return loaded
     except (InputError, ImportError):
         raise
     except Exception as error:
@@ -143,6 +153,17 @@ def example_inputs(
     if image_size:
         size = [image_size, image_size]
     return {"pixel_values": torch.zeros(batch, channels, *size)}
+
+
+def without_weights(kind: Any, config: Any) -> Any:
+    """Builds a transformers model, or that of an Auto class, on the meta device."""
+    import torch
+
+    config = copy.deepcopy(config)
+    with torch.device("meta"), torch.random.fork_rng(devices=[]):
+        if hasattr(kind, "from_config"):
+            return kind.from_config(config, trust_remote_code=False)
+        return kind(config)
 
 
 def find_config(name: str) -> Any:
@@ -214,19 +235,34 @@ def _read_config(name: str) -> Any:
     from huggingface_hub import hf_hub_download
 
     path = Path(name, "config.json")
-    if not Path(name).exists():
-        path = Path(hf_hub_download(name, "config.json"))
-    return json.loads(path.read_bytes())
+    try:
+        if not Path(name).exists():
+            path = Path(hf_hub_download(name, "config.json"))
+        return json.loads(path.read_bytes())
+    except Exception:
+        refuse_bare_adapter(name)
+        raise
 
 
-def _load_timm(name: str, task: str | None, num_labels: int | None) -> Any:
+def _load_timm(
+    name: str, task: str | None, num_labels: int | None
+) -> Pretrained:
     import timm
 
     if task not in (None, "image-classification"):
         raise InputError(f"'{name}' classifies images; drop --task {task}")
     source = "local-dir" if Path(name).is_dir() else "hf-hub"
-    return timm.create_model(
+    module = timm.create_model(
         f"{source}:{name}", pretrained=True, num_classes=num_labels
+    )
+    config = module.pretrained_cfg
+    if module.num_classes == config["num_classes"]:
+        return Pretrained(module)
+    heads = config.get("classifier") or ()
+    heads = [heads] if isinstance(heads, str) else heads
+    names = [f"{head}.{kind}" for head in heads for kind in ("weight", "bias")]
+    return Pretrained(
+        module, fresh=[n for n in names if n in module.state_dict()]
     )
 
 
@@ -250,11 +286,7 @@ def _load_transformers(
     num_labels: int | None,
     stored: dict[str, StoredTensor],
 ) -> Pretrained:
-    import torch
     import transformers
-
-    from .experts import with_stacked_experts
-    from .hollow import load_hollow
 
     config = transformers.AutoConfig.from_pretrained(
         name, trust_remote_code=False
@@ -270,28 +302,88 @@ def _load_transformers(
         text.pad_token_id = pad_id(config, load_tokenizer(name))
         config.pad_token_id = text.pad_token_id
     auto = getattr(transformers, f"AutoModel{TASKS[task]}")
+    loaded = _load_weights(name, auto, config, stored, num_labels is not None)
+    loaded.module.config.name_or_path = name
+    keeps_head = task.endswith("-lm") and task == task_of(config)
+    require_backbone(name, loaded, keeps_head)
+    if has_adapter(name):
+        apply_adapter(name, loaded)
+    return loaded
+
+
+def _load_weights(
+    name: str,
+    auto: Any,
+    config: Any,
+    stored: dict[str, StoredTensor],
+    may_resize: bool,
+) -> Pretrained:
+    """Loads the checkpoint itself, without an adapter that lies beside it."""
+    from .experts import with_stacked_experts
+    from .hollow import load_hollow
+
     options = {
         "dtype": "float32",
         "output_loading_info": True,
-        "ignore_mismatched_sizes": num_labels is not None,
+        "ignore_mismatched_sizes": may_resize,
     }
-    quantization = getattr(config, "quantization_config", None) or {}
-    # With a GPU, transformers would keep these formats in kernels of its own.
-    if quantization.get("quant_method") in ("mxfp4", "fp8"):
-        quantization["dequantize"] = True
-    if stored and not quantization:
-        with torch.device("meta"), torch.random.fork_rng(devices=[]):
-            empty = auto.from_config(
-                copy.deepcopy(config), trust_remote_code=False
+    method = _prepare_quantization(name, config)
+    is_four_bit, is_adapted = method == "bitsandbytes", has_adapter(name)
+    if is_four_bit or is_adapted or (stored and not method):
+        empty = without_weights(auto, config)
+        tensors = stored or stored_tensors(name)
+        if not tensors:
+            refuse_bare_adapter(name)
+        transposed = _transposed_by_quantization(empty, tensors)
+        options["config"] = empty.config
+        if stored and not is_adapted and not transposed:
+            stacked = with_stacked_experts(empty, stored)
+            if hollow := load_hollow(type(empty), stacked, **options):
+                return hollow
+        # from_pretrained would keep the codes, or wrap the layers for PEFT.
+        if is_four_bit or is_adapted:
+            state = {key: tensor.read() for key, tensor in tensors.items()}
+            state |= {key: state[key].T.contiguous() for key in transposed}
+            module, report = type(empty).from_pretrained(
+                None, state_dict=state, **options
             )
-        stored = with_stacked_experts(empty, stored)
-        hollow = load_hollow(
-            type(empty), stored, config=empty.config, **options
-        )
-        if hollow:
-            hollow.module.config.name_or_path = name
-            return hollow
+            return Pretrained(module, fresh=fresh_names(report))
     module, report = auto.from_pretrained(
-        name, config=config, trust_remote_code=False, **options
+        name, trust_remote_code=False, **options | {"config": config}
     )
     return Pretrained(module, fresh=fresh_names(report))
+
+
+def _prepare_quantization(name: str, config: Any) -> str | None:
+    """Has `config` load plain float weights, and returns their stored format."""
+    settings = getattr(config, "quantization_config", None)
+    if not settings:
+        return None
+    method: str = settings.get("quant_method", "bitsandbytes")
+    if method in ("mxfp4", "fp8"):
+        # With a GPU, transformers would keep these in kernels of its own.
+        settings["dequantize"] = True
+    elif method == "bitsandbytes" and settings.get("load_in_4bit"):
+        del config.quantization_config
+    else:
+        bits = " in 8 bits" if settings.get("load_in_8bit") else ""
+        raise InputError(
+            f"'{name}' is quantised with {method}{bits}, and only bitsandbytes "
+            "in 4 bits, mxfp4 and fp8 can be read; export the model that it "
+            "was made from, and train with --frozen-type nf4"
+        )
+    return method
+
+
+def _transposed_by_quantization(
+    module: Any, tensors: dict[str, StoredTensor]
+) -> list[str]:
+    """bitsandbytes saves a Conv1D, which is [in, out], as a linear layer."""
+    from transformers.pytorch_utils import Conv1D
+
+    keys = (
+        f"{name}.weight"
+        for name, layer in module.named_modules()
+        if isinstance(layer, Conv1D)
+    )
+    return [key for key in keys if key in tensors and tensors[key].encoding]
