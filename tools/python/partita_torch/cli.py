@@ -11,11 +11,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from . import data_folder, hub, pretrained
+from .conversations import are_variables
 from .errors import InputError, summary
 from .formats import FORMATS
 from .heads import head_parameters
 from .packed_rows import require_packable
 from .preprocessing import image_options
+from .records import parse_json
 
 MAX_SIZE = 1 << 20
 
@@ -43,6 +45,15 @@ def _encoding(name: str) -> str:
     except LookupError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     return name
+
+
+def _variables(text: str) -> object:
+    if not are_variables(variables := parse_json(text)):
+        raise argparse.ArgumentTypeError(
+            f"found '{text}', expected a JSON object with variables of the "
+            "chat template"
+        )
+    return variables
 
 
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:
@@ -102,6 +113,12 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
     add("--prefix", default="", metavar="TEXT", help="put before each input")
     add("--chat-template", type=Path, metavar="FILE", help="a Jinja template")
     add(
+        "--chat-template-kwargs",
+        type=_variables,
+        metavar="JSON",
+        help="""its variables, such as '{"enable_thinking": true}'""",
+    )
+    add(
         "--mask-probability",
         type=_probability,
         metavar="P",
@@ -116,6 +133,13 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
         "--pack",
         action="store_true",
         help="join samples into full rows, in which they attend to each other",
+    )
+    add(
+        "--show",
+        type=_size,
+        default=0,
+        metavar="N",
+        help="print the first N samples, with what the loss counts in brackets",
     )
     parser.set_defaults(run=_tokenize)
 
@@ -263,6 +287,11 @@ def _tokenize(flags: argparse.Namespace) -> None:
     names = (field.name for field in dataclasses.fields(data_folder.Request))
     request = data_folder.Request(**{n: getattr(flags, n) for n in names})
     done = data_folder.write_data_folder(request)
+    for where, text in done.shown:
+        # The terminal's encoding may lack characters of the data.
+        code = sys.stdout.encoding or "utf-8"
+        shown = f"--- {where}\n{text}".encode(code, "backslashreplace")
+        print(shown.decode(code))
     tokens = done.arrays["input_ids"]
     inputs = [a for n, a in done.arrays.items() if n.endswith("input_ids")]
     positions = sum(array.rows * array.length for array in inputs)
@@ -287,6 +316,8 @@ def _tokenize(flags: argparse.Namespace) -> None:
         print(f"compile   with {pretrained.LOSSES[done.task]}")
     for note in done.notes:
         print(f"note: {note}")
+    for warning in done.warnings.messages():
+        print(f"warning: {warning}", file=sys.stderr)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -9,28 +9,49 @@ import json
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 from . import pretrained, samples
 from .errors import InputError
+from .findings import Findings
 from .formats import read_records
 from .labels import IGNORE_INDEX, Labels
 from .packed_rows import PADDING, packed_rows, require_packable
-from .records import Layout, Pair, Record, expected_columns, fitting_layouts
+from .preview import spell_sample
+from .records import (
+    Instruction,
+    Layout,
+    Pair,
+    Record,
+    expected_columns,
+    fitting_layouts,
+)
 from .rows import ArrayFile, Row, joined_rows, separate_rows
 from .samples import Encoder, Encoding, Sample
 from .staging import staged
-from .tokenization import is_model_token, load_tokenizer, pad_id, special_ids
+from .tokenization import (
+    VocabularyCheck,
+    is_model_token,
+    load_tokenizer,
+    pad_id,
+    special_ids,
+)
 
 MASK_PROBABILITY = 0.15
 # Records per call of the tokenizer, whose results are large Python objects.
 _CHUNK = 256
+_MAX_NAMED_COLUMNS = 50
 _CHATS = ("messages", "conversations", "conversation")
 _PAIRS = (Pair(("prompt", "completion")), Pair(("source", "target")))
+_INSTRUCTIONS = [
+    Instruction(("instruction", a)) for a in ("output", "response")
+]
 _WORDS = ("tokens", "words")
 _TAGS = ("ner_tags", "tags", "labels")
 # These would describe other samples if a later run left them in the folder.
 _OPTIONAL_FILES = (
     "attention_mask.npy",
+    "chat.json",
     "classes.json",
     "decoder_input_ids.npy",
     "masking.json",
@@ -58,10 +79,12 @@ class Request:
     classes: Sequence[str] | None = None
     prefix: str = ""
     chat_template: Path | None = None
+    chat_template_kwargs: dict[str, Any] | None = None
     mask_probability: float | None = None
     truncate: str | None = None
     pack: bool = False
     pack_samples: bool = False
+    show: int = 0
 
 
 @dataclasses.dataclass
@@ -81,6 +104,9 @@ class Summary:
     class_count: int = 0
     classes: list[str] = dataclasses.field(default_factory=list)
     notes: list[str] = dataclasses.field(default_factory=list)
+    warnings: Findings = dataclasses.field(default_factory=Findings)
+    # These are the rows and texts of the samples that --show asks for.
+    shown: list[tuple[str, str]] = dataclasses.field(default_factory=list)
 
 
 def write_data_folder(request: Request) -> Summary:
@@ -103,10 +129,17 @@ def write_data_folder(request: Request) -> Summary:
             f"the columns {list(fitting[0])} are read, not {list(fitting[1])}; "
             "the flags that end in -column choose others"
         )
-    encoding = _load_encoding(request, summary.notes)
+    encoding = _load_encoding(request, summary)
     encoder = _choose_encoder(request, encoding, first, summary)
+    has_chat_flags = request.chat_template or request.chat_template_kwargs
+    if has_chat_flags and not isinstance(encoder, samples.Chats):
+        summary.notes.append(
+            f"the chat template is not used for {summary.kind}"
+        )
     masking = _masking(request, encoding, summary)
-    stream = _encode(encoder, itertools.chain([first], records), summary)
+    encoded = _encode(encoder, encoding, itertools.chain([first], records))
+    shown = list(itertools.islice(encoded, request.show))
+    stream = _count(itertools.chain(shown, encoded), summary)
     if request.pack:
         rows = joined_rows(stream, request.sequence_length)
     elif request.pack_samples:
@@ -127,13 +160,21 @@ def write_data_folder(request: Request) -> Summary:
                 summary.arrays[name].append(values)
         if not summary.arrays:
             raise InputError(f"{first.where}: the samples have no tokens")
+        names: list[str] = []
         if isinstance(encoder, samples.Texts | samples.Words):
-            _number_classes(encoding.labels, scratch, summary)
+            names = _number_classes(encoding.labels, scratch, summary)
+        if isinstance(encoder, samples.Chats):
+            chat = json.dumps(encoder.finish(), indent=2)
+            (scratch / "chat.json").write_text(chat + "\n")
         if masking:
             (scratch / "masking.json").write_text(json.dumps(masking) + "\n")
         written = {file.name for file in scratch.iterdir()}
     for name in set(_OPTIONAL_FILES) - written:
         (request.output / name).unlink(missing_ok=True)
+    summary.shown = [
+        (where, spell_sample(encoding.tokenizer, sample, summary.task, names))
+        for where, sample in shown
+    ]
     prefers_left = encoding.tokenizer.truncation_side == "left"
     if summary.truncated and prefers_left and not request.truncate:
         summary.notes.append(
@@ -161,10 +202,11 @@ def _layouts(request: Request) -> list[Layout]:
         *((each,) for each in _CHATS),
         *_PAIRS,
         *itertools.product(_WORDS, _TAGS),
+        *_INSTRUCTIONS,
     ]
 
 
-def _load_encoding(request: Request, notes: list[str]) -> Encoding:
+def _load_encoding(request: Request, summary: Summary) -> Encoding:
     tokenizer = load_tokenizer(request.model)
     if request.chat_template:
         tokenizer.chat_template = request.chat_template.read_text("utf-8-sig")
@@ -173,26 +215,36 @@ def _load_encoding(request: Request, notes: list[str]) -> Encoding:
         tokenizer,
         config,
         request.task or pretrained.task_of(config),
-        Labels(request.classes, pretrained.class_names(config), notes),
+        Labels(request.classes, pretrained.class_names(config), summary.notes),
         # Packed samples go on in the next row, so that none is truncated.
         sys.maxsize if request.pack else request.sequence_length,
         request.target_length or request.sequence_length,
         request.truncate or "right",
         request.prefix,
-        notes,
+        request.chat_template_kwargs or {},
+        summary.notes,
+        summary.warnings,
     )
 
 
-def _kind_of(request: Request, layout: Layout, first: Record) -> str:
+def _kind_of(
+    request: Request, layout: Layout, first: Record, task: str | None
+) -> str:
     """Tells "chats", "pairs", "words" and "texts" apart by the first record."""
+    if isinstance(layout, Instruction):
+        return "pairs" if task == "seq2seq-lm" else "chats"
+    if isinstance(layout, Pair):
+        # A completion's text may be any JSON, so only a real list counts there.
+        is_list = isinstance(first.value(layout[1]), list)
+        return (
+            "chats" if is_list or first.holds_messages(layout[0]) else "pairs"
+        )
     column = layout[0]
     # A text may look like a list, so a string under "text" is never parsed.
     is_string = isinstance(first.value(column), str)
     item = None if is_string and column == "text" else first.first_item(column)
-    if isinstance(item, dict) and (not is_string or {"role", "from"} & {*item}):
+    if item is not None and first.holds_messages(column):
         return "chats"
-    if isinstance(layout, Pair):
-        return "pairs"
     if not request.text_column and column != "text":
         return "chats" if column in _CHATS else "words"
     has_tags = len(layout) > 1 and first.first_item(layout[1]) is not None
@@ -205,7 +257,7 @@ def _choose_encoder(
 ) -> Encoder:
     """Also says in `summary` what the samples are and what they train."""
     layout, task = summary.layout, encoding.task
-    kind = _kind_of(request, layout, first)
+    kind = _kind_of(request, layout, first, task)
 
     def refuse(condition: object, reason: str) -> None:
         if condition:
@@ -296,28 +348,52 @@ def _masking(
 
 
 def _encode(
-    encoder: Encoder, records: Iterator[Record], summary: Summary
-) -> Iterable[Sample]:
-    """Streams the samples, and counts their tokens in `summary`."""
-    unlabelled, first_unlabelled = 0, ""
+    encoder: Encoder, encoding: Encoding, records: Iterator[Record]
+) -> Iterator[tuple[str, Sample]]:
+    """Streams each record's place and sample, and reports what that lacks."""
+    warnings = encoding.warnings
+    vocabulary = VocabularyCheck(encoding.config, encoding.tokenizer, warnings)
+    unused: dict[str, str] = {}
     while chunk := list(itertools.islice(records, _CHUNK)):
         for record, sample in zip(chunk, encoder.encode(chunk), strict=True):
             sequences = sample.sequences
-            tokens = len(sequences["input_ids"]) + sample.dropped
+            tokens = sequences["input_ids"]
             if "decoder_input_ids" in sequences:
-                tokens += len(sequences["labels"])
-            summary.samples += 1
-            summary.truncated += sample.dropped > 0
-            summary.tokens += tokens
-            summary.dropped += sample.dropped
-            summary.longest = max(summary.longest, tokens)
-            labels = sequences.get("labels", [])
-            labelled = len(labels) - labels.count(IGNORE_INDEX)
-            summary.labelled += labelled
-            if sample.dropped and labels and not labelled:
-                unlabelled += 1
-                first_unlabelled = first_unlabelled or record.where
-            yield sample
+                tokens = tokens + sequences["labels"]
+            vocabulary.check(record.where, tokens)
+            for message in record.warnings:
+                warnings.add(record.where, message)
+            for column in record.unused_columns():
+                if len(unused) < _MAX_NAMED_COLUMNS:
+                    unused.setdefault(column, record.where)
+            yield record.where, sample
+    for where, columns in itertools.groupby(unused, unused.get):
+        names = [column[:40] for column in columns]
+        encoding.notes.append(f"{where}: the columns {names!a} are not used")
+
+
+def _count(
+    encoded: Iterable[tuple[str, Sample]], summary: Summary
+) -> Iterator[Sample]:
+    """Streams the samples, and counts their tokens in `summary`."""
+    unlabelled, first_unlabelled = 0, ""
+    for where, sample in encoded:
+        sequences = sample.sequences
+        tokens = len(sequences["input_ids"]) + sample.dropped
+        if "decoder_input_ids" in sequences:
+            tokens += len(sequences["labels"])
+        summary.samples += 1
+        summary.truncated += sample.dropped > 0
+        summary.tokens += tokens
+        summary.dropped += sample.dropped
+        summary.longest = max(summary.longest, tokens)
+        labels = sequences.get("labels", [])
+        labelled = len(labels) - labels.count(IGNORE_INDEX)
+        summary.labelled += labelled
+        if sample.dropped and labels and not labelled:
+            unlabelled += 1
+            first_unlabelled = first_unlabelled or where
+        yield sample
     if unlabelled:
         message = (
             f"{first_unlabelled}: truncation leaves {unlabelled} of "
@@ -358,11 +434,15 @@ def _open_arrays(
         summary.arrays[name] = files.enter_context(contextlib.closing(array))
 
 
-def _number_classes(labels: Labels, scratch: Path, summary: Summary) -> None:
+def _number_classes(
+    labels: Labels, scratch: Path, summary: Summary
+) -> list[str]:
+    """Returns the name of each code's class."""
     if "labels" not in summary.arrays:
-        return
+        return []
     numbers = labels.finish()
     summary.arrays["labels"].renumber(numbers)
     summary.classes = labels.classes
     summary.class_count = len(labels.classes) or max([0, *numbers]) + 1
     (scratch / "classes.json").write_text(json.dumps(labels.classes) + "\n")
+    return [labels.classes[n] if labels.classes else str(n) for n in numbers]

@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from . import pretrained
-from .chats import ChatTemplate, messages_of
+from .chats import INSTRUCTION_TEMPLATE, ChatTokenizer
 from .errors import InputError
+from .findings import Findings
 from .labels import IGNORE_INDEX, Labels
-from .records import Layout, Record
+from .records import Instruction, Layout, Record
 from .tokenization import Framing
 
 
@@ -34,7 +35,9 @@ class Encoding:
     target_length: int
     truncate: str
     prefix: str
+    template_variables: dict[str, Any]
     notes: list[str]
+    warnings: Findings
 
     def framing(self) -> Framing:
         return Framing(self.tokenizer, self.length, self.truncate)
@@ -128,37 +131,53 @@ class Completions:
 
 
 class Chats:
-    """Messages, or those of a prompt followed by those of its completion."""
+    """Messages, or a prompt and a completion that are made into messages."""
 
     def __init__(self, encoding: Encoding, layout: Layout) -> None:
         self._encoding, self._layout = encoding, layout
         tokenizer = encoding.tokenizer
-        stops = pretrained.token_ids(encoding.config, "eos_token_id")
-        stops += [tokenizer.eos_token_id] if tokenizer.eos_token else []
-        self._template = ChatTemplate(tokenizer, stops)
         self._framing = encoding.framing()
+        if isinstance(layout, Instruction) and not tokenizer.chat_template:
+            start = "{{ bos_token }}" if self._framing.start else ""
+            tokenizer.chat_template = start + INSTRUCTION_TEMPLATE
+            encoding.notes.append(
+                "the model has no chat template, so it gets one with the "
+                "headings '### Instruction:' and '### Response:'"
+            )
         # The template writes all special tokens itself.
         self._framing.start, self._framing.end = [], []
-        self._has_noted = False
+        self._stops = pretrained.token_ids(encoding.config, "eos_token_id")
+        self._stops += [tokenizer.eos_token_id] if tokenizer.eos_token else []
+        self._chats = ChatTokenizer(
+            tokenizer,
+            self._stops,
+            encoding.template_variables,
+            encoding.warnings,
+        )
 
     def encode(self, records: Sequence[Record]) -> Iterator[Sample]:
-        for record in records:
-            *prompt, rest = (messages_of(record, c) for c in self._layout)
-            given = prompt[0] if prompt else []
-            chat = self._template.encode(record, given + rest, len(given))
-            if not chat.ends_answers and not self._has_noted:
-                self._has_noted = True
-                self._encoding.notes.append(
-                    f"{record.where}: the chat template puts no eos or other "
-                    "special token after an answer, so the model cannot learn "
-                    "to stop by one"
-                )
+        for chat in self._chats.encode(records, self._layout):
             labels = _predicted(chat.tokens, chat.is_answer)
             sequences = {
                 "input_ids": self._framing.frame(chat.tokens),
                 "labels": self._framing.frame(labels),
             }
             yield Sample(sequences, self._framing.excess(chat.tokens))
+
+    def finish(self) -> dict[str, object]:
+        """Returns the content of chat.json, which a trained model must get."""
+        tokenizer, ids = self._encoding.tokenizer, self._chats.final_tokens()
+        spell = tokenizer.convert_ids_to_tokens
+        if new := [token for token in ids if token not in self._stops]:
+            self._encoding.notes.append(
+                f"answers end with {spell(new)!a}, where the model does not "
+                "stop yet; the result of 'partita train' will stop there"
+            )
+        return {
+            "chat_template": tokenizer.chat_template,
+            "stop_token_ids": ids,
+            "stop_tokens": spell(ids),
+        }
 
 
 class Translations:
@@ -183,7 +202,7 @@ class Translations:
             )
 
     def encode(self, records: Sequence[Record]) -> Iterator[Sample]:
-        sources = [self._prefix + r.text(self._layout[0]) for r in records]
+        sources = [self._prefix + r.prompt(self._layout) for r in records]
         targets = [r.text(self._layout[1]) for r in records]
         for source, target in zip(
             self._source.encode(sources),
