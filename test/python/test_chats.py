@@ -306,6 +306,7 @@ def test_variables_reach_the_template():
         ([say("user", [{"type": "image"}]), HIGH], "expected text"),
         ([ASK, HIGH | {"tool_calls": "gauge"}], "has the tool calls 'gauge'"),
         ([ASK, say("assistant", "\ud800")], "lone surrogate"),
+        ([ASK, call(None, {})], "expected objects with a 'name'"),
         ("Tide?", "expected a JSON list"),
     ],
 )
@@ -365,7 +366,8 @@ def test_the_loss_counts_answers_up_to_their_end_token(source, first, second):
 
 
 def test_weights_and_prompts_leave_answers_out():
-    assert counted(ASK, HIGH | {"weight": 0}, AGAIN, YES) == ["Yes.</s>"]
+    for zero in 0, "0", False:
+        assert counted(ASK, HIGH | {"weight": zero}, AGAIN, YES) == ["Yes.</s>"]
     tokenize([{"prompt": [ASK, HIGH, AGAIN], "completion": [YES]}])
     assert written()[0].count("⟦") == 1 and "⟦Yes.</s>⟧" in written()[0]
 
@@ -520,9 +522,11 @@ def test_escaped_and_trimmed_text_is_not_taken_for_lost():
 def test_doubtful_messages_get_a_warning():
     save_tokenizer(chat_template=harness.CHAT_TEMPLATE)
     chat = [ASK, say("asistant", "High."), AGAIN, say("assistant", "")]
+    chat[-1]["weight"] = 0.5
     said = tokenize([{"messages": chat}])
     assert "1 message(s) have the unusual role 'asistant'" in said
     assert "1 answer(s) are empty" in said
+    assert "1 message(s) have a weight other than 0 or 1" in said
 
 
 def test_unused_columns_are_named_with_their_first_row():

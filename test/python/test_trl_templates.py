@@ -23,13 +23,12 @@ FOLDER = Path(trl.__file__).parent / "chat_templates"
 TEMPLATES = {
     f.stem: f.read_text("utf-8") for f in sorted(FOLDER.glob("*.jinja"))
 }
-# Only the full tests take the further revisions of a model's template.
-ORIGINALS = [
-    pytest.param(
-        name, marks=[pytest.mark.full] * bool(re.search(r"_v\d", name))
-    )
+# Only the full tests take the revisions and the twins of a model's template.
+NAMES = [
+    pytest.param(name, marks=pytest.mark.full)
+    if re.search(r"_v\d|_training", name)
+    else name
     for name in TEMPLATES
-    if not name.endswith("_training")
 ]
 TAG = r"<[|｜/]?[A-Za-z][\w▁]*[|｜]?>|\[/?[A-Z_]+\]"
 TOOLS = [
@@ -149,7 +148,7 @@ def comparable(name, texts):
     text = "".join(re.sub(r"(?<=turn\|>)\n", "", t).rstrip() for t in texts)
     # These twins mark a tag that only the generation prompt writes. The twins
     # of DeepSeek and Qwen leave the same tags out.
-    if name in ("glm4_7", "glm5", "glm5_1"):
+    if name.removesuffix("_training") in ("glm4_7", "glm5", "glm5_1"):
         return re.sub(r"(^|\|>)</think>", r"\1", text)
     return text.replace("<think>", "") if name == "lfm2_2_5_v3" else text
 
@@ -164,7 +163,7 @@ def render(tokenizer, row, **options):
         return None
 
 
-@pytest.mark.parametrize("name", ORIGINALS)
+@pytest.mark.parametrize("name", NAMES)
 def test_tokens_are_those_of_transformers_and_masks_those_of_trl(name):
     source = TEMPLATES[name]
     tags = {*re.findall(TAG, source), "<|user|>", "<|assistant|>"}

@@ -51,8 +51,9 @@ def _start(rendering: Rendering, turn: int) -> int:
         prefill = _PREFILL.search(prompt.tail)
         if prefill and prefill.start() <= prompt.length:
             start = prompt.start + prefill.start()
-            return _start_despite_prefill(text, start, prefill[0])
-        start = min(start, first)
+            start = _start_despite_prefill(text, start, prefill[0])
+        else:
+            start = min(start, first)
     # The blank line of an empty thought is one token with the prompt's end.
     elif prompt.tail.endswith("\n") and text.startswith("\n", start):
         start += bool(_END_OF_THOUGHT.match(text, start + 1))

@@ -36,6 +36,7 @@ _SYNONYMS = {"developer": "system"} | dict.fromkeys(
     ("observation", "function", "function_response", "ipython"), "tool"
 )
 _ROLES = {"system", "user", "assistant", "tool", *_SPEAKERS, *_SYNONYMS}
+_WEIGHTS = {"0": 0, "0.0": 0, "false": 0, "1": 1, "1.0": 1, "true": 1}
 _THOUGHT_BLOCK = re.compile(r"\s*<think>.*?</think>\s*", re.DOTALL)
 # These arguments of apply_chat_template are no variables of a template.
 _RESERVED = re.compile(
@@ -208,6 +209,8 @@ class _MessageReader:
         if content is None and all(map(is_blank, message.values())):
             raise self._no_text(None) if name in _ROLES else self._no_role(name)
         message["role"] = self._role(name, is_sharegpt)
+        if "weight" in message:
+            message["weight"] = self._weight(message["weight"])
         if name == "function_call" and self._template.writes_calls:
             content = self._take_calls(content, message)
         if "function_call" in message and not message.get("tool_calls"):
@@ -236,12 +239,22 @@ class _MessageReader:
                 return _SYNONYMS[name]
         return _SPEAKERS.get(name, name)
 
+    def _weight(self, given: Any) -> int:
+        spelling = str(given).strip().casefold()
+        if spelling not in _WEIGHTS:
+            self._warnings.add(
+                self._record.where,
+                "{count} message(s) have a weight other than 0 or 1, which is "
+                "taken for 1",
+            )
+        return _WEIGHTS.get(spelling, 1)
+
     def _take_calls(self, content: Any, message: Message) -> Any:
         """Moves ShareGPT's JSON into `tool_calls`, and returns what is left."""
         thought = _THOUGHT_BLOCK.match(str(content))
         calls = parse_json(content[thought.end() :] if thought else content)
         calls = calls if isinstance(calls, list) else [calls]
-        if not calls or not all(member(function_of(c), "name") for c in calls):
+        if not calls or not all(map(_has_name, calls)):
             return content
         message["tool_calls"] = [_as_function(call) for call in calls]
         return thought[0].rstrip() if thought else None
@@ -250,7 +263,7 @@ class _MessageReader:
         calls = [] if is_blank(given) else parse_json(given)
         calls = calls if isinstance(calls, list) else [calls]
         calls = [parse_json(call) for call in calls]
-        if not all(isinstance(function_of(call), dict) for call in calls):
+        if not all(map(_has_name, calls)):
             raise self._error(
                 f"the tool calls {given!r:.60}; expected objects with a 'name' "
                 "and 'arguments'"
@@ -321,6 +334,12 @@ class _MessageReader:
         return InputError(
             f"{self._record.where}: message {number} of '{column}' has {what}"
         )
+
+
+def _has_name(call: Any) -> bool:
+    function = function_of(call)
+    name = function.get("name") if isinstance(function, dict) else None
+    return isinstance(name, str) and not is_blank(name)
 
 
 def _is_text_part(part: Any) -> bool:

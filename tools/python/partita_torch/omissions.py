@@ -98,7 +98,7 @@ def _parts(
             for number, call in enumerate(map(function_of, value)):
                 arguments = call["arguments"]
                 place = Place(index, "call", number)
-                yield "tool call(s)", place, [call.get("name"), arguments]
+                yield "tool call(s)", place, [call["name"], arguments]
         # The name beside a tool's result only repeats that of the call.
         elif key != "name" or role in ("system", "user", "assistant"):
             kind = f"value(s) of the messages' member {key[:40]!a}"

@@ -83,9 +83,6 @@ class Record:
         """The first column's text, which an instruction's input follows."""
         extras = ("input", "context") if isinstance(layout, Instruction) else ()
         columns = [layout[0], *filter(self.has, extras)]
-        # Some data sets leave the instruction empty if there is an input.
-        if len(columns) > 1 and not self.has(layout[0]):
-            del columns[0]
         return "\n\n".join(map(self.text, columns))
 
     def text(self, column: str) -> str:

@@ -150,10 +150,7 @@ class Rendering:
 
     def _mark_call(self, call: dict[str, Any], place: Place) -> dict[str, Any]:
         function = function_of(call)
-        if isinstance(function.get("name"), str):
-            function = function | {
-                "name": self._insert(function["name"], place)
-            }
+        function = function | {"name": self._insert(function["name"], place)}
         return call | {"function": function} if "function" in call else function
 
     def _insert(self, text: str, place: Place) -> str:
