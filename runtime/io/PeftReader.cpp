@@ -94,7 +94,7 @@ public:
     // Of the nested wrappers around experts, the innermost comes first.
     for (auto each = factors.rbegin(); each != factors.rend(); ++each)
       convert(each->first, each->second);
-    checkWholeTensors();
+    checkSavedModules();
     requireVariables();
     for (const auto &[name, adapter] : adapters)
       place(name, adapter);
@@ -283,9 +283,17 @@ private:
     return names;
   }
 
-  void checkWholeTensors() {
+  /// PEFT trains a copy of each of the modules_to_save.
+  void checkSavedModules() {
+    const Json &saved = memberOf(config, "modules_to_save");
     for (const auto &entry : result.arrays) {
       const std::string &name = entry.first;
+      std::string module = name.substr(0, name.rfind('.'));
+      if (std::none_of(saved.begin(), saved.end(), [&](const Json &each) {
+            return (module + ".").find(stringOrEmpty(each) + ".") !=
+                   std::string::npos;
+          }))
+        continue;
       std::vector<std::string> names = allNamesOf(name);
       if (names.size() > 1 &&
           std::count_if(names.begin(), names.end(), [&](auto &each) {
@@ -294,12 +302,7 @@ private:
         refuse("has trained '" + name +
                "' apart from the tensor that the model ties it to; export a "
                "model that keeps them apart (tie_word_embeddings=False)");
-      std::string module = name.substr(0, name.rfind('.'));
-      const Json &trained = memberOf(config, "modules_to_save");
-      if (find(name)->role == Role::frozen &&
-          std::any_of(trained.begin(), trained.end(), [&](const Json &each) {
-            return lastPartOf(stringOrEmpty(each)) == lastPartOf(module);
-          }))
+      if (find(name)->role == Role::frozen)
         note("frozen", "has trained '" + module +
                            "' in full, which this program keeps frozen; to go "
                            "on training it, compile with --unfreeze");

@@ -60,6 +60,13 @@ private:
       alike;
 };
 
+/// The factors of stacked experts are [experts, rank, in] and [experts, out,
+/// rank]. Those of a convolution are [rank, in, kernel] and [out, rank, 1].
+int64_t rankOf(ArrayRef<int64_t> a, ArrayRef<int64_t> b) {
+  bool isStack = a.size() == 3 && b.size() == 3 && a[0] == b[0] && a[1] == b[2];
+  return a[isStack ? 1 : 0];
+}
+
 StringRef storageOf(nn::VariableOp weight) {
   Type element = weight.getTensorType().getElementType();
   return nn::isEncoded(weight) ? "nf4"
@@ -85,9 +92,9 @@ void printFrozenWeights(raw_ostream &os, ModuleOp module) {
     auto b = symbols.lookup<nn::VariableOp>((name + nn::kAdapterB).str());
     if (!a || !b || a.getTensorType().getRank() == 0)
       continue;
-    adapted[a.getTensorType().getDimSize(0)].add(
-        name, a.getTensorType().getNumElements() +
-                  b.getTensorType().getNumElements());
+    adapted[rankOf(a.getTensorType().getShape(), b.getTensorType().getShape())]
+        .add(name, a.getTensorType().getNumElements() +
+                       b.getTensorType().getNumElements());
     for (nn::VariableOp each : {scale, a, b})
       listed.insert(each.getSymName());
   }

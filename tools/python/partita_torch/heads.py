@@ -17,13 +17,14 @@ def require_backbone(name: str, loaded: Pretrained, keeps_head: bool) -> None:
     `keeps_head` says that the checkpoint must have the head as well.
     """
     module = loaded.module
+    pretrained = module if keeps_head else module.base_model
+    # Only some heads use the backbone's pooler, so the others save none. A
+    # model that names no backbone is all backbone but for its head.
+    optional = ("pooler",) if keeps_head else ("pooler", "head", *_CLASSIFIERS)
     required = {
         weight
-        for key, weight in (
-            module if keeps_head else module.base_model
-        ).named_parameters()
-        # Only some heads use the backbone's pooler, so the others save none.
-        if "pooler" not in key.split(".")
+        for key, weight in pretrained.named_parameters()
+        if not any(part.endswith(optional) for part in key.split("."))
     }
     missing = [
         key
