@@ -8,6 +8,12 @@ import torch
 pytest.register_assert_rewrite("harness")
 
 
+def pytest_configure(config):
+    config.addinivalue_line(
+        "markers", "full: runs only in tools/run-tests --full"
+    )
+
+
 @pytest.fixture(autouse=True)
 def working_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Fine-tunes a model by docs/guide/fine-tuning.md and compares with PyTorch.
+"""Fine-tunes a model by a recipe of the manual and compares with PyTorch.
 
 `partita` must be on the path, and partita_torch importable.
 """
@@ -8,19 +8,18 @@
 import argparse
 import csv
 import itertools
-import json
 import os
 import random
 import re
 import shlex
-import subprocess
 from pathlib import Path
 
 import numpy as np
 import PIL.Image
 import safetensors.torch
 import torch
-from partita_torch import cli, load_pretrained
+from harness import documented, metrics, partita_torch, run
+from partita_torch import load_pretrained
 
 ROOT = Path(__file__).resolve().parents[2]
 STEPS = 10
@@ -33,16 +32,6 @@ JOBS = {
     "sentence-transformers/all-MiniLM-L6-v2": ("Sentence embeddings", None, 8),
     "timm/resnet18.a1_in1k": ("Image classification", 10, 32),
 }
-
-
-def documented(section, language):
-    page = (ROOT / "docs" / "guide" / "fine-tuning.md").read_text()
-    return re.search(f"## {section}\n.*?```{language}\n(.*?)```", page, re.S)[1]
-
-
-def run(*command):
-    print("$", shlex.join(map(str, command)), flush=True)
-    subprocess.run(command, check=True)
 
 
 def write_text(count):
@@ -136,8 +125,7 @@ def compare_losses(model, batches, command):
         loss.backward()
         optimizer.step()
         expected.append(loss.item())
-    lines = map(json.loads, Path("metrics").open())
-    found = [line["loss"] for line in lines if "loss" in line]
+    found = metrics("loss", "metrics")
     print("losses", np.round(found, 4))
     print(f"losses differ by {np.abs(np.subtract(found, expected)).max():.1e}")
     np.testing.assert_allclose(found, expected, rtol=0, atol=1e-3)
@@ -198,7 +186,8 @@ def main():
     *preparing, compiling, training = map(shlex.split, script.splitlines())
     # The first line sets MODEL.
     for command in preparing[1:]:
-        assert command[0] == "partita-torch" and cli.main(command[1:]) == 0
+        assert command[0] == "partita-torch"
+        partita_torch(*command[1:])
     compile_measured("CPU", *compiling)
     run(*training, "--no-shuffle", "--metrics", "metrics")
 

@@ -10,12 +10,16 @@ helper that runs a command checks its exit status and returns what it printed.
 import contextlib
 import io
 import json
+import re
 import shlex
 import subprocess
 from pathlib import Path
 
 import numpy as np
 import tokenizers
+import peft
+import pytest
+import torch
 import transformers
 from partita_torch import cli
 
@@ -84,10 +88,27 @@ def train(*flags, steps=1, rate=0.2, status=0):
     )
 
 
+def export_result(form, output, *flags, weights="model.run/weights", status=0):
+    command = "partita export model.onnx --weights"
+    return run(
+        command, weights, "--format", form, "-o", output, *flags, status=status
+    )
+
+
 def metrics(key, file="model.run/metrics.jsonl"):
     """Returns all values that a run has logged under `key`."""
     rows = map(json.loads, Path(file).read_text().splitlines())
     return [row[key] for row in rows if key in row]
+
+
+def documented(section, language):
+    """Returns a section's first code block in the manual on fine-tuning."""
+    docs = Path(__file__).parents[2] / "docs"
+    pages = "".join(
+        page.read_text() for page in sorted(docs.glob("*/fine-tuning.md"))
+    )
+    block = f"## {section}\n.*?```{language}\n(.*?)```"
+    return re.search(block, pages, re.S)[1]
 
 
 def write_json_lines(file, records):
@@ -99,6 +120,43 @@ def write_arrays(**arrays):
     Path("data").mkdir(exist_ok=True)
     for name, value in arrays.items():
         np.save(f"data/{name}.npy", value)
+
+
+def write_tokens(**arrays):
+    """Writes four full rows of random tokens, and returns them."""
+    ids = torch.randint(8, VOCABULARY_SIZE, (4, 12))
+    write_arrays(input_ids=ids, attention_mask=torch.ones_like(ids), **arrays)
+    return ids
+
+
+def expect_first_loss(model, file="model.run/metrics.jsonl"):
+    """Checks a run's first loss against that of a causal model on the data."""
+    ids = torch.from_numpy(array("input_ids"))
+    expected = model(input_ids=ids, labels=ids).loss.item()
+    assert metrics("loss", file)[0] == pytest.approx(expected, rel=1e-5)
+
+
+def expect_logits(model, tolerance=1e-4, file="logits.npy"):
+    """Checks what --predict has written against `model` on the data."""
+    logits = torch.from_numpy(np.load(file))
+    with torch.no_grad():
+        ids = torch.from_numpy(array("input_ids"))
+        found = model.eval()(input_ids=ids).logits
+    assert (found - logits).norm() < tolerance * logits.norm()
+
+
+def expect_first_loss_from(weights, model):
+    """Starts the run's program from `weights`, which must act as `model`."""
+    Path("again.jsonl").unlink(missing_ok=True)
+    said = start_from(weights, "--metrics", "again.jsonl")
+    expect_first_loss(model, "again.jsonl")
+    return said
+
+
+def start_from(weights, *flags, status=0):
+    """Takes one step with the run's program, without compiling it again."""
+    command = "model.run/program/train --data data --threads 1 --steps 1"
+    return run(command, "--weights", weights, *flags, status=status)
 
 
 def array(name):
@@ -155,6 +213,26 @@ def save_model(kind="llama", task="CausalLM", folder="hub", **settings):
 def load_model(folder="hub", task="CausalLM", **options):
     auto = getattr(transformers, f"AutoModelFor{task}")
     return auto.from_pretrained(folder, dtype="float32", **options)
+
+
+def load_adapted(adapter="model.run/adapter", task="CausalLM", **options):
+    """Loads a PEFT adapter onto the checkpoint."""
+    return peft.PeftModel.from_pretrained(
+        load_model("hub", task, **options), adapter
+    )
+
+
+def save_adapter(folder, **settings):
+    """Saves a PEFT adapter that changes the checkpoint, and returns the two."""
+    config = peft.LoraConfig(**dict(r=2, init_lora_weights=False) | settings)
+    model = peft.get_peft_model(load_model(), config)
+    model.save_pretrained(folder)
+    return model.eval()
+
+
+def edit_json(file, **changes):
+    path = Path(file)
+    path.write_text(json.dumps(json.loads(path.read_text()) | changes))
 
 
 def load_tokenizer(folder="hub"):

@@ -1,0 +1,121 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""A result has all that is needed to use it as it was trained."""
+
+import json
+import re
+from pathlib import Path
+
+import peft
+import pytest
+import timm
+import transformers
+from harness import (
+    CHAT_TEMPLATE,
+    EOS,
+    edit_json,
+    export,
+    export_result,
+    load_model,
+    load_tokenizer,
+    run,
+    save_model,
+    save_tokenizer,
+    start_from,
+    tokenize,
+    train,
+)
+from PIL import Image
+
+CHAT = [
+    {"role": "user", "content": "Hi"},
+    {"role": "assistant", "content": "Ho"},
+]
+
+
+def stop_tokens(folder):
+    config = transformers.GenerationConfig.from_pretrained(folder)
+    return load_tokenizer(folder).convert_ids_to_tokens(config.eos_token_id)
+
+
+def test_chat_result_has_template_stop_token_and_base(monkeypatch):
+    Path("old").mkdir()
+    monkeypatch.chdir("old")
+    save_model()
+    save_tokenizer()
+    # Older checkpoints have their template in this file.
+    edit_json("hub/tokenizer_config.json", chat_template=CHAT_TEMPLATE)
+    own = CHAT_TEMPLATE.replace("</s>", "<end>")
+    Path("own.jinja").write_text(own)
+    export()
+    tokenize([{"messages": CHAT}], "--chat-template", "own.jinja")
+    Path("../old").rename("../new")
+    said = train("--lora", "q_proj=2", "--lora-dropout", 0.25)
+
+    config = peft.PeftConfig.from_pretrained("model.run/adapter")
+    assert Path(config.base_model_name_or_path).samefile("hub")
+    assert config.lora_dropout == 0.25
+    run(re.search(r"^merge +with (.*)", said, re.M)[1])
+    export_result(
+        "hf", "checkpoint", weights="model.run/checkpoints/step-000000001"
+    )
+    # Data that says nothing of chats keeps the settings of the start weights.
+    Path("data/chat.json").unlink()
+    start_from("model.run/weights", "--save", "saved")
+    export_result("peft", "later", weights="saved")
+    for folder in "model.run/adapter", "model.run/model", "checkpoint", "later":
+        tokenizer = load_tokenizer(folder)
+        assert (tokenizer.chat_template, tokenizer.eos_token) == (own, "<end>")
+        assert stop_tokens(folder) == ["<end>", "</s>"]
+        settings = Path(folder, "tokenizer_config.json").read_text()
+        assert "chat_template" not in json.loads(settings)
+    stops = load_model("model.run/model").generation_config.eos_token_id
+    assert stops == [tokenizer.eos_token_id, EOS]
+    assert load_tokenizer().chat_template == CHAT_TEMPLATE
+
+
+@pytest.mark.full
+def test_base_model_is_found_in_a_sibling_folder(monkeypatch):
+    Path("old/work").mkdir(parents=True)
+    monkeypatch.chdir("old/work")
+    save_model(folder="../hub")
+    save_tokenizer("../hub")
+    export(model="../hub")
+    tokenize([{"messages": CHAT}], model="../hub")
+    Path("../../old").rename("../../new")
+    train("--lora", "q_proj=2")
+    peft.AutoPeftModelForCausalLM.from_pretrained("model.run/adapter")
+    assert load_tokenizer("model.run/adapter").eos_token == "</s>"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("count", [2, 3])
+def test_text_classifier_has_its_class_names(count):
+    save_model("bert", "MaskedLM")
+    save_tokenizer()
+    export("--num-labels", count)
+    rows = [
+        {"text": "rye", "label": "céréale"},
+        {"text": "lava", "label": "rock"},
+    ]
+    tokenize(rows, "--label-column", "label")
+    train("--lora", "query=2")
+    names = ["céréale", "rock", "LABEL_2"][:count]
+    listed = Path("model.run/adapter/classes.json").read_text()
+    assert json.loads(listed) == names[:2]
+    export_result("hf", "tuned")
+    config = load_model("tuned", "SequenceClassification").config
+    assert config.id2label == dict(enumerate(names))
+    assert config.label2id == {name: i for i, name in enumerate(names)}
+
+
+@pytest.mark.full
+def test_image_classifier_has_the_names_of_its_folders():
+    timm.models.save_for_hf(timm.create_model("test_convnext"), "hub")
+    export("--num-labels", 2, "--image-size", 32)
+    for name in "cat", "bird":
+        Path("images", name).mkdir(parents=True)
+        Image.new("RGB", (32, 32)).save(f"images/{name}/0.png")
+    run("partita train model.onnx --data images --batch 2 --cache-dir cache")
+    tuned = timm.create_model("local-dir:model.run/model", pretrained=True)
+    assert tuned.pretrained_cfg["label_names"] == ["bird", "cat"]
