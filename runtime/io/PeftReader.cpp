@@ -8,7 +8,7 @@
 #include "io/PeftReader.h"
 
 #include "io/Json.h"
-#include "io/WeightsFile.h"
+#include "io/StoredVariables.h"
 #include "text/Quantity.h"
 
 #include <nlohmann/json.hpp>
@@ -16,6 +16,7 @@
 #include <algorithm>
 #include <cmath>
 #include <regex>
+#include <set>
 
 using namespace partita;
 

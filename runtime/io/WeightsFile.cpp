@@ -40,14 +40,6 @@ std::string StoredValue::digest(bool isFloat) const {
   return digest.str();
 }
 
-std::vector<const Variable *> partita::allVariables(const Program &program) {
-  std::vector<const Variable *> all;
-  for (const auto *list : {&program.variables, &program.hostVariables})
-    for (const Variable &variable : *list)
-      all.push_back(&variable);
-  return all;
-}
-
 std::shared_ptr<const WeightsFile>
 WeightsFile::open(const Program &program, const std::string &path,
                   const VariableFilter &needs, const HubLayout &layout) {

@@ -10,6 +10,7 @@
 
 #include "io/FourBitWeight.h"
 #include "io/PeftReader.h"
+#include "io/StoredVariables.h"
 
 #include <deque>
 #include <set>
@@ -32,19 +33,6 @@ struct StoredValue {
   /// Identifies the elements, as f32 if `isFloat` and else as i64.
   std::string digest(bool isFloat) const;
 };
-
-/// Returns the name under which files hold a variable, or what it is encoded
-/// from.
-inline const std::string &nameInFiles(const Variable &variable) {
-  return variable.source.empty() ? variable.tensor.name : variable.source;
-}
-
-inline bool holdsFloats(const Variable &variable) {
-  return !variable.source.empty() || isFloating(variable.tensor.type);
-}
-
-/// Returns the variables and the host variables.
-std::vector<const Variable *> allVariables(const Program &program);
 
 /// Says which variables a process needs. An empty function stands for all.
 using VariableFilter = std::function<bool(const Variable &)>;
