@@ -60,7 +60,11 @@ def _replace_forward(
 
     def enter(_caller: object, _args: object, kwargs: dict[str, Any]) -> None:
         lengths, mask = map(kwargs.get, ("sample_lengths", "attention_mask"))
-        if lengths is None and torch.is_tensor(mask) and mask.dim() == 2:
+        if (
+            lengths is None
+            and isinstance(mask, torch.Tensor)
+            and mask.dim() == 2
+        ):
             lengths = mask.sum(1, keepdim=True)
         told.append(lengths)
 
