@@ -5,15 +5,19 @@
 import argparse
 import contextlib
 import dataclasses
+import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from . import data_folder, hub, pretrained
+from .conversations import are_variables
 from .errors import InputError, summary
 from .formats import FORMATS
+from .heads import head_parameters
 from .packed_rows import require_packable
 from .preprocessing import image_options
+from .records import parse_json
 
 MAX_SIZE = 1 << 20
 
@@ -43,10 +47,25 @@ def _encoding(name: str) -> str:
     return name
 
 
+def _variables(text: str) -> object:
+    if not are_variables(variables := parse_json(text)):
+        raise argparse.ArgumentTypeError(
+            f"found '{text}', expected a JSON object with variables of the "
+            "chat template"
+        )
+    return variables
+
+
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("-o", "--output", type=Path, required=True, help="the ONNX file")
     add("--num-labels", type=_size, metavar="N", help="classify into N classes")
+    add(
+        "--vocab-size",
+        type=_size,
+        metavar="N",
+        help="grow the embedding table to N rows, for added tokens",
+    )
     add("--image-size", type=_size, metavar="N", help="default: the model's")
     add("--batch", type=_size, metavar="N", help="default: dynamic")
     add("--no-dropout", action="store_true", help="switch all dropout off")
@@ -94,6 +113,12 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
     add("--prefix", default="", metavar="TEXT", help="put before each input")
     add("--chat-template", type=Path, metavar="FILE", help="a Jinja template")
     add(
+        "--chat-template-kwargs",
+        type=_variables,
+        metavar="JSON",
+        help="""its variables, such as '{"enable_thinking": true}'""",
+    )
+    add(
         "--mask-probability",
         type=_probability,
         metavar="P",
@@ -108,6 +133,13 @@ def _add_tokenize_flags(parser: argparse.ArgumentParser) -> None:
         "--pack",
         action="store_true",
         help="join samples into full rows, in which they attend to each other",
+    )
+    add(
+        "--show",
+        type=_size,
+        default=0,
+        metavar="N",
+        help="print the first N samples, with what the loss counts in brackets",
     )
     parser.set_defaults(run=_tokenize)
 
@@ -177,6 +209,7 @@ def _export(flags: argparse.Namespace) -> None:
         flags.task,
         flags.num_labels,
         flags.seed,
+        flags.vocab_size,
         {} if copies else tensors,
     )
     module, places = loaded.module, loaded.places
@@ -192,15 +225,21 @@ def _export(flags: argparse.Namespace) -> None:
     metadata["partita.source"] = hub.describe_source(
         flags.model, loaded, tensors, flags.output
     )
+    if head := head_parameters(loaded, task):
+        metadata["partita.head"] = json.dumps(head)
+    if loaded.base_change:
+        metadata["partita.base_change"] = loaded.base_change
+    if not hasattr(module, "pretrained_cfg"):
+        from .checkpoint_keys import describe_keys
+
+        metadata["partita.checkpoint_keys"] = describe_keys(module)
     if "pixel_values" in inputs:
         size = inputs["pixel_values"].shape[2:]
         if options := image_options(flags.model, module, size):
             metadata["partita.image_options"] = options
-    from .experts import write_stacked
     from .exporter import export
+    from .side_files import place_of, write_side_files
 
-    stacked = [tensor for tensor in places.values() if tensor.parts]
-    beside = flags.output.with_name(f"{flags.output.name}.experts")
     with contextlib.ExitStack() as undo:
         if flags.pack_samples:
             require_packable(task)
@@ -217,20 +256,22 @@ def _export(flags: argparse.Namespace) -> None:
             dropout=not flags.no_dropout,
             dynamic_batch=not flags.batch,
             metadata=metadata,
-            stored={
-                name: (t.file.name, t.key, *([beside.name] if t.parts else []))
-                for name, t in places.items()
-            },
+            stored={n: place_of(t, flags.output) for n, t in places.items()},
         )
-    if stacked:
-        write_stacked(stacked, beside)
+    side_folders = write_side_files([*places.values()], flags.output)
     count = sum(parameter.numel() for parameter in module.parameters())
     print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
     if places:
         folder = next(iter(tensors.values())).file.parent
         print(f"weights   stay in {folder}; --copy-weights copies them")
-    if stacked:
-        print(f"experts   are stacked in {beside}")
+    for side in side_folders:
+        if side.suffix == ".experts":
+            print(f"experts   are stacked in {side}")
+        else:
+            print(f"weights   that span two shards are joined in {side}")
+    if loaded.fresh:
+        layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
+        print(f"new       {', '.join(layers)}, which --lora trains in full")
     for name, value in inputs.items():
         shape = [flags.batch or "batch", *value.shape[1:]]
         print(f"input     {name} [{', '.join(map(str, shape))}]")
@@ -238,12 +279,19 @@ def _export(flags: argparse.Namespace) -> None:
         print(f"images    {metadata['partita.image_options']}")
     if task:
         print(f"compile   with {pretrained.loss_flags(module, task)}")
+    for note in loaded.notes:
+        print(f"note: {note}")
 
 
 def _tokenize(flags: argparse.Namespace) -> None:
     names = (field.name for field in dataclasses.fields(data_folder.Request))
     request = data_folder.Request(**{n: getattr(flags, n) for n in names})
     done = data_folder.write_data_folder(request)
+    for where, text in done.shown:
+        # The terminal's encoding may lack characters of the data.
+        code = sys.stdout.encoding or "utf-8"
+        shown = f"--- {where}\n{text}".encode(code, "backslashreplace")
+        print(shown.decode(code))
     tokens = done.arrays["input_ids"]
     inputs = [a for n, a in done.arrays.items() if n.endswith("input_ids")]
     positions = sum(array.rows * array.length for array in inputs)
@@ -268,6 +316,8 @@ def _tokenize(flags: argparse.Namespace) -> None:
         print(f"compile   with {pretrained.LOSSES[done.task]}")
     for note in done.notes:
         print(f"note: {note}")
+    for warning in done.warnings.messages():
+        print(f"warning: {warning}", file=sys.stderr)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
