@@ -6,6 +6,7 @@ Checks the tag, the licences and the paths of the wheel in DIST.
 """
 
 import os
+import re
 import subprocess
 import sys
 import zipfile
@@ -22,8 +23,9 @@ verdict = subprocess.check_output(
     env={**os.environ, "PYTHONPATH": str(tools)},
     text=True,
 )
-expected = 'following platform tag: "manylinux_2_28_x86_64"'
-assert expected in " ".join(verdict.split()), verdict
+# auditwheel names the oldest glibc that would do.
+oldest = re.search(r'platform\s+tag:\s+"manylinux_2_(\d+)_x86_64"', verdict)
+assert oldest and int(oldest[1]) <= 28, verdict
 
 with zipfile.ZipFile(wheel) as archive:
     names = archive.namelist()

@@ -8,9 +8,9 @@ if [ "$(id -u)" = 0 ]; then
   apt-get update -qq
   apt-get install -qq --no-install-recommends python3-venv >/dev/null
   useradd --create-home user
-  sed -n '/^MODEL=/,/^```/{/^```/!p}' README.md >/home/user/job.sh
-  cp "$0" test/Inputs/models/lenet5.onnx /home/user
-  cd /home/user
+  sed -n '/^MODEL=/,/^partita train/p' README.md >~user/job.sh
+  cp "$0" test/Inputs/models/lenet5.onnx ~user
+  cd ~user
   rm -rf /partita
   runuser -u user -- bash use-wheel.sh without-compiler
   apt-get install -qq --no-install-recommends g++ >/dev/null
@@ -30,18 +30,18 @@ PATH=$PWD/venv/bin:$PATH
 if [ $# = 1 ]; then
   python3 -m venv venv
   pip install --quiet "$wheel"
-  refuses "no C++ compiler found" partita train lenet5.onnx --synthetic
+  refuses "no C++ compiler found" partita train lenet5.onnx --batch 8 --synthetic
   refuses "with the extra 'hub'" partita-torch --help
   exit
 fi
 
 partita doctor
-refuses "with the extra 'cuda'" partita compile lenet5.onnx --target cuda -o gpu
+refuses "with the extra 'cuda'" partita compile lenet5.onnx --batch 8 --target cuda -o gpu
 partita compile lenet5.onnx --batch 8 --ranks 2 -o train
 partita-mpirun --oversubscribe -np 2 ./train --synthetic --steps 3
 
 pip install --quiet --no-compile "${wheel}[hub,cuda]"
-partita compile lenet5.onnx --target cuda --arch sm_86 -o gpu
+partita compile lenet5.onnx --batch 8 --target cuda --arch sm_86 -o gpu
 ldd gpu | tee libraries
 grep -q "libcudnn.* => $PWD/venv" libraries
 if grep "not found" libraries; then exit 1; fi
