@@ -267,6 +267,8 @@ def _export(flags: argparse.Namespace) -> None:
     for side in side_folders:
         if side.suffix == ".experts":
             print(f"experts   are stacked in {side}")
+        elif side.suffix == ".decoded":
+            print(f"weights   in MXFP4 or FP8 are decoded in {side}")
         else:
             print(f"weights   that span two shards are joined in {side}")
     if loaded.fresh:

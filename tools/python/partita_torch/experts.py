@@ -117,10 +117,3 @@ def _fill(parts: tuple[StoredTensor, ...], shape: torch.Size) -> bool:
         part.shape == (rows, shape[2]) and part.dtype == parts[0].dtype
         for part in parts
     )
-
-
-def write_stacked(tensor: StoredTensor, file: Path) -> None:
-    """Writes a parameter in the type that its parts have."""
-    import safetensors.torch
-
-    safetensors.torch.save_file({tensor.key: tensor.read()}, file)

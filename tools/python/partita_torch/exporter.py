@@ -18,15 +18,18 @@ import onnx_ir as ir
 import torch
 
 from .autocast import mark_autocast
+from .channels_last import keep_channels_last
 from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .errors import InputError, summary
 from .evaluation import drawing_modules, draws_in_training_only, is_draw
 from .experts import static_experts
 from .failures import explaining_trace, explaining_translation
 from .gradients import custom_backwards
-from .longrope import longrope_by_sample
 from .names import name_interface
 from .nodes import STACK_TRACE
+from .operators import add_functions
+from .recurrences import fused_recurrences
+from .rope_scaling import rope_scaled_by_sample
 from .staging import staged
 from .tracing import trace
 
@@ -79,7 +82,8 @@ def export(
         torch.inference_mode(False),
         _training(module, keep_modes),
         static_experts(module),
-        longrope_by_sample(module),
+        rope_scaled_by_sample(module),
+        fused_recurrences(module),
     ):
         args, kwargs = _examples(module, inputs, dynamic_batch)
         translate = functools.partial(
@@ -90,6 +94,8 @@ def export(
             _add_evaluation(result, module, translate)
     model = result.model
     set_dropout(model.graph, enabled=dropout)
+    keep_channels_last(model.graph)
+    add_functions(model)
     state = module.state_dict(keep_vars=True)
     name_interface(model.graph, input_names or [], result.outputs, state)
     _add_unused(model.graph, module)

@@ -170,4 +170,6 @@ def custom_backwards(outputs: Iterable[torch.Tensor]) -> set[str]:
         if isinstance(node, custom)
         # Control flow such as torch.cond is the derivative of its forward.
         and not node._forward_cls.__module__.startswith("torch._higher_order")
+        # The compiler has the gradients of the nodes from operators.py.
+        and "onnx_symbolic" not in type(node).__name__
     }

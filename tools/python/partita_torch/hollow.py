@@ -79,7 +79,7 @@ def _is_weight(tensor: StoredTensor) -> bool:
 
 
 def _may_be_tied(tensor: StoredTensor) -> bool:
-    return not tensor.parts and not tensor.encoding
+    return not (tensor.parts or tensor.encoding or tensor.scaled)
 
 
 def _placeholder(tensor: StoredTensor, has_checksum: bool) -> torch.Tensor:

@@ -9,10 +9,12 @@ import copy
 import dataclasses
 import json
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from . import four_bit
+from .block_scaled import Scaled
 from .errors import InputError, summary
 
 if TYPE_CHECKING:
@@ -37,14 +39,24 @@ class StoredTensor:
     parts: tuple[StoredTensor, ...] = ()
     # A 4-bit weight is decoded from these tensors, of which the codes are first.
     encoding: tuple[StoredTensor, ...] = ()
+    # An MXFP4 or FP8 weight is decoded from this.
+    scaled: Scaled | None = None
+
+    def pieces(self) -> Iterator[torch.Tensor]:
+        """Yields the elements in order, an expert's matrix at a time."""
+        if self.parts:
+            yield from (part.read() for part in self.parts)
+        elif self.scaled:
+            yield from self.scaled.matrices()
+        else:
+            yield self.read()
 
     def read(self, rows: slice | None = None) -> torch.Tensor:
         import safetensors
         import torch
 
-        if self.parts:
-            stack = torch.cat([part.read() for part in self.parts])
-            return stack.view(self.shape)[rows or ...]
+        if self.parts or self.scaled:
+            return torch.cat([*self.pieces()]).view(self.shape)[rows or ...]
         if self.encoding:
             return four_bit.decode(self)[rows or ...]
         with safetensors.safe_open(self.file, "pt") as opened:
@@ -130,6 +142,7 @@ def is_worth_copying(tensors: dict[str, StoredTensor]) -> bool:
         and all(file.stat().st_size < _LARGEST_COPY for file in files)
         and not any(t.dtype in ("BF16", "F16") for t in tensors.values())
         and not any(t.encoding for t in tensors.values())
+        and not any(t.dtype.startswith("F8") for t in tensors.values())
     )
 
 
@@ -166,8 +179,9 @@ def _download_companions(name: str) -> None:
     """Brings the tokenizer and other small files into the model's folder."""
     import transformers
 
-    for file in "generation_config.json", "preprocessor_config.json":
-        find_file(name, file)
+    for kind in "generation", "preprocessor", "processor", "video_preprocessor":
+        find_file(name, f"{kind}_config.json")
+    find_file(name, "chat_template.json")
     # An image model has no tokenizer.
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         transformers.AutoTokenizer.from_pretrained(
@@ -182,6 +196,7 @@ def _commonest_type(tensors: dict[str, StoredTensor]) -> str:
         if t.dtype in ("F32", "BF16", "F16")
         and len(t.shape) > 1
         and not t.encoding
+        and not t.key.endswith("_scale_inv")
     ]
     return max(sorted(set(floats)), key=floats.count, default="F32")
 
@@ -202,9 +217,18 @@ def _transformers_config(original: Any, module: Any) -> Any:
     config = copy.deepcopy(module.config)
     config.architectures = [type(module).__name__]
     saved = json.loads(config.to_json_string())
-    saved.pop("use_cache", None)
     _drop_types(saved)
-    return saved | {k: v for k, v in original.items() if k == "use_cache"}
+    _restore_caching(saved, original)
+    return saved
+
+
+def _restore_caching(saved: Any, original: Any) -> None:
+    saved.pop("use_cache", None)
+    if "use_cache" in original:
+        saved["use_cache"] = original["use_cache"]
+    for key, part in saved.items():
+        if isinstance(part, dict) and "use_cache" in part:
+            _restore_caching(part, original.get(key) or {})
 
 
 def _drop_types(config: Any) -> None:

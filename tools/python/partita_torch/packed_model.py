@@ -5,6 +5,7 @@
 transformers builds all attention masks through one table of functions. While
 the model runs, these are replaced by one that compares each key's position with
 two bounds per query. The compiler recognizes that form and builds no matrix.
+Recurrences and causal convolutions start anew at each sample.
 """
 
 import contextlib
@@ -17,9 +18,12 @@ import torch
 from transformers.masking_utils import ALL_MASK_ATTENTION_FUNCTIONS
 
 from .errors import InputError, summary
+from .recurrences import fused_recurrences, has_replacements, restarting_at
 from .stand_ins import run_with_stand_ins
 
-_LAYER_TYPES = ("full_attention", "sliding_attention")
+_MASKED_TYPES = {"full_attention", "sliding_attention", "chunked_attention"}
+_RECURRENT_TYPES = {"linear_attention", "conv", "hybrid", "hybrid_sliding"}
+_LAYER_TYPES = _MASKED_TYPES | _RECURRENT_TYPES | {"mlp", "moe"}
 _IMPLEMENTATIONS = ("sdpa", "eager")
 # The middle one of samples of these lengths is compared with itself alone.
 _PROBE = (3, 4, 2)
@@ -42,17 +46,21 @@ def packed(
     Raises:
         InputError: A sample's result would depend on what else is in its row.
     """
-    if obstacle := _obstacle(module):
-        raise _refusal(module, obstacle)
-    forward = _PackedForward(module, length)
-    tokens = _probe_tokens(module, length)
-    alone = _probe(module, {"input_ids": tokens[1][None]})
-    module.forward = forward.forward
-    try:
-        together = _probe(module, _row_of(tokens))
-        if not forward.windows:
+    with fused_recurrences(module), contextlib.ExitStack() as undo:
+        if obstacle := _obstacle(module, length):
+            raise _refusal(module, obstacle)
+        forward = _PackedForward(module, length)
+        tokens = _probe_tokens(module, length)
+        with _probing(module):
+            alone = run_with_stand_ins(module, {"input_ids": tokens[1][None]})
+            module.forward = forward.forward
+            undo.callback(delattr, module, "forward")
+            if _is_recurrent(module):
+                inside = _run_isolated(module, tokens)
+            else:
+                inside = _run_middle(module, tokens)
+        if not forward.windows and not _is_recurrent(module):
             raise _refusal(module, "it builds its attention masks by itself")
-        inside = together[:, len(tokens[0]) :][:, : len(tokens[1])]
         if not (inside - alone).norm() <= _TOLERANCE * alone.norm():
             raise _refusal(
                 module,
@@ -61,8 +69,6 @@ def packed(
             )
         row = _row_of([torch.ones(length, dtype=torch.int64)])
         yield {name: value.repeat(batch, 1) for name, value in row.items()}
-    finally:
-        del module.forward
 
 
 def _refusal(module: Any, reason: str) -> InputError:
@@ -72,7 +78,22 @@ def _refusal(module: Any, reason: str) -> InputError:
     )
 
 
-def _obstacle(module: Any) -> str | None:
+def _layer_types(module: Any) -> set[str]:
+    config = module.config.get_text_config()
+    return set(getattr(config, "layer_types", None) or ())
+
+
+def _is_recurrent(module: Any) -> bool:
+    return bool(_layer_types(module) & _RECURRENT_TYPES) or any(
+        map(has_replacements, module.modules())
+    )
+
+
+def _takes_positions(module: Any) -> bool:
+    return "position_ids" in inspect.signature(module.forward).parameters
+
+
+def _obstacle(module: Any, length: int) -> str | None:
     """Names the part of the model that a mask does not reach, if it has one."""
     for name, layer in module.named_modules():
         # The towers for images and sound are not run on text.
@@ -80,7 +101,9 @@ def _obstacle(module: Any) -> str | None:
             continue
         for child in layer.children():
             slides = (
-                isinstance(child, torch.nn.Conv1d) and child.kernel_size[0] > 1
+                isinstance(child, torch.nn.Conv1d)
+                and child.kernel_size[0] > 1
+                and not (child.dilation == (1,) and has_replacements(layer))
             )
             if slides or isinstance(child, torch.nn.RNNBase):
                 return (
@@ -88,12 +111,18 @@ def _obstacle(module: Any) -> str | None:
                     f"{type(child).__name__} that runs along the row"
                 )
     config = module.config.get_text_config()
-    for kind in getattr(config, "layer_types", None) or ():
-        if kind not in _LAYER_TYPES:
-            return f"it has layers of the type {kind}"
+    if unknown := _layer_types(module) - _LAYER_TYPES:
+        return f"it has layers of the type {min(unknown)}"
+    if "chunked_attention" in _layer_types(module):
+        if (chunk := config.attention_chunk_size) < length:
+            return f"it attends in chunks of {chunk} tokens, less than a row"
+    # The token that is scaled first may be the row's last, which has no label.
+    if getattr(config, "attn_temperature_tuning", False):
+        if (step := config.floor_scale) < length:
+            return f"it scales its queries anew every {step} tokens of the row"
     if getattr(config, "alibi", False):
         return "its ALiBi counts positions from the start of the row"
-    if "position_ids" not in inspect.signature(module.forward).parameters:
+    if not _takes_positions(module) and not _is_recurrent(module):
         return "it takes no position_ids, so positions cannot start again"
     return None
 
@@ -103,6 +132,7 @@ class _PackedForward:
 
     def __init__(self, module: Any, length: int) -> None:
         self._module, self._plain, self._length = module, module.forward, length
+        self._takes_positions = _takes_positions(module)
         # A trace has no values to measure windows with, so they are kept from
         # the first run, in the order in which the model asks for its masks.
         self.windows: list[_Window] = []
@@ -142,13 +172,17 @@ class _PackedForward:
             counted = position_ids + self._first_position
         else:
             counted = position_ids
-        with _masks_built_by(mask):
+        positions = {"position_ids": counted} if self._takes_positions else {}
+        # Without attention, only this keeps the lengths in use; see _shown.
+        if not self.windows:
+            position_ids = position_ids.minimum(sample_lengths)
+        with _masks_built_by(mask), restarting_at(position_ids):
             # Without a padding mask, transformers would add a dense mask of
             # its own for the samples.
             return self._plain(
                 input_ids=input_ids,
                 attention_mask=torch.ones_like(input_ids),
-                position_ids=counted,
+                **positions,
             )
 
     def _measure(
@@ -220,9 +254,44 @@ def _row_of(samples: list[torch.Tensor]) -> dict[str, torch.Tensor]:
     return {name: torch.cat(parts)[None] for name, parts in columns.items()}
 
 
-def _probe(module: Any, inputs: dict[str, torch.Tensor]) -> torch.Tensor:
+def _run_middle(module: Any, samples: list[torch.Tensor]) -> torch.Tensor:
+    """Returns the features of the second sample in a row of all."""
+    features = run_with_stand_ins(module, _row_of(samples))
+    return features.narrow(1, len(samples[0]), len(samples[1]))
+
+
+def _run_isolated(module: Any, samples: list[torch.Tensor]) -> torch.Tensor:
+    """As _run_middle, but refuses any dependence on the other samples.
+
+    A state that decays quickly would leak less than any tolerance, whereas the
+    gradient across a boundary must be exactly zero.
+    """
+    embedded = []
+
+    def track(_table: object, _args: object, rows: Any) -> Any:
+        embedded.append(rows.detach().requires_grad_())
+        return embedded[-1].clone()
+
+    table = module.get_input_embeddings()
+    with torch.enable_grad(), table.register_forward_hook(track):
+        features = _run_middle(module, samples)
+        (gradient,) = torch.autograd.grad(features.sin().sum(), embedded[0])
+    before, _, after = gradient.split([len(each) for each in samples], 1)
+    if before.any() or after.any():
+        raise _refusal(
+            module,
+            "a layer carries a state from one sample to the next, and only the "
+            "gated delta rule, Mamba 2's scan and short causal convolutions "
+            "can be reset",
+        )
+    return features.detach()
+
+
+@contextlib.contextmanager
+def _probing(module: Any) -> Iterator[None]:
     try:
-        return run_with_stand_ins(module, inputs)
+        with torch.no_grad():
+            yield
     except InputError:
         raise
     except Exception as error:

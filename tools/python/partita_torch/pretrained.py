@@ -11,6 +11,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from . import block_scaled
 from .errors import InputError, summary
 from .heads import require_backbone
 from .hub import Pretrained, StoredTensor, fresh_names, stored_tensors
@@ -41,6 +42,7 @@ LOSSES = dict.fromkeys(TASKS, "--loss cross_entropy --class-axis -1") | {
 def loss_flags(module: Any, task: str) -> str:
     """The flags of `partita compile` for the loss that transformers takes."""
     config = getattr(module, "config", None)
+    config = config and config.get_text_config()
     weight = getattr(config, "router_aux_loss_coef", 0)
     if weight and getattr(config, "output_router_logits", False):
         return f"{LOSSES[task]} --balancing-loss {weight}"
@@ -122,6 +124,8 @@ def example_inputs(
     """A batch of the right shapes for a module from load_pretrained."""
     import torch
 
+    from .rope_scaling import has_dynamic_rope
+
     has_decoder = task_of_module(module) == "seq2seq-lm"
     if target_length and not has_decoder:
         raise InputError(
@@ -135,10 +139,11 @@ def example_inputs(
         side = getattr(module.config, "image_size", 224)
         size = [side, side] if isinstance(side, int) else side
     else:
-        limit = getattr(module.config, "max_position_embeddings", None) or 0
+        text = module.config.get_text_config()
+        limit = getattr(text, "max_position_embeddings", None) or 0
         lengths = {"sequence": sequence_length, "target": target_length or 0}
         for kind, length in lengths.items():
-            if 0 < limit < length:
+            if 0 < limit < length and not has_dynamic_rope(module):
                 raise InputError(
                     f"--{kind}-length is {length}, but the model has {limit} "
                     "positions"
@@ -190,8 +195,23 @@ def task_of(config: Any, classes: str | None = None) -> str | None:
     is_seq2seq = getattr(config, "is_encoder_decoder", False)
     if is_seq2seq and not re.search("For(?!ConditionalGeneration)", classes):
         return "seq2seq-lm"
+    if _multimodal_class(config, classes):
+        return "causal-lm"
     classes = classes.replace("LMHeadModel", "ForCausalLM")
     return next((task for task, end in TASKS.items() if end in classes), None)
+
+
+def _multimodal_class(config: Any, classes: str) -> Any:
+    """The Auto class, if `classes` has a decoder with towers for other media."""
+    import transformers
+    from transformers.models.auto import modeling_auto as auto
+
+    if config.get_text_config() is config or config.is_encoder_decoder:
+        return None
+    own = auto.MODEL_FOR_MULTIMODAL_LM_MAPPING_NAMES.get(config.model_type)
+    if own in classes.split():
+        return transformers.AutoModelForMultimodalLM
+    return None
 
 
 def task_of_module(module: Any) -> str | None:
@@ -292,17 +312,27 @@ def _load_transformers(
         name, trust_remote_code=False
     )
     task = task or _default_task(config, num_labels)
-    config.use_cache = False
+    text = config.get_text_config()
+    config.use_cache = text.use_cache = False
     if num_labels:
         config.num_labels = num_labels
     # Decoders find the last token of a sample by the padding behind it.
-    text = config.get_text_config()
     is_padded = is_model_token(config, getattr(text, "pad_token_id", None))
     if task == "text-classification" and not is_padded:
         text.pad_token_id = pad_id(config, load_tokenizer(name))
         config.pad_token_id = text.pad_token_id
     auto = getattr(transformers, f"AutoModel{TASKS[task]}")
-    loaded = _load_weights(name, auto, config, stored, num_labels is not None)
+    # The towers stay in the module, so that the result has the original class.
+    classes = " ".join(config.architectures or [])
+    whole = _multimodal_class(config, classes) if task == "causal-lm" else None
+    loaded = _load_weights(
+        name, whole or auto, config, stored, num_labels is not None
+    )
+    if whole:
+        loaded.notes.append(
+            "only the text model is trained; the other weights pass into the "
+            "result unchanged"
+        )
     loaded.module.config.name_or_path = name
     keeps_head = task.endswith("-lm") and task == task_of(config)
     require_backbone(name, loaded, keeps_head)
@@ -328,20 +358,26 @@ def _load_weights(
         "ignore_mismatched_sizes": may_resize,
     }
     method = _prepare_quantization(name, config)
-    is_four_bit, is_adapted = method == "bitsandbytes", has_adapter(name)
-    if is_four_bit or is_adapted or (stored and not method):
+    is_decoded, is_adapted = method == "bitsandbytes", has_adapter(name)
+    tensors = stored
+    if method in block_scaled.METHODS:
+        block = config.quantization_config.get("weight_block_size")
+        tensors = block_scaled.as_decoded(stored or stored_tensors(name), block)
+        if is_decoded := bool(tensors):
+            del config.quantization_config
+    if is_decoded or is_adapted or tensors:
         empty = without_weights(auto, config)
-        tensors = stored or stored_tensors(name)
+        tensors = tensors or stored_tensors(name)
         if not tensors:
             refuse_bare_adapter(name)
         transposed = _transposed_by_quantization(empty, tensors)
         options["config"] = empty.config
         if stored and not is_adapted and not transposed:
-            stacked = with_stacked_experts(empty, stored)
+            stacked = with_stacked_experts(empty, tensors)
             if hollow := load_hollow(type(empty), stacked, **options):
                 return hollow
         # from_pretrained would keep the codes, or wrap the layers for PEFT.
-        if is_four_bit or is_adapted:
+        if is_decoded or is_adapted:
             state = {key: tensor.read() for key, tensor in tensors.items()}
             state |= {key: state[key].T.contiguous() for key in transposed}
             module, report = type(empty).from_pretrained(
@@ -360,7 +396,7 @@ def _prepare_quantization(name: str, config: Any) -> str | None:
     if not settings:
         return None
     method: str = settings.get("quant_method", "bitsandbytes")
-    if method in ("mxfp4", "fp8"):
+    if method in block_scaled.METHODS:
         # With a GPU, transformers would keep these in kernels of its own.
         settings["dequantize"] = True
     elif method == "bitsandbytes" and settings.get("load_in_4bit"):

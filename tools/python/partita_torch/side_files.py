@@ -2,15 +2,21 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Writes the weights that the compiler cannot read where a checkpoint has them."""
 
+import json
+import math
 from pathlib import Path
 
+import torch
+
 from . import four_bit
-from .experts import write_stacked
 from .hub import StoredTensor
+from .staging import staged
 
 
 def place_of(tensor: StoredTensor, model: Path) -> tuple[str, ...]:
     """Returns the file and key, and the folder beside `model` if it is there."""
+    if any(each.scaled for each in (tensor, *tensor.parts)):
+        return f"{tensor.key}.safetensors", tensor.key, f"{model.name}.decoded"
     if tensor.parts:
         return tensor.file.name, tensor.key, f"{model.name}.experts"
     if four_bit.is_scattered(tensor):
@@ -26,7 +32,23 @@ def write_side_files(tensors: list[StoredTensor], model: Path) -> list[Path]:
         if beside:
             folder = model.with_name(beside[0])
             folder.mkdir(exist_ok=True)
-            write = write_stacked if tensor.parts else four_bit.write_gathered
+            write = four_bit.write_gathered if tensor.encoding else _write
             write(tensor, folder / file)
             folders.add(folder)
     return sorted(folders)
+
+
+def _write(tensor: StoredTensor, file: Path) -> None:
+    """Writes safetensors piece by piece, which the library cannot do."""
+    size = math.prod(tensor.shape) * (4 if tensor.dtype == "F32" else 2)
+    entry = {
+        "dtype": tensor.dtype,
+        "shape": tensor.shape,
+        "data_offsets": [0, size],
+    }
+    header = json.dumps({tensor.key: entry}).encode()
+    header += b" " * (-len(header) % 8)
+    with staged(file.parent) as scratch, open(scratch / file.name, "wb") as out:
+        out.write(len(header).to_bytes(8, "little") + header)
+        for piece in tensor.pieces():
+            out.write(piece.flatten().view(torch.uint8).numpy().data)

@@ -29,14 +29,15 @@ def run_with_stand_ins(
 ) -> torch.Tensor:
     """Returns what the output embedding reads, or else the logits.
 
-    The module runs in eval mode, on the same weights in every call.
+    The module runs in eval mode, on the same weights in every call. They need
+    no gradient.
     """
 
     def stop(_head: object, args: tuple[torch.Tensor, ...]) -> None:
         raise _ReachedHeadError(args[0])
 
     head = module.get_output_embeddings()
-    with contextlib.ExitStack() as undo, torch.no_grad():
+    with contextlib.ExitStack() as undo:
         for each in module.modules():
             undo.callback(setattr, each, "training", each.training)
         module.eval()

@@ -12,6 +12,7 @@ from typing import Any
 import torch
 
 from .autocast import annotating_autocast
+from .complex_parts import ComplexParts
 from .draws import respelled
 from .gradients import GradientStops, plain_checkpoints
 
@@ -85,6 +86,7 @@ def _intercepting(module: torch.nn.Module) -> Iterator[None]:
             calls[0].enter_context(annotating_autocast(module))
             calls[0].enter_context(GradientStops())
             calls[0].enter_context(_Spellings())
+            calls[0].enter_context(ComplexParts())
 
     def end(*_: object) -> None:
         if calls:
@@ -115,7 +117,10 @@ def _drop_assertions(root: torch.fx.GraphModule) -> None:
     checks = aten._assert_async.default, aten._assert_async.msg
     for module in root.modules():
         for node in list(module.graph.nodes):
-            if node.target in checks:
+            if node.target in checks or (
+                node.target is aten._assert_tensor_metadata.default
+                and node.args[0].meta["val"].is_complex()
+            ):
                 module.graph.erase_node(node)
         module.graph.eliminate_dead_code()
         module.recompile()

@@ -1,9 +1,10 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Lets LongRoPE choose its factors by the length of each sample.
+"""Scales LongRoPE and dynamic RoPE by the length of each sample.
 
-transformers takes the long factors once any position of the batch lies beyond
-the original context. Rows have a fixed length here, so padding would decide.
+transformers changes their frequencies once any position of the batch lies
+beyond the original context. Rows have a fixed length here, so padding would
+decide.
 """
 
 import contextlib
@@ -12,17 +13,25 @@ from collections.abc import Iterator
 from typing import Any
 
 import torch
+from torch.utils._pytree import tree_map
+
+_BY_LENGTH = {"longrope", "dynamic"}
 
 
 @contextlib.contextmanager
-def longrope_by_sample(module: torch.nn.Module) -> Iterator[None]:
+def rope_scaled_by_sample(module: torch.nn.Module) -> Iterator[None]:
     """Gives each sample the rotary embedding that it would get alone."""
     with contextlib.ExitStack() as undo:
         for owner in list(module.modules()):
             for rotary in owner.children():
-                if "longrope" in _rope_types(rotary).values():
+                if _BY_LENGTH.intersection(_rope_types(rotary).values()):
                     _replace_forward(rotary, [module, owner], undo)
         yield
+
+
+def has_dynamic_rope(module: torch.nn.Module) -> bool:
+    """True if the module stretches its positions to rows of any length."""
+    return any("dynamic" in _rope_types(m).values() for m in module.modules())
 
 
 def _rope_types(rotary: Any) -> dict[str | None, str]:
@@ -32,6 +41,8 @@ def _rope_types(rotary: Any) -> dict[str | None, str]:
 
 
 def _original_length(rotary: Any, layer_type: str | None) -> int:
+    if _rope_types(rotary)[layer_type] == "dynamic":
+        return int(rotary.original_max_seq_len)
     settings = rotary.config.rope_parameters
     settings = settings[layer_type] if layer_type else settings
     return int(settings["original_max_position_embeddings"])
@@ -42,13 +53,28 @@ def _with_fixed_factors(rotary: Any, is_long: bool) -> Any:
     fixed = copy.deepcopy(rotary)
     kinds = dict(_rope_types(fixed))
     for layer_type, kind in kinds.items():
-        if kind == "longrope":
+        if kind in _BY_LENGTH:
             last = _original_length(fixed, layer_type) if is_long else 0
             named = [layer_type] if layer_type else []
             fixed.forward(torch.zeros(1), torch.tensor([[last]]), *named)
             kinds[layer_type] = "default"
     fixed.rope_type = kinds.get(None, kinds)
     return fixed
+
+
+def _stretched(
+    fixed: Any, layer_type: str | None, lengths: torch.Tensor
+) -> Any:
+    """Returns a copy with dynamic RoPE's frequencies for each of `lengths`."""
+    from transformers.modeling_rope_utils import ROPE_INIT_FUNCTIONS
+
+    frequencies, _ = ROPE_INIT_FUNCTIONS["dynamic"](
+        fixed.config, seq_len=lengths[..., None], layer_type=layer_type
+    )
+    stretched = copy.copy(fixed)
+    name = f"{layer_type}_inv_freq" if layer_type else "inv_freq"
+    vars(stretched)[name] = frequencies
+    return stretched
 
 
 def _replace_forward(
@@ -78,19 +104,24 @@ def _replace_forward(
     ) -> Any:
         named = [layer_type] if layer_type else []
         arguments = x, position_ids, *named
-        if _rope_types(rotary)[layer_type] != "longrope":
+        kind = _rope_types(rotary)[layer_type]
+        if kind not in _BY_LENGTH:
             return short.forward(*arguments)
         limit = _original_length(rotary, layer_type)
         lengths = next((each for each in told if each is not None), None)
         if lengths is None:
-            lengths = position_ids.amax(1, keepdim=True) + 1
-        elif position_ids.shape[1] <= limit:
+            lengths = position_ids.amax(-1, keepdim=True) + 1
+        elif position_ids.shape[-1] <= limit:
             return short.forward(*arguments)
         is_long = (lengths > limit)[..., None]
-        pairs = zip(
-            long.forward(*arguments), short.forward(*arguments), strict=True
+        scaled = long
+        if kind == "dynamic":
+            scaled = _stretched(short, layer_type, lengths)
+        return tree_map(
+            lambda *pair: torch.where(is_long, *pair),
+            scaled.forward(*arguments),
+            short.forward(*arguments),
         )
-        return tuple(torch.where(is_long, *pair) for pair in pairs)
 
     for caller in callers:
         undo.enter_context(
