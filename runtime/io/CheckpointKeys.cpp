@@ -26,9 +26,12 @@ CheckpointKeys CheckpointKeys::parse(std::string_view json) {
   Json keys;
   if (parseJson(json, keys))
     return {};
+  std::set<std::string> transposed;
+  for (const Json &name : memberOf(keys, "transposed_for_peft"))
+    transposed.insert(stringOrEmpty(name));
   return {stringOrEmpty(memberOf(keys, "backbone_prefix")),
           listsOf(memberOf(keys, "renamed")),
-          listsOf(memberOf(keys, "stacked"))};
+          listsOf(memberOf(keys, "stacked")), transposed};
 }
 
 std::vector<std::string>

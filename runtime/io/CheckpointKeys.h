@@ -16,6 +16,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -41,6 +42,9 @@ struct CheckpointKeys {
   /// For a stack of experts, the matrices whose rows form one expert. Their
   /// keys have "*" in place of the expert's number.
   std::map<std::string, std::vector<std::string>> stacked;
+  /// PEFT takes the [in, out] matrices of these stacks for [out, in], so its A
+  /// is the transpose of B, and its B that of A.
+  std::set<std::string> transposedForPeft;
 };
 
 } // namespace partita

@@ -275,6 +275,11 @@ private:
     a.dims = {experts, rank, a.dims[1]};
     b.dims = {b.dims[0], rank, experts};
     b = b.movedAxis(2, 0);
+    if (keys.transposedForPeft.count(name) > 0) {
+      ArrayView down = b.movedAxis(2, 1);
+      b = a.movedAxis(2, 1);
+      a = keep(floatsOf(down), down.dims);
+    }
     adapters[name] = {a, keep(floatsOf(b), b.dims), rank, scaleOf(name, rank)};
   }
 

@@ -28,6 +28,7 @@ from harness import (
     train,
     write_tokens,
 )
+from partita_torch import load_pretrained
 from safetensors.torch import load_file, save_file
 
 EXPERTS = {
@@ -171,6 +172,52 @@ def test_transposed_experts_are_tuned_in_shards():
     tune_experts("gpt_oss", "--ranks", 2, "--split", "*.experts.*=expert:data")
 
 
+def save_in_fp8(block):
+    """Quantises the layers of the checkpoint, and returns their new values."""
+    tensors, decoded = {}, {}
+    for file in list(Path("hub").glob("model*")):
+        tensors |= load_file(file) if file.suffix == ".safetensors" else {}
+        file.unlink()
+    for name, weight in list(tensors.items()):
+        if weight.dim() == 2 and ("_proj" in name or "experts" in name):
+            (rows, columns), sides = weight.shape, block or weight.shape
+            grid = -(-rows // sides[0]), -(-columns // sides[1])
+            scales = (1 + torch.rand(grid)) / 100
+            spread = scales.kron(torch.ones(sides))[:rows, :columns]
+            tensors[name] = (weight / spread).to(torch.float8_e4m3fn)
+            tensors[f"{name}_scale_inv"] = scales if block else scales[0, 0]
+            decoded[name] = tensors[name].float() * spread
+    save_file(tensors, "hub/model.safetensors")
+    settings = {"quant_method": "fp8", "weight_block_size": block}
+    edit_json("hub/config.json", quantization_config=settings)
+    return decoded
+
+
+@pytest.mark.parametrize("block", [[8, 4], [10, 7], None])
+def test_fp8_blocks_of_any_size(block):
+    save_model()
+    expected = save_in_fp8(block)
+    found = load_pretrained("hub").state_dict()
+    assert len(expected) == 7
+    for name, value in expected.items():
+        assert torch.equal(found[name], value), name
+
+
+@pytest.mark.full
+def test_fp8_weights_are_decoded():
+    save_model("mixtral", **EXPERTS["mixtral"])
+    save_in_fp8([8, 4])
+    export()
+    assert len(list(Path("model.onnx.decoded").glob("*_proj*"))) == 6
+    write_tokens()
+    train_and_predict("--lora", "all-linear=2", rate=0.1)
+    expect_first_loss(load_model())
+    export_result("hf", "tuned")
+    saved = load_file("tuned/model.safetensors")
+    assert {each.dtype for each in saved.values()} == {torch.bfloat16}
+    expect_logits(load_model("tuned"), 5e-2)
+
+
 @pytest.mark.full
 def test_mxfp4_experts_are_decoded():
     save_model(
@@ -181,12 +228,13 @@ def test_mxfp4_experts_are_decoded():
         experts, inputs, outputs = tensors.pop(name).shape
         blocks = experts, outputs, inputs // 32
         tensors[f"{name}_blocks"] = torch.randint(256, (*blocks, 16)).byte()
-        tensors[f"{name}_scales"] = torch.full(blocks, 123).byte()
+        tensors[f"{name}_scales"] = torch.randint(121, 124, blocks).byte()
     for file in Path("hub").glob("model*"):
         file.unlink()
     save_file(tensors, "hub/model.safetensors")
     edit_json("hub/config.json", quantization_config={"quant_method": "mxfp4"})
     export()
+    assert len(list(Path("model.onnx.decoded").iterdir())) == 2
     write_tokens()
     train_and_predict("--lora", "all-linear=2", rate=0.1)
     base = load_model().float()

@@ -171,10 +171,12 @@ def test_other_tasks_are_refused(capsys):
 @pytest.mark.parametrize(
     "kind, settings, reason",
     [
-        ("mamba", {}, r"layers.0.mixer' \(MambaMixer\) has a Conv1d"),
+        ("mamba", {}, "carries a state from one sample to the next"),
+        ("recurrent_gemma", {}, r"temporal_block' \(\w+\) has a Conv1d"),
         ("falcon", dict(alibi=True), "ALiBi"),
         ("bloom", {}, "BloomForCausalLM: it takes no position_ids"),
-        ("llama4_text", GROUPED, "layers of the type chunked_attention"),
+        ("llama4_text", GROUPED | dict(attention_chunk_size=8), "chunks of 8"),
+        ("llama4_text", GROUPED | dict(floor_scale=12), "every 12 tokens"),
     ],
 )
 def test_other_mixers_are_refused(kind, settings, reason):

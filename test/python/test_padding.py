@@ -29,10 +29,15 @@ LONG_ROPE = dict(
         long_factor=[2.0, 4.0, 8.0, 16.0],
     ),
 )
+DYNAMIC_ROPE = dict(
+    max_position_embeddings=8,
+    rope_parameters=dict(rope_type="dynamic", rope_theta=1e4, factor=4.0),
+)
 BALANCED = dict(num_local_experts=4, router_aux_loss_coef=0.5)
 MODELS = {
     "mixtral": (BALANCED, ["--balancing-loss", 0.5]),
     "phi3": (LONG_ROPE, []),
+    "llama": (DYNAMIC_ROPE, []),
     "gpt2": ({}, ["--label-smoothing", 0.1]),
     "mistral": (dict(sliding_window=3), ["--ranks", 2]),
 }
@@ -61,6 +66,8 @@ def loss_in_transformers(kind, tokenizer):
         ).loss.item()
     # Alone, a sample has no padding that could select LongRoPE's factors.
     samples = [tokenizer(text, return_tensors="pt").input_ids for text in texts]
+    # Dynamic RoPE keeps the frequencies of the longest sample so far.
+    samples.sort(key=torch.numel)
     logits = torch.cat([model(ids).logits[0, :-1] for ids in samples])
     labels = torch.cat([ids[0, 1:] for ids in samples])
     smoothing = 0.1 if kind == "gpt2" else 0

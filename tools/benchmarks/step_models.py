@@ -207,6 +207,28 @@ def mixture(experts: int, batch: int = 16) -> Job:
     return Job(module, {"input_ids": torch.randint(8192, (batch, 256))})
 
 
+def delta_net(batch: int) -> Job:
+    """A Qwen3.5 of three gated delta nets and one attention layer. A small
+    vocabulary keeps the head from outweighing so few blocks."""
+    import transformers
+
+    config = transformers.AutoConfig.for_model(
+        "qwen3_5_text",
+        vocab_size=8192,
+        hidden_size=1024,
+        intermediate_size=3584,
+        num_hidden_layers=4,
+        num_attention_heads=8,
+        num_key_value_heads=2,
+        linear_num_key_heads=16,
+        linear_num_value_heads=16,
+        tie_word_embeddings=True,
+        use_cache=False,
+    )
+    module = transformers.AutoModelForCausalLM.from_config(config)
+    return Job(module, {"input_ids": torch.randint(8192, (batch, 1024))})
+
+
 MODELS: dict[str, Callable[[], Job]] = {
     "resnet18": lambda: vision("resnet18", 8),
     "resnet50": lambda: vision("resnet50", 8),
@@ -227,6 +249,7 @@ MODELS: dict[str, Callable[[], Job]] = {
     "smollm2": lambda: pretrained("HuggingFaceTB/SmolLM2-135M-Instruct", 4),
     "moe_32": lambda: mixture(32),
     "moe_dense": lambda: mixture(0),
+    "qwen3_5": lambda: delta_net(2),
 }
 # Only timed when named: checks the benchmark itself in seconds.
 SMALL: dict[str, Callable[[], Job]] = {

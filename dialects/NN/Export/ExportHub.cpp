@@ -49,6 +49,7 @@ constexpr const char *kCompanions[] = {"added_tokens.json",
                                        "tokenizer.json",
                                        "tokenizer.model",
                                        "tokenizer_config.json",
+                                       "video_preprocessor_config.json",
                                        "vocab.json",
                                        "vocab.txt"};
 
@@ -140,6 +141,15 @@ private:
   files::path folder;
 };
 
+/// True if a tensor is read in the type that its checkpoint has. partita-torch
+/// decodes MXFP4 and FP8 weights into a folder beside the model.
+bool hasCheckpointType(const onnx::TensorProto &tensor,
+                       const TrainedModel &model) {
+  const Extent *extent = model.file->getHubExtent(tensor);
+  return extent && !fourBitTypeOf(model.file->getContext(), tensor) &&
+         files::path(extent->path).parent_path().extension() != ".decoded";
+}
+
 /// Gives the parameters the type of the source, and keeps one name of those
 /// that are tied, as `save_pretrained` does.
 void prepareWeights(StateEntries &state, const TrainedModel &model,
@@ -164,8 +174,7 @@ void prepareWeights(StateEntries &state, const TrainedModel &model,
         continue;
       if (name != names.front() && !isUntied)
         state.erase(entry);
-      else if (model.file->getHubExtent(tensor) &&
-               !fourBitTypeOf(builder.getContext(), tensor))
+      else if (hasCheckpointType(tensor, model))
         entry->second.writtenAs =
             storedTypeOf(builder.getContext(), tensor.data_type());
       else if (origin->isParameter &&
@@ -216,8 +225,11 @@ Error writeWholeModel(StateEntries state, const TrainedModel &model,
     config["dtype"] = source.type == "BF16"  ? "bfloat16"
                       : source.type == "F16" ? "float16"
                                              : "float32";
-  if (!model.untiedHead().empty())
+  if (!model.untiedHead().empty()) {
     config["tie_word_embeddings"] = false;
+    if (memberOf(config, "text_config").is_object())
+      config["text_config"]["tie_word_embeddings"] = false;
+  }
   completeConfig(config, model);
   prepareWeights(state, model, source);
   if (Error error = writeShards(state, shardBytes, folder))

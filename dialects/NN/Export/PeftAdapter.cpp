@@ -8,6 +8,7 @@
 #include "dialects/NN/Export/PeftAdapter.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/TorchMetadata.h"
+#include "runtime/io/CheckpointKeys.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
 #include "runtime/io/TrainingNotes.h"
@@ -47,7 +48,9 @@ public:
   PeftBuilder(TrainedModel &model, const StateEntries &state,
               Reporter &reporter)
       : model(model), state(state), reporter(reporter),
-        graph(model.file->getModel().graph()) {}
+        graph(model.file->getModel().graph()),
+        keys(CheckpointKeys::parse(
+            metadataOf(model.file->getModel(), "partita.checkpoint_keys"))) {}
 
   Expected<PeftAdapter> build(const std::optional<HubSource> &source) {
     if (model.adapters.empty())
@@ -154,6 +157,20 @@ private:
            graph.node().begin();
   }
 
+  /// Transposes each matrix of a stack.
+  StoredTensor transposedStack(StoredTensor stack) {
+    StringRef source = stack.bytes;
+    size_t size = source.size() / stack.shape[0];
+    int64_t width =
+        typeOf(reporter.getContext(), stack).getElementTypeBitWidth() / 8;
+    std::string &bytes = model.owned.emplace_back();
+    for (size_t at = 0; at < source.size(); at += size)
+      bytes += transposeBytes(source.substr(at, size), stack.shape[1], width);
+    std::swap(stack.shape[1], stack.shape[2]);
+    stack.bytes = bytes;
+    return stack;
+  }
+
   /// PEFT wraps a module once for each adapted parameter, the first innermost.
   /// Its A is [experts * rank, in] and its B [out, rank * experts].
   void addExperts(const std::string &name, const Adapter &adapter) {
@@ -162,15 +179,18 @@ private:
       if (ownerOf(other) == ownerOf(name) &&
           firstReaderOf(other) > firstReaderOf(name))
         key += ".base_layer";
-    mlir::RankedTensorType a = typeOf(reporter.getContext(), adapter.a),
-                           b = typeOf(reporter.getContext(), adapter.b);
+    bool swaps = keys.transposedForPeft.count(name) > 0;
+    StoredTensor down = swaps ? transposedStack(adapter.b) : adapter.a,
+                 up = swaps ? transposedStack(adapter.a) : adapter.b;
+    mlir::RankedTensorType a = typeOf(reporter.getContext(), down),
+                           b = typeOf(reporter.getContext(), up);
     int64_t ranks = adapter.experts() * adapter.rank();
     tensors[key + ".lora_A.weight"] = {a.clone({ranks, a.getDimSize(2)}),
-                                       adapter.a.bytes};
-    tensors[key + ".lora_B.weight"] = {b.clone({b.getDimSize(1), ranks}),
-                                       model.owned.emplace_back(transposeBytes(
-                                           adapter.b.bytes, adapter.experts(),
-                                           b.getElementTypeBitWidth() / 8))};
+                                       down.bytes};
+    tensors[key + ".lora_B.weight"] = {
+        b.clone({b.getDimSize(1), ranks}),
+        model.owned.emplace_back(transposeBytes(
+            up.bytes, adapter.experts(), b.getElementTypeBitWidth() / 8))};
     config["target_parameters"].push_back(name);
     noteRankAndAlpha(name, adapter);
   }
@@ -271,6 +291,7 @@ private:
   const StateEntries &state;
   Reporter &reporter;
   const onnx::GraphProto &graph;
+  CheckpointKeys keys;
   Json config;
   StateEntries tensors;
 };

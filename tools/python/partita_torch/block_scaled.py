@@ -62,7 +62,11 @@ def as_decoded(
     `block` is the configuration's size of FP8 blocks. Returns no tensors if a
     weight has another layout, which transformers may know.
     """
-    result = dict(tensors)
+    files = {t.file for t in tensors.values() if t.dtype.startswith("F8")}
+    result = {
+        key: dataclasses.replace(tensor, is_in_fp8_file=tensor.file in files)
+        for key, tensor in tensors.items()
+    }
     for key, codes in tensors.items():
         if codes.dtype == "U8" and key.endswith("_blocks"):
             name = key.removesuffix("_blocks")

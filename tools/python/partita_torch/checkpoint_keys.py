@@ -12,6 +12,7 @@ from typing import Any
 import torch
 from transformers.core_model_loading import revert_weight_conversion
 
+from .dense_experts import unmarked_stacks
 from .experts import keys_of_experts
 from .pretrained import without_weights
 
@@ -32,6 +33,7 @@ def describe_keys(module: Any) -> str:
             "backbone_prefix": f"{module.base_model_prefix}." * has_head,
             "renamed": renamed,
             "stacked": keys_of_experts(empty),
+            "transposed_for_peft": unmarked_stacks(module),
         }
     )
 

@@ -19,6 +19,7 @@ import torch
 
 from .autocast import mark_autocast
 from .channels_last import keep_channels_last
+from .dense_experts import routed_experts
 from .dropout import bernoulli_as_dropout, draw_other_masks, set_dropout
 from .errors import InputError, summary
 from .evaluation import drawing_modules, draws_in_training_only, is_draw
@@ -82,6 +83,7 @@ def export(
         torch.inference_mode(False),
         _training(module, keep_modes),
         static_experts(module),
+        routed_experts(module),
         rope_scaled_by_sample(module),
         fused_recurrences(module),
     ):

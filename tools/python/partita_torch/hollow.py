@@ -24,15 +24,21 @@ _MOST_TIES = 4
 
 
 def load_hollow(
-    kind: Any, tensors: dict[str, StoredTensor], **options: Any
+    empty: Any, tensors: dict[str, StoredTensor], **options: Any
 ) -> Pretrained | None:
     """Returns the module, and where the values of its parameters lie.
 
     Returns None if transformers computes parameters from stored tensors.
-    `options` are those of `kind.from_pretrained`, with `output_loading_info`.
+    `empty` is the model on the meta device. `options` are those of its
+    `from_pretrained`, with `output_loading_info`.
     """
+    tied = {
+        tuple(value.shape)
+        for name, value in empty.state_dict().items()
+        if name in empty.all_tied_weights_keys
+    }
     shapes = collections.Counter(
-        tensor.shape for tensor in tensors.values() if _may_be_tied(tensor)
+        t.shape for t in tensors.values() if _may_be_tied(t) and t.shape in tied
     )
     state = {
         key: _placeholder(
@@ -48,7 +54,7 @@ def load_hollow(
         for key, tensor in tensors.items()
         if _is_weight(tensor)
     }
-    module, report = kind.from_pretrained(
+    module, report = type(empty).from_pretrained(
         None, state_dict=dict(state), **options
     )
     fresh = fresh_names(report)

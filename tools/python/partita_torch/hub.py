@@ -41,6 +41,8 @@ class StoredTensor:
     encoding: tuple[StoredTensor, ...] = ()
     # An MXFP4 or FP8 weight is decoded from this.
     scaled: Scaled | None = None
+    # The compiler opens no file that has 8-bit floats.
+    is_in_fp8_file: bool = False
 
     def pieces(self) -> Iterator[torch.Tensor]:
         """Yields the elements in order, an expert's matrix at a time."""

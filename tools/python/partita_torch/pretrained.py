@@ -374,7 +374,7 @@ def _load_weights(
         options["config"] = empty.config
         if stored and not is_adapted and not transposed:
             stacked = with_stacked_experts(empty, tensors)
-            if hollow := load_hollow(type(empty), stacked, **options):
+            if hollow := load_hollow(empty, stacked, **options):
                 return hollow
         # from_pretrained would keep the codes, or wrap the layers for PEFT.
         if is_decoded or is_adapted:

@@ -15,7 +15,7 @@ from .staging import staged
 
 def place_of(tensor: StoredTensor, model: Path) -> tuple[str, ...]:
     """Returns the file and key, and the folder beside `model` if it is there."""
-    if any(each.scaled for each in (tensor, *tensor.parts)):
+    if any(t.scaled or t.is_in_fp8_file for t in (tensor, *tensor.parts)):
         return f"{tensor.key}.safetensors", tensor.key, f"{model.name}.decoded"
     if tensor.parts:
         return tensor.file.name, tensor.key, f"{model.name}.experts"
@@ -27,7 +27,7 @@ def place_of(tensor: StoredTensor, model: Path) -> tuple[str, ...]:
 def write_side_files(tensors: list[StoredTensor], model: Path) -> list[Path]:
     """Returns the folders that must stay beside `model`."""
     folders = set()
-    for tensor in tensors:
+    for tensor in dict.fromkeys(tensors):
         file, _, *beside = place_of(tensor, model)
         if beside:
             folder = model.with_name(beside[0])

@@ -43,7 +43,8 @@ def run_with_stand_ins(
         module.eval()
         if head is not None:
             undo.enter_context(head.register_forward_pre_hook(stop))
-        weights = _stand_ins(module, head)
+        width = module.get_input_embeddings().weight.shape[-1]
+        weights = stand_ins(module, width, head)
         try:
             result = torch.func.functional_call(module, weights, (), inputs)
         except _ReachedHeadError as reached:
@@ -52,7 +53,10 @@ def run_with_stand_ins(
         return logits
 
 
-def _stand_ins(module: Any, head: Any) -> dict[str, torch.Tensor]:
+def stand_ins(
+    module: Any, width: int, head: Any = None
+) -> dict[str, torch.Tensor]:
+    """Makes up the parameters of a module whose tokens have `width` features."""
     random = torch.Generator().manual_seed(0)
     # No matmul reads these, so their rows can overlap too.
     tables = {
@@ -76,7 +80,7 @@ def _stand_ins(module: Any, head: Any) -> dict[str, torch.Tensor]:
         for layout in layouts.values()
     )
     # Small weights keep a deep model from amplifying rounding errors.
-    scale = 0.5 / math.sqrt(module.get_input_embeddings().weight.shape[-1])
+    scale = 0.5 / math.sqrt(width)
     pool = torch.randn(extent + _LAST_OFFSET, generator=random).mul_(scale)
     for name, (shape, strides) in layouts.items():
         offset = int(torch.randint(_LAST_OFFSET, (), generator=random))
