@@ -38,7 +38,16 @@ bool foldIntoConsumer(OpOperand &operand) {
   return operand.get() != before;
 }
 
-/// The kernel of nn.concat moves words.
+/// The kernel of nn.concat moves words of 4 bytes.
+bool splitsWords(ConcatOp concat) {
+  return hasHalves(concat) && llvm::any_of(concat.getInputs(), [&](Value part) {
+           return ShapedType::getNumElements(
+                      shapeOf(part).drop_front(concat.getAxis())) %
+                      2 !=
+                  0;
+         });
+}
+
 void concatInFloats(ConcatOp concat) {
   PassBuilder builder(concat);
   auto cast = [&](Value x, Type element) {
@@ -58,13 +67,23 @@ void concatInFloats(ConcatOp concat) {
 
 void foldCasts(Operation *op) {
   auto factors = [&] { return tensorType(op->getOperand(0)).getElementType(); };
+  // An addend has the type of the result.
+  if (auto matmul = dyn_cast<MatmulOp>(op); matmul && matmul.getAddend())
+    return;
   if (isa<MatmulOp, RoutedMatmulOp, ConvOp, ConvInputGradOp>(op)) {
     foldIntoProducer(op->getResult(0), factors());
   } else if (auto head = dyn_cast<LinearCrossEntropyOp>(op)) {
     foldIntoProducer(head.getDx(), factors());
-  } else if (isa<LayerNormOp>(op)) {
-    foldIntoProducer(op->getResult(0));
-  } else if (isa<LayerNormGradOp, VarianceOp, GroupMeanOp>(op)) {
+  } else if (auto norm = dyn_cast<LayerNormOp>(op)) {
+    foldIntoProducer(norm.getY());
+    if (!norm.getBranch())
+      foldIntoConsumer(norm.getXMutable());
+  } else if (auto grad = dyn_cast<LayerNormGradOp>(op)) {
+    foldIntoConsumer(grad.getDyMutable());
+    foldIntoConsumer(grad.getXMutable());
+    if (!grad.getDbias())
+      foldIntoProducer(grad.getDx());
+  } else if (isa<VarianceOp, GroupMeanOp>(op)) {
     foldIntoConsumer(op->getOpOperand(0));
   } else if (isa<NormalizeSumsOp, GroupNormSumsOp>(op)) {
     foldIntoConsumer(op->getOpOperand(0));
@@ -73,7 +92,7 @@ void foldCasts(Operation *op) {
     if (foldIntoConsumer(reduce.getXMutable()))
       reduce.setWide(true);
   } else if (auto concat = dyn_cast<ConcatOp>(op);
-             concat && hasHalves(concat)) {
+             concat && splitsWords(concat)) {
     concatInFloats(concat);
   }
 }

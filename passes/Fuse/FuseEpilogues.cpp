@@ -9,7 +9,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -28,12 +27,6 @@ namespace partita {
 
 namespace {
 
-/// Whether ranks have parts of the sums: each would add the bias.
-bool hasPartialSums(MatmulOp matmul, dist::GridAttr grid) {
-  auto split = matmul->getAttrOfType<dist::SplitAttr>(spmd::kSplitAttr);
-  return split && grid && !dist::cutOf(grid, split, "k").axes.empty();
-}
-
 /// What `add` adds to each row of `y`; null where it adds something else.
 Value biasOf(AddOp add, Value y) {
   Value bias = add.getA() == y ? add.getB() : add.getA();
@@ -44,29 +37,15 @@ Value biasOf(AddOp add, Value y) {
   return isVector && shapeOf(add.getY()) == shapeOf(y) ? bias : Value();
 }
 
-/// Whether a variable is written between two operations of a block. A product
-/// that moves across it might read the new value.
-bool isWriteBetween(Operation *from, Operation *to) {
-  for (Operation *op = from->getNextNode(); op && op != to;
-       op = op->getNextNode())
-    if (isa<AssignOp>(op) || isUpdate(op))
-      return true;
-  return false;
-}
-
 struct FuseBiasAndRelu : OpRewritePattern<MatmulOp> {
   FuseBiasAndRelu(ModuleOp module, mlir::Pass::Statistic &numFused)
-      : OpRewritePattern(module.getContext()),
-        grid(module->getAttrOfType<dist::GridAttr>(dist::kGridAttr)),
-        numFused(numFused) {}
+      : OpRewritePattern(module.getContext()), numFused(numFused) {}
 
   LogicalResult matchAndRewrite(MatmulOp matmul,
                                 PatternRewriter &rewriter) const override {
     auto add = onlyUser<AddOp>(matmul.getY());
     Value bias = add ? biasOf(add, matmul.getY()) : Value();
-    if (!bias || matmul.getBias() || matmul.getSumBatch() ||
-        matmul->hasAttr(spmd::kStandsForAttr) || hasPartialSums(matmul, grid) ||
-        isWriteBetween(matmul, add))
+    if (!bias || !canTakeIn(matmul, add))
       return failure();
     // Gradients of relu read its result, so that nobody else needs the sum.
     auto relu = onlyUser<ReluOp>(add.getY());
@@ -90,7 +69,6 @@ struct FuseBiasAndRelu : OpRewritePattern<MatmulOp> {
     return success();
   }
 
-  dist::GridAttr grid;
   mlir::Pass::Statistic &numFused;
 };
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Recomputed.h"
+#include "passes/Fuse/LogitChain.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Simplify/Rewrites.h"
@@ -22,30 +23,19 @@ namespace partita {
 namespace {
 
 /// A linear layer whose logits only the loss reads, and their gradients.
-class LossHead {
+class LossHead : LogitChain {
 public:
-  explicit LossHead(CrossEntropyOp loss) : loss(loss) {}
+  LossHead(CrossEntropyOp loss, const LogitChain &chain)
+      : LogitChain(chain), loss(loss) {}
 
   bool match() {
     Value logits = loss.getLogits();
-    linear = simplify::withoutReshapes(logits).getDefiningOp<MatmulOp>();
-    if (!linear || !isPlain(linear) || linear.getTransposeA() ||
+    if (!isPlain(linear) || linear.getTransposeA() ||
         shapeOf(linear.getB()).size() != 2 ||
         loss.getAxis() + 1 != shapeOf(logits).size() ||
         shapeOf(logits).back() != shapeOf(linear).back())
       return false;
-    SmallVector<OpOperand *> uses;
-    collectUses(linear, uses);
-    if (uses.size() != 2)
-      return false;
-    grad = dyn_cast<CrossEntropyGradOp>(
-        uses[uses[0]->getOwner() == loss]->getOwner());
-    if (!grad || grad->getOperands() != loss->getOperands() ||
-        grad.getReweighted() != loss.getReweighted())
-      return false;
-    uses.clear();
-    collectUses(withFactor(grad), uses);
-    return llvm::all_of(uses,
+    return llvm::all_of(gradientUses,
                         [&](OpOperand *use) { return takeGradient(*use); }) &&
            dx;
   }
@@ -59,12 +49,16 @@ public:
     SmallVector<int64_t> rows(shapeOf(loss.getLabels()));
     rows.push_back(shapeOf(linear.getA()).back());
     auto typeOf = [](Value value) { return value ? value.getType() : Type(); };
+    auto unless = [&](double number, float neutral) {
+      return float(number) == neutral ? FloatAttr()
+                                      : builder.getF64FloatAttr(number);
+    };
     auto head = builder.create<LinearCrossEntropyOp>(
         loc, loss.getType(), tensorType(dx).clone(rows), typeOf(dw),
         typeOf(dbias), simplify::reshaped(builder, loc, linear.getA(), rows),
         linear.getB(), linear.getBias(), loss.getLabels(), factor,
         linear.getTransposeB(), grad.getScale(), loss.getReweighted(),
-        linear.getTf32());
+        linear.getTf32(), unless(scale, 1), unless(softcap, 0));
     head->setDiscardableAttrs(loss->getDiscardableAttrDictionary());
     loss.replaceAllUsesWith(head.getLosses());
     dx.replaceAllUsesWith(
@@ -77,21 +71,8 @@ public:
 
 private:
   static bool isPlain(MatmulOp matmul) {
-    return !matmul.getRelu() && matmul.getAlpha().isExactlyValue(1);
-  }
-
-  /// Takes in the multiplication by a loss scale. The gradient of a mean over
-  /// several dimensions has reshaped that scalar to as many ones.
-  Value withFactor(Value dlogits) {
-    auto scaled = onlyUser<MulOp>(dlogits);
-    if (!scaled || scaled.getType() != dlogits.getType())
-      return dlogits;
-    Value scalar = simplify::withoutReshapes(scaled.getB());
-    if (!shapeOf(scalar).empty() ||
-        !(isReadyAt(scalar, loss) || scalar.getDefiningOp<ReadOp>()))
-      return dlogits;
-    factor = scalar;
-    return scaled;
+    return !matmul.getRelu() && !matmul.getAddend() &&
+           matmul.getAlpha().isExactlyValue(1);
   }
 
   /// False if `use` of the logits' gradient is none of the layer's gradients.
@@ -116,9 +97,7 @@ private:
   }
 
   CrossEntropyOp loss;
-  CrossEntropyGradOp grad;
-  MatmulOp linear;
-  Value factor, dx, dw, dbias;
+  Value dx, dw, dbias;
 };
 
 struct FuseLossPass : partita::impl::FuseLossBase<FuseLossPass> {
@@ -132,7 +111,8 @@ struct FuseLossPass : partita::impl::FuseLossBase<FuseLossPass> {
       if (llvm::none_of(loss.getLogits().getUsers(),
                         llvm::IsaPred<CrossEntropyGradOp>))
         continue;
-      if (!heads.emplace_back(loss).match())
+      std::optional<LogitChain> chain = LogitChain::of(loss);
+      if (!chain || !heads.emplace_back(loss, *chain).match())
         return;
       largest = std::max(largest, byteSize(tensorType(loss.getLogits())));
     }

@@ -16,7 +16,6 @@
 #include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
-#include "passes/Fuse/HugeTensors.h"
 #include "passes/Fuse/Passes.h"
 
 using namespace mlir;
@@ -131,12 +130,10 @@ bool gainsByHoisting(FusedOp producer, FusedOp consumer) {
     if (source != producer)
       continue;
     // Within one loop a product may be contracted with a sum. Recomputation
-    // could prevent the hoisting, and would then change the rounding. That is
-    // accepted only for a huge tensor.
+    // could prevent the hoisting, and would then change the rounding.
     Operation *yield = producer.getBody().front().getTerminator();
     if (yield->getOperand(cast<OpResult>(input).getResultNumber())
-            .getDefiningOp<arith::MulFOp>() &&
-        !isHuge(input))
+            .getDefiningOp<arith::MulFOp>())
       return false;
     if (input.hasOneUse())
       gain += byteSize(tensorType(input));
@@ -195,26 +192,6 @@ FusedOp join(FusedOp producer, FusedOp consumer) {
   return fused;
 }
 
-/// True for a loop that only adds two huge results of matmuls, such as those of
-/// a layer and of its adapter. Done at once and in place, it frees one of them,
-/// whereas a later loop that took it in would keep all such pairs alive.
-bool freesHugeTensor(FusedOp loop) {
-  return loop.getInputs().size() == 2 && loop.getOutputs().size() == 1 &&
-         llvm::all_of(loop.getInputs(),
-                      [&](Value input) {
-                        Value product = input;
-                        while (auto view = product.getDefiningOp<ReshapeOp>())
-                          product = view.getX();
-                        return product.getDefiningOp<MatmulOp>() &&
-                               input.hasOneUse() &&
-                               input.getType() ==
-                                   loop.getOutputs()[0].getType() &&
-                               isHuge(input);
-                      }) &&
-         isa<arith::AddFOp>(loop.getBody().front().front()) &&
-         loop.getBody().front().getOperations().size() == 2;
-}
-
 /// Whether joining is allowed and worth it.
 bool shouldJoin(FusedOp producer, FusedOp consumer) {
   if (producer->getBlock() != consumer->getBlock() ||
@@ -223,8 +200,6 @@ bool shouldJoin(FusedOp producer, FusedOp consumer) {
   // The loops of gradients stay what they are without recomputation, and so
   // does their rounding.
   if (isRecomputed(producer) && !isRecomputed(consumer))
-    return false;
-  if (freesHugeTensor(producer))
     return false;
   size_t operands = producer.getInputs().size() + consumer.getInputs().size();
   if (operands > kMaxOperands)

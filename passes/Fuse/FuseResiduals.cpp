@@ -77,6 +77,9 @@ void fuseSum(LayerNormGradOp grad) {
     if (sumsRows(use->getOwner()) &&
         shapeOf(use->get()).back() == shapeOf(dx).back())
       dbias = use->getOwner()->getResult(0);
+  // If nothing reads dx in f32, partita-fold-casts writes it in 16 bits alone.
+  if (dx.hasOneUse() && !dbias)
+    dbranch = {};
   if (!dsum && !dbranch && !dbias)
     return;
   auto typeOf = [](Value value) { return value ? value.getType() : Type(); };

@@ -8,6 +8,7 @@
 #ifndef PARTITA_PASSES_FUSE_NEIGHBOURS_H
 #define PARTITA_PASSES_FUSE_NEIGHBOURS_H
 
+#include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
 
@@ -65,6 +66,23 @@ inline bool sumsRows(mlir::Operation *op) {
 inline bool isReadyAt(mlir::Value value, mlir::Operation *op) {
   mlir::Operation *producer = value.getDefiningOp();
   return !producer || producer->isBeforeInBlock(op);
+}
+
+/// True if `matmul` can move to `add`, which reads it, and add the other term.
+inline bool canTakeIn(nn::MatmulOp matmul, nn::AddOp add) {
+  if (matmul.getBias() || matmul.getSumBatch() ||
+      matmul->hasAttr(spmd::kStandsForAttr))
+    return false;
+  // Ranks with partial sums would each add the term.
+  auto split = matmul->getAttrOfType<dist::SplitAttr>(spmd::kSplitAttr);
+  dist::GridAttr grid = dist::gridOf(matmul);
+  if (split && grid && !dist::cutOf(grid, split, "k").axes.empty())
+    return false;
+  // Behind a write, the matmul might read the new value of a variable.
+  for (mlir::Operation *op = matmul; op && op != add; op = op->getNextNode())
+    if (llvm::isa<nn::AssignOp>(op) || nn::isUpdate(op))
+      return false;
+  return true;
 }
 
 /// All operations of a kind, so that they can be replaced one by one.

@@ -171,7 +171,8 @@ def FuseLoss : Pass<"partita-fuse-loss", "::mlir::ModuleOp"> {
   let description = [{
     What: a linear layer, the cross-entropy of its result and the gradients of
     both become one nn.linear_cross_entropy, so that neither the logits nor
-    their gradient are stored.
+    their gradient are stored. The logits may be multiplied and divided by
+    constants, before and after one tanh.
 
     Needs: nn operations on tensors.
 
@@ -200,13 +201,46 @@ def FuseLoss : Pass<"partita-fuse-loss", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def FuseAddends : Pass<"partita-fuse-addends", "::mlir::ModuleOp"> {
+  let summary = "let matmuls accumulate onto each other";
+  let description = [{
+    What: where two matmuls with weights are added, the deeper one takes the
+    other's result as its addend. Such sums are a layer with its adapter, and
+    the input gradients of layers that read one tensor. A sum that is rounded
+    to 16 bits takes an addend of 16 bits, as does one of 16-bit matmuls that
+    only the gradient of a layer norm reads.
+
+    Needs: nn operations on tensors.
+
+    Holds afterwards: the same values, up to rounding.
+
+    Example:
+
+    ```mlir
+    nn.variable @w frozen : tensor<6x8xf32> = dense<1.0> : tensor<6x8xf32>
+    func.func @predict(%x: tensor<4x6xf32>, %h: tensor<4x2xf32>, %b: tensor<2x8xf32>) -> tensor<4x8xf32> {
+      %w = nn.read @w : tensor<6x8xf32>
+      %p = nn.matmul %x, %w : tensor<4x6xf32>, tensor<6x8xf32>
+      %u = nn.matmul %h, %b : tensor<4x2xf32>, tensor<2x8xf32>
+      %y = nn.add %p, %u : tensor<4x8xf32>, tensor<4x8xf32>
+      return %y : tensor<4x8xf32>
+    }
+    ```
+    becomes `%u`, and then `nn.matmul %x, %w bias %u`.
+
+    Refuses: nothing. Left as they are: partial sums, terms that others read,
+    and the gradients of weights.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def FoldCasts : Pass<"partita-fold-casts", "::mlir::ModuleOp"> {
   let summary = "let kernels read and write 16 bits themselves";
   let description = [{
-    What: products and layer norms write the 16-bit tensor that their result is
-    cast to; reductions and the gradient of a layer norm read the one that their
-    operand was cast from. An nn.concat of 16 bits, which has no kernel, is put
-    between casts.
+    What: matmuls and layer norms write the 16-bit tensor that their result is
+    cast to; reductions and layer norms read the one that their operand was cast
+    from. An nn.concat of an odd number of 16-bit elements, which has no kernel,
+    is put between casts.
 
     Needs: nn operations on tensors.
 
@@ -311,6 +345,33 @@ def ChunkInference : Pass<"partita-chunk-inference", "::mlir::ModuleOp"> {
   let statistics = [
     Statistic<"numRegions", "regions", "groups of operations that run in chunks">
   ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def ShareSorts : Pass<"partita-share-sorts", "::mlir::ModuleOp"> {
+  let summary = "sort the rows of a layer of experts once";
+  let description = [{
+    What: the routed matmuls and gradients that read the same choices get their
+    `order` from one nn.sort_choices.
+
+    Needs: the functions of rank classes, after partita-chunk-inference, since
+    an order cannot be split.
+
+    Holds afterwards: the same values. No routed operation sorts for itself.
+
+    Example:
+
+    ```mlir
+    func.func @layer(%x: tensor<8x16xf32>, %w: tensor<4x16x16xf32>, %top: tensor<8x2xi64>) -> tensor<8x16xf32> {
+      %0 = nn.routed_matmul %x, %w, %top {limit = 4 : i64} : tensor<8x16xf32>, tensor<4x16x16xf32>, tensor<8x2xi64> -> tensor<8x2x16xf32>
+      %1 = nn.routed_matmul %0, %w, %top {limit = 4 : i64} : tensor<8x2x16xf32>, tensor<4x16x16xf32>, tensor<8x2xi64> -> tensor<8x16xf32>
+      return %1 : tensor<8x16xf32>
+    }
+    ```
+    Both matmuls get the order of `%top`.
+
+    Refuses: nothing. Choices that are recomputed are sorted again.
+  }];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 

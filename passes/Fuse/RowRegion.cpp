@@ -52,6 +52,9 @@ static bool isShared(OpOperand &operand, int64_t rows) {
   Operation *op = operand.getOwner();
   if (isa<FusedOp>(op))
     return ShapedType::getNumElements(alignedWithRows(operand, rows)) == 1;
+  if (auto matmul = dyn_cast<MatmulOp>(op);
+      matmul && operand.getOperandNumber() == 2)
+    return !matmul.getAddend();
   return isa<MatmulOp, ConvOp>(op) && operand.getOperandNumber() > 0;
 }
 

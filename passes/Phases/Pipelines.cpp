@@ -125,6 +125,8 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       !file || StringRef(file->rewrites).contains(nn::kGroupNormRewrite);
   add(createFuseLayers(layers, options.onLayerFound),
       mayRewrite && options.fuseLayers);
+  // A --split rule could name one of the nodes that this removes.
+  add(createSinkHeadViews(), options.splits.empty());
 }
 
 void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
@@ -245,10 +247,14 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createFoldViews());
   manager.addPass(createFuseResiduals());
   manager.addPass(createFuseLoss());
+  // After the loss head has taken its matmuls.
+  manager.addPass(createFuseAddends());
   manager.addPass(createFoldCasts());
   manager.addPass(createFusePointwise());
   // When it is known which tensors training stores, and which evaluation does.
   manager.addPass(createChunkInference());
+  // When no pass divides the tokens any more.
+  manager.addPass(createShareSorts());
   ScheduleProgramOptions schedule;
   schedule.bucketBytes = options.exactBucketBytes();
   schedule.overlap = options.overlap;

@@ -10,6 +10,7 @@
 #include "dialects/Dist/Interfaces/PipelineChoice.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/NN/IR/Encodings.h"
+#include "dialects/NN/IR/Logits.h"
 #include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "llvm/ADT/SetVector.h"
@@ -172,7 +173,7 @@ static int headOf(const ForwardPass &forward) {
     if (!layer->weights.empty() && !isa<nn::AddOp>(op))
       break;
     if (isa<nn::CrossEntropyOp>(op)) {
-      head = op->getOperand(0).getDefiningOp();
+      head = nn::beforeScalesAndCaps(op->getOperand(0)).getDefiningOp();
       while (isa_and_nonnull<nn::ReshapeOp, nn::AddOp>(head))
         head = head->getOperand(0).getDefiningOp();
     }

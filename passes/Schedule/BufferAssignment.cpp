@@ -213,6 +213,13 @@ void FunctionMemory::assignStorages() {
       assignFused(fused, i);
       continue;
     }
+    if (auto matmul = dyn_cast<nn::MatmulOp>(op))
+      if (Value addend = matmul.getAddend();
+          addend && hasOneReader(addend) &&
+          storages[storageOf(addend)].isFree() && !targets.contains(matmul)) {
+        put(matmul, storageOf(addend));
+        continue;
+      }
     if (auto move = dyn_cast<spmd::ReshardOp>(op)) {
       assignMove(move);
       continue;

@@ -9,6 +9,7 @@ partita_add_passes(Simplify
   Rewrites.cpp
   RotaryPattern.cpp
   RouteExperts.cpp
+  SinkHeadViews.cpp
   SplitProjections.cpp
   StaticElements.cpp
   StaticValues.cpp

@@ -86,6 +86,35 @@ def FuseLayers : Pass<"partita-fuse-layers", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def SinkHeadViews : Pass<"partita-sink-head-views", "::mlir::ModuleOp"> {
+  let summary = "normalize and rotate heads where they are projected";
+  let description = [{
+    What: a partial rotary embedding takes in its slices and their concat. The
+    transpose of heads and positions then moves behind per-head norms and rotary
+    embeddings, to the attention, which reads through strides. Heads that are
+    filled by assignments to slices become one concat.
+
+    Needs: `@forward`, after partita-fuse-layers.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<2x5x3x8xf32>, %a: tensor<1x1x5x8xf32>) -> tensor<2x3x5x8xf32> {
+      %t = nn.transpose %x {permutation = array<i64: 0, 2, 1, 3>} : tensor<2x5x3x8xf32>
+      %n = nn.layer_norm %t {eps = 1.000000e-05 : f64} : (tensor<2x3x5x8xf32>) -> tensor<2x3x5x8xf32>
+      %y = nn.rotary %n, %a, %a : tensor<2x3x5x8xf32>, tensor<1x1x5x8xf32>
+      return %y : tensor<2x3x5x8xf32>
+    }
+    ```
+    becomes the norm and the rotary embedding on [2, 5, 3, 8], and a transpose.
+
+    Refuses: nothing. Left as they are: transposes that others read.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def SplitProjections : Pass<"partita-split-projections", "::mlir::ModuleOp"> {
   let summary = "one matmul each for fused query, key and value";
   let description = [{

@@ -93,7 +93,9 @@ public:
       *angles = transposed(builder, loc, forBothElements(builder, loc, table),
                            invertPermutationVector(order));
     }
-    auto rotary = builder.create<RotaryOp>(loc, x, cos, sin, interleaved);
+    auto rotary = builder.create<RotaryOp>(
+        loc, x, cos, sin, interleaved ? builder.getUnitAttr() : UnitAttr(),
+        /*transposed=*/UnitAttr(), /*offset=*/IntegerAttr());
     y.replaceAllUsesWith(transposed(builder, loc, rotary.getY(), order));
     return {rotary};
   }

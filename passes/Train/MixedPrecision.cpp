@@ -11,10 +11,12 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Simplify/Rewrites.h"
 #include "passes/Train/Passes.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/StringSet.h"
@@ -86,6 +88,21 @@ bool isRecurrent(Operation *op) {
   return isa<RecurrentOp, RecurrentGradOp>(op);
 }
 
+bool isLinearAttention(Operation *op) {
+  return isa<LinearAttentionOp, LinearAttentionGradOp>(op);
+}
+
+/// True if `value` holds features of tokens for a linear attention or a causal
+/// convolution `op`. Their gates, states and filters stay f32.
+bool holdsTokenFeatures(Operation *op, Value value) {
+  if (isLinearAttention(op))
+    return shapeOf(value).size() == 4;
+  if (auto conv = dyn_cast<CausalConvOp>(op))
+    return value == conv.getX() || value == conv.getY();
+  auto grad = dyn_cast<CausalConvFilterGradOp>(op);
+  return grad && (value == grad.getX() || value == grad.getDy());
+}
+
 /// The result of a matmul after what its library call can do on the way.
 Value afterEpilogue(Value y) {
   auto soleUser = [](Value value) {
@@ -99,6 +116,50 @@ Value afterEpilogue(Value y) {
   return relu ? relu.getY() : add.getY();
 }
 
+/// Returns the sum of a layer's matmul and its adapter's, or of their input
+/// gradients, if that alone reads `term`.
+AddOp adapterSumOf(Value term) {
+  auto sum = term.hasOneUse() ? dyn_cast<AddOp>(*term.user_begin()) : AddOp();
+  auto adapter = sum ? sum.getB().getDefiningOp<MatmulOp>() : MatmulOp();
+  if (!adapter || !isOfAdapter(adapter))
+    return {};
+  Operation *layer = sum.getA().getDefiningOp();
+  return isa_and_nonnull<MatmulOp>(layer) ||
+                 (isa_and_nonnull<AddOp>(layer) && isForward(sum))
+             ? sum
+             : AddOp();
+}
+
+/// Turns (layer + adapter) + bias into (layer + bias) + adapter, so that each
+/// matmul has one sum to take in.
+void addBiasesFirst(func::FuncOp step) {
+  for (MatmulOp layer : llvm::to_vector(step.getOps<MatmulOp>())) {
+    AddOp sum = adapterSumOf(layer);
+    if (!sum || sum.getA() != layer || !sum->hasOneUse())
+      continue;
+    auto biased = dyn_cast<AddOp>(*sum->user_begin());
+    if (!biased || biased.getType() != sum.getType() ||
+        std::min(shapeOf(biased.getA()).size(),
+                 shapeOf(biased.getB()).size()) != 1)
+      continue;
+    biased->replaceUsesOfWith(sum, layer);
+    biased.replaceAllUsesWith(sum.getY());
+    sum.getAMutable().assign(biased);
+    sum->moveAfter(biased);
+  }
+}
+
+/// True if `op` only moves whole heads, or runs of their features.
+bool movesFeatures(Operation *op) {
+  if (auto transpose = dyn_cast_or_null<TransposeOp>(op))
+    return transpose.getPermutation().size() > 2 &&
+           transpose.getPermutation().back() + 1 ==
+               transpose.getType().getRank();
+  if (auto concat = dyn_cast_or_null<ConcatOp>(op))
+    return concat.getAxis() + 1 == shapeOf(concat).size();
+  return isa_and_nonnull<ReshapeOp, RotaryOp>(op);
+}
+
 /// Rewrites one step, and keeps the 16-bit copies of its values.
 class Downcaster {
 public:
@@ -109,7 +170,8 @@ public:
   unsigned allowTf32() {
     unsigned count = 0;
     for (Operation &op : step.front())
-      if ((usesTensorCores(&op) || (isRecurrent(&op) && !staysF32(&op))) &&
+      if ((usesTensorCores(&op) ||
+           ((isRecurrent(&op) || isLinearAttention(&op)) && !staysF32(&op))) &&
           isF32(op.getOperand(0))) {
         op.setAttr("tf32", UnitAttr::get(op.getContext()));
         ++count;
@@ -121,6 +183,7 @@ public:
   unsigned downcastTo(FloatType half) {
     type = half;
     unsigned count = 0;
+    addBiasesFirst(step);
     DenseSet<Value> rounded = roundedResults();
     DenseSet<Operation *> lookUps = embeddingLookUps();
     for (Operation *op :
@@ -131,6 +194,9 @@ public:
         count += downcastFactors(op);
       else if (isa<AttentionOp, AttentionGradOp>(op))
         downcastAttention(op);
+      else if (isLinearAttention(op) ||
+               isa<CausalConvOp, CausalConvFilterGradOp>(op))
+        downcastTokenFeatures(op);
       else if (isRecurrent(op))
         op->setOperand(0, copyOf(op->getOperand(0), op));
       else if (isMovement(op))
@@ -142,14 +208,21 @@ public:
     }
     shareWithBackwardPass();
     shareWithSums();
-    for (Operation &op :
-         llvm::make_early_inc_range(llvm::reverse(step.front())))
-      if (isa<CastOp, ReshapeOp>(op) && op.use_empty())
-        op.erase();
+    eraseUnusedCopies();
+    hoistDowncasts();
+    eraseUnusedCopies();
     return count;
   }
 
 private:
+  void eraseUnusedCopies() {
+    copies.clear();
+    for (Operation &op :
+         llvm::make_early_inc_range(llvm::reverse(step.front())))
+      if (isa<CastOp, ReshapeOp>(op) && op.use_empty())
+        op.erase();
+  }
+
   bool staysF32(Operation *op) const { return inFloat32.contains(op); }
 
   bool usesTensorCores(Operation *op) const {
@@ -157,6 +230,10 @@ private:
              RoutedMatmulOp, RoutedMatmulGradOp>(op) ||
         staysF32(op))
       return false;
+    // The bias of experts is multiplied by ones, which are exact in any type.
+    if (isa<RoutedMatmulOp, RoutedMatmulGradOp>(op) &&
+        splatValue(op->getOperand(0)) == 1.0 && !splatValue(op->getOperand(1)))
+      return true;
     // A matmul with a constant interpolates: its factors are weights of a mean,
     // which would not add up to 1 any more.
     return llvm::none_of(op->getOperands().take_front(2), [](Value operand) {
@@ -172,9 +249,9 @@ private:
         return false;
       if (isMovement(user))
         return isReadInHalves(user->getResult(0));
-      if (isa<LayerNormGradOp>(user))
-        return use.getOperandNumber() == 0;
-      return usesTensorCores(user) ||
+      if (isa<LayerNormOp, LayerNormGradOp>(user))
+        return use.getOperandNumber() <= unsigned(isa<LayerNormGradOp>(user));
+      return usesTensorCores(user) || holdsTokenFeatures(user, value) ||
              isa<PointwiseOpInterface, AttentionOp, AttentionGradOp, ReduceOp,
                  VarianceOp, NormalizeOp, NormalizeSumsOp, NormalizeGradOp,
                  GroupMeanOp, GroupNormSumsOp>(user);
@@ -196,15 +273,31 @@ private:
         image = op.getOperand(0);
       if (image && isF32(image) && isReadInHalves(image))
         rounded.insert(image);
+      // A loop adds the adapter or bias of experts, and its sum is then sliced.
+      if (auto sum = dyn_cast<AddOp>(op);
+          sum && isForward(sum) && !staysF32(sum) && isF32(sum) &&
+          simplify::withoutReshapes(sum.getB())
+              .getDefiningOp<RoutedMatmulOp>() &&
+          isReadInHalves(sum))
+        rounded.insert(sum);
       if (!usesTensorCores(&op) || !batches.of(op.getResult(0)) ||
           !isF32(op.getOperand(0)))
         continue;
       Value y = afterEpilogue(op.getResult(0));
+      // One matmul of the two accumulates onto the rounded result of the other,
+      // which is the adapter's unless the layer has a bias.
+      Value addend = y;
+      if (AddOp sum = adapterSumOf(y)) {
+        addend = sum.getA().getDefiningOp<AddOp>() ? sum.getA() : sum.getB();
+        y = sum;
+      }
       // Gradients may be partial sums, which are added before they are reduced.
       bool isTerm = isa<MatmulOp, RoutedMatmulOp>(op) && !isForward(&op) &&
                     llvm::any_of(y.getUsers(), llvm::IsaPred<AddOp>);
-      if (!isTerm && isReadInHalves(y))
+      if (!isTerm && isReadInHalves(y)) {
+        rounded.insert(addend);
         rounded.insert(y);
+      }
     }
     return rounded;
   }
@@ -267,6 +360,15 @@ private:
       downcastResult(result);
   }
 
+  void downcastTokenFeatures(Operation *op) {
+    for (OpOperand &operand : op->getOpOperands())
+      if (holdsTokenFeatures(op, operand.get()))
+        operand.set(copyOf(operand.get(), op));
+    for (Value result : op->getResults())
+      if (holdsTokenFeatures(op, result))
+        downcastResult(result);
+  }
+
   /// Lets `op` move 16-bit elements if all its operands were upcast from such.
   void downcastMovement(Operation *op) {
     auto operands = op->getOpOperands().drop_back(isa<RotaryOp>(op) ? 2 : 0);
@@ -277,6 +379,35 @@ private:
     for (OpOperand &operand : operands)
       operand.set(beforeUpcast(operand.get()));
     downcastResult(op->getResult(0));
+  }
+
+  /// Moves the downcasts of activations before the operations that only move
+  /// them. Heads are then rounded by the norm or the loop that computes them.
+  void hoistDowncasts() {
+    BatchFactors batches(step);
+    SmallVector<CastOp> casts;
+    for (CastOp cast : step.getOps<CastOp>())
+      if (cast.getType().getElementType() == type && isF32(cast.getX()) &&
+          batches.of(cast.getX()))
+        casts.push_back(cast);
+    for (CastOp cast : casts)
+      if (moveInHalves(cast.getX())) {
+        cast.replaceAllUsesWith(cast.getX());
+        cast.erase();
+      }
+  }
+
+  /// Gives `value` 16 bits and returns true, if it is moved for one reader.
+  bool moveInHalves(Value value) {
+    Operation *op = value.getDefiningOp();
+    if (!value.hasOneUse() || !movesFeatures(op) || staysF32(op))
+      return false;
+    for (OpOperand &operand :
+         op->getOpOperands().drop_back(isa<RotaryOp>(op) ? 2 : 0))
+      if (!moveInHalves(operand.get()))
+        operand.set(copyOf(operand.get(), op));
+    value.setType(tensorType(value).clone(type));
+    return true;
   }
 
   /// If a backward matmul reads the copy of an activation, point-wise gradients

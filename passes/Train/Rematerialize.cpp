@@ -15,7 +15,6 @@
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/IR/IRMapping.h"
-#include "passes/Fuse/HugeTensors.h"
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Train/Passes.h"
 #include "llvm/ADT/IntEqClasses.h"
@@ -55,6 +54,52 @@ void separateCasts(Block &step) {
   }
 }
 
+/// Moves `op` before `barrier` if its operands are ready there, or follow
+/// from such by a few point-wise operations, which come along.
+bool hoistBefore(Operation *op, Operation *barrier) {
+  llvm::SetVector<Operation *> moved;
+  moved.insert(op);
+  for (size_t i = 0; i < moved.size(); ++i)
+    for (Value operand : moved[i]->getOperands()) {
+      Operation *source = operand.getDefiningOp();
+      if (!source || source->isBeforeInBlock(barrier))
+        continue;
+      if (!isa<ConstantOp, PointwiseOpInterface>(source) ||
+          moved.size() > kMostOperations)
+        return false;
+      moved.insert(source);
+    }
+  auto ordered = moved.takeVector();
+  llvm::sort(ordered, std::mem_fn(&Operation::isBeforeInBlock));
+  for (Operation *each : ordered)
+    each->moveBefore(barrier);
+  return true;
+}
+
+/// Moves the point-wise gradients that depend on `copies` before the first
+/// matmul that does. Both gradients of a gated MLP then share one loop, and the
+/// terms of its activation are not stored.
+void gatherLoop(ArrayRef<Operation *> copies) {
+  llvm::SetVector<Operation *> loop(copies.begin(), copies.end());
+  Operation *barrier = copies.back();
+  for (; barrier; barrier = barrier->getNextNode()) {
+    if (llvm::none_of(barrier->getOperands(), [&](Value operand) {
+          return loop.contains(operand.getDefiningOp());
+        }))
+      continue;
+    if (!isa<PointwiseOpInterface, ReshapeOp>(barrier))
+      break;
+    loop.insert(barrier);
+  }
+  if (!isa_and_nonnull<MatmulOp, RoutedMatmulOp>(barrier))
+    return;
+  for (size_t i = 0; i < loop.size(); ++i)
+    for (Operation *user : loop[i]->getUsers())
+      if (isa<PointwiseOpInterface>(user) && barrier->isBeforeInBlock(user) &&
+          passOf(user) == passOf(barrier) && hoistBefore(user, barrier))
+        loop.insert(user);
+}
+
 /// Values that the backward pass could compute instead of reading them.
 struct Candidate {
   SmallVector<Value> values;
@@ -81,16 +126,23 @@ private:
   bool isCheap(Value value) const {
     Operation *op = value.getDefiningOp();
     return isa_and_nonnull<PointwiseOpInterface, NormalizeOp>(op) &&
-           !kept.contains(value) && !isHugeRoundedProduct(value);
+           !kept.contains(value) && !isRoundedMatmul(value);
   }
 
   /// A matmul writes its rounded result itself, so keeping that takes half the
   /// room of keeping what it is rounded from.
-  static bool isHugeRoundedProduct(Value value) {
+  static bool isRoundedMatmul(Value value) {
     auto cast = value.getDefiningOp<CastOp>();
-    return cast &&
-           simplify::withoutReshapes(cast.getX()).getDefiningOp<MatmulOp>() &&
-           bytesOf(value) < bytesOf(cast.getX()) && isHuge(cast.getX());
+    if (!cast || bytesOf(value) >= bytesOf(cast.getX()))
+      return false;
+    auto isMatmul = [](Value term) {
+      return isa_and_nonnull<MatmulOp, RoutedMatmulOp>(
+          simplify::withoutReshapes(term).getDefiningOp());
+    };
+    // The other term is a bias or an addend.
+    auto sum = cast.getX().getDefiningOp<AddOp>();
+    return sum ? llvm::any_of(sum->getOperands(), isMatmul)
+               : isMatmul(cast.getX());
   }
 
   static int64_t bytesOf(ArrayRef<Value> values) {
@@ -172,11 +224,13 @@ private:
     llvm::sort(operations, std::mem_fn(&Operation::isBeforeInBlock));
     PassBuilder builder(first, nn::Pass::backward);
     IRMapping copies;
-    for (Operation *op : operations)
-      builder.clone(*op, copies)
-          ->setAttr(kRematerializedAttr, builder.getI64IntegerAttr(0));
+    for (Operation *&op : operations) {
+      op = builder.clone(*op, copies);
+      op->setAttr(kRematerializedAttr, builder.getI64IntegerAttr(0));
+    }
     for (OpOperand *use : uses)
       use->set(copies.lookup(use->get()));
+    gatherLoop(operations);
   }
 
   Block &step;

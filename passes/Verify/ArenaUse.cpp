@@ -415,13 +415,15 @@ private:
       checkPack(launch);
     bool isElementwise = nn::mayRunInPlace(launch.getKernel());
     // A kernel that works on windows or sums must not overwrite its operands.
-    for (Value input : launch.getInputs())
+    for (auto [i, input] : llvm::enumerate(launch.getInputs()))
       for (Value output : launch.getOutputs()) {
+        bool isAddend = launch.getKernel() == "nn.matmul" && i == 2 &&
+                        input.getType() == output.getType();
         Access a = accessOf(launch, input, false, stream);
         Access b = accessOf(launch, output, true, stream);
         bool overlaps = a.begin < b.end && b.begin < a.end;
         bool isSame = a.begin == b.begin && a.end == b.end;
-        if (overlaps && !(isElementwise && isSame))
+        if (overlaps && !((isElementwise || isAddend) && isSame))
           refuse(launch, "kernel '" + launch.getKernel() +
                              "' overwrites an operand it still reads");
       }

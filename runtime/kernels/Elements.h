@@ -35,17 +35,17 @@ template <typename T>
 using Accumulator =
     std::conditional_t<std::is_integral_v<T>, std::uint64_t, double>;
 
-PARTITA_IN_KERNEL inline double neutralOf(ReduceKind kind) {
+PARTITA_IN_KERNEL inline float neutralOf(ReduceKind kind) {
   if (kind == ReduceKind::max)
     return -INFINITY;
   if (kind == ReduceKind::min)
     return INFINITY;
-  return kind == ReduceKind::prod ? 1.0 : 0.0;
+  return kind == ReduceKind::prod ? 1.0f : 0.0f;
 }
 
 /// NaN wins a maximum or minimum.
-PARTITA_IN_KERNEL inline double reducePair(ReduceKind kind, double a,
-                                           double b) {
+template <typename T>
+PARTITA_IN_KERNEL T reducePair(ReduceKind kind, T a, float b) {
   if (kind == ReduceKind::sum)
     return a + b;
   if (kind == ReduceKind::prod)

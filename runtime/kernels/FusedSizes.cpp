@@ -18,6 +18,8 @@ void kernels::checkLayerNorm(const char *kernel, const LayerNormSizes &sizes,
   checkShape(kernel, {sizes.rows, sizes.width});
   checkElements(kernel, sizes.normalized, hasF16);
   checkElements(kernel, sizes.branch, hasF16);
+  checkElements(kernel, sizes.input, hasF16);
+  checkElements(kernel, sizes.inputGrad, hasF16);
 }
 
 void kernels::checkGroupNorm(const char *kernel, const GroupNormSizes &sizes,
@@ -34,18 +36,25 @@ RotaryPlan::RotaryPlan(const RotarySizes &sizes, bool hasF16) {
   const Dims &shape = sizes.shape, &angles = sizes.angles;
   checkShape("rotary", shape);
   checkElements("rotary", sizes.type, hasF16);
-  if (shape.empty() || shape.size() > 5 || shape.back() % 2 != 0)
-    refuse("rotary", "found the shape " + toString(shape) +
-                         ", expected 1 to 5 axes and an even last size");
+  if (shape.empty() || shape.size() > 5)
+    refuse("rotary",
+           "found the shape " + toString(shape) + ", expected 1 to 5 axes");
   auto fits = [](std::int64_t angle, std::int64_t size) {
     return angle == size || angle == 1;
   };
-  if (!std::equal(angles.begin(), angles.end(), shape.begin(), shape.end(),
-                  fits) ||
-      angles.back() != shape.back())
+  if (angles.size() != shape.size() ||
+      !std::equal(angles.begin(), angles.end() - 1, shape.begin(), fits))
     refuse("rotary", "found the angles " + toString(angles) + ", expected " +
                          toString(shape) +
                          ", where any size but the last may be 1");
+  rotated = angles.back();
+  if (rotated < 0 || rotated % 2 != 0 || sizes.offset < 0 ||
+      sizes.offset > shape.back() - rotated)
+    refuse("rotary", "found " + std::to_string(rotated) +
+                         " rotated features from " +
+                         std::to_string(sizes.offset) +
+                         " on, expected an even number within " +
+                         std::to_string(shape.back()));
   Dims strides = rowMajorStrides(angles);
   outer.assign(shape.begin(), shape.end() - 1);
   for (std::size_t i = 0; i < outer.size(); ++i)
@@ -59,6 +68,9 @@ void kernels::checkLinearCrossEntropy(const LinearCrossEntropySizes &sizes,
   const char *kernel = "linear_cross_entropy";
   checkShape(kernel, {sizes.rows, sizes.depth, sizes.classes, sizes.chunk});
   checkShape(kernel, {sizes.budget});
+  if (!(sizes.softcap >= 0.0f))
+    refuse(kernel, "found the soft cap " + std::to_string(sizes.softcap) +
+                       ", expected a positive one, or 0 for none");
   checkElements(kernel, sizes.factors, hasF16);
   if (sizes.inputGrad != DType::f32 && sizes.inputGrad != sizes.factors)
     refuse(kernel, std::string("found an input gradient of ") +

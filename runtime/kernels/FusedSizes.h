@@ -32,6 +32,8 @@ struct RotaryPlan {
   /// The other axes, and their strides in cos and sin.
   Dims outer, angleStrides;
   std::int64_t rows = 0, width = 0;
+  /// The features of a row that are rotated.
+  std::int64_t rotated = 0;
 };
 
 void checkLinearCrossEntropy(const LinearCrossEntropySizes &sizes, bool hasF16);

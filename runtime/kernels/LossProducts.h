@@ -48,7 +48,8 @@ public:
   /// Gradients are multiplied for `chunk` rows at a time, and logits for `part`
   /// rows of a chunk. `addsToDx` allows `Store::add` for dx.
   LossProducts(Device &device, const LinearCrossEntropySizes &s,
-               std::int64_t chunk, std::int64_t part, bool addsToDx = false)
+               std::int64_t chunk, std::int64_t part, bool addsToDx = false,
+               DType logits = DType::f32)
       : transposed(s.transposed) {
     auto sizesOf = [&](std::int64_t m, std::int64_t n, std::int64_t k,
                        bool transA, bool transB, bool accumulate) {
@@ -62,7 +63,7 @@ public:
         forward.try_emplace(
             some, device,
             sizesOf(some, s.classes, s.depth, false, s.transposed, false),
-            s.factors);
+            s.factors, logits);
       });
       ofInput.try_emplace(
           rows, device,
@@ -85,7 +86,7 @@ public:
   }
 
   void logits(Stream &stream, std::int64_t rows, const void *x, const void *w,
-              float *y) const {
+              void *y) const {
     forward.at(rows)(stream, x, w, y, Store::overwrite);
   }
   void inputGrad(Stream &stream, std::int64_t rows, const void *dlogits,

@@ -42,6 +42,7 @@ add_library(PartitaEmulation STATIC
   library/Fault.cpp
   library/Fibers.cpp
   library/Graphs.cpp
+  library/Grouped.cpp
   library/Loops.cpp
   library/Meeting.cpp
   library/Memory.cpp
@@ -168,6 +169,7 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/GatherTest.cpp"
   "${kernels}/GroupNormTest.cpp"
   "${kernels}/IndexingTest.cpp"
+  "${kernels}/LinearAttentionTest.cpp"
   "${kernels}/MovementTest.cpp"
   "${kernels}/NormalizeTest.cpp"
   "${kernels}/PoolTest.cpp"
@@ -175,6 +177,8 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/RoutedTest.cpp"
   "${kernels}/SoftmaxTest.cpp"
   unit/CudnnAttentionTest.cpp
+  unit/DivisorTest.cpp
+  unit/TiledAttentionTest.cpp
   unit/SettingsForKernels.cpp
   RUNTIME
   LINK PartitaEmulatedRuntime)
@@ -188,7 +192,7 @@ if(TARGET EmulatedKernelTests)
     ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT};PARTITA_EMULATION_CUBLASLT=plain")
 endif()
 
-# cuDNN's forward pass of attention with the blocked backward pass.
+# cuDNN's forward pass of attention with a backward pass of matmuls.
 if(TARGET EmulatedKernelTests)
   add_test(NAME emulation.mixed-attention
     COMMAND EmulatedKernelTests "--gtest_filter=CudnnCalls.*")
@@ -198,12 +202,24 @@ if(TARGET EmulatedKernelTests)
       "${PARTITA_TEST_ENVIRONMENT};PARTITA_EMULATION_CUDNN=nondeterministic")
 endif()
 
+# Experts on a cuDNN with grouped matmuls, and on one with no reproducible one.
+if(TARGET EmulatedKernelTests)
+  foreach(engine IN ITEMS deterministic nondeterministic)
+    add_test(NAME emulation.grouped-${engine}
+      COMMAND EmulatedKernelTests "--gtest_filter=Routed.*Half*")
+    set_tests_properties(emulation.grouped-${engine} PROPERTIES
+      LABELS unit TIMEOUT 120
+      ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT};\
+PARTITA_EMULATION_CUDNN_VERSION=92800;PARTITA_EMULATION_CUDNN=${engine}")
+  endforeach()
+endif()
+
 # Other generations of GPUs than the emulation's usual one accept other graphs.
 if(TARGET EmulatedKernelTests)
   foreach(architecture IN ITEMS 80 100 120)
     add_test(NAME emulation.attention-sm${architecture}
       COMMAND EmulatedKernelTests
-        "--gtest_filter=Cudnn*.pa*:Cudnn*.trained_*:Cudnn*.the_emulation_*")
+        "--gtest_filter=Cudnn*.pa*:Cudnn*.trained_*:Cudnn*.the_emulation_*:MatmulTiles.take_*")
     set_tests_properties(emulation.attention-sm${architecture} PROPERTIES
       LABELS unit TIMEOUT 60
       ENVIRONMENT
@@ -216,7 +232,7 @@ partita_add_unit_test(AttentionTableTest unit/AttentionTableTest.cpp
   LINK PartitaKernelSizes)
 if(TARGET AttentionTableTest)
   target_compile_definitions(AttentionTableTest PRIVATE
-    PARTITA_KERNELS_PAGE="${runtime}/../docs/reference/kernels.md")
+    PARTITA_ATTENTION_PAGE="${runtime}/../docs/reference/attention.md")
 endif()
 
 # And the channels by the suite of all channels.

@@ -35,6 +35,13 @@ inline bool isUpProjection(mlir::Operation *op) {
   return node && node.getName().getValue().ends_with(kUpProjection);
 }
 
+/// True for both layers of an adapter, and for their gradients.
+inline bool isOfAdapter(mlir::Operation *op) {
+  auto node = llvm::dyn_cast<mlir::NameLoc>(op->getLoc());
+  return isUpProjection(op) ||
+         (node && node.getName().getValue().ends_with(kDownProjection));
+}
+
 } // namespace partita::nn
 
 #endif // PARTITA_DIALECTS_NN_IR_ADAPTERS_H

@@ -38,7 +38,8 @@ static bool holdsMargins(Value mask) { return shapeOf(mask).size() == 3; }
 template <typename OpT>
 static LogicalResult verifyTerms(OpT op, ArrayRef<int64_t> scores) {
   size_t biases = op.getBiased() ? 1 : 0;
-  if (op.getTerms().size() < biases || op.getTerms().size() > biases + 1)
+  if (size_t terms = op.getScoreTerms().size();
+      terms < biases || terms > biases + 1)
     return op.emitOpError("takes one mask at most, and a bias if it is biased");
   auto broadcastsTo = [](Value term, const SmallVector<int64_t> &full) {
     return shapeOf(term).size() == full.size() &&
@@ -129,6 +130,12 @@ static LogicalResult verifyAttention(OpT op, ArrayRef<Value> tensors) {
 }
 
 LogicalResult AttentionOp::verify() {
+  // C3
+  auto sinks = RankedTensorType::get(
+      {1, std::max<int64_t>(sizesOfAttention(*this).heads, 0), 1, 1},
+      Float32Type::get(getContext()));
+  if (getHasSinks() && (!getSinks() || getSinks().getType() != sinks))
+    return emitOpError() << "needs sinks of type " << sinks;
   return verifyAttention(*this, {getQ(), getK(), getV(), getY()});
 }
 
@@ -172,7 +179,7 @@ static AttentionMaps attentionMaps(OpT op, DimKind queries) {
   grouped.block = sizes.heads / sizes.keyHeads;
   maps.queries = {direct(b), grouped, direct(q), wholeDim()};
   maps.keys = {direct(b), direct(h), wholeDim(), wholeDim()};
-  for (Value term : op.getTerms()) {
+  for (Value term : op.getScoreTerms()) {
     TensorMap &map = maps.terms.emplace_back(maps.queries);
     auto full = llvm::to_vector(sizes.shape(0));
     if (holdsMargins(term)) {
@@ -192,6 +199,8 @@ IterationSpace AttentionOp::getIterationSpace() {
   auto [space, queries, keys, terms] = attentionMaps(*this, DimKind::parallel);
   space.operands = {queries, keys, keys};
   space.operands.append(terms);
+  if (getHasSinks())
+    space.operands.push_back({wholeDim(), queries[1], wholeDim(), wholeDim()});
   space.results = {queries, queries};
   return space;
 }
@@ -230,26 +239,47 @@ Value AttentionGradOp::getPlacedValue() {
   return dependsOnPlace(*this) ? getResult(0) : Value();
 }
 
+/// A sink has no value, so each query adds -probability * <dy, y>.
+static Value gradientOfSinks(OpBuilder &b, AttentionOp op, Value dy) {
+  Location loc = op.getLoc();
+  auto sum = [&](Value x, ArrayRef<int64_t> axes) -> Value {
+    return b.create<ReduceOp>(loc, ReduceKind::sum, x, axes);
+  };
+  RankedTensorType type = tensorType(op.getSinks());
+  Value sinks = b.create<ReshapeOp>(
+      loc, type.clone(type.getShape().drop_back()), op.getSinks());
+  Value exponent = b.create<SubOp>(loc, sinks, sum(op.getStatistics(), 3));
+  Value probability = b.create<ExpOp>(loc, exponent);
+  Value mean =
+      b.create<NegOp>(loc, sum(b.create<MulOp>(loc, dy, op.getY()), 3));
+  return b.create<ReshapeOp>(
+      loc, type, sum(b.create<MulOp>(loc, probability, mean), {0, 2}));
+}
+
 LogicalResult AttentionOp::buildVjp(OpBuilder &b, ValueRange dy,
                                     ArrayRef<bool> wanted,
                                     SmallVectorImpl<Value> &grads) {
   if (dy[1] || (getMask() && wanted[3]))
     return emitOpError("has no gradient by its mask or of its statistics");
   SmallVector<Value> operands = {dy[0], getY(), getStatistics()};
-  llvm::append_range(operands, getOperands());
+  const size_t count = 3 + getScoreTerms().size();
+  llvm::append_range(operands, getOperands().take_front(count));
   SmallVector<Type> types(TypeRange(getOperands().take_front(3)));
-  bool trainsBias = getBias() && wanted.back();
+  bool trainsBias = getBias() && wanted[count - 1];
   if (trainsBias)
     types.push_back(getBias().getType());
   auto grad =
       b.create<AttentionGradOp>(getLoc(), types, operands, (*this)->getAttrs());
+  grad->removeAttr(getHasSinksAttrName());
   grad.setTrainsBias(trainsBias);
   grads.append(getNumOperands(), Value());
   for (unsigned i = 0; i < 3; ++i)
     if (wanted[i])
       grads[i] = grad.getResult(i);
   if (trainsBias)
-    grads.back() = grad.getResults().back();
+    grads[count - 1] = grad.getResults().back();
+  if (getHasSinks() && wanted.back())
+    grads.back() = gradientOfSinks(b, *this, dy[0]);
   return success();
 }
 
@@ -260,12 +290,15 @@ LogicalResult AttentionOp::buildVjp(OpBuilder &b, ValueRange dy,
 LogicalResult RotaryOp::verify() {
   ArrayRef<int64_t> x = shapeOf(getX()), angles = shapeOf(getCos());
   // C1
-  if (x.empty() || x.size() > 5 || x.back() % 2 != 0)
-    return emitOpError() << "needs 1 to 5 dimensions, the last one even, found "
-                         << getX().getType();
+  if (x.empty() || x.size() > 5 || angles.empty() || angles.back() % 2 != 0)
+    return emitOpError()
+           << "needs angles of 1 to 5 dimensions, the last one even, found "
+           << getCos().getType();
   // C2
-  if (angles.size() != x.size() || angles.back() != x.back() ||
-      broadcastShapes(x, angles) != SmallVector<int64_t>(x))
+  if (angles.size() != x.size() || angles.back() > x.back() ||
+      getOffset() > uint64_t(x.back() - angles.back()) ||
+      broadcastShapes(x.drop_back(), angles.drop_back()) !=
+          SmallVector<int64_t>(x.drop_back()))
     return emitOpError() << "has angles of type " << getCos().getType()
                          << " for " << getX().getType();
   return success();
@@ -274,6 +307,8 @@ LogicalResult RotaryOp::verify() {
 IterationSpace RotaryOp::getIterationSpace() {
   IterationSpace space = pointwiseSpace(getOperation());
   space.dims.back().kind = DimKind::whole;
+  if (shapeOf(getCos()).back() != shapeOf(getX()).back())
+    space.operands[1].back() = space.operands[2].back() = wholeDim();
   return space;
 }
 
@@ -283,7 +318,8 @@ LogicalResult RotaryOp::buildVjp(OpBuilder &b, ValueRange dy,
   if (wanted[1] || wanted[2])
     return emitOpError("has no gradient by its angles");
   grads.append(3, Value());
-  grads[0] = b.create<RotaryOp>(getLoc(), dy[0], getCos(), getSin(),
-                                getInterleaved(), !getTransposed());
+  grads[0] = b.create<RotaryOp>(
+      getLoc(), dy[0], getCos(), getSin(), getInterleavedAttr(),
+      getTransposed() ? UnitAttr() : b.getUnitAttr(), getOffsetAttr());
   return success();
 }

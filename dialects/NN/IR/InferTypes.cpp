@@ -217,7 +217,10 @@ LogicalResult MatmulOp::inferReturnTypes(MLIRContext *,
                          text(b) + " do not broadcast");
   // C4
   element = sumType(element, adaptor.getWide());
-  if (Value bias = adaptor.getBias()) {
+  SmallVector<int64_t> shape(*lead);
+  shape.append({m, n});
+  if (Value bias = adaptor.getBias();
+      bias && bias.getType() != RankedTensorType::get(shape, element)) {
     if (!isBias(bias, n, element))
       return fail(loc, "'nn.matmul' bias has shape " + text(shapeOf(bias)) +
                            ", expected [" + Twine(n) +

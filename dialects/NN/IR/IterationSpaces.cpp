@@ -375,7 +375,7 @@ IterationSpace MatmulOp::getIterationSpace() {
   addPair(mapY, m, n, /*flip=*/false);
   space.operands = {mapA, mapB};
   if (getBias())
-    space.operands.push_back({direct(n)});
+    space.operands.push_back(getAddend() ? mapY : TensorMap{direct(n)});
   space.results = {mapY};
   return space;
 }

@@ -33,12 +33,13 @@ defvar AttentionAttributes = (ins F64Attr:$scale,
 defvar AttentionTerms = [{
   /// Each is null if `terms` does not hold it.
   ::mlir::Value getBias() {
-    return getBiased() && !getTerms().empty() ? getTerms().back()
-                                              : ::mlir::Value();
+    ::mlir::ValueRange terms = getScoreTerms();
+    return getBiased() && !terms.empty() ? terms.back() : ::mlir::Value();
   }
   ::mlir::Value getMask() {
-    return getTerms().size() > (getBiased() ? 1U : 0U) ? getTerms().front()
-                                                       : ::mlir::Value();
+    ::mlir::ValueRange terms = getScoreTerms();
+    return terms.size() > (getBiased() ? 1U : 0U) ? terms.front()
+                                                  : ::mlir::Value();
   }
 }];
 
@@ -71,6 +72,10 @@ def NN_AttentionOp : NN_TensorOp<"attention", [PartitionablePlaced,
     and has a gradient. With `mask_replaces_bias` a query whose mask is at most
     -1e30 throughout adds nothing to it.
 
+    With `has_sinks` a last term, [1, h, 1, 1], holds attention sinks: one
+    more score in each softmax, whose key has no value. The statistics include
+    it, so nn.attention_grad does not need it.
+
     Scheduling turns the transposes, slices and reshapes around it into `views`:
     for each of q, k, v and y an offset and the strides of b, head and row. The
     tensors may then have any shape, and `sizes` is b, h, g, t, s, d, e.
@@ -82,13 +87,23 @@ def NN_AttentionOp : NN_TensorOp<"attention", [PartitionablePlaced,
     most -1e30 and does not go with margins.
   }];
   let arguments = !con((ins NN_FloatTensor:$q, NN_FloatTensor:$k,
-      NN_FloatTensor:$v, Variadic<NN_FloatTensor>:$terms), AttentionAttributes);
+      NN_FloatTensor:$v, Variadic<NN_FloatTensor>:$terms), AttentionAttributes,
+      (ins UnitAttr:$has_sinks));
   let results = (outs NN_FloatTensor:$y, NN_FloatTensor:$statistics);
   let assemblyFormat = [{
     $q `,` $k `,` $v (`mask` $terms^)? attr-dict
     `:` functional-type(operands, results)
   }];
-  let extraClassDeclaration = AttentionTerms;
+  let extraClassDeclaration = AttentionTerms # [{
+    ::mlir::Value getSinks() {
+      return getHasSinks() && !getTerms().empty() ? getTerms().back()
+                                                  : ::mlir::Value();
+    }
+    /// Returns the mask and the bias.
+    ::mlir::ValueRange getScoreTerms() {
+      return getTerms().drop_back(getSinks() ? 1 : 0);
+    }
+  }];
   let hasVerifier = 1;
 }
 
@@ -113,7 +128,9 @@ def NN_AttentionGradOp : NN_TensorOp<"attention_grad", [PartitionablePlaced]> {
     $dy `,` $y `,` $statistics `,` $q `,` $k `,` $v (`mask` $terms^)? attr-dict
     `:` functional-type(operands, results)
   }];
-  let extraClassDeclaration = AttentionTerms;
+  let extraClassDeclaration = AttentionTerms # [{
+    ::mlir::ValueRange getScoreTerms() { return getTerms(); }
+  }];
   let hasVerifier = 1;
 }
 
@@ -126,11 +143,16 @@ def NN_RotaryOp : NN_TensorOp<"rotary", [PartitionableMethods,
     (i, i + size / 2) or, with `interleaved`, (2 i, 2 i + 1). With `transposed`
     it is the gradient, x * cos - turn(x * sin).
 
-    Constraints: (C1) x has rank 1 to 5 and an even last dimension; (C2) cos and
-    sin have its rank and last dimension, and broadcast to it.
+    Angles that are narrower than x rotate only the features from `offset` on.
+    The others are copied.
+
+    Constraints: (C1) x has rank 1 to 5, and the rotated features are an even
+    number of its last dimension; (C2) cos and sin have its rank, and their
+    other dimensions broadcast to it.
   }];
   let arguments = (ins NN_FloatTensor:$x, NN_FloatTensor:$cos,
-      NN_FloatTensor:$sin, UnitAttr:$interleaved, UnitAttr:$transposed);
+      NN_FloatTensor:$sin, UnitAttr:$interleaved, UnitAttr:$transposed,
+      DefaultValuedOptionalAttr<I64Attr, "0">:$offset);
   let results = (outs NN_FloatTensor:$y);
   let assemblyFormat = [{
     $x `,` $cos `,` $sin attr-dict `:` type($x) `,` type($cos)
@@ -207,16 +229,19 @@ def NN_LinearCrossEntropyOp : NN_TensorOp<"linear_cross_entropy", [
     What scheduling makes of the logits x op(w) + bias where only their
     nn.cross_entropy and nn.cross_entropy_grad, times the scalar `factor`, are
     needed. The kernel holds the logits of a few rows at a time. Attributes are
-    those of nn.matmul and nn.cross_entropy_grad.
+    those of nn.matmul and nn.cross_entropy_grad. The logits are multiplied by
+    `logit_scale`, and then z becomes softcap * tanh(z / softcap).
 
     Constraints: (C1) w is a matrix that fits the last dimension of x; (C2)
     labels and losses have one element for each row of x; (C3) each gradient has
-    the shape of its tensor, and the bias one element per class.
+    the shape of its tensor, and the bias one element per class; (C4) softcap is
+    positive.
   }];
   let arguments = (ins NN_FloatTensor:$x, NN_FloatTensor:$w,
       Optional<NN_FloatTensor>:$bias, NN_IndexTensor:$labels,
       Optional<NN_FloatTensor>:$factor, UnitAttr:$transpose_b, F64Attr:$scale,
-      UnitAttr:$reweighted, UnitAttr:$tf32);
+      UnitAttr:$reweighted, UnitAttr:$tf32, OptionalAttr<F64Attr>:$logit_scale,
+      OptionalAttr<F64Attr>:$softcap);
   let results = (outs NN_FloatTensor:$losses, NN_FloatTensor:$dx,
       Optional<NN_FloatTensor>:$dw, Optional<NN_FloatTensor>:$dbias);
   let assemblyFormat = [{

@@ -110,15 +110,17 @@ def NN_MatmulOp : NN_TensorOp<"matmul", [NN_InferType,
 
     Scheduling joins what follows a product with it, as libraries compute both
     at once: `bias` is added to each row, and `relu` takes max(y, 0) after that.
+    A `bias` of y's shape and type is an addend, onto which the matmul
+    accumulates.
 
         %y = nn.matmul %x, %w bias %b {relu}
             : tensor<8x64xf32>, tensor<64x10xf32>, tensor<10xf32>
 
     Constraints: (C1) both operands have rank 2 or more and the same element
     type; (C2) the contracted sizes agree; (C3) leading dimensions broadcast;
-    (C4) bias has one element per column, of f32 or y's type; (C5) relu follows
-    a bias; (C6) with sum_batch only a is transposed, there is no bias, and the
-    leading dimensions are equal.
+    (C4) bias is an addend, or has one element per column, of f32 or y's type;
+    (C5) relu follows a bias that is no addend; (C6) with sum_batch only a is
+    transposed, there is no bias, and the leading dimensions are equal.
   }];
   let arguments = (ins NN_FloatTensor:$a, NN_FloatTensor:$b,
     Optional<NN_FloatTensor>:$bias,
@@ -135,6 +137,13 @@ def NN_MatmulOp : NN_TensorOp<"matmul", [NN_InferType,
   let assemblyFormat = [{
     $a `,` $b (`bias` $bias^)? attr-dict
     `:` type($a) `,` type($b) (`,` type($bias)^)?
+  }];
+  let extraClassDeclaration = [{
+    /// Returns the bias if it has the type of the result, and else null.
+    ::mlir::Value getAddend() {
+      ::mlir::Value bias = getBias();
+      return bias && bias.getType() == getY().getType() ? bias : nullptr;
+    }
   }];
 }
 

@@ -108,6 +108,9 @@ LogicalResult LinearCrossEntropyOp::verify() {
   if (x.empty() || w.size() != 2 || w[getTransposeB()] != x.back())
     return emitOpError() << "cannot multiply " << getX().getType() << " and "
                          << getW().getType();
+  // C4
+  if (FloatAttr cap = getSoftcapAttr(); cap && !(cap.getValueAsDouble() > 0))
+    return emitOpError("softcap must be positive");
   // C2, C3
   return failure(
       failed(verifyShapes(*this, {getLabels(), getLosses()}, x.drop_back())) ||
@@ -140,6 +143,8 @@ IterationSpace LinearCrossEntropyOp::getIterationSpace() {
 bool partita::nn::isScheduledForm(Operation *op) {
   if (auto norm = dyn_cast<LayerNormOp>(op))
     return static_cast<bool>(norm.getBranch());
+  if (auto matmul = dyn_cast<MatmulOp>(op))
+    return static_cast<bool>(matmul.getAddend());
   return isa<LinearCrossEntropyOp>(op) || op->hasAttr("channels_last") ||
          op->hasAttr("views");
 }

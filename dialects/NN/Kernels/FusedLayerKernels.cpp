@@ -18,7 +18,8 @@ namespace partita::nn {
 
 namespace {
 
-/// The two passes, whose inputs end with q, k, v and perhaps a mask and a bias.
+/// The two passes, whose inputs end with q, k, v and perhaps a mask, a bias and
+/// sinks.
 struct AttentionPass {
   bool isGrad;
 
@@ -103,6 +104,10 @@ static Arg headStrides(CallBuilder &c, const AttentionSizes &sizes,
   return all;
 }
 
+static int biasInputOf(CallBuilder &c) {
+  return int(c.numInputs()) - (c.has("has_sinks") ? 2 : 1);
+}
+
 /// Appends the fields of the runtime's AttentionSizes from `causal` on; those
 /// at the end that have their defaults are not printed.
 static void describeOptions(CallBuilder &c, std::vector<Arg> &fields) {
@@ -122,8 +127,7 @@ static void describeOptions(CallBuilder &c, std::vector<Arg> &fields) {
       std::vector<Arg>{
           real("outside", "-std::numeric_limits<float>::infinity()"),
           real("softcap", "0.0f"),
-          c.has("biased") ? c.dims(int(c.numInputs()) - 1)
-                          : Arg("{}").unless("{}"),
+          c.has("biased") ? c.dims(biasInputOf(c)) : Arg("{}").unless("{}"),
           flag("trains_bias"), flag("mask_replaces_bias"), flag("mask_repeats"),
           c.has("mask_repeats") ? shardStarts(c).items[0] : zero,
           flag("fast")});
@@ -153,9 +157,10 @@ static void passDropout(CallBuilder &c) {
 
 void AttentionPass::call(CallBuilder &c) const {
   int q = firstHeadInput(), mask = q + 3;
-  bool isBiased = c.has("biased");
-  int masks = int(c.numInputs()) - mask - (isBiased ? 1 : 0);
-  if (masks < 0 || masks > 1 || (c.has("trains_bias") && !isBiased))
+  bool isBiased = c.has("biased"), hasSinks = c.has("has_sinks");
+  int masks = biasInputOf(c) - mask + (isBiased ? 0 : 1);
+  if (masks < 0 || masks > 1 || (c.has("trains_bias") && !isBiased) ||
+      (isGrad && hasSinks))
     return c.fail(
         "attention takes one mask at most, and a bias if it is biased");
   for (StringRef name : {"global_shape", "micro_shape"})
@@ -185,32 +190,33 @@ void AttentionPass::call(CallBuilder &c) const {
       return c.fail("a gradient of attention has another type than its tensor");
   }
 
-  // The kernel takes the bias and its gradient last.
-  std::vector<Arg> biases;
-  if (isBiased)
-    biases.push_back(c.arguments[c.numInputs() - 1]);
+  // The kernel takes the bias last, and then the sinks or the bias's gradient.
+  std::vector<Arg> last(c.arguments.begin() + mask + masks,
+                        c.arguments.begin() + c.numInputs());
+  if (hasSinks && !isBiased)
+    last.insert(last.begin(), "nullptr");
   if (c.has("trains_bias"))
-    biases.push_back(c.arguments.back());
+    last.push_back(c.arguments.back());
   if (c.has("targets"))
     passTargets(c);
   else if (c.has("trains_bias"))
     c.arguments.pop_back();
-  if (isBiased)
-    c.arguments.erase(c.arguments.begin() + mask + masks);
+  c.arguments.erase(c.arguments.begin() + mask + masks,
+                    c.arguments.begin() + c.numInputs());
   if (masks == 0)
     c.arguments.insert(c.arguments.begin() + mask, "nullptr");
   if (c.has("ratio"))
     passDropout(c);
-  else if (isBiased)
+  else if (!last.empty())
     c.arguments.emplace_back("DropoutDraw{}");
-  llvm::append_range(c.arguments, biases);
+  llvm::append_range(c.arguments, last);
 }
 
 template <bool kIsGrad> static KernelDefinition attention(StringRef name) {
   static constexpr AttentionPass kPass{kIsGrad};
   using E = Elements;
   KernelOperands forward{
-      {E::factor, E::factor, E::factor, E::f32}, {E::factor, E::f32}, 3, 5};
+      {E::factor, E::factor, E::factor, E::f32}, {E::factor, E::f32}, 3, 6};
   KernelOperands backward{
       {E::factor, E::factor, E::f32, E::factor, E::factor, E::factor, E::f32},
       {E::factor, E::product, E::product, E::f32},
@@ -235,26 +241,27 @@ static void rotary(CallBuilder &c) {
   c.construct(
       "Rotary", c.has("transposed") ? "Grad" : "",
       {Arg::group("RotarySizes{", {c.dims(0), c.dims(1), c.flag("interleaved"),
-                                   c.flag("transposed"), c.dtype(0)})});
+                                   c.flag("transposed"), c.dtype(0),
+                                   Arg(c.integer("offset", 0)).unless("0")})});
 }
 
-/// `normalized` and `branch` number the arguments that have these types.
-static auto layerNorm(StringRef pass, size_t outputs, size_t normalized,
-                      size_t branch) {
+/// `typed` numbers the arguments whose types LayerNormSizes lists.
+static auto layerNorm(StringRef pass, size_t outputs,
+                      const std::vector<size_t> &typed) {
   return [=](CallBuilder &c) {
     SmallVector<std::optional<int>> operands = c.passNulls(4, outputs);
     ArrayRef<int64_t> x = c.shape(0);
     if (x.empty())
       return c.fail("layer normalization needs rows");
-    auto typeOf = [&](size_t i) {
-      return (operands[i] ? c.dtype(*operands[i]) : Arg("DType::f32"))
-          .unless("DType::f32");
-    };
-    c.construct("LayerNorm" + pass.str(), pass,
-                {Arg::group("LayerNormSizes{",
-                            {countOf(x.drop_back()), x.back(), c.real("eps"),
-                             c.flag("rms").unless("false"), typeOf(normalized),
-                             typeOf(branch)})});
+    Arg sizes = Arg::group("LayerNormSizes{",
+                           {countOf(x.drop_back()), x.back(), c.real("eps"),
+                            c.flag("rms").unless("false")});
+    for (size_t i : typed) {
+      std::optional<int> operand = operands[i];
+      sizes.items.push_back((operand ? c.dtype(*operand) : Arg("DType::f32"))
+                                .unless("DType::f32"));
+    }
+    c.construct("LayerNorm" + pass.str(), pass, {sizes});
     // The gradient's last outputs are those of gamma, beta and the bias.
     for (std::optional<int> sum : llvm::drop_begin(operands, /*N=*/6))
       c.arguments.push_back(c.store(sum));
@@ -297,6 +304,13 @@ static void linearCrossEntropy(CallBuilder &c) {
                  {countOf(x.drop_back()), x.back(),
                   w[c.has("transpose_b") ? 0 : 1], c.flag("transpose_b"),
                   c.real("scale"), c.dtype(0), c.dtype(kResult - 1)});
+  if (c.has("logit_scale") || c.has("softcap"))
+    llvm::append_range(
+        sizes.items,
+        std::vector<Arg>{/*chunk=*/"0", c.flag("tf32"), /*budget=*/"0",
+                         c.real("logit_scale", 1), c.real("softcap", 0)});
+  if (c.elementBytes(0) == 2)
+    sizes = Arg::group("roundingLogits(", {sizes});
   c.construct("LinearCrossEntropy", "", {c.inTf32(sizes)});
   c.arguments.push_back(c.has("reweighted") ? Arg::runTime("rank.labelWeight")
                                             : Arg("1.0f").unless("1.0f"));
@@ -319,9 +333,9 @@ std::vector<KernelDefinition> fusedLayerKernels() {
       attention</*kIsGrad=*/true>("nn.attention_grad"),
       {"nn.rotary", {{E::factor, E::f32, E::f32}, {E::factor}}, memory, rotary},
       {"nn.layer_norm", reals(1, 2), memory,
-       layerNorm("", /*outputs=*/2, /*normalized=*/4, /*branch=*/1)},
+       layerNorm("", /*outputs=*/2, /*typed=*/{4, 1, 0})},
       {"nn.layer_norm_grad", reals(2, 5), memory,
-       layerNorm("Grad", /*outputs=*/5, /*normalized=*/0, /*branch=*/5)},
+       layerNorm("Grad", /*outputs=*/5, /*typed=*/{0, 5, 1, 4})},
       {"nn.linear_cross_entropy",
        {{E::factor, E::factor, E::any},
         {E::f32, E::product, E::f32, E::f32},

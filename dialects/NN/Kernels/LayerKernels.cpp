@@ -169,11 +169,20 @@ static void matmul(CallBuilder &c) {
     sizes = Arg::group("accumulating(", {sizes});
     c.arguments.push_back(c.store(kResult));
   }
+  bool hasAddend = c.numInputs() == 3 && c.shape(2).size() > 1;
+  if (hasAddend ? c.type(2) != c.type(kResult)
+                : c.numInputs() == 3 && !c.type(2).getElementType().isF32())
+    return c.fail(
+        "a matmul takes a bias of f32, or an addend of its result's type");
+  if (hasAddend) {
+    sizes = Arg::group("accumulating(", {sizes});
+    c.arguments[2] = Arg::group("Addend{", {c.arguments[2]});
+  }
   c.construct("Matmul", "", {sizes});
   selectPrecision(c);
-  c.constructor.push_back(Arg(c.numInputs() < 3 ? "Epilogue::none"
-                              : c.has("relu")   ? "Epilogue::biasRelu"
-                                                : "Epilogue::bias")
+  c.constructor.push_back(Arg(c.numInputs() < 3 || hasAddend ? "Epilogue::none"
+                              : c.has("relu") ? "Epilogue::biasRelu"
+                                              : "Epilogue::bias")
                               .unless("Epilogue::none"));
   c.constructor.push_back(c.dtype(kResult).unless("DType::f32"));
 }
@@ -268,7 +277,7 @@ std::vector<KernelDefinition> layerKernels() {
       conv("nn.conv_input_grad", "InputGrad", kResult, 1, 0),
       conv("nn.conv_filter_grad", "FilterGrad", 0, kResult, 1),
       {"nn.matmul",
-       {{E::factor, E::factor, E::f32}, {E::product}, /*minInputs=*/2},
+       {{E::factor, E::factor, E::product}, {E::product}, /*minInputs=*/2},
        {matmulFlops, matmulFeatures},
        matmul},
       {"nn.max_pool", floats(1), memory, pool("MaxPool", 0, kResult)},

@@ -169,6 +169,8 @@ static void concat(CallBuilder &c) {
   SmallVector<int64_t> words;
   for (int i = 0; i < int(c.numInputs()); ++i) {
     auto [outer, axis, inner] = c.around(i);
+    if (axis * inner * c.elementBytes(i) % 4 != 0)
+      return c.fail("a concat moves runs of whole 4-byte words");
     words.push_back(axis * inner * c.elementBytes(i) / 4);
   }
   c.construct("Concat", "Concat", {c.around(kResult)[0], Arg::list(words)});
@@ -255,7 +257,10 @@ std::vector<KernelDefinition> tensorKernels() {
       {"nn.transpose", unary(E::any), memory, transpose},
       {"nn.slice", unary(E::wordsOrHalves), memory, slice, {"starts"}},
       {"nn.pad", floats(1), memory, pad},
-      {"nn.concat", {{E::words}, {E::words}, 1, SIZE_MAX}, memory, concat},
+      {"nn.concat",
+       {{E::wordsOrHalves}, {E::wordsOrHalves}, 1, SIZE_MAX},
+       memory,
+       concat},
       {"nn.dequantize", {{E::any, E::real}, {E::real}}, memory, dequantize},
       {"nn.fill", floats(0), memory, fill()},
       {"nn.label_weight", floats(0), memory, fill("rank.labelWeight")},

@@ -11,8 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Cost/GpuCost.h"
-#include "passes/Analysis/Cost/AttentionRoute.h"
-#include "runtime/kernels/cuda/RoutedTiles.h"
+#include "runtime/kernels/cuda/LossHeadPlan.h"
 #include "llvm/ADT/STLExtras.h"
 #include <cmath>
 
@@ -23,20 +22,12 @@ namespace partita::cost {
 
 namespace {
 
-/// Seconds of a kernel that has next to nothing to do.
-constexpr double kLaunch = 2.7e-6;
 /// The rate of kernels that reduce rows, over that of streaming kernels.
 constexpr double kRowShare = 0.85;
 /// Libraries split deeper sums, so multiprocessors idle for no longer.
 constexpr double kDeepestTile = 4096;
 /// The rate of tensor cores on rows that are no multiple of 16 bytes.
 constexpr double kUnalignedShare = 0.71;
-/// The rate of Partita's own attention kernels, over that of fp32 matmuls.
-constexpr double kBlockedShare = 0.5;
-
-double roundUp(double size, double unit) {
-  return std::ceil(size / unit) * unit;
-}
 
 bool isConv(StringRef kernel) { return kernel.starts_with("nn.conv"); }
 bool isAttention(StringRef kernel) {
@@ -60,27 +51,6 @@ const TensorShape &filterOf(const LaunchShape &shape) {
 bool isDepthwise(const LaunchShape &shape) {
   return shape.number("groups", 1) > 1 && filterOf(shape).dim(1) == 1;
 }
-
-/// The sizes of an attention launch that decide its time.
-struct AttentionWork {
-  explicit AttentionWork(const LaunchShape &shape)
-      : sizes(attentionSizesOf(shape)),
-        isForward(shape.kernel == "nn.attention"),
-        heads(double(sizes.batch * sizes.heads)),
-        queries(double(sizes.queries)), keys(double(sizes.keys)),
-        depth(double(sizes.depth)), valueDepth(double(sizes.valueDepth)),
-        perScore(2 *
-                 (isForward ? depth + valueDepth : 3 * depth + 2 * valueDepth)),
-        keysSeen(shape.operations / (heads * queries * perScore)) {}
-
-  nn::AttentionSizes sizes;
-  bool isForward;
-  /// The heads of all samples together.
-  double heads, queries, keys, depth, valueDepth;
-  /// The operations for a score, and the mean number of scores of a query that
-  /// a causal mask or a window leaves.
-  double perScore, keysSeen;
-};
 
 } // namespace
 
@@ -147,40 +117,6 @@ double GpuCost::matmulSeconds(const LaunchShape &shape) const {
   return productSeconds(product, curve);
 }
 
-/// All tiles are multiplied whatever the routing, so a shard of the experts
-/// takes as long for its rows as all experts would. Around the matmuls, four
-/// small kernels sort the rows and two copy them.
-double GpuCost::routedSeconds(const LaunchShape &shape) const {
-  bool isGrad = shape.kernel == "nn.routed_matmul_grad";
-  const TensorShape &x = shape.operand(0), &chosen = shape.operand(2);
-  const TensorShape &w = shape.operand(isGrad ? kResult : 1),
-                    &y = shape.operand(isGrad ? 1 : kResult);
-  double k = x.dim(-1), n = y.dim(-1);
-  if (std::min({chosen.dim(0), chosen.dim(1), w.dim(0), k, n}) < 1)
-    return kLaunch;
-  kernels::RoutedTiles tiles(int64_t(chosen.dim(0)), int64_t(chosen.dim(1)),
-                             int64_t(w.dim(0)), int64_t(k), int64_t(n),
-                             x.elementBytes);
-  auto count = double(tiles.count), rows = double(tiles.rows);
-  double tileBytes = rows * (k * double(x.elementBytes) +
-                             n * double(isGrad ? y.elementBytes : 4));
-  double seconds = 6 * kLaunch + streamSeconds(count * tileBytes);
-  ProductCurve curve = matmulCurve(shape);
-  if (isGrad) {
-    // Each tile reads and writes a whole matrix of the gradient.
-    auto batch = double(tiles.gradientBatch);
-    seconds += count / batch *
-               (kLaunch + productSeconds({batch, k, n, rows,
-                                          batch * (tileBytes + 8 * k * n)},
-                                         curve));
-  } else {
-    seconds += productSeconds(
-        {count, rows, n, k, count * tileBytes + w.bytes()}, curve);
-  }
-  return double(tiles.chunks) * seconds +
-         streamSeconds(x.bytes() + y.bytes() + (isGrad ? w.bytes() : 0));
-}
-
 /// Each pass is priced as the forward pass's implicit matmul: a row for each
 /// output position, and a column for each output channel of a group.
 double GpuCost::convSeconds(const LaunchShape &shape) const {
@@ -201,9 +137,9 @@ double GpuCost::convSeconds(const LaunchShape &shape) const {
 }
 
 /// The loss head takes its rows in chunks, each of which adds to the whole
-/// gradient of the weight. In 16 bits the logits of a chunk are computed in
-/// thirds. The sizes are those of runtime/kernels/cuda/LossHeadPlan.h, without
-/// its rounding.
+/// gradient of the weight. Beside a 16-bit gradient, f32 logits are computed in
+/// thirds of a chunk. The sizes are those of
+/// runtime/kernels/cuda/LossHeadPlan.h, without its rounding.
 double GpuCost::lossSeconds(const LaunchShape &shape) const {
   constexpr double kUsualBytes = 320 << 20, kEnoughRows = 1536;
   const TensorShape &x = shape.operand(0), &w = shape.operand(1);
@@ -213,19 +149,23 @@ double GpuCost::lossSeconds(const LaunchShape &shape) const {
   double rowBytes = classes * (x.elementBytes == 2 ? 2 + 4.0 / 3 : 4);
   double workspace =
       std::clamp(kEnoughRows * rowBytes, kUsualBytes, 2 * kUsualBytes);
-  double chunks = std::ceil(rows * rowBytes / workspace);
+  double logitBytes =
+      depth < kernels::LossHeadPlan::kDepthOfF32Logits ? factorBytes : 4;
+  bool isInPlace = logitBytes == factorBytes;
+  double chunks = std::ceil(
+      rows * (isInPlace ? classes * logitBytes : rowBytes) / workspace);
   rows /= chunks;
   double logits = rows * classes, ofRows = rows * depth * factorBytes;
-  double parts = x.elementBytes == 2
-                     ? std::ceil(4 * logits / (workspace - 2 * logits))
-                     : 1;
+  double parts =
+      isInPlace ? 1 : std::ceil(4 * logits / (workspace - 2 * logits));
   ProductCurve curve = matmulCurve(shape);
   double seconds =
-      parts * (productSeconds({1, rows / parts, classes, depth,
-                               w.bytes() + (ofRows + 4 * logits) / parts},
-                              curve) +
-               kLaunch) +
-      rowSeconds((4 + factorBytes) * logits) +
+      parts *
+          (productSeconds({1, rows / parts, classes, depth,
+                           w.bytes() + (ofRows + logitBytes * logits) / parts},
+                          curve) +
+           kLaunch) +
+      rowSeconds((logitBytes + factorBytes) * logits) +
       productSeconds(
           {1, rows, depth, classes, factorBytes * logits + w.bytes() + ofRows},
           curve);
@@ -251,69 +191,6 @@ double GpuCost::recurrentSeconds(const LaunchShape &shape) const {
 }
 
 //===----------------------------------------------------------------------===//
-// Attention
-//===----------------------------------------------------------------------===//
-
-/// Partita's own kernels work in fp32 on tiles of 64 queries by 64 keys. They
-/// compute the scores again for every 128 features of a result, and the
-/// backward pass does so once for the queries and once for the keys.
-double GpuCost::blockedAttentionSeconds(const LaunchShape &shape) const {
-  constexpr double kTile = 64, kFeatures = 128;
-  AttentionWork work(shape);
-  double depth = roundUp(work.depth, kTile);
-  double valueDepth = roundUp(work.valueDepth, kTile);
-  double perScore =
-      work.isForward
-          ? std::ceil(valueDepth / kFeatures) * work.depth + valueDepth
-          : 2 * std::ceil(std::max(depth, valueDepth) / kFeatures) *
-                    (work.depth + work.valueDepth) +
-                2 * depth + valueDepth;
-  double tiles =
-      work.heads * std::ceil(work.queries / kTile) + 0.5 * gpu.multiprocessors;
-  double keys = std::min(roundUp(work.keys, kTile), work.keysSeen + kTile / 2);
-  double operations = 2 * tiles * kTile * std::max(keys, kTile) * perScore;
-  return (work.isForward ? 1 : 3) * kLaunch +
-         std::hypot(operations /
-                        (kBlockedShare * gpu.matmul.rate * device.flops),
-                    streamSeconds(shape.bytes));
-}
-
-double GpuCost::attentionSeconds(const LaunchShape &shape) const {
-  kernels::CudnnChoice route = attentionRoute(shape, gpu.capability);
-  if (!route.obstacle.empty())
-    return blockedAttentionSeconds(shape);
-  AttentionWork work(shape);
-  const AttentionCurve &curve = work.isForward ? gpu.attention.forward
-                                : route.storesScores
-                                    ? gpu.attention.deterministicBackward
-                                    : gpu.attention.backward;
-  double calls = double(work.sizes.batch * work.sizes.keyHeads) /
-                 double(route.batch * route.keyHeads);
-  // A multiprocessor takes a tile of rows at a time. On average half of them
-  // are idle during the last tiles of a call.
-  constexpr double kTile = 128;
-  double tiles = work.heads * std::ceil(work.queries / kTile) +
-                 calls * 0.5 * gpu.multiprocessors;
-  double keys = (route.skipsHidden ? work.keysSeen : work.keys) + curve.keys;
-  // The softmax takes as long for any number of features, so the time of a
-  // score lies on the line through those of 64 and 128 features.
-  double features = (work.depth + work.valueDepth) / 2;
-  double slowdown =
-      1 + (1 / curve.shallow - 1) * std::max(0.0, 128 / features - 1);
-  double rate = curve.rate * device.flops * tensorSpeedup(shape, device);
-  double seconds =
-      calls * kLaunch +
-      std::max(tiles * kTile * keys * work.perScore * slowdown / rate,
-               streamSeconds(shape.bytes));
-  // A dense bias is written, and then read.
-  if (route.form == kernels::MaskForm::bias)
-    seconds +=
-        kLaunch + streamSeconds(2 * double(route.biasBytes * work.sizes.batch) *
-                                work.queries * work.keys);
-  return seconds;
-}
-
-//===----------------------------------------------------------------------===//
 // Any launch
 //===----------------------------------------------------------------------===//
 
@@ -322,7 +199,7 @@ double GpuCost::seconds(const LaunchShape &shape) const {
   if (shape.operations > 0) {
     if (kernel == "nn.matmul")
       return matmulSeconds(shape);
-    if (kernel.starts_with("nn.routed_matmul"))
+    if (kernel.starts_with("nn.routed_matmul") || kernel == "nn.sort_choices")
       return routedSeconds(shape);
     if (isConv(kernel))
       return convSeconds(shape);
@@ -330,6 +207,8 @@ double GpuCost::seconds(const LaunchShape &shape) const {
       return attentionSeconds(shape);
     if (kernel == "nn.linear_cross_entropy")
       return lossSeconds(shape);
+    if (kernel.starts_with("nn.linear_attention"))
+      return linearAttentionSeconds(shape);
     if (kernel.starts_with("nn.recurrent"))
       return recurrentSeconds(shape);
   }
@@ -346,11 +225,8 @@ double GpuCost::leastSeconds(const LaunchShape &shape) const {
   double rate = matmulCurve(shape).rate;
   if (isConv(shape.kernel))
     rate = convCurve(shape).rate;
-  // A shard may reach cuDNN where the whole does not.
-  if (double speedup = tensorSpeedup(shape, device); isAttention(shape.kernel))
-    rate = device.flops *
-           std::max(kBlockedShare * gpu.matmul.rate,
-                    speedup > 1 ? speedup * gpu.attention.forward.rate : 0);
+  if (isAttention(shape.kernel))
+    rate = bestAttentionRate(shape);
   return std::max(shape.operations / rate, streamSeconds(shape.bytes));
 }
 

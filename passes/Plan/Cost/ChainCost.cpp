@@ -99,6 +99,14 @@ void ChainCost::findStoredBytes() {
     if (kernelOf(int(i)) != "nn.cross_entropy_grad")
       continue;
     int logits = bufferOf(operation.operands.front());
+    // The loss head takes in scales and a soft cap.
+    while (llvm::is_contained({"nn.mul", "nn.div", "nn.tanh", "nn.cast"},
+                              kernelOf(graph.tensors[logits].producer)))
+      logits = bufferOf(*llvm::max_element(
+          graph.operations[graph.tensors[logits].producer].operands,
+          [&](int a, int b) {
+            return graph.tensors[a].bytes() < graph.tensors[b].bytes();
+          }));
     if (kernelOf(graph.tensors[logits].producer) != "nn.matmul" ||
         inventory.layouts[logits] < 0 ||
         cost.partsOf(cost.layout(inventory.layouts[logits]).dims.back()) > 1)

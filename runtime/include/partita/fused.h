@@ -28,6 +28,10 @@ struct LayerNormSizes {
   DType normalized = DType::f32;
   /// Of branch and dbranch.
   DType branch = DType::f32;
+  /// Of x and s. It is f32 where there is a branch.
+  DType input = DType::f32;
+  /// Of dx.
+  DType inputGrad = DType::f32;
 };
 
 /// y = (s - mean) / sqrt(variance + eps) * gamma + beta along each row of
@@ -36,7 +40,7 @@ struct LayerNormSizes {
 class LayerNorm : public Kernel {
 public:
   LayerNorm(Device &device, const LayerNormSizes &sizes);
-  void operator()(Stream &stream, const float *x, const void *branch,
+  void operator()(Stream &stream, const void *x, const void *branch,
                   const float *gamma, const float *beta, void *y,
                   float *sum) const;
 };
@@ -47,8 +51,8 @@ public:
 class LayerNormGrad : public Kernel {
 public:
   LayerNormGrad(Device &device, const LayerNormSizes &sizes);
-  void operator()(Stream &stream, const void *dy, const float *s,
-                  const float *gamma, const float *dsum, float *dx,
+  void operator()(Stream &stream, const void *dy, const void *s,
+                  const float *gamma, const float *dsum, void *dx,
                   void *dbranch, float *dgamma, float *dbeta,
                   float *dbias = nullptr, Store dgammaStore = Store::overwrite,
                   Store dbetaStore = Store::overwrite,
@@ -149,14 +153,17 @@ public:
 /// `interleaved`, (2 i, 2 i + 1). With `transposed` it is the gradient,
 /// y = x * cos - turn(x * sin).
 struct RotarySizes {
-  /// Of x and y: at most 5 axes, the last one even.
+  /// Of x and y: at most 5 axes.
   Dims shape;
   /// Of cos and sin: `shape`, where any size but the last may be 1 instead.
+  /// The last is the even number of rotated features; the others are copied.
   Dims angles;
   bool interleaved = false;
   bool transposed = false;
   /// Of x and y.
   DType type = DType::f32;
+  /// The first rotated feature.
+  std::int64_t offset = 0;
 };
 
 class Rotary : public Kernel {
@@ -187,7 +194,20 @@ struct LinearCrossEntropySizes {
   /// The bytes of workspace that a GPU may take beside that of its matmuls; 0
   /// lets the back end choose.
   std::int64_t budget = 0;
+  /// The logits are multiplied by this.
+  float logitScale = 1.0f;
+  /// Unless this is 0, a scaled logit z becomes softcap * tanh(z / softcap).
+  float softcap = 0.0f;
+  /// Whether x w may be stored in the type of the factors, as under PyTorch's
+  /// autocast. A GPU does so where the depth is small.
+  bool mayRoundLogits = false;
 };
+
+/// The same sizes with `mayRoundLogits` set.
+inline LinearCrossEntropySizes roundingLogits(LinearCrossEntropySizes sizes) {
+  sizes.mayRoundLogits = true;
+  return sizes;
+}
 
 /// CrossEntropy of the logits, and the gradients that their CrossEntropyGrad,
 /// times *factor, gives x, w and the bias; a chunk of rows at a time. All of

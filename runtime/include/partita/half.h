@@ -64,6 +64,8 @@ public:
                   Store store) const;
   void operator()(Stream &stream, const void *a, const void *b,
                   const float *bias, void *y) const;
+  void operator()(Stream &stream, const void *a, const void *b, Addend c,
+                  void *y) const;
 };
 
 /// See Slice; for elements of 16 bits, as where a convolution begins with what

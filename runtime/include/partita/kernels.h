@@ -156,6 +156,12 @@ constexpr Store storeOf(std::int64_t microStep) {
 /// number per column, `relu` takes max(., 0), where NaN stays NaN.
 enum class Epilogue { none, bias, biasRelu };
 
+/// A tensor of the shape and type of a matmul's result, onto which the matmul
+/// accumulates. It may be the result's own buffer.
+struct Addend {
+  const void *data;
+};
+
 //===----------------------------------------------------------------------===//
 // What all kernels share
 //===----------------------------------------------------------------------===//
@@ -227,6 +233,9 @@ public:
   /// accumulate.
   void operator()(Stream &stream, const float *a, const float *b, float *y,
                   Store store) const;
+  /// y = c + product, for sizes that accumulate.
+  void operator()(Stream &stream, const float *a, const float *b, Addend c,
+                  float *y) const;
   /// With an epilogue: bias[n].
   void operator()(Stream &stream, const float *a, const float *b,
                   const float *bias, float *y) const;

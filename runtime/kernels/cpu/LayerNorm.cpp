@@ -105,12 +105,16 @@ static void normalize(const LayerNormState &sizes, const Forward t,
 LayerNorm::LayerNorm(Device &, const LayerNormSizes &sizes)
     : Kernel(std::make_unique<LayerNormState>("layer_norm", sizes)) {}
 
-void LayerNorm::operator()(Stream &stream, const float *x, const void *branch,
+void LayerNorm::operator()(Stream &stream, const void *x, const void *branch,
                            const float *gamma, const float *beta, void *y,
                            float *sum) const {
   const auto &sizes = as<LayerNormState>(state);
-  Forward tensors{x,    {branch, sizes.branch}, gamma,
-                  beta, {y, sizes.normalized},  sum};
+  Forward tensors{{x, sizes.input},
+                  {branch, sizes.branch},
+                  gamma,
+                  beta,
+                  {y, sizes.normalized},
+                  sum};
   stream.run("layer_norm", [&sizes, tensors] {
     parallelFor(sizes.rows, 2 * sizes.width,
                 [&](std::int64_t begin, std::int64_t end, int) {
@@ -194,14 +198,14 @@ static std::unique_ptr<Kernel::State> prepareGrad(const LayerNormSizes &sizes) {
 LayerNormGrad::LayerNormGrad(Device &, const LayerNormSizes &sizes)
     : Kernel(prepareGrad(sizes)) {}
 
-void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
-                               const float *gamma, const float *dsum, float *dx,
+void LayerNormGrad::operator()(Stream &stream, const void *dy, const void *s,
+                               const float *gamma, const float *dsum, void *dx,
                                void *dbranch, float *dgamma, float *dbeta,
                                float *dbias, Store dgammaStore,
                                Store dbetaStore, Store dbiasStore) const {
   const auto &sizes = as<LayerNormState>(state);
-  Backward tensors{{dy, sizes.normalized}, s, gamma, dsum, dx,
-                   {dbranch, sizes.branch}};
+  Backward tensors{{dy, sizes.normalized}, {s, sizes.input},       gamma, dsum,
+                   {dx, sizes.inputGrad},  {dbranch, sizes.branch}};
   stream.run("layer_norm_grad", [=, &sizes] {
     const std::int64_t width = sizes.width, parts = sizes.parts;
     auto *partials = static_cast<float *>(workspace(sizes.workspace));

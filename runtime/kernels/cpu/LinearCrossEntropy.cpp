@@ -17,6 +17,7 @@
 
 #include <cmath>
 #include <limits>
+#include <utility>
 
 using namespace partita;
 using namespace partita::kernels;
@@ -51,14 +52,33 @@ struct LossState final : Kernel::State {
 };
 } // namespace
 
+/// Adds the bias to a row of logits, and then scales and caps them.
+static void transformRow(const LinearCrossEntropySizes &sizes,
+                         const float *bias, float *row) {
+  const std::int64_t classes = sizes.classes;
+  const float cap = sizes.softcap;
+  const float scale = cap > 0.0f ? sizes.logitScale / cap : sizes.logitScale;
+  const Elements logits(row), biases(bias);
+  forEachVector(
+      0, classes, [&](std::int64_t i, std::int64_t n) PARTITA_INLINE_LAMBDA {
+        Vector v = logits.load(i, n);
+        logits.store(i, (biases ? v + biases.load(i, n) : v) * scale, n);
+      });
+  if (cap == 0.0f)
+    return;
+#pragma omp simd
+  for (std::int64_t i = 0; i < classes; ++i)
+    row[i] = cap * fastTanh(row[i]);
+}
+
 /// Returns the loss of a row, which is overwritten, and writes `scale` times
 /// its gradient to `dlogits` from `offset` on. A NaN reaches both through the
 /// sum.
 static float differentiateRow(float *row, const float *bias,
-                              std::int64_t classes, std::int64_t label,
-                              float scale, const Elements dlogits,
-                              std::int64_t offset) {
-  const Elements logits(row), biases(bias);
+                              const LinearCrossEntropySizes &sizes,
+                              std::int64_t label, float scale,
+                              const Elements dlogits, std::int64_t offset) {
+  const std::int64_t classes = sizes.classes;
   if (label < 0 || label >= classes) {
     forEachVector(0, classes,
                   [&](std::int64_t i, std::int64_t n) PARTITA_INLINE_LAMBDA {
@@ -66,6 +86,10 @@ static float differentiateRow(float *row, const float *bias,
                   });
     return 0.0f;
   }
+  const bool isCapped = sizes.softcap > 0.0f;
+  if (isCapped || sizes.logitScale != 1.0f)
+    transformRow(sizes, std::exchange(bias, nullptr), row);
+  const Elements logits(row), biases(bias);
   Vector largest = Vector{} - std::numeric_limits<float>::infinity();
   forEachVector(
       0, classes, [&](std::int64_t i, std::int64_t n) PARTITA_INLINE_LAMBDA {
@@ -84,17 +108,27 @@ static float differentiateRow(float *row, const float *bias,
 
   constexpr std::int64_t kBlock = 1024;
   float margin = maximum - row[label];
+  const float inverseCap = isCapped ? 1.0f / sizes.softcap : 0.0f;
+  auto slopeAt = [=](float logit) {
+    return 1.0f - logit * inverseCap * (logit * inverseCap);
+  };
+  float ownSlope = isCapped ? slopeAt(row[label]) : 1.0f;
   LongSum powers;
   for (std::int64_t begin = 0; begin < classes; begin += kBlock) {
-    std::int64_t end = std::min(classes, begin + kBlock);
+    std::int64_t count = std::min(classes - begin, kBlock);
+    // The slope of a cap needs the logits after their exponentials.
+    float spare[kBlock], *block = row + begin, *to = isCapped ? spare : block;
 #pragma omp simd
-    for (std::int64_t i = begin; i < end; ++i)
-      row[i] = fastExp(row[i] - maximum);
-    powers.add(end - begin, [](Vector v) { return v; }, row + begin);
+    for (std::int64_t i = 0; i < count; ++i)
+      to[i] = fastExp(block[i] - maximum);
+    powers.add(count, [](Vector v) { return v; }, to);
+    if (isCapped)
+      for (std::int64_t i = 0; i < count; ++i)
+        block[i] = to[i] * slopeAt(block[i]);
   }
   auto sum = static_cast<float>(powers.total());
 
-  float factor = scale / sum, own = row[label] * factor - scale;
+  float factor = scale / sum, own = row[label] * factor - scale * ownSlope;
   forEachVector(0, classes,
                 [&](std::int64_t i, std::int64_t n) PARTITA_INLINE_LAMBDA {
                   dlogits.store(offset + i, logits.load(i, n) * factor, n);
@@ -121,14 +155,15 @@ void LinearCrossEntropy::operator()(Stream &stream, const void *x,
   const Elements dlogits(base + loss.dlogits, loss.sizes.factors);
   auto differentiate = [&](std::int64_t first, std::int64_t rows) {
     stream.run("linear_cross_entropy", [=, &loss] {
-      float scale = loss.sizes.scale * weight * (factor ? *factor : 1.0f);
+      float scale = loss.sizes.scale * loss.sizes.logitScale * weight *
+                    (factor ? *factor : 1.0f);
       parallelFor(
           rows, 8 * classes, [&](std::int64_t begin, std::int64_t end, int) {
             for (std::int64_t r = begin; r < end; ++r)
               losses[first + r] =
-                  weight * differentiateRow(logits + r * classes, bias, classes,
-                                            labels[first + r], scale, dlogits,
-                                            r * classes);
+                  weight * differentiateRow(logits + r * classes, bias,
+                                            loss.sizes, labels[first + r],
+                                            scale, dlogits, r * classes);
           });
       if (dbias)
         sumColumns(dlogits, 0, rows, classes, classes,

@@ -17,6 +17,7 @@
 #include "Product.h"
 #include "Simd.h"
 
+#include <cstring>
 #include <optional>
 
 using namespace partita;
@@ -201,6 +202,7 @@ namespace {
 struct StoredProducts final : Kernel::State {
   /// The second is null unless the sizes accumulate.
   ProductPtr overwriting, adding;
+  std::size_t resultBytes = 0;
 
   Store usual() const { return adding ? Store::add : Store::overwrite; }
 };
@@ -212,6 +214,7 @@ prepare(MatmulSizes sizes, Epilogue epilogue, ProductTypes types) {
   libraryCalls().emplace_back(
       MatmulCall{sizes, epilogue, types.factors, types.result});
   auto state = std::make_unique<StoredProducts>();
+  state->resultBytes = sizes.batch * sizes.m * sizes.n * sizeOf(types.result);
   if (sizes.accumulate)
     state->adding = prepareMatmul(sizes, epilogue, types);
   sizes.accumulate = false;
@@ -230,6 +233,23 @@ static void run(Stream &stream, const StoredProducts &products, const void *a,
       store == Store::add ? *products.adding : *products.overwriting;
   stream.run("matmul",
              [&product, a, b, bias, y] { product.run(a, b, bias, y); });
+}
+
+static void runOnto(Stream &stream, const StoredProducts &products,
+                    const void *a, const void *b, Addend c, void *y) {
+  if (std::size_t bytes = products.resultBytes; c.data != y && bytes > 0)
+    stream.run("copy", [=] { std::memcpy(y, c.data, bytes); });
+  run(stream, products, a, b, /*bias=*/nullptr, y, Store::add);
+}
+
+void Matmul::operator()(Stream &stream, const float *a, const float *b,
+                        Addend c, float *y) const {
+  runOnto(stream, as<StoredProducts>(state), a, b, c, y);
+}
+
+void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
+                            Addend c, void *y) const {
+  runOnto(stream, as<StoredProducts>(state), a, b, c, y);
 }
 
 Matmul::Matmul(Device &, const MatmulSizes &sizes, Epilogue epilogue)

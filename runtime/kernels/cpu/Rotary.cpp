@@ -64,9 +64,17 @@ static PARTITA_INLINE void turnHalves(const Tensors t, bool transposed,
       });
 }
 
+static PARTITA_INLINE void copyFeatures(const Tensors t, std::int64_t begin,
+                                        std::int64_t end) {
+  forEachVector(0, end - begin,
+                [&](std::int64_t i, std::int64_t n) PARTITA_INLINE_LAMBDA {
+                  t.y.store(begin + i, t.x.load(begin + i, n), n);
+                });
+}
+
 static void turnRows(const RotaryState &plan, const Tensors tensors,
                      std::int64_t row, std::int64_t end) {
-  const std::int64_t width = plan.width;
+  const std::int64_t width = plan.width, rotated = plan.rotated;
   const std::int64_t run = plan.outer.empty() ? 1 : plan.outer.back();
   const std::int64_t step = plan.outer.empty() ? 0 : plan.angleStrides.back();
   const bool transposed = plan.sizes.transposed;
@@ -75,10 +83,13 @@ static void turnRows(const RotaryState &plan, const Tensors tensors,
     std::int64_t angle = offsetOf(row, plan.outer, plan.angleStrides);
     for (std::int64_t stop = std::min(end, (row / run + 1) * run); row < stop;
          ++row, angle += step) {
+      std::int64_t first = row * width + plan.sizes.offset;
+      copyFeatures(tensors, row * width, first);
+      copyFeatures(tensors, first + rotated, (row + 1) * width);
       if (plan.sizes.interleaved)
-        turnNeighbours(tensors, transposed, width, row * width, angle);
+        turnNeighbours(tensors, transposed, rotated, first, angle);
       else
-        turnHalves(tensors, transposed, width / 2, row * width, angle);
+        turnHalves(tensors, transposed, rotated / 2, first, angle);
     }
   }
 }

@@ -15,6 +15,7 @@
 #define PARTITA_KERNELS_CUDA_AXISMAP_H
 
 #include "../Sizes.h"
+#include "Divisor.h"
 #include "partita/cuda.h"
 
 namespace partita::kernels {
@@ -25,7 +26,7 @@ constexpr int kMostAxes = 8;
 /// Sizes and strides, outermost axis first.
 struct AxisMap {
   int axes = 0;
-  std::int64_t size[kMostAxes] = {};
+  Divisor size[kMostAxes];
   std::int64_t stride[kMostAxes] = {};
 };
 

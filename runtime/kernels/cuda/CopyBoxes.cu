@@ -14,6 +14,7 @@
 
 #include "../Boxes.h"
 #include "AxisMap.h"
+#include "Divisor.h"
 #include "KernelState.h"
 
 #include <optional>
@@ -29,7 +30,7 @@ struct DeviceBox {
   std::int64_t first;
   std::int64_t from, to;
   std::int64_t axes;
-  std::int64_t size[kMostAxes];
+  Divisor size[kMostAxes];
   std::int64_t fromStride[kMostAxes];
   std::int64_t toStride[kMostAxes];
 };

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "AxisMap.h"
+#include "Divisor.h"
 #include "KernelState.h"
 #include "partita/philox.h"
 
@@ -38,12 +39,11 @@ struct DropoutState final : Kernel::State, DropoutPlan {
   }
 };
 
-__global__ void dropoutKernel(AxisMap outer, std::int64_t rows,
-                              std::int64_t groups, std::int64_t width,
-                              std::int64_t start, float ratio, float kept,
-                              bool uniform, std::uint32_t id,
-                              std::uint64_t seed, std::uint64_t step,
-                              float *y) {
+__global__ void dropoutKernel(AxisMap outer, std::int64_t rows, Divisor groups,
+                              std::int64_t width, std::int64_t start,
+                              float ratio, float kept, bool uniform,
+                              std::uint32_t id, std::uint64_t seed,
+                              std::uint64_t step, float *y) {
   for (std::int64_t i = cuda::firstIndex(); i < rows * groups;
        i += cuda::indexStride()) {
     std::int64_t row = i / groups;
@@ -78,7 +78,7 @@ void DropoutMask::operator()(Stream &stream, std::uint64_t seed,
                              std::int64_t shift) const {
   const auto &mask = as<DropoutState>(state);
   stream.run("dropout_mask", [&] {
-    std::int64_t groups = mask.groups();
+    Divisor groups = mask.groups();
     cuda::launch(dropoutKernel, cuda::blocksFor(mask.rows * groups),
                  cuda::kThreads, 0, stream, mask.map, mask.rows, groups,
                  mask.width, mask.start + shift, mask.ratio, mask.kept,

@@ -19,6 +19,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Elements.h"
+#include "CompensatedSum.h"
+#include "Divisor.h"
 #include "Fill.h"
 #include "KernelState.h"
 #include "Packs.h"
@@ -86,20 +88,32 @@ struct ScatterState final : Kernel::State {
   std::unique_ptr<IndexWatch> watch;
 };
 
+/// GatherSizes as kernels take them.
+struct TableSizes {
+  explicit TableSizes(const GatherSizes &sizes)
+      : batch(sizes.batch), start(sizes.start), limit(sizes.limit),
+        outer(sizes.outer), rows(sizes.rows), count(sizes.count),
+        inner(sizes.inner) {}
+
+  std::int64_t batch, start, limit;
+  Divisor outer, rows, count, inner;
+};
+
 /// The row of the table that an index means; outside [0, rows) when the table
 /// does not hold it.
-__device__ std::int64_t rowOf(const GatherSizes &sizes, std::int64_t index) {
+__device__ std::int64_t rowOf(const TableSizes &sizes, std::int64_t index) {
   return (index < 0 ? index + sizes.limit : index) - sizes.start;
 }
 
-__device__ bool isLegal(const GatherSizes &sizes, std::int64_t index) {
+__device__ bool isLegal(const TableSizes &sizes, std::int64_t index) {
   return index >= -sizes.limit && index < sizes.limit;
 }
 
 template <typename Word, typename Index>
-__global__ void gatherKernel(GatherSizes sizes, std::int64_t elements,
+__global__ void gatherKernel(TableSizes sizes, std::int64_t elements,
                              const Word *table, const Index *indices, Word *y,
                              std::int64_t *found) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < elements;
        i += cuda::indexStride()) {
     std::int64_t at = i / sizes.inner, within = i - at * sizes.inner;
@@ -132,7 +146,7 @@ struct Sorted {
 
 /// Sorts each tile of kTile places by their row, equal ones by place.
 template <typename Index>
-__global__ void sortTilesKernel(GatherSizes sizes, const Index *indices,
+__global__ void sortTilesKernel(TableSizes sizes, const Index *indices,
                                 Sorted to, std::int64_t *found) {
   __shared__ int rows[kTile];
   std::int64_t begin = static_cast<std::int64_t>(blockIdx.x) * kTile;
@@ -175,13 +189,14 @@ __device__ std::int64_t countBefore(const int *rows, std::int64_t size, int row,
 
 /// Merges neighbouring sorted runs of `width` places.
 __global__ void mergeKernel(Sorted from, Sorted to, std::int64_t count,
-                            std::int64_t width) {
+                            Divisor width) {
   for (std::int64_t i = cuda::firstIndex(); i < count;
        i += cuda::indexStride()) {
     std::int64_t run = i / width;
     bool isSecond = run % 2 != 0;
     std::int64_t other = (isSecond ? run - 1 : run + 1) * width;
-    std::int64_t size = count - other < width ? count - other : width;
+    std::int64_t size =
+        count - other < width ? count - other : std::int64_t(width);
     int row = from.rows[i];
     std::int64_t place = i;
     if (size > 0) {
@@ -209,13 +224,13 @@ std::int64_t segmentOf(const GatherSizes &sizes) {
 
 /// What both kernels work on. A thread has kCount neighbours of a row.
 struct RowSums {
-  GatherSizes sizes;
+  TableSizes sizes;
   ReduceKind kind;
   Sorted sorted;
-  std::int64_t segment;
+  Divisor segment;
   const float *dy;
   /// [segments, outer, inner]; set for the segments that `isUniform`.
-  double *partials;
+  CompensatedSum *partials;
 
   /// Where a thread works: which of the places or segments, and where in a row.
   struct Position {
@@ -237,25 +252,30 @@ struct RowSums {
   }
   /// The offset in a tensor of [batch, outer, size, inner], where `index`
   /// counts through the batch.
-  __device__ std::int64_t offsetOf(int index, std::int64_t size,
+  __device__ std::int64_t offsetOf(std::int64_t index, const Divisor &size,
                                    const Position &at) const {
     std::int64_t entry = sizes.batch == 1 ? 0 : index / size;
     return ((entry * (sizes.outer - 1) + at.outer) * size + index) *
                sizes.inner +
            at.within;
   }
-  __device__ double *partialOf(std::int64_t k, const Position &at) const {
+  __device__ CompensatedSum *partialOf(std::int64_t k,
+                                       const Position &at) const {
     return partials + (k / segment * sizes.outer + at.outer) * sizes.inner +
            at.within;
   }
+  __device__ CompensatedSum combine(CompensatedSum a, CompensatedSum b) const {
+    return kind == ReduceKind::sum ? a + b
+                                   : reducePair(kind, a.rounded, b.rounded);
+  }
   template <int kCount>
   __device__ void addPlace(std::int64_t k, const Position &at,
-                           double (&sums)[kCount]) const {
+                           CompensatedSum (&sums)[kCount]) const {
     auto term = *reinterpret_cast<const Pack<kCount> *>(
         dy + offsetOf(sorted.places[k], sizes.count, at));
 #pragma unroll
     for (int j = 0; j < kCount; ++j)
-      sums[j] = reducePair(kind, sums[j], term.at[j]);
+      sums[j] = combine(sums[j], term.at[j]);
   }
 };
 
@@ -267,7 +287,7 @@ __global__ void sumSegmentsKernel(RowSums all, std::int64_t threads) {
     std::int64_t first = at.index * all.segment;
     if (!all.isHeld(first) || !all.isUniform(first))
       continue;
-    double sums[kCount];
+    CompensatedSum sums[kCount];
 #pragma unroll
     for (int j = 0; j < kCount; ++j)
       sums[j] = neutralOf(all.kind);
@@ -293,7 +313,7 @@ __global__ void sumRowsKernel(RowSums all, std::int64_t threads,
     auto *to = reinterpret_cast<Pack<kCount> *>(
         dtable + all.offsetOf(row, all.sizes.rows, at));
     Pack<kCount> pack = *to;
-    double sums[kCount];
+    CompensatedSum sums[kCount];
 #pragma unroll
     for (int j = 0; j < kCount; ++j)
       sums[j] = pack.at[j];
@@ -304,19 +324,19 @@ __global__ void sumRowsKernel(RowSums all, std::int64_t threads,
       }
 #pragma unroll
       for (int j = 0; j < kCount; ++j)
-        sums[j] = reducePair(all.kind, sums[j], all.partialOf(k, at)[j]);
+        sums[j] = all.combine(sums[j], all.partialOf(k, at)[j]);
       k += all.segment;
     }
 #pragma unroll
     for (int j = 0; j < kCount; ++j)
-      pack.at[j] = static_cast<float>(sums[j]);
+      pack.at[j] = sums[j].total();
     *to = pack;
   }
 }
 
 template <int kCount>
 void sumRows(Stream &stream, const RowSums &all, float *dtable) {
-  const GatherSizes &sizes = all.sizes;
+  const TableSizes &sizes = all.sizes;
   std::int64_t places = sizes.batch * sizes.count;
   std::int64_t each = sizes.outer * sizes.inner / kCount;
   std::int64_t threads = places / all.segment * each;
@@ -329,13 +349,13 @@ void sumRows(Stream &stream, const RowSums &all, float *dtable) {
 /// The parts of the workspace.
 struct Space {
   Sorted now, next;
-  double *partials;
+  CompensatedSum *partials;
 
   static std::size_t bytes(const GatherSizes &sizes) {
     std::int64_t places = sizes.batch * sizes.count;
     return 4 * aligned(places * sizeof(int)) + places / segmentOf(sizes) *
                                                    sizes.outer * sizes.inner *
-                                                   sizeof(double);
+                                                   sizeof(CompensatedSum);
   }
 
   Space(const GatherSizes &sizes, void *memory) {
@@ -349,7 +369,7 @@ struct Space {
     now.places = take(sizes.batch * sizes.count);
     next.rows = take(sizes.batch * sizes.count);
     next.places = take(sizes.batch * sizes.count);
-    partials = reinterpret_cast<double *>(at);
+    partials = reinterpret_cast<CompensatedSum *>(at);
   }
 };
 
@@ -377,7 +397,7 @@ static void launchGather(const GatherState &gather, Stream &stream,
   const GatherSizes &sizes = gather.sizes;
   std::int64_t elements = sizes.batch * sizes.outer * sizes.count * sizes.inner;
   cuda::launch(gatherKernel<Word, Index>, cuda::blocksFor(elements),
-               cuda::kThreads, 0, stream, sizes, elements,
+               cuda::kThreads, 0, stream, TableSizes(sizes), elements,
                static_cast<const Word *>(table), indices,
                static_cast<Word *>(y), gather.watch->word());
 }
@@ -443,19 +463,19 @@ static void runScatter(const ScatterState &scatter, Stream &stream,
     std::int64_t count = sizes.batch * sizes.count;
     Space space(sizes, workspace(stream, scatter.workspace));
     auto tiles = static_cast<unsigned>((count + kTile - 1) / kTile);
-    cuda::launch(sortTilesKernel<Index>, tiles, kTile, 0, stream, sizes,
-                 indices, space.now,
+    cuda::launch(sortTilesKernel<Index>, tiles, kTile, 0, stream,
+                 TableSizes(sizes), indices, space.now,
                  scatter.watch ? scatter.watch->word() : nullptr);
     for (std::int64_t width = kTile; width < count; width *= 2) {
       cuda::launch(mergeKernel, cuda::blocksFor(count), cuda::kThreads, 0,
-                   stream, space.now, space.next, count, width);
+                   stream, space.now, space.next, count, Divisor(width));
       std::swap(space.now, space.next);
     }
     if (store == Store::overwrite)
-      fill(stream, static_cast<float>(neutralOf(scatter.kind)), dtable,
+      fill(stream, neutralOf(scatter.kind), dtable,
            sizes.batch * sizes.outer * sizes.rows * sizes.inner);
-    RowSums all{sizes, scatter.kind,  space.now, segmentOf(sizes),
-                dy,    space.partials};
+    RowSums all{TableSizes(sizes), scatter.kind, space.now,
+                segmentOf(sizes),  dy,           space.partials};
     if (areFours(sizes.inner, {dy, dtable}))
       sumRows<4>(stream, all, dtable);
     else

@@ -13,6 +13,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../FusedSizes.h"
+#include "CompensatedSum.h"
 #include "Lanes.h"
 #include "Packs.h"
 #include "Reduction.h"
@@ -176,7 +177,7 @@ __global__ void layerNormGradKernel(LayerNormSizes sizes, Backward t,
 
 /// An operation of Reduction.h.
 struct SumPartials {
-  using Value = double;
+  using Value = CompensatedSum;
   struct Output {
     float *y;
     Store how;
@@ -185,7 +186,7 @@ struct SumPartials {
   Output dgamma, dbeta, dbias;
   std::int64_t width;
 
-  __device__ Value start() const { return 0.0; }
+  __device__ Value start() const { return 0.0f; }
   __device__ Value term(std::int64_t offset, std::int64_t) const {
     return partials[offset];
   }
@@ -200,8 +201,7 @@ struct SumPartials {
   }
   __device__ static void put(Output to, std::int64_t i, Value value) {
     if (to.y)
-      to.y[i] =
-          static_cast<float>(to.how == Store::add ? to.y[i] + value : value);
+      to.y[i] = (to.how == Store::add ? to.y[i] + value : value).total();
   }
 };
 
@@ -233,7 +233,7 @@ struct LayerNormGradState final : LayerNormState {
 LayerNorm::LayerNorm(Device &, const LayerNormSizes &sizes)
     : Kernel(std::make_unique<LayerNormState>("layer_norm", sizes)) {}
 
-void LayerNorm::operator()(Stream &stream, const float *x, const void *branch,
+void LayerNorm::operator()(Stream &stream, const void *x, const void *branch,
                            const float *gamma, const float *beta, void *y,
                            float *sum) const {
   const LayerNormSizes &sizes = as<LayerNormState>(state).sizes;
@@ -242,7 +242,7 @@ void LayerNorm::operator()(Stream &stream, const float *x, const void *branch,
     cuda::launch(fours ? layerNormKernel<4> : layerNormKernel<1>,
                  cuda::blocksFor(sizes.rows, kWarps), cuda::kThreads, 0, stream,
                  sizes,
-                 Forward{x,
+                 Forward{{x, sizes.input},
                          {branch, sizes.branch},
                          gamma,
                          beta,
@@ -254,8 +254,8 @@ void LayerNorm::operator()(Stream &stream, const float *x, const void *branch,
 LayerNormGrad::LayerNormGrad(Device &device, const LayerNormSizes &sizes)
     : Kernel(reserved(device, std::make_unique<LayerNormGradState>(sizes))) {}
 
-void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
-                               const float *gamma, const float *dsum, float *dx,
+void LayerNormGrad::operator()(Stream &stream, const void *dy, const void *s,
+                               const float *gamma, const float *dsum, void *dx,
                                void *dbranch, float *dgamma, float *dbeta,
                                float *dbias, Store dgammaStore,
                                Store dbetaStore, Store dbiasStore) const {
@@ -269,10 +269,10 @@ void LayerNormGrad::operator()(Stream &stream, const void *dy, const float *s,
     cuda::launch(fours ? layerNormGradKernel<4> : layerNormGradKernel<1>,
                  grad.blocks, cuda::kThreads, 0, stream, sizes,
                  Backward{{dy, sizes.normalized},
-                          s,
+                          {s, sizes.input},
                           gamma,
                           dsum,
-                          dx,
+                          {dx, sizes.inputGrad},
                           {dbranch, sizes.branch}},
                  partials);
     if (sumsRows)

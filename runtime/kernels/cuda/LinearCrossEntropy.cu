@@ -13,6 +13,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "../LossProducts.h"
+#include "CompensatedSum.h"
+#include "Divisor.h"
 #include "Lanes.h"
 #include "LossHeadPlan.h"
 #include "Packs.h"
@@ -32,11 +34,13 @@ constexpr unsigned kMostThreads = 1024;
 /// A matrix of [rows, padded], stored as one dense matrix for each piece of the
 /// classes.
 struct Pieces {
-  std::int64_t rows, padded, fullWidth;
+  std::int64_t rows, padded;
+  Divisor fullWidth;
 
   /// Of the piece that begins at class `begin`.
   __device__ std::int64_t widthAt(std::int64_t begin) const {
-    return padded - begin < fullWidth ? padded - begin : fullWidth;
+    return padded - begin < fullWidth ? padded - begin
+                                      : std::int64_t(fullWidth);
   }
   /// Class c of the row lies at this offset plus c.
   __device__ std::int64_t rowAt(std::int64_t begin, std::int64_t row) const {
@@ -46,16 +50,31 @@ struct Pieces {
 
 struct Logits : Pieces {
   std::int64_t classes;
-  const float *values, *bias;
+  Packs values;
+  const float *bias;
+  /// Without a soft cap, both it and its inverse are 0.
+  float scale, softcap, inverseCap;
 
-  /// With the bias, and -infinity in the padding. `offset` is from `rowAt`.
+  __device__ float transformed(float z) const {
+    return softcap > 0.0f ? softcap * tanhf(z * scale * inverseCap) : z * scale;
+  }
+  /// Returns the derivative of the soft cap, given its result.
+  __device__ float slopeAt(float logit) const {
+    // The padding is infinite.
+    float t = fmaxf(logit, -softcap) * inverseCap;
+    return 1.0f - t * t;
+  }
+
+  /// Returns finished logits, and -infinity in the padding. `offset` is from
+  /// `rowAt`.
   template <int kCount>
   __device__ Pack<kCount> load(std::int64_t offset, std::int64_t c) const {
-    auto pack = *reinterpret_cast<const Pack<kCount> *>(values + (offset + c));
+    Pack<kCount> pack = values.load<kCount>(offset + c);
 #pragma unroll
     for (int k = 0; k < kCount; ++k)
-      pack.at[k] = c + k >= classes ? -INFINITY
-                                    : pack.at[k] + (bias ? bias[c + k] : 0.0f);
+      pack.at[k] = c + k >= classes
+                       ? -INFINITY
+                       : transformed(pack.at[k] + (bias ? bias[c + k] : 0.0f));
     return pack;
   }
 };
@@ -111,7 +130,7 @@ __global__ void __launch_bounds__(kMostThreads)
   const std::int64_t first = std::int64_t(threadIdx.x) * kCount;
   const std::int64_t step = std::int64_t(blockDim.x) * kCount;
   const unsigned lane = threadIdx.x % kWarp;
-  scale *= weight * (factor ? *factor : 1.0f);
+  scale *= logits.scale * weight * (factor ? *factor : 1.0f);
   for (std::int64_t row = blockIdx.x; row < logits.rows; row += gridDim.x) {
     std::int64_t label = labels[row];
     bool counts = label >= 0 && label < logits.classes;
@@ -151,8 +170,9 @@ __global__ void __launch_bounds__(kMostThreads)
           pack = logits.load<kCount>(from, c);
 #pragma unroll
           for (int k = 0; k < kCount; ++k)
-            pack.at[k] = expf(pack.at[k] - spread.maximum) * share -
-                         (c + k == label ? scale : 0.0f);
+            pack.at[k] = (expf(pack.at[k] - spread.maximum) * share -
+                          (c + k == label ? scale : 0.0f)) *
+                         logits.slopeAt(pack.at[k]);
         }
         dlogits.values.store(to + c, pack);
       }
@@ -162,14 +182,14 @@ __global__ void __launch_bounds__(kMostThreads)
 
 /// An operation of Reduction.h.
 struct SumRows {
-  using Value = double;
+  using Value = CompensatedSum;
   using Term = float;
   Packs dlogits;
   float *dbias;
   std::int64_t classes;
   Store how;
 
-  __device__ Value start() const { return 0.0; }
+  __device__ Value start() const { return 0.0f; }
   template <int kCount>
   __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
                                        int) const {
@@ -183,8 +203,7 @@ struct SumRows {
   template <typename T> __device__ T combine(T a, T b) const { return a + b; }
   __device__ void store(std::int64_t c, Value value) const {
     if (c < classes)
-      dbias[c] =
-          static_cast<float>(how == Store::add ? dbias[c] + value : value);
+      dbias[c] = (how == Store::add ? dbias[c] + value : value).total();
   }
 };
 
@@ -197,6 +216,7 @@ struct Staging {
 template <typename T>
 __global__ void stageKernel(Staging at, const T *w, T *copy) {
   for (std::int64_t row = blockIdx.y; row < at.rows; row += gridDim.y)
+#pragma unroll 1
     for (std::int64_t i = cuda::firstIndex(); i < at.width;
          i += cuda::indexStride())
       copy[row * at.width + i] =
@@ -206,6 +226,7 @@ __global__ void stageKernel(Staging at, const T *w, T *copy) {
 __global__ void unstageKernel(Staging at, const float *copy, float *dw,
                               Store store) {
   for (std::int64_t row = blockIdx.y; row < at.rows; row += gridDim.y)
+#pragma unroll 1
     for (std::int64_t i = cuda::firstIndex(); i < at.length;
          i += cuda::indexStride()) {
       float &to = dw[at.offset + row * at.stride + i];
@@ -230,8 +251,8 @@ struct LossState final : Kernel::State {
       workspace = offset + count * sizeOf(type);
       return offset;
     };
-    logits = dlogits = take(plan.part * plan.padded, DType::f32);
-    if (sizes.factors != DType::f32)
+    logits = dlogits = take(plan.part * plan.padded, plan.logits);
+    if (sizes.factors != plan.logits)
       dlogits = take(plan.chunk * plan.padded, sizes.factors);
     w = take(plan.stagedWidth * sizes.depth, sizes.factors);
     dw = take(plan.stagedWidth * sizes.depth, DType::f32);
@@ -244,8 +265,9 @@ struct LossState final : Kernel::State {
     own.classes = width;
     if (plan.stagesInputGrad)
       own.inputGrad = DType::f32;
-    auto made = products.try_emplace(width, device, own, plan.chunk, plan.part,
-                                     /*addsToDx=*/plan.pieces.size() > 1);
+    auto made =
+        products.try_emplace(width, device, own, plan.chunk, plan.part,
+                             /*addsToDx=*/plan.pieces.size() > 1, plan.logits);
     workspace = std::max(workspace, made.first->second.workspaceBytes());
     forEachPiece(sizes.rows, plan.chunk, [&](std::int64_t, std::int64_t rows) {
       workspace = std::max(
@@ -291,12 +313,13 @@ struct LossCall {
   /// chunk of `rows` that begins at `first`.
   void differentiate(std::int64_t first, std::int64_t rows, std::int64_t begin,
                      std::int64_t some) const {
-    float *logits = floatsAt(loss.logits);
+    char *logits = base + loss.logits;
     first += begin;
     for (const Piece &piece : plan.pieces)
       loss.products.at(piece.width)
           .logits(stream, some, rowOf(sizes, x, sizes.factors, first),
-                  weightsOf(piece), logits + piece.begin * some);
+                  weightsOf(piece),
+                  logits + piece.begin * some * sizeOf(plan.logits));
     stream.run(kName, [&] {
       // Wide rows take large blocks: with fewer rows under way, more of them
       // are still in the cache for the second pass.
@@ -304,14 +327,19 @@ struct LossCall {
                          : plan.padded >= 512 ? cuda::kThreads
                                               : kWarp;
       std::int64_t width = plan.pieces.front().width;
-      cuda::launch(
-          plan.padded % 4 == 0 ? lossKernel<4> : lossKernel<1>,
-          cuda::blocksFor(some, 1), threads, 0, stream,
-          Logits{{some, plan.padded, width}, sizes.classes, logits, bias},
-          labels + first, factor, sizes.scale, weight, losses + first,
-          Gradient{{rows, plan.padded, width},
-                   begin,
-                   Packs(base + loss.dlogits, sizes.factors)});
+      cuda::launch(plan.padded % 4 == 0 ? lossKernel<4> : lossKernel<1>,
+                   cuda::blocksFor(some, 1), threads, 0, stream,
+                   Logits{{some, plan.padded, width},
+                          sizes.classes,
+                          Packs(logits, plan.logits),
+                          bias,
+                          sizes.logitScale,
+                          sizes.softcap,
+                          sizes.softcap > 0.0f ? 1.0f / sizes.softcap : 0.0f},
+                   labels + first, factor, sizes.scale, weight, losses + first,
+                   Gradient{{rows, plan.padded, width},
+                            begin,
+                            Packs(base + loss.dlogits, sizes.factors)});
     });
   }
 

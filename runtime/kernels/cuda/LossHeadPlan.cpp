@@ -75,11 +75,16 @@ LossHeadPlan::LossHeadPlan(const LinearCrossEntropySizes &sizes) {
         rowsOfChunk(sizes, bytesOfChunk(budget, logitBytes) / logitBytes);
     return;
   }
-  // Parts of a third balance the reads of w against the traffic of dw.
   std::int64_t rowBytes =
       logitBytes / 2 + (stagesInputGrad ? 4 * sizes.depth : 0);
+  // Parts of a third balance the reads of w against the traffic of dw.
   std::int64_t withPart = rowBytes + logitBytes / 3;
   budget = bytesOfChunk(budget, withPart);
+  if (sizes.mayRoundLogits && sizes.depth < kDepthOfF32Logits) {
+    logits = sizes.factors;
+    part = chunk = rowsOfChunk(sizes, budget / rowBytes);
+    return;
+  }
   chunk = rowsOfChunk(sizes, budget / withPart);
   std::int64_t most = (budget - chunk * rowBytes) / logitBytes;
   if (most < chunk)

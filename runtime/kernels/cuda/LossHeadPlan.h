@@ -13,7 +13,8 @@
 //
 // Rows: each chunk reads and writes all of dw, and so should be long. It keeps
 // the 16-bit gradient of its logits; the f32 logits, which are twice as large,
-// are computed for a part of it at a time.
+// are computed for a part of it at a time. Logits of 16 bits are overwritten
+// by their gradient.
 //
 //===----------------------------------------------------------------------===//
 
@@ -27,6 +28,9 @@ namespace partita::kernels {
 struct LossHeadPlan {
   /// The most workspace that a loss head takes unless its sizes have a budget.
   static constexpr std::int64_t kBudget = 640 << 20;
+  /// From this depth on the matmuls take so long that rounding the logits would
+  /// save little.
+  static constexpr std::int64_t kDepthOfF32Logits = 2048;
 
   /// A range of classes whose logits are one dense matrix.
   struct Piece {
@@ -48,6 +52,7 @@ struct LossHeadPlan {
   bool keepsCopies = false;
   /// Whether the pieces' terms of dx are added up in f32 before dx is rounded.
   bool stagesInputGrad = false;
+  DType logits = DType::f32;
   /// The rows whose gradient is held at once, and the rows of these whose f32
   /// logits are.
   std::int64_t chunk = 0, part = 0;

@@ -121,6 +121,24 @@ static void run(Stream &stream, const MatmulState &matmul, const void *a,
   });
 }
 
+static void runOnto(Stream &stream, const MatmulState &matmul, const void *a,
+                    const void *b, Addend c, void *y) {
+  if (c.data != y)
+    Copy(stream.device,
+         matmul.rows * matmul.width * sizeOf(matmul.result))(stream, c.data, y);
+  run(stream, matmul, a, b, /*bias=*/nullptr, y, Store::add);
+}
+
+void Matmul::operator()(Stream &stream, const float *a, const float *b,
+                        Addend c, float *y) const {
+  runOnto(stream, as<MatmulState>(state), a, b, c, y);
+}
+
+void HalfMatmul::operator()(Stream &stream, const void *a, const void *b,
+                            Addend c, void *y) const {
+  runOnto(stream, as<MatmulState>(state), a, b, c, y);
+}
+
 Matmul::Matmul(Device &device, const MatmulSizes &sizes, Epilogue epilogue)
     : Kernel(prepare(device, sizes, epilogue)) {}
 

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Plans.h"
+#include "Divisor.h"
 #include "Fill.h"
 #include "KernelState.h"
 #include "Packs.h"
@@ -40,13 +41,15 @@ struct IotaState final : Kernel::State {
 };
 
 __global__ void iotaKernel(std::int64_t count, std::int64_t start, float *y) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = static_cast<float>(start + i);
 }
 
 /// Copies rows of `width` elements into rows of `total`.
 __global__ void concatKernel(const Word *x, Word *y, std::int64_t count,
-                             std::int64_t width, std::int64_t total) {
+                             Divisor width, std::int64_t total) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count;
        i += cuda::indexStride()) {
     std::int64_t row = i / width;
@@ -55,12 +58,12 @@ __global__ void concatKernel(const Word *x, Word *y, std::int64_t count,
 }
 
 __global__ void addBiasKernel(const float *bias, bool relu, Packs y,
-                              std::int64_t count, std::int64_t channels,
-                              std::int64_t inner) {
+                              std::int64_t count, Divisor channels,
+                              Divisor inner) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count;
        i += cuda::indexStride()) {
-    float value =
-        y.load<1>(i).at[0] + bias[(inner == 1 ? i : i / inner) % channels];
+    float value = y.load<1>(i).at[0] + bias[i / inner % channels];
     // NaN is not below 0.
     y.store(i, Pack<1>{{relu && value < 0.0f ? 0.0f : value}});
   }
@@ -69,6 +72,7 @@ __global__ void addBiasKernel(const float *bias, bool relu, Packs y,
 template <int kCount>
 __global__ void accumulateKernel(bool isFirst, const Pack<kCount> *x,
                                  Pack<kCount> *total, std::int64_t packs) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < packs;
        i += cuda::indexStride()) {
     Pack<kCount> sum = x[i];
@@ -93,11 +97,13 @@ void accumulate(Stream &stream, bool isFirst, const float *x, float *total,
 
 __global__ void scaleKernel(const float *x, float *y, float factor,
                             std::int64_t count) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = x[i] * factor;
 }
 
 __global__ void fillKernel(float value, float *y, std::int64_t count) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = value;
 }
@@ -118,8 +124,8 @@ void Concat::operator()(Stream &stream,
     for (std::int64_t part : concat.parts) {
       std::int64_t count = concat.outer * part;
       cuda::launch(concatKernel, cuda::blocksFor(count), cuda::kThreads, 0,
-                   stream, static_cast<const Word *>(*input++), to, count, part,
-                   concat.total);
+                   stream, static_cast<const Word *>(*input++), to, count,
+                   Divisor(part), concat.total);
       to += part;
     }
   });
@@ -134,7 +140,8 @@ void kernels::addBias(Stream &stream, const float *bias, bool relu, DType type,
                       void *y, std::int64_t count, std::int64_t channels,
                       std::int64_t inner) {
   cuda::launch(addBiasKernel, cuda::blocksFor(count), cuda::kThreads, 0, stream,
-               bias, relu, Packs(y, type), count, channels, inner);
+               bias, relu, Packs(y, type), count, Divisor(channels),
+               Divisor(inner));
 }
 
 Fill::Fill(Device &, std::int64_t count)

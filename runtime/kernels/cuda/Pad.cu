@@ -24,6 +24,7 @@ struct PadState final : Kernel::State {
 };
 
 __global__ void padKernel(Padding padding, const float *x, float *y) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < padding.count;
        i += cuda::indexStride()) {
     std::int64_t rest = i / padding.block;
@@ -34,7 +35,7 @@ __global__ void padKernel(Padding padding, const float *x, float *y) {
       const PadAxis &axis = padding.axis[a];
       std::int64_t next = rest / axis.out;
       std::int64_t at = rest - next * axis.out - axis.low;
-      std::int64_t source = axis.step == 1 ? at : at / axis.step;
+      std::int64_t source = at < 0 ? 0 : at / axis.step;
       inside =
           inside && at >= 0 && source * axis.step == at && source < axis.in;
       offset += source * stride;
@@ -59,12 +60,12 @@ Padding::Padding(const char *kernel, const Dims &shape, const Dims &low,
   for (std::size_t i = shape.size(); i-- > 0;) {
     bool plain = low[i] == 0 && high[i] == 0 && interior[i] == 0;
     if (plain && found.empty()) {
-      block *= shape[i];
+      block = block * shape[i];
     } else if (plain && merges) {
       found.back().in *= shape[i];
-      found.back().out *= shape[i];
+      found.back().out = found.back().out * shape[i];
     } else {
-      found.push_back({shape[i], out[i], low[i], interior[i] + 1});
+      found.push_back({shape[i], low[i], out[i], interior[i] + 1});
       merges = plain;
     }
   }

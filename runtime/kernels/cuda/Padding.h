@@ -14,12 +14,14 @@
 #define PARTITA_KERNELS_CUDA_PADDING_H
 
 #include "AxisMap.h"
+#include "Divisor.h"
 
 namespace partita::kernels {
 
 /// How one axis of y is made from one of x.
 struct PadAxis {
-  std::int64_t in = 1, out = 1, low = 0, step = 1;
+  std::int64_t in = 1, low = 0;
+  Divisor out = 1, step = 1;
 };
 
 /// A prepared Pad: axes outermost first, the elements inside them as a block.
@@ -37,7 +39,7 @@ struct Padding {
   /// lies between members is not defined.
   float value = 0.0f;
   PadAxis axis[kMostAxes];
-  std::int64_t block = 1;
+  Divisor block = 1;
   /// Elements of y.
   std::int64_t count = 0;
 };

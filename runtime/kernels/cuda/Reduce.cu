@@ -6,12 +6,12 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Sums and products are accumulated in double precision, which keeps their
-// error independent of the number of terms. Sums add a few terms as floats
-// first.
+// Sums are compensated and products are doubles, which keeps their error
+// independent of the number of terms. Sums add a few terms as floats first.
 //
 //===----------------------------------------------------------------------===//
 
+#include "CompensatedSum.h"
 #include "Packs.h"
 #include "Reduction.h"
 
@@ -27,6 +27,7 @@ struct ReduceState final : Kernel::State {
               const Dims &axes, float scale, DType input)
       : plan(kernel, shape, axes), kind(kind), scale(scale), input(input) {
     checkElements(kernel, input, /*hasF16=*/true);
+    static_assert(sizeof(CompensatedSum) == sizeof(double));
     workspace = plan.workspaceBytes(sizeof(double));
   }
 
@@ -49,9 +50,9 @@ __device__ auto mapElements(const Packs &x, std::int64_t offset,
 }
 
 struct Sum {
-  using Value = double;
+  using Value = CompensatedSum;
   using Term = float;
-  __device__ Value start() const { return 0.0; }
+  __device__ Value start() const { return 0.0f; }
   template <int kCount>
   __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
                                        int) const {
@@ -59,7 +60,7 @@ struct Sum {
   }
   template <typename T> __device__ T combine(T a, T b) const { return a + b; }
   __device__ void store(std::int64_t output, Value value) const {
-    auto sum = static_cast<float>(scale * value);
+    float sum = value.total(scale);
     y[output] = how == Store::add ? y[output] + sum : sum;
   }
 
@@ -121,23 +122,42 @@ struct SquaredDistance : Sum {
   const float *mean;
 };
 
-/// Its terms are doubles, since the square of a float may overflow.
+/// The elements whose squares a thread adds up without fp64.
+constexpr int kSquares = 32;
+
+/// A term is the sum over a group of elements. They are scaled by a power of
+/// two first, since the square of a float may overflow.
 struct AddedSquares {
   using Value = double;
-  using Term = double;
   __device__ Value start() const { return 0.0; }
-  template <int kCount>
-  __device__ Terms<kCount, Term> terms(std::int64_t offset, std::int64_t,
-                                       int) const {
-    return mapElements<kCount>(
-        x, offset, [](float own, int) { return double(own) * own; });
+  __device__ Value term(std::int64_t group, std::int64_t) const {
+    float own[kSquares], largest = 0.0f;
+#pragma unroll
+    for (int k = 0; k < kSquares; ++k) {
+      std::int64_t at = k * groups + group;
+      own[k] = at < count ? x[at] : 0.0f;
+      largest = fmaxf(largest, fabsf(own[k]));
+    }
+    float scale = largest > 0x1p30f    ? 0x1p-70f
+                  : largest < 0x1p-30f ? 0x1p90f
+                                       : 1.0f;
+    CompensatedSum sum = 0.0f;
+#pragma unroll
+    for (float element : own) {
+      // A plain product could be contracted with the sum.
+      float scaled = element * scale, square = fmaf(scaled, scaled, 0.0f);
+      sum = sum + CompensatedSum(square, fmaf(scaled, scaled, -square));
+    }
+    double back = 1.0f / scale;
+    return (double(sum.rounded) + sum.correction()) * back * back;
   }
   __device__ Value combine(Value a, Value b) const { return a + b; }
   __device__ void store(std::int64_t, Value value) const {
     *after = *before + value / copies;
   }
 
-  Packs x;
+  const float *x;
+  std::int64_t count, groups;
   const double *before;
   double *after;
   double copies;
@@ -203,7 +223,9 @@ void SumOfSquares::operator()(Stream &stream, const float *x,
                               std::int64_t count, std::int64_t copies) const {
   double *partials = as<SquaresState>(state).partials;
   stream.run("sum of squares", [=, &stream] {
-    reduce(stream, ReducePlan("sum of squares", {count}, {0}),
-           AddedSquares{x, before, after, double(copies)}, partials);
+    std::int64_t groups = (count + kSquares - 1) / kSquares;
+    reduce(stream, ReducePlan("sum of squares", {groups}, {0}),
+           AddedSquares{x, count, groups, before, after, double(copies)},
+           partials);
   });
 }

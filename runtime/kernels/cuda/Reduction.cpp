@@ -47,8 +47,8 @@ ReducePlan::ReducePlan(const char *kernel, const Dims &shape,
     return;
   walk = innerReduced ? Walk::byBlock : Walk::byColumn;
   const AxisMap &contiguous = innerReduced ? reduced : kept;
-  isInFours =
-      contiguous.axes > 0 && contiguous.size[contiguous.axes - 1] % 4 == 0;
+  isInFours = contiguous.axes > 0 &&
+              std::int64_t(contiguous.size[contiguous.axes - 1]) % 4 == 0;
   int count = isInFours ? 4 : 1;
   std::int64_t outputsOfBlock =
       innerReduced ? 1 : std::int64_t(columnsOf(count)) * count;

@@ -20,7 +20,7 @@
 //
 // An operation that reads much has these two members in place of `term`. It
 // then loads four elements at once, and combines up to sixteen terms in a
-// cheaper type, since most GPUs add doubles slower than they read floats:
+// cheaper type than that of the long sum:
 //
 //     using Term = ...;       // `combine` takes it too, and it converts to
 //     Value

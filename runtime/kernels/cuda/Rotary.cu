@@ -8,6 +8,7 @@
 
 #include "../FusedSizes.h"
 #include "AxisMap.h"
+#include "Divisor.h"
 #include "KernelState.h"
 #include "Packs.h"
 
@@ -18,31 +19,43 @@ namespace {
 
 struct Turn {
   AxisMap angles;
-  std::int64_t rows, width;
+  std::int64_t rows, width, offset, rotated;
   bool interleaved, transposed;
 };
 
 struct RotaryState final : Kernel::State {
   explicit RotaryState(const RotarySizes &sizes) : type(sizes.type) {
     RotaryPlan plan(sizes, /*hasF16=*/true);
-    turn = {axisMap("rotary", plan.outer, plan.angleStrides), plan.rows,
-            plan.width, sizes.interleaved, sizes.transposed};
+    turn = {axisMap("rotary", plan.outer, plan.angleStrides),
+            plan.rows,
+            plan.width,
+            sizes.offset,
+            plan.rotated,
+            sizes.interleaved,
+            sizes.transposed};
   }
   Turn turn;
   DType type;
 };
 
-/// A thread turns kCount pairs; only one if they are interleaved.
+/// A row has `packs` threads. Each turns kCount pairs, only one if they are
+/// interleaved, or copies kCount of the other features.
 template <int kCount>
-__global__ void rotaryKernel(Turn turn, Packs x, Packs cos, Packs sin,
-                             Packs y) {
-  const std::int64_t packs = turn.width / 2 / kCount;
+__global__ void rotaryKernel(Turn turn, Divisor packs, Packs x, Packs cos,
+                             Packs sin, Packs y) {
   for (std::int64_t p = cuda::firstIndex(); p < turn.rows * packs;
        p += cuda::indexStride()) {
     std::int64_t r = p / packs, row = r * turn.width;
+    std::int64_t pair = (p - r * packs) * kCount;
+    if (std::int64_t other = pair - turn.rotated / 2; other >= 0) {
+      other += row + (other < turn.offset ? 0 : turn.rotated);
+      y.store(other, x.load<kCount>(other));
+      continue;
+    }
+    row += turn.offset;
     std::int64_t angle = offsetOf(turn.angles, r);
-    std::int64_t i = (p - r * packs) * (turn.interleaved ? 2 : kCount);
-    std::int64_t j = i + (turn.interleaved ? 1 : turn.width / 2);
+    std::int64_t i = turn.interleaved ? 2 * pair : pair;
+    std::int64_t j = i + (turn.interleaved ? 1 : turn.rotated / 2);
     Pack<kCount> a = x.load<kCount>(row + i), b = x.load<kCount>(row + j);
     Pack<kCount> first = cos.load<kCount>(angle + i);
     Pack<kCount> second = cos.load<kCount>(angle + j);
@@ -69,11 +82,13 @@ void Rotary::operator()(Stream &stream, const void *x, const float *cos,
   const auto &rotary = as<RotaryState>(state);
   const Turn &turn = rotary.turn;
   stream.run("rotary", [&] {
-    bool fours =
-        !turn.interleaved && areFours(turn.width / 2, {x, cos, sin, y});
+    bool fours = !turn.interleaved && turn.offset % 4 == 0 &&
+                 turn.rotated % 8 == 0 &&
+                 areFours(turn.width, {x, cos, sin, y});
+    Divisor packs = (turn.width - turn.rotated / 2) / (fours ? 4 : 1);
     cuda::launch(fours ? rotaryKernel<4> : rotaryKernel<1>,
-                 cuda::blocksFor(turn.rows * turn.width / (fours ? 8 : 2)),
-                 cuda::kThreads, 0, stream, turn, Packs(x, rotary.type),
-                 Packs(cos), Packs(sin), Packs(y, rotary.type));
+                 cuda::blocksFor(turn.rows * packs), cuda::kThreads, 0, stream,
+                 turn, packs, Packs(x, rotary.type), Packs(cos), Packs(sin),
+                 Packs(y, rotary.type));
   });
 }

@@ -29,6 +29,7 @@ struct SliceState final : Kernel::State {
 template <typename Word>
 __global__ void sliceKernel(AxisMap source, const Word *x, Word *y,
                             std::int64_t count) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = x[offsetOf(source, i)];
 }

@@ -11,6 +11,8 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "CompensatedSum.h"
+#include "Divisor.h"
 #include "KernelState.h"
 #include "Lanes.h"
 
@@ -23,7 +25,8 @@ namespace {
 
 /// The sizes, as kernels take them.
 struct Positions {
-  std::int64_t count = 0, axis = 0, inner = 0;
+  std::int64_t count = 0, axis = 0;
+  Divisor inner;
 
 #ifdef __CUDACC__
   /// Offset of a position's first element.
@@ -50,7 +53,9 @@ namespace {
 
 /// What combineLanes does with two values.
 struct Add {
-  __device__ double operator()(double a, double b) const { return a + b; }
+  template <typename T> __device__ T operator()(T a, T b) const {
+    return a + b;
+  }
 };
 struct Larger {
   __device__ float operator()(float a, float b) const {
@@ -71,10 +76,10 @@ __device__ Spread spreadOf(const Positions &positions, const float *x,
   for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis; c += kLanes)
     maximum = Larger()(maximum, x[offset + c * positions.inner]);
   maximum = combineLanes<kLanes>(maximum, Larger());
-  double sum = 0.0;
+  CompensatedSum sum = 0.0f;
   for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis; c += kLanes)
-    sum += expf(x[offset + c * positions.inner] - maximum);
-  return {maximum, static_cast<float>(combineLanes<kLanes>(sum, Add()))};
+    sum = sum + expf(x[offset + c * positions.inner] - maximum);
+  return {maximum, combineLanes<kLanes>(sum.total(), Add())};
 }
 
 template <int kLanes>
@@ -101,13 +106,13 @@ __global__ void softmaxGradKernel(Positions positions, bool log, const float *y,
   for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
        p += positionStride<kLanes>()) {
     std::int64_t offset = positions.offset(p);
-    double sum = 0.0;
+    CompensatedSum sum = 0.0f;
     for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis;
          c += kLanes) {
       std::int64_t at = offset + c * positions.inner;
-      sum += log ? dy[at] : y[at] * dy[at];
+      sum = sum + (log ? dy[at] : y[at] * dy[at]);
     }
-    float total = static_cast<float>(combineLanes<kLanes>(sum, Add()));
+    float total = combineLanes<kLanes>(sum.total(), Add());
     for (std::int64_t c = laneIndex<kLanes>(); c < positions.axis;
          c += kLanes) {
       std::int64_t at = offset + c * positions.inner;
@@ -171,6 +176,7 @@ struct First {
 template <int kLanes>
 __global__ void correctKernel(Positions positions, const float *logits,
                               const std::int64_t *labels, float *hits) {
+#pragma unroll 1
   for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
        p += positionStride<kLanes>()) {
     const float *x = logits + positions.offset(p);
@@ -197,6 +203,7 @@ __global__ void correctKernel(Positions positions, const float *logits,
 template <int kLanes>
 __global__ void labelRankKernel(Positions positions, const float *logits,
                                 const std::int64_t *labels, float *places) {
+#pragma unroll 1
   for (std::int64_t p = firstPosition<kLanes>(); p < positions.count;
        p += positionStride<kLanes>()) {
     const float *x = logits + positions.offset(p);
@@ -209,7 +216,7 @@ __global__ void labelRankKernel(Positions positions, const float *logits,
         count += !(c > label ? other <= own : other < own);
       }
     }
-    double place = combineLanes<kLanes>(static_cast<double>(count), Add());
+    auto place = combineLanes<kLanes>(static_cast<long long>(count), Add());
     if (laneIndex<kLanes>() == 0)
       places[p] = static_cast<float>(place);
   }

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "../Elements.h"
+#include "Divisor.h"
 #include "KernelState.h"
 
 using namespace partita;
@@ -24,7 +25,8 @@ constexpr std::int64_t kTile = 32;
 
 /// Sorted runs [rows, count, kept]; each stands for `width` elements of a row.
 struct Runs {
-  std::int64_t width, count, kept;
+  std::int64_t width;
+  Divisor count, kept;
   int *indices;
 
   __device__ int *at(std::int64_t row, std::int64_t run) const {
@@ -33,16 +35,18 @@ struct Runs {
   /// Entries of a run: the last may be short, those behind it are not positive.
   __device__ std::int64_t size(std::int64_t run, std::int64_t axis) const {
     std::int64_t left = axis - run * width;
-    return left < kept ? left : kept;
+    return left < kept ? left : std::int64_t(kept);
   }
 };
 
 struct Rows {
-  std::int64_t count, axis, inner, k;
+  std::int64_t count;
+  Divisor axis, inner, k;
   bool smallest;
 
   Runs runs(std::int64_t width, int *indices = nullptr) const {
-    return {width, (axis + width - 1) / width, std::min(width, k), indices};
+    return {width, (axis + width - 1) / width, std::min<std::int64_t>(width, k),
+            indices};
   }
   template <typename T>
   __device__ TopOrder<T> order(const T *x, std::int64_t row) const {
@@ -108,6 +112,7 @@ __global__ void mergeRunsKernel(Rows rows, const T *x, Runs from, Runs to) {
 
 __global__ void storeIndicesKernel(Rows rows, Runs sorted,
                                    std::int64_t *indices) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < rows.count * rows.k;
        i += cuda::indexStride()) {
     std::int64_t at = i / rows.inner;

@@ -14,6 +14,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "AxisMap.h"
+#include "Divisor.h"
 #include "KernelState.h"
 
 using namespace partita;
@@ -32,7 +33,7 @@ constexpr int kRows = 8;
 struct Tiles {
   std::int64_t width = 1, widthStrideInX = 1;
   std::int64_t height = 1, heightStrideInY = 1;
-  std::int64_t across = 1, down = 1;
+  Divisor across = 1, down = 1;
   /// The remaining axes, in x and in y.
   AxisMap outerInX, outerInY;
   std::int64_t count = 0;
@@ -48,6 +49,7 @@ struct TransposeState final : Kernel::State {
 
 __global__ void fetchKernel(AxisMap source, const Word *x, Word *y,
                             std::int64_t count) {
+#pragma unroll 1
   for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
     y[i] = x[offsetOf(source, i)];
 }
@@ -59,10 +61,9 @@ __global__ void tileKernel(Tiles tiles, const Word *x, Word *y) {
   int column = static_cast<int>(threadIdx.x);
   int firstRow = static_cast<int>(threadIdx.y);
   for (std::int64_t i = blockIdx.x; i < tiles.count; i += gridDim.x) {
-    std::int64_t block = i / (tiles.across * tiles.down);
-    std::int64_t place = i - block * (tiles.across * tiles.down);
-    std::int64_t h0 = place / tiles.across * kTile;
-    std::int64_t w0 = place % tiles.across * kTile;
+    std::int64_t block = i / tiles.across / tiles.down;
+    std::int64_t h0 = i / tiles.across % tiles.down * kTile;
+    std::int64_t w0 = i % tiles.across * kTile;
     const Word *from = x + offsetOf(tiles.outerInX, block);
     Word *to = y + offsetOf(tiles.outerInY, block);
     for (int row = firstRow; row < kTile; row += kRows)

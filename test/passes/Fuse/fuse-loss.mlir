@@ -40,3 +40,50 @@ func.func @reshaped_scale(%x: tensor<2x256x8xf32>, %w: tensor<8x8192xf32>, %t: t
   %dx = nn.matmul %scaled, %w {transpose_b} : tensor<2x256x8192xf32>, tensor<8x8192xf32>
   return %l, %dx : tensor<2x256xf32>, tensor<2x256x8xf32>
 }
+
+// -----
+
+// CHECK-LABEL: func.func @scaled_and_capped(
+// CHECK-NEXT: nn.linear_cross_entropy {{.*}}logit_scale = 5.000000e-01 {{.*}}softcap = 3.000000e+01
+// CHECK-NEXT: return
+func.func @scaled_and_capped(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>, %t: tensor<512xi64>) -> (tensor<512xf32>, tensor<512x8xf32>) {
+  %one = nn.constant dense<1.0> : tensor<f32>
+  %cap = nn.constant dense<30.0> : tensor<f32>
+  %by = nn.constant dense<60.0> : tensor<f32>
+  %p = nn.matmul %x, %w : tensor<512x8xf32>, tensor<8x8192xf32>
+  %s = nn.div %p, %by : tensor<512x8192xf32>, tensor<f32>
+  %h = nn.tanh %s : tensor<512x8192xf32>
+  %z = nn.mul %cap, %h : tensor<f32>, tensor<512x8192xf32>
+  %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dz = nn.cross_entropy_grad %z, %t {axis = 1 : i64, scale = 1.0 : f64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dh = nn.mul %dz, %cap : tensor<512x8192xf32>, tensor<f32>
+  %square = nn.mul %h, %h : tensor<512x8192xf32>, tensor<512x8192xf32>
+  %slope = nn.sub %one, %square : tensor<f32>, tensor<512x8192xf32>
+  %ds = nn.mul %dh, %slope : tensor<512x8192xf32>, tensor<512x8192xf32>
+  %dp = nn.div %ds, %by : tensor<512x8192xf32>, tensor<f32>
+  %dx = nn.matmul %dp, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
+  return %l, %dx : tensor<512xf32>, tensor<512x8xf32>
+}
+
+// -----
+
+// CHECK-LABEL: func.func @gradient_skips_the_cap(
+// CHECK-NOT: nn.linear_cross_entropy
+func.func @gradient_skips_the_cap(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>, %t: tensor<512xi64>) -> (tensor<512xf32>, tensor<512x8xf32>) {
+  %one = nn.constant dense<1.0> : tensor<f32>
+  %cap = nn.constant dense<30.0> : tensor<f32>
+  %by = nn.constant dense<60.0> : tensor<f32>
+  %p = nn.matmul %x, %w : tensor<512x8xf32>, tensor<8x8192xf32>
+  %s = nn.div %p, %by : tensor<512x8192xf32>, tensor<f32>
+  %h = nn.tanh %s : tensor<512x8192xf32>
+  %z = nn.mul %cap, %h : tensor<f32>, tensor<512x8192xf32>
+  %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dz = nn.cross_entropy_grad %z, %t {axis = 1 : i64, scale = 1.0 : f64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dh = nn.mul %dz, %cap : tensor<512x8192xf32>, tensor<f32>
+  %square = nn.mul %h, %h : tensor<512x8192xf32>, tensor<512x8192xf32>
+  %slope = nn.sub %one, %square : tensor<f32>, tensor<512x8192xf32>
+  %ds = nn.mul %dh, %slope : tensor<512x8192xf32>, tensor<512x8192xf32>
+  %dp = nn.div %dh, %by : tensor<512x8192xf32>, tensor<f32>
+  %dx = nn.matmul %dp, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
+  return %l, %dx : tensor<512xf32>, tensor<512x8xf32>
+}

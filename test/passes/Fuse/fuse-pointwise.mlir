@@ -195,20 +195,3 @@ func.func @joins_loss(%x: tensor<f32>) -> tensor<f32> {
   return %l : tensor<f32>
 }
 nn.variable @trained parameter : tensor<f32> = dense<1.0> : tensor<f32>
-
-// -----
-
-// The sum of two huge products is made at once, which frees one of them.
-// CHECK-LABEL: func.func @huge_sum(
-// CHECK-COUNT-2: nn.matmul
-// CHECK-NEXT: nn.fused
-// CHECK: nn.matmul
-// CHECK-NEXT: nn.fused
-func.func @huge_sum(%x: tensor<32768x8xf32>, %w: tensor<8x8192xf32>, %v: tensor<8x8192xf32>, %u: tensor<8x8192xf32>) -> tensor<32768x8192xf32> {
-  %a = nn.matmul %x, %w : tensor<32768x8xf32>, tensor<8x8192xf32>
-  %b = nn.matmul %x, %v : tensor<32768x8xf32>, tensor<8x8192xf32>
-  %s = nn.add %a, %b : tensor<32768x8192xf32>, tensor<32768x8192xf32>
-  %c = nn.matmul %x, %u : tensor<32768x8xf32>, tensor<8x8192xf32>
-  %y = nn.mul %s, %c : tensor<32768x8192xf32>, tensor<32768x8192xf32>
-  return %y : tensor<32768x8192xf32>
-}

@@ -172,7 +172,7 @@ void Fused::checkNorm(const LayerNormSizes &sizes, bool affine, bool residual,
       toString({sizes.rows, sizes.width, sizes.rms, affine, residual}) +
       nameOf(sizes.normalized) + nameOf(sizes.branch));
   std::size_t width = countOf({sizes.width}), count = sizes.rows * width;
-  Tensor x(randomFloats(count, 1, offset - 1, offset + 2));
+  Tensor x(randomFloats(count, 1, offset - 1, offset + 2), sizes.input);
   Tensor branch(residual ? randomFloats(count, 2) : Floats(count),
                 sizes.branch);
   Tensor gamma(affine ? randomFloats(width, 3) : Floats(width, 1.0f));
@@ -194,14 +194,15 @@ void Fused::checkNorm(const LayerNormSizes &sizes, bool affine, bool residual,
 
   Tensor dy(randomFloats(count, 5), sizes.normalized),
       dsum(randomFloats(count, 6));
-  Tensor dx(count, DType::f32), dbranch(count, sizes.branch);
+  Tensor input(s, sizes.input);
+  Tensor dx(count, sizes.inputGrad), dbranch(count, sizes.branch);
   Tensor dgamma(width, DType::f32), dbeta(width, DType::f32);
   Tensor dbias(width, DType::f32);
   bool hasBeta = affine && !sizes.rms;
-  LayerNormGrad(device, sizes)(stream, dy.data(), s.data(), when(affine, gamma),
-                               when(residual, dsum), dx.floats(),
-                               when(residual, dbranch), when(affine, dgamma),
-                               when(hasBeta, dbeta), when(residual, dbias));
+  LayerNormGrad(device, sizes)(
+      stream, dy.data(), input.data(), when(affine, gamma),
+      when(residual, dsum), dx.floats(), when(residual, dbranch),
+      when(affine, dgamma), when(hasBeta, dbeta), when(residual, dbias));
   Doubles g = dy.exact(), through = dsum.exact();
   Doubles expected = layerNormGrad(sizes, toDoubles(s), gamma.exact(), g);
   Doubles h =
@@ -269,6 +270,41 @@ TEST_F(Fused, layer_norm_far_from_zero) {
   checkNorm({4, 96, 1e-5f}, true, false, 1000.0f, 3e-4);
 }
 
+TEST_F(Fused, layer_norm_of_16_bit_inputs) {
+  for (DType type : kTypes)
+    for (std::int64_t width : {7, 128})
+      for (DType inputGrad : {DType::f32, type})
+        checkNorm({19, width, 1e-5f, /*rms=*/width == 128, type, DType::f32,
+                   type, inputGrad},
+                  /*affine=*/true, /*residual=*/false);
+}
+
+TEST_F(Fused, matmul_accumulates_onto_an_addend) {
+  constexpr std::int64_t kRows = 5, kColumns = 24;
+  for (DType type : kTypes)
+    for (std::int64_t depth : {0, 8}) {
+      Tensor a(randomFloats(kRows * depth, 1), type),
+          b(randomFloats(depth * kColumns, 2), type);
+      Tensor c(randomFloats(kRows * kColumns, 3), type),
+          apart(kRows * kColumns, type);
+      Doubles left = a.exact(), right = b.exact(), expected = c.exact();
+      forEachIndex({kRows, kColumns, depth}, [&](const Dims &i) {
+        expected[i[0] * kColumns + i[1]] +=
+            left[i[0] * depth + i[2]] * right[i[2] * kColumns + i[1]];
+      });
+      MatmulSizes sizes = accumulating({1, kRows, kColumns, depth});
+      for (Tensor *y : {&apart, &c}) {
+        if (type == DType::f32)
+          Matmul(device, sizes)(stream, a.floats(), b.floats(),
+                                Addend{c.data()}, y->floats());
+        else
+          HalfMatmul(device, sizes, type, Epilogue::none, type)(
+              stream, a.data(), b.data(), Addend{c.data()}, y->data());
+        y->expect(expected, 1e-6);
+      }
+    }
+}
+
 void Fused::checkRotary(const RotarySizes &sizes) {
   SCOPED_TRACE(toString(sizes.shape) + toString(sizes.angles) +
                toString({sizes.interleaved, sizes.transposed}) +
@@ -279,16 +315,22 @@ void Fused::checkRotary(const RotarySizes &sizes) {
   Tensor sin(randomFloats(countOf(sizes.angles), 3));
   Rotary(device, sizes)(stream, x.data(), cos.floats(), sin.floats(), y.data());
   Doubles in = x.exact(), c = cos.exact(), s = sin.exact(), expected(count);
-  std::int64_t half = sizes.shape.back() / 2;
+  std::int64_t half = sizes.angles.back() / 2;
   // The entries of the linear map, which is then applied or transposed.
   forEachIndex(sizes.shape, [&](Dims index) {
     Dims angle = index;
+    angle.back() -= sizes.offset;
+    if (angle.back() < 0 || angle.back() >= 2 * half) {
+      std::size_t copied = positionOf(index, sizes.shape);
+      expected[copied] = in[copied];
+      return;
+    }
     for (std::size_t axis = 0; axis < angle.size(); ++axis)
       angle[axis] %= sizes.angles[axis];
     std::size_t own = positionOf(index, sizes.shape),
                 at = positionOf(angle, sizes.angles);
     bool isFirst =
-        sizes.interleaved ? index.back() % 2 == 0 : index.back() < half;
+        sizes.interleaved ? angle.back() % 2 == 0 : angle.back() < half;
     index.back() += (isFirst ? 1 : -1) * (sizes.interleaved ? 1 : half);
     std::size_t other = positionOf(index, sizes.shape);
     expected[own] += c[at] * in[own];
@@ -312,6 +354,21 @@ TEST_F(Fused, rotary) {
       for (int variant = 0; variant < 4; ++variant)
         checkRotary(
             {shape, angles, (variant & 1) != 0, (variant & 2) != 0, type});
+}
+
+TEST_F(Fused, partial_rotary) {
+  // These are the width, the rotated features and the first of them.
+  const Dims cases[] = {{64, 16, 0}, {48, 16, 32}, {32, 8, 2}, {41, 6, 3}};
+  for (const Dims &c : cases)
+    for (DType type : kTypes)
+      for (int variant = 0; variant < 4; ++variant)
+        checkRotary({{2, 5, 3, c[0]},
+                     {1, 5, 1, c[1]},
+                     (variant & 1) != 0,
+                     (variant & 2) != 0,
+                     type,
+                     c[2]});
+  EXPECT_THROW(Rotary(device, {{8}, {4}, false, false, DType::f32, 6}), Error);
 }
 
 void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
@@ -346,16 +403,25 @@ void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
   for (std::int64_t r = 0; r < rows; ++r) {
     if (labels[r] < 0 || labels[r] >= classes)
       continue;
-    Doubles logits = biases;
+    Doubles logits = biases, slopes(classes, sizes.logitScale);
     double sum = 0.0;
     for (std::int64_t c = 0; c < classes; ++c) {
       for (std::int64_t d = 0; d < depth; ++d)
         logits[c] += xs[r * depth + d] * ws[at(d, c)];
+      if (sizes.mayRoundLogits)
+        logits[c] = biases[c] +
+                    Tensor(Floats{float(logits[c] - biases[c])}, sizes.factors)
+                        .get()[0];
+      logits[c] *= sizes.logitScale;
+      if (double cap = sizes.softcap; cap > 0) {
+        slopes[c] /= std::pow(std::cosh(logits[c] / cap), 2);
+        logits[c] = cap * std::tanh(logits[c] / cap);
+      }
       sum += std::exp(logits[c]);
     }
     loss[r] = weight * (std::log(sum) - logits[labels[r]]);
     for (std::int64_t c = 0; c < classes; ++c) {
-      double g = weight * sizes.scale * factor *
+      double g = weight * sizes.scale * factor * slopes[c] *
                  (std::exp(logits[c]) / sum - (c == labels[r] ? 1.0 : 0.0));
       byBias[c] += g;
       for (std::int64_t d = 0; d < depth; ++d) {
@@ -397,6 +463,19 @@ TEST_F(Fused, linear_cross_entropy) {
                   variant & 2);
 }
 
+TEST_F(Fused, linear_cross_entropy_of_scaled_and_capped_logits) {
+  const std::pair<float, float> cases[] = {
+      {0.125f, 0.0f}, {1.0f, 1.5f}, {-2.0f, 3.0f}};
+  for (auto [scale, cap] : cases)
+    for (DType type : kTypes)
+      for (std::int64_t classes : {13, 1030}) {
+        LinearCrossEntropySizes sizes{11, 8, classes, true, 0.5f, type};
+        sizes.logitScale = scale;
+        sizes.softcap = cap;
+        checkLoss(sizes, /*optional=*/classes == 13);
+      }
+}
+
 TEST_F(Fused, linear_cross_entropy_of_gpt2s_vocabulary) {
   checkLoss({10, 8, 50257, true, 0.5f, DType::bf16, DType::bf16, 8}, true);
 }
@@ -411,6 +490,18 @@ TEST_F(Fused, linear_cross_entropy_in_pieces) {
                  variant & 2 ? DType::bf16 : DType::f32, 0, false, budget},
                 true);
     }
+}
+
+TEST_F(Fused, linear_cross_entropy_rounds_the_logits_of_narrow_models) {
+  for (DType type : kTypes)
+    for (std::int64_t budget : {0, 1500})
+      for (bool transposed : {false, true})
+        checkLoss(roundingLogits({45, 2, 77, transposed, 0.5f, type, type, 0,
+                                  false, budget}),
+                  transposed);
+  kernels::LossHeadPlan wide(
+      roundingLogits({8, 4096, 8, true, 1.0f, DType::bf16}));
+  EXPECT_EQ(wide.logits, DType::f32);
 }
 
 /// Rows of 16 bytes in every matmul, whatever the vocabulary and the layout.

@@ -9,6 +9,14 @@ func.func @attention_c1_groups(%q: tensor<2x4x8x16xf32>, %k: tensor<2x3x8x16xf32
 
 // -----
 
+func.func @attention_c3_sinks(%q: tensor<2x4x8x16xf32>, %sinks: tensor<4xf32>) {
+  // expected-error @+1 {{needs sinks of type 'tensor<1x4x1x1xf32>'}}
+  %y, %s = nn.attention %q, %q, %q mask %sinks {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>, has_sinks} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<4xf32>) -> (tensor<2x4x8x16xf32>, tensor<2x4x8x2xf32>)
+  return
+}
+
+// -----
+
 func.func @attention_c1_result(%q: tensor<2x4x8x16xf32>, %k: tensor<2x4x8x16xf32>) {
   // expected-error @+1 {{expected [2, 4, 8, 16]}}
   %y, %s = nn.attention %q, %k, %k {scale = 1.0 : f64, global_shape = array<i64: 2, 4, 8, 8>} : (tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>, tensor<2x4x8x16xf32>) -> (tensor<2x4x8x15xf32>, tensor<2x4x8x2xf32>)
@@ -123,7 +131,7 @@ func.func @rotary_c1_odd(%x: tensor<4x7xf32>) {
 
 func.func @rotary_c2_angles(%x: tensor<4x8xf32>, %a: tensor<4x4xf32>) {
   // expected-error @+1 {{has angles of type}}
-  %y = nn.rotary %x, %a, %a : tensor<4x8xf32>, tensor<4x4xf32>
+  %y = nn.rotary %x, %a, %a {offset = 6 : i64} : tensor<4x8xf32>, tensor<4x4xf32>
   return
 }
 
