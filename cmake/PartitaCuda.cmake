@@ -88,8 +88,8 @@ function(partita_find_cuda_library name header major minor versionHeader)
   endif()
   message(STATUS "${name} ${version} in ${folder}")
   if(name STREQUAL "CUDNN" AND version VERSION_LESS 9.18)
-    message(WARNING "with cuDNN ${version}, the backward pass of attention will "
-      "not use tensor cores; install cuDNN 9.18.1 or newer")
+    message(WARNING "with cuDNN ${version}, attention will run as slower "
+      "matmuls over tiles; install cuDNN 9.18.1 or newer")
   endif()
   set(PARTITA_${name}_FOUND ON PARENT_SCOPE)
 endfunction()
@@ -123,7 +123,7 @@ if(version VERSION_GREATER_EQUAL 1.35 AND PARTITA_NVRTC_BUILTINS)
   set(PARTITA_CUDNN_FRONTEND_FOUND ON)
 else()
   message(STATUS "cudnn-frontend 1.35 or newer, or NVRTC, not found: attention "
-    "on GPUs will not use tensor cores; run tools/quickstart or set "
+    "on GPUs will be slower; run tools/quickstart or set "
     "PARTITA_CUDNN_FRONTEND_INCLUDE_DIR")
 endif()
 unset(folder)

@@ -48,6 +48,7 @@ endif()
 add_subdirectory(unit)
 partita_add_room(conformance)
 partita_add_room(emulation)
+partita_add_room(cudnn)
 
 if(NOT PARTITA_BUILD_COMPILER)
   return()

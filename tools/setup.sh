@@ -182,5 +182,5 @@ install_cudnn_frontend() {
   pin=$(grep '^nvidia-cudnn-frontend==' "$root/tools/constraints.txt")
   [ ! -d "$folder/nvidia_cudnn_frontend-${pin#*==}.dist-info" ] || return 0
   install_python --upgrade --no-deps --target "$folder" "$pin" ||
-    say "without cudnn-frontend, attention on GPUs will not use tensor cores"
+    say "without cudnn-frontend, attention on GPUs will be slower"
 }

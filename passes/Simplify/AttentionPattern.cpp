@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// matmul, scales, perhaps a soft cap, masks and biases in any order, softmax,
-// perhaps dropout, matmul.
+// matmul, scales, perhaps a soft cap, masks and biases in any order, perhaps
+// a column of sinks, softmax, perhaps dropout, matmul.
 //
 //===----------------------------------------------------------------------===//
 
@@ -35,10 +35,38 @@ Value repeatedHeads(Value value) {
   return isRepeat ? repeat.getX() : Value();
 }
 
+/// Returns x if `value` is x - max(x) over the last dimension, which has the
+/// same softmax, and x has no other user. Otherwise returns `value`.
+Value withoutMaximum(Value value) {
+  auto difference = value.getDefiningOp<SubOp>();
+  if (!difference || !value.hasOneUse() || shapeOf(value).empty())
+    return value;
+  Value x = difference.getA(), shift = difference.getB();
+  SmallVector<int64_t> column(shapeOf(value));
+  column.back() = 1;
+  auto maximum = withoutReshapes(shift).getDefiningOp<ReduceOp>();
+  bool isShift = maximum && maximum.getX() == x &&
+                 shapeOf(shift) == ArrayRef(column) && shift.hasOneUse() &&
+                 llvm::hasNItems(x.getUses(), 2);
+  return isShift ? x : value;
+}
+
+/// Returns the concatenation if a softmax of four dimensions takes scores and
+/// one more column.
+ConcatOp scoresBesideSinks(SoftmaxOp softmax) {
+  auto concat = withoutMaximum(softmax.getX()).getDefiningOp<ConcatOp>();
+  return concat && shapeOf(softmax.getY()).size() == 4 &&
+                 concat.getAxis() == 3 && concat->getNumOperands() == 2 &&
+                 shapeOf(concat->getOperand(1)).back() == 1
+             ? concat
+             : nullptr;
+}
+
 class AttentionPattern {
 public:
   AttentionPattern(SoftmaxOp softmax, StaticValues &values, bool takesTerms)
-      : softmax(softmax), values(values), shape(shapeOf(softmax.getY())),
+      : softmax(softmax), values(values), beside(scoresBesideSinks(softmax)),
+        shape(shapeOf(beside ? beside->getOperand(0) : Value(softmax.getY()))),
         takesTerms(takesTerms), terms(values, shape, takesTerms) {}
 
   /// Whether the softmax is that of a matmul of two activations.
@@ -46,7 +74,9 @@ public:
     if (shape.size() < 3 || softmax.getAxis() + 1 != shape.size() ||
         llvm::is_contained(shape, 0))
       return false;
-    Value scores = softmax.getX();
+    Value scores = beside ? beside->getOperand(0) : Value(softmax.getX());
+    if (beside)
+      terms.noteSinks();
     while (scores && !(product = scores.getDefiningOp<MatmulOp>())) {
       isShared |= !scores.hasOneUse();
       scores = peel(scores);
@@ -57,7 +87,9 @@ public:
 
   /// Returns why the rest does not fit, or "".
   StringRef matchRest(const BatchFactors &batches) {
-    Value weights = softmax.getY();
+    Value weights = beside ? matchSinks() : Value(softmax.getY());
+    if (!weights)
+      return "the extra column of its softmax is not one sink for each head";
     if ((dropout = soleUser<DropoutOp>(weights)))
       weights = dropout.getY();
     last = soleUser<MatmulOp>(weights);
@@ -80,8 +112,8 @@ public:
     if (shape.size() > 4 && batch && (batch->dim != 0 || batch->outer != 1))
       return "it has windows, and the batch is not its first dimension";
     StringRef obstacle = terms.sort();
-    if (!takesTerms && (shape.size() > 4 || softcap || !queryFactors.empty() ||
-                        terms.hasBias()))
+    if (!takesTerms && (shape.size() > 4 || softcap || sinks ||
+                        !queryFactors.empty() || terms.hasBias()))
       return "the plan was made for it as it is";
     return obstacle;
   }
@@ -130,6 +162,11 @@ public:
       attention.setSoftcapAttr(builder.getF64FloatAttr(*softcap));
     OpBuilder before(attention);
     terms.addTo(attention, before);
+    if (sinks) {
+      attention.getTermsMutable().append(
+          reshaped(before, sinks.getLoc(), sinks, {1, shape[1], 1, 1}));
+      attention.setHasSinks(true);
+    }
     if (dropout && !dropout.getRatio().isZero()) {
       attention.setRatioAttr(dropout.getRatioAttr());
       attention.setStreamAttr(dropout.getStreamAttr());
@@ -140,6 +177,23 @@ public:
   }
 
 private:
+  /// Finds the sinks, and returns the probabilities without their column, or
+  /// null.
+  Value matchSinks() {
+    sinks = beside->getOperand(1);
+    while (auto broadcast = sinks.getDefiningOp<BroadcastOp>())
+      sinks = broadcast.getX();
+    ArrayRef<int64_t> own = shapeOf(sinks);
+    auto slice = soleUser<SliceOp>(softmax.getY());
+    if (own.size() < 3 || own.end()[-3] != shape[1] ||
+        tensorType(sinks).getNumElements() != shape[1] || !slice ||
+        slice.getSizes() != shape || llvm::count(slice.getStarts(), 0) != 4 ||
+        llvm::count(slice.getSteps(), 1) != 4)
+      return {};
+    isShared |= !softmax.getX().hasOneUse();
+    return slice.getY();
+  }
+
   bool hasHeads(Value value, bool mayBeShared = true) const {
     ArrayRef<int64_t> own = shapeOf(value);
     return tensorType(value).getElementType().isF32() &&
@@ -208,6 +262,9 @@ private:
 
   SoftmaxOp softmax;
   StaticValues &values;
+  /// Both are null without sinks.
+  ConcatOp beside;
+  Value sinks;
   /// Of the scores.
   ArrayRef<int64_t> shape;
   MatmulOp product, last;

@@ -93,7 +93,7 @@ std::optional<AttentionTerms::Mask> AttentionTerms::maskOf(SelectOp select,
       uniformValueOf(hiddenAt ? select.getA() : select.getB());
   if (!fill || !(*fill <= kHighestFill))
     return std::nullopt;
-  Mask mask = {nullptr, {}, *fill};
+  Mask mask = {nullptr, {}, hasSinks ? kMinusInfinity : *fill};
   addConjuncts({select.getCondition(), hiddenAt}, mask);
   return mask;
 }

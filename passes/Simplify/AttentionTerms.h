@@ -35,6 +35,9 @@ public:
                  bool isThorough)
       : values(values), shape(shape), isThorough(isThorough) {}
 
+  /// Notes, before any term, that each softmax has a score that no mask hides.
+  /// A finite fill then hides a key as -infinity does.
+  void noteSinks() { hasSinks = true; }
   /// Notes a tensor that is added to the scores.
   void add(mlir::Value term) { summands.push_back(term); }
   /// Notes `select` if it puts a mask's fill in place of some of its operand
@@ -104,7 +107,7 @@ private:
   llvm::SmallVector<KeyBound> bounds;
   /// The diagonals that are shown; its value is that of all others.
   Stripe band = allDiagonals();
-  bool maskReplacesBias = false;
+  bool maskReplacesBias = false, hasSinks = false;
 };
 
 } // namespace partita::simplify

@@ -37,6 +37,15 @@ PARTITA_HOST_DEVICE inline std::int64_t rowAt(const HeadStrides &strides,
 /// The keys in [begin, end), which are none if `end` is not above `begin`.
 struct KeySpan {
   std::int64_t begin, end;
+
+  PARTITA_HOST_DEVICE std::int64_t size() const { return end - begin; }
+  PARTITA_HOST_DEVICE bool holds(std::int64_t key) const {
+    return key >= begin && key < end;
+  }
+  PARTITA_HOST_DEVICE KeySpan within(KeySpan other) const {
+    return {begin > other.begin ? begin : other.begin,
+            end < other.end ? end : other.end};
+  }
 };
 
 struct AttentionPlan {
@@ -114,6 +123,16 @@ struct AttentionPlan {
     return margin > 0.0f ? static_cast<std::int64_t>(margin) : 0;
   }
 
+  /// The keys that both the band and the margins leave to a query.
+  PARTITA_HOST_DEVICE KeySpan keysOf(const float *margins, std::int64_t b,
+                                     std::int64_t query) const {
+    return keysInMargins(margins, b, query).within(bandOf(query));
+  }
+  /// Whether a query whose best score is `maximum` attends to all keys.
+  PARTITA_HOST_DEVICE bool leavesBand(float maximum) const {
+    return mayLeaveBand() && maximum <= kMaskShows;
+  }
+
   /// The position of a query in a dense [batch, heads, queries].
   PARTITA_HOST_DEVICE std::int64_t positionOf(std::int64_t b, std::int64_t head,
                                               std::int64_t query) const {
@@ -135,7 +154,7 @@ struct AttentionInputs {
   const void *q, *k, *v;
   const float *mask;
   DropoutDraw draw;
-  const float *bias = nullptr;
+  const float *bias = nullptr, *sinks = nullptr;
 };
 struct AttentionGradients {
   const void *dy, *y;

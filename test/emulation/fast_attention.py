@@ -6,7 +6,7 @@
 # ===----------------------------------------------------------------------===#
 """Compiles and runs one attention layer with padding and dropout.
 
-usage: fast_attention.py messages|dropout|plans|evaluation LINK-FILE WORKDIR
+usage: fast_attention.py messages|dropout|turing|plans|evaluation LINK WORKDIR
 
 Its loss is linear in the weights of the values. So the loss equals the sum of
 these weights times their gradient, but only if the backward pass has drawn the
@@ -120,7 +120,9 @@ def build(flags: str) -> None:
 def metrics(flags: str, key: str = "loss") -> list[float]:
     Path("log").unlink(missing_ok=True)
     said = run(f"./train --data data --no-shuffle --metrics log {flags}")
-    assert "without cuDNN" not in said, said
+    is_turing = os.environ.get("PARTITA_EMULATION_ARCH") == "75"
+    assert ("without cuDNN" in said) == is_turing, said
+    assert "without cuDNN and tensor cores" not in said, said
     lines = map(json.loads, Path("log").read_text().splitlines())
     return [line[key] for line in lines if key in line]
 
@@ -174,6 +176,20 @@ def dropout() -> None:
     assert "4 attentions are right" in run("./train --self-check")
 
 
+def turing() -> None:
+    """Matmuls over tiles draw the masks of unfused attention, also replayed."""
+    write_model(12, 8)
+    write_data(12, 8)
+    build("--fuse-layers off")
+    expected = metrics(f"--steps {STEPS}")
+    os.environ["PARTITA_EMULATION_ARCH"] = "75"
+    build("--precision fp16 --arch sm_75 --grid 2:domain")
+    losses = metrics(f"--steps {STEPS} --graphs off")
+    np.testing.assert_allclose(losses, expected, atol=0.01 * np.std(expected))
+    assert metrics(f"--steps {STEPS} --graphs on") == losses
+    assert "attentions are right" in run("./train --self-check")
+
+
 def plans() -> None:
     write_model(12, 8)
     write_data(12, 8)
@@ -206,5 +222,5 @@ if __name__ == "__main__":
     shutil.rmtree(sys.argv[3], ignore_errors=True)
     Path(sys.argv[3]).mkdir(parents=True)
     os.chdir(sys.argv[3])
-    cases = messages, dropout, plans, evaluation
+    cases = messages, dropout, turing, plans, evaluation
     {case.__name__: case for case in cases}[sys.argv[1]]()

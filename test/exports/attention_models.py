@@ -180,6 +180,13 @@ MODELS: dict[str, Callable[[], nn.Module]] = {
         attn_logit_softcapping=2.0,
         query_pre_attn_scalar=4,
     ),
+    "gpt-oss": lambda: decoder(
+        "gpt_oss",
+        "eager",
+        "has_sinks",
+        num_local_experts=2,
+        num_experts_per_tok=2,
+    ),
     "t5": lambda: t5("sdpa", "mask_replaces_bias"),
     "t5-eager": lambda: t5("eager"),
     "timm-swin": timm_swin,

@@ -63,6 +63,8 @@ AttentionTimes attentionTimesOf(func::FuncOp step,
   return times;
 }
 
+} // namespace
+
 std::vector<cost::DeviceKind>
 gpusFor(const std::optional<cost::Machine> &machine,
         ArrayRef<std::string> architectures) {
@@ -78,8 +80,6 @@ gpusFor(const std::optional<cost::Machine> &machine,
         gpus.push_back(preset);
   return gpus;
 }
-
-} // namespace
 
 std::string adviseOnAttention(ModuleOp module,
                               const std::optional<cost::Machine> &machine,
@@ -102,7 +102,7 @@ std::string adviseOnAttention(ModuleOp module,
   if (worst.obstacle.empty())
     return advice;
   // What follows a semicolon in an obstacle is advice, which is given above.
-  return advice + ". It now runs without tensor cores: " +
+  return advice + ". It now runs without cuDNN: " +
          StringRef(worst.obstacle).split(';').first.str();
 }
 

@@ -13,6 +13,11 @@
 
 namespace partita::driver {
 
+/// Returns the machine's GPUs, or else a preset with one of the architectures.
+std::vector<cost::DeviceKind>
+gpusFor(const std::optional<cost::Machine> &machine,
+        llvm::ArrayRef<std::string> architectures);
+
 /// Says how much time --attention fast would save a scheduled module, or
 /// returns
 /// "" if it is little. The figures are those of the machine's GPU that gains

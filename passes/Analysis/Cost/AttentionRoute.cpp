@@ -28,14 +28,14 @@ nn::AttentionSizes attentionSizesOf(const LaunchShape &shape) {
                                 shape.operand(q + 2).dims);
 }
 
-kernels::CudnnChoice attentionRoute(const LaunchShape &shape,
-                                    int computeCapability) {
-  const bool isGrad = shape.kernel == "nn.attention_grad";
-  const int q = isGrad ? 3 : 0;
+kernels::AttentionPass attentionPassOf(const LaunchShape &shape) {
+  return shape.kernel == "nn.attention_grad" ? kernels::AttentionPass::backward
+                                             : kernels::AttentionPass::forward;
+}
+
+AttentionProblem attentionProblemOf(const LaunchShape &shape) {
+  const int q = shape.kernel == "nn.attention_grad" ? 3 : 0;
   const nn::AttentionSizes s = attentionSizesOf(shape);
-  if (llvm::any_of(s.list(), [](int64_t size) { return size < 1; }) ||
-      s.heads < s.keyHeads)
-    return {"found an empty tensor"};
   AttentionProblem problem = {s.batch, s.heads, s.keyHeads,  s.queries,
                               s.keys,  s.depth, s.valueDepth};
   auto has = [&](llvm::StringRef name) { return !shape.param(name).empty(); };
@@ -48,7 +48,7 @@ kernels::CudnnChoice attentionRoute(const LaunchShape &shape,
   problem.isCapped = has("softcap");
   problem.fast = has("fast");
   // A mask and a bias follow v; either may be missing.
-  const int inputs = int(shape.inputs.size());
+  const int inputs = int(shape.inputs.size()) - (has("has_sinks") ? 1 : 0);
   for (int i = q + 3; i < inputs; ++i) {
     const TensorShape &term = shape.operand(i);
     problem.variesBySample |= term.dim(0) > 1;
@@ -56,10 +56,17 @@ kernels::CudnnChoice attentionRoute(const LaunchShape &shape,
     if (!problem.biased || i + 1 < inputs)
       problem.mask = kindOfMask(term);
   }
+  return problem;
+}
+
+kernels::CudnnChoice attentionRoute(const LaunchShape &shape,
+                                    int computeCapability) {
+  const nn::AttentionSizes s = attentionSizesOf(shape);
+  if (llvm::any_of(s.list(), [](int64_t size) { return size < 1; }) ||
+      s.heads < s.keyHeads)
+    return {"found an empty tensor"};
   return kernels::chooseCudnn(
-      problem,
-      isGrad ? kernels::AttentionPass::backward
-             : kernels::AttentionPass::forward,
+      attentionProblemOf(shape), attentionPassOf(shape),
       {computeCapability, kernels::kAssumedCudnnVersion});
 }
 

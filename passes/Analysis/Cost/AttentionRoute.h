@@ -16,10 +16,12 @@ namespace partita::cost {
 
 /// Returns the sizes of a launch of nn.attention or nn.attention_grad.
 nn::AttentionSizes attentionSizesOf(const LaunchShape &shape);
+kernels::AttentionProblem attentionProblemOf(const LaunchShape &shape);
+kernels::AttentionPass attentionPassOf(const LaunchShape &shape);
 
 /// Returns what the runtime will choose for a launch of nn.attention or
 /// nn.attention_grad on a GPU of this compute capability (90 for 9.0). It
-/// assumes aligned tensors, and that cuDNN accepts what it documents.
+/// assumes aligned tensors.
 kernels::CudnnChoice attentionRoute(const LaunchShape &shape,
                                     int computeCapability);
 

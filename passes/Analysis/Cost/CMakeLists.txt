@@ -1,9 +1,12 @@
 partita_add_library(PartitaCost
+  AttentionCost.cpp
   AttentionRoute.cpp
   CacheModel.cpp
   CallCost.cpp
   Collectives.cpp
   GpuCost.cpp
   LaunchShape.cpp
+  LinearAttentionCost.cpp
   OpCost.cpp
+  RoutedCost.cpp
   LINK PartitaNNKernels PartitaMachine PartitaSPMD)

@@ -10,8 +10,12 @@
 
 #include "dialects/Dist/Machine/GpuEfficiency.h"
 #include "passes/Analysis/Cost/LaunchShape.h"
+#include <cmath>
 
 namespace partita::cost {
+
+/// Seconds of a kernel that has next to nothing to do.
+constexpr double kLaunch = 2.7e-6;
 
 /// Prices a launch as the kernels that the CUDA runtime runs for it.
 class GpuCost {
@@ -29,6 +33,9 @@ private:
     double batch, m, n, k, bytes;
   };
 
+  static double roundUp(double size, double unit) {
+    return std::ceil(size / unit) * unit;
+  }
   double streamSeconds(double bytes) const;
   double rowSeconds(double bytes) const;
   double productSeconds(const Product &product, ProductCurve curve) const;
@@ -40,9 +47,18 @@ private:
   double routedSeconds(const LaunchShape &shape) const;
   double convSeconds(const LaunchShape &shape) const;
   double lossSeconds(const LaunchShape &shape) const;
+  double linearAttentionSeconds(const LaunchShape &shape) const;
   double recurrentSeconds(const LaunchShape &shape) const;
+
+  // These are in AttentionCost.cpp.
+  struct AttentionWork;
   double attentionSeconds(const LaunchShape &shape) const;
-  double blockedAttentionSeconds(const LaunchShape &shape) const;
+  double cudnnAttentionSeconds(const AttentionWork &work) const;
+  double secondsAroundTiles(const AttentionWork &work) const;
+  double matmulAttentionSeconds(const AttentionWork &work) const;
+  double blockedAttentionSeconds(const AttentionWork &work) const;
+  /// Returns operations per second that no shard of the attention exceeds.
+  double bestAttentionRate(const LaunchShape &shape) const;
 
   const DeviceKind &device;
   const GpuEfficiency &gpu;

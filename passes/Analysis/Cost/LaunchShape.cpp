@@ -212,9 +212,9 @@ StringRef tensorFactorsOf(const LaunchShape &shape) {
 double tensorSpeedup(const LaunchShape &shape, const DeviceKind &device) {
   const TensorCores &cores = device.tensorCores;
   StringRef factors = tensorFactorsOf(shape);
-  // cuDNN's attention begins with the GPUs that have TF32.
-  if (factors.empty() ||
-      (cores.tf32 == 0 && StringRef(shape.kernel).starts_with("nn.attention")))
+  // A CPU computes attention in fp32.
+  if (factors.empty() || (device.type != DeviceType::cuda &&
+                          StringRef(shape.kernel).starts_with("nn.attention")))
     return 1;
   return std::max(1.0, factors == "tf32" ? cores.tf32 : cores.half);
 }
@@ -236,18 +236,27 @@ double nominalSeconds(const LaunchShape &shape, const DeviceKind &device,
                   shape.bytes / (device.bandwidth * kMemoryEfficiency));
 }
 
-/// The tensorSpeedup of the kernel that runs. A GPU that is no preset counts as
-/// the oldest with cuDNN's attention.
+/// The tensorSpeedup of the kernel that runs. A GPU that is no preset has
+/// cuDNN's attention if it has TF32, as the oldest such GPU does.
 static double actualSpeedup(const LaunchShape &shape,
                             const DeviceKind &device) {
   constexpr int kAmpere = 80;
   double speedup = tensorSpeedup(shape, device);
-  bool fallsBack =
-      speedup > 1 && shape.operations > 0 &&
-      StringRef(shape.kernel).starts_with("nn.attention") &&
-      !attentionRoute(shape, std::max(computeCapabilityOf(device), kAmpere))
-           .obstacle.empty();
-  return fallsBack ? 1 : speedup;
+  if (speedup == 1 || shape.operations == 0 ||
+      !StringRef(shape.kernel).starts_with("nn.attention"))
+    return speedup;
+  int capability = std::max(computeCapabilityOf(device),
+                            device.tensorCores.tf32 > 0 ? kAmpere : 0);
+  if (attentionRoute(shape, capability).obstacle.empty())
+    return speedup;
+  // Matmuls over tiles also move each score: see AttentionCost.cpp.
+  const nn::AttentionSizes s = attentionSizesOf(shape);
+  double bytesPerOperation = shape.kernel == "nn.attention"
+                                 ? 16 / double(2 * s.depth + 2 * s.valueDepth)
+                                 : 26 / double(6 * s.depth + 4 * s.valueDepth);
+  double moving = bytesPerOperation * device.flops * kComputeEfficiency /
+                  (device.bandwidth * kMemoryEfficiency);
+  return std::max(1.0, 1 / (1 / speedup + moving));
 }
 
 Estimate estimateLaunch(const LaunchShape &shape, const DeviceKind &device,

@@ -113,9 +113,14 @@ public:
             const AttentionStrides &strides,
             const AttentionDropout &dropout = {});
   /// `mask` and `bias` are ignored if the sizes have none.
+  ///
+  /// `sinks` is null, or has for each head one more score of every softmax,
+  /// whose key has no value. The statistics include it, so AttentionGrad does
+  /// not need it.
   void operator()(Stream &stream, const void *q, const void *k, const void *v,
                   const float *mask, void *y, float *statistics,
-                  DropoutDraw draw = {}, const float *bias = nullptr) const;
+                  DropoutDraw draw = {}, const float *bias = nullptr,
+                  const float *sinks = nullptr) const;
 };
 
 /// The gradients of Attention by q, k and v. They may be disjoint views of one

@@ -150,8 +150,10 @@ public:
 
   void run(const Task &task, void *y, float *statistics) {
     forEachBlock(task, [&](const QueryBlock &block) {
-      std::fill_n(maxima, kQueryBlock, -INFINITY);
-      std::fill_n(sums, kQueryBlock, 0.0f);
+      // A sink is the first score of each softmax.
+      const float sink = inputs.sinks ? inputs.sinks[block.head] : -INFINITY;
+      std::fill_n(maxima, kQueryBlock, sink);
+      std::fill_n(sums, kQueryBlock, sink == -INFINITY ? 0.0f : 1.0f);
       clear(yColumns, wholeVectors(plan.valueDepth));
       block.forEachRange(0, plan.keys,
                          [&](const KeyRange &range) { add(block, range); });
@@ -509,9 +511,9 @@ Attention::Attention(Device &, const AttentionSizes &sizes,
 void Attention::operator()(Stream &stream, const void *q, const void *k,
                            const void *v, const float *mask, void *y,
                            float *statistics, DropoutDraw draw,
-                           const float *bias) const {
+                           const float *bias, const float *sinks) const {
   const auto &attention = as<AttentionState<Forward>>(state);
-  AttentionInputs inputs = {q, k, v, mask, draw, bias};
+  AttentionInputs inputs = {q, k, v, mask, draw, bias, sinks};
   stream.run("attention", [&attention, inputs, y, statistics] {
     runForward(attention, inputs, y, statistics);
   });

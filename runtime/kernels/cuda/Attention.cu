@@ -1,20 +1,22 @@
-//===- Attention.cu - Attention by cuDNN or in blocks ---------------------===//
+//===- Attention.cu - Attention by a library or in blocks -----------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// Each pass takes cuDNN if it can, and then the blocked path for the queries
-// that cuDNN has left. cuDNN's statistics are converted, so without dropout the
-// two passes need not choose alike.
+// A pass in 16 bits takes cuDNN if it can and else matmuls over tiles, and then
+// the blocked path for the queries that these have left. All keep the same
+// statistics, so the two passes need not choose alike unless cuDNN draws masks.
 //
 //===----------------------------------------------------------------------===//
 
 #include "../Fallback.h"
 #include "../LibraryCalls.h"
+#include "AttentionRows.h"
 #include "CudnnPass.h"
 #include "KernelState.h"
+#include "device/cuda/CudaDevice.h"
 
 #include <algorithm>
 
@@ -27,6 +29,12 @@ void explainBlocks(const std::string &obstacle) {
   noteFallback("attention runs without cuDNN and tensor cores: " + obstacle);
 }
 
+bool hasTensorCores(Device &device, DType type) {
+  constexpr int kFirstWithBf16 = 80;
+  return static_cast<CudaDevice &>(device).architecture() >=
+         (type == DType::bf16 ? kFirstWithBf16 : kFirstTensorCores);
+}
+
 struct AttentionState final : Kernel::State {
   AttentionState(Device &device, const AttentionPlan &plan, AttentionPass pass)
       : plan(plan), queries(plan.batch * plan.heads * plan.queries) {
@@ -35,14 +43,21 @@ struct AttentionState final : Kernel::State {
         plan.valueDepth == 0 || plan.type == DType::f32)
       return;
     std::string obstacle;
-    cudnn = CudnnPass::make(device, plan, pass, obstacle);
-    if (!cudnn) {
+    library = CudnnPass::make(cudnnGpuOf(device), plan, pass, obstacle);
+    isCudnn = library != nullptr;
+    if (!isCudnn && !hasTensorCores(device, plan.type)) {
       explainBlocks(obstacle);
       return;
     }
+    if (!isCudnn) {
+      noteFallback("attention runs without cuDNN, as matmuls over tiles: " +
+                   obstacle);
+      library =
+          matmulPass(device, plan, pass, chooseTiling(problemOf(plan), pass));
+    }
     logSumsAt = workspace;
     libraryAt = logSumsAt + aligned(queries * sizeof(float));
-    workspace = libraryAt + cudnn->workspaceBytes();
+    workspace = libraryAt + library->workspaceBytes();
   }
 
   /// Every program makes the kernels of evaluation, which it may never run. So
@@ -55,10 +70,11 @@ struct AttentionState final : Kernel::State {
                    "--eval-precision bf16 to evaluation");
   }
 
-  bool usesCudnnFor(std::initializer_list<const void *> tensors) const {
-    if (!cudnn || !trustsLibraryAttention())
+  bool usesLibraryFor(std::initializer_list<const void *> tensors) const {
+    if (!library || !trustsLibraryAttention())
       return false;
-    if (std::all_of(tensors.begin(), tensors.end(), [](const void *tensor) {
+    if (!isCudnn ||
+        std::all_of(tensors.begin(), tensors.end(), [](const void *tensor) {
           return reinterpret_cast<std::uintptr_t>(tensor) % kCudnnAlignment ==
                  0;
         }))
@@ -81,31 +97,32 @@ struct AttentionState final : Kernel::State {
   void forward(Stream &stream, const AttentionInputs &in, void *y,
                float *statistics) const {
     explainFloats();
-    if (!usesCudnnFor({in.q, in.k, in.v, y}))
+    if (!usesLibraryFor({in.q, in.k, in.v, y}))
       return attendInBlocks(stream, plan, in, y, statistics);
     float *logSums = floatsAt(stream, logSumsAt);
-    cudnn->forward(stream, in, y, statistics, logSums,
-                   bytesAt(stream, libraryAt));
-    if (cudnn->leavesQueries())
+    library->forward(stream, in, y, statistics, logSums,
+                     bytesAt(stream, libraryAt));
+    if (library->leavesQueries())
       attendInBlocks(stream, plan, in, y, statistics, logSums);
   }
 
   void backward(Stream &stream, const AttentionInputs &in,
                 const AttentionGradients &call) const {
     float *means = floatsAt(stream, 0);
-    if (!usesCudnnFor(
+    if (!usesLibraryFor(
             {in.q, in.k, in.v, call.y, call.dy, call.dq, call.dk, call.dv}))
       return differentiateInBlocks(stream, plan, in, call, means);
     float *logSums = floatsAt(stream, logSumsAt);
-    cudnn->backward(stream, in, call, logSums, bytesAt(stream, libraryAt));
-    if (cudnn->leavesQueries())
+    library->backward(stream, in, call, logSums, bytesAt(stream, libraryAt));
+    if (library->leavesQueries())
       differentiateInBlocks(stream, plan, in, call, means, logSums);
   }
 
   AttentionPlan plan;
   /// Of all heads and samples.
   std::int64_t queries;
-  std::unique_ptr<CudnnPass> cudnn;
+  std::unique_ptr<TensorCorePass> library;
+  bool isCudnn = false;
   /// Offsets in the workspace, which begins with the room of the blocked path.
   std::size_t logSumsAt = 0, libraryAt = 0;
 };
@@ -123,10 +140,12 @@ Attention::Attention(Device &device, const AttentionSizes &sizes,
 void Attention::operator()(Stream &stream, const void *q, const void *k,
                            const void *v, const float *mask, void *y,
                            float *statistics, DropoutDraw draw,
-                           const float *bias) const {
+                           const float *bias, const float *sinks) const {
   stream.run("attention", [&] {
-    as<AttentionState>(state).forward(stream, {q, k, v, mask, draw, bias}, y,
-                                      statistics);
+    const auto &attention = as<AttentionState>(state);
+    attention.forward(stream, {q, k, v, mask, draw, bias}, y, statistics);
+    if (sinks)
+      addSinks(stream, attention.plan, sinks, y, statistics);
   });
 }
 

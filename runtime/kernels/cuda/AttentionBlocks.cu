@@ -43,17 +43,6 @@ struct Problem {
   __device__ bool takes(std::int64_t position) const {
     return !logSums || isFar(logSums[position]);
   }
-  /// The keys that the band and the margins leave to a query.
-  __device__ KeySpan keysOf(std::int64_t batch, std::int64_t query) const {
-    const KeySpan a = plan.keysInMargins(inputs.mask, batch, query);
-    const KeySpan b = plan.bandOf(query);
-    return {a.begin > b.begin ? a.begin : b.begin,
-            a.end < b.end ? a.end : b.end};
-  }
-  /// Whether a query whose best score is `maximum` attends to all keys.
-  __device__ bool leavesBand(float maximum) const {
-    return plan.mayLeaveBand() && maximum <= kMaskShows;
-  }
 };
 
 /// A tile of scores, of which the block owns the keys or the queries.
@@ -127,7 +116,7 @@ template <bool kOwnsKeys> struct Scores {
     bool leaves = false;
 #pragma unroll
     for (int i = 0; i < kEach; ++i)
-      leaves |= takes(i) && problem.leavesBand(maxima[i]);
+      leaves |= takes(i) && problem.plan.leavesBand(maxima[i]);
     return problem.plan.mayLeaveBand() && anyThread(leaves, tiles);
   }
   /// The keys that the band and the margins leave to the tile's queries, from a
@@ -143,7 +132,7 @@ template <bool kOwnsKeys> struct Scores {
 #pragma unroll
       for (int i = 0; i < kEach; ++i)
         if (takes(i))
-          all = hullOf(all, problem.keysOf(batch, query(i)));
+          all = hullOf(all, plan.keysOf(problem.inputs.mask, batch, query(i)));
       all = hullOfThreads(all, tiles);
     }
     if (all.begin >= all.end)
@@ -165,7 +154,8 @@ template <bool kOwnsKeys> struct Scores {
     for (int i = 0; i < kEach; ++i) {
       const bool isTaken = takes(i);
       const KeySpan span =
-          isTaken ? problem.keysOf(batch, query(i)) : KeySpan{0, 0};
+          isTaken ? plan.keysOf(problem.inputs.mask, batch, query(i))
+                  : KeySpan{0, 0};
       std::int64_t row = plan.maskRowOf(batch, head, query(i));
       std::int64_t biasRow = rowAt(plan.bias, batch, head, query(i));
       float hiding = reached[i] > kMaskShows ? kMaskHides : -INFINITY;
@@ -206,26 +196,9 @@ template <bool kOwnsKeys> struct Scores {
 
   /// The factors of dropout for query i and the thread's keys.
   __device__ void draw(int i, float (&factors)[kEach]) const {
-    const AttentionPlan &plan = problem.plan;
-    const DropoutDraw &drawn = problem.inputs.draw;
-    unsigned dropped = 0;
-    if (plan.ratio > 0.0f) {
-      auto index = static_cast<std::uint64_t>(
-          rowAt(plan.draws, batch, head, query(i)) + key(0) + drawn.shift);
-      // The four keys lie in one or two Philox blocks.
-#pragma unroll 1
-      for (unsigned n = 0; n < (index % 4 == 0 ? 1u : 2u); ++n) {
-        Random4 random = philox(drawn.seed, plan.id, index / 4 + n, drawn.step);
-#pragma unroll
-        for (unsigned w = 0; w < 4; ++w)
-          dropped |= (uniformOf(random.word[w]) < plan.ratio ? 1u : 0u)
-                     << (4 * n + w);
-      }
-      dropped >>= index % 4;
-    }
-#pragma unroll
-    for (int j = 0; j < kEach; ++j)
-      factors[j] = dropped >> j & 1 ? 0.0f : plan.kept;
+    drawFactors(problem.plan, problem.inputs.draw,
+                rowAt(problem.plan.draws, batch, head, query(i)) + key(0),
+                factors);
   }
 };
 
@@ -432,9 +405,9 @@ __device__ KeySpan queriesToWalk(const Scores<true> &tile,
     const std::int64_t position = plan.positionOf(tile.batch, tile.head, i);
     if (!problem.takes(position))
       continue;
-    const KeySpan keys = problem.keysOf(tile.batch, i);
+    const KeySpan keys = plan.keysOf(problem.inputs.mask, tile.batch, i);
     if ((keys.begin < endKey && keys.end > tile.firstKey) ||
-        problem.leavesBand(statistics[2 * position]))
+        plan.leavesBand(statistics[2 * position]))
       found = hullOf(found, {i, i + 1});
   }
   return hullOfThreads(found, tiles);
@@ -616,14 +589,21 @@ std::int64_t kernels::blockedGradientFloats(const AttentionPlan &plan) {
          (runs > 1 ? runs * biasElementsOf(plan) : 0);
 }
 
+void kernels::findMeans(Stream &stream, const AttentionPlan &plan,
+                        const AttentionGradients &call, float *means,
+                        const float *logSums) {
+  cuda::launch(attentionMeansKernel,
+               cuda::blocksFor(plan.batch * plan.heads * plan.queries * kWarp),
+               cuda::kThreads, 0, stream, Problem{plan, {}, logSums, 1}, call,
+               means);
+}
+
 void kernels::differentiateInBlocks(Stream &stream, const AttentionPlan &plan,
                                     const AttentionInputs &inputs,
                                     const AttentionGradients &call,
                                     float *means, const float *logSums) {
   const Problem problem = {plan, inputs, logSums, 1};
-  cuda::launch(attentionMeansKernel,
-               cuda::blocksFor(plan.batch * plan.heads * plan.queries * kWarp),
-               cuda::kThreads, 0, stream, problem, call, means);
+  findMeans(stream, plan, call, means, logSums);
   launchTiles(attentionQueryGradKernel<1>, attentionQueryGradKernel<2>,
               plan.batch * plan.heads * tilesOf(plan.queries), plan.depth,
               stream, problem, call, means);

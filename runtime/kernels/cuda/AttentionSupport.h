@@ -99,12 +99,31 @@ struct CudnnChoice {
   bool skipsHidden = true;
   /// Of an element of the bias: 2 if it only hides keys, and otherwise 4.
   std::int64_t biasBytes = 0;
+  bool isDeterministic = false;
   /// Whether the backward pass writes the gradient by the scores to memory,
-  /// which is how cuDNN makes it deterministic.
+  /// which is how most engines make it deterministic.
   bool storesScores = false;
   /// What one call takes. They divide the sizes of the problem, and only a
   /// single sample is cut by heads.
   std::int64_t batch = 0, keyHeads = 0;
+  /// Unless it is 0, a call takes at most this many queries and keys.
+  std::int64_t tileSide = 0;
+};
+
+/// The tiles of one block of queries, where a row is too long for one call.
+struct TileRow {
+  TileRow(const AttentionProblem &problem, std::int64_t side,
+          std::int64_t firstQuery)
+      : queries(std::min(side, problem.queries - firstQuery)),
+        plainKeys(firstQuery + problem.diagonal < problem.keys - 1
+                      ? firstQuery + problem.diagonal
+                      : problem.keys),
+        diagonalKeys(std::min(queries, problem.keys - plainKeys)) {}
+
+  std::int64_t queries;
+  /// The diagonal hides none of the first keys, which are cut into tiles. The
+  /// next ones, if there are any, are one causal tile.
+  std::int64_t plainKeys, diagonalKeys;
 };
 
 namespace support {
@@ -173,7 +192,8 @@ inline CudnnChoice chooseForm(const AttentionProblem &problem,
   const bool isDeterministic =
       !problem.fast || hasLargestHeads(problem, platform);
   CudnnChoice choice;
-  choice.storesScores = isDeterministic || problem.trainsBias;
+  choice.isDeterministic = isDeterministic;
+  choice.storesScores = isDeterministic && platform.generation() != 10;
   // cuDNN takes no bounds beside a soft cap, and no window that begins behind
   // the query or lies outside the keys.
   if (problem.isCapped)
@@ -201,8 +221,11 @@ inline CudnnChoice chooseForm(const AttentionProblem &problem,
   // 16 bits would lose the differences between large terms, such as ALiBi's.
   const bool hasNumbers = problem.biased || problem.mask == Mask::padding ||
                           problem.mask == Mask::dense;
-  if (choice.form == MaskForm::bias)
-    choice.biasBytes = hasNumbers ? 4 : 2;
+  if (choice.form != MaskForm::bias)
+    return choice;
+  choice.biasBytes = hasNumbers ? 4 : 2;
+  // Beside a bias, a B200 may get Ampere's engine too.
+  choice.storesScores = isDeterministic || problem.trainsBias;
   return choice;
 }
 
@@ -223,6 +246,17 @@ inline std::string backwardObstacle(const AttentionProblem &problem,
       (problem.drops || problem.trainsBias))
     return "cuDNN has neither dropout nor the gradient of a bias for heads of "
            "256 features on this GPU";
+  if (problem.isCapped &&
+      (platform.generation() == 8 || platform.generation() == 12))
+    return "cuDNN has no gradient of a soft cap on this GPU";
+  if (platform.generation() == 10 && problem.trainsBias && problem.drops)
+    return "cuDNN has no gradient of a bias beside dropout on this GPU";
+  // Blackwell's own kernel fails to compile, and Ampere's has neither option.
+  if (platform.generation() == 10 && platform.version < 92900 &&
+      choice.isDeterministic && choice.form == MaskForm::bias &&
+      (problem.isCapped || problem.depth > 128))
+    return "cuDNN has no deterministic backward pass on this GPU for a mask "
+           "beside a soft cap or heads of more than 128 features";
   if (platform.generation() == 10 && problem.trainsBias && !problem.fast)
     return "cuDNN's gradient of a bias is not deterministic on this GPU; "
            "allow that with --attention fast";
@@ -279,10 +313,11 @@ inline void cutIntoCalls(const AttentionProblem &problem, bool isBackward,
       isBackward && choice.storesScores
           ? problem.group() * padded(problem.queries) * padded(problem.keys) * 2
           : 0;
-  // The gradient of the bias is as large as the bias.
-  const std::int64_t bias = problem.queries * problem.keys * choice.biasBytes *
-                            (isBackward && problem.trainsBias ? 2 : 1) *
-                            (problem.variesByHead ? problem.group() : 1);
+  // The gradient of the bias has 16 bits.
+  const std::int64_t bias =
+      problem.queries * problem.keys *
+      (choice.biasBytes + (isBackward && problem.trainsBias ? 2 : 0)) *
+      (problem.variesByHead ? problem.group() : 1);
   auto tooLarge = [&](const char *start, std::int64_t bytes, const char *of,
                       bool fastHelps) {
     choice.obstacle =
@@ -312,6 +347,55 @@ inline void cutIntoCalls(const AttentionProblem &problem, bool isBackward,
       problem.batch, choice.keyHeads < problem.keyHeads ? 1 : samples);
 }
 
+/// Whether cuDNN computes every tile of at most `side` queries and keys.
+inline bool takesTiles(const AttentionProblem &problem,
+                       const CudnnChoice &choice, bool isBackward,
+                       const CudnnPlatform &platform, std::int64_t side) {
+  for (std::int64_t first = 0; first < problem.queries; first += side) {
+    const TileRow row(problem, side, first);
+    auto takes = [&](std::int64_t keys, std::int64_t diagonal) {
+      AttentionProblem tile = problem;
+      tile.queries = row.queries;
+      tile.keys = keys;
+      tile.diagonal = diagonal;
+      return keys != 1 &&
+             (!isBackward || backwardObstacle(tile, choice, platform).empty());
+    };
+    if (row.queries == 1 || !takes(row.plainKeys % side, side) ||
+        !takes(row.diagonalKeys, 0))
+      return false;
+  }
+  return true;
+}
+
+/// Removes the obstacle of a row that is too long, if calls can take its tiles.
+inline void cutIntoTiles(const AttentionProblem &problem, bool isBackward,
+                         const CudnnPlatform &platform, std::int64_t mostBytes,
+                         CudnnChoice &choice) {
+  using Mask = AttentionProblem::Mask;
+  constexpr std::int64_t kLargestSide = 8192, kSmallestSide = 128;
+  if ((problem.mask != Mask::none && problem.mask != Mask::packing) ||
+      problem.biased || problem.drops || problem.isCapped ||
+      problem.hasWindow())
+    return;
+  // dk and dv of a call's heads are summed in floats. Many heads make for small
+  // tiles, of which packing hides more.
+  const std::int64_t sums =
+      4 * problem.keys * (problem.depth + problem.valueDepth);
+  const std::int64_t keyHeads =
+      largestDivisor(problem.keyHeads, mostBytes / 2 / sums);
+  std::int64_t side = kLargestSide;
+  while (2 * keyHeads * problem.group() * side * side > mostBytes)
+    side /= 2;
+  if (side < kSmallestSide ||
+      !takesTiles(problem, choice, isBackward, platform, side))
+    return;
+  choice.obstacle.clear();
+  choice.batch = 1;
+  choice.keyHeads = keyHeads;
+  choice.tileSide = side;
+}
+
 inline CudnnChoice choosePass(const AttentionProblem &problem,
                               AttentionPass pass, const CudnnPlatform &platform,
                               std::int64_t mostBytes) {
@@ -325,6 +409,8 @@ inline CudnnChoice choosePass(const AttentionProblem &problem,
     if (!obstacle.empty())
       return {obstacle};
   cutIntoCalls(problem, isBackward, platform, mostBytes, choice);
+  if (!choice.obstacle.empty())
+    cutIntoTiles(problem, isBackward, platform, mostBytes, choice);
   return choice;
 }
 

@@ -12,8 +12,11 @@ endif()
 partita_add_runtime_library(PartitaKernelsCuda
   Attention.cu
   AttentionBlocks.cu
+  AttentionMatmuls.cu
+  AttentionRows.cu
   AvgPool.cu
   AxisMap.cpp
+  CausalConv.cu
   ConvDirect.cu
   Convolution.cpp
   CopyBoxes.cu
@@ -22,13 +25,17 @@ partita_add_runtime_library(PartitaKernelsCuda
   CudnnInPlace.cu
   CudnnPass.cu
   CudnnRagged.cu
+  CudnnTiled.cu
   CumSum.cu
   Dequantize.cu
   DropoutMask.cu
   Gather.cu
   GroupNorm.cu
+  GroupedCublas.cu
+  GroupedCudnn.cpp
   KernelState.cpp
   LayerNorm.cu
+  LinearAttention.cu
   LinearCrossEntropy.cu
   LossHeadPlan.cpp
   Lrn.cu
@@ -43,9 +50,11 @@ partita_add_runtime_library(PartitaKernelsCuda
   Reduction.cpp
   Relayout.cu
   Rotary.cu
-  RoutedMatmul.cu
+  RoutedMatmul.cpp
+  RoutedRows.cu
   Slice.cu
   Softmax.cu
+  SortChoices.cu
   TopK.cu
   Transpose.cu
   Window.cpp

@@ -12,10 +12,11 @@ using namespace partita::kernels;
 
 #ifndef PARTITA_HAVE_CUDNN_FRONTEND
 
-CudnnPlatform kernels::cudnnPlatformOf(Device &) { return {}; }
+CudnnGpu kernels::cudnnGpuOf(Device &) { return {}; }
 
-std::unique_ptr<CudnnAttention>
-CudnnAttention::make(Device &, const CudnnCall &, std::string &obstacle) {
+std::unique_ptr<CudnnAttention> CudnnAttention::make(const CudnnGpu &,
+                                                     const CudnnCall &,
+                                                     std::string &obstacle) {
   obstacle = support::platformObstacle({});
   return nullptr;
 }
@@ -59,7 +60,10 @@ enum Uid : std::int64_t {
 
 class FrontendAttention final : public CudnnAttention {
 public:
-  explicit FrontendAttention(const CudnnCall &call) : call(call) {
+  FrontendAttention(const CudnnGpu &gpu, const CudnnCall &call) : call(call) {
+    // Each node copies this from the graph when it is made.
+    if (!gpu.device)
+      describeGpu(gpu);
     graph.set_io_data_type(halfType())
         .set_intermediate_data_type(fe::DataType_t::FLOAT)
         .set_compute_data_type(fe::DataType_t::FLOAT);
@@ -72,9 +76,11 @@ public:
   }
 
   /// Returns cuDNN's objection, if it has one.
-  std::string build(cudnnHandle_t handle) {
-    auto status = graph.build(handle, {fe::HeurMode_t::A});
-    if (!status.is_bad())
+  std::string build(const CudnnGpu &gpu) {
+    auto status =
+        gpu.device ? graph.build(prepareCudnn(*gpu.device), {fe::HeurMode_t::A})
+                   : buildWithoutDevice(gpu);
+    if (!status.is_bad() && gpu.compiles)
       status = graph.get_workspace_size(bytes);
     return status.is_bad() ? "cuDNN refuses it: " + status.get_message() : "";
   }
@@ -118,6 +124,28 @@ public:
   }
 
 private:
+  void describeGpu(const CudnnGpu &gpu) {
+    auto properties = std::make_shared<fe::DeviceProperties>();
+    auto status =
+        properties->deserialize({gpu.properties.begin(), gpu.properties.end()});
+    if (status.is_bad())
+      throw Error("cuDNN cannot read the description of a GPU: " +
+                  status.get_message());
+    graph.set_device_properties(properties);
+    graph.set_sm_version(gpu.platform.architecture);
+  }
+
+  fe::error_t buildWithoutDevice(const CudnnGpu &gpu) {
+    auto status = graph.validate();
+    if (!status.is_bad())
+      status = graph.build_operation_graph();
+    if (!status.is_bad())
+      status = graph.create_execution_plans({fe::HeurMode_t::A});
+    if (!status.is_bad())
+      status = graph.check_support();
+    return status.is_bad() || !gpu.compiles ? status : graph.build_plans();
+  }
+
   fe::DataType_t halfType() const {
     return call.type == DType::bf16 ? fe::DataType_t::BFLOAT16
                                     : fe::DataType_t::HALF;
@@ -156,7 +184,8 @@ private:
 
   TensorPointer bias(Uid uid) {
     return dense(newTensor(), uid, call.bias,
-                 call.hasFloatBias ? fe::DataType_t::FLOAT : halfType());
+                 uid == kBias && call.hasFloatBias ? fe::DataType_t::FLOAT
+                                                   : halfType());
   }
 
   /// Describes q, k, v, y or one of their gradients.
@@ -248,15 +277,16 @@ private:
 
 } // namespace
 
-CudnnPlatform kernels::cudnnPlatformOf(Device &device) {
-  return {static_cast<CudaDevice &>(device).architecture(), cudnnGetVersion()};
+CudnnGpu kernels::cudnnGpuOf(Device &device) {
+  return {{static_cast<CudaDevice &>(device).architecture(), cudnnGetVersion()},
+          &device};
 }
 
-std::unique_ptr<CudnnAttention> CudnnAttention::make(Device &device,
+std::unique_ptr<CudnnAttention> CudnnAttention::make(const CudnnGpu &gpu,
                                                      const CudnnCall &call,
                                                      std::string &obstacle) {
-  auto attention = std::make_unique<FrontendAttention>(call);
-  obstacle = attention->build(prepareCudnn(device));
+  auto attention = std::make_unique<FrontendAttention>(gpu, call);
+  obstacle = attention->build(gpu);
   if (!obstacle.empty())
     return nullptr;
   return attention;

@@ -21,7 +21,18 @@
 
 namespace partita::kernels {
 
-CudnnPlatform cudnnPlatformOf(Device &device);
+/// The GPU that graphs are made for. cuDNN also judges them for one that is
+/// only described, but they cannot run then.
+struct CudnnGpu {
+  CudnnPlatform platform;
+  Device *device = nullptr;
+  /// Without a device, its properties in cuDNN's JSON, and whether kernels are
+  /// compiled. That takes seconds, and settles the engine and its workspace.
+  std::string properties = {};
+  bool compiles = true;
+};
+
+CudnnGpu cudnnGpuOf(Device &device);
 
 /// One call, in cuDNN's terms.
 struct CudnnCall {
@@ -35,7 +46,7 @@ struct CudnnCall {
   /// Query i sees the keys above i - leftBound and up to i + rightBound.
   std::optional<int> leftBound, rightBound;
   /// Empty, or [batch or 1, heads or 1, queries, keys]. The bias is dense, and
-  /// so is its gradient.
+  /// so is its gradient, which always has 16 bits.
   Dims bias;
   bool hasFloatBias = false, hasBiasGradient = false;
   bool hasLengths = false;
@@ -67,7 +78,7 @@ class CudnnAttention {
 public:
   /// Null if cuDNN refuses the call; `obstacle` then says why.
   static std::unique_ptr<CudnnAttention>
-  make(Device &device, const CudnnCall &call, std::string &obstacle);
+  make(const CudnnGpu &gpu, const CudnnCall &call, std::string &obstacle);
 
   virtual ~CudnnAttention() = default;
   virtual std::size_t workspaceBytes() const = 0;

@@ -17,8 +17,10 @@
 
 #include "CudnnPass.h"
 
+#include "Fill.h"
 #include "KernelState.h"
 #include "Lanes.h"
+#include "Packs.h"
 
 #include <cuda_bf16.h>
 #include <cuda_fp16.h>
@@ -28,8 +30,6 @@ using namespace partita::kernels;
 
 namespace {
 
-/// So far beyond kFarthestLogSum that no score makes up for it.
-constexpr float kLargestBias = 30000.0f;
 /// A mask up to this marks padding. Some models fill with -10000, which is
 /// -9984 after a rounding to bf16.
 constexpr float kPaddingBias = -9000.0f;
@@ -139,7 +139,7 @@ __global__ void spellBiasKernel(AttentionPlan plan, const float *mask,
 /// order. `samples` and `heads` count the matrices that are added to.
 __global__ void addBiasGradientKernel(AttentionPlan plan, BiasBlock block,
                                       std::int64_t samples, std::int64_t heads,
-                                      const float *ofCall, float *dbias) {
+                                      Packs ofCall, float *dbias) {
   const std::int64_t matrix = plan.queries * plan.keys;
   for (std::int64_t i = cuda::firstIndex(); i < samples * heads * matrix;
        i += cuda::indexStride()) {
@@ -152,16 +152,12 @@ __global__ void addBiasGradientKernel(AttentionPlan plan, BiasBlock block,
     float sum = 0.0f;
     for (std::int64_t m = b; m < block.samples; m += samples)
       for (std::int64_t n = head; n < block.heads; n += heads)
-        sum += ofCall[(m * block.heads + n) * matrix + i % matrix];
+        sum +=
+            ofCall.load<1>((m * block.heads + n) * matrix + i % matrix).at[0];
     dbias[rowAt(plan.bias, block.firstSample + b, block.firstHead + head,
                 query) +
           key] += sum;
   }
-}
-
-__global__ void clearBiasGradientKernel(std::int64_t count, float *dbias) {
-  for (std::int64_t i = cuda::firstIndex(); i < count; i += cuda::indexStride())
-    dbias[i] = 0.0f;
 }
 
 __global__ void keepLogSumsKernel(AttentionPlan plan, SampleLengths lengths,
@@ -219,19 +215,16 @@ public:
     cuda::launch(joinStatisticsKernel, cuda::blocksFor(queries), cuda::kThreads,
                  0, stream, plan, lengths, logSumParts, leavesQueries(),
                  call.statistics, logSumsIn(workspace), logSums);
-    if (plan.trainsBias) {
-      std::int64_t count =
-          plan.biasBatch * plan.biasHeads * plan.queries * plan.keys;
-      cuda::launch(clearBiasGradientKernel, cuda::blocksFor(count),
-                   cuda::kThreads, 0, stream, count, call.dbias);
-    }
+    if (plan.trainsBias)
+      fill(stream, 0.0f, call.dbias,
+           plan.biasBatch * plan.biasHeads * plan.queries * plan.keys);
     runCalls(stream, in, call, lengths, workspace);
     if (lengths.shown)
       clearKeyGradients(stream, call, lengths.shown);
   }
 
 private:
-  std::string build(Device &device) override {
+  std::string build(const CudnnGpu &gpu) override {
     CudnnCall call = plainCall();
     call.hasLengths = choice.form == MaskForm::lengths;
     if (choice.form == MaskForm::bias) {
@@ -244,10 +237,10 @@ private:
       call.hasBiasGradient = plan.trainsBias;
       biasAt = reserve(elementsOf(call.bias) * choice.biasBytes);
       if (plan.trainsBias)
-        dbiasAt = reserve(elementsOf(call.bias) * sizeof(float));
+        dbiasAt = reserve(elementsOf(call.bias) * sizeOf(plan.type));
     }
     std::string obstacle;
-    graph = CudnnAttention::make(device, call, obstacle);
+    graph = CudnnAttention::make(gpu, call, obstacle);
     if (!graph)
       return obstacle;
     logSumsAt = reserve(logSumParts.placeOf(queries) * sizeof(float));
@@ -305,7 +298,7 @@ private:
     cuda::launch(addBiasGradientKernel,
                  cuda::blocksFor(samples * heads * plan.queries * plan.keys),
                  cuda::kThreads, 0, stream, plan, block, samples, heads,
-                 static_cast<const float *>(ofCall), dbias);
+                 Packs(ofCall, plan.type), dbias);
   }
 
   CudnnOperands headsAt(const AttentionInputs &in,

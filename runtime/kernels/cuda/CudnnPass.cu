@@ -104,16 +104,19 @@ void kernels::refuseUnlikePasses(const std::string &obstacle) {
               obstacle + "; compile without --attention fast");
 }
 
-std::unique_ptr<CudnnPass>
-CudnnPass::built(Device &device, const AttentionPlan &plan, AttentionPass pass,
-                 const CudnnChoice &choice, std::string &obstacle) {
+std::unique_ptr<CudnnPass> CudnnPass::built(const CudnnGpu &gpu,
+                                            const AttentionPlan &plan,
+                                            AttentionPass pass,
+                                            const CudnnChoice &choice,
+                                            std::string &obstacle) {
   obstacle = strideObstacle(plan, pass);
   if (!obstacle.empty())
     return nullptr;
-  std::unique_ptr<CudnnPass> made = choice.form == MaskForm::ragged
-                                        ? raggedPass(plan, pass, choice)
+  std::unique_ptr<CudnnPass> made =
+      choice.tileSide > 0               ? tiledPass(plan, pass, choice)
+      : choice.form == MaskForm::ragged ? raggedPass(plan, pass, choice)
                                         : inPlacePass(plan, pass, choice);
-  obstacle = made->build(device);
+  obstacle = made->build(gpu);
   if (!obstacle.empty())
     return nullptr;
   return made;
@@ -121,7 +124,7 @@ CudnnPass::built(Device &device, const AttentionPlan &plan, AttentionPass pass,
 
 /// Asks cuDNN for both passes on dense tensors, so that the two kernels of a
 /// layer, which do not know each other's strides, get the same answer.
-std::string CudnnPass::dropoutObstacle(Device &device, AttentionPlan plan,
+std::string CudnnPass::dropoutObstacle(const CudnnGpu &gpu, AttentionPlan plan,
                                        const CudnnChoice &choice) {
   auto dense = [](std::int64_t heads, std::int64_t rows, std::int64_t depth) {
     return HeadStrides{0, heads * rows * depth, rows * depth, depth};
@@ -137,7 +140,7 @@ std::string CudnnPass::dropoutObstacle(Device &device, AttentionPlan plan,
   static std::mutex mutex;
   static std::map<Dims, std::string> answers;
   const AttentionProblem problem = problemOf(plan);
-  const Dims question = {cudnnPlatformOf(device).architecture,
+  const Dims question = {gpu.platform.architecture,
                          std::int64_t(plan.type),
                          choice.batch,
                          choice.keyHeads,
@@ -157,23 +160,25 @@ std::string CudnnPass::dropoutObstacle(Device &device, AttentionPlan plan,
   if (auto known = answers.find(question); known != answers.end())
     return known->second;
   std::string obstacle;
-  if (built(device, plan, AttentionPass::forward, choice, obstacle))
-    built(device, plan, AttentionPass::backward, choice, obstacle);
+  if (built(gpu, plan, AttentionPass::forward, choice, obstacle))
+    built(gpu, plan, AttentionPass::backward, choice, obstacle);
   return answers[question] = obstacle;
 }
 
-std::unique_ptr<CudnnPass>
-CudnnPass::make(Device &device, const AttentionPlan &plan, AttentionPass pass,
-                std::string &obstacle, std::int64_t mostBytes) {
+std::unique_ptr<CudnnPass> CudnnPass::make(const CudnnGpu &gpu,
+                                           const AttentionPlan &plan,
+                                           AttentionPass pass,
+                                           std::string &obstacle,
+                                           std::int64_t mostBytes) {
   const CudnnChoice choice =
-      chooseCudnn(problemOf(plan), pass, cudnnPlatformOf(device), mostBytes);
+      chooseCudnn(problemOf(plan), pass, gpu.platform, mostBytes);
   const bool drops = plan.ratio > 0.0f;
   obstacle = choice.obstacle;
   if (obstacle.empty() && drops)
-    obstacle = dropoutObstacle(device, plan, choice);
+    obstacle = dropoutObstacle(gpu, plan, choice);
   if (!obstacle.empty())
     return nullptr;
-  std::unique_ptr<CudnnPass> made = built(device, plan, pass, choice, obstacle);
+  std::unique_ptr<CudnnPass> made = built(gpu, plan, pass, choice, obstacle);
   if (!made && drops)
     refuseUnlikePasses(obstacle);
   return made;
@@ -201,10 +206,6 @@ CudnnCall CudnnPass::plainCall() const {
     call.rightBound = static_cast<int>(plan.diagonal);
   call.isDeterministic = !plan.fast;
   return call;
-}
-
-std::size_t CudnnPass::reserve(std::size_t partBytes) {
-  return std::exchange(bytes, bytes + aligned(partBytes));
 }
 
 void *CudnnPass::headOf(const void *tensor, const HeadStrides &strides,

@@ -14,13 +14,13 @@
 #ifndef PARTITA_KERNELS_CUDA_CUDNNPASS_H
 #define PARTITA_KERNELS_CUDA_CUDNNPASS_H
 
-#include "AttentionBlocks.h"
 #include "CudnnAttention.h"
+#include "TensorCorePass.h"
 
 namespace partita::kernels {
 
-/// Is far, and makes all probabilities of a query 0.
-constexpr float kSilentLogSum = 1e30f;
+/// So far beyond kFarthestLogSum that no score makes up for it.
+constexpr float kLargestBias = 30000.0f;
 
 /// Returns the number that cuDNN's backward pass needs for a query.
 PARTITA_HOST_DEVICE inline float logSumOf(const float *statistics,
@@ -41,8 +41,6 @@ struct alignas(kCudnnAlignment) FeatureVector {
   std::uint32_t words[kCudnnAlignment / 4];
 };
 
-AttentionProblem problemOf(const AttentionPlan &plan);
-
 /// Says why cuDNN cannot read or write the tensors of a pass, or returns "".
 std::string strideObstacle(const AttentionPlan &plan, AttentionPass pass);
 
@@ -50,42 +48,31 @@ std::string strideObstacle(const AttentionPlan &plan, AttentionPass pass);
 /// the other pass would.
 [[noreturn]] void refuseUnlikePasses(const std::string &obstacle);
 
-class CudnnPass {
+/// The addresses of all heads must be multiples of kCudnnAlignment.
+class CudnnPass : public TensorCorePass {
 public:
   /// Null if cuDNN does not compute this pass; `obstacle` then says why. No
   /// size of the plan is 0.
   static std::unique_ptr<CudnnPass>
-  make(Device &device, const AttentionPlan &plan, AttentionPass pass,
+  make(const CudnnGpu &gpu, const AttentionPlan &plan, AttentionPass pass,
        std::string &obstacle, std::int64_t mostBytes = kMostCallBytes);
+  /// The same for a given choice, whose obstacle is ignored.
+  static std::unique_ptr<CudnnPass>
+  built(const CudnnGpu &gpu, const AttentionPlan &plan, AttentionPass pass,
+        const CudnnChoice &choice, std::string &obstacle);
 
-  virtual ~CudnnPass() = default;
-
-  std::size_t workspaceBytes() const { return bytes; }
-  /// Whether the blocked path must follow, for the queries that are far.
-  bool leavesQueries() const { return choice.form != MaskForm::none; }
-
-  /// Both write `logSums`, [batch, heads, queries], where a query that they
-  /// leave out is far. The addresses of all heads are multiples of
-  /// kCudnnAlignment.
-  virtual void forward(Stream &stream, const AttentionInputs &in, void *y,
-                       float *statistics, float *logSums,
-                       char *workspace) const = 0;
-  virtual void backward(Stream &stream, const AttentionInputs &in,
-                        const AttentionGradients &call, float *logSums,
-                        char *workspace) const = 0;
+  bool leavesQueries() const override { return choice.form != MaskForm::none; }
 
 protected:
   CudnnPass(const AttentionPlan &plan, AttentionPass pass, CudnnChoice choice)
-      : plan(plan), pass(pass), choice(std::move(choice)) {}
+      : TensorCorePass(plan, pass), choice(std::move(choice)) {}
 
   /// Makes the graphs and lays out the workspace. Returns cuDNN's objection, if
   /// it has one.
-  virtual std::string build(Device &device) = 0;
+  virtual std::string build(const CudnnGpu &gpu) = 0;
 
   /// Describes a call on the tensors as they lie, without a mask.
   CudnnCall plainCall() const;
-  /// Returns the offset of a new part of the workspace.
-  std::size_t reserve(std::size_t partBytes);
   /// Returns the first row of a sample and head of a 16-bit tensor.
   static void *headOf(const void *tensor, const HeadStrides &strides,
                       std::int64_t sample, std::int64_t head);
@@ -105,18 +92,11 @@ protected:
   void clearKeyGradients(Stream &stream, const AttentionGradients &call,
                          const std::int32_t *lengths = nullptr) const;
 
-  AttentionPlan plan;
-  AttentionPass pass;
   CudnnChoice choice;
 
 private:
-  static std::unique_ptr<CudnnPass>
-  built(Device &device, const AttentionPlan &plan, AttentionPass pass,
-        const CudnnChoice &choice, std::string &obstacle);
-  static std::string dropoutObstacle(Device &device, AttentionPlan plan,
+  static std::string dropoutObstacle(const CudnnGpu &gpu, AttentionPlan plan,
                                      const CudnnChoice &choice);
-
-  std::size_t bytes = 0;
 };
 
 /// For all forms but `ragged`: cuDNN works on the tensors where they lie.
@@ -126,6 +106,10 @@ std::unique_ptr<CudnnPass> inPlacePass(const AttentionPlan &plan,
 std::unique_ptr<CudnnPass> raggedPass(const AttentionPlan &plan,
                                       AttentionPass pass,
                                       const CudnnChoice &choice);
+/// For a choice with a `tileSide`.
+std::unique_ptr<CudnnPass> tiledPass(const AttentionPlan &plan,
+                                     AttentionPass pass,
+                                     const CudnnChoice &choice);
 
 } // namespace partita::kernels
 

@@ -336,7 +336,7 @@ private:
     return call;
   }
 
-  std::string build(Device &device) override {
+  std::string build(const CudnnGpu &gpu) override {
     auto wholeTiles = [](std::int64_t rows) {
       return (rows + 127) / 128 * 128;
     };
@@ -362,7 +362,7 @@ private:
     std::size_t libraryBytes = 0;
     for (Tier &tier : tiers) {
       std::string obstacle;
-      tier.graph = CudnnAttention::make(device, callOf(tier), obstacle);
+      tier.graph = CudnnAttention::make(gpu, callOf(tier), obstacle);
       if (!tier.graph)
         return obstacle;
       libraryBytes = std::max(libraryBytes, tier.graph->workspaceBytes());

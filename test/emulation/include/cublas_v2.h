@@ -33,4 +33,13 @@ cublasStatus_t cublasGemmBatchedEx(
     const void *beta, void *const *c, cudaDataType_t cType, int cLeading,
     int batch, cublasComputeType_t computeType, cublasGemmAlgo_t algorithm);
 
+/// The same for matrices at equal distances, which count elements.
+cublasStatus_t cublasGemmStridedBatchedEx(
+    cublasHandle_t handle, cublasOperation_t opA, cublasOperation_t opB, int m,
+    int n, int k, const void *alpha, const void *a, cudaDataType_t aType,
+    int aLeading, long long aStride, const void *b, cudaDataType_t bType,
+    int bLeading, long long bStride, const void *beta, void *c,
+    cudaDataType_t cType, int cLeading, long long cStride, int batch,
+    cublasComputeType_t computeType, cublasGemmAlgo_t algorithm);
+
 #endif // PARTITA_TEST_EMULATION_CUBLAS_V2_H

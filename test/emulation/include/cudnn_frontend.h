@@ -45,6 +45,16 @@ struct [[nodiscard]] error_t {
   std::string message;
 };
 
+/// The emulated GPU is that of PARTITA_EMULATION_ARCH, whatever is described.
+struct DeviceProperties {
+  std::vector<std::uint8_t> json;
+
+  error_t deserialize(const std::vector<std::uint8_t> &text) {
+    json = text;
+    return {};
+  }
+};
+
 namespace graph {
 
 #define PARTITA_SETTER(Self, name, member)                                     \
@@ -169,6 +179,19 @@ struct Graph {
                 const SDPA_backward_attributes &attributes);
 
   error_t build(cudnnHandle_t handle, const std::vector<HeurMode_t> &modes);
+  /// The steps of `build`, which need no handle for a described GPU.
+  std::shared_ptr<DeviceProperties> properties;
+  int architecture = 0;
+  PARTITA_SETTER(Graph, set_device_properties, properties)
+  PARTITA_SETTER(Graph, set_sm_version, architecture)
+  error_t validate() const;
+  error_t build_operation_graph() const { return validate(); }
+  error_t create_execution_plans(const std::vector<HeurMode_t> &) const {
+    return validate();
+  }
+  error_t check_support() const { return validate(); }
+  error_t build_plans();
+
   error_t get_workspace_size(std::int64_t &bytes) const;
   error_t execute(cudnnHandle_t handle,
                   std::unordered_map<std::int64_t, void *> &addresses,

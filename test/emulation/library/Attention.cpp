@@ -319,9 +319,16 @@ Graph::sdpa_backward(SharedTensor q, SharedTensor k, SharedTensor v,
 fe::error_t Graph::build(cudnnHandle_t handle,
                          const std::vector<HeurMode_t> & /*modes*/) {
   cudnnHandles().at("Graph::build", handle);
+  fe::error_t status = validate();
+  return status.is_bad() ? status : build_plans();
+}
+
+fe::error_t Graph::validate() const {
   checkDocumented(*this);
-  if (std::string refusal = refusalOf(*this); !refusal.empty())
-    return {refusal};
+  return {refusalOf(*this)};
+}
+
+fe::error_t Graph::build_plans() {
   if (options.modifier) {
     SharedTensor capped = options.modifier(nullptr, nullptr);
     if (isBackward(*this) &&
@@ -342,7 +349,8 @@ fe::error_t Graph::get_workspace_size(std::int64_t &bytes) const {
   std::int64_t rows = q[0] * q[2];
   if (!isBackward(*this))
     bytes = 16;
-  else if (options.isDeterministic || options.dbias)
+  else if (options.dbias ||
+           (options.isDeterministic && (generation != 10 || options.bias)))
     bytes = rows * q[1] * tensors[kK]->dim[2] * 2;
   else if (generation == 8 || generation == 12)
     bytes = rows * q[1] * q[3] * 4;

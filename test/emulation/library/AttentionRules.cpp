@@ -7,7 +7,8 @@
 //
 // The forms are those of docs/operations/Attention.md in cudnn-frontend 1.35.
 // The refusals are those of its headers sdpa_support_surface.h and
-// scaled_dot_product_flash_attention.h, for cuDNN 9.19.
+// scaled_dot_product_flash_attention.h, and of the engines of cuDNN 9.19.
+// test/cudnn compares them with the real library.
 //
 //===----------------------------------------------------------------------===//
 
@@ -143,8 +144,16 @@ static std::string refusalOfBackward(const Graph &graph) {
     return "a number of tokens without ragged tensors";
   if (generation == 10 && options.dbias && isRagged(graph))
     return "dBias of ragged tensors";
+  if (options.dbias && elementOf(graph, options.dbias) == Element::f32)
+    return "dBias in floats";
+  if ((generation == 8 || generation == 12) && options.modifierGradient)
+    return "the gradient of an activation";
+  if (generation == 10 && options.dbias && options.seed)
+    return "dBias beside dropout";
   if (!options.isDeterministic)
     return "";
+  if (generation == 10 && options.bias && (options.modifier || d > 128))
+    return "no deterministic kernel that compiles";
   if (generation == 10 && (options.dbias || options.seed))
     return "no deterministic dBias or dropout";
   if ((generation == 8 || generation == 12) && isRagged(graph))

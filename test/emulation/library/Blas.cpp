@@ -665,3 +665,49 @@ cublasStatus_t cublasGemmBatchedEx(
   });
   return CUBLAS_STATUS_SUCCESS;
 }
+
+cublasStatus_t cublasGemmStridedBatchedEx(
+    cublasHandle_t handle, cublasOperation_t opA, cublasOperation_t opB, int m,
+    int n, int k, const void *alpha, const void *a, cudaDataType_t aType,
+    int aLeading, long long aStride, const void *b, cudaDataType_t bType,
+    int bLeading, long long bStride, const void *beta, void *c,
+    cudaDataType_t cType, int cLeading, long long cStride, int batch,
+    cublasComputeType_t computeType, cublasGemmAlgo_t /*algorithm*/) {
+  const char *call = "cublasGemmStridedBatchedEx";
+  if (fails(call))
+    return CUBLAS_STATUS_EXECUTION_FAILED;
+  BlasHandle own = blasHandles().at(call, handle);
+  int device = currentDevice();
+  std::shared_ptr<Stream> queue = own.stream(call, device);
+  bool turnsA = opA == CUBLAS_OP_T, turnsB = opB == CUBLAS_OP_T;
+  Request one =
+      batchedRequest(call, {opA, opB}, computeType, {aType, bType, cType},
+                     {{{turnsA ? k : m, turnsA ? m : k, aLeading},
+                       {turnsB ? n : k, turnsB ? k : n, bLeading},
+                       {m, n, cLeading}}});
+  checkWorkspace(call, own.workspace, own.workspaceBytes, /*needed=*/1, device);
+  bool interleaves = cStride >= m && (batch - 1) * cStride + m <= cLeading;
+  if (batch < 1 || (batch > 1 && cStride < one.d.reach(1) && !interleaves))
+    fault(call, "found " + std::to_string(batch) + " results at a stride of " +
+                    std::to_string(cStride) +
+                    ", expected at least one, and no overlap");
+  auto check = [&](const char *name, const void *data, const auto &layout,
+                   long long stride) {
+    checkTensor(call, name, data, (batch - 1) * stride + layout.reach(1),
+                layout.type, bytesOf(layout.type), device);
+  };
+  check("a", a, one.a, aStride);
+  check("b", b, one.b, bStride);
+  check("c", c, one.d, cStride);
+  float alphaNow = *static_cast<const float *>(alpha);
+  float betaNow = *static_cast<const float *>(beta);
+  queue->push(call, [=] {
+    for (int i = 0; i < batch; ++i)
+      compute(one, alphaNow,
+              static_cast<const char *>(a) + i * aStride * bytesOf(one.a.type),
+              static_cast<const char *>(b) + i * bStride * bytesOf(one.b.type),
+              betaNow,
+              static_cast<char *>(c) + i * cStride * bytesOf(one.d.type));
+  });
+  return CUBLAS_STATUS_SUCCESS;
+}

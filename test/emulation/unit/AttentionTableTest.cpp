@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Generates the table of docs/reference/kernels.md, and prints it if the page
+// Generates the table of docs/reference/attention.md, and prints it if the page
 // has another.
 //
 //===----------------------------------------------------------------------===//
@@ -50,6 +50,8 @@ const Row kRows[] = {
        p.mask = Mask::padding;
      }},
     {"heads of 256 features", [](auto &p) { p.depth = p.valueDepth = 256; }},
+    {"heads of 512 features", [](auto &p) { p.depth = p.valueDepth = 512; }},
+    {"keys of 192, values of 128", [](auto &p) { p.depth = 192; }},
     {"heads of 100 features", [](auto &p) { p.depth = p.valueDepth = 100; }},
     {"fp32 or tf32", [](auto &p) { p.isHalf = false; }},
 };
@@ -60,20 +62,25 @@ std::string routeOf(const AttentionProblem &problem, int architecture) {
       chooseCudnn(problem, AttentionPass::forward, platform);
   const CudnnChoice backward =
       chooseCudnn(problem, AttentionPass::backward, platform);
+  if (!problem.isHalf)
+    return "own";
   if (!forward.obstacle.empty())
-    return backward.obstacle.empty() ? "own forward" : "own";
+    return backward.obstacle.empty() ? "matmuls forward" : "matmuls";
   if (!backward.obstacle.empty())
-    return "own backward";
+    return "matmuls backward";
+  if (backward.tileSide > 0)
+    return forward.tileSide > 0 ? "tiles" : "tiles backward";
   const char *forms[] = {"cuDNN", "lengths", "bias", "ragged"};
   return forms[int(backward.form)];
 }
 
 std::string attentionTable() {
-  std::string table = "| attention | 8.x: A100, RTX 30 and 40 | 9.0: H100 | "
-                      "10.0: B200 | 12.0: RTX 50 |\n|---|---|---|---|---|\n";
+  std::string table =
+      "| attention | 7.5: T4 | 8.x: A100, RTX 30 and 40 | 9.0: H100 | "
+      "10.0: B200 | 12.0: RTX 50 |\n|---|---|---|---|---|---|\n";
   for (const Row &row : kRows) {
     table += std::string("| ") + row.name + " |";
-    for (int architecture : {80, 90, 100, 120}) {
+    for (int architecture : {75, 80, 90, 100, 120}) {
       AttentionProblem problem = {1, 32, 8, 4096, 4096, 128, 128};
       problem.diagonal = 0;
       row.change(problem);
@@ -89,10 +96,10 @@ std::string attentionTable() {
 
 TEST(AttentionTable, is_that_of_the_manual) {
   std::ostringstream page;
-  page << std::ifstream(PARTITA_KERNELS_PAGE).rdbuf();
+  page << std::ifstream(PARTITA_ATTENTION_PAGE).rdbuf();
   const std::string table = attentionTable();
   EXPECT_NE(page.str().find("\n\n" + table + "\n"), std::string::npos)
-      << "Put this table into " PARTITA_KERNELS_PAGE ":\n\n"
+      << "Put this table into " PARTITA_ATTENTION_PAGE ":\n\n"
       << table;
 }
 

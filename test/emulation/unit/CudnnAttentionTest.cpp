@@ -5,8 +5,8 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "../../unit/kernels/AttentionTesting.h"
 #include "../library/Barriers.h"
+#include "TensorCoreTesting.h"
 #include "kernels/cuda/CudnnPass.h"
 
 #include "cudnn_frontend.h"
@@ -18,14 +18,6 @@ using namespace partita::testing;
 using kernels::AttentionPass;
 
 namespace {
-
-AttentionSizes halfSizes(std::int64_t batch, std::int64_t heads,
-                         std::int64_t queries, std::int64_t keys,
-                         std::int64_t depth) {
-  AttentionSizes sizes = attentionSizes(batch, heads, queries, keys, depth);
-  sizes.type = DType::bf16;
-  return sizes;
-}
 
 //===----------------------------------------------------------------------===//
 // The choice
@@ -108,6 +100,9 @@ TEST_F(CudnnSupport, margins_are_a_mask_unless_attention_is_fast) {
   EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::bias);
   EXPECT_EQ(slice(AttentionPass::forward), Dims({4, 12}));
   sizes.queries = sizes.keys = sizes.mask[1] = 32768;
+  EXPECT_EQ(choice(AttentionPass::forward).tileSide, 4096);
+  sizes.windowed = true;
+  sizes.windowStart = -1023;
   EXPECT_EQ(forward(), "cuDNN would need a mask of 2048 MiB for one row, "
                        "expected at most 512; --attention fast needs no such "
                        "memory");
@@ -196,6 +191,8 @@ TEST_F(CudnnSupport, the_backward_pass_stores_at_most_512_mib) {
   sizes.queries = 8191;
   EXPECT_EQ(slice(), Dims({1, 1}));
   sizes.keyHeads = 2;
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 4096);
+  sizes.mask = {16, 1, 1, 8192};
   EXPECT_EQ(backward(), "the backward pass would store 768 MiB of scores for "
                         "one key head, expected at most 512; --attention fast "
                         "needs no such memory");
@@ -212,7 +209,7 @@ TEST_F(CudnnSupport, the_backward_pass_stores_at_most_512_mib) {
 class CudnnCalls : public AttentionTest {
 protected:
   int generation() const {
-    return kernels::cudnnPlatformOf(device).generation();
+    return kernels::cudnnGpuOf(device).platform.generation();
   }
 
   /// As `check`, and cuDNN computes every pass that it can, in `calls` calls
@@ -458,16 +455,17 @@ TEST_F(CudnnCalls, the_backward_pass_takes_the_statistics_of_the_blocked_path) {
   expectClose(Floats(dk.begin(), dk.end()), expected, 1.0 / 128);
 }
 
-TEST_F(CudnnCalls, the_blocked_path_says_why_once) {
+TEST_F(CudnnCalls, a_pass_without_cudnn_says_why_once) {
   AttentionCase c(halfSizes(1, 1, 2, 2, 44)),
       floats(attentionSizes(1, 1, 2, 2, 45));
   ::testing::internal::CaptureStderr();
   check(c);
   check(c);
   check(floats);
-  EXPECT_EQ(::testing::internal::GetCapturedStderr(),
-            "note: attention runs without cuDNN and tensor cores: found heads "
-            "of 44 and 44 features, expected multiples of 8 up to 256\n");
+  EXPECT_EQ(
+      ::testing::internal::GetCapturedStderr(),
+      "note: attention runs without cuDNN, as matmuls over tiles: found heads "
+      "of 44 and 44 features, expected multiples of 8 up to 256\n");
 }
 
 //===----------------------------------------------------------------------===//
@@ -504,38 +502,12 @@ protected:
 
   /// Runs a pass as Attention does, with calls of at most `mostBytes`.
   void runPass(AttentionCase &c, AttentionPass pass, std::int64_t mostBytes) {
-    const bool isForward = pass == AttentionPass::forward;
-    const kernels::AttentionPlan plan =
-        isForward ? kernels::planAttention(c.sizes, c.strides(), c.dropout)
-                  : kernels::planAttentionGrad(c.sizes, c.strides(),
-                                               c.gradientStrides(), c.dropout);
+    const kernels::AttentionPlan plan = planOf(c, pass);
     std::string obstacle;
-    auto cudnn =
-        kernels::CudnnPass::make(device, plan, pass, obstacle, mostBytes);
+    auto cudnn = kernels::CudnnPass::make(kernels::cudnnGpuOf(device), plan,
+                                          pass, obstacle, mostBytes);
     ASSERT_EQ(obstacle, "");
-    Memory memory(device, cudnn->workspaceBytes());
-    auto *workspace = reinterpret_cast<char *>(memory.data());
-    Floats logSums(plan.batch * plan.heads * plan.queries);
-    Floats means(kernels::blockedGradientFloats(plan));
-    c.statistics.resize(2 * logSums.size());
-    c.dbias.resize(c.bias.size());
-    void *x = c.operands.data(), *dx = c.gradients.data();
-    const kernels::AttentionInputs in = {
-        x, x, x, c.mask.data(), c.draw, c.bias.data()};
-    const kernels::AttentionGradients call = {
-        c.dy.data(), c.y.data(), c.statistics.data(), dx,
-        dx,          dx,         c.dbias.data()};
-    if (isForward) {
-      cudnn->forward(stream, in, c.y.data(), c.statistics.data(),
-                     logSums.data(), workspace);
-      kernels::attendInBlocks(stream, plan, in, c.y.data(), c.statistics.data(),
-                              logSums.data());
-    } else {
-      cudnn->backward(stream, in, call, logSums.data(), workspace);
-      kernels::differentiateInBlocks(stream, plan, in, call, means.data(),
-                                     logSums.data());
-    }
-    stream.sync();
+    runTensorCorePass(stream, *cudnn, c, pass);
   }
 
   /// Returns the factors of dropout that the forward pass draws. With the
@@ -559,15 +531,7 @@ protected:
     const std::int64_t before = emulation::attentionCalls();
     runPass(c, AttentionPass::forward, mostBytes);
     runPass(c, AttentionPass::backward, mostBytes);
-    const AttentionReference expected(c, kept);
-    auto compare = [](const Doubles &found, const Doubles &wanted) {
-      expectClose(Floats(found.begin(), found.end()), wanted, 1.0 / 128);
-    };
-    compare(c.out[0].in(c.y), expected.y);
-    compare(c.dqkv[0].in(c.gradients), expected.dq);
-    compare(c.dqkv[1].in(c.gradients), expected.dk);
-    compare(c.dqkv[2].in(c.gradients), expected.dv);
-    compare(Doubles(c.dbias.begin(), c.dbias.end()), expected.dbias);
+    compareWithDefinition(c, kept);
     return emulation::attentionCalls() - before;
   }
 
@@ -579,7 +543,7 @@ protected:
     for (std::int64_t bytes = 256;; bytes += 256) {
       kernels::CudnnChoice choice =
           kernels::chooseCudnn(problem, AttentionPass::backward,
-                               kernels::cudnnPlatformOf(device), bytes);
+                               kernels::cudnnGpuOf(device).platform, bytes);
       if (choice.batch * choice.keyHeads >= keyHeads)
         return bytes;
     }
@@ -648,7 +612,7 @@ TEST_F(CudnnCalls, the_emulation_refuses_what_the_frontend_refuses) {
     kernels::CudnnCall call = plain;
     change(call);
     std::string obstacle;
-    kernels::CudnnAttention::make(device, call, obstacle);
+    kernels::CudnnAttention::make(kernels::cudnnGpuOf(device), call, obstacle);
     return !obstacle.empty() &&
            obstacle.find("deterministic engine") == std::string::npos;
   };

@@ -92,21 +92,37 @@ TEST(GpuCost, AttentionAgreesWithMeasurements) {
           << device << ", " << tokens;
 }
 
-TEST(GpuCost, AttentionThatFallsBackRunsWithoutTensorCores) {
+TEST(GpuCost, AttentionIsPricedByItsRoute) {
   DeviceKind own = preset("h100");
   own.name = "own";
   for (const DeviceKind &device : {preset("h100"), own}) {
-    // Dropout needs --attention fast, and so do the scores of 16,384 tokens.
-    for (const LaunchShape &shape :
-         {attentionOf(false, 2048, {{"ratio", {1}}}), attentionOf(true, 16384),
-          attentionOf(false, 2048, {}, /*bytes=*/4)})
-      EXPECT_LE(teraflopsOf(shape, device), 67.0 / 2) << signatureOf(shape);
+    EXPECT_LE(teraflopsOf(attentionOf(false, 2048, {}, /*bytes=*/4), device),
+              67.0 / 2);
+    // Dropout takes matmuls over tiles, which move 16 bytes for each score.
+    double tiled =
+        teraflopsOf(attentionOf(false, 2048, {{"ratio", {1}}}), device);
+    EXPECT_GT(tiled, 67.0 / 2);
+    EXPECT_LT(tiled, 4 * 128 * device.bandwidth / 16 / 1e12);
     for (const LaunchShape &shape :
          {attentionOf(false, 2048, {{"fast", {1}}, {"ratio", {1}}}),
           attentionOf(true, 16384, {{"fast", {1}}})})
       EXPECT_GT(teraflopsOf(shape, device), 400) << signatureOf(shape);
   }
-  EXPECT_LT(teraflopsOf(attentionOf(false, 2048), preset("v100")), 15.7 / 2);
+  EXPECT_GT(teraflopsOf(attentionOf(false, 2048), preset("v100")), 15.7 / 2);
+  EXPECT_LT(teraflopsOf(attentionOf(false, 2048), preset("p100")), 10.6 / 2);
+}
+
+TEST(GpuCost, TilesOfAttentionCostWhatTheyCompute) {
+  const LaunchShape row = attentionOf(true, 65536);
+  const double fast =
+      launchSeconds(attentionOf(true, 65536, {{"fast", {1}}}), preset("h100"));
+  EXPECT_GT(launchSeconds(row, preset("h100")), 1.2 * fast);
+  EXPECT_LT(launchSeconds(row, preset("h100")), 2 * fast);
+  auto windowed = [](int64_t tokens) {
+    return launchSeconds(attentionOf(true, tokens, {{"window_start", {-511}}}),
+                         preset("t4"));
+  };
+  EXPECT_NEAR(windowed(65536) / windowed(16384), 4, 0.2);
 }
 
 TEST(GpuCost, OptionsOfAttentionHaveTheirPrice) {

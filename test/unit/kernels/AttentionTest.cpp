@@ -300,6 +300,23 @@ TEST_F(AttentionTest, soft_capping) {
   }
 }
 
+TEST_F(AttentionTest, sinks) {
+  for (DType type : {DType::f32, DType::bf16})
+    for (std::int64_t depth : {8, 12}) {
+      AttentionSizes sizes = attentionSizes(2, 4, 70, 70, depth);
+      sizes.type = type;
+      sizes.keyHeads = 2;
+      sizes.causal = true;
+      sizes.mask = {2, 1, 1, 70};
+      AttentionCase c(sizes);
+      c.sinks = {1.5f, -INFINITY, -2.0f, 200.0f};
+      // The first queries of a sample attend to their sink alone.
+      c.hide(0.0f, [](const Dims &) { return true; });
+      c.hide(-INFINITY, [](const Dims &i) { return i[3] < 3 * i[0]; });
+      check(c);
+    }
+}
+
 TEST_F(AttentionTest, gradient_of_a_shared_bias) {
   for (int axes = 0; axes < 4; ++axes) {
     AttentionSizes sizes = attentionSizes(3, 2, 66, 70, 4);

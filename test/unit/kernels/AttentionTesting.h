@@ -218,7 +218,7 @@ struct AttentionCase {
     Output numbers(2 * countOf({sizes.batch, sizes.heads, sizes.queries}));
     void *x = operands.data(), *dx = gradients.data();
     forward(stream, x, x, x, mask.data(), y.data(), numbers.data(), draw,
-            bias.data());
+            bias.data(), sinks.empty() ? nullptr : sinks.data());
     Output biasGradient(sizes.trainsBias ? countOf(sizes.bias) : 0);
     backward(stream, dy.data(), y.data(), numbers.data(), x, x, x, mask.data(),
              dx, dx, dx, draw, bias.data(), biasGradient.data());
@@ -229,7 +229,7 @@ struct AttentionCase {
   AttentionSizes sizes;
   HeadViews qkv, dqkv, out, dout;
   Elements operands, gradients, y, dy;
-  Floats mask, bias, dbias, statistics;
+  Floats mask, bias, sinks, dbias, statistics;
   AttentionDropout dropout;
   DropoutDraw draw;
 };
@@ -247,7 +247,8 @@ struct AttentionReference {
       for (std::int64_t j = 0; j < sizes.keys; ++j)
         scores.push_back(
             scoreOf(c, {i[0], i[1], i[2], j}, query, firstKey + j));
-      addSoftmax(query * sizes.keys);
+      addSoftmax(query * sizes.keys,
+                 c.sinks.empty() ? -INFINITY : c.sinks[i[1]]);
       addQuery(i, query, firstKey, kept.data() + query * sizes.keys);
       ++query;
     });
@@ -296,10 +297,11 @@ struct AttentionReference {
     return std::isinf(mask) ? mask : score + mask;
   }
 
-  void addSoftmax(std::size_t first) {
-    double maximum = -INFINITY, sum = 0.0;
+  void addSoftmax(std::size_t first, double sink) {
+    double maximum = sink;
     for (std::size_t j = first; j < scores.size(); ++j)
       maximum = std::max(maximum, scores[j]);
+    double sum = std::exp(sink - maximum);
     for (std::size_t j = first; j < scores.size(); ++j)
       sum += std::exp(scores[j] - maximum);
     for (std::size_t j = first; j < scores.size(); ++j)
@@ -344,17 +346,27 @@ class AttentionTest : public KernelTest {
 protected:
   /// Runs both passes and compares all they give with the definition.
   void check(AttentionCase &c) {
-    SCOPED_TRACE(toString(c.scoreShape()) + " of " + nameOf(c.sizes.type) +
-                 ", depth " + std::to_string(c.sizes.depth) + ", diagonal " +
-                 std::to_string(c.sizes.diagonal) + ", mask " +
-                 toString(c.sizes.mask));
+    c.run(device, stream);
+    compareWithDefinition(c, keptOf(c));
+  }
+
+  /// Returns the factors of Partita's own dropout.
+  Floats keptOf(const AttentionCase &c) {
     Floats kept(countOf(c.scoreShape()), 1.0f);
     if (c.dropout.ratio > 0.0f)
       DropoutMask(device, c.scoreShape(), c.dropout.global, c.dropout.start,
                   c.dropout.ratio, c.dropout.id)(
           stream, c.draw.seed, c.draw.step, kept.data(), c.draw.shift);
+    return kept;
+  }
+
+  static void compareWithDefinition(const AttentionCase &c,
+                                    const Floats &kept) {
+    SCOPED_TRACE(toString(c.scoreShape()) + " of " + nameOf(c.sizes.type) +
+                 ", depth " + std::to_string(c.sizes.depth) + ", diagonal " +
+                 std::to_string(c.sizes.diagonal) + ", mask " +
+                 toString(c.sizes.mask));
     AttentionReference expected(c, kept);
-    c.run(device, stream);
 
     // Half a step for rounding a result, and as much for the rounded y.
     double tolerance = c.sizes.type == DType::f32
