@@ -84,6 +84,16 @@ static std::string textOf(const AttentionCall &call) {
          when(s.softcap > 0, ", soft-capped");
 }
 
+static std::string textOf(const RoutedCall &call) {
+  const RoutedSizes &s = call.sizes;
+  return when(call.isGradient, "the gradient of ") + "the grouped matmul of " +
+         toString({s.tokens, s.choices, s.k}) + " and " +
+         toString({s.experts, s.k, s.n}) +
+         typesOf(s.factors, s.result, /*tf32=*/false) +
+         when(s.transW, ", stored transposed") +
+         when(!s.yPerChoice, ", summed over the choices");
+}
+
 std::string kernels::describe(const LibraryCall &call) {
   return std::visit([](const auto &each) { return textOf(each); }, call);
 }

@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_KERNELS_LIBRARYCALLS_H
 
 #include "partita/attention.h"
+#include "partita/experts.h"
 
 #include <atomic>
 #include <variant>
@@ -38,7 +39,14 @@ struct AttentionCall {
   AttentionStrides strides, gradients;
 };
 
-using LibraryCall = std::variant<MatmulCall, ConvCall, AttentionCall>;
+/// A routed matmul, or its gradient, that runs as a grouped matmul.
+struct RoutedCall {
+  RoutedSizes sizes;
+  bool isGradient;
+};
+
+using LibraryCall =
+    std::variant<MatmulCall, ConvCall, AttentionCall, RoutedCall>;
 
 /// The calling thread's. Constructors add to it, and --self-check reads it.
 std::vector<LibraryCall> &libraryCalls();

@@ -14,6 +14,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <numeric>
 #include <random>
 
 using namespace partita;
@@ -80,10 +81,30 @@ Image imageOfIndices(const TensorSpec &tensor, std::int64_t rows) {
   return image;
 }
 
+/// What SortChoices makes of these choices.
+Image imageOfOrder(const Image &choices) {
+  const auto *chosen = reinterpret_cast<const std::int64_t *>(choices.data());
+  const auto rows = std::int64_t(choices.size() / sizeof(std::int64_t));
+  Image image(2 * choices.size());
+  auto *order = reinterpret_cast<std::int64_t *>(image.data());
+  std::iota(order, order + rows, 0);
+  std::stable_sort(order, order + rows,
+                   [&](auto a, auto b) { return chosen[a] < chosen[b]; });
+  for (std::int64_t place = 0; place < rows; ++place)
+    order[rows + order[place]] = place;
+  return image;
+}
+
 Image imageOf(const LaunchSpec &launch, std::size_t index) {
   const TensorSpec &tensor = launch.inputs[index];
-  // A routed matmul has both its factors before the indices.
-  std::size_t ofIndices = launch.kernel.rfind("nn.routed", 0) == 0 ? 2 : 1;
+  // A routed matmul has both its factors before the indices, and their order
+  // behind them.
+  bool isRouted = launch.kernel.rfind("nn.routed", 0) == 0;
+  if (isRouted && index == 3)
+    return imageOfOrder(imageOf(launch, 2));
+  std::size_t ofIndices = isRouted                             ? 2
+                          : launch.kernel == "nn.sort_choices" ? 0
+                                                               : 1;
   if (index == ofIndices && launch.code->indexLimit)
     return imageOfIndices(tensor, launch.code->indexLimit);
   bool isLookUp = index == 1 && (launch.kernel == "nn.gather" ||

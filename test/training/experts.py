@@ -7,13 +7,14 @@
 """Tiny models of four families train as transformers trains them."""
 
 import json
+import os
 import re
 import sys
 from pathlib import Path
 
 import torch
 import transformers
-from harness import expect_text, main, metric, run, write_data
+from harness import expect_close, expect_text, main, metric, run, write_data
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tools/python"))
 import partita_torch
@@ -190,6 +191,30 @@ def balancing(h):
         ]
 
 
+def grouped(h):
+    """Emulated GPUs give the same gradients with and without grouped matmuls."""
+    model = tiny("gpt_oss", intermediate_size=16, num_hidden_layers=1)
+    inputs = prepare(model)
+    outputs_of(model, inputs, slice(BATCH)).loss.backward()
+    h.compile(
+        f"--batch {BATCH} --loss causal_lm --precision bf16 --ranks 2 {SPLIT}"
+    )
+    expect_text(h.start("--steps 1"), "found cuDNN 9.19; install 9.28")
+    tiled = h.gradients()
+    os.environ["PARTITA_EMULATION_CUDNN_VERSION"] = "92800"
+    assert "grouped matmul" not in h.start("--epochs 3")
+    found = h.gradients()
+    expect_text(h.start("--self-check"), "are right")
+    os.environ["PARTITA_EMULATION_DROP"] = "cudnnBackendExecute"
+    expect_text(h.start("--self-check", status=1), "grouped matmul", "is wrong")
+    del os.environ["PARTITA_EMULATION_DROP"]
+    del os.environ["PARTITA_EMULATION_CUDNN_VERSION"]
+    for name, parameter in model.named_parameters():
+        expect_close(found[name], tiled[name], name)
+        error = torch.tensor(found[name]) - parameter.grad
+        assert error.norm() <= 0.05 * parameter.grad.norm(), name
+
+
 def emit(what, flags):
     command = "partita compile model.onnx --loss causal_lm --quiet"
     return run(*command.split(), *flags.split(), f"--emit={what}")
@@ -218,6 +243,13 @@ def counts(_):
     text = emit("spmd", f"--batch 4 --ranks 2 --search off {SPLIT}")
     sent = re.findall(r"spmd\.(?:all|reduce)\w+ .*", text)
     assert sent and not [each for each in sent if re.search("x(72|144)x", each)]
+
+    for flags in "", f"--ranks 2 {SPLIT} --micro-batch 1", "--lora experts=2":
+        text = emit("schedule", f"--batch 4 --search off {flags}")
+        step = next(f for f in text.split("func.func") if "phase<step>" in f)
+        sorts = step.count('launch "nn.sort_choices"')
+        passes = re.findall(r"spmd.fragment +(?:last +)?forward", step)
+        assert sorts == len(passes) > 0, flags
 
     # On a slow link, sending tokens is cheaper than reducing these gradients.
     prepare(tiny("mixtral", intermediate_size=2048, num_local_experts=8))
@@ -257,6 +289,7 @@ if __name__ == "__main__":
             deepseek_v3,
             lopsided,
             balancing,
+            grouped,
             counts,
             faults,
         ]

@@ -26,6 +26,7 @@ PROGRAMS = {
     "lora": ("exports/llama.onnx", ADAPTERS, 2e-2),
     "nf4": ("exports/llama.onnx", f"{ADAPTERS} --frozen-type nf4", 2e-2),
     "experts": ("exports/mixtral.onnx", "", 1e-3),
+    "grouped": ("exports/mixtral.onnx", ADAPTERS, 2e-2),
 }
 
 
@@ -43,7 +44,7 @@ def prepare(build: Path, inputs: Path, folder: Path) -> None:
             "compile",
             str(inputs / model),
         ]
-        command += f"{TRAINING} {options}".split()
+        command += f"--batch 4 {TRAINING} {options}".split()
         source = [
             "--target",
             "cuda",

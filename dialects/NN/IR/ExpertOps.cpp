@@ -36,6 +36,15 @@ RoutedTensors tensorsOf(RoutedMatmulGradOp op) {
           shapeOf(op.getDy()), op.getTransposeW()};
 }
 
+template <typename OpT> LogicalResult verifyOrder(OpT op) {
+  ArrayRef<int64_t> experts = shapeOf(op.getExperts());
+  if (experts.size() != 2 ||
+      !shapeOf(op.getOrder()).equals({2, experts[0], experts[1]}))
+    return op.emitOpError() << "needs choices [tokens, choices] and their "
+                               "order [2, tokens, choices]";
+  return success();
+}
+
 template <typename OpT> LogicalResult verifyRouted(OpT op) {
   RoutedTensors t = tensorsOf(op);
   auto limit = static_cast<int64_t>(op.getLimit());
@@ -44,6 +53,8 @@ template <typename OpT> LogicalResult verifyRouted(OpT op) {
     return op.emitOpError()
            << "needs choices [tokens, choices] and the matrices of at most "
            << limit << " experts";
+  if (op.getOrder() && failed(verifyOrder(op)))
+    return failure();
   // C2
   auto hasRows = [&](ArrayRef<int64_t> shape, int64_t features) {
     return (shape.size() == 2 || shape.size() == 3) &&
@@ -69,6 +80,13 @@ template <typename OpT> LogicalResult verifyRouted(OpT op) {
 struct RoutedMaps {
   IterationSpace space;
   TensorMap x, w, experts, y;
+
+  /// An order only exists on shards, which are not split again.
+  void addOrder() {
+    DimMap list =
+        direct(space.addDim("list", 2, DimKind::whole, DimRole::none));
+    space.operands.push_back({list, experts[0], experts[1]});
+  }
 };
 
 /// Each argument is the kind of the loop that it is named after.
@@ -134,13 +152,33 @@ bool keepsRowsApart(OpOperand &use, int64_t rows) {
 // The operations
 //===----------------------------------------------------------------------===//
 
+LogicalResult SortChoicesOp::verify() {
+  // C1
+  if (static_cast<int64_t>(getLimit()) < 1)
+    return emitOpError() << "needs at least one expert";
+  return verifyOrder(*this);
+}
+
+IterationSpace SortChoicesOp::getIterationSpace() {
+  IterationSpace space;
+  auto add = [&](StringRef name, size_t dim) {
+    return direct(space.addDim(name, shapeOf(getOrder())[dim], DimKind::whole,
+                               DimRole::none));
+  };
+  DimMap list = add("list", 0), token = add("t", 1), choice = add("c", 2);
+  space.operands = {TensorMap{token, choice}};
+  space.results = {TensorMap{list, token, choice}};
+  return space;
+}
+
 void RoutedMatmulOp::build(OpBuilder &builder, OperationState &state, Value x,
                            Value w, Value experts, bool transposeW,
                            bool combines) {
   SmallVector<int64_t> shape(shapeOf(experts).drop_back(combines ? 1 : 0));
   shape.push_back(shapeOf(w)[transposeW ? 1 : 2]);
   build(builder, state, tensorType(x).clone(shape), x, w, experts,
-        shapeOf(w)[0], transposeW, /*own_rows=*/false, /*tf32=*/false,
+        /*order=*/Value(), shapeOf(w)[0], transposeW, /*own_rows=*/false,
+        /*tf32=*/false,
         /*layout=*/Attribute());
 }
 
@@ -157,15 +195,15 @@ Value RoutedMatmulOp::getPlacedValue() { return getW(); }
 LogicalResult RoutedMatmulOp::buildVjp(OpBuilder &b, ValueRange dy,
                                        ArrayRef<bool> wanted,
                                        SmallVectorImpl<Value> &grads) {
-  grads.append(3, Value());
+  grads.append(getNumOperands(), Value());
   if (wanted[0])
     grads[0] = b.create<RoutedMatmulOp>(
         getLoc(), dy[0], getW(), getExperts(), !getTransposeW(),
         /*combines=*/shapeOf(getX()).size() == 2);
   if (wanted[1])
     grads[1] = b.create<RoutedMatmulGradOp>(
-        getLoc(), getW().getType(), getX(), dy[0], getExperts(), getLimit(),
-        getTransposeW(), /*tf32=*/false, /*layout=*/Attribute());
+        getLoc(), getW().getType(), getX(), dy[0], getExperts(), getOrder(),
+        getLimit(), getTransposeW(), /*tf32=*/false, /*layout=*/Attribute());
   return success();
 }
 
@@ -177,6 +215,8 @@ IterationSpace RoutedMatmulOp::getIterationSpace() {
                  DimKind::reduction);
   maps.space.operands = {maps.x, maps.w, maps.experts};
   maps.space.results = {maps.y};
+  if (getOrder())
+    maps.addOrder();
   return maps.space;
 }
 
@@ -189,6 +229,8 @@ IterationSpace RoutedMatmulGradOp::getIterationSpace() {
                                DimKind::parallel, DimKind::parallel);
   maps.space.operands = {maps.x, maps.y, maps.experts};
   maps.space.results = {maps.w};
+  if (getOrder())
+    maps.addOrder();
   return maps.space;
 }
 

@@ -15,6 +15,27 @@
 
 include "NNBase.td"
 
+def NN_SortChoicesOp : NN_TensorOp<"sort_choices", [PartitionableMethods]> {
+  let summary = "the order of a layer's rows by their experts";
+  let description = [{
+    Row t * C + c has chosen experts[t, c]. The rows are sorted stably by their
+    experts, of which there are `limit`. order[0] lists the row at each place,
+    and order[1] the place of each row.
+
+        %order = nn.sort_choices %experts {limit = 4 : i64}
+            : tensor<8x2xi64> -> tensor<2x8x2xi64>
+
+    Constraints: (C1) experts is [T, C], order is [2, T, C], and `limit` is
+    positive.
+  }];
+  let arguments = (ins StaticShapeTensorOf<[I64]>:$experts, I64Attr:$limit);
+  let results = (outs StaticShapeTensorOf<[I64]>:$order);
+  let assemblyFormat = [{
+    $experts attr-dict `:` type($experts) `->` type($order)
+  }];
+  let hasVerifier = 1;
+}
+
 def NN_RoutedMatmulOp : NN_TensorOp<"routed_matmul", [PartitionablePlaced,
                                                       DifferentiableMethods]> {
   let summary = "each token's rows times the matrices of the experts it chose";
@@ -28,26 +49,30 @@ def NN_RoutedMatmulOp : NN_TensorOp<"routed_matmul", [PartitionablePlaced,
     experts, so the shards' results are partial sums. With `own_rows` they are
     not added up: each rank keeps its own, which must reach nothing but
     operations on single rows and routed operations with the same shards.
-    `tf32` is as in nn.matmul.
+    `tf32` is as in nn.matmul. `order` is the nn.sort_choices of `experts`;
+    without it the operation sorts them itself.
 
         %y = nn.routed_matmul %x, %w, %experts {limit = 4 : i64, transpose_w}
             : tensor<8x16xf32>, tensor<4x32x16xf32>, tensor<8x2xi64>
             -> tensor<8x2x32xf32>
 
     Constraints: (C1) experts is [T, C] and w has rank 3, with at most `limit`
-    experts; (C2) x and y are [T, C, features] or [T, features], with the
+    experts, and order is [2, T, C];
+    (C2) x and y are [T, C, features] or [T, features], with the
     features of w; (C3) both factors have one element type, and the result has
     that or f32; (C4) with `own_rows`, y has the choices.
   }];
   let arguments = (ins NN_FloatTensor:$x, NN_FloatTensor:$w,
-    StaticShapeTensorOf<[I64]>:$experts, I64Attr:$limit, UnitAttr:$transpose_w,
+    StaticShapeTensorOf<[I64]>:$experts,
+    Optional<StaticShapeTensorOf<[I64]>>:$order,
+    I64Attr:$limit, UnitAttr:$transpose_w,
     UnitAttr:$own_rows, UnitAttr:$tf32, OptionalAttr<AnyAttr>:$layout);
   let results = (outs NN_FloatTensor:$y);
   let builders = [OpBuilder<(ins "::mlir::Value":$x, "::mlir::Value":$w,
     "::mlir::Value":$experts, "bool":$transposeW, "bool":$combines)>];
   let assemblyFormat = [{
-    $x `,` $w `,` $experts attr-dict
-    `:` type($x) `,` type($w) `,` type($experts) `->` type($y)
+    $x `,` $w `,` $experts (`order` `(` $order^ `:` type($order) `)`)?
+    attr-dict `:` type($x) `,` type($w) `,` type($experts) `->` type($y)
   }];
   let extraClassDeclaration = [{
     /// Whether the result is the sum over each token's choices.
@@ -71,12 +96,14 @@ def NN_RoutedMatmulGradOp : NN_TensorOp<"routed_matmul_grad",
     result for w.
   }];
   let arguments = (ins NN_FloatTensor:$x, NN_FloatTensor:$dy,
-    StaticShapeTensorOf<[I64]>:$experts, I64Attr:$limit, UnitAttr:$transpose_w,
+    StaticShapeTensorOf<[I64]>:$experts,
+    Optional<StaticShapeTensorOf<[I64]>>:$order,
+    I64Attr:$limit, UnitAttr:$transpose_w,
     UnitAttr:$tf32, OptionalAttr<AnyAttr>:$layout);
   let results = (outs NN_FloatTensor:$dw);
   let assemblyFormat = [{
-    $x `,` $dy `,` $experts attr-dict
-    `:` type($x) `,` type($dy) `,` type($experts) `->` type($dw)
+    $x `,` $dy `,` $experts (`order` `(` $order^ `:` type($order) `)`)?
+    attr-dict `:` type($x) `,` type($dy) `,` type($experts) `->` type($dw)
   }];
   let hasVerifier = 1;
 }

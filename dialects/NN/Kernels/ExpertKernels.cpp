@@ -16,7 +16,7 @@ using namespace mlir;
 namespace partita::nn {
 
 // In both kernels the first input is x and the third has the choices. The other
-// input and the result are w and y, or dy and dw.
+// input and the result are w and y, or dy and dw. A fourth has the order.
 
 static int matricesOf(StringRef kernel) {
   return kernel == "nn.routed_matmul" ? 1 : kResult;
@@ -44,6 +44,18 @@ static LaunchFeatures routedFeatures(const LaunchShape &shape) {
            double(shape.number("transpose_w"))}};
 }
 
+static void checkOrder(CallBuilder &c, int choices, int order) {
+  if (countOf(c.shape(order)) != 2 * countOf(c.shape(choices)) ||
+      c.elementBytes(choices) != 8 || c.elementBytes(order) != 8)
+    c.fail("an order needs two numbers for each choice, all of i64");
+}
+
+static void sortChoices(CallBuilder &c) {
+  checkOrder(c, /*choices=*/0, /*order=*/kResult);
+  c.indexLimit = c.integer("limit");
+  c.construct("SortChoices", "Order", {countOf(c.shape(0)), c.indexLimit});
+}
+
 static KernelDefinition routedKernel(StringRef name, StringRef suffix,
                                      Elements result) {
   auto call = [=](CallBuilder &c) {
@@ -54,27 +66,36 @@ static KernelDefinition routedKernel(StringRef name, StringRef suffix,
         !c.type(2).getElementType().isInteger(64))
       return c.fail(
           "a routed matmul needs rows, stacked matrices and choices of i64");
+    if (c.numInputs() > 3)
+      checkOrder(c, /*choices=*/2, /*order=*/3);
     c.indexLimit = c.integer("limit");
     // Ranks of one class hold different experts.
     Arg first = Arg::shardBegin({c.indexLimit, 1, 1}, /*dim=*/0);
     Arg sizes = Arg::group(
         "RoutedSizes{", {chosen[0], chosen[1], w[0], first, x.back(), y.back(),
                          Arg::flag(x.size() == 3), Arg::flag(y.size() == 3),
-                         c.flag("transpose_w"), c.dtype(0).unless("DType::f32"),
-                         c.dtype(kResult).unless("DType::f32")});
-    c.construct("RoutedMatmul" + suffix.str(), suffix, {c.inTf32(sizes)});
+                         c.flag("transpose_w"), c.dtype(0), c.dtype(kResult),
+                         c.flag("tf32"), c.indexLimit});
+    c.construct("RoutedMatmul" + suffix.str(), suffix, {sizes});
     if (isGrad)
       c.arguments.push_back(c.store(kResult));
   };
   return {name,
-          {{Elements::factor, Elements::factor, Elements::indices}, {result}},
+          {{Elements::factor, Elements::factor, Elements::indices},
+           {result},
+           /*minInputs=*/3,
+           /*maxInputs=*/4},
           {routedFlops, routedFeatures},
           call,
           {"own_rows"}};
 }
 
 std::vector<KernelDefinition> expertKernels() {
-  return {routedKernel("nn.routed_matmul", "", Elements::product),
+  return {{"nn.sort_choices",
+           {{Elements::indices}, {Elements::indices}},
+           memoryBound(),
+           sortChoices},
+          routedKernel("nn.routed_matmul", "", Elements::product),
           routedKernel("nn.routed_matmul_grad", "Grad", Elements::f32)};
 }
 

@@ -39,6 +39,17 @@ struct RoutedSizes {
   DType result = DType::f32;
   /// As of ConvSizes.
   bool tf32 = false;
+  /// The experts of all ranks, if there are more. It only affects the speed.
+  std::int64_t limit = 0;
+};
+
+/// Sorts `rows` choices among `limit` experts once for all kernels of a layer.
+/// `order` is [2, rows]: the row at each place, and the place of each row.
+class SortChoices : public Kernel {
+public:
+  SortChoices(Device &device, std::int64_t rows, std::int64_t limit);
+  void operator()(Stream &stream, const std::int64_t *chosen,
+                  std::int64_t *order) const;
 };
 
 /// Multiplies each row by the matrix of its expert. `chosen` is [tokens,
@@ -48,6 +59,10 @@ public:
   RoutedMatmul(Device &device, const RoutedSizes &sizes);
   void operator()(Stream &stream, const void *x, const void *w,
                   const std::int64_t *chosen, void *y) const;
+  /// `order` comes from SortChoices. If it is null, the call sorts for itself.
+  void operator()(Stream &stream, const void *x, const void *w,
+                  const std::int64_t *chosen, const std::int64_t *order,
+                  void *y) const;
 };
 
 /// The gradient of RoutedMatmul by w, which is zero for an expert without rows.
@@ -57,6 +72,9 @@ public:
   void operator()(Stream &stream, const void *x, const void *dy,
                   const std::int64_t *chosen, float *dw,
                   Store store = Store::overwrite) const;
+  void operator()(Stream &stream, const void *x, const void *dy,
+                  const std::int64_t *chosen, const std::int64_t *order,
+                  float *dw, Store store = Store::overwrite) const;
 };
 
 } // namespace partita

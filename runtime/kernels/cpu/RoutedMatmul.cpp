@@ -15,6 +15,7 @@
 #include "Simd.h"
 #include "partita/experts.h"
 
+#include <algorithm>
 #include <numeric>
 
 using namespace partita;
@@ -25,13 +26,45 @@ namespace {
 /// sgemm packs an expert's matrix in each call, which this many rows repay.
 constexpr std::int64_t kMostRows = 512;
 
-/// The rows of the held experts, sorted stably by expert.
+/// Writes the `order` of SortChoices for the `experts` experts from number
+/// `first` on. The rows of earlier experts come before theirs, and those of
+/// later ones behind. `counts` has room for `experts + 2` numbers.
+void sortChoices(const std::int64_t *chosen, std::int64_t rows,
+                 std::int64_t first, std::int64_t experts, std::int64_t *counts,
+                 std::int64_t *order) {
+  auto countOf = [&](std::int64_t row) -> std::int64_t & {
+    return counts[std::clamp<std::int64_t>(chosen[row] - first, -1, experts) +
+                  1];
+  };
+  std::fill_n(counts, experts + 2, 0);
+  for (std::int64_t row = 0; row < rows; ++row)
+    ++countOf(row);
+  std::partial_sum(counts, counts + experts + 2, counts);
+  for (std::int64_t row = rows - 1; row >= 0; --row) {
+    order[rows + row] = --countOf(row);
+    order[order[rows + row]] = row;
+  }
+}
+
+struct SortChoicesState final : Kernel::State {
+  SortChoicesState(std::int64_t rows, std::int64_t limit)
+      : rows(rows), limit(limit) {
+    checkShape("sort of choices", {rows, limit});
+    workspace = (limit + 2) * sizeof(std::int64_t);
+  }
+  std::int64_t rows, limit;
+};
+
+/// The rows, sorted stably by expert.
 struct SortedRows {
-  /// Expert e has the places from `offsets[e]` to `offsets[e + 1]`.
-  std::int64_t *offsets;
-  std::int64_t *rowAt;
-  /// It is -1 for the rows of experts that are held elsewhere.
-  std::int64_t *placeOf;
+  /// Held expert e has the places from `offsets[e]` to `offsets[e + 1]`.
+  const std::int64_t *offsets, *rowAt, *placeOf;
+  /// The places of all held experts.
+  std::int64_t begin, end;
+
+  bool isHeld(std::int64_t place) const {
+    return place >= begin && place < end;
+  }
 };
 
 struct RoutedState final : Kernel::State {
@@ -62,7 +95,9 @@ struct RoutedState final : Kernel::State {
                                      thread * threadBytes);
   }
 
-  SortedRows sort(const std::int64_t *chosen, std::byte *space) const;
+  /// Finds the held experts in `order`, which it computes if that is null.
+  SortedRows sort(const std::int64_t *chosen, const std::int64_t *order,
+                  std::byte *space) const;
   /// Copies the rows at `count` places of x or dy behind each other, as floats.
   void gather(const void *tensor, std::int64_t width, bool isPerChoice,
               const std::int64_t *rowAt, std::int64_t count, float *to) const;
@@ -72,10 +107,10 @@ struct RoutedState final : Kernel::State {
   void forEachExpert(const SortedRows &sorted, const Body &body) const;
 
   void multiply(const void *x, const void *w, const std::int64_t *chosen,
-                void *y) const;
+                const std::int64_t *order, void *y) const;
   void addUp(const SortedRows &sorted, const float *terms, void *y) const;
   void gradient(const void *x, const void *dy, const std::int64_t *chosen,
-                float *dw, Store store) const;
+                const std::int64_t *order, float *dw, Store store) const;
 
   RoutedSizes sizes;
   std::int64_t rows, pieceRows;
@@ -101,25 +136,22 @@ void withResult(DType type, void *y, const Visit &visit) {
 } // namespace
 
 SortedRows RoutedState::sort(const std::int64_t *chosen,
+                             const std::int64_t *order,
                              std::byte *space) const {
   auto *offsets = reinterpret_cast<std::int64_t *>(space);
-  std::int64_t *rowAt = offsets + sizes.experts + 2, *placeOf = rowAt + rows;
-  auto isHeld = [&](std::int64_t row) {
-    return chosen[row] >= sizes.first &&
-           chosen[row] < sizes.first + sizes.experts;
-  };
-  // Counts lie two ahead, so that placing the rows leaves the offsets behind.
-  std::fill_n(offsets, sizes.experts + 2, 0);
-  for (std::int64_t row = 0; row < rows; ++row)
-    if (isHeld(row))
-      ++offsets[chosen[row] - sizes.first + 2];
-  std::partial_sum(offsets, offsets + sizes.experts + 2, offsets);
-  for (std::int64_t row = 0; row < rows; ++row) {
-    placeOf[row] = isHeld(row) ? offsets[chosen[row] - sizes.first + 1]++ : -1;
-    if (isHeld(row))
-      rowAt[placeOf[row]] = row;
+  if (!order) {
+    std::int64_t *own = offsets + sizes.experts + 2;
+    sortChoices(chosen, rows, sizes.first, sizes.experts, offsets, own);
+    order = own;
   }
-  return {offsets, rowAt, placeOf};
+  for (std::int64_t expert = 0; expert <= sizes.experts; ++expert) {
+    auto isEarlier = [&](std::int64_t row) {
+      return chosen[row] < sizes.first + expert;
+    };
+    offsets[expert] =
+        std::partition_point(order, order + rows, isEarlier) - order;
+  }
+  return {offsets, order, order + rows, offsets[0], offsets[sizes.experts]};
 }
 
 void RoutedState::gather(const void *tensor, std::int64_t width,
@@ -135,7 +167,7 @@ void RoutedState::gather(const void *tensor, std::int64_t width,
 template <typename Body>
 void RoutedState::forEachExpert(const SortedRows &sorted,
                                 const Body &body) const {
-  std::int64_t all = sorted.offsets[sizes.experts], most = 0;
+  std::int64_t all = sorted.end - sorted.begin, most = 0;
   for (std::int64_t expert = 0; expert < sizes.experts; ++expert)
     most = std::max(most, sorted.offsets[expert + 1] - sorted.offsets[expert]);
   bool isSpread = most * maxThreads() <= all;
@@ -143,10 +175,11 @@ void RoutedState::forEachExpert(const SortedRows &sorted,
 }
 
 void RoutedState::multiply(const void *x, const void *w,
-                           const std::int64_t *chosen, void *y) const {
+                           const std::int64_t *chosen,
+                           const std::int64_t *order, void *y) const {
   const std::int64_t k = sizes.k, n = sizes.n;
   auto *space = static_cast<std::byte *>(kernels::workspace(bytes()));
-  SortedRows sorted = sort(chosen, space);
+  SortedRows sorted = sort(chosen, order, space);
   forEachExpert(sorted, [&](std::int64_t expert, int thread) {
     std::int64_t begin = sorted.offsets[expert],
                  end = sorted.offsets[expert + 1];
@@ -174,7 +207,7 @@ void RoutedState::multiply(const void *x, const void *w,
     return addUp(sorted, termsIn(space), y);
   auto rowBytes = n * static_cast<std::int64_t>(sizeOf(sizes.result));
   for (std::int64_t row = 0; row < rows; ++row)
-    if (sorted.placeOf[row] < 0)
+    if (!sorted.isHeld(sorted.placeOf[row]))
       std::fill_n(static_cast<std::byte *>(y) + row * rowBytes, rowBytes,
                   std::byte());
 }
@@ -192,7 +225,7 @@ void RoutedState::addUp(const SortedRows &sorted, const float *terms,
                     forEachVector(n, [&](std::int64_t i, auto lanes) {
                       Vector sum{};
                       for (std::int64_t choice = 0; choice < choices; ++choice)
-                        if (places[choice] >= 0)
+                        if (sorted.isHeld(places[choice]))
                           sum += load(terms + places[choice] * n + i, lanes);
                       store(to + token * n + i, sum, lanes);
                     });
@@ -202,11 +235,12 @@ void RoutedState::addUp(const SortedRows &sorted, const float *terms,
 }
 
 void RoutedState::gradient(const void *x, const void *dy,
-                           const std::int64_t *chosen, float *dw,
+                           const std::int64_t *chosen,
+                           const std::int64_t *order, float *dw,
                            Store store) const {
   const std::int64_t k = sizes.k, n = sizes.n;
   auto *space = static_cast<std::byte *>(kernels::workspace(bytes()));
-  SortedRows sorted = sort(chosen, space);
+  SortedRows sorted = sort(chosen, order, space);
   forEachExpert(sorted, [&](std::int64_t expert, int thread) {
     std::int64_t begin = sorted.offsets[expert],
                  end = sorted.offsets[expert + 1];
@@ -227,14 +261,28 @@ void RoutedState::gradient(const void *x, const void *dy,
   });
 }
 
+SortChoices::SortChoices(Device &, std::int64_t rows, std::int64_t limit)
+    : Kernel(reserved(std::make_unique<SortChoicesState>(rows, limit))) {}
+
+void SortChoices::operator()(Stream &stream, const std::int64_t *chosen,
+                             std::int64_t *order) const {
+  const auto *sort = &as<SortChoicesState>(state);
+  stream.run("sort of choices", [=] {
+    sortChoices(chosen, sort->rows, /*first=*/0, sort->limit,
+                static_cast<std::int64_t *>(workspace(sort->workspace)), order);
+  });
+}
+
 RoutedMatmul::RoutedMatmul(Device &, const RoutedSizes &sizes)
     : Kernel(reserved(std::make_unique<RoutedState>("routed matmul", sizes,
                                                     /*isGrad=*/false))) {}
 
 void RoutedMatmul::operator()(Stream &stream, const void *x, const void *w,
-                              const std::int64_t *chosen, void *y) const {
+                              const std::int64_t *chosen,
+                              const std::int64_t *order, void *y) const {
   const auto *routed = &as<RoutedState>(state);
-  stream.run("routed matmul", [=] { routed->multiply(x, w, chosen, y); });
+  stream.run("routed matmul",
+             [=] { routed->multiply(x, w, chosen, order, y); });
 }
 
 RoutedMatmulGrad::RoutedMatmulGrad(Device &, const RoutedSizes &sizes)
@@ -242,9 +290,21 @@ RoutedMatmulGrad::RoutedMatmulGrad(Device &, const RoutedSizes &sizes)
                                                     sizes, /*isGrad=*/true))) {}
 
 void RoutedMatmulGrad::operator()(Stream &stream, const void *x, const void *dy,
-                                  const std::int64_t *chosen, float *dw,
+                                  const std::int64_t *chosen,
+                                  const std::int64_t *order, float *dw,
                                   Store store) const {
   const auto *routed = &as<RoutedState>(state);
   stream.run("routed matmul gradient",
-             [=] { routed->gradient(x, dy, chosen, dw, store); });
+             [=] { routed->gradient(x, dy, chosen, order, dw, store); });
+}
+
+void RoutedMatmul::operator()(Stream &stream, const void *x, const void *w,
+                              const std::int64_t *chosen, void *y) const {
+  (*this)(stream, x, w, chosen, /*order=*/nullptr, y);
+}
+
+void RoutedMatmulGrad::operator()(Stream &stream, const void *x, const void *dy,
+                                  const std::int64_t *chosen, float *dw,
+                                  Store store) const {
+  (*this)(stream, x, dy, chosen, /*order=*/nullptr, dw, store);
 }

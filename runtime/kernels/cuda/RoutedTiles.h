@@ -1,14 +1,14 @@
 //===- RoutedTiles.h - Static sizes for routed matmuls ----------*- C++ -*-===//
 //
-// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
-// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// The host never learns how many rows an expert has. Each expert's rows are
-// padded to whole tiles instead, and a batched matmul has as many tiles as the
-// worst routing needs. The cost model includes this header, so it needs nothing
-// of CUDA.
+// The host never learns how many rows an expert has. The sorted rows of each
+// expert are padded to whole tiles, and pass through the workspace in as many
+// windows as the worst routing needs. The cost model includes this header, so
+// it needs nothing of CUDA.
 //
 //===----------------------------------------------------------------------===//
 
@@ -16,37 +16,116 @@
 #define PARTITA_RUNTIME_KERNELS_CUDA_ROUTEDTILES_H
 
 #include <algorithm>
+#include <cmath>
 #include <cstdint>
 
 namespace partita::kernels {
 
+/// The first cuDNN whose grouped matmul skips the rows behind the last group,
+/// and takes matrices in either layout.
+constexpr std::size_t kFirstGroupedCudnn = 92800;
+
+/// The sizes of RoutedSizes that decide the calls. None may be 0.
+struct RoutedProblem {
+  std::int64_t tokens, choices, experts, limit, k, n;
+  std::int64_t factorBytes, resultBytes;
+  bool transW, combines, isGrad;
+
+  /// Whether a row only scales its expert's vector, as for a bias.
+  bool scalesVectors() const { return k == 1 && !isGrad; }
+  /// The sides of an expert's matrix as it is stored.
+  std::int64_t height() const { return transW ? n : k; }
+  std::int64_t width() const { return transW ? k : n; }
+
+  /// Whether cuDNN takes it on a GPU of this compute capability. Its fast
+  /// kernels need rows of 16 bytes.
+  bool suitsCudnn(int architecture) const {
+    return architecture >= 80 && factorBytes == 2 && width() % 8 == 0 &&
+           (isGrad || height() % 8 == 0);
+  }
+};
+
 struct RoutedTiles {
-  /// No size may be 0. A row in the workspace has k factors and n floats.
-  RoutedTiles(std::int64_t tokens, std::int64_t choices, std::int64_t experts,
-              std::int64_t k, std::int64_t n, std::int64_t factorBytes) {
-    std::int64_t tokenBytes = choices * (k * factorBytes + n * 4);
-    chunks = (tokens * tokenBytes + kBytes - 1) / kBytes;
-    chunkTokens = (tokens + chunks - 1) / chunks;
-    chunks = (tokens + chunkTokens - 1) / chunkTokens;
-    std::int64_t all = chunkTokens * choices;
-    // Padding then adds at most half to the rows, unless experts have very few.
-    while (rows < kMostRows && 4 * rows * experts <= all)
-      rows *= 2;
-    count = (all + std::min(experts, all) * (rows - 1)) / rows;
-    gradientBatch = std::clamp<std::int64_t>(kBytes / (4 * k * n), 1, count);
+  /// Roughly what a window takes of the workspace.
+  static constexpr std::int64_t kBytes = std::int64_t(384) << 20;
+
+  RoutedTiles(const RoutedProblem &p, bool usesCudnn,
+              std::int64_t bytes = kBytes)
+      : usesCudnn(usesCudnn), chunkTokens(p.tokens),
+        productBytes(p.combines || p.isGrad ? 4 : p.resultBytes) {
+    if (p.isGrad)
+      tileGradient(p, bytes);
+    else
+      tileRows(p, bytes);
   }
 
-  /// What the sorted rows of a chunk take without their padding, and the most
-  /// that the spare matrices of a gradient take.
-  static constexpr std::int64_t kBytes = std::int64_t(256) << 20;
-  static constexpr std::int64_t kMostRows = 512;
+  /// cuDNN multiplies only the tiles that hold rows, and cuBLAS all of them.
+  bool usesCudnn;
+  /// A token's rows must meet in one window to be added up, so a sum over the
+  /// choices takes the tokens in chunks of one window each.
+  std::int64_t chunks = 1, chunkTokens;
+  /// The rows of a tile, the tiles of a window, and the windows that hold a
+  /// chunk under any routing.
+  std::int64_t rows = 16, count = 1, windows = 1;
+  /// A large gradient is computed in slabs of its matrices' rows.
+  std::int64_t slabs = 1, slabHeight = 0;
+  /// The bytes of an element that the library writes.
+  std::int64_t productBytes;
 
-  /// The tokens are taken in chunks, which bounds the workspace.
-  std::int64_t chunks, chunkTokens;
-  /// The rows of a tile, and the tiles that hold a chunk under any routing.
-  std::int64_t rows = 16, count;
-  /// The tiles of one call for the gradient of the weights.
-  std::int64_t gradientBatch;
+private:
+  static std::int64_t divideUp(std::int64_t a, std::int64_t b) {
+    return (a + b - 1) / b;
+  }
+
+  void fitWindows(std::int64_t tiles, std::int64_t mostInWindow) {
+    windows = divideUp(tiles, std::max<std::int64_t>(mostInWindow, 1));
+    count = divideUp(tiles, windows);
+  }
+
+  void tileRows(const RoutedProblem &p, std::int64_t bytes) {
+    constexpr std::int64_t kMostRows = 512;
+    const std::int64_t rowBytes = p.k * p.factorBytes + p.n * productBytes;
+    if (p.combines) {
+      const std::int64_t unpadded = usesCudnn ? bytes : bytes * 2 / 3;
+      chunkTokens = divideUp(
+          p.tokens, divideUp(p.tokens * p.choices * rowBytes, unpadded));
+      chunks = divideUp(p.tokens, chunkTokens);
+    }
+    const std::int64_t all = chunkTokens * p.choices;
+    // Padding then adds at most half to the rows, unless experts have very few.
+    while (rows < kMostRows && 4 * rows * p.experts <= all)
+      rows *= 2;
+    if (usesCudnn)
+      rows = 1;
+    const std::int64_t tiles =
+        (all + std::min(p.experts, all) * (rows - 1)) / rows;
+    fitWindows(tiles, p.combines ? tiles : bytes / (rows * rowBytes));
+  }
+
+  /// Each tile gives a term of its expert's matrix, which is written and read
+  /// again. Short tiles have many terms, and long ones much padding.
+  void tileGradient(const RoutedProblem &p, std::int64_t bytes) {
+    constexpr std::int64_t kMostRows = 2048, kMostTiles = 4096;
+    const std::int64_t all = p.tokens * p.choices, width = p.width();
+    slabs = divideUp(4 * p.k * p.n, bytes / 4);
+    slabHeight = 8 * divideUp(p.height(), 8 * slabs);
+    slabs = divideUp(p.height(), slabHeight);
+    const std::int64_t termBytes = 4 * slabHeight * width;
+    const std::int64_t rowBytes = (slabHeight + width) * p.factorBytes;
+    // GPUs do about so many operations while they move a byte.
+    const double balance = p.factorBytes == 2 ? 200 : 50;
+    const double rowsPerTerm =
+        double(termBytes) /
+        (double(rowBytes) + double(slabHeight * width) / balance);
+    const double mean = double(all) / double(usesCudnn ? p.limit : p.experts);
+    const double best =
+        std::min(2 * mean, std::sqrt((usesCudnn ? 2 : 1) * rowsPerTerm * mean));
+    while (rows < kMostRows && 1.5 * double(rows) <= best)
+      rows *= 2;
+    // An expert without rows has a tile too, whose term clears its gradient.
+    fitWindows((all - 1) / rows + p.experts,
+               std::min(kMostTiles, bytes / (termBytes + rows * rowBytes)));
+  }
 };
 
 } // namespace partita::kernels

@@ -42,9 +42,9 @@ std::string partita::checkKernels(Stream &stream) {
     runTrial(stream, call);
     ++counts[call.index()];
   }
-  return std::to_string(counts[0]) + " matmuls, " + std::to_string(counts[1]) +
-         " convolutions and " + std::to_string(counts[2]) +
-         " attentions are right";
+  return std::to_string(counts[0] + counts[3]) + " matmuls, " +
+         std::to_string(counts[1]) + " convolutions and " +
+         std::to_string(counts[2]) + " attentions are right";
 }
 
 std::string partita::repairKernels(Stream &stream) {

@@ -55,6 +55,55 @@ void check::run(Trial &trial, const MatmulCall &call) {
         HalfMatmul(trial.device, s, call.factors, call.epilogue, call.result));
 }
 
+void check::run(Trial &trial, const RoutedCall &call) {
+  RoutedSizes s = call.sizes;
+  for (std::int64_t *size : {&s.tokens, &s.k, &s.n})
+    *size = shrunk(*size, 256);
+  s.experts = std::min<std::int64_t>(s.experts, 3);
+  s.first = s.limit = 0;
+  // Groups are unequal, expert 1 gets no row, and expert 3 is held elsewhere.
+  constexpr std::int64_t kRouting[] = {0, 2, 3, 0, 0};
+  const std::int64_t rows = s.tokens * s.choices;
+  Dims chosen(rows);
+  for (std::int64_t row = 0; row < rows; ++row)
+    chosen[row] = kRouting[row % std::size(kRouting)];
+  Memory memory(trial.device, rows * sizeof(std::int64_t));
+  auto *choices = reinterpret_cast<std::int64_t *>(memory.data());
+  trial.device.copyIn(choices, chosen.data(), rows * sizeof(std::int64_t));
+  const std::int64_t perX = s.xPerChoice ? 1 : s.choices,
+                     perY = s.yPerChoice ? 1 : s.choices,
+                     kStride = s.transW ? 1 : s.n, nStride = s.transW ? s.k : 1;
+  Operand x = trial.draw(rows / perX * s.k, s.factors);
+  Operand w = trial.draw(s.experts * s.k * s.n,
+                         call.isGradient ? DType::f32 : s.factors);
+  Operand y =
+      trial.draw(rows / perY * s.n, call.isGradient ? s.factors : s.result);
+  const double tolerance = toleranceOf(s.factors, s.tf32);
+  if (call.isGradient) {
+    const RoutedMatmulGrad kernel(trial.device, s);
+    kernel(trial.stream, x.data(), y.data(), choices, w.data<float>());
+    return trial.expect(w, tolerance, [&](std::int64_t at) {
+      double sum = 0;
+      for (std::int64_t row = 0; row < rows; ++row)
+        if (chosen[row] == at / (s.k * s.n))
+          sum += x[row / perX * s.k + at / kStride % s.k] *
+                 y[row / perY * s.n + at / nStride % s.n];
+      return sum;
+    });
+  }
+  const RoutedMatmul kernel(trial.device, s);
+  kernel(trial.stream, x.data(), w.data(), choices, y.data());
+  trial.expect(y, tolerance, [&](std::int64_t at) {
+    const std::int64_t begin = at / s.n * perY;
+    double sum = 0;
+    for (std::int64_t row = begin; row < begin + perY; ++row)
+      for (std::int64_t k = 0; chosen[row] < s.experts && k < s.k; ++k)
+        sum += x[row / perX * s.k + k] *
+               w[chosen[row] * s.k * s.n + k * kStride + at % s.n * nStride];
+    return sum;
+  });
+}
+
 namespace {
 
 /// The sums of a convolution and of its two gradients.

@@ -69,6 +69,7 @@ constexpr std::int64_t shrunk(std::int64_t size, std::int64_t most) {
 void run(Trial &trial, const kernels::MatmulCall &call);
 void run(Trial &trial, const kernels::ConvCall &call);
 void run(Trial &trial, const kernels::AttentionCall &call);
+void run(Trial &trial, const kernels::RoutedCall &call);
 
 } // namespace partita::check
 

@@ -37,3 +37,19 @@ func.func @f(%x: tensor<8x16xf32>, %w: tensor<4x16x32xf32>, %top: tensor<8x2xi64
   %y = nn.routed_matmul %x, %w, %top {limit = 4 : i64, own_rows} : tensor<8x16xf32>, tensor<4x16x32xf32>, tensor<8x2xi64> -> tensor<8x32xf32>
   return
 }
+
+// -----
+
+func.func @sort(%top: tensor<8x2xi64>) {
+  // expected-error @+1 {{their order [2, tokens, choices]}}
+  %order = nn.sort_choices %top {limit = 4 : i64} : tensor<8x2xi64> -> tensor<8x2xi64>
+  return
+}
+
+// -----
+
+func.func @order(%x: tensor<8x16xf32>, %w: tensor<4x16x32xf32>, %top: tensor<8x2xi64>, %order: tensor<2x4x2xi64>) {
+  // expected-error @+1 {{their order [2, tokens, choices]}}
+  %y = nn.routed_matmul %x, %w, %top order(%order : tensor<2x4x2xi64>) {limit = 4 : i64} : tensor<8x16xf32>, tensor<4x16x32xf32>, tensor<8x2xi64> -> tensor<8x32xf32>
+  return
+}

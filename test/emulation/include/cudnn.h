@@ -31,6 +31,7 @@ typedef enum : int {
 typedef enum : int {
   CUDNN_DATA_FLOAT = 0,
   CUDNN_DATA_HALF = 2,
+  CUDNN_DATA_INT32 = 4,
   CUDNN_DATA_BFLOAT16 = 9,
 } cudnnDataType_t;
 typedef enum : int {
@@ -101,8 +102,9 @@ typedef struct cudnnConvolutionBwdDataAlgoPerfStruct {
   cudnnMathType_t mathType;
 } cudnnConvolutionBwdDataAlgoPerf_t;
 
-/// The version whose attention cudnn_frontend.h stands in for.
-inline std::size_t cudnnGetVersion() { return 91900; }
+/// Returns PARTITA_EMULATION_CUDNN_VERSION. The attention of cudnn_frontend.h
+/// is always that of the default.
+std::size_t cudnnGetVersion();
 
 cudnnStatus_t cudnnCreate(cudnnHandle_t *handle);
 cudnnStatus_t cudnnDestroy(cudnnHandle_t handle);

@@ -121,6 +121,8 @@ const char *cudnnGetErrorString(cudnnStatus_t status) {
     return "CUDNN_UNKNOWN_STATUS";
   }
 }
+std::size_t cudnnGetVersion() { return settings().cudnnVersion; }
+
 void cudnnGetLastErrorString(char *message, std::size_t size) {
   if (size > 0)
     *message = 0;

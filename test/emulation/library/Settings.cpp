@@ -69,6 +69,8 @@ static Settings read() {
       "PARTITA_EMULATION_DEVICES", read.devices, 0, Settings::kMostDevices));
   read.architecture = static_cast<int>(
       numberOf("PARTITA_EMULATION_ARCH", read.architecture, 50, 129));
+  read.cudnnVersion = numberOf("PARTITA_EMULATION_CUDNN_VERSION",
+                               read.cudnnVersion, 90000, 99999);
   read.memory = numberOf("PARTITA_EMULATION_MEMORY", read.memory, 1,
                          std::uint64_t(1) << 46);
   read.seed = numberOf("PARTITA_EMULATION_SEED", read.seed, 0, ~0ull);

@@ -22,6 +22,8 @@
 //   PARTITA_EMULATION_CUDNN     deterministic, or nondeterministic: convolution
 //                               and attention's backward pass find no
 //                               deterministic algorithm (deterministic)
+//   PARTITA_EMULATION_CUDNN_VERSION
+//                               92800 and later have grouped matmuls (91900)
 //   PARTITA_EMULATION_CUBLASLT  epilogues, or plain: products with an epilogue
 //                               find no algorithm (epilogues)
 //   PARTITA_EMULATION_SELF      1: ThreadSanitizer sees the emulation's own
@@ -53,6 +55,7 @@ struct Settings {
 
   int devices = 8;
   int architecture = 90;
+  std::size_t cudnnVersion = 91900;
   std::size_t memory = std::size_t(4) << 30;
   std::uint64_t seed = 0;
   std::chrono::milliseconds patience{60000};

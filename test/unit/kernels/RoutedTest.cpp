@@ -13,6 +13,16 @@
 #include "kernels/cuda/RoutedTiles.h"
 #include "partita/experts.h"
 
+#include <algorithm>
+#include <numeric>
+
+#ifdef PARTITA_TEST_CUDA
+#include "../../emulation/library/Settings.h"
+#include "kernels/cuda/RoutedState.h"
+
+#include <cudnn_graph.h>
+#endif
+
 using namespace partita;
 using namespace partita::testing;
 
@@ -45,6 +55,14 @@ Dims randomChoices(const RoutedSizes &s, std::int64_t limit) {
 
 class Routed : public KernelTest {
 protected:
+  Dims orderOf(const Dims &chosen) {
+    Dims order(2 * chosen.size());
+    SortChoices(device, std::int64_t(chosen.size()),
+                /*limit=*/9)(stream, chosen.data(), order.data());
+    stream.sync();
+    return order;
+  }
+
   template <typename Factor = float>
   void check(const RoutedSizes &s, const Dims &chosen,
              double tolerance = 1e-5) {
@@ -65,12 +83,36 @@ protected:
                             found.data());
     expectClose(found.get(), y, tolerance);
 
+    const Dims order = orderOf(chosen);
+    TypedOutput<Factor> ordered(y.size(), s.result);
+    RoutedMatmul(device, s)(stream, x.data.data(), w.data.data(), chosen.data(),
+                            order.data(), ordered.data());
+    EXPECT_EQ(ordered.get(), found.get());
+
+#ifdef PARTITA_TEST_CUDA
+    // So small a workspace takes several chunks, windows and slabs.
+    constexpr std::int64_t kWindowBytes = 3000;
+    TypedOutput<Factor> windowed(y.size(), s.result);
+    Output inSlabs(dw.size());
+    kernels::RoutedState forward(device, s, /*isGrad=*/false, kWindowBytes),
+        backward(device, s, /*isGrad=*/true, kWindowBytes);
+    kernels::reserveWorkspace(device,
+                              std::max(forward.workspace, backward.workspace));
+    forward.multiply(stream, x.data.data(), w.data.data(), chosen.data(),
+                     order.data(), windowed.data());
+    backward.gradient(stream, x.data.data(), dy.data.data(), chosen.data(),
+                      order.data(), inSlabs.data(), Store::overwrite);
+    stream.sync();
+    expectClose(windowed.get(), y, tolerance);
+    expectClose(inSlabs.get(), dw, 1e-5);
+#endif
+
     Output gradient(dw.size());
     RoutedMatmulGrad kernel(device, s);
     kernel(stream, x.data.data(), dy.data.data(), chosen.data(),
            gradient.data());
     expectClose(gradient.get(), dw, 1e-5);
-    kernel(stream, x.data.data(), dy.data.data(), chosen.data(),
+    kernel(stream, x.data.data(), dy.data.data(), chosen.data(), order.data(),
            gradient.data(), Store::add);
     for (double &sum : dw)
       sum *= 2;
@@ -78,21 +120,35 @@ protected:
   }
 
   /// Checks each form of x, y and w.
-  void checkForms(RoutedSizes s, const Dims &chosen) {
+  template <typename Factor = float>
+  void checkForms(RoutedSizes s, const Dims &chosen, double tolerance = 1e-5) {
     for (int form = 0; form < 8; ++form) {
       s.xPerChoice = (form & 1) != 0;
       s.yPerChoice = (form & 2) != 0;
       s.transW = (form & 4) != 0;
-      check(s, chosen);
+      check<Factor>(s, chosen, tolerance);
     }
   }
 };
+
+TEST_F(Routed, SortIsStable) {
+  const Dims chosen = randomChoices({101, 3}, 9);
+  Dims expected(2 * chosen.size());
+  const auto places = expected.begin() + 303;
+  std::iota(expected.begin(), places, 0);
+  std::stable_sort(expected.begin(), places,
+                   [&](auto a, auto b) { return chosen[a] < chosen[b]; });
+  for (int place = 0; place < 303; ++place)
+    places[expected[place]] = place;
+  EXPECT_EQ(orderOf(chosen), expected);
+}
 
 TEST_F(Routed, FewRows) { checkForms({3, 2, 3, 0, 4, 8}, {2, 0, 2, 1, 0, 2}); }
 
 TEST_F(Routed, OddSizes) {
   for (const RoutedSizes &s : {RoutedSizes{37, 3, 5, 0, 7, 3},
                                {70, 1, 2, 0, 1, 1},
+                               {9, 3, 4, 1, 1, 520},
                                {1, 2, 9, 0, 19, 6}})
     checkForms(s, randomChoices(s, s.experts));
 }
@@ -125,19 +181,67 @@ TEST_F(Routed, HalfFactors) {
   });
 }
 
+TEST_F(Routed, AlignedHalfFactors) {
+  forEachHalf([&](auto half) {
+    using Half = decltype(half);
+    for (RoutedSizes s :
+         {RoutedSizes{37, 2, 3, 2, 24, 16}, {5, 3, 1, 3, 8, 8}}) {
+      s.factors = s.result = HalfType<Half>::type;
+      s.limit = 6;
+      for (const Dims &chosen :
+           {randomChoices(s, 6), Dims(s.tokens * s.choices, 3),
+            Dims(s.tokens * s.choices, 0)})
+        checkForms<Half>(s, chosen, HalfType<Half>::step);
+    }
+  });
+}
+
+#ifdef PARTITA_TEST_CUDA
+TEST_F(Routed, ShardsOfHalfFactorsMultiplyTheirOwnRows) {
+  RoutedSizes s{256, 2, 2, 4, 8, 16};
+  s.factors = DType::bf16;
+  s.limit = 8;
+  // Each expert gets 64 rows, which are whole tiles of the gradient.
+  Dims chosen(512);
+  for (int row = 0; row < 512; ++row)
+    chosen[row] = row % 8;
+  const Floats zeros(512 * s.n);
+  Floats result(zeros.size());
+  const bool isGrouped = cudnnGetVersion() >= kernels::kFirstGroupedCudnn &&
+                         emulation::settings().hasDeterministicConvolution;
+  auto expectOwnRows = [&](const auto &kernel) {
+    const std::int64_t before = emulation::groupedMultiplications();
+    kernel(stream, zeros.data(), zeros.data(), chosen.data(), result.data());
+    stream.sync();
+    EXPECT_EQ(emulation::groupedMultiplications() - before,
+              isGrouped ? 128 * s.k * s.n : 0);
+  };
+  expectOwnRows(RoutedMatmul(device, s));
+  expectOwnRows(RoutedMatmulGrad(device, s));
+}
+#endif
+
 TEST(RoutedTiles, HoldEveryRouting) {
   for (std::int64_t tokens : {1, 100, 2048, 100000})
-    for (std::int64_t experts : {1, 8, 128}) {
-      kernels::RoutedTiles tiles(tokens, 8, experts, 2048, 1536, 2);
-      // The worst routing gives all experts but one a single row.
-      std::int64_t rows = tiles.chunkTokens * 8,
-                   single = std::min(experts, rows) - 1;
-      EXPECT_GE(tiles.count,
-                single + (rows - single + tiles.rows - 1) / tiles.rows);
-      EXPECT_GE(tiles.chunks * tiles.chunkTokens, tokens);
-      EXPECT_LE(tiles.count * tiles.rows,
-                std::max(rows * 3 / 2, rows + 16 * experts));
-    }
+    for (std::int64_t experts : {1, 8, 128})
+      for (int form = 0; form < 8; ++form) {
+        const bool combines = (form & 1) != 0, isGrad = (form & 2) != 0;
+        kernels::RoutedTiles tiles({tokens, 8, experts, 128, 2048, 1536, 2, 2,
+                                    false, combines, isGrad},
+                                   /*usesCudnn=*/(form & 4) != 0);
+        // The worst routing gives all experts but one a single row, or none for
+        // a gradient.
+        std::int64_t rows = tiles.chunkTokens * 8,
+                     others = (isGrad ? experts : std::min(experts, rows)) - 1,
+                     most = isGrad ? rows : rows - others;
+        EXPECT_GE(tiles.windows * tiles.count,
+                  others + (most + tiles.rows - 1) / tiles.rows);
+        EXPECT_GE(tiles.chunks * tiles.chunkTokens, tokens);
+        if (!isGrad) {
+          EXPECT_LE(tiles.count * tiles.rows,
+                    std::max(rows * 3 / 2, rows + 16 * experts));
+        }
+      }
 }
 
 } // namespace
