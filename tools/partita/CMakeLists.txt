@@ -18,7 +18,9 @@ partita_add_tool(partita
   Report.cpp
   Reproduce.cpp
   Simulate.cpp
+  SlowPaths.cpp
   Train.cpp
+  UnfusedLayers.cpp
   partita.cpp
   LINK PartitaFrontend PartitaSweep PartitaCompare PartitaPublished
     PartitaCertificate PartitaCodegenProgram PartitaCheck PartitaRuntimeBase

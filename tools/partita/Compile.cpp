@@ -157,9 +157,8 @@ int Compilation::run(const frontend::Model &model) {
             !left.empty())
           say() << "partita: note: the plan " << left << '\n';
       };
-  for (Phase phase : {Phase::train, Phase::plan, Phase::spmd, Phase::schedule})
-    if (phase > done && phase <= last && !advance(phase))
-      return kFailure;
+  if (!advanceTo(done, last))
+    return kFailure;
   for (const std::string &line : describeAccumulation(module))
     say() << "batch     " << line << '\n';
   if (const PipelineOptions &pipeline = options.pipeline;
@@ -179,6 +178,43 @@ int Compilation::run(const frontend::Model &model) {
 
 std::string Compilation::planAsJson() const {
   return plan::planAsJson(module, options.pipeline.exactBucketBytes());
+}
+
+cost::DeviceKind Compilation::typicalDevice() const {
+  const std::optional<cost::Machine> &machine = options.pipeline.machine;
+  if (options.pipeline.forGpus)
+    if (auto gpus = gpusFor(machine, build.archs); !gpus.empty())
+      return gpus.front();
+  return machine && !machine->groups.empty()
+             ? machine->groups.front().kind
+             : *cost::findDeviceKind("cpu-core");
+}
+
+bool Compilation::advanceTo(Phase done, Phase last) {
+  PipelineOptions &pipeline = options.pipeline;
+  pipeline.onLayerFound =
+      [this, next = pipeline.onLayerFound](StringRef kind, StringRef node,
+                                           StringRef obstacle) {
+        slowPaths.noteObstacle(node, obstacle);
+        if (next)
+          next(kind, node, obstacle);
+      };
+  auto passes = [&](Phase phase) {
+    return phase <= done || phase > last || advance(phase);
+  };
+  if (!passes(Phase::train))
+    return false;
+  slowPaths.find(module, pipeline);
+  const bool hasPassed =
+      passes(Phase::plan) && passes(Phase::spmd) && passes(Phase::schedule);
+  if (hasPassed && last >= Phase::schedule)
+    slowRemarks = slowPaths.describe(module, typicalDevice());
+  // An unfused layer may be why no plan fits.
+  if (!hasPassed && pipeline.machine)
+    slowRemarks = slowPaths.describeSaved(typicalDevice());
+  for (const std::string &remark : slowRemarks)
+    say() << "partita: remark: " << remark << '\n';
+  return hasPassed;
 }
 
 bool Compilation::advance(Phase phase) {
@@ -408,8 +444,7 @@ int runLint(const Words &words) {
       "lint", "MODEL.onnx [options]",
       "Checks whether a model can be trained. Lists all problems at once, the "
       "trainable parameters, what is frozen and adapted, what the exporter "
-      "left "
-      "out, and which layers get fused kernels.");
+      "left out, which layers get fused kernels, and which others are slow.");
   line.addModelOptions();
   if (std::optional<int> code = line.parseWithModel(words))
     return *code;
@@ -438,6 +473,8 @@ int runLint(const Words &words) {
   if (problem.empty())
     printFrozenWeights(llvm::outs(), *model.module);
   layers.print();
+  for (const std::string &remark : line.slowRemarks)
+    llvm::outs() << "slow        " << remark << '\n';
   llvm::outs() << (problem.empty() ? "can be trained" : "cannot be trained: ")
                << problem << '\n';
   return exitCode(problem.empty());

@@ -9,6 +9,7 @@
 #define PARTITA_TOOLS_PARTITA_COMPILE_H
 
 #include "ModelCommand.h"
+#include "SlowPaths.h"
 
 namespace partita::driver {
 
@@ -33,12 +34,17 @@ public:
   /// If it is set, a file of this name in the program's source gets the
   /// simulated seconds of a step.
   std::string predictionFile;
+  /// What `run` has said of unfused layers that cost much.
+  std::vector<std::string> slowRemarks;
 
 private:
   /// Adapts the architectures to the machine; what stands against a
   /// program for its GPUs, or "".
   std::string fitToGpus(bool builds);
   bool advance(Phase phase);
+  /// Runs the phases after `done` up to `last`, and remarks on slow paths.
+  bool advanceTo(Phase done, Phase last);
+  cost::DeviceKind typicalDevice() const;
   std::string planAsJson() const;
   void describeProgram();
   mlir::FailureOr<std::string> prove();
@@ -46,6 +52,7 @@ private:
 
   mlir::ModuleOp module;
   std::string planJson;
+  SlowPaths slowPaths;
 };
 
 } // namespace partita::driver
