@@ -53,8 +53,10 @@ class Pass(NamedTuple):
         """Returns the input of cudnn-judge."""
         words: list[object] = [int(self.is_backward)]
         for field in self.layer:
-            is_shape = isinstance(field, list | tuple)
-            words += [len(field), *field] if is_shape else [field]
+            if isinstance(field, list | tuple):
+                words += [len(field), *field]
+            else:
+                words.append(field)
         for strides in (*self.strides, *self.gradients):
             words += strides
         return " ".join(map(str, words)) + "\n"
