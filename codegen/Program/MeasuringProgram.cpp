@@ -203,9 +203,11 @@ void printLaunches(const LaunchTable &table, const MeasuringOptions &options,
                    " - times the launches of " + commentText(options.name) +
                    ", printed by partita",
                0);
-  os << "\n#include \"partita/attention.h\"\n#include \"partita/fused.h\"\n"
-     << "#include \"partita/kernels.h\"\n#include \"partita/measure.h\"\n"
-     << "#include \"partita/nf4.h\"\n\n";
+  os << '\n';
+  for (StringRef header : {"attention", "experts", "fused", "kernels",
+                           "linear_attention", "measure", "nf4"})
+    os << "#include \"partita/" << header << ".h\"\n";
+  os << '\n';
   target.printIncludes(os, table.kernels);
   os << "#include <cstdint>\n\n";
   target.printGlobals(os, table.kernels);
