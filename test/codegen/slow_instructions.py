@@ -22,7 +22,12 @@ SOURCES = (
 
 def kernels_of(nvcc: str, runtime: Path, source: str) -> list[str]:
     with tempfile.NamedTemporaryFile("r", suffix=".ptx") as ptx:
-        flags = f"-I{runtime}", f"-I{runtime}/include", "-std=c++17", "-arch=sm_80"
+        flags = (
+            f"-I{runtime}",
+            f"-I{runtime}/include",
+            "-std=c++17",
+            "-arch=sm_80",
+        )
         path = runtime / f"kernels/cuda/{source}.cu"
         subprocess.run([nvcc, *flags, "-ptx", "-o", ptx.name, path], check=True)
         return Path(ptx.name).read_text().split(".entry ")[1:]

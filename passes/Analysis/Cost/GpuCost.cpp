@@ -11,7 +11,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Cost/GpuCost.h"
-#include "runtime/kernels/cuda/LossHeadPlan.h"
 #include "llvm/ADT/STLExtras.h"
 #include <cmath>
 
@@ -142,6 +141,7 @@ double GpuCost::convSeconds(const LaunchShape &shape) const {
 /// runtime/kernels/cuda/LossHeadPlan.h, without its rounding.
 double GpuCost::lossSeconds(const LaunchShape &shape) const {
   constexpr double kUsualBytes = 320 << 20, kEnoughRows = 1536;
+  constexpr double kDepthOfF32Logits = 2048;
   const TensorShape &x = shape.operand(0), &w = shape.operand(1);
   double depth = x.dim(-1), rows = x.elements() / depth;
   double classes = w.elements() / depth;
@@ -149,8 +149,7 @@ double GpuCost::lossSeconds(const LaunchShape &shape) const {
   double rowBytes = classes * (x.elementBytes == 2 ? 2 + 4.0 / 3 : 4);
   double workspace =
       std::clamp(kEnoughRows * rowBytes, kUsualBytes, 2 * kUsualBytes);
-  double logitBytes =
-      depth < kernels::LossHeadPlan::kDepthOfF32Logits ? factorBytes : 4;
+  double logitBytes = depth < kDepthOfF32Logits ? factorBytes : 4;
   bool isInPlace = logitBytes == factorBytes;
   double chunks = std::ceil(
       rows * (isInPlace ? classes * logitBytes : rowBytes) / workspace);
