@@ -203,7 +203,8 @@ def longrope():
         original_max_position_embeddings=4,
         rope_parameters=rope,
     )
-    return module, tokens()
+    # All samples are long, since transformers takes one choice for the batch.
+    return module, tokens(4 + BATCH)
 
 
 def mpnet():

@@ -74,6 +74,8 @@ def export(name: str, folder: Path) -> dict[str, Any]:
         torch.ops.aten._grouped_mm: grouped_flops,
     }
     counter = FlopCounterMode(display=False, custom_mapping=formulas)
+    # The counter fails on a module that is given a view of a trained weight.
+    job.module.requires_grad_(False)
     # The counter does not know oneDNN's LSTM.
     with torch.no_grad(), torch.backends.mkldnn.flags(enabled=False), counter:
         job.loss(job.module)
