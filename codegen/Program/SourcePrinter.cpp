@@ -153,7 +153,7 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   };
   if (launches({"nn.attention"}))
     os << "#include \"partita/attention.h\"\n";
-  if (launches({"nn.routed_matmul"}))
+  if (launches({"nn.routed_matmul", "nn.sort_choices"}))
     os << "#include \"partita/experts.h\"\n";
   if (launches({"nn.layer_norm", "nn.group_mean", "nn.recurrent", "nn.rotary",
                 "nn.linear_cross_entropy"}))
@@ -161,6 +161,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
   if (launches({spmd::kCopyToHost}))
     os << "#include \"partita/host_copy.h\"\n";
   os << "#include \"partita/kernels.h\"\n";
+  if (launches({"nn.linear_attention", "nn.causal_conv"}))
+    os << "#include \"partita/linear_attention.h\"\n";
   if (launches({"nn.dequantize"}))
     os << "#include \"partita/nf4.h\"\n";
   if (dist::PipelineAttr::of(schedule.module))

@@ -125,6 +125,8 @@ private:
         simplify::cancelTimeFirst(op);
     sweep("recurrent layer", forward.getOps<RecurrentOp>(),
           [](RecurrentOp op, auto &) { return simplify::Fusion{op}; });
+    sweep("linear attention", forward.getOps<LinearAttentionOp>(),
+          [](LinearAttentionOp op, auto &) { return simplify::Fusion{op}; });
     return layers;
   }
 

@@ -42,7 +42,8 @@ static bool makesActivation(Operation &op) {
                            read, read.getVariableAttr())
                            .getRole());
   }
-  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::AttentionOp>(op) ||
+  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::AttentionOp,
+             nn::LinearAttentionOp, nn::CausalConvOp>(op) ||
          (isa<nn::RoutedMatmulOp>(op) &&
           !nn::isRowMask(cast<nn::RoutedMatmulOp>(op)));
 }

@@ -28,6 +28,7 @@ partita_add_library(PartitaNN
   IterationSpaces.cpp
   LabelSmoothing.cpp
   LayerGradients.cpp
+  LinearAttentionOps.cpp
   LocalAttributes.cpp
   NamePatterns.cpp
   Pass.cpp

@@ -65,8 +65,8 @@ BatchFactors::BatchFactors(FunctionOpInterface function) {
         factor = followFactor(operand, *factor);
       if (factor) {
         factors[op.getResult(0)] = *factor;
-        // Classifiers go on from the last state of a recurrent layer.
-        if (isa<RecurrentOp>(op))
+        // All results of these have the samples first, and any may be read.
+        if (isa<RecurrentOp, LinearAttentionOp, LinearAttentionGradOp>(op))
           for (Value result : op.getResults())
             factors[result] = *factor;
         break;

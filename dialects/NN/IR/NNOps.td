@@ -18,6 +18,7 @@ include "NNIndexingOps.td"
 include "NNFusedLayerOps.td"
 include "NNGroupNormOps.td"
 include "NNRecurrentOps.td"
+include "NNLinearAttentionOps.td"
 include "NNExpertOps.td"
 
 #endif // PARTITA_DIALECTS_NN_IR_NNOPS_TD

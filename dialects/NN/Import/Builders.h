@@ -178,6 +178,12 @@ llvm::LogicalResult buildRandom(NodeContext &c);
 llvm::LogicalResult buildBernoulli(NodeContext &c);
 llvm::LogicalResult buildMultinomial(NodeContext &c);
 
+// LinearAttention.cpp.
+llvm::LogicalResult buildLinearAttention(NodeContext &c);
+llvm::LogicalResult buildCausalConvWithState(NodeContext &c);
+llvm::LogicalResult buildOwnLinearAttention(NodeContext &c);
+llvm::LogicalResult buildOwnCausalConv(NodeContext &c);
+
 // Recurrent.cpp.
 llvm::LogicalResult buildRecurrent(NodeContext &c);
 

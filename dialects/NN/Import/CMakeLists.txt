@@ -33,6 +33,7 @@ partita_add_library(PartitaNNImport
   InitialValues.cpp
   InputLimits.cpp
   Layers.cpp
+  LinearAttention.cpp
   Losses.cpp
   ModuleState.cpp
   Movement.cpp

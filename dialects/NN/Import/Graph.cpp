@@ -176,13 +176,20 @@ Graph::Opsets Graph::readOpsets(
   return opsets;
 }
 
+std::string operatorName(const NodeProto &node) {
+  return canonicalDomain(node.domain()).empty()
+             ? node.op_type()
+             : node.domain() + "::" + node.op_type();
+}
+
 void Graph::expand(const NodeProto &node, const Opsets &opsets,
                    unsigned depth) {
   if (nodes.size() + inlined.size() > kNodeLimit)
     return;
   const FunctionProto *function = functions.lookup(
       functionKey(node.domain(), node.op_type(), node.overload()));
-  if (!function) {
+  // The bodies of our own operators are there for other runtimes.
+  if (!function || node.domain() == kOwnDomain) {
     GraphNode entry;
     entry.proto = &node;
     entry.opset = opsets.lookup(canonicalDomain(node.domain()));

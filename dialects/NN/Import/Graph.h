@@ -34,6 +34,12 @@ constexpr unsigned kCallLimit = 32;
 /// Functions and loops can make the number of nodes explode.
 constexpr size_t kNodeLimit = 1000000;
 
+/// The domain of the layers that partita-torch writes as single nodes.
+constexpr llvm::StringLiteral kOwnDomain = "partita";
+
+/// Returns the node's type, which is DOMAIN::TYPE outside the standard domain.
+std::string operatorName(const ::onnx::NodeProto &node);
+
 /// The canonical name of the standard domain is the empty one.
 inline llvm::StringRef canonicalDomain(llvm::StringRef domain) {
   return domain == "ai.onnx" ? llvm::StringRef() : domain;

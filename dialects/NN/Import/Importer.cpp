@@ -188,19 +188,19 @@ bool Importer::checkSupport(const Graph &checked) {
   int64_t before = reporter.count();
   for (const GraphNode &node : checked.getNodes()) {
     StringRef domain = canonicalDomain(node.proto->domain());
-    StringRef opType = node.proto->op_type();
-    if (!domain.empty()) {
+    std::string opType = operatorName(*node.proto);
+    if (!domain.empty() && domain != kOwnDomain) {
       StringRef advice =
           domain == "com.microsoft"
               ? "the model was optimised for inference with onnxruntime; "
                 "export it without optimisation"
               : "only the standard domain ai.onnx and the model's own "
                 "functions are known";
-      reporter.error("unsupported op " + domain + "::" + opType + " (node " +
-                     node.name + "); " + advice);
+      reporter.error("unsupported op " + opType + " (node " + node.name +
+                     "); " + advice);
       continue;
     }
-    if (node.opset == 0) {
+    if (node.opset == 0 && domain.empty()) {
       reporter.error(node.describe() +
                      ": the model imports no opset of the standard "
                      "domain");
@@ -260,7 +260,7 @@ void Importer::importNode(const GraphNode &node) {
     if (!lookup(input))
       return;
   }
-  const Operator *op = findOperator(node.proto->op_type(), node.opset);
+  const Operator *op = findOperator(operatorName(*node.proto), node.opset);
   if (!takesSequences(op->name))
     for (unsigned i = 0, e = context.numInputs(); i < e; ++i)
       if (context.has(i) && failed(context.requireKind(i, ValueKind::tensor)))

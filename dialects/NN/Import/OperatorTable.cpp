@@ -71,6 +71,13 @@ constexpr Operator kOperators[] = {
     {"Attention", 23, kNow, 3, 7, 4, buildAttention,
      "rows without an unmasked key give zeros"},
     {"RotaryEmbedding", 23, kNow, 3, 4, 1, buildRotaryEmbedding},
+    {"LinearAttention", 27, kNow, 3, 6, 3, buildLinearAttention,
+     "unrolled with a decay for each feature, or with all states as an output"},
+    {"CausalConvWithState", 27, kNow, 2, 4, 2, buildCausalConvWithState},
+    {"partita::LinearAttention", 1, 1, 4, 4, 1, buildOwnLinearAttention},
+    {"partita::GatedDeltaRule", 1, 1, 5, 5, 1, buildOwnLinearAttention},
+    {"partita::CausalConv", 1, 1, 2, 2, 1, buildOwnCausalConv},
+    {"partita::PackedCausalConv", 1, 1, 3, 3, 1, buildOwnCausalConv},
     {"LSTM", 7, kNow, 3, 8, 3, buildRecurrent},
     {"GRU", 7, kNow, 3, 6, 2, buildRecurrent},
     {"RNN", 7, kNow, 3, 6, 2, buildRecurrent},
@@ -311,8 +318,8 @@ void printOperatorTable(raw_ostream &os) {
   }
   os << "| operator | opsets | notes |\n|---|---|---|\n";
   for (const auto &[name, op] : merged)
-    os << "| " << name << " | " << std::max(op.since, kOldestOpset) << "-"
-       << op.until << " | " << op.note << " |\n";
+    os << "| " << name << " | " << std::clamp(kOldestOpset, op.since, op.until)
+       << "-" << op.until << " | " << op.note << " |\n";
 }
 
 bool takesSequences(StringRef name) {

@@ -35,7 +35,7 @@ struct Operator {
 /// No limit to the number of inputs or outputs.
 constexpr unsigned kVariadic = ~0u;
 
-/// The entry for an operator of the standard domain, or null.
+/// Returns the entry for a node with this `operatorName`, or null.
 const Operator *findOperator(llvm::StringRef name, int64_t opset);
 
 /// The table of docs/reference/operators.md.

@@ -5,6 +5,7 @@ partita_add_library(PartitaNNKernels
   Kernel.cpp
   KernelCall.cpp
   LayerKernels.cpp
+  LinearAttentionKernels.cpp
   RecurrentKernels.cpp
   TensorKernels.cpp
   Terms.cpp

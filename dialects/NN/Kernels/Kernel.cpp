@@ -112,7 +112,8 @@ static llvm::StringMap<KernelDefinition> allKernels() {
   llvm::StringMap<KernelDefinition> all;
   for (const auto &family :
        {layerKernels(), expertKernels(), fusedLayerKernels(),
-        groupNormKernels(), recurrentKernels(), tensorKernels()})
+        groupNormKernels(), linearAttentionKernels(), recurrentKernels(),
+        tensorKernels()})
     for (const KernelDefinition &kernel : family)
       all[kernel.name] = kernel;
   auto add = [&](ArrayRef<StringRef> names, const KernelCost &cost,

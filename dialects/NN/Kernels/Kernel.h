@@ -153,6 +153,7 @@ std::vector<KernelDefinition> layerKernels();
 std::vector<KernelDefinition> expertKernels();
 std::vector<KernelDefinition> fusedLayerKernels();
 std::vector<KernelDefinition> groupNormKernels();
+std::vector<KernelDefinition> linearAttentionKernels();
 std::vector<KernelDefinition> recurrentKernels();
 std::vector<KernelDefinition> tensorKernels();
 

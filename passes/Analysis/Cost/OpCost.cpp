@@ -65,11 +65,12 @@ CallKind callKindOf(spmd::Collective collective) {
 }
 
 bool isContraction(StringRef kernel) {
-  return llvm::is_contained({"nn.matmul", "nn.conv", "nn.conv_input_grad",
-                             "nn.conv_filter_grad", "nn.attention",
-                             "nn.attention_grad", "nn.linear_cross_entropy",
-                             "nn.routed_matmul", "nn.routed_matmul_grad"},
-                            kernel);
+  return llvm::is_contained(
+      {"nn.matmul", "nn.conv", "nn.conv_input_grad", "nn.conv_filter_grad",
+       "nn.attention", "nn.attention_grad", "nn.linear_attention",
+       "nn.linear_attention_grad", "nn.linear_cross_entropy",
+       "nn.routed_matmul", "nn.routed_matmul_grad"},
+      kernel);
 }
 
 double unavoidableSeconds(LaunchShape shape, const DeviceKind &device) {

@@ -480,7 +480,8 @@ private:
           item.block = block;
         // With fewer heads than ranks, some ranks idle during attention.
         if (op.space.dims[dim].size >= partsOf(item) ||
-            (!isRole(item.what) && isa<MatmulOp, AttentionOp>(op.op)))
+            (!isRole(item.what) &&
+             isa<MatmulOp, AttentionOp, LinearAttentionOp>(op.op)))
           cuts.push_back({static_cast<unsigned>(dim), &item});
         else
           leaveOut(layer, op, dim, shorthand,

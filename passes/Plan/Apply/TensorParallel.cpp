@@ -66,9 +66,9 @@ public:
         classOf(loops, loops.space.find("n")).isResidual = true;
     ModelLoops found;
     for (const Loops &loops : all)
-      if (isa<MatmulOp, RoutedMatmulOp, AttentionOp, GatherOp, ConvOp,
-              ConvInputGradOp, CrossEntropyOp, CorrectOp, LabelRankOp,
-              LogSoftmaxOp>(loops.op))
+      if (isa<MatmulOp, RoutedMatmulOp, AttentionOp, LinearAttentionOp,
+              GatherOp, ConvOp, ConvInputGradOp, CrossEntropyOp, CorrectOp,
+              LabelRankOp, LogSoftmaxOp>(loops.op))
         if (std::optional<ModelLoop> loop = choose(loops))
           found[loops.op] = *loop;
     return found;
@@ -128,7 +128,8 @@ private:
         its.hasRows = true;
       else if (dim.kind != DimKind::parallel)
         its.needsCommunication = true;
-      else if (isa<MatmulOp, AttentionOp>(loops.op) && !isLinear(loops.op))
+      else if (isa<MatmulOp, AttentionOp, LinearAttentionOp>(loops.op) &&
+               !isLinear(loops.op))
         its.hasHeads = true;
     }
   }
@@ -151,7 +152,11 @@ private:
       if (const DimensionClass &its = classOf(loops, i);
           its.isSharded() && !its.isResidual)
         return ModelLoop{i, loops.space.dims[i].size / its.blocks};
-    int dim = hasWeight(loops.op) ? findDim(loops.space, "model") : -1;
+    // Linear attention takes its heads from slices of one projection, which
+    // belong to no class.
+    int dim = hasWeight(loops.op) || isa<LinearAttentionOp>(loops.op)
+                  ? findDim(loops.space, "model")
+                  : -1;
     // An embedding is then sharded by vocabulary, as a tied output layer is.
     if (dim >= 0 && classOf(loops, dim).isResidual)
       dim = findDim(loops.space, "model.in");

@@ -39,7 +39,7 @@ constexpr int kTieDistance = 3;
 bool isDecision(mlir::Operation *op) {
   // A transposed convolution is the gradient of one, going forward.
   return isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
-             nn::GatherOp, nn::RoutedMatmulOp>(op);
+             nn::LinearAttentionOp, nn::GatherOp, nn::RoutedMatmulOp>(op);
 }
 
 class StepReader {

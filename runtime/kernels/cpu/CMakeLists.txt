@@ -17,6 +17,7 @@ set(sources
   Attention.cpp
   AttentionScores.cpp
   AvgPool.cpp
+  CausalConv.cpp
   ChannelPool.cpp
   ConvLoops.cpp
   Convolution.cpp
@@ -29,6 +30,7 @@ set(sources
   GroupNorm.cpp
   KernelState.cpp
   LayerNorm.cpp
+  LinearAttention.cpp
   LinearCrossEntropy.cpp
   Lrn.cpp
   Matmul.cpp

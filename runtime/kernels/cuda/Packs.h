@@ -40,7 +40,7 @@ inline bool areFours(std::int64_t width,
 /// A tensor of f32, bf16 or f16, or null.
 class Packs {
 public:
-  Packs(const void *data, DType type = DType::f32)
+  __host__ __device__ Packs(const void *data, DType type = DType::f32)
       : data(const_cast<void *>(data)), type(type) {}
 
   __device__ explicit operator bool() const { return data != nullptr; }

@@ -13,6 +13,7 @@ partita_add_unit_test(PartitaKernelTests
   GatherTest.cpp
   GroupNormTest.cpp
   IndexingTest.cpp
+  LinearAttentionTest.cpp
   MovementTest.cpp
   NormalizeTest.cpp
   PoolTest.cpp
