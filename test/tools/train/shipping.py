@@ -61,7 +61,8 @@ def bare_host_trains():
         assert cached(hosts, 1) and not cached(hosts, 2)
         for file in cached(hosts, 1):
             assert hashlib.sha256(file.read_bytes()).hexdigest() == file.name
-        assert "shipping" not in trains_as_one_rank(hosts)
+        said = trains_as_one_rank(hosts)
+        assert "of libraries to" not in said, said
 
 
 def interrupted_copy_resumes():
@@ -82,7 +83,7 @@ def interrupted_copy_resumes():
         first.write_bytes(b"damaged")
         second.unlink()
         second.with_suffix(".part").write_bytes(b"wrong")
-        assert "shipping" in trains_as_one_rank(hosts)
+        assert "of libraries to" in trains_as_one_rank(hosts)
         assert first.stat().st_size > 100 and second.exists()
         assert not parts(hosts, 2)
 
