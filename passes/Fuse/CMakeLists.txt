@@ -11,5 +11,8 @@ partita_add_passes(Fuse
   LowerNormalize.cpp
   PropagateLayouts.cpp
   RowRegion.cpp
+  RowWise.cpp
   ShareSorts.cpp
+  SliceRows.cpp
+  TokenLayers.cpp
   LINK PartitaNN PartitaNNKernels PartitaSPMD PartitaLayouts PartitaSimplify)

@@ -12,6 +12,9 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Offload.h"
+#include "dialects/NN/IR/Pass.h"
+#include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Fuse/Neighbours.h"
@@ -63,9 +66,26 @@ DenseSet<Value> findLasting(Block &block) {
   return lasting;
 }
 
+/// Adds the saved values that may leave the device: the inputs of recomputed
+/// blocks, or all if there are none or they lie in the rings of a pipeline.
+void addOffloaded(func::FuncOp function, DenseSet<Value> &values) {
+  dist::Offload offload(function->getParentOfType<ModuleOp>());
+  if (!offload.isAuto() && !offload.moves(dist::OffloadKind::activations))
+    return;
+  auto ops = llvm::make_pointer_range(function.front());
+  bool takesAll =
+      dist::PipelineAttr::of(function) || llvm::none_of(ops, isRecomputed);
+  for (Operation *op : ops)
+    if (takesAll ? !isForward(op) : isRecomputed(op))
+      for (Value operand : op->getOperands())
+        if (passOf(storageOf(operand)) == nn::Pass::forward)
+          values.insert(storageOf(operand));
+}
+
 Peak findPeak(func::FuncOp function) {
   Block &block = function.front();
-  DenseSet<Value> lasting = findLasting(block);
+  DenseSet<Value> elsewhere = findLasting(block);
+  addOffloaded(function, elsewhere);
   // Times count in halves. A loop may write over an operand that dies in it, so
   // its results begin half a step after it has read.
   llvm::MapVector<Value, std::pair<size_t, size_t>> lifetimes;
@@ -79,7 +99,7 @@ Peak findPeak(func::FuncOp function) {
     size_t begin = now + isa<FusedOp>(op);
     if (!isa<ReadOp, ConstantOp, AccumulateOp>(op) && !spmd::isHostResult(&op))
       for (Value result : op.getResults())
-        if (storageOf(result) == result && !lasting.contains(result))
+        if (storageOf(result) == result && !elsewhere.contains(result))
           lifetimes[result] = {begin, begin};
     now += 2;
   }

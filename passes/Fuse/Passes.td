@@ -307,6 +307,43 @@ def FusePointwise : Pass<"partita-fuse-pointwise", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def SliceRows : Pass<"partita-slice-rows", "::mlir::ModuleOp"> {
+  let summary = "run the layers that act on each token alone over slices of the row";
+  let description = [{
+    What: linear layers with more tokens than the module's `dist.row_slice`, and
+    the row-wise operations connected to them, are unrolled into slices. A slice
+    passes all such layers between two operations that need every token, the
+    recomputed ones together with their gradients. Gradients of weights become
+    sums with one term for each slice.
+
+    Needs: the functions of rank classes, after partita-fuse-pointwise.
+
+    Holds afterwards: the same values up to the order of sums, and the same
+    dropout masks. Collectives stay as they are, in their order.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.row_slice = 4 : i64} {
+      func.func @step(%x: tensor<6x8xf32>, %w: tensor<8x64xf32>) -> tensor<8x64xf32> {
+        %h = nn.matmul %x, %w : tensor<6x8xf32>, tensor<8x64xf32>
+        %dw = nn.matmul %x, %h {transpose_a} : tensor<6x8xf32>, tensor<6x64xf32>
+        return %dw : tensor<8x64xf32>
+      }
+    }
+    ```
+    This computes both matmuls for four rows and then for two, and adds up the
+    two results.
+
+    Refuses: nothing. Left as they are: attention, convolutions, the loss, and a
+    layer whose wide result is needed as a whole.
+  }];
+  let statistics = [
+    Statistic<"numRegions", "regions", "groups of operations that run in slices">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect", "::mlir::arith::ArithDialect"];
+}
+
 def ChunkInference : Pass<"partita-chunk-inference", "::mlir::ModuleOp"> {
   let summary = "keep evaluation and prediction within the memory of training";
   let description = [{

@@ -7,7 +7,10 @@
 
 #include "passes/Fuse/RowRegion.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/NN/IR/Pass.h"
+#include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Simplify/Rewrites.h"
@@ -21,13 +24,9 @@ using namespace partita::nn;
 // Row-wise operations
 //===----------------------------------------------------------------------===//
 
-/// Returns how many leading dimensions of `value` make `rows` rows, or 0.
-static int64_t rowDims(Value value, int64_t rows) {
-  int64_t product = 1;
-  for (auto [dim, size] : llvm::enumerate(shapeOf(value)))
-    if ((product *= size) == rows)
-      return int64_t(dim) + 1;
-  return 0;
+bool partita::hasWords(Value value) {
+  Type element = tensorType(value).getElementType();
+  return element.isF32() || element.isInteger(32) || element.isInteger(64);
 }
 
 /// Returns the shape of `size` rows of `value`, with one dimension for them.
@@ -49,13 +48,8 @@ static ArrayRef<int64_t> alignedWithRows(OpOperand &operand, int64_t rows) {
 
 /// True if all rows of a row-wise operation read the whole of this operand.
 static bool isShared(OpOperand &operand, int64_t rows) {
-  Operation *op = operand.getOwner();
-  if (isa<FusedOp>(op))
-    return ShapedType::getNumElements(alignedWithRows(operand, rows)) == 1;
-  if (auto matmul = dyn_cast<MatmulOp>(op);
-      matmul && operand.getOperandNumber() == 2)
-    return !matmul.getAddend();
-  return isa<MatmulOp, ConvOp>(op) && operand.getOperandNumber() > 0;
+  std::optional<RowWise> loops = RowWise::match(operand.getOwner(), rows);
+  return loops && loops->isShared(operand);
 }
 
 /// True if the rank computes only a term of the result. The certificate learns
@@ -71,15 +65,10 @@ static bool hasPartialResult(Operation *op) {
                       });
 }
 
-/// True if `op` treats its leading `dims` dimensions as independent rows.
-static bool keepsRowsApart(Operation *op, int64_t dims, int64_t rows) {
-  if (isa<ReshapeOp>(op))
+/// True if `op` can take one dimension in place of its leading `dims`.
+static bool canMergeRows(Operation *op, int64_t dims, int64_t rows) {
+  if (isa<ReshapeOp, FusedOp>(op))
     return true;
-  if (isa<FusedOp>(op))
-    return llvm::all_of(op->getOpOperands(), [&](OpOperand &operand) {
-      return isShared(operand, rows) ||
-             ShapedType::getNumElements(alignedWithRows(operand, rows)) == rows;
-    });
   if (op->getNumOperands() == 0 || rowDims(op->getOperand(0), rows) != dims)
     return false;
   if (auto matmul = dyn_cast<MatmulOp>(op))
@@ -94,22 +83,22 @@ static bool keepsRowsApart(Operation *op, int64_t dims, int64_t rows) {
   return isa<ConvOp, MaxPoolOp, AvgPoolOp>(op) && dims == 1;
 }
 
-static bool isRowWise(Operation *op, int64_t rows) {
-  if (!isa_and_nonnull<PartitionableOp>(op) || op->getNumResults() == 0 ||
-      op->hasAttr(spmd::kStandsForAttr))
+static bool canChunk(Operation *op, int64_t rows) {
+  if (!op || op->getNumResults() == 0)
     return false;
   int64_t dims = rowDims(op->getResult(0), rows);
-  return dims > 0 && keepsRowsApart(op, dims, rows) &&
-         llvm::all_of(op->getOpOperands(),
-                      [&](OpOperand &operand) {
-                        return isShared(operand, rows) ||
-                               rowDims(operand.get(), rows) > 0;
-                      }) &&
-         !hasPartialResult(op);
+  if (dims == 0 || !canMergeRows(op, dims, rows))
+    return false;
+  std::optional<RowWise> loops = RowWise::match(op, rows);
+  return loops && !hasPartialResult(op) &&
+         llvm::all_of(op->getOpOperands(), [&](OpOperand &operand) {
+           return loops->isShared(operand) ||
+                  (loops->hasRows(operand) && rowDims(operand.get(), rows) > 0);
+         });
 }
 
 static bool isReadByRows(OpOperand &use, int64_t rows) {
-  return isRowWise(use.getOwner(), rows) && !isShared(use, rows);
+  return canChunk(use.getOwner(), rows) && !isShared(use, rows);
 }
 
 /// True if `use` is the place where its value is copied to the host.
@@ -125,9 +114,9 @@ static bool leavesForHost(OpOperand &use) {
 //===----------------------------------------------------------------------===//
 
 std::optional<RowRegion> RowRegion::around(Value seed, int64_t rows) {
-  RowRegion region(rows);
-  if (rows < 2 || !isRowWise(seed.getDefiningOp(), rows) ||
-      !region.grow(seed) || !region.close() || !region.hasKernelsAtBorder())
+  RowRegion region(rows, {});
+  if (rows < 2 || !canChunk(seed.getDefiningOp(), rows) || !region.grow(seed) ||
+      !region.close() || !region.hasKernelsAtBorder())
     return std::nullopt;
   return region;
 }
@@ -138,7 +127,7 @@ bool RowRegion::grow(Value seed) {
   auto addIfLarge = [&](Value value) {
     if (2 * tensorType(value).getNumElements() >
             tensorType(seed).getNumElements() &&
-        isRowWise(value.getDefiningOp(), rows))
+        canChunk(value.getDefiningOp(), rows))
       large.insert(value);
   };
   auto add = [&](Operation *op) {
@@ -197,10 +186,6 @@ bool RowRegion::isUsedOutside(Value value) const {
 
 /// True if nn.slice and nn.concat take the elements that enter and leave.
 bool RowRegion::hasKernelsAtBorder() const {
-  auto hasWords = [](Value value) {
-    Type element = tensorType(value).getElementType();
-    return element.isF32() || element.isInteger(32) || element.isInteger(64);
-  };
   for (Operation *op : ops) {
     for (OpOperand &operand : op->getOpOperands())
       if (Value value = operand.get(); !ops.contains(value.getDefiningOp()) &&
@@ -227,16 +212,15 @@ int64_t RowRegion::getBytes() const {
 // Splitting it
 //===----------------------------------------------------------------------===//
 
-/// Clones `op` for the rows from `begin` on. `chunks` maps tensors to those
-/// rows of them.
-Operation *RowRegion::cloneForChunk(OpBuilder &builder, Operation *op,
-                                    int64_t begin, int64_t size,
-                                    IRMapping &chunks) const {
+static Operation *cloneForChunk(OpBuilder &builder, Operation *op,
+                                const RowWise &loops, dist::Range range,
+                                IRMapping &chunks) {
+  int64_t rows = loops.getRows(), size = range.size();
   Location loc = op->getLoc();
   SmallVector<Value> operands;
   for (OpOperand &operand : op->getOpOperands()) {
     Value value = operand.get();
-    if (isShared(operand, rows)) {
+    if (loops.isShared(operand)) {
       size_t ones =
           isa<FusedOp>(op) ? alignedWithRows(operand, rows).size() : 0;
       operands.push_back(simplify::reshaped(builder, loc, value,
@@ -246,7 +230,7 @@ Operation *RowRegion::cloneForChunk(OpBuilder &builder, Operation *op,
     if (!chunks.contains(value)) {
       SmallVector<int64_t> sizes = chunkShape(value, rows, size);
       SmallVector<int64_t> starts(sizes.size(), 0), steps(sizes.size(), 1);
-      starts.front() = begin;
+      starts.front() = range.begin;
       Value all = simplify::reshaped(builder, loc, value,
                                      chunkShape(value, rows, rows));
       chunks.map(
@@ -272,12 +256,103 @@ Operation *RowRegion::cloneForChunk(OpBuilder &builder, Operation *op,
   return copy;
 }
 
+/// Decodes a frozen weight once more, so that a region holds one at a time.
+static Value decodeAgain(OpBuilder &builder, Value value, IRMapping &slices) {
+  if (Operation *decoder = value.getDefiningOp();
+      isDecoded(decoder) && isPure(decoder) && !slices.contains(value)) {
+    for (Value operand : decoder->getOperands())
+      decodeAgain(builder, operand, slices);
+    builder.clone(*decoder, slices);
+  }
+  return slices.lookupOrDefault(value);
+}
+
+static SmallVector<int64_t> sizesOfBox(const dist::Box &box) {
+  return llvm::map_to_vector(box, std::mem_fn(&dist::Range::size));
+}
+
+/// Returns `box` of an operand.
+static Value cutOut(OpBuilder &builder, OpOperand &operand,
+                    const dist::Box &box) {
+  SmallVector<int64_t> sizes = sizesOfBox(box), steps(box.size(), 1);
+  if (shapeOf(operand.get()).equals(sizes))
+    return operand.get();
+  SmallVector<int64_t> starts =
+      llvm::map_to_vector(box, [](dist::Range range) { return range.begin; });
+  auto slice = builder.create<SliceOp>(operand.getOwner()->getLoc(),
+                                       operand.get(), starts, sizes, steps);
+  inheritRecomputed(operand.getOwner(), slice);
+  return slice;
+}
+
+static Operation *cloneForSlice(OpBuilder &builder, Operation *op,
+                                const RowWise &loops, dist::Range range,
+                                IRMapping &slices) {
+  LocalPart part = loops.partOf(range);
+  IRMapping decoded;
+  SmallVector<Value> operands;
+  for (auto [operand, box] : llvm::zip(op->getOpOperands(), part.operands)) {
+    Value value = operand.get();
+    if (loops.isShared(operand)) {
+      operands.push_back(decodeAgain(builder, value, decoded));
+    } else if (loops.hasRows(operand)) {
+      if (!slices.contains(value))
+        slices.map(value, cutOut(builder, operand, box));
+      operands.push_back(slices.lookup(value));
+    } else {
+      operands.push_back(cutOut(builder, operand, box));
+    }
+  }
+  Operation *copy = builder.clone(*op);
+  copy->setOperands(operands);
+  copy->removeAttr(spmd::kWholeAttr);
+  for (auto [whole, slice, box] :
+       llvm::zip(op->getResults(), copy->getResults(), part.results)) {
+    slice.setType(tensorType(whole).clone(sizesOfBox(box)));
+    // A sum is rounded to 16 bits once, as without slices.
+    if (loops.isSum(whole) && hasHalves(whole)) {
+      slice.setType(tensorType(whole).clone(builder.getF32Type()));
+      if (auto matmul = dyn_cast<MatmulOp>(copy))
+        matmul.setWide(true);
+    }
+    slices.map(whole, slice);
+  }
+  cast<PartitionableOp>(copy).localizeAttributes(op, part);
+  if (auto mask = dyn_cast<DropoutMaskOp>(copy)) {
+    SmallVector<int64_t> start(mask.getStart());
+    for (auto [first, own] : llvm::zip(start, part.results[0]))
+      first += own.begin;
+    mask.setStart(start);
+  }
+  return copy;
+}
+
+/// Returns `sum` + `term` as a tensor of `type`.
+static Value addTerm(OpBuilder &builder, Value sum, Value term,
+                     RankedTensorType type) {
+  Location loc = term.getLoc();
+  auto loop =
+      builder.create<FusedOp>(loc, TypeRange(type), ValueRange{sum, term});
+  inheritRecomputed(term.getDefiningOp(), loop);
+  OpBuilder::InsertionGuard guard(builder);
+  Type element = tensorType(term).getElementType();
+  Block *body =
+      builder.createBlock(&loop.getBody(), {}, {element, element}, {loc, loc});
+  Value total = builder.create<arith::AddFOp>(loc, body->getArgument(0),
+                                              body->getArgument(1));
+  if (element != type.getElementType())
+    total = builder.create<arith::TruncFOp>(loc, type.getElementType(), total);
+  builder.create<YieldOp>(loc, total);
+  return loop.getResult(0);
+}
+
 /// Lets the users outside the region read the concatenated chunks of `value`.
 void RowRegion::replace(OpBuilder &builder, Value value,
                         ValueRange chunks) const {
   Location loc = value.getLoc();
   auto concat = [&](ValueRange inputs, Type type, Attribute hostBuffer) {
     auto op = builder.create<ConcatOp>(loc, inputs, /*axis=*/0);
+    inheritRecomputed(value.getDefiningOp(), op);
     if (hostBuffer)
       op->setAttr(spmd::kHostBufferAttr, hostBuffer);
     return builder.createOrFold<ReshapeOp>(loc, type, op.getY());
@@ -307,23 +382,61 @@ void RowRegion::replace(OpBuilder &builder, Value value,
   }
 }
 
-SmallVector<Operation *> RowRegion::split(int64_t chunkRows) {
-  OpBuilder builder(ops.back());
+SmallVector<Operation *> RowRegion::unroll(ArrayRef<dist::Range> ranges,
+                                           Cloner clone, SlicedValues &sliced) {
+  std::vector<RowWise> loopsOfOps;
+  for (Operation *op : ops)
+    loopsOfOps.push_back(*RowWise::match(op, rows));
+  PassBuilder builder(ops.back());
   SmallVector<Operation *> copies;
   llvm::MapVector<Value, SmallVector<Value>> outputs;
-  for (int64_t begin = 0; begin < rows; begin += chunkRows) {
+  llvm::MapVector<Value, Value> sums;
+  for (auto [number, range] : llvm::enumerate(ranges)) {
     IRMapping chunks;
-    for (Operation *op : ops) {
-      copies.push_back(cloneForChunk(
-          builder, op, begin, std::min(chunkRows, rows - begin), chunks));
-      for (Value result : op->getResults())
-        if (isUsedOutside(result))
-          outputs[result].push_back(chunks.lookup(result));
+    for (auto [op, loops] : llvm::zip(ops, loopsOfOps)) {
+      for (Value operand : op->getOperands())
+        if (auto found = sliced.find(operand); found != sliced.end())
+          chunks.map(operand, found->second[number]);
+      copies.push_back(clone(builder, op, loops, range, chunks));
+      for (OpResult result : op->getResults()) {
+        Value chunk = chunks.lookup(Value(result));
+        if (loops.isSum(result)) {
+          Value &sum = sums[result];
+          auto type =
+              range.end == rows ? tensorType(result) : tensorType(chunk);
+          sum = sum ? addTerm(builder, sum, chunk, type) : chunk;
+        } else if (sliced.contains(result)) {
+          sliced[result].push_back(chunk);
+        } else if (isUsedOutside(result)) {
+          if (rowDims(result, rows) > 1)
+            chunk = simplify::reshaped(builder, op->getLoc(), chunk,
+                                       chunkShape(result, rows, range.size()));
+          outputs[result].push_back(chunk);
+        }
+      }
     }
   }
+  // Behind a view the last addition runs in place like the others, so the
+  // whole sum is computed where the gradient lives.
+  for (auto [value, sum] : sums)
+    value.replaceAllUsesWith(
+        builder.create<ReshapeOp>(value.getLoc(), value.getType(), sum));
   for (const auto &[value, chunks] : outputs)
     replace(builder, value, chunks);
+  return copies;
+}
+
+SmallVector<Operation *> RowRegion::split(int64_t chunkRows) {
+  SmallVector<dist::Range> ranges;
+  for (int64_t begin = 0; begin < rows; begin += chunkRows)
+    ranges.push_back({begin, std::min(begin + chunkRows, rows)});
+  SlicedValues none;
+  SmallVector<Operation *> copies = unroll(ranges, cloneForChunk, none);
   for (Operation *op : llvm::reverse(ops))
     op->erase();
   return copies;
+}
+
+void RowRegion::slice(ArrayRef<dist::Range> ranges, SlicedValues &sliced) {
+  unroll(ranges, cloneForSlice, sliced);
 }

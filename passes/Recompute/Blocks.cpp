@@ -268,8 +268,33 @@ static void addBlocksOfStage(const ForwardPass &forward, ArrayRef<int> layers,
   }
 }
 
+/// Returns one block around each attention before `head`. Slices
+/// of rows end at such a layer, so a longer block would keep all wide tensors
+/// before its last one.
+static std::vector<LayerBlock> blocksForSlices(const ForwardPass &forward,
+                                               int head) {
+  std::vector<LayerBlock> blocks;
+  int begin = 0, previous = -1;
+  for (int i = 0; i < head; ++i) {
+    if (!isa<nn::AttentionOp, nn::LinearAttentionOp>(forward.getLayers()[i].op))
+      continue;
+    if (previous >= 0) {
+      int cut = forward.narrowestCut(previous + 1, i);
+      blocks.push_back(blockBetween(forward, std::exchange(begin, cut), cut));
+    }
+    previous = i;
+  }
+  if (previous >= 0)
+    blocks.push_back(blockBetween(forward, begin, head));
+  return blocks;
+}
+
 std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
                                                  func::FuncOp step) {
+  int head = headOf(forward);
+  if (step->getParentOp()->hasAttr(dist::kRowSliceAttr))
+    if (auto blocks = blocksForSlices(forward, head); !blocks.empty())
+      return blocks;
   // What each stage computes from the inputs alone is small, and is kept.
   std::map<std::optional<int64_t>, std::vector<int>> stages;
   for (auto [i, layer] : llvm::enumerate(forward.getLayers()))
@@ -283,7 +308,6 @@ std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
       sizes ? llvm::divideCeilSigned(nn::batchOf(step).value_or(1),
                                      *llvm::max_element(sizes.asArrayRef()))
             : 1;
-  int head = headOf(forward);
   std::vector<int64_t> saved = savedByLayers(forward, step, head);
   std::vector<LayerBlock> blocks;
   for (const auto &[stage, layers] : stages)

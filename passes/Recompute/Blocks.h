@@ -32,7 +32,8 @@ std::string describeNoMatch(const ForwardPass &forward,
 /// The blocks between the checkpoints that make the peak of saved activations
 /// smallest. What follows the last checkpoint is in no block: the backward pass
 /// begins there. Each stage of a pipeline has checkpoints of its own, and also
-/// a last block if other micro-batches run before its backward pass.
+/// a last block if other micro-batches run before its backward pass. With
+/// slices of rows, a model with attention has one block for each of them.
 std::vector<LayerBlock> blocksBetweenCheckpoints(const ForwardPass &forward,
                                                  mlir::func::FuncOp step);
 

@@ -153,8 +153,12 @@ Arg shardStarts(CallBuilder &c) {
   ArrayRef<int64_t> sharded =
       c.integers(c.has("micro_shape") ? "micro_shape" : "global_shape");
   Arg starts = Arg::group("{", {});
+  // A slice of rows begins inside the shard.
+  ArrayRef<int64_t> inShard =
+      c.has("start") ? c.integers("start") : ArrayRef<int64_t>();
   for (size_t dim = 0; dim < sharded.size(); ++dim)
-    starts.items.push_back(Arg::shardBegin(sharded, dim));
+    starts.items.push_back(
+        Arg::shardBegin(sharded, dim, dim < inShard.size() ? inShard[dim] : 0));
   return starts;
 }
 
