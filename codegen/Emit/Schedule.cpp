@@ -13,6 +13,7 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/Kernels/Terms.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "mlir/IR/OperationSupport.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringMap.h"
@@ -75,7 +76,8 @@ private:
   bool matches(Operation *a, Operation *b) {
     if (a->getName() != b->getName() ||
         a->getNumOperands() != b->getNumOperands() ||
-        a->getNumResults() != b->getNumResults())
+        a->getNumResults() != b->getNumResults() ||
+        a->getAttr(spmd::kStagedAttr) != b->getAttr(spmd::kStagedAttr))
       return false;
     for (auto [x, y] : llvm::zip_equal(a->getOperands(), b->getOperands()))
       if (partner.lookup(x) != y)
@@ -226,7 +228,7 @@ LogicalResult checkFunction(func::FuncOp function) {
         "is no scheduled function: expected one block without arguments");
   for (Operation *op : spmd::actionsOf(function))
     if (!isa<spmd::LaunchOp, spmd::CommunicateOp, spmd::RecordOp, spmd::WaitOp,
-             spmd::TransferOp, spmd::AwaitOp>(op))
+             spmd::TransferOp, spmd::AwaitOp, spmd::CopyOp>(op))
       return op->emitError("is not an operation of a scheduled program; "
                            "schedule the module before emitting it");
   if (spmd::phaseOf(function) == spmd::Phase::accumulate)

@@ -13,6 +13,8 @@
 #include "codegen/Program/RankPrinter.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/NN/IR/SmallState.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
@@ -27,6 +29,22 @@ static void printStatement(raw_ostream &os, const std::string &callee,
                            ArrayRef<std::string> args) {
   std::string head = "    " + callee + "(";
   printList(os, head, args, ");", head.size() < 40 ? head.size() : 8);
+}
+
+/// Returns the pointer that `user` gets for its operand `buffer`, called
+/// `name`.
+static std::string onDevice(Operation *user, Value buffer,
+                            const std::string &name) {
+  std::optional<int64_t> offset = spmd::stagedOffsetOf(user, buffer);
+  return offset ? "staged(" + name + ", " + std::to_string(*offset) + ")"
+                : name;
+}
+
+static Number bytesOfBuffer(const Buffer &buffer) {
+  Number bytes;
+  for (spmd::BufferOp op : buffer.ops)
+    bytes.push_back(spmd::bufferBytes(op));
+  return bytes;
 }
 
 /// The group of a mix in the current step.
@@ -131,6 +149,28 @@ void RankPrinter::printCommunicators(raw_ostream &os) const {
   for (const SharesMember &each : shares)
     os << "  const Shares " << each.name << "{" << each.communicator << ", "
        << each.elements << each.owners << "};\n";
+  if (!bucketMembers.empty())
+    os << "\n  // The tensors of buckets, and the elements at which they "
+          "begin.\n";
+  for (const auto &[name, rows] : bucketMembers)
+    printList(os, "  const BucketMembers " + name + "{rank, {", rows, "}};", 6);
+}
+
+std::string RankPrinter::membersOf(const Launch &launch) {
+  auto &[name, rows] = bucketMembers.emplace_back();
+  name = names.make(
+      camelCase(launch.input(0).name().rsplit(" of ").second, "flat") +
+      "Members");
+  for (Attribute member :
+       launch.op().getParamsAttr().getAs<ArrayAttr>(nn::kMembersAttr)) {
+    Number offset;
+    for (size_t c = 0; c < launch.numClasses(); ++c)
+      offset.push_back(launch.op(c).getParamsAttr().getAs<DenseI64ArrayAttr>(
+          nn::kMemberOffsetsAttr)[rows.size()]);
+    rows.push_back("{" + stringLiteral(cast<StringAttr>(member).getValue()) +
+                   ", " + numbers.size(offset) + "}");
+  }
+  return name;
 }
 
 std::string shardWeights(ModuleOp module, ArrayAttr axes) {
@@ -169,6 +209,10 @@ const std::string &RankPrinter::sharesOf(const Phase &phase,
       key.hasServers
           ? std::to_string(workersOf(action.sharded()))
           : shardWeights(schedule.module, action.sharded().getAxesAttr());
+  if (int64_t multiple = dist::shardMultipleOf(schedule.module);
+      multiple != dist::kUsualShardMultiple)
+    owners = (owners.empty() ? "{}" : owners) + ", /*multiple=*/" +
+             std::to_string(multiple);
   shares.push_back({communicator, elements,
                     names.make(camelCase(hint, "flat") + "Shares"),
                     owners.empty() ? "" : ", " + owners});
@@ -192,10 +236,13 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
     return isOwned && isWhole ? " + " + own + ".begin" : "";
   };
   auto read = [&](const Buffer &buffer) {
-    return readName(os, buffer) + shard(buffer);
+    return onDevice(launch.op(), buffer.op(), readName(os, buffer)) +
+           shard(buffer);
   };
   auto written = [&](const Buffer &buffer) {
-    return writtenName(os, buffer, launch.op()) + shard(buffer);
+    return onDevice(launch.op(), buffer.op(),
+                    writtenName(os, buffer, launch.op())) +
+           shard(buffer);
   };
   std::string callee;
   if (choice.call) {
@@ -204,10 +251,20 @@ void RankPrinter::printLaunch(raw_ostream &os, const Phase &phase,
     for (const Number &size : call.sizes)
       args.push_back(isOwned ? own + ".count" : numbers.size(size));
     llvm::append_range(args, call.scalars);
+    if (call.kernel->hasSmallState)
+      args.back() =
+          membersOf(launch) + ".from(" + (isOwned ? own + ".begin" : "0") + ")";
     for (auto [buffer, operand] :
          llvm::zip_equal(call.buffers, call.kernel->operands))
       args.push_back(operand.isRead ? read(*buffer) : written(*buffer));
-    if (call.kernel->isGuarded)
+    // A bad gradient is reported by where its parameter lives.
+    if (const Buffer &updated = launch.output(0);
+        call.kernel->isGuarded && spmd::isOnHost(updated.op())) {
+      std::string home = readName(os, updated);
+      args.push_back("UpdateGuard(rank, " +
+                     onDevice(launch.op(), updated.op(), home) + ", " + home +
+                     ")");
+    } else if (call.kernel->isGuarded)
       args.push_back("UpdateGuard(rank)");
     if (!call.preparation.empty() &&
         printedPreparations.insert(llvm::join(call.preparation, "\n")).second)
@@ -236,17 +293,32 @@ void RankPrinter::printMove(raw_ostream &os, const Phase &phase,
     part = launch.getKernel().drop_front(StringRef("spmd.").size()).str();
     args.push_back(stringifyStream(launch.getStream()).str());
     for (Value input : launch.getInputs())
-      args.push_back(readName(os, phase.buffer(input)));
+      args.push_back(onDevice(op, input, readName(os, phase.buffer(input))));
+    Value output = launch.getOutputs()[0];
     args.push_back(
-        writtenName(os, phase.buffer(launch.getOutputs()[0]), launch));
+        onDevice(op, output, writtenName(os, phase.buffer(output), launch)));
   } else {
     auto communicate = cast<spmd::CommunicateOp>(op);
     args = {stringifyStream(communicate.getStream()).str(),
-            readName(os, phase.buffer(communicate.getBuffer())),
+            onDevice(op, communicate.getBuffer(),
+                     readName(os, phase.buffer(communicate.getBuffer()))),
             callSite(phase, action)};
   }
   printStatement(os, moves.name(choices[&phase][action].move) + "." + part,
                  args);
+}
+
+void RankPrinter::printCopy(raw_ostream &os, const Phase &phase,
+                            spmd::CopyOp copy) {
+  const Buffer &buffer = phase.buffer(copy.getBuffer());
+  std::string host = readName(os, buffer);
+  std::string device =
+      "at<std::byte>(" + std::to_string(copy.getStaged()) + ")";
+  std::string bytes = numbers.size(bytesOfBuffer(buffer));
+  if (copy.getStream() == spmd::Stream::upload)
+    printStatement(os, "rank.copyToDevice", {device, host, bytes});
+  else
+    printStatement(os, "rank.copyToHost", {host, device, bytes});
 }
 
 void RankPrinter::printGather(raw_ostream &os) {
@@ -261,7 +333,17 @@ void RankPrinter::printGather(raw_ostream &os) {
     if (function == "fetch")
       args.push_back(std::to_string(workersOf(action.sharded())));
     llvm::raw_string_ostream line(calls);
+    std::optional<int64_t> staged = spmd::stagedOffsetOf(action.op(), value);
+    if (staged) {
+      line << "    throughDevice(" << args[1] << ", "
+           << numbers.size(bytesOfBuffer(phase.buffer(value))) << ", "
+           << *staged << ", [&] {\n";
+      args[1] = onDevice(action.op(), value, args[1]);
+      head.insert(0, "  ");
+    }
     printList(line, head, args, ");", head.size() < 40 ? head.size() : 8);
+    if (staged)
+      line << "    });\n";
   };
   for (const Phase &phase : group.phases)
     for (const Action &action : phase.actions) {
@@ -384,7 +466,8 @@ void RankPrinter::printCommunicate(raw_ostream &os, const Phase &phase,
   if (hasServers && isOwned)
     kind = isFetch ? "fetch" : "push";
   std::vector<std::string> args = {
-      stringifyStream(op.getStream()).str(), readName(os, buffer),
+      stringifyStream(op.getStream()).str(),
+      onDevice(op, op.getBuffer(), readName(os, buffer)),
       isOwned ? sharesOf(phase, phase.actions[action]) + ".counts"
               : numbers.size(buffer.elements())};
   if (isBroadcast)

@@ -7,6 +7,7 @@
 
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/StepPrinter.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
@@ -291,6 +292,8 @@ void RankPrinter::printBody(raw_ostream &os, const Phase &phase,
       printLaunch(os, phase, i);
     if (isa<spmd::CommunicateOp>(op))
       printCommunicate(os, phase, i);
+    if (auto copy = dyn_cast<spmd::CopyOp>(op))
+      printCopy(os, phase, copy);
     if (auto transfer = dyn_cast<spmd::TransferOp>(op))
       channels.printTransfer(os, 4, phase, transfer, [&](size_t k) {
         return std::to_string(

@@ -11,6 +11,7 @@
 
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/StepPrinter.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/raw_ostream.h"
@@ -228,6 +229,17 @@ void RankPrinter::collectEvents() {
   // the events of the others: they never run at the same time.
   std::map<std::string, std::vector<std::string>> pool;
   for (const Phase &phase : group.phases) {
+    size_t copyEvents = 0;
+    for (const Action &action : phase.actions) {
+      auto event = action.op()->getAttrOfType<IntegerAttr>("event");
+      auto stream = action.op()->getAttrOfType<spmd::StreamAttr>("stream");
+      if (!event || !stream || !spmd::isCopyStream(stream.getValue()))
+        continue;
+      if (std::string &name = eventNames[{&phase, event.getInt()}];
+          name.empty())
+        name = "copyEvents[" + std::to_string(copyEvents++) + "]";
+    }
+    numCopyEvents = std::max(numCopyEvents, copyEvents);
     std::map<std::string, size_t> used;
     auto give = [&](int64_t event, const std::string &hint) {
       std::string &name = eventNames[{&phase, event}];
@@ -314,6 +326,9 @@ std::string RankPrinter::declaration(const Buffer &buffer, StringRef name) {
   // Temporaries share memory, so that their offsets have no good names.
   std::string hint = isMember ? name.str() + "At" : "t";
   std::string offset = numbers.offset(buffer.offset, hint);
+  if (spmd::isOnHost(buffer.op()) && llvm::all_equal(buffer.offset))
+    offset = "kHostArena + " +
+             std::to_string(buffer.offset.front() - spmd::kHostArena);
   int64_t depth = buffer.op().getDepth();
   if (buffer.hasSlots() && depth == 0)
     offset += " + slot * " + numbers.count(buffer.stride, "stride");
@@ -435,6 +450,11 @@ void RankPrinter::printMembers(raw_ostream &os) {
     os << "\n  // Points that one stream records and the other waits for.\n";
   if (!events.empty())
     printList(os, "  Event ", events, ";", 8);
+  if (numCopyEvents > 0)
+    os << "\n  // Copies between the host arena and the device.\n"
+          "  Stream &upload = rank.uploads(), &download = rank.downloads();\n"
+          "  std::vector<Event> copyEvents = makeEvents("
+       << numCopyEvents << ");\n";
   if (!moves.empty())
     os << "\n  // Tensors that change their layout.\n";
   moves.printMembers(os, numbers, [&](ArrayAttr axes) {

@@ -131,6 +131,8 @@ private:
   void printCommunicators(llvm::raw_ostream &os) const;
   /// The shares that an action with `parts` works by.
   const std::string &sharesOf(const Phase &phase, const Action &action);
+  /// Returns the `BucketMembers` of an update of small state.
+  std::string membersOf(const Launch &launch);
   void collectEvents();
   mlir::LogicalResult chooseKernels(const Phase &phase);
 
@@ -141,6 +143,7 @@ private:
   void forgetLocals();
   void printLaunch(llvm::raw_ostream &os, const Phase &phase, size_t action);
   void printMove(llvm::raw_ostream &os, const Phase &phase, size_t action);
+  void printCopy(llvm::raw_ostream &os, const Phase &phase, spmd::CopyOp copy);
   void printSection(llvm::raw_ostream &os, spmd::Section section);
   void printNodes(llvm::raw_ostream &os, spmd::LaunchOp launch);
   void printWhy(llvm::raw_ostream &os, const Phase &phase,
@@ -186,11 +189,15 @@ private:
   ChannelObjects channels;
   std::map<std::string, int> objectIndex;
   std::vector<SharesMember> shares;
+  /// The name of each `BucketMembers`, and its rows.
+  std::vector<std::pair<std::string, std::vector<std::string>>> bucketMembers;
   std::vector<Member> members;
   std::vector<CommunicatorMember> communicators;
   /// Per phase and event.
   std::map<std::pair<const Phase *, int64_t>, std::string> eventNames;
   std::vector<std::string> eventList;
+  /// The events around copies are too many for names, and form an array.
+  size_t numCopyEvents = 0;
   std::map<const Phase *, std::vector<Choice>> choices;
 
   std::map<const Buffer *, std::string> memberNames;

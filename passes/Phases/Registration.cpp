@@ -18,6 +18,7 @@
 #include "mlir/Pass/PassRegistry.h"
 #include "mlir/Transforms/Passes.h"
 #include "passes/Fuse/Passes.h"
+#include "passes/Offload/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Phases/Passes.h"
 #include "passes/Phases/PhaseFlags.h"
@@ -157,6 +158,7 @@ void partita::registerAllPartitaPasses() {
   registerTrainPasses();
   registerFusePasses();
   registerPlanApplyPasses();
+  registerOffloadPasses();
   registerRecomputePasses();
   registerPartitionPasses();
   registerPipelineSchedulePasses();

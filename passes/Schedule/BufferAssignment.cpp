@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/BufferAssignment.h"
+#include "dialects/Dist/IR/Offload.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Schedule/ArenaPlanner.h"
@@ -515,10 +516,44 @@ std::vector<Storage *> FunctionMemory::getTemporaries() {
   return all;
 }
 
+std::vector<const Storage *> FunctionMemory::findOffloadable(Rings &rings) {
+  dist::Offload offload(function->getParentOfType<ModuleOp>());
+  if (!offload.isAuto() && !offload.moves(dist::OffloadKind::activations))
+    return {};
+  // Beside the inputs of recomputed blocks, the backward pass reads the values
+  // of the last block. It does so at once, and a copy would only delay it.
+  bool takesAll = !offload.isAuto() &&
+                  llvm::none_of(llvm::make_pointer_range(function.front()),
+                                nn::isRecomputed);
+  int64_t backward = fragments.getBackwardBegin();
+  llvm::DenseSet<int> saved;
+  for (Operation &op : function.front())
+    if (indexOf(&op) >= backward && (takesAll || nn::isRecomputed(&op)))
+      for (Value operand : op.getOperands())
+        if (storages[storageOf(operand)].first < backward)
+          saved.insert(storageOf(operand));
+  std::vector<const Storage *> found;
+  for (int id : temporaries)
+    if (const Storage &storage = storages[id];
+        storage.isFree() &&
+        (saved.contains(id) || rings.findOrAdd(storage.users)))
+      found.push_back(&storage);
+  llvm::stable_sort(found, [](const Storage *a, const Storage *b) {
+    return a->bytes > b->bytes;
+  });
+  return found;
+}
+
 void FunctionMemory::reserve(Rings &rings) {
+  llvm::DenseMap<const Storage *, Ring *> own;
+  std::map<std::set<size_t>, size_t> numbers;
+  for (const Storage *storage : findOffloadable(rings))
+    own[storage] = rings.findOrAddSaved(storage->users,
+                                        numbers[storage->users.fragments]++);
   llvm::DenseMap<const Ring *, int64_t> filled;
   for (const Storage *storage : getTemporaries())
-    if (Ring *ring = rings.findOrAdd(storage->users)) {
+    if (Ring *ring = own.contains(storage) ? own[storage]
+                                           : rings.findOrAdd(storage->users)) {
       int64_t &bytes = filled[ring];
       inRings[storage] = {ring, bytes};
       bytes += spmd::alignUp(storage->bytes);

@@ -87,6 +87,8 @@ struct GradientFacts {
   int64_t order = 0;
   /// The parameter, and its 16-bit copy or null.
   nn::VariableOp variable, copy;
+  /// The variables with the scales of its moments, if these have 8 bits.
+  llvm::SmallVector<llvm::StringRef, 2> scales;
   /// The maximum over the classes of its size.
   int64_t bytes = 0;
   /// The nn.accumulate that it is the result of, if any.
@@ -279,6 +281,8 @@ private:
   void computeLifetimes();
   void bindMailboxes();
   void findUsers();
+  /// Returns the saved values that the plan may offload, the largest first.
+  std::vector<const Storage *> findOffloadable(Rings &rings);
   int addStorage(const Storage &storage);
   int addTemporary(mlir::Value value, llvm::StringRef name);
   void assignMove(spmd::ReshardOp move);

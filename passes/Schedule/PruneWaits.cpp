@@ -17,6 +17,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Schedule/Passes.h"
@@ -308,6 +309,13 @@ int64_t prune(ArrayRef<func::FuncOp> functions) {
   return int64_t(unneeded.size());
 }
 
+/// The waits of partita-offload are needed, and are on further streams.
+bool usesCopyStreams(func::FuncOp function) {
+  return llvm::any_of(
+      spmd::actionsOf<spmd::WaitOp>(function),
+      [](spmd::WaitOp wait) { return spmd::isCopyStream(wait.getStream()); });
+}
+
 struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
   void runOnOperation() override {
     llvm::MapVector<Signature, SmallVector<func::FuncOp>,
@@ -315,7 +323,7 @@ struct PruneWaitsPass : partita::impl::PruneWaitsBase<PruneWaitsPass> {
         texts;
     for (auto function : getOperation().getOps<func::FuncOp>())
       if (function->hasAttr(spmd::kClassAttr) &&
-          function.getBody().hasOneBlock())
+          function.getBody().hasOneBlock() && !usesCopyStreams(function))
         texts[issuesOf(function)].push_back(function);
     for (auto &[text, functions] : texts)
       numPruned += prune(functions);

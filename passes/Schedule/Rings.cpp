@@ -103,20 +103,37 @@ Ring *Rings::findOrAdd(const RingUsers &users) {
   return &ring;
 }
 
+Ring *Rings::findOrAddSaved(const RingUsers &users, size_t number) {
+  Ring &ring = saved[{users.fragments, number}];
+  ring.holdsOneValue = true;
+  if (const Ring *shared = findOrAdd(users))
+    ring.depth = shared->depth;
+  return &ring;
+}
+
 int64_t Rings::place(int64_t begin) {
-  for (Ring &ring : llvm::make_second_range(rings))
+  auto take = [&](Ring &ring) {
     ring.begin = std::exchange(begin, begin + ring.depth * ring.bytes);
+    if (ring.bytes > 0)
+      placed[ring.begin] = ring;
+  };
+  llvm::for_each(llvm::make_second_range(rings), take);
+  llvm::for_each(llvm::make_second_range(saved), take);
   return begin;
 }
 
 void Rings::describe(spmd::BufferOp buffer) const {
   auto offset = int64_t(buffer.getOffset());
-  for (const Ring &ring : llvm::make_second_range(rings)) {
-    if (offset < ring.begin || offset >= ring.begin + ring.bytes ||
-        ring.depth == 1 || spmd::bufferBytes(buffer) == 0)
-      continue;
-    buffer.setStride(ring.bytes);
-    if (slots == 0)
-      buffer.setDepth(ring.depth);
-  }
+  auto next = placed.upper_bound(offset);
+  if (next == placed.begin() || spmd::bufferBytes(buffer) == 0)
+    return;
+  const Ring &ring = std::prev(next)->second;
+  if (offset >= ring.begin + ring.bytes)
+    return;
+  buffer.setSaved(ring.holdsOneValue);
+  if (ring.depth == 1)
+    return;
+  buffer.setStride(ring.bytes);
+  if (slots == 0)
+    buffer.setDepth(ring.depth);
 }

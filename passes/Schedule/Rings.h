@@ -32,6 +32,7 @@ struct RingUsers {
 /// So many copies of a range of the arena, one after the other.
 struct Ring {
   int64_t begin = 0, bytes = 0, depth = 1;
+  bool holdsOneValue = false;
 };
 
 /// The rings of one class.
@@ -45,6 +46,10 @@ public:
   /// Returns the ring for these users, or null if no other micro-batch comes
   /// between them, so that a temporary will do.
   Ring *findOrAdd(const RingUsers &users);
+
+  /// Returns a ring for one saved value alone, which partita-offload can move
+  /// to the host. Functions overlay those with equal users and `number`.
+  Ring *findOrAddSaved(const RingUsers &users, size_t number);
 
   /// Places the rings from `begin` on, once their sizes are known, and returns
   /// their end.
@@ -70,6 +75,9 @@ private:
   int64_t slots = 0;
   std::map<std::pair<int64_t, std::set<size_t>>, int64_t> depths;
   std::map<std::pair<int64_t, std::set<size_t>>, Ring> rings;
+  std::map<std::pair<std::set<size_t>, size_t>, Ring> saved;
+  /// All rings that have bytes, by their begin.
+  std::map<int64_t, Ring> placed;
 };
 
 } // namespace partita

@@ -11,6 +11,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Offload.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Stages.h"
@@ -86,7 +87,10 @@ struct ScheduleProgramPass
       for (Scheduled &entry : stage)
         entry.memory.emplace(module, entry.step, entry.functions, entry.facts,
                              bucketSizesOf(entry));
-      orders.push_back({overlap, overlapSteps, tasksOf(slowestOf(stage))});
+      // Offloaded state is staged in the memory of the activations, so its
+      // updates cannot run beside the next step.
+      orders.push_back({overlap, overlapSteps && !dist::Offload(module),
+                        tasksOf(slowestOf(stage))});
       placeAllTasks(stage, orders.back());
     }
     if (all.size() > 1)
@@ -342,6 +346,12 @@ private:
           symbols.lookup<nn::VariableOp>(nn::updatedVariable(update));
       facts.copy =
           symbols.lookup<nn::VariableOp>(spmd::copyNameOf(facts.variable));
+      facts.scales.clear();
+      for (StringRef state : nn::updatedStates(update))
+        if (auto scales =
+                symbols.lookup(state)->getAttrOfType<FlatSymbolRefAttr>(
+                    nn::kScalesAttr))
+          facts.scales.push_back(scales.getValue());
       facts.order = std::max(facts.order, int64_t(place));
       if (fragments.isMarked())
         facts.fragment =
@@ -493,8 +503,9 @@ private:
     return {dist::usualBucketBytes(all), overlap};
   }
 
-  /// Gives the rings and the temporaries of a class their offsets.
-  void placeTemporaries(Scheduled &entry) {
+  /// Gives the rings and the temporaries of a class their offsets, and returns
+  /// where the temporaries of training begin.
+  int64_t placeTemporaries(Scheduled &entry) {
     auto trains = [&](func::FuncOp function) {
       return function == entry.loop || function == entry.step;
     };
@@ -517,6 +528,7 @@ private:
                                   : entry.memory->temporariesBegin(function)));
     entry.classOp.setPersistentBytes(begin);
     entry.classOp.setArenaBytes(end);
+    return ringsEnd;
   }
 
   void scheduleStage(std::vector<Scheduled> &classes,
@@ -525,11 +537,10 @@ private:
     std::vector<LoopMemory> loops;
     for (Scheduled &entry : classes) {
       workers.push_back({entry.classOp, &*entry.memory});
-      placeTemporaries(entry);
+      int64_t begin = placeTemporaries(entry);
       if (entry.loop && !entry.isSeparated)
         loops.push_back({&entry.placed.at(entry.loop),
-                         &entry.placed.at(entry.step),
-                         entry.memory->getPersistentBytes(),
+                         &entry.placed.at(entry.step), begin,
                          int64_t(*entry.classOp.getArenaBytes())});
     }
     if (overlap && loops.size() == classes.size())

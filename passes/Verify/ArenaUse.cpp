@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "passes/Verify/ScheduleChecks.h"
 #include <deque>
 #include <map>
@@ -20,7 +21,7 @@ using namespace partita;
 
 namespace {
 
-constexpr unsigned kStreams = 2;
+constexpr unsigned kStreams = spmd::kNumStreams;
 constexpr int64_t kNoMicroBatch = -1;
 
 /// How far each stream has come, as far as one of them knows.
@@ -41,6 +42,7 @@ class FunctionCheck {
 public:
   FunctionCheck(func::FuncOp function, int64_t arenaBytes)
       : function(function), arenaBytes(arenaBytes),
+        hostBytes(spmd::classOf(function).getHostBytes()),
         runs(spmd::unroll(function, kVerifiedTrips)),
         mailboxes(spmd::mailboxesOf(function)) {}
 
@@ -91,6 +93,8 @@ private:
       checkLaunch(launch);
     else if (auto communicate = dyn_cast<spmd::CommunicateOp>(op))
       checkCommunicate(communicate);
+    else if (auto copy = dyn_cast<spmd::CopyOp>(op))
+      checkCopy(copy);
     else if (auto record = dyn_cast<spmd::RecordOp>(op))
       events[record.getEvent()] = clocks[index(record.getStream())];
     else if (auto wait = dyn_cast<spmd::WaitOp>(op))
@@ -103,6 +107,28 @@ private:
     else
       refuse(op, "'" + op->getName().getStringRef() +
                      "' is no scheduled operation");
+  }
+
+  /// Copies change no value. That they bring the right ones is proven by
+  /// tools/check.
+  void checkCopy(spmd::CopyOp copy) {
+    unsigned stream = index(copy.getStream());
+    ++clocks[stream][stream];
+    bool uploads = copy.getStream() == spmd::Stream::upload;
+    Access access = accessOf(copy, copy.getBuffer(), !uploads, stream);
+    add(access);
+    access.writes = uploads;
+    stageAt(access, int64_t(copy.getStaged()));
+    add(access);
+  }
+
+  void stageAt(Access &access, int64_t offset) {
+    int64_t bytes = access.end - access.begin;
+    if (offset > arenaBytes - bytes)
+      return refuse(access.op, "a buffer is staged beyond the arena of " +
+                                   Twine(arenaBytes) + " bytes");
+    access.begin = offset;
+    access.end = offset + bytes;
   }
 
   /// A forward call writes all inputs on the compute stream.
@@ -178,9 +204,12 @@ private:
   void checkBuffer(spmd::BufferOp buffer, int64_t slots) {
     int64_t end = spmd::offsetOf(buffer, buffer.getDepth() - 1, slots - 1) +
                   spmd::bufferBytes(buffer);
-    if (end > arenaBytes)
+    int64_t bytes = spmd::isOnHost(buffer) ? hostBytes : arenaBytes;
+    if (spmd::isOnHost(buffer))
+      end -= spmd::kHostArena;
+    if (end > bytes)
       refuse(buffer, "buffer '" + buffer.getName() + "' ends at byte " +
-                         Twine(end) + " of an arena of " + Twine(arenaBytes));
+                         Twine(end) + " of an arena of " + Twine(bytes));
   }
 
   /// Returns the buffer of `value` and its byte range in the current slot. The
@@ -197,6 +226,8 @@ private:
     Access access;
     access.op = op;
     std::tie(std::ignore, access.begin, access.end) = rangeOf(value);
+    if (std::optional<int64_t> staged = spmd::stagedOffsetOf(op, value))
+      stageAt(access, *staged);
     access.writes = writes;
     access.stream = stream;
     access.time = clocks[stream][stream];
@@ -206,9 +237,15 @@ private:
   /// Adds an access after comparing it with those it may race with: accesses
   /// of another stream that this one has not waited for.
   void add(const Access &access) {
+    for (unsigned other = 0; other < kStreams; ++other)
+      if (other != access.stream &&
+          (hostBytes > 0 || !spmd::isCopyStream(spmd::Stream(other))))
+        addFor(other, access);
+  }
+
+  void addFor(unsigned other, const Access &access) {
     // A clock never goes back, so what it has passed is ordered for good.
-    unsigned other = 1 - access.stream;
-    std::deque<Access> &pending = accesses[other];
+    std::deque<Access> &pending = accesses[other][access.stream];
     while (!pending.empty() &&
            pending.front().time <= clocks[access.stream][other])
       pending.pop_front();
@@ -227,7 +264,7 @@ private:
       break;
     }
     if (access.begin < access.end)
-      accesses[access.stream].push_back(access);
+      accesses[access.stream][other].push_back(access);
   }
 
   /// Bytes of the arena and the buffer through which they were last written.
@@ -444,7 +481,7 @@ private:
   }
 
   func::FuncOp function;
-  int64_t arenaBytes;
+  int64_t arenaBytes, hostBytes;
   std::vector<spmd::FragmentRun> runs;
   spmd::Mailboxes mailboxes;
   SmallVector<spmd::BufferOp> inputs;
@@ -458,7 +495,8 @@ private:
   /// The end of the latest transfer of each mailbox, by its offset, and of all.
   std::map<int64_t, Clock> transfers;
   Clock allTransfers = {};
-  std::array<std::deque<Access>, kStreams> accesses;
+  /// The accesses of one stream that a second one has not waited for.
+  std::array<std::array<std::deque<Access>, kStreams>, kStreams> accesses;
   /// What each byte holds, as disjoint segments by their begin.
   std::map<int64_t, Segment> written;
   std::vector<OpenMove> openMoves;

@@ -11,6 +11,7 @@
 
 #include "dialects/SPMD/IR/SPMDDialect.h"
 #include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
@@ -73,6 +74,28 @@ static void printMessages(OpAsmPrinter &printer, Operation *,
         printer << stringifyEnum(message.getDirection()) << ' '
                 << message.getChannel() << " batch " << message.getBatch();
       });
+}
+
+/// `host`? offset
+static ParseResult parseAddress(OpAsmParser &parser, IntegerAttr &address) {
+  bool isHost = succeeded(parser.parseOptionalKeyword("host"));
+  SMLoc where = parser.getCurrentLocation();
+  int64_t offset = 0;
+  if (parser.parseInteger(offset))
+    return failure();
+  if (isHost && (offset < 0 || offset >= kHostArena))
+    return parser.emitError(where, "an offset must lie in [0, 2^48)");
+  address = parser.getBuilder().getI64IntegerAttr(isHost ? kHostArena + offset
+                                                         : offset);
+  return success();
+}
+
+static void printAddress(OpAsmPrinter &printer, Operation *,
+                         IntegerAttr address) {
+  if (address.getInt() >= kHostArena)
+    printer << "host " << address.getInt() - kHostArena;
+  else
+    printer << address.getInt();
 }
 
 /// An optional attribute would swallow the location that may follow.

@@ -89,7 +89,7 @@ class SPMD_Enum<string name, string summary, list<string> cases>
 def SPMD_Reduction : SPMD_Enum<"Reduction", "how ranks' values combine",
     ["sum", "max", "min", "prod"]>;
 def SPMD_Stream : SPMD_Enum<"Stream", "a queue of work in order",
-    ["compute", "comm"]>;
+    ["compute", "comm", "upload", "download"]>;
 def SPMD_Purpose : SPMD_Enum<"Purpose", "what a buffer holds",
     ["input", "variable", "gradient", "bucket", "result", "temporary",
      "accumulator", "gathered", "unreduced", "downcast", "mailbox"]>;
@@ -157,10 +157,15 @@ def SPMD_ShardAttr : AttrDef<SPMD_Dialect, "Shard"> {
 
         #spmd.shard<axes = ["data"], elements = 850, at = 16>
 
-    Constraints: (C1) axes are strings; (C2) `at` lies in [0, elements].
+    With `block`, each element is the scale of so many elements of another
+    bucket, and has the same owner as these.
+
+    Constraints: (C1) axes are strings; (C2) `at` lies in [0, elements];
+    (C3) `block` lies in [1, 4096].
   }];
   let parameters = (ins "::mlir::ArrayAttr":$axes, "int64_t":$elements,
-    DefaultValuedParameter<"int64_t", "0">:$at);
+    DefaultValuedParameter<"int64_t", "0">:$at,
+    DefaultValuedParameter<"int64_t", "1">:$block);
   let assemblyFormat = "`<` struct(params) `>`";
   let genVerifyDecl = 1;
 }
@@ -254,6 +259,9 @@ def SPMD_ClassOp : SPMD_Op<"class", [Symbol]> {
         spmd.class @c0 ranks [0, 1] {arena_bytes = 8192 : i64,
                                      persistent_bytes = 4096 : i64}
 
+    With offloading, `host_bytes` and `host_persistent_bytes` say the same of a
+    second arena in host memory.
+
     The attribute `servers` marks ranks that own parameters and do nothing
     else; they come after all ranks of the grid. Their functions are made by the
     schedule phase.
@@ -265,7 +273,8 @@ def SPMD_ClassOp : SPMD_Op<"class", [Symbol]> {
   let arguments = (ins SymbolNameAttr:$sym_name, DenseI64ArrayAttr:$ranks,
                        OptionalAttr<I64Attr>:$arena_bytes,
                        OptionalAttr<I64Attr>:$persistent_bytes,
-                       UnitAttr:$servers);
+                       UnitAttr:$servers, SPMD_Count:$host_bytes,
+                       SPMD_Count:$host_persistent_bytes);
   let extraClassDeclaration = [{
     /// The functions of this class; that of one phase, or null.
     ::llvm::SmallVector<::mlir::func::FuncOp> getFunctions();
@@ -591,6 +600,10 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     slot, no buffer has a stride. With `depth` too it is a ring of so many
     copies, of which micro-batch b uses number b mod depth.
 
+    A buffer `at host` lies in the host arena, and `offloaded` names its kind.
+    Kernels use a copy of it on the device; see `spmd.copy`. A `saved` temporary
+    shares its bytes with no other value of its micro-batch, so it can move there.
+
     A `mailbox` is a flat view of a value that the ranks of the class send to or
     receive from their `peers` on a `channel`. Between two ranks, the nth mailbox
     of a channel meets the nth. `carries` is the purpose of the message.
@@ -611,12 +624,13 @@ def SPMD_BufferOp : SPMD_Op<"buffer", []> {
     OptionalAttr<I64Attr>:$ignore_index, OptionalAttr<SPMD_ShardAttr>:$shard,
     SPMD_Count:$stride, SPMD_Count:$depth, OptionalAttr<I64Attr>:$channel,
     OptionalAttr<DenseI64ArrayAttr>:$peers,
-    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$carries);
+    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$carries,
+    UnitAttr:$saved, OptionalAttr<StrAttr>:$offloaded);
   let results = (outs AnyMemRef:$buffer);
   let builders = [OpBuilder<(ins "::mlir::Type":$type, "Purpose":$purpose,
     "::llvm::StringRef":$name, "int64_t":$offset)>];
   let assemblyFormat = [{
-    $purpose $name `at` $offset (`of` $global^)? attr-dict
+    $purpose $name `at` custom<Address>($offset) (`of` $global^)? attr-dict
     `:` type($buffer)
   }];
   let hasVerifier = 1;
@@ -661,7 +675,8 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
     DefaultValuedOptionalAttr<SPMD_SectionAttr, "Section::forward">:$section,
     OptionalAttr<SPMD_ReshardAttr>:$reshard, OptionalAttr<StrArrayAttr>:$axes,
     OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
-    SPMD_Count:$group, UnitAttr:$finite);
+    SPMD_Count:$group, UnitAttr:$finite,
+    OptionalAttr<DenseI64ArrayAttr>:$staged);
   let builders = [OpBuilder<(ins "::llvm::StringRef":$kernel, "Stream":$stream,
     "::mlir::ValueRange":$inputs, "::mlir::ValueRange":$outputs)>];
   let extraClassDeclaration = [{
@@ -746,7 +761,8 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     OptionalAttr<SPMD_AlgorithmAttr>:$algorithm,
     OptionalAttr<DenseI64ArrayAttr>:$parts, SPMD_Count:$servers,
     SPMD_Count:$group, SPMD_Count:$mix_phase,
-    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$purpose);
+    DefaultValuedOptionalAttr<SPMD_PayloadAttr, "Payload::values">:$purpose,
+    OptionalAttr<DenseI64ArrayAttr>:$staged);
   let builders = [OpBuilder<(ins "Collective":$kind, "Reduction":$reduction,
     "::mlir::Value":$buffer, "Stream":$stream, "::mlir::ArrayAttr":$axes,
     "const ::llvm::Twine &":$label)>];
@@ -755,6 +771,34 @@ def SPMD_CommunicateOp : SPMD_Op<"communicate", [SPMD_CommunicatorOp]> {
     `label` $label `` custom<CommunicateAttributes>(attr-dict)
     `:` type($buffer) (`for` `` $purpose^)?
   }];
+  let hasVerifier = 1;
+}
+
+def SPMD_CopyOp : SPMD_Op<"copy", []> {
+  let summary = "copy a buffer of the host arena to the device, or back";
+  let description = [{
+    The device's side is a range of its arena, from the offset after `at` on.
+    Each direction has a stream, and events order it with the others.
+
+    A launch or a collective with operands on the host lists in `staged` where
+    the device has each operand, with -1 for those that live there. It still
+    names the buffers, so that what it computes does not depend on offloading.
+
+        %w = spmd.buffer temporary "w" at host 0 : memref<8x4xf32>
+        spmd.copy upload %w at 4096 : memref<8x4xf32>
+        spmd.record 0 on upload
+        spmd.wait 0 on compute
+        spmd.launch "nn.relu" on compute (%w) -> (%y)
+            attributes {staged = array<i64: 4096, -1>}
+            : (memref<8x4xf32>) -> memref<8x4xf32>
+
+    Constraints: (C1) copies, and neither launches nor collectives, run on the
+    streams upload and download; (C2) the operands on the host, and only they,
+    are staged; (C3) that of a copy is on the host.
+  }];
+  let arguments = (ins SPMD_StreamAttr:$stream, AnyMemRef:$buffer,
+                       I64Attr:$staged);
+  let assemblyFormat = "`` $stream $buffer `at` $staged attr-dict `:` type($buffer)";
   let hasVerifier = 1;
 }
 

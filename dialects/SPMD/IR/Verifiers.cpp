@@ -9,6 +9,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/Upgrade.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "llvm/ADT/StringExtras.h"
@@ -63,7 +64,7 @@ LogicalResult verifyParts(CommunicatorOp op, ValueRange buffers) {
   for (Value buffer : buffers) {
     int64_t elements = cast<MemRefType>(buffer.getType()).getNumElements();
     if (ShardAttr shard = shardOf(buffer); shard && isa<LaunchOp>(op))
-      elements = shard.getElements();
+      elements = shard.getElements() * shard.getBlock();
     if (elements != total)
       return op->emitOpError()
              << "parts have " << total << " elements in all, the buffer has "
@@ -123,7 +124,8 @@ LogicalResult ReshardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
 }
 
 LogicalResult ShardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
-                                ArrayAttr axes, int64_t elements, int64_t at) {
+                                ArrayAttr axes, int64_t elements, int64_t at,
+                                int64_t block) {
   // C1
   if (!llvm::all_of(axes, llvm::IsaPred<StringAttr>))
     return emitError() << "axes are strings, found " << axes;
@@ -131,6 +133,9 @@ LogicalResult ShardAttr::verify(function_ref<InFlightDiagnostic()> emitError,
   if (at < 0 || at > elements)
     return emitError() << "element " << at << " is not in a bucket of "
                        << elements;
+  // C3
+  if (block < 1 || block > 4096)
+    return emitError() << "a block has 1 to 4096 elements, found " << block;
   return success();
 }
 
@@ -149,6 +154,8 @@ LogicalResult ClassOp::verify() {
     return emitOpError() << "persistent part of " << persistent
                          << " bytes does not lie inside the arena of " << arena
                          << " bytes";
+  if (getHostPersistentBytes() < 0 || getHostPersistentBytes() > getHostBytes())
+    return emitOpError("host_persistent_bytes must lie in [0, host_bytes]");
   // C3
   dist::GridAttr grid = dist::gridOf(*this);
   if (grid && getServers())
@@ -375,6 +382,8 @@ LogicalResult BufferOp::verify() {
 }
 
 LogicalResult LaunchOp::verify() {
+  if (failed(verifyStaging(*this, getStream())))
+    return failure();
   // C1
   if (getKernel().empty())
     return emitOpError("needs a kernel name");
@@ -401,6 +410,8 @@ LogicalResult LaunchOp::verify() {
 }
 
 LogicalResult CommunicateOp::verify() {
+  if (failed(verifyStaging(*this, getStream())))
+    return failure();
   Collective kind = getKind();
   // C7
   if (auto gossip = dist::GossipAttr::of(*this);

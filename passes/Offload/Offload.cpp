@@ -1,0 +1,114 @@
+//===- Offload.cpp - Chooses what lives in host memory --------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM
+// Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/Dist/IR/Servers.h"
+#include "dialects/Dist/Machine/MachineAttribute.h"
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Offload/Passes.h"
+#include "passes/Offload/Segments.h"
+#include "passes/Offload/Staging.h"
+#include "llvm/ADT/StringMap.h"
+#include "llvm/Support/MathExtras.h"
+#include <cmath>
+#include <map>
+
+using namespace mlir;
+
+namespace partita {
+#define GEN_PASS_DEF_OFFLOADBUFFERS
+#include "passes/Offload/Passes.h.inc"
+} // namespace partita
+
+namespace partita::offload {
+namespace {
+
+/// Returns the segments in the order in which they leave the device.
+std::vector<Segment *> inOrderOfLeaving(MutableArrayRef<Segment> segments) {
+  std::map<dist::OffloadKind, std::vector<Segment *>> byKind;
+  for (Segment &segment : segments)
+    byKind[segment.kind].push_back(&segment);
+  std::map<std::tuple<bool, dist::OffloadKind, bool, uint32_t>, Segment *>
+      ordered;
+  for (const auto &[kind, members] : byKind) {
+    std::vector<int64_t> sizes;
+    for (const Segment *segment : members)
+      sizes.push_back(segment->slotBytes);
+    int64_t typical = typicalBytes(std::move(sizes));
+    for (auto [i, segment] : llvm::enumerate(members)) {
+      // A bias is not worth a copy, and an embedding table takes as much room
+      // in the staging area as it frees.
+      bool isTiny = 64 * segment->slotBytes < typical;
+      bool isHuge = segment->slotBytes > 2 * typical;
+      // Any prefix in bit-reversed order is spread evenly over the model, so
+      // copies also hide behind the layers that need none.
+      ordered[{isTiny, kind, isHuge, llvm::reverseBits(uint32_t(i))}] = segment;
+    }
+  }
+  auto values = llvm::make_second_range(ordered);
+  return {values.begin(), values.end()};
+}
+
+/// Moves segments to the host until the arena fits, or none is left. The
+/// staging area grows with them, which may take further rounds.
+void offloadToFit(Segments &segments, int64_t capacity) {
+  int64_t excess = 0;
+  for (Segment *segment : inOrderOfLeaving(segments.get())) {
+    if (excess <= 0)
+      excess = segments.getArenaSizes().overlapping - capacity;
+    if (excess <= 0)
+      return;
+    segment->isOnHost = true;
+    excess -= segment->bytes();
+  }
+}
+
+void offloadClass(spmd::ClassOp rankClass, const SymbolTable &symbols,
+                  dist::Offload request, int64_t capacity) {
+  Segments segments(rankClass, symbols);
+  for (Segment &segment : segments.get())
+    segment.isOnHost = request.moves(segment.kind);
+  if (request.isAuto())
+    offloadToFit(segments, capacity);
+  if (llvm::none_of(segments.get(), std::mem_fn(&Segment::isOnHost)))
+    return;
+
+  ArenaSizes sizes = segments.getArenaSizes();
+  int64_t arena = std::clamp(capacity, sizes.least, sizes.overlapping);
+  rankClass.setArenaBytes(arena);
+  segments.relocate();
+  for (const Scope &scope : segments.getScopes())
+    stageOperands(*scope.body, segments.stagingBegin(scope), arena);
+  llvm::for_each(rankClass.getFunctions(), orderCopies);
+}
+
+struct OffloadBuffersPass
+    : partita::impl::OffloadBuffersBase<OffloadBuffersPass> {
+  void runOnOperation() override {
+    ModuleOp module = getOperation();
+    dist::Offload request(module);
+    if (!request)
+      return markAllAnalysesPreserved();
+    if (dist::serversOf(module) > 0) {
+      module.emitError("has dist.offload and servers, expected one of them");
+      return signalPassFailure();
+    }
+    llvm::StringMap<int64_t> excess;
+    if (std::optional<cost::Machine> machine = cost::figuresOf(module))
+      for (const cost::Overflow &each : cost::overflowsOf(module, *machine))
+        excess[each.inClass] =
+            spmd::alignUp(int64_t(std::ceil(each.bytes - each.device->memory)));
+    SymbolTable symbols(module);
+    for (auto rankClass : module.getOps<spmd::ClassOp>())
+      if (std::optional<uint64_t> arena = rankClass.getArenaBytes();
+          arena && rankClass.getHostBytes() == 0)
+        offloadClass(rankClass, symbols, request,
+                     int64_t(*arena) - excess.lookup(rankClass.getSymName()));
+  }
+};
+
+} // namespace
+} // namespace partita::offload
