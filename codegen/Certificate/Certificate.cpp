@@ -136,11 +136,14 @@ private:
     for (auto state : module.getOps<nn::VariableOp>()) {
       if (state.getRole() != nn::Role::optimizer)
         continue;
+      auto scales = state->getAttrOfType<FlatSymbolRefAttr>(nn::kScalesAttr);
+      if (scales)
+        trained.insert(scales.getValue());
       for (StringRef name = state.getSymName(); name.contains('.');) {
         name = name.rsplit('.').first;
         auto parameter = symbols.lookup<nn::VariableOp>(name);
         if (parameter && trained.contains(name) &&
-            parameter.getType() == state.getType()) {
+            (scales || parameter.getType() == state.getType())) {
           states[name].push_back(state.getSymName());
           trained.insert(state.getSymName());
           break;
@@ -216,6 +219,11 @@ private:
       to << ",\"servers\":true";
     to << ",\"arena\":" << *classOp.getArenaBytes()
        << ",\"persistent\":" << classOp.getPersistentBytes().value_or(0);
+    if (classOp.getHostBytes() > 0) {
+      to << ",\"host\":" << classOp.getHostBytes()
+         << ",\"host_persistent\":" << classOp.getHostPersistentBytes();
+      version = 2;
+    }
     ShardTable shards(classOp, grid);
     shards.print(trained, to);
     to << ",\n\"phases\":[";
@@ -262,13 +270,16 @@ private:
       if (!numbers.empty())
         to << ",\"" << name << "\":" << numbersText(numbers);
     };
-    if (!facts.states.empty()) {
-      to << ",\"states\":[";
+    auto places = [&](StringRef name, ArrayRef<ByteRange> all) {
+      if (all.empty())
+        return;
+      to << ",\"" << name << "\":[";
       llvm::interleave(
-          facts.states, to, [&](ByteRange state) { to << bytesText(state); },
-          ",");
+          all, to, [&](ByteRange each) { to << bytesText(each); }, ",");
       to << "]";
-    }
+    };
+    places("states", facts.states);
+    places("scales", facts.scales);
     list("calls", facts.calls);
     list("fetches", facts.fetches);
     if (facts.update >= 0)

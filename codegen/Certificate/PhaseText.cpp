@@ -17,6 +17,7 @@
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/Kernels/Terms.h"
 #include "dialects/SPMD/IR/LayerNames.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/PhaseName.h"
 #include "dialects/SPMD/IR/StepOrder.h"
 #include "llvm/ADT/StringExtras.h"
@@ -230,6 +231,10 @@ void PhaseText::print(llvm::raw_ostream &os) {
       printLaunch(launch, os);
     else if (auto call = dyn_cast<spmd::CommunicateOp>(op))
       printCall(call, os);
+    else if (auto copy = dyn_cast<spmd::CopyOp>(op))
+      os << "{\"copy\":" << indexOf(copy.getBuffer()) << ",\"stream\":\""
+         << stringifyStream(copy.getStream()) << "\",\"staged\":["
+         << copy.getStaged() << "]}";
     else if (auto record = dyn_cast<spmd::RecordOp>(op))
       os << "{\"record\":" << record.getEvent() << ",\"stream\":\""
          << stringifyStream(record.getStream()) << "\"}";
@@ -343,6 +348,11 @@ static void printParts(spmd::CommunicatorOp op, llvm::raw_ostream &os) {
     os << ",\"parts\":" << partsText(parts.asArrayRef());
 }
 
+static void printStaged(Operation *op, llvm::raw_ostream &os) {
+  if (auto staged = op->getAttrOfType<DenseI64ArrayAttr>(spmd::kStagedAttr))
+    os << ",\"staged\":" << numbersText(staged);
+}
+
 void PhaseText::printLaunch(spmd::LaunchOp launch,
                             llvm::raw_ostream &os) const {
   auto list = [&](StringRef key, ValueRange values) {
@@ -406,6 +416,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
   if (auto axes = launch.getAxesAttr())
     os << ",\"axes\":" << axesText(axes);
   printParts(launch, os);
+  printStaged(launch, os);
   os << "}";
 }
 
@@ -432,6 +443,7 @@ void PhaseText::printCall(spmd::CommunicateOp call, llvm::raw_ostream &os) {
   if (call.getReshard())
     os << ",\"table\":" << tables.add(call);
   printParts(call, os);
+  printStaged(call, os);
   os << "}";
 }
 
@@ -470,6 +482,11 @@ ParameterFacts PhaseText::factsOf(StringRef parameter,
   for (StringRef state : states)
     if (findBuffer(spmd::Purpose::variable, state, group))
       facts.states.push_back(find(spmd::Purpose::variable, state, group));
+  for (StringRef state : states)
+    if (auto scales = symbols.lookup(state)->getAttrOfType<FlatSymbolRefAttr>(
+            nn::kScalesAttr))
+      facts.scales.push_back(
+          find(spmd::Purpose::variable, scales.getValue(), group));
   for (const Write &write : writes) {
     if (!write.bytes.overlaps(facts.value))
       continue;

@@ -38,7 +38,7 @@ struct ParameterFacts {
   /// The 16-bit copy, if there is one.
   llvm::StringRef copyName;
   ByteRange copy;
-  std::vector<ByteRange> states;
+  std::vector<ByteRange> states, scales;
   /// Calls that carry the gradient; calls that fetch the value.
   llvm::SmallVector<int64_t> calls, fetches;
   /// Axes over which kernels make parts of the gradient that are to be added.

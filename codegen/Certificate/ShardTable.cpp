@@ -92,13 +92,16 @@ void ShardTable::print(const llvm::StringSet<> &trained,
     spmd::BufferOp buffer = shards[i];
     ArrayAttr axes = buffer.getShardAttr().getAxes();
     int64_t elements = buffer.getShardAttr().getElements();
+    int64_t block = buffer.getShardAttr().getBlock();
     auto group = owners.try_emplace(axes, buffer.getOperation(), axes).first;
     os << (i ? ",\n " : "\n ") << "{\"name\":" << quoted(buffer.getName())
        << ",\"type\":" << typeText(typeOf(buffer).getElementType())
        << ",\"count\":" << typeOf(buffer).getNumElements()
        << ",\"at\":" << buffer.getOffset() << ",\"elements\":" << elements
        << ",\"axes\":" << axesText(axes)
-       << ",\"parts\":" << partsText(group->second.parts(elements));
+       << ",\"parts\":" << partsText(group->second.parts(elements * block));
+    if (block > 1)
+      os << ",\"block\":" << block;
     if (!frozen[i].empty())
       os << ",\"frozen\":[" << frozen[i] << "]";
     os << "}";

@@ -13,6 +13,7 @@ add_library(PartitaCheck STATIC
   CheckSharedGradients.cpp
   CheckSources.cpp
   CheckStages.cpp
+  CheckStaging.cpp
   CheckStreams.cpp
   CheckTransfers.cpp
   CheckValues.cpp
@@ -28,6 +29,7 @@ add_library(PartitaCheck STATIC
   Run.cpp
   ScheduleReader.cpp
   ShardValues.cpp
+  StagingReader.cpp
   Unroll.cpp
   UpdateValues.cpp
   Upgrade.cpp)

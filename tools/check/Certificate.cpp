@@ -152,6 +152,8 @@ std::string RankClass::describe(const Bytes &bytes) const {
     if (shard.whole.overlaps(bytes))
       return text(bytes.movedBy(-shard.whole.begin)) + " of '" + shard.name +
              "'";
+  if (host > 0 && bytes.begin >= kHostArena)
+    return text(bytes.movedBy(-kHostArena)) + " of the host";
   return text(bytes);
 }
 

@@ -29,9 +29,14 @@ constexpr int kMaxAxes = 31;
 constexpr std::int64_t kMaxRanks = std::int64_t(1) << 20;
 /// The limit of slots, and of the micro-batches of a pipeline.
 constexpr std::int64_t kMaxSlots = 4096;
-/// Two queues of work: 0 computes, 1 communicates.
-constexpr int kStreams = 2;
-constexpr const char *kStreamNames[kStreams] = {"compute", "comm"};
+/// The queues of work: 0 computes and 1 communicates. A class with a host arena
+/// has two more, which copy from it and to it.
+constexpr int kStreams = 4, kUpload = 2, kDownload = 3;
+constexpr const char *kStreamNames[kStreams] = {"compute", "comm", "upload",
+                                                "download"};
+
+/// The offset at which the host arena begins.
+constexpr std::int64_t kHostArena = std::int64_t(1) << 48;
 
 /// Ranks first, first + step, ..., last.
 struct RankRange {
@@ -244,11 +249,13 @@ struct Shard {
   Bytes place, whole;
   AxisSet axes = 0;
   Parts parts;
+  /// So many elements of `parts` have one element of this shard as their scale.
+  std::int64_t block = 1;
   /// Those with elements, in the order of their bytes.
   std::vector<ShardedTensor> tensors;
 };
 
-enum class ActionKind { launch, call, record, wait, transfer, await };
+enum class ActionKind { launch, call, record, wait, transfer, await, copy };
 
 /// How far a bucket of parameters has come in a step of gossip: it is copied,
 /// summed among peers, divided by their number on its way back, and updated.
@@ -327,6 +334,12 @@ struct Action {
   MixStage mixStage = MixStage::none;
   std::int64_t mixPhase = 0;
   Bytes mixedParameters;
+  /// The buffer of a copy. It is no operand, since its value does not change.
+  int copied = -1;
+  /// Where the device has that buffer, or each of `operands()`; -1 for those
+  /// that live there. It is empty if all do.
+  std::vector<std::int64_t> staged;
+
   // Records and waits.
   std::int64_t event = -1;
   bool isPrevious = false;
@@ -487,6 +500,10 @@ struct ParameterUse {
   std::int64_t group = 0;
   Bytes value, gradient;
   std::vector<Bytes> states;
+  /// If the states have one byte per element, their scales: an f32 for each
+  /// kScaleBlock elements.
+  std::vector<Bytes> scales;
+  static constexpr std::int64_t kScaleBlock = 256, kScaleBytes = 4;
   /// The 16-bit copy that layers read; it has no bytes if there is none.
   std::string copyName;
   Bytes copy;
@@ -505,10 +522,27 @@ struct RankClass {
   /// Its pipeline rank, and the stages of that.
   int pipeRank = 0;
   std::vector<int> stages;
-  std::int64_t arena = 0, persistent = 0;
+  std::int64_t arena = 0, persistent = 0, host = 0, hostPersistent = 0;
   std::vector<Shard> shards;
   std::vector<ParameterUse> parameters;
   std::vector<Phase> phases;
+
+  int streams() const { return host > 0 ? kStreams : kUpload; }
+  /// Returns the end of the arena in which `bytes` begin, and that of its
+  /// persistent part.
+  std::int64_t arenaEnd(const Bytes &bytes) const {
+    return host > 0 && bytes.begin >= kHostArena ? kHostArena + host : arena;
+  }
+  std::int64_t persistentEnd(const Bytes &bytes) const {
+    return host > 0 && bytes.begin >= kHostArena ? kHostArena + hostPersistent
+                                                 : persistent;
+  }
+  /// Returns the bytes that a rank allocates for a buffer in a call.
+  Bytes homeOf(const Buffer &buffer, const FragmentCall &call = {}) const {
+    return buffer.shard >= 0 && buffer.purpose == Purpose::bucket
+               ? shards[buffer.shard].place
+               : buffer.bytesFor(call.batch, call.slot);
+  }
 
   const Phase *findPhase(const std::string &name) const;
   /// "bytes 0 to 64", "bytes 0 to 64 of 'm of bucket 0'"

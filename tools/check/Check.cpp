@@ -104,8 +104,10 @@ public:
           if (phase.name == name)
             classes.push_back({&each, &phase});
       std::size_t before = report.getFindings().size();
-      for (auto [in, phase] : classes)
+      for (auto [in, phase] : classes) {
+        checkStaging(*in, *phase, report);
         checkStreams(*in, *phase, report);
+      }
       if (report.getFindings().size() == before)
         checkValues(certificate, classes, report);
     }
@@ -139,6 +141,9 @@ public:
     if (certificate.hasStages())
       text += "; each micro-batch passes each of " +
               std::to_string(certificate.stages) + " stages once";
+    if (std::any_of(certificate.classes.begin(), certificate.classes.end(),
+                    [](const RankClass &each) { return each.host > 0; }))
+      text += "; copies keep host and device coherent";
     if (certificate.needsNorm)
       text += "; the norm counts each gradient once";
     if (const Gossip &gossip = certificate.gossip; gossip.axes)

@@ -78,7 +78,8 @@ private:
       list.push_back(-1);
     std::int32_t call = 0;
     walkTimeline(*phase, [&](const Item &item) {
-      bool isCall = item.action->kind != ActionKind::launch;
+      bool isCall = item.action->kind != ActionKind::launch &&
+                    item.action->kind != ActionKind::copy;
       if (isCall && item.step == 0)
         own.positions.push_back(nextPosition(own, item));
       if (isCall)

@@ -101,11 +101,13 @@ private:
     }
     for (const Phase &phase : in.phases)
       for (const Buffer &buffer : phase.buffers)
-        if (buffer.shard < 0 && buffer.extent().end > in.arena) {
+        if (buffer.shard < 0 &&
+            buffer.extent().end > in.arenaEnd(buffer.bytes)) {
           report.add({"a buffer does not lie in the arena",
                       placeOf(in, &phase) + ", buffer '" + buffer.name + "'",
                       "it ends at byte " + std::to_string(buffer.extent().end),
-                      "at most " + std::to_string(in.arena), "compile again"});
+                      "at most " + std::to_string(in.arenaEnd(buffer.bytes)),
+                      "compile again"});
           isGood = false;
         }
     return isGood;
@@ -138,8 +140,18 @@ private:
       pieces.push_back({use.copy, "the copy of " + parameter.name});
       for (const Bytes &state : use.states)
         pieces.push_back({state, "a state of " + parameter.name});
+      std::int64_t elements = use.value.size() / widthOf(parameter.type);
       for (const Bytes &state : use.states)
-        isGood &= checkSize(in, parameter, state, use.value, "state");
+        isGood &= checkSize(in, parameter, state,
+                            use.scales.empty() ? use.value : Bytes{0, elements},
+                            "state");
+      std::int64_t blocks = (elements + ParameterUse::kScaleBlock - 1) /
+                            ParameterUse::kScaleBlock;
+      for (const Bytes &scales : use.scales) {
+        pieces.push_back({scales, "the scales of " + parameter.name});
+        isGood &= checkSize(in, parameter, scales,
+                            {0, blocks * ParameterUse::kScaleBytes}, "scales");
+      }
       isGood &= checkSize(in, parameter, use.gradient, use.value, "gradient");
     }
     std::sort(pieces.begin(), pieces.end(), [](const Piece &a, const Piece &b) {
@@ -150,11 +162,13 @@ private:
     for (const Piece &piece : pieces) {
       if (piece.bytes.size() == 0)
         continue;
-      if (piece.bytes.begin < kShardSpace && piece.bytes.end > in.arena) {
+      if (piece.bytes.begin < kShardSpace &&
+          piece.bytes.end > in.arenaEnd(piece.bytes)) {
         report.add({piece.what + " does not lie in the arena",
                     placeOf(in, nullptr),
                     "it ends at byte " + std::to_string(piece.bytes.end),
-                    "at most " + std::to_string(in.arena), "compile again"});
+                    "at most " + std::to_string(in.arenaEnd(piece.bytes)),
+                    "compile again"});
         isGood = false;
       }
       if (reaching && reaching->bytes.overlaps(piece.bytes)) {

@@ -62,7 +62,7 @@ private:
 
   void checkDivision(const Shard &shard) {
     std::int64_t width = widthOf(shard.type);
-    std::int64_t elements = shard.whole.size() / width;
+    std::int64_t elements = shard.whole.size() / width * shard.block;
     std::int64_t owners = certificate.groupSize(shard.axes);
     if (in.isServers || !divides(shard.parts, elements, owners))
       return report.add({"shards do not cover their bucket exactly once",
@@ -72,8 +72,13 @@ private:
                              " elements together",
                          "parts come from one table of sizes; compile again"});
     const auto &ranks = membersOver(shard.axes);
-    std::int64_t room = shard.place.size() / width, end = 0;
+    std::int64_t room = shard.place.size() / width * shard.block, end = 0;
     for (const PartRun &run : shard.parts) {
+      if (run.elements % shard.block != 0)
+        return report.add({"a block with one scale has several owners",
+                           where(shard), divisionText(shard.parts, shard.axes),
+                           "multiples of " + std::to_string(shard.block),
+                           "compile again"});
       auto owner = ranks.lower_bound(end);
       end += run.times;
       if (run.elements > room && owner != ranks.end() && owner->first < end)
@@ -108,10 +113,11 @@ private:
   void claimBytes(const Shard &shard) {
     if (shard.place.size() == 0)
       return;
-    if (shard.place.end > in.persistent)
+    if (shard.place.end > in.persistentEnd(shard.place))
       report.add({"a shard lies among the temporaries", where(shard),
                   "it ends at byte " + std::to_string(shard.place.end),
-                  "at most " + std::to_string(in.persistent), "compile again"});
+                  "at most " + std::to_string(in.persistentEnd(shard.place)),
+                  "compile again"});
     checkApart(shard.name, shard.place, nullptr);
     claimed[shard.place.end] = &shard;
   }

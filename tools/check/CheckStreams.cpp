@@ -38,7 +38,8 @@ public:
       issue(action, call);
     });
     // The host issues the next step when compute has ended.
-    join(clocks[1], clocks[0]);
+    for (Clock &clock : clocks)
+      join(clock, clocks[0]);
     return clocks[0];
   }
 
@@ -63,6 +64,7 @@ private:
       return transfer(action, call);
     case ActionKind::launch:
     case ActionKind::call:
+    case ActionKind::copy:
       return addItem(action, call);
     }
   }
@@ -136,24 +138,38 @@ private:
   void visit(const Item &item) {
     const Action &action = *item.action;
     std::int64_t batch = item.call->batch;
+    std::size_t operand = 0;
+    auto useNext = [&](int buffer, bool isWrite) {
+      std::int64_t staged =
+          action.staged.empty() ? -1 : action.staged[operand++];
+      if (staged < 0)
+        return use(item, buffer, batch, isWrite);
+      useBytes(item, buffer,
+               {staged, staged + in.homeOf(phase.buffers[buffer]).size()},
+               isWrite);
+    };
     if (action.kind == ActionKind::call)
-      use(item, action.buffer, batch, true);
+      useNext(action.buffer, true);
     for (int buffer : action.reads)
-      use(item, buffer, batch, false);
+      useNext(buffer, false);
     for (int buffer : action.writes)
-      use(item, buffer, batch, true);
+      useNext(buffer, true);
+    if (action.kind == ActionKind::copy) {
+      useNext(action.copied, action.stream == kUpload);
+      use(item, action.copied, batch, action.stream == kDownload);
+    }
     if (action.kind == ActionKind::transfer)
       visitTransfer(item);
   }
 
   void visitTransfer(const Item &item) {
-    std::size_t first = uses[item.stream].size();
+    std::size_t first = uses[item.stream][0].size();
     for (const Message &message : item.action->messages)
       for (const Mailbox &mailbox : phase.mailboxesOf(message))
         use(item, mailbox.buffer, message.batch + item.call->batch,
             !message.isSend);
     // The messages of a transfer progress together, so they race too.
-    std::deque<Use> &pending = uses[item.stream];
+    std::deque<Use> &pending = uses[item.stream][0];
     std::vector<Use> own(pending.begin() + static_cast<std::ptrdiff_t>(first),
                          pending.end());
     for (auto a = own.begin(); a != own.end(); ++a)
@@ -171,25 +187,29 @@ private:
   }
 
   void use(const Item &item, int buffer, std::int64_t batch, bool isWrite) {
-    Use own{
+    useBytes(
+        item, buffer,
         phase.buffers[buffer].bytesFor(batch, item.call ? item.call->slot : 0),
-        isWrite,
-        item.action,
-        item.call,
-        item.step,
-        buffer,
-        item.time};
-    if (own.bytes.size() == 0)
+        isWrite);
+  }
+
+  void useBytes(const Item &item, int buffer, Bytes bytes, bool isWrite) {
+    Use own{bytes,     isWrite, item.action, item.call,
+            item.step, buffer,  item.time};
+    if (bytes.size() == 0)
       return;
-    // A clock never goes back: what it has passed is ordered for good.
-    int other = 1 - item.stream;
-    std::deque<Use> &pending = uses[other];
-    while (!pending.empty() && pending.front().time <= item.before[other])
-      pending.pop_front();
-    for (const Use &earlier : pending)
-      if (isConflict(earlier, own))
-        return refuse(earlier, own, item.stream);
-    uses[item.stream].push_back(own);
+    for (int other = 0; other < in.streams(); ++other) {
+      if (other == item.stream)
+        continue;
+      // A clock never goes back: what it has passed is ordered for good.
+      std::deque<Use> &pending = uses[other][item.stream];
+      while (!pending.empty() && pending.front().time <= item.before[other])
+        pending.pop_front();
+      for (const Use &earlier : pending)
+        if (isConflict(earlier, own))
+          return refuse(earlier, other, own, item.stream);
+      uses[item.stream][other].push_back(own);
+    }
   }
 
   std::string placeOfUse(const Use &use) const {
@@ -219,20 +239,28 @@ private:
     return run.empty() ? text : text + " in " + run;
   }
 
-  void refuse(const Use &earlier, const Use &later, int stream) {
+  static const char *nameRace(const Use &earlier, int other, const Use &later) {
+    if (other >= kUpload && earlier.isWrite && !later.isWrite)
+      return "a buffer is read before its copy has arrived";
+    if (other >= kUpload && !earlier.isWrite)
+      return "a buffer is reused before it has left";
+    return "the streams race for bytes of the arena";
+  }
+
+  void refuse(const Use &earlier, int other, const Use &later, int stream) {
     const Bytes &a = earlier.bytes, &b = later.bytes;
     if (!reported.insert({earlier.action, later.action}).second)
       return;
     bool isAfterTransfer =
         earlier.action && earlier.action->kind == ActionKind::transfer;
     report.add(
-        {"the streams race for bytes of the arena",
+        {nameRace(earlier, other, later),
          placeOfUse(later.action ? later : earlier) + ", " +
              in.describe({std::max(a.begin, b.begin), std::min(a.end, b.end)}),
-         useText(earlier, 1 - stream) + "; " + useText(later, stream),
+         useText(earlier, other) + "; " + useText(later, stream),
          isAfterTransfer
              ? "an await of the channel before the second use"
-             : "an event recorded on " + std::string(kStreamNames[1 - stream]) +
+             : "an event recorded on " + std::string(kStreamNames[other]) +
                    " after the first use, and a wait for it on " +
                    kStreamNames[stream] + " before the second",
          earlier.step != later.step && !isAfterTransfer
@@ -252,8 +280,8 @@ private:
   const RankClass &in;
   const Phase &phase;
   Report &report;
-  /// The uses of each stream that the other one has not waited for.
-  std::array<std::deque<Use>, kStreams> uses;
+  /// The uses of each stream that a second one has not waited for.
+  std::array<std::array<std::deque<Use>, kStreams>, kStreams> uses;
   std::set<std::pair<const Action *, const Action *>> reported;
 };
 

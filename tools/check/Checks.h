@@ -188,6 +188,11 @@ void walkTimeline(const Phase &phase,
 /// also between one step and the next.
 void checkStreams(const RankClass &in, const Phase &phase, Report &report);
 
+/// Checks that every action finds the current values of its host operands where
+/// they are staged, and that the host has them at the end. The proofs below can
+/// then take all buffers to be used where they live.
+void checkStaging(const RankClass &in, const Phase &phase, Report &report);
+
 /// One order of all calls and transfers on all ranks extends every rank's own:
 /// no rank waits for another in a circle.
 void checkOrder(const Certificate &certificate, const ClassOfRank &classOf,

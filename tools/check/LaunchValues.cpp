@@ -29,7 +29,8 @@ bool isLinear(const Action &launch) {
 bool ValueCheck::isSameContent(int written, int read) const {
   const Buffer &a = phase.buffers[written], &b = phase.buffers[read];
   // What is written through a temporary bucket replaces the temporaries there.
-  return (a.purpose == Purpose::bucket && a.bytes.end <= in.persistent) ||
+  return (a.purpose == Purpose::bucket &&
+          a.bytes.end <= in.persistentEnd(a.bytes)) ||
          b.purpose == Purpose::bucket ||
          (a.name == b.name && a.bytes.begin == b.bytes.begin);
 }
@@ -323,7 +324,8 @@ void ValueCheck::checkDivision(const Action &launch, const Buffer &buffer) {
   if (launch.parts.empty())
     return;
   std::int64_t group = certificate.membersOf(launch);
-  if (!divides(launch.parts, buffer.elements(), group))
+  std::int64_t block = buffer.shard < 0 ? 1 : in.shards[buffer.shard].block;
+  if (!divides(launch.parts, buffer.elements() * block, group))
     refuse("a launch on parts does not divide its buffer",
            "parts " + describe(launch.parts) + " of " +
                std::to_string(buffer.elements()) + " elements",

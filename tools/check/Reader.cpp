@@ -14,6 +14,7 @@
 #include "Members.h"
 #include "ScheduleReader.h"
 #include "Upgrade.h"
+#include "tools/check/StagingReader.h"
 
 #include <algorithm>
 
@@ -194,6 +195,9 @@ private:
       refuse(value, "the sharded buckets have more than 2^52 bytes");
     shard.axes = readAxes(members.list("axes"));
     shard.parts = readParts(members.list("parts"));
+    shard.block = members.numberOr("block", 1);
+    if (shard.block != 1 && shard.block != ParameterUse::kScaleBlock)
+      refuse(value, "\"block\" is 1 or 256");
     for (const Json &entry : members.listOr("frozen")) {
       Members fields(entry, "a frozen parameter");
       ShardedTensor tensor;
@@ -322,6 +326,8 @@ private:
     result.isServers = members.flag("servers");
     result.arena = members.number("arena");
     result.persistent = members.number("persistent");
+    if (version > 1)
+      readHostArena(members, result);
     for (const Json &entry : members.listOr("shards"))
       readShard(entry, result);
     for (const Json &entry : members.list("phases"))
@@ -358,6 +364,10 @@ private:
         read(members.take("gradient"), "the gradient", Role::gradient);
     for (const Json &state : members.listOr("states"))
       use.states.push_back(read(state, "a state", Role::state));
+    for (const Json &scales : members.listOr("scales"))
+      use.scales.push_back(read(scales, "scales", Role::state));
+    if (!use.scales.empty() && use.scales.size() != use.states.size())
+      refuse(value, "all states of a parameter have scales, or none");
     if (const Json *copy = members.optional("copy")) {
       Members fields(*copy, "the copy of a parameter");
       use.copyName = fields.string("name");
@@ -392,7 +402,7 @@ private:
     for (const Json &entry : members.list("buffers"))
       readBuffer(entry, to, phase);
     for (const Json &entry : members.list("actions"))
-      readAction(entry, phase);
+      readAction(entry, to, phase);
     for (Action &action : phase.actions) {
       if (action.ofCall >= static_cast<int>(phase.calls.size()))
         refuse(value, "a launch belongs to call " +
@@ -498,13 +508,15 @@ private:
       channel.stage = readIndex(*stage, "stage", certificate.stages);
   }
 
-  void readAction(const Json &value, Phase &phase) {
+  void readAction(const Json &value, const RankClass &of, Phase &phase) {
     Members members(value, "an action");
     Action action;
     if (members.optional("launch"))
       readLaunch(members, phase, action);
     else if (members.optional("call"))
       readCall(members, phase, action);
+    else if (of.host > 0 && members.optional("copy"))
+      action.kind = ActionKind::copy;
     else if (members.optional("record"))
       action.kind = ActionKind::record, action.event = members.number("record");
     else if (members.optional("wait"))
@@ -519,7 +531,7 @@ private:
       refuse(value, "an action must be a \"launch\", a \"call\", a \"record\" "
                     "or a \"wait\"");
     if (action.kind != ActionKind::await && action.kind != ActionKind::transfer)
-      action.stream = members.choice("stream", kStreamNames);
+      readStreamAndStaging(members, of, phase, action);
     action.number = static_cast<int>(phase.actions.size());
     members.finish();
     if (action.kind == ActionKind::call)

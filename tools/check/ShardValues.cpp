@@ -177,7 +177,7 @@ void ValueCheck::checkPadding(const Buffer &bucket, const Bytes &gap) {
     if (piece.value->neutral == Reduction::sum && !piece.value->parts.empty())
       zeros += piece.bytes.size();
   // The arena starts as zeros.
-  bool isUntouched = found.empty() && gap.end <= in.persistent;
+  bool isUntouched = found.empty() && gap.end <= in.persistentEnd(gap);
   if (zeros < gap.size() && !isUntouched)
     refuse("the gap between two gradients is not zero",
            in.describe(gap) + " in '" + bucket.name + "'",
@@ -208,21 +208,36 @@ void ValueCheck::checkShardWrite(const Shard &shard,
   }
 }
 
-void ValueCheck::checkShardedStates(const Action &launch,
-                                    const ParameterUse &use,
-                                    std::int64_t valueAt) {
-  for (const Bytes &state : use.states) {
-    if (state.begin < kShardSpace)
-      continue;
-    int shard = around(launch.writes, state);
-    if (shard < 0 || around(launch.reads, state) < 0 ||
-        state.begin - phase.buffers[shard].bytes.begin != valueAt)
-      return refuse("an update does not work on its parameter's state",
-                    "the state in " + in.describe(state),
-                    "in an operand, " + std::to_string(valueAt) +
-                        " bytes into the bucket as the value is",
-                    "compile again", ", parameter " + nameOf(use));
+void ValueCheck::checkStates(const Action &launch, const ParameterUse &use,
+                             std::int64_t valueAt) {
+  auto check = [&](const Bytes &state, std::int64_t wanted) {
+    int bucket = around(launch.writes, state);
+    if (isGood && (bucket < 0 || around(launch.reads, state) < 0 ||
+                   state.begin - phase.buffers[bucket].bytes.begin != wanted))
+      refuse("an update does not work on its parameter's state",
+             "the state in " + in.describe(state),
+             "in an operand, " + std::to_string(wanted) +
+                 " bytes into the bucket as the value is",
+             "compile again", ", parameter " + nameOf(use));
+  };
+  if (use.scales.empty()) {
+    for (const Bytes &state : use.states)
+      if (state.begin >= kShardSpace)
+        check(state, valueAt);
+    return;
   }
+  std::int64_t element =
+      valueAt / widthOf(certificate.parameters[use.parameter].type);
+  if (element % ParameterUse::kScaleBlock != 0)
+    return refuse("a parameter with 8-bit states begins inside a block",
+                  "element " + std::to_string(element) + " of its bucket",
+                  "a multiple of " + std::to_string(ParameterUse::kScaleBlock),
+                  "compile again", ", parameter " + nameOf(use));
+  for (const Bytes &codes : use.states)
+    check(codes, element);
+  for (const Bytes &scales : use.scales)
+    check(scales,
+          element / ParameterUse::kScaleBlock * ParameterUse::kScaleBytes);
 }
 
 } // namespace partita::check

@@ -102,6 +102,7 @@ std::size_t memoryOf(const Action &action) {
          action.label.size() + action.subject.size() + action.algorithm.size() +
          sizeof(int) * (action.reads.size() + 2 * action.writes.size()) +
          sizeof(Addition) * action.additions.size() +
+         sizeof(std::int64_t) * action.staged.size() +
          sizeof(PartRun) * action.parts.size();
 }
 

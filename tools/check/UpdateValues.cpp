@@ -78,7 +78,7 @@ void ValueCheck::checkUpdate(const Action &launch, const ParameterUse &use) {
   outdateCopy(use);
   checkGradient(launch, use, gradient, where);
   if (isGood)
-    checkShardedStates(launch, use, valueAt);
+    checkStates(launch, use, valueAt);
   if (isGood)
     advance(use, MixStage::updated);
 }

@@ -24,7 +24,7 @@ void scheduleWhole(Phase &phase, std::vector<InputShare> inputs,
 /// version 1 did around every micro-batch but the last.
 static int addDrain(Phase &step, FragmentKind kind, std::int64_t &event) {
   auto begin = static_cast<int>(step.actions.size());
-  for (int stream = 0; stream < kStreams; ++stream, ++event)
+  for (int stream = 0; stream < kUpload; ++stream, ++event)
     for (ActionKind what : {ActionKind::record, ActionKind::wait}) {
       Action &action = step.actions.emplace_back();
       action.kind = what;

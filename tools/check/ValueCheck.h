@@ -148,8 +148,8 @@ private:
   bool isOfGradient(const Value &value) const;
   void checkShardWrite(const Shard &shard,
                        const std::vector<const ParameterUse *> *by);
-  void checkShardedStates(const Action &launch, const ParameterUse &use,
-                          std::int64_t valueAt);
+  void checkStates(const Action &launch, const ParameterUse &use,
+                   std::int64_t valueAt);
 
   void findCopies();
   void startCopies();

@@ -7,15 +7,15 @@
 """Breaks certificates in every known way and counts what the checker rejects.
 
     mutate.py partita-check OUT CERTIFICATE... [--variants N] [--fault NAME]
-              [--zero | --gossip | --copies | --pipeline]
+              [--zero | --gossip | --copies | --pipeline | --offload]
 
 From the certificates, which must be right, others are made that must be
 right too: updates behind the next step's begin, owners and servers of
 parameters, calls on both streams. Each fault is then made N times or more,
 at places that a seed picks, and the checker must reject every one.
 With --zero the programs have shards, with --gossip replicas that mix, with
---copies 16-bit copies of weights, with --pipeline stages, and the message must
-fit the fault.
+--copies 16-bit copies of weights, with --pipeline stages, with --offload a host
+arena, and the message must fit the fault.
 """
 
 import argparse
@@ -30,6 +30,7 @@ import certificates
 import copy_faults
 import faults
 import gossip_faults
+import offload_faults
 import pipeline_faults
 import zero_faults
 
@@ -145,6 +146,9 @@ def main():
     parser.add_argument("--pipeline", dest="family", action="store_const",
                         const=pipeline_faults,
                         help="the faults of programs with stages")
+    parser.add_argument("--offload", dest="family", action="store_const",
+                        const=offload_faults,
+                        help="the faults of programs with a host arena")
     parser.add_argument("--keep", action="store_true",
                         help="keep the broken certificates")
     options = parser.parse_args()
