@@ -69,6 +69,7 @@ def transformer(h: Harness) -> None:
     for plan in h.plans(
         "--batch 2 --ranks 2",
         "--batch 2 --recompute off",
+        "--batch 2 --offload activations,gradients,optimizer",
         "--batch 5 --ranks 2 --zero 3 --micro-batch 1",
         "--batch 1 --grid 3:model",
         "--batch 2 --grid 2:domain",
