@@ -6,7 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/ExportHub.h"
-#include "dialects/NN/Export/FourBitEntries.h"
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/PeftAdapter.h"
@@ -287,7 +286,6 @@ Error writeForHub(TrainedModel &model, const HubTargets &targets,
                 ? ", and name the model's new place in adapter_config.json"
                 : "");
 
-  decodeFourBitEntries(model, adapter ? adapter->tensors : state, reporter);
   if (reporter.failed())
     return Error::success();
 

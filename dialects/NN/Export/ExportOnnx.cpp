@@ -12,12 +12,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/ExportOnnx.h"
-#include "runtime/io/FourBitWeight.h"
 
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
+#include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/Export/TrainedModel.h"
-#include "dialects/NN/IR/TensorBytes.h"
+#include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TensorData.h"
@@ -45,10 +45,11 @@ void clearData(TensorProto &tensor) {
 
 class Exporter {
 public:
-  Exporter(const ModelFile &file, const SafetensorsFile &weights,
+  Exporter(const ModelFile &file, const TrainedModel &source,
            Reporter &reporter, ExportReport &report)
-      : file(file), weights(weights), reporter(reporter), report(report),
-        model(file.getModel()), graph(*model.mutable_graph()) {}
+      : file(file), weights(*source.weights), adapters(source.adapters),
+        reporter(reporter), report(report), model(file.getModel()),
+        graph(*model.mutable_graph()) {}
 
   void run(StringRef outPath);
 
@@ -73,14 +74,15 @@ private:
 
   const ModelFile &file;
   const SafetensorsFile &weights;
+  const std::map<std::string, Adapter> &adapters;
   Reporter &reporter;
   ExportReport &report;
   ModelProto model;
   GraphProto &graph;
   /// Names of weights that found their tensor.
   StringSet<> used;
-  StringMap<StringRef> trained;
-  std::vector<StringRef> payloads;
+  StringMap<Payload> trained;
+  std::vector<Payload> payloads;
   /// Payloads that are in no file as they are needed.
   std::deque<std::string> converted;
   /// Results that nodes of training had and those of inference lack.
@@ -91,14 +93,20 @@ private:
 
 bool Exporter::setTrained(const TensorProto &tensor,
                           const StoredTensor &stored) {
-  mlir::Type from = typeOf(file.getContext(), stored).getElementType();
   mlir::Type to = storedTypeOf(file.getContext(), tensor.data_type());
-  if (from == to)
-    trained[tensor.name()] = stored.bytes;
-  else if (isa<mlir::FloatType>(from) && isa_and_present<mlir::FloatType>(to))
-    trained[tensor.name()] =
-        converted.emplace_back(convertFloats(stored.bytes, from, to));
-  return trained.contains(tensor.name());
+  StateEntry entry{typeOf(file.getContext(), stored), stored.bytes,
+                   /*adapter=*/nullptr, to, stored.fourBit};
+  if (auto found = adapters.find(tensor.name()); found != adapters.end()) {
+    entry.adapter = &found->second;
+    entry.type = entry.type.clone(mlir::Float32Type::get(file.getContext()));
+  }
+  mlir::Type from = entry.type.getElementType();
+  if (from != to &&
+      (!isa<mlir::FloatType>(from) || !isa_and_present<mlir::FloatType>(to)))
+    return false;
+  trained[tensor.name()] = {uint64_t(byteSize(entry.writtenType())),
+                            [entry](raw_ostream &os) { entry.write(os); }};
+  return true;
 }
 
 TensorProto *Exporter::addInitializer(StringRef name,
@@ -353,7 +361,7 @@ void Exporter::collectPayloads() {
         reporter.error("tensor " + quote(tensor.name()) + ": " +
                        toString(std::move(error)));
       clearData(tensor);
-      payloads.push_back(converted.back());
+      payloads.push_back(Payload::of(converted.back()));
       continue;
     }
     if (!tensor.has_segment() &&
@@ -369,7 +377,7 @@ void Exporter::collectPayloads() {
       continue;
     }
     clearData(tensor);
-    payloads.push_back(*bytes);
+    payloads.push_back(Payload::of(*bytes));
   }
 }
 
@@ -434,16 +442,6 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
       if (std::optional<StoredTensor> value =
               model.initialValue(tensor, reporter))
         model.weights->tensors[tensor.name()] = *value;
-  for (const auto &[name, adapter] : model.adapters) {
-    StoredTensor &weight = model.weights->tensors[name];
-    weight.bytes =
-        model.owned.emplace_back(mergeAdapter(reporter.getContext(), adapter));
-    weight.type = "F32";
-    weight.fourBit = nullptr;
-  }
-  for (StoredTensor &weight : make_second_range(model.weights->tensors))
-    if (auto fourBit = std::exchange(weight.fourBit, nullptr))
-      weight.bytes = model.owned.emplace_back(fourBit->decodeAll());
   noteMerge(model, reporter);
   // Weights go back into the graph that they were trained in.
   std::unique_ptr<ModelFile> original;
@@ -451,7 +449,7 @@ Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,
     if (Error error = ModelFile::open(modelPath, reporter.getContext())
                           .moveInto(original))
       return error;
-  Exporter(original ? *original : *model.file, *model.weights, reporter, report)
+  Exporter(original ? *original : *model.file, model, reporter, report)
       .run(outPath);
   return Error::success();
 }

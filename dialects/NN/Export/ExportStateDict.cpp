@@ -11,7 +11,6 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "dialects/NN/Export/FourBitEntries.h"
 #include "dialects/NN/Export/MergeAdapters.h"
 #include "dialects/NN/Export/ModelWriter.h"
 #include "dialects/NN/Export/StateDict.h"
@@ -43,7 +42,8 @@ private:
   using Entry = StateEntry;
 
   Entry entryOf(const StoredTensor &stored) const {
-    return {typeOf(reporter.getContext(), stored), stored.bytes};
+    return {typeOf(reporter.getContext(), stored), stored.bytes,
+            /*adapter=*/nullptr, /*writtenAs=*/{}, stored.fourBit};
   }
   static std::string asFloats(const Entry &entry) {
     mlir::Type element = entry.type.getElementType();
@@ -228,19 +228,17 @@ StateEntries collectStateDict(TrainedModel &model, const SafetensorsFile *base,
   return StateDict(model, base, reporter, report).collect();
 }
 
-void decodeFourBitEntries(TrainedModel &model, StateEntries &entries,
-                          Reporter &reporter) {
-  for (const onnx::TensorProto &tensor :
-       model.file->getModel().graph().initializer()) {
-    auto entry = entries.find(tensor.name());
-    if (entry == entries.end() || !fourBitTypeOf(reporter.getContext(), tensor))
-      continue;
-    std::optional<StoredTensor> stored = model.initialValue(tensor, reporter);
-    if (stored && stored->fourBit &&
-        entry->second.bytes.data() == stored->bytes.data())
-      entry->second.bytes =
-          model.owned.emplace_back(stored->fourBit->decodeAll());
-  }
+void StateEntry::write(raw_ostream &os) const {
+  std::string made;
+  if (adapter)
+    made = mergeAdapter(type.getContext(), *adapter);
+  else if (fourBit)
+    made = fourBit->decodeAll();
+  StringRef elements = adapter || fourBit ? StringRef(made) : bytes;
+  if (writtenType() == type)
+    os << elements;
+  else
+    os << convertFloats(elements, type.getElementType(), writtenAs);
 }
 
 Error writeStateDict(const StateEntries &entries, StringRef path) {
@@ -256,17 +254,8 @@ Error writeStateDict(const StateEntries &entries, StringRef path) {
   });
   return writeComplete(path, [&](raw_ostream &os) {
     os << safetensors::header(tensors, {{"format", "pt"}});
-    for (const StoredTensor &tensor : tensors) {
-      const StateEntry &entry = entries.at(tensor.name);
-      mlir::Type from = entry.type.getElementType();
-      std::string merged =
-          entry.adapter ? mergeAdapter(from.getContext(), *entry.adapter) : "";
-      StringRef bytes = entry.adapter ? merged : entry.bytes;
-      if (entry.writtenType() == entry.type)
-        os << bytes;
-      else
-        os << convertFloats(bytes, from, entry.writtenAs);
-    }
+    for (const StoredTensor &tensor : tensors)
+      entries.at(tensor.name).write(os);
   });
 }
 
@@ -284,7 +273,6 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
   auto write = [&](TrainedModel &model, Reporter &reporter) -> Error {
     StateEntries entries =
         collectStateDict(model, base.get(), reporter, report);
-    decodeFourBitEntries(model, entries, reporter);
     if (reporter.failed())
       return Error::success();
     noteMerge(model, reporter);

@@ -111,10 +111,10 @@ struct Parts {
   std::string head;
   std::string graph;
   std::vector<std::string> tensors;
-  std::vector<StringRef> payloads;
+  std::vector<Payload> payloads;
 
   static Parts of(const ModelProto &model,
-                  const std::vector<StringRef> &payloads) {
+                  const std::vector<Payload> &payloads) {
     Parts parts;
     ModelProto head = model;
     head.clear_graph();
@@ -129,11 +129,11 @@ struct Parts {
   }
 
   uint64_t tensorSize(size_t i) const {
-    if (payloads[i].empty())
+    if (payloads[i].size == 0)
       return tensors[i].size();
     return tensors[i].size() +
-           fieldHead(kTensorRawData, payloads[i].size()).size() +
-           payloads[i].size();
+           fieldHead(kTensorRawData, payloads[i].size).size() +
+           payloads[i].size;
   }
   uint64_t graphSize() const {
     uint64_t size = graph.size();
@@ -150,8 +150,10 @@ struct Parts {
     out << head << fieldHead(kModelGraph, graphSize()) << graph;
     for (size_t i = 0; i < tensors.size(); ++i) {
       out << fieldHead(kGraphInitializer, tensorSize(i)) << tensors[i];
-      if (!payloads[i].empty())
-        out << fieldHead(kTensorRawData, payloads[i].size()) << payloads[i];
+      if (payloads[i].size == 0)
+        continue;
+      out << fieldHead(kTensorRawData, payloads[i].size);
+      payloads[i].write(out);
     }
   }
 };
@@ -165,7 +167,7 @@ void addEntry(TensorProto &tensor, StringRef key, const Twine &value) {
 } // namespace
 
 Expected<std::string> writeModel(const ModelProto &model,
-                                 const std::vector<StringRef> &payloads,
+                                 const std::vector<Payload> &payloads,
                                  StringRef path, uint64_t limit) {
   Parts parts = Parts::of(model, payloads);
   PendingFile file(path);
@@ -183,22 +185,22 @@ Expected<std::string> writeModel(const ModelProto &model,
   if (Error error = side.open())
     return error;
   ModelProto outside = model;
-  std::vector<StringRef> inside = payloads;
+  std::vector<Payload> inside = payloads;
   uint64_t offset = 0;
   for (size_t i = 0; i < inside.size(); ++i) {
-    if (inside[i].size() < kSidePayload)
+    if (inside[i].size < kSidePayload)
       continue;
     uint64_t begin = llvm::alignTo(offset, kSideAlignment);
     side.out().write_zeros(begin - offset);
-    side.out() << inside[i];
+    inside[i].write(side.out());
     TensorProto &tensor =
         *outside.mutable_graph()->mutable_initializer(static_cast<int>(i));
     tensor.set_data_location(TensorProto::EXTERNAL);
     addEntry(tensor, "location", sys::path::filename(sidePath));
     addEntry(tensor, "offset", Twine(begin));
-    addEntry(tensor, "length", Twine(inside[i].size()));
-    offset = begin + inside[i].size();
-    inside[i] = StringRef();
+    addEntry(tensor, "length", Twine(inside[i].size));
+    offset = begin + inside[i].size;
+    inside[i] = Payload();
   }
   parts = Parts::of(outside, inside);
   if (parts.size() > limit)

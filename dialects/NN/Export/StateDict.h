@@ -22,6 +22,11 @@ struct StateEntry {
   const Adapter *adapter = nullptr;
   /// The floating-point type to write, if it is not that of `type`.
   mlir::Type writtenAs = {};
+  /// If it is set, `bytes` has its codes.
+  std::shared_ptr<const FourBitWeight> fourBit = nullptr;
+
+  /// Writes the elements as `writtenType`.
+  void write(llvm::raw_ostream &os) const;
 
   mlir::RankedTensorType writtenType() const {
     return writtenAs ? mlir::RankedTensorType::get(type.getShape(), writtenAs)

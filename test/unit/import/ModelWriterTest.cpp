@@ -63,7 +63,8 @@ ModelProto modelOf(int weights) {
 
 TEST_F(Files, WritesWhatProtobufReads) {
   std::string a(2000, 'a'), b(2000, 'b');
-  auto side = writeModel(modelOf(2), {a, b}, path("m.onnx"));
+  auto side =
+      writeModel(modelOf(2), {Payload::of(a), Payload::of(b)}, path("m.onnx"));
   ASSERT_TRUE(static_cast<bool>(side));
   EXPECT_EQ(*side, "");
   ModelProto model;
@@ -76,7 +77,8 @@ TEST_F(Files, WritesWhatProtobufReads) {
 
 TEST_F(Files, PutsWeightsBesideLargeModels) {
   std::string a(2000, 'a'), b(2000, 'b');
-  auto side = writeModel(modelOf(2), {a, b}, path("m.onnx"), /*limit=*/1500);
+  auto side = writeModel(modelOf(2), {Payload::of(a), Payload::of(b)},
+                         path("m.onnx"), /*limit=*/1500);
   ASSERT_TRUE(static_cast<bool>(side));
   EXPECT_EQ(*side, path("m.onnx.data"));
   // The importer finds the weights again.
@@ -90,7 +92,8 @@ TEST_F(Files, PutsWeightsBesideLargeModels) {
 }
 
 TEST_F(Files, LeavesNothingAfterAFailure) {
-  auto side = writeModel(modelOf(1), {"x"}, path("missing/m.onnx"));
+  auto side =
+      writeModel(modelOf(1), {Payload::of("x")}, path("missing/m.onnx"));
   EXPECT_FALSE(static_cast<bool>(side));
   consumeError(side.takeError());
   std::error_code error;
