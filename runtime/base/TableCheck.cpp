@@ -24,6 +24,9 @@ public:
 
   void run() {
     classes = program.arenaBytes.size();
+    if (!program.hostArenaBytes.empty() &&
+        program.hostArenaBytes.size() != classes)
+      fail("hostArenaBytes needs a number for each rank class");
     checkStages();
     if (static_cast<int>(program.classOfRank.size()) != program.ranks())
       fail("classOfRank has " + std::to_string(program.classOfRank.size()) +
@@ -37,8 +40,10 @@ public:
       fail("the batch has " + std::to_string(program.globalBatch) + " samples");
     if (std::string fault = findFaultOfBatches(program); !fault.empty())
       fail(fault);
-    for (const Input &input : program.inputs)
+    for (const Input &input : program.inputs) {
       checkSamples(input.tensor);
+      checkOnDevice(input.tensor);
+    }
     for (const Variable &variable : program.variables)
       check(variable.tensor, isServed(variable) ? On::anyRanks : On::stages);
     for (const ServedVariable &served : program.served)
@@ -94,6 +99,13 @@ private:
            " samples first");
   }
 
+  /// The device itself copies inputs and the figures of a step.
+  void checkOnDevice(const Tensor &tensor) const {
+    for (std::int64_t offset : tensor.offsets)
+      if (offset >= kHostArena)
+        fail("'" + tensor.name + "' cannot lie in the host arena");
+  }
+
   /// Whether only servers have a variable.
   bool isServed(const Variable &variable) const {
     auto isIt = [&](const ServedVariable &served) {
@@ -135,7 +147,7 @@ private:
       fail("'" + tensor.name + "' lies in a bucket that does not exist");
     const ShardedBucket &bucket = program.shardedBuckets[tensor.bucket];
     bool fits = tensor.bucketOffsets.size() == classes &&
-                bucket.elements.size() == classes;
+                bucket.elements.size() == classes && bucket.multiple > 0;
     std::size_t owners = 1;
     for (int axis : bucket.axes) {
       fits &= axis >= 0 && axis < static_cast<int>(program.grid.size());
@@ -153,8 +165,11 @@ private:
                   std::int64_t elements, int rank) const {
     std::int64_t bytes =
         elements * static_cast<std::int64_t>(sizeOf(tensor.type));
-    if (offset < 0 ||
-        offset + bytes > program.arenaBytes[program.classOfRank[rank]])
+    int rankClass = program.classOfRank[rank];
+    std::int64_t end = offset >= kHostArena && !program.hostArenaBytes.empty()
+                           ? kHostArena + program.hostArenaBytes[rankClass]
+                           : program.arenaBytes[rankClass];
+    if (offset < 0 || offset + bytes > end)
       fail("'" + tensor.name + "' lies outside the arena of rank " +
            std::to_string(rank));
   }
@@ -170,6 +185,8 @@ private:
                       /*mayOverlap=*/false);
     if (!complaint.empty())
       fail(complaint);
+    if (on == On::allWorkers)
+      checkOnDevice(tensor);
     if (tensor.bucket >= 0)
       checkBucket(tensor);
     std::set<int> holders;

@@ -53,6 +53,8 @@ Saver::~Saver() {
 }
 
 double Saver::capture(const RunState &now) {
+  if (savesInPlace())
+    return 0;
   std::unique_lock<std::mutex> lock(mutex);
   changed.wait(lock, [this] { return !isCheckpointDue; });
   auto start = std::chrono::steady_clock::now();
@@ -80,7 +82,24 @@ void Saver::restore(const Rank &rank) {
   scatterReplicas(program, readLocked, rank, world);
 }
 
+void Saver::whilePaused(const RunState &now,
+                        const std::function<void()> &write) {
+  world.barrier();
+  std::unique_lock<std::mutex> lock(mutex);
+  state = now;
+  if (world.rank == 0) {
+    write();
+    state.reset();
+  }
+  lock.unlock();
+  world.barrier();
+  lock.lock();
+  state.reset();
+}
+
 void Saver::startCheckpoint(const RunState &now) {
+  if (savesInPlace())
+    return whilePaused(now, [this] { writeCheckpointOrWarn(); });
   // The threads of other ranks may be writing already, and hold their locks.
   if (world.rank != 0)
     return;
@@ -91,6 +110,11 @@ void Saver::startCheckpoint(const RunState &now) {
 }
 
 std::string Saver::finish(const RunState &now) {
+  if (savesInPlace()) {
+    std::string faults;
+    whilePaused(now, [&] { faults = writeAll(isBeingKilled()); });
+    return faults;
+  }
   std::lock_guard<std::mutex> lock(mutex);
   state = now;
   return world.rank == 0 ? writeAll(isBeingKilled()) : "";
@@ -102,6 +126,8 @@ int Saver::writers() {
 }
 
 void Saver::rescue() noexcept {
+  if (savesInPlace())
+    return;
   link.advance(world.rank == 0 ? Rescue::running : Rescue::wanted);
   auto heard = std::chrono::steady_clock::now();
   // Rank 0 may be gone. Once it has answered, a disk may keep it silent for
@@ -119,7 +145,8 @@ void Saver::runServer() {
   std::chrono::steady_clock::time_point heard, asked;
   std::unique_lock<std::mutex> lock(mutex);
   while (!isEnding) {
-    if (link.poll()) {
+    // A late request must not read the arenas during a step.
+    if ((state || !savesInPlace()) && link.poll()) {
       heard = std::chrono::steady_clock::now();
       ++progress;
     }
@@ -143,12 +170,7 @@ void Saver::runWriter() {
   while (!isEnding) {
     link.poll();
     if (isCheckpointDue) {
-      if (std::string fault = writeCheckpoint(/*isUrgent=*/false);
-          !fault.empty())
-        std::fprintf(stderr,
-                     "warning: %s; earlier checkpoints are intact and training "
-                     "goes on\n",
-                     fault.c_str());
+      writeCheckpointOrWarn();
       isCheckpointDue = false;
       changed.notify_all();
     }
@@ -294,6 +316,14 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
            error.what();
   }
   return "";
+}
+
+void Saver::writeCheckpointOrWarn() {
+  if (std::string fault = writeCheckpoint(/*isUrgent=*/false); !fault.empty())
+    std::fprintf(stderr,
+                 "warning: %s; earlier checkpoints are intact and training "
+                 "goes on\n",
+                 fault.c_str());
 }
 
 std::string Saver::writeAll(bool isUrgent) {

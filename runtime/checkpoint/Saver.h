@@ -8,7 +8,8 @@
 // A thread of rank 0 saves the latest snapshot while training goes on, and the
 // threads of the other ranks write their shards or send them to it. It also
 // saves unasked when the job is about to be killed, as a step may take longer
-// than is left.
+// than is left. A snapshot in place is saved only on request, while all ranks
+// wait.
 //
 //===----------------------------------------------------------------------===//
 
@@ -43,6 +44,9 @@ public:
         Targets targets);
   ~Saver();
 
+  /// If so, there is nothing to capture, to restore or to rescue.
+  bool savesInPlace() const { return snapshot.isInPlace(); }
+
   /// Whether `capture` would have to wait for a write.
   bool isBusy() const { return isCheckpointDue; }
   /// Takes a snapshot. All ranks call it, while their streams are idle. Returns
@@ -52,6 +56,7 @@ public:
   void restore(const Rank &rank);
 
   /// Begins to write the snapshot as a checkpoint. A failure is a warning.
+  /// In place, the checkpoint is complete on return.
   void startCheckpoint(const RunState &now);
   /// Writes the snapshot to all targets. Returns what went wrong on rank 0, or
   /// "".
@@ -70,6 +75,8 @@ private:
 
   void runWriter();
   void runServer();
+  /// Calls `write` on rank 0 while the other ranks wait and serve their arenas.
+  void whilePaused(const RunState &now, const std::function<void()> &write);
   void read(int replica, const Tensor &tensor, Range chunk, std::byte *out);
   /// Answers other ranks, and shows that a write advances.
   void advance();
@@ -89,6 +96,7 @@ private:
   /// These two return what went wrong, or "".
   std::string writeCheckpoint(bool isUrgent);
   std::string writeAll(bool isUrgent);
+  void writeCheckpointOrWarn();
   void writeUnasked();
 
   const Program &program;

@@ -55,15 +55,16 @@ static std::vector<Piece> agreeOnPieces(const Program &program,
 Snapshot::Snapshot(const Program &program, const Rank &rank,
                    const std::vector<OwnedShard> &owned, Keeping keeping,
                    World &world)
-    : device(rank.device), knowsAll(rank.index == 0) {
+    : owner(rank), knowsAll(rank.index == 0) {
   std::vector<LocalShard> shards;
   std::vector<Piece> held;
   for (const Variable &variable : program.variables) {
     if (!isChanging(variable))
       continue;
     for (LocalShard shard : shardsOf(program, variable.tensor, rank.index)) {
-      Range range = currentRange(program, variable, rank.index,
-                                 rank.arena + shard.offset, shard.range, owned);
+      Range range =
+          currentRange(program, variable, rank.index,
+                       rank.addressOf(shard.offset), shard.range, owned);
       if (range.size() == 0)
         continue;
       held.push_back({&variable - program.variables.data(),
@@ -85,22 +86,27 @@ Snapshot::Snapshot(const Program &program, const Rank &rank,
       continue;
     const LocalShard &shard = shards[piece.shard];
     auto width = std::int64_t(sizeOf(tensor.type));
-    copies.push_back({rank.arena + shard.offset +
-                          (piece.range.begin - shard.range.begin) * width,
-                      piece.range.size() * width, copiedBytes});
+    copies.push_back(
+        {shard.offset + (piece.range.begin - shard.range.begin) * width,
+         piece.range.size() * width, copiedBytes});
     copiedBytes += copies.back().bytes;
   }
 }
 
-void Snapshot::allocate() { memory.resize(copiedBytes); }
+void Snapshot::allocate() { memory.resize(bytes()); }
 
 void Snapshot::take() {
   for (const Copy &copy : copies)
-    device.copyOut(&memory[copy.offset], copy.source, copy.bytes);
+    owner.read(&memory[copy.offset], copy.source, copy.bytes);
 }
 
 const std::byte *Snapshot::find(const Extent &extent) const {
-  return &memory[copies[extent.piece].offset] + extent.offset;
+  const Copy &copy = copies[extent.piece];
+  if (!inPlace)
+    return &memory[copy.offset] + extent.offset;
+  window.resize(extent.bytes);
+  owner.read(window.data(), copy.source + extent.offset, window.size());
+  return window.data();
 }
 
 std::vector<Snapshot::Part> Snapshot::partsOf(int replica, const Tensor &tensor,
@@ -169,9 +175,8 @@ static void receiveVariables(const Program &program,
                           &in[(global - chunk.begin) * width], count * width);
             },
             range.begin, range.end);
-        rank.device.copyIn(rank.arena + each.offset +
-                               (range.begin - each.range.begin) * width,
-                           out.data(), range.size() * width);
+        rank.write(each.offset + (range.begin - each.range.begin) * width,
+                   out.data(), range.size() * width);
       }
     }
   }

@@ -6,7 +6,8 @@
 //===----------------------------------------------------------------------===//
 //
 // Each rank copies its pieces, so that the job holds the state of each replica
-// once.
+// once. A snapshot in place copies nothing and reads the arenas instead, which
+// is right only while all ranks pause.
 //
 //===----------------------------------------------------------------------===//
 
@@ -29,8 +30,12 @@ public:
            const std::vector<OwnedShard> &owned, Keeping keeping, World &world);
 
   /// Host memory that `allocate` takes on this rank.
-  std::int64_t bytes() const { return copiedBytes; }
+  std::int64_t bytes() const { return inPlace ? 0 : copiedBytes; }
   void allocate();
+
+  /// All ranks or none call this, before `allocate`.
+  void leaveInPlace() { inPlace = true; }
+  bool isInPlace() const { return inPlace; }
   /// Whether ranks other than 0 have a part of it.
   bool isSharded() const { return !keepers.empty(); }
   /// Those ranks.
@@ -43,6 +48,7 @@ public:
   struct Extent {
     std::int64_t piece = 0, offset = 0, bytes = 0;
   };
+  /// The result is valid until the next call.
   const std::byte *find(const Extent &extent) const;
 
   /// What one rank has of a chunk: a range of a tile.
@@ -72,15 +78,17 @@ private:
     Range range;
   };
   struct Copy {
-    const std::byte *source;
-    /// The offset is that in `memory`.
-    std::int64_t bytes, offset;
+    /// `source` is an offset in the arenas, and `offset` one in `memory`.
+    std::int64_t source, bytes, offset;
   };
 
-  Device &device;
+  const Rank &owner;
+  bool inPlace = false;
   std::vector<Copy> copies;
   std::int64_t copiedBytes = 0;
   std::vector<std::byte> memory;
+  /// In place, this holds the extent that was asked for last.
+  mutable std::vector<std::byte> window;
   std::set<int> keepers;
   const bool knowsAll;
   /// By replica and variable.

@@ -431,6 +431,18 @@ void RankLog::prefetched(std::int64_t bytes, const DeviceTimes &times) {
   add(copies, event);
 }
 
+void RankLog::copied(bool isUpload, std::int64_t ofStep, std::int64_t bytes,
+                     const DeviceTimes &times) {
+  Event event;
+  event.kind = isUpload ? Span::Kind::upload : Span::Kind::download;
+  event.name = isUpload ? "upload" : "download";
+  event.step = ofStep;
+  event.begin = times.begin;
+  event.end = times.end;
+  event.bytes = bytes;
+  add(copies, event);
+}
+
 void RankLog::addWait(StreamRole role, Clock::time_point begin,
                       Clock::time_point end) {
   if (tracedSteps == 0)

@@ -190,6 +190,9 @@ public:
   void deviceIsBusy() override { progressed(); }
   void stage(const char *pass, int stage, std::int64_t microBatch) override;
   void moved() override { progressed(); }
+  void copied(bool isUpload, std::int64_t ofStep, std::int64_t bytes,
+              const DeviceTimes &times) override;
+  bool tracesCopies() const override { return tracedSteps > 0; }
 
 private:
   enum class State { issued, begun, done };

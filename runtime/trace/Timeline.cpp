@@ -214,14 +214,20 @@ static constexpr const char *kTracks[] = {"compute",
                                           "compute waits for comm",
                                           "comm waits for compute",
                                           "steps",
-                                          "samples to the GPU"};
+                                          "samples to the GPU",
+                                          "uploads",
+                                          "downloads"};
+/// The tracks from this one on are for copies, and named only if they have any.
+static constexpr int kFirstCopyTrack = 5;
+
+/// Category and track, in the order of Span::Kind.
+static constexpr std::pair<const char *, int> kSpanKinds[] = {
+    {"layer", 0}, {"kernel", 0}, {"communication", 1}, {"wait", 2},
+    {"wait", 3},  {"step", 4},   {"copy", 5},          {"stage", 4},
+    {"copy", 6},  {"copy", 7}};
 
 static Json eventOf(const Span &span, std::int64_t rank, double origin) {
-  // Category and track, in the order of Span::Kind.
-  static constexpr std::pair<const char *, int> kKinds[] = {
-      {"layer", 0}, {"kernel", 0}, {"communication", 1}, {"wait", 2},
-      {"wait", 3},  {"step", 4},   {"copy", 5},          {"stage", 4}};
-  auto [category, track] = kKinds[int(span.kind)];
+  auto [category, track] = kSpanKinds[int(span.kind)];
   Json args = {{"step", span.step}};
   if (!span.section.empty())
     args["phase"] = span.section;
@@ -231,7 +237,7 @@ static Json eventOf(const Span &span, std::int64_t rank, double origin) {
     args.update({{"stage", span.stage}, {"micro_batch", span.microBatch}});
   if (span.kind == Span::Kind::call)
     args.update({{"kind", span.callKind}, {"call", span.index}});
-  if (span.kind == Span::Kind::call || span.kind == Span::Kind::copy)
+  if (span.kind == Span::Kind::call || track >= kFirstCopyTrack)
     args["bytes"] = span.bytes;
   return {{"ph", "X"},
           {"name", span.name},
@@ -280,12 +286,14 @@ std::string partita::traceJson(const std::vector<Timeline> &ranks,
               {"args", {{"name", as}}}});
     };
     name("process_name", 0, rankName(rank.rank, rank.server));
-    bool copies =
-        std::any_of(rank.spans.begin(), rank.spans.end(), [](const Span &span) {
-          return span.kind == Span::Kind::copy;
-        });
-    for (std::size_t track = 0; track < std::size(kTracks) - !copies; ++track)
-      name("thread_name", track, kTracks[track]);
+    for (int track = 0; track < int(std::size(kTracks)); ++track)
+      if (track < kFirstCopyTrack ||
+          std::any_of(
+              rank.spans.begin(), rank.spans.end(),
+              [&](const Span &span) {
+                return kSpanKinds[int(span.kind)].second == track;
+              }))
+        name("thread_name", track, kTracks[track]);
     for (const Span &span : rank.spans)
       append(eventOf(span, rank.rank, origin));
   }

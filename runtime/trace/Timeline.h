@@ -31,7 +31,9 @@ struct Span {
     commWait, ///< the comm stream waits for the compute stream
     step,     ///< a training step, with what the runtime does around it
     copy,     ///< samples travel to a GPU
-    stage     ///< a pass of a pipeline's stage over a micro-batch
+    stage,    ///< a pass of a pipeline's stage over a micro-batch
+    upload,   ///< a GPU copies from the host arena
+    download  ///< a GPU copies to the host arena
   };
 
   Kind kind = Kind::kernel;

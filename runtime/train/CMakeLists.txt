@@ -7,12 +7,14 @@
 
 partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
+  BucketMembers.cpp
   Checkpointing.cpp
   CheckpointLoading.cpp
   Evaluation.cpp
   ExpertLoad.cpp
   GradientGuard.cpp
   GradientInspection.cpp
+  HostMemory.cpp
   Identity.cpp
   Job.cpp
   Logging.cpp

@@ -12,6 +12,8 @@
 
 #include <filesystem>
 
+#include <cstdio>
+
 using namespace partita;
 
 static std::string identityOfCheckpoint(const Checkpoint &checkpoint) {
@@ -53,6 +55,8 @@ void partita::loadCheckpoint(RankContext &run) {
       run.isFirst() || (sharesFiles && run.job.oneProcess)
           ? checkpoints.reader.get()
           : opened.get();
+  if (run.isFirst() && !checkpoints.reader->conversion.empty())
+    std::fprintf(stderr, "note: %s\n", checkpoints.reader->conversion.c_str());
 
   bool hasReplicas =
       run.sync->resumeReplicas(checkpoints.resumed->index, reader, run.state);
@@ -82,8 +86,7 @@ void partita::loadCheckpoint(RankContext &run) {
     if (marks[2 * i + 1])
       sent.push_back(&variable.tensor);
     else
-      run.resumedBytes += loadVariable(program, variable, readTile, world.rank,
-                                       *run.device, run.arena.data());
+      run.resumedBytes += loadVariable(program, variable, readTile, run.rank);
   }
   scatterVariables(
       program, sent,

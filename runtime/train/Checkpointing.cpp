@@ -9,14 +9,16 @@
 // when some of it has been applied. This callback therefore takes snapshots of
 // states that all ranks found good. After a fault it restores the last one and
 // repeats the steps up to the fault, which gives the exact state before it.
+// Where the host has no room for a second copy, it saves from the arenas while
+// all ranks pause, and a fault loses the steps since the last checkpoint.
 //
 //===----------------------------------------------------------------------===//
 
 #include "base/Clock.h"
-#include "base/HostShare.h"
-#include "text/Quantity.h"
+#include "checkpoint/ReplicaFile.h"
 #include "train/Callback.h"
 #include "train/CheckpointLoading.h"
+#include "train/HostMemory.h"
 
 #include <algorithm>
 
@@ -48,12 +50,15 @@ private:
 
   /// Returns true if this rank's saver is the one that Job::rescue uses.
   bool rescues() const { return run.isFirst() || !run.job.oneProcess; }
+  /// Leaves the snapshot in place unless there is room for it. Returns what
+  /// keeps the run from saving as it was asked to, or "".
+  std::string placeSnapshot(Snapshot &snapshot);
   void takeSnapshot();
   /// Writes --save and the last checkpoint, from the snapshot if there is one.
   /// Returns what went wrong, which is the same on all ranks, or "".
   std::string save();
 
-  /// This is null if there is nowhere to save to, or no memory for a snapshot.
+  /// This is null if there is nowhere to save to, or something prevents it.
   std::unique_ptr<Saver> saver;
   RunState snapshotState;
   Clock::time_point lastSnapshot, lastCheckpoint;
@@ -78,14 +83,42 @@ void Checkpointing::onRunBegin() {
   loadCheckpoint(run);
 }
 
-/// Returns the ranks of this host that are in the control group `group`. All
-/// ranks call this.
-static std::int64_t ranksInGroup(World &world, const std::string &group) {
-  std::vector<std::int64_t> names(std::size_t(world.size), INT64_MIN);
-  names[world.rank] =
-      std::int64_t(std::hash<std::string>()(hostName() + ":" + group));
-  world.maximum(names.data(), world.size);
-  return std::count(names.begin(), names.end(), names[world.rank]);
+static bool offloadsTrainedState(const Program &program) {
+  for (const Tensor *tensor : changingVariables(program))
+    for (std::int64_t offset : tensor->offsets)
+      if (offset >= kHostArena)
+        return true;
+  return false;
+}
+
+std::string Checkpointing::placeSnapshot(Snapshot &snapshot) {
+  if (options.snapshots == "off") {
+    snapshot.leaveInPlace();
+    return "";
+  }
+  bool isDemanded =
+      options.snapshots == "shared" || options.snapshots == "first";
+  std::string reason =
+      !isDemanded && offloadsTrainedState(program)
+          ? "the state is offloaded"
+          : agreeOnText(run.world,
+                        findShortage(addUpDemand(run.world, snapshot.bytes()),
+                                     "a snapshot"));
+  if (reason.empty())
+    return "";
+  if (isDemanded)
+    return reason +
+           "; give the job more memory or more hosts, or use --snapshots off";
+  snapshot.leaveInPlace();
+  if (run.isLoggingRank())
+    std::fprintf(stderr,
+                 "note: %s, so no snapshot is kept: training pauses while it "
+                 "saves, and an error loses %s\n",
+                 reason.c_str(),
+                 options.checkpoint.empty()
+                     ? "the run unless it has --checkpoint"
+                     : "the steps since the last checkpoint");
+  return "";
 }
 
 void Checkpointing::onTrainBegin() {
@@ -98,28 +131,13 @@ void Checkpointing::onTrainBegin() {
   Snapshot snapshot(program, run.rank, run.steps->emitted().ownedShards(),
                     keeping, run.world);
   Beacon *beacon = run.job.beacons[run.world.rank].get();
-  std::int64_t needed =
-      snapshot.bytes() * (snapshot.isSharded() ? run.job.ranksOnMachine : 1);
-  MemoryLimit room = memoryRoom();
-  std::int64_t sharers = ranksInGroup(run.world, room.group);
-  std::int64_t neededInGroup =
-      snapshot.bytes() * (snapshot.isSharded() ? sharers : 1);
-  std::string obstacle;
-  if (!beacon)
-    obstacle =
-        "this MPI library lacks MPI_THREAD_MULTIPLE; use one that has it";
-  else if (needed >
-           kernelBytes("/proc/meminfo", "MemAvailable:").value_or(needed))
-    obstacle = "the host of " + program.nameOf(run.world.rank) + " lacks " +
-               formatBytes(double(needed)) +
-               " of memory for a snapshot; shard the model over more hosts";
-  else if (neededInGroup > room.bytes)
-    obstacle = "the memory limit of " + program.nameOf(run.world.rank) +
-               " leaves " + formatBytes(double(room.bytes)) +
-               ", and a snapshot needs " + formatBytes(double(neededInGroup)) +
-               "; give the job more (Slurm: --mem), or shard the model over "
-               "more hosts";
-  obstacle = agreeOnText(run.world, obstacle);
+  std::string obstacle = agreeOnText(
+      run.world,
+      beacon
+          ? ""
+          : "this MPI library lacks MPI_THREAD_MULTIPLE; use one that has it");
+  if (obstacle.empty())
+    obstacle = placeSnapshot(snapshot);
   if (!obstacle.empty()) {
     if (!options.checkpoint.empty())
       throw AgreedError("--checkpoint: " + obstacle);
@@ -162,6 +180,7 @@ StopRequest Checkpointing::request(double stepSeconds) const {
       secondsSince(lastCheckpoint) + stepSeconds >=
           options.secondsBetweenCheckpoints(checkpointCost))
     return StopRequest::checkpoint;
+  // Load balancing needs these pauses even where nothing is copied.
   bool isStale =
       secondsSince(lastSnapshot) + stepSeconds >=
       std::max(run.sync->traits.snapshotSeconds, snapshotCost / kSnapshotShare);
@@ -176,7 +195,7 @@ void Checkpointing::takeSnapshot() {
   });
   snapshotState = state;
   lastSnapshot = Clock::now();
-  ++run.closing.snapshots;
+  run.closing.snapshots += !saver->savesInPlace();
   run.closing.snapshotSeconds += secondsSince(before);
 }
 
@@ -193,14 +212,18 @@ void Checkpointing::onPause(const StepControl &due) {
   snapshotState = state;
   if (!due.saves || run.signal)
     return;
-  checkpointCost = snapshotCost;
-  saver->startCheckpoint(state);
+  Clock::time_point before = Clock::now();
+  run.waitFor(Activity::files, [this] { saver->startCheckpoint(state); });
+  checkpointCost = snapshotCost + secondsSince(before);
   lastCheckpoint = Clock::now();
 }
 
 std::string Checkpointing::onFault(const Fault &fault, const Replay &replay) {
   if (!saver)
     return "";
+  if (saver->savesInPlace())
+    return "; nothing more is saved, because the run keeps no snapshot (see "
+           "--snapshots)";
   state = snapshotState;
   if (state.step != fault.step - 1) {
     run.steps->dropLoader();

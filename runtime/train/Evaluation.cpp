@@ -242,8 +242,7 @@ void Evaluation::predict() {
       Range counted{0, counting * elementsOf(sampleDims(tensor.dims))};
       Part &part = parts.emplace_back(Part{i, counted, {}});
       if (tensor.hostBuffer < 0)
-        part.bytes = copyOwnedPart(program, tensor, counted, run.world.rank,
-                                   *run.device, run.arena.data());
+        part.bytes = copyOwnedPart(program, tensor, counted, run.rank);
       else
         part.bytes = keepOwnedPart(
             program, tensor, counted, run.world.rank,

@@ -50,11 +50,9 @@ private:
     std::vector<Metrics::Load> layers;
     for (const Tensor *tensor : loads) {
       Range all{0, elementsOf(tensor->dims)};
-      std::vector<std::byte> bytes =
-          gatherParts(program, *tensor, all,
-                      copyOwnedPart(program, *tensor, all, run.world.rank,
-                                    *run.device, run.arena.data()),
-                      run.world);
+      std::vector<std::byte> bytes = gatherParts(
+          program, *tensor, all, copyOwnedPart(program, *tensor, all, run.rank),
+          run.world);
       if (!run.isFirst())
         continue;
       layers.push_back({tensor->name.substr(0, tensor->name.rfind('.')),

@@ -37,9 +37,12 @@ std::optional<BadGradient>
 GradientGuard::decode(unsigned long long word) const {
   if (word == UpdateGuard::kNoNote)
     return std::nullopt;
-  std::int64_t line = static_cast<std::uint32_t>(word);
+  auto line = std::int64_t(word % (1ULL << UpdateGuard::kLineBits));
+  std::int64_t offset = line * UpdateGuard::kLineBytes;
+  if (offset >= UpdateGuard::kHostStart)
+    offset += kHostArena - UpdateGuard::kHostStart;
   return BadGradient{static_cast<std::int64_t>(word >> UpdateGuard::kLineBits),
-                     parameterAt(line * UpdateGuard::kLineBytes)};
+                     parameterAt(offset)};
 }
 
 std::string GradientGuard::parameterAt(std::int64_t offset) const {

@@ -32,8 +32,7 @@ public:
     run.steps->finishStreams();
     run.sync->withGradients(result.unscale, [&](float factor) {
       if (dumpsAfter(state.step))
-        saveGradients(program, factor, options.dumpStep, run.world, *run.device,
-                      run.arena.data());
+        saveGradients(program, factor, options.dumpStep, run.world, run.rank);
       if (computesNorm())
         result.hostNorm = gradientNorm() * factor;
     });
@@ -54,21 +53,28 @@ private:
   double gradientNorm() {
     // Each element counts once, however it is sharded or replicated.
     std::vector<DeviceRange> owned;
+    double sum = 0;
     for (const Tensor &gradient : program.gradients) {
       if (!ownsTile(program, gradient, run.world.rank))
         continue;
       LocalShard shard = shardOf(program, gradient, run.world.rank);
+      if (shard.offset >= kHostArena) {
+        // Kernels do not reach the host arena.
+        for (double value : run.valuesOf(gradient))
+          sum += value * value;
+        continue;
+      }
       owned.push_back({run.rank.arena + shard.offset,
-                       std::size_t(shard.range.size()) * sizeof(float)});
+                       std::size_t(shard.range.size()) * sizeOf(gradient.type),
+                       gradient.type});
     }
     if (!addSquares)
       addSquares = run.job.backend.makeSquareSum(run.rank.compute);
-    double sum = 0;
     {
       RankLog::Doing doing(run.log, Activity::device);
       // These kernels belong to no layer.
       run.log.layer("", "");
-      sum = addSquares(owned);
+      sum += addSquares(owned);
     }
     RankLog::Doing doing(run.log, Activity::ranks);
     run.world.sum(&sum, 1);

@@ -11,6 +11,7 @@
 #include "base/ServerGroups.h"
 #include "data/OpenData.h"
 #include "io/TrainingNotes.h"
+#include "train/HostMemory.h"
 #include "train/Identity.h"
 #include "train/Vote.h"
 
@@ -104,6 +105,7 @@ void Job::describe(const std::string &digests) {
 
 void Job::openForThreads() {
   ranksOnMachine = program.ranks();
+  checkRoomForOffloading(program, /*world=*/nullptr);
   checkOutputs(options, program);
   checkpoints = openCheckpoints(options, program);
   openInputs();
@@ -167,6 +169,7 @@ void Job::openTogether(World &world, const Launch &launch,
     if (!complaint.empty())
       throw AgreedError(complaint);
   };
+  together([&] { checkRoomForOffloading(program, &world); });
   together([&] {
     if (std::string differing = differingArguments(world, arguments);
         !differing.empty())

@@ -9,6 +9,7 @@
 #include "base/HostShare.h"
 #include "base/ServerGroups.h"
 #include "train/Callback.h"
+#include "train/HostMemory.h"
 
 #include <algorithm>
 #include <cstring>
@@ -220,6 +221,8 @@ void Logging::onTrainEnd() {
     closing.peakRate = std::max(closing.peakRate, figures.peakRate);
     closing.plannedBytes = std::max(closing.plannedBytes, figures.plannedBytes);
     closing.arenaBytes = std::max(closing.arenaBytes, figures.arenaBytes);
+    closing.hostArenaBytes =
+        std::max(closing.hostArenaBytes, hostArenaBytesOf(program, index));
     closing.residentBytes =
         std::max(closing.residentBytes, figures.residentBytes);
     // Servers wait for the others, which is what they are for.

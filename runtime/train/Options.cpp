@@ -117,10 +117,12 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
               [](const std::string &given) { return given == "auto"; })
       .common("continue from the newest checkpoint in DIR");
   line.choice(
-      "--snapshots", {"auto", "shared", "first"},
+      "--snapshots", {"auto", "shared", "first", "off"},
       "shared: ranks with the same state each keep a shard of it for "
       "saving; first: one keeps all, and can save it when the others are "
-      "lost; auto: first for up to 32 MiB without stages (default auto)",
+      "lost; off: keep no copy, and pause to save; auto: off for state that is "
+      "offloaded or too large for the host, else first for up to 32 MiB "
+      "without stages (default auto)",
       o.snapshots);
   line.choice("--shared-files", {"auto", "off"},
               "auto: ranks that see the files of rank 0 write and read their "

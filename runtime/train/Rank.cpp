@@ -14,6 +14,7 @@
 #include "base/Replicas.h"
 #include "base/ServerGroups.h"
 #include "comm/group/SilentCommunicator.h"
+#include "device/stream/HostArena.h"
 #include "train/RankParts.h"
 
 #include <algorithm>
@@ -27,8 +28,35 @@ Rank::Rank(Parts &parts)
     : index(parts.world.rank),
       rankClass(parts.program.classOfRank[parts.world.rank]),
       device(parts.device), compute(parts.compute), comm(parts.comm),
-      arena(parts.arena), observer(parts.observer), parts(parts) {
+      arena(parts.arena), observer(parts.observer), parts(parts),
+      hostArena(parts.hostArena ? parts.hostArena->data() : nullptr) {
   connectPeers();
+}
+
+std::int64_t Rank::offsetOf(const void *address) const {
+  const auto *byte = static_cast<const std::byte *>(address);
+  bool isOnHost = hostArena && hostArena <= byte &&
+                  byte < hostArena + parts.hostArena->size();
+  return isOnHost ? kHostArena + (byte - hostArena) : byte - arena;
+}
+
+static HostArena &hostArenaOf(const Rank::Parts &parts) {
+  if (!parts.hostArena)
+    throw Error("the tables of program '" + parts.program.name +
+                "' contradict each other: it offloads, and has no host arena");
+  return *parts.hostArena;
+}
+
+Stream &Rank::uploads() { return hostArenaOf(parts).uploads(); }
+
+Stream &Rank::downloads() { return hostArenaOf(parts).downloads(); }
+
+void Rank::copyToDevice(void *onDevice, const void *host, std::size_t bytes) {
+  hostArenaOf(parts).upload(onDevice, host, bytes);
+}
+
+void Rank::copyToHost(void *host, const void *onDevice, std::size_t bytes) {
+  hostArenaOf(parts).download(host, onDevice, bytes);
 }
 
 void Rank::connectPeers() {

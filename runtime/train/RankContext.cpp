@@ -8,6 +8,8 @@
 #include "train/RankContext.h"
 
 #include "base/Clock.h"
+#include "io/ArrayView.h"
+#include "train/HostMemory.h"
 #include "train/Variables.h"
 
 using namespace partita;
@@ -19,25 +21,34 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
       arena(*device, static_cast<std::size_t>(
                          program.arenaBytes[program.classOfRank[world.rank]])),
       compute(device->makeCompute()), comm(device->makeComm(*compute)),
+      hostArena(program.hostArenaBytes.empty()
+                    ? nullptr
+                    : device->makeHostArena(
+                          std::size_t(hostArenaBytesOf(program, world.rank)),
+                          *compute)),
       checks(job.options.debugCollectives
                  ? std::make_unique<CallCheck>(
                        world.rank, program.classOfRank[world.rank], *device,
                        job.expected.get(), program.workers())
                  : nullptr),
-      parts{program,      job.backend, world, *device, *compute, *comm,
-            arena.data(), job.failure, {},    {},      &log,     checks.get()},
+      parts{program, job.backend,  world,          *device, *compute,
+            *comm,   arena.data(), job.failure,    {},      {},
+            &log,    checks.get(), hostArena.get()},
       rank(parts), guard(program, rank),
       sync(SyncMethod::make(program, rank, world, log, job.failure)),
       state(job.checkpoints.start()) {
   compute->observeBy(&log, StreamRole::compute);
   comm->observeBy(&log, StreamRole::comm);
+  if (hostArena)
+    for (Stream *copies : {&rank.uploads(), &rank.downloads()})
+      copies->observeBy(&log, StreamRole::compute);
   log.check(checks.get());
   if (!job.options.trace.empty())
     log.trace(job.options.traceSteps);
   rank.seed = job.options.seed;
   rank.lr = static_cast<float>(job.options.lr);
-  loadVariables(program, *job.values, world.rank, *device, arena.data(),
-                job.threads, world.rank == 0 && !job.options.quiet);
+  loadVariables(program, *job.values, rank, job.threads,
+                world.rank == 0 && !job.options.quiet);
   steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
                                        job.overlaps);
 }
@@ -45,6 +56,10 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
 void RankContext::stop() noexcept {
   sync->vote->finish();
   comm->finish();
+  if (hostArena) {
+    hostArena->uploads().finish();
+    hostArena->downloads().finish();
+  }
   compute->finish();
 }
 
@@ -66,21 +81,19 @@ double RankContext::waitedSeconds() const {
 
 std::vector<float> RankContext::valuesOf(const Tensor &tensor) const {
   LocalShard shard = shardOf(program, tensor, world.rank);
-  std::vector<float> values(shard.range.size());
-  device->copyOut(values.data(), rank.arena + shard.offset,
-                  values.size() * sizeof(float));
-  return values;
+  std::vector<std::byte> bytes(shard.range.size() * sizeOf(tensor.type));
+  rank.read(bytes.data(), shard.offset, bytes.size());
+  return floatsOf(bytes, tensor.type);
 }
 
 float RankContext::numberOf(const Tensor &tensor) const {
   float number = 0;
-  device->copyOut(&number, rank.arena + tensor.offsets[rank.rankClass],
-                  sizeof(number));
+  rank.read(&number, tensor.offsets[rank.rankClass], sizeof(number));
   return number;
 }
 
 void RankContext::saveParameters(const std::string &directory) {
   RankLog::Doing doing(log, Activity::files);
   saveModel(program, job.hostState, state.step,
-            joinPath(directory, kParametersFile), world, *device, arena.data());
+            joinPath(directory, kParametersFile), world, rank);
 }

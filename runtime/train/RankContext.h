@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_TRAIN_RANKCONTEXT_H
 
 #include "data/Labels.h"
+#include "device/stream/HostArena.h"
 #include "train/GradientGuard.h"
 #include "train/Job.h"
 #include "train/RankParts.h"
@@ -54,6 +55,8 @@ struct RankContext {
   const std::unique_ptr<Device> device;
   Memory arena;
   const std::unique_ptr<Stream> compute, comm;
+  /// This is null without offloading.
+  const std::unique_ptr<HostArena> hostArena;
   const std::unique_ptr<CallCheck> checks;
   Rank::Parts parts;
   Rank rank;

@@ -36,6 +36,8 @@ struct Rank::Parts {
   RankLog *observer = nullptr;
   /// Compares calls; null unless asked for.
   CallCheck *checks = nullptr;
+  /// Null without offloading.
+  HostArena *hostArena = nullptr;
   /// By their axes, the groups with servers that this rank is in.
   std::map<std::vector<int>, std::vector<Communicator *>> served = {};
   /// Rank::peers returns one of these: the group of a mixing round, or one of

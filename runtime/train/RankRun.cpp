@@ -7,9 +7,11 @@
 
 #include "train/RankRun.h"
 
+#include "text/Quantity.h"
 #include "train/TrainingLoop.h"
 
 #include <algorithm>
+#include <cstdio>
 
 using namespace partita;
 
@@ -41,6 +43,25 @@ static bool allowsGraphs(const RankContext &run) {
          std::all_of(run.parts.communicators.begin(),
                      run.parts.communicators.end(),
                      [](const auto &group) { return group->fitsGraphs(); });
+}
+
+/// Returns true, with a note, if any rank could not pin its host arena.
+static bool lacksPinnedMemory(RankContext &run) {
+  if (!run.hostArena)
+    return false;
+  RankLog::Doing doing(run.log, Activity::ranks);
+  std::string who = agreeOnText(
+      run.world, run.hostArena->usesBounceBuffer()
+                     ? run.program.nameOf(run.world.rank) + " cannot pin its " +
+                           formatBytes(double(run.hostArena->size()))
+                     : "");
+  if (!who.empty() && run.isFirst())
+    std::fprintf(stderr,
+                 "note: %s of host memory, as is usual under WSL; its copies "
+                 "go through a small pinned buffer, which is slower, and steps "
+                 "are not CUDA graphs\n",
+                 who.c_str());
+  return !who.empty();
 }
 
 /// Checks and counts the labels of all samples that this run will use.
@@ -79,7 +100,7 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
   }
   if (job.options.checkKernels)
     checkKernelsForRun(run, checks);
-  run.steps->prepare(run.world, allowsGraphs(run));
+  run.steps->prepare(run.world, !lacksPinnedMemory(run) && allowsGraphs(run));
   notify(callbacks, &Callback::onRunBegin);
   run.steps->refresh();
   if (job.options.selfCheck)

@@ -48,8 +48,8 @@ private:
     RankLog::Doing doing(run.log, Activity::ranks);
     run.steps->emitted().gather();
     run.steps->finishStreams();
-    if (const Tensor *differing = findDifferingCopy(
-            program, run.world, *run.device, run.arena.data()))
+    if (const Tensor *differing =
+            findDifferingCopy(program, run.world, run.rank))
       throw AgreedError(
           "'" + differing->name +
           "' differs between ranks that should hold equal copies; "

@@ -156,6 +156,7 @@ void Metrics::closing(const Closing &figures) {
         {"network_bytes_sent", figures.bytesSent},
         {"planned_arena_bytes", figures.plannedBytes},
         {"arena_bytes", figures.arenaBytes},
+        {"host_arena_bytes", figures.hostArenaBytes},
         {"resident_bytes", figures.residentBytes},
         {"snapshots", figures.snapshots},
         {"snapshot_seconds", figures.snapshotSeconds},
@@ -274,6 +275,9 @@ void partita::printClosing(const Metrics::Closing &figures, bool sharedMemory) {
           : ("planned " + bytesOf(double(figures.plannedBytes), "")).c_str(),
       bytesOf(double(figures.residentBytes), "").c_str(),
       sharedMemory ? " (all ranks)" : "");
+  if (figures.hostArenaBytes > 0)
+    std::printf("offloaded           %s in the host arena of a rank\n",
+                bytesOf(double(figures.hostArenaBytes), "").c_str());
   if (figures.consensusDistance)
     std::printf("consensus distance  %.4g from a replica's parameters to the "
                 "average, root mean square\n",

@@ -107,6 +107,8 @@ struct Metrics::Closing {
   /// Of the rank with the most: bytes of its arena by the program's tables and
   /// as its device has them, and the most that its process had on the host.
   std::int64_t plannedBytes = 0, arenaBytes = 0, residentBytes = 0;
+  /// The largest host arena of a rank.
+  std::int64_t hostArenaBytes = 0;
   std::vector<RankLoad> loads;
   std::optional<double> consensusDistance;
 };

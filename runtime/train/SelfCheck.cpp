@@ -177,7 +177,11 @@ void partita::runSelfCheck(RankContext &run, const TargetChecks &target) {
                          : "");
   conclude("device      " + run.program.nameOf(run.world.rank) + " on " +
            hostName() + ": " + run.device->name() + ", arena of " +
-           formatBytes(double(run.arena.size())) + "\n");
+           formatBytes(double(run.arena.size())) +
+           (run.hostArena ? ", host arena of " +
+                                formatBytes(double(run.hostArena->size()))
+                          : "") +
+           "\n");
 
   std::vector<std::int64_t> hosts(run.world.size, INT64_MIN);
   hosts[run.world.rank] =

@@ -126,8 +126,7 @@ std::vector<float> GossipSync::load(const Tensors &tensors) {
   for (const Tensor *tensor : tensors) {
     LocalShard shard = shardOf(program, *tensor, rank.index);
     if (shard.range.size() > 0)
-      rank.device.copyOut(next, rank.arena + shard.offset,
-                          shard.range.size() * sizeof(float));
+      rank.read(next, shard.offset, shard.range.size() * sizeof(float));
     next += shard.range.size();
   }
   return values;
@@ -139,8 +138,7 @@ void GossipSync::store(const Tensors &tensors,
   for (const Tensor *tensor : tensors) {
     LocalShard shard = shardOf(program, *tensor, rank.index);
     if (shard.range.size() > 0)
-      rank.device.copyIn(rank.arena + shard.offset, next,
-                         shard.range.size() * sizeof(float));
+      rank.write(shard.offset, next, shard.range.size() * sizeof(float));
     next += shard.range.size();
   }
 }

@@ -15,6 +15,7 @@
 #include "base/Clock.h"
 #include "base/Parallel.h"
 #include "base/Replicas.h"
+#include "io/ArrayView.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -26,20 +27,19 @@ using namespace partita;
 
 std::int64_t partita::loadVariable(const Program &program,
                                    const Variable &variable,
-                                   const TileReader &read, int rank,
-                                   Device &device, std::byte *arena) {
+                                   const TileReader &read, const Rank &rank) {
   auto width = std::int64_t(sizeOf(variable.tensor.type));
   std::int64_t bytes = 0;
   std::vector<std::byte> chunk;
-  for (LocalShard shard : shardsOf(program, variable.tensor, rank)) {
+  for (LocalShard shard : shardsOf(program, variable.tensor, rank.index)) {
     Tile tile = tileOf(program, variable.tensor, shard.worker);
     for (std::int64_t at = shard.range.begin; at < shard.range.end;
          at += kChunkBytes / width) {
       Range range = shard.range.within({at, at + kChunkBytes / width});
       chunk.resize(range.size() * width);
       read(variable, tile, range, chunk.data());
-      device.copyIn(arena + shard.offset + (at - shard.range.begin) * width,
-                    chunk.data(), chunk.size());
+      rank.write(shard.offset + (at - shard.range.begin) * width, chunk.data(),
+                 chunk.size());
     }
     bytes += shard.range.size() * width;
   }
@@ -47,14 +47,13 @@ std::int64_t partita::loadVariable(const Program &program,
 }
 
 void partita::loadVariables(const Program &program, const StartValues &values,
-                            int rank, Device &device, std::byte *arena,
-                            int threads, bool showsProgress) {
+                            const Rank &rank, int threads, bool showsProgress) {
   constexpr double kSecondsBetweenLines = 5;
   // A smaller piece is read faster than a thread starts.
   constexpr std::int64_t kLeastPiece = 1 << 14;
   double all = 0, done = 0;
   for (const Variable &variable : program.variables)
-    for (LocalShard shard : shardsOf(program, variable.tensor, rank))
+    for (LocalShard shard : shardsOf(program, variable.tensor, rank.index))
       all += double(shard.range.size());
   auto shown = std::chrono::steady_clock::now();
   auto read = [&](const Variable &variable, const Tile &tile, Range range,
@@ -75,7 +74,7 @@ void partita::loadVariables(const Program &program, const StartValues &values,
     shown = std::chrono::steady_clock::now();
   };
   for (const Variable &variable : program.variables)
-    if (loadVariable(program, variable, read, rank, device, arena) > 0)
+    if (loadVariable(program, variable, read, rank) > 0)
       values.evict();
 }
 
@@ -89,27 +88,24 @@ static Range heldInChunk(const Program &program, const Tensor &tensor,
 /// What a worker holds of a range of a tensor.
 static std::vector<std::byte> copyOfPart(const Program &program,
                                          const Tensor &tensor, Range chunk,
-                                         int rank, Device &device,
-                                         const std::byte *arena) {
+                                         const Rank &rank) {
   auto width = std::int64_t(sizeOf(tensor.type));
-  LocalShard shard = shardOf(program, tensor, rank);
-  Range range = heldInChunk(program, tensor, chunk, rank);
+  LocalShard shard = shardOf(program, tensor, rank.index);
+  Range range = heldInChunk(program, tensor, chunk, rank.index);
   std::vector<std::byte> dense(range.size() * width);
   if (!dense.empty())
-    device.copyOut(dense.data(),
-                   arena + shard.offset +
-                       (range.begin - shard.range.begin) * width,
-                   dense.size());
+    rank.read(dense.data(),
+              shard.offset + (range.begin - shard.range.begin) * width,
+              dense.size());
   return dense;
 }
 
 std::vector<std::byte> partita::copyOwnedPart(const Program &program,
                                               const Tensor &tensor, Range chunk,
-                                              int rank, Device &device,
-                                              const std::byte *arena) {
-  if (!ownsTile(program, tensor, rank))
+                                              const Rank &rank) {
+  if (!ownsTile(program, tensor, rank.index))
     return {};
-  return copyOfPart(program, tensor, chunk, rank, device, arena);
+  return copyOfPart(program, tensor, chunk, rank);
 }
 
 std::vector<std::byte> partita::keepOwnedPart(const Program &program,
@@ -156,13 +152,12 @@ std::vector<std::byte> partita::gatherParts(const Program &program,
 /// Gives `take` each chunk of a tensor on rank 0. All ranks call this.
 static void
 gatherChunks(const Program &program, const Tensor &tensor, World &world,
-             Device &device, const std::byte *arena,
+             const Rank &rank,
              const std::function<void(std::vector<std::byte> &)> &take) {
   for (Range chunk : chunksOf(tensor)) {
-    std::vector<std::byte> whole = gatherParts(
-        program, tensor, chunk,
-        copyOwnedPart(program, tensor, chunk, world.rank, device, arena),
-        world);
+    std::vector<std::byte> whole =
+        gatherParts(program, tensor, chunk,
+                    copyOwnedPart(program, tensor, chunk, rank), world);
     if (world.rank == 0)
       take(whole);
   }
@@ -170,40 +165,36 @@ gatherChunks(const Program &program, const Tensor &tensor, World &world,
 
 void partita::saveGradients(const Program &program, float factor,
                             const std::string &path, World &world,
-                            Device &device, const std::byte *arena) {
-  std::vector<const Tensor *> gradients;
-  gradients.reserve(program.gradients.size());
+                            const Rank &rank) {
+  // The factor would round gradients of bf16 again, so all are saved as f32.
+  SafetensorsWriter writer = announceTensors(program, {}, "", HostState());
   for (const Tensor &gradient : program.gradients)
-    gradients.push_back(&gradient);
-  SafetensorsWriter writer =
-      announceTensors(program, gradients, "grad:", HostState());
+    writer.announce("grad:" + gradient.name, DType::f32,
+                    savedDims(program, gradient));
   if (world.rank == 0)
     writer.begin(path);
-  auto write = [&](std::vector<std::byte> &chunk) {
-    for (std::size_t at = 0; at < chunk.size(); at += sizeof(float)) {
-      float value = 0;
-      std::memcpy(&value, &chunk[at], sizeof(value));
-      value *= factor;
-      std::memcpy(&chunk[at], &value, sizeof(value));
-    }
-    writer.append(chunk.data(), chunk.size());
-  };
-  for (const Tensor *gradient : gradients)
-    gatherChunks(program, *gradient, world, device, arena, write);
+  for (const Tensor &gradient : program.gradients)
+    gatherChunks(program, gradient, world, rank,
+                 [&](std::vector<std::byte> &chunk) {
+                   std::vector<float> values = floatsOf(chunk, gradient.type);
+                   for (float &value : values)
+                     value *= factor;
+                   writer.append(values.data(), values.size() * sizeof(float));
+                 });
   if (world.rank == 0)
     writer.commit();
 }
 
 void partita::saveModel(const Program &program, const HostState &host,
                         std::int64_t step, const std::string &path,
-                        World &world, Device &device, const std::byte *arena) {
+                        World &world, const Rank &rank) {
   std::vector<const Tensor *> tensors = modelVariables(program, host);
   SafetensorsWriter writer = announceTensors(program, tensors, "", host);
   if (world.rank == 0)
     writer.begin(path);
   for (const Tensor *tensor : tensors) {
     if (!host.has(*tensor))
-      gatherChunks(program, *tensor, world, device, arena,
+      gatherChunks(program, *tensor, world, rank,
                    [&](std::vector<std::byte> &chunk) {
                      writer.append(chunk.data(), chunk.size());
                    });
@@ -217,8 +208,7 @@ void partita::saveModel(const Program &program, const HostState &host,
 }
 
 const Tensor *partita::findDifferingCopy(const Program &program, World &world,
-                                         Device &device,
-                                         const std::byte *arena) {
+                                         const Rank &rank) {
   const std::vector<Variable> &variables = program.variables;
   // What each tensor's tile hashes to on this rank, then on all of them.
   std::vector<std::uint64_t> hashes(variables.size());
@@ -226,8 +216,8 @@ const Tensor *partita::findDifferingCopy(const Program &program, World &world,
     if (!hasTile(program, variables[i].tensor, world.rank))
       continue;
     for (Range chunk : chunksOf(variables[i].tensor)) {
-      std::vector<std::byte> part = copyOfPart(
-          program, variables[i].tensor, chunk, world.rank, device, arena);
+      std::vector<std::byte> part =
+          copyOfPart(program, variables[i].tensor, chunk, rank);
       hashes[i] =
           hashes[i] * 31 +
           std::hash<std::string_view>()(
@@ -243,15 +233,15 @@ const Tensor *partita::findDifferingCopy(const Program &program, World &world,
     std::map<std::tuple<int, Dims, Dims, std::int64_t, std::int64_t>,
              std::uint64_t>
         hashOfTile;
-    for (int rank = 0; rank < world.size && !differing; ++rank) {
-      if (!hasTile(program, variables[i].tensor, rank))
+    for (int other = 0; other < world.size && !differing; ++other) {
+      if (!hasTile(program, variables[i].tensor, other))
         continue;
       std::uint64_t hash = 0;
-      std::memcpy(&hash, all[rank].data() + i * sizeof(hash), sizeof(hash));
-      Tile tile = tileOf(program, variables[i].tensor, rank);
-      Range range = shardOf(program, variables[i].tensor, rank).range;
+      std::memcpy(&hash, all[other].data() + i * sizeof(hash), sizeof(hash));
+      Tile tile = tileOf(program, variables[i].tensor, other);
+      Range range = shardOf(program, variables[i].tensor, other).range;
       auto [it, isFirst] =
-          hashOfTile.try_emplace({replicaOf(program, rank), tile.start,
+          hashOfTile.try_emplace({replicaOf(program, other), tile.start,
                                   tile.size, range.begin, range.end},
                                  hash);
       if (!isFirst && it->second != hash)

@@ -29,22 +29,19 @@ using TileReader =
 
 /// Fills one rank's shards of a variable, and returns their bytes.
 std::int64_t loadVariable(const Program &program, const Variable &variable,
-                          const TileReader &read, int rank, Device &device,
-                          std::byte *arena);
+                          const TileReader &read, const Rank &rank);
 
 /// The same for the start values of all variables, which `threads` threads
 /// convert and quantize. With `showsProgress`, a long load prints how far it
 /// is.
-void loadVariables(const Program &program, const StartValues &values, int rank,
-                   Device &device, std::byte *arena, int threads,
-                   bool showsProgress);
+void loadVariables(const Program &program, const StartValues &values,
+                   const Rank &rank, int threads, bool showsProgress);
 
 /// Returns what this rank contributes to a range of a tensor; nothing where
 /// another rank owns its tile. Its streams are idle.
 std::vector<std::byte> copyOwnedPart(const Program &program,
                                      const Tensor &tensor, Range chunk,
-                                     int rank, Device &device,
-                                     const std::byte *arena);
+                                     const Rank &rank);
 
 /// The same of a tile that is in host memory already.
 std::vector<std::byte> keepOwnedPart(const Program &program,
@@ -61,19 +58,17 @@ std::vector<std::byte> gatherParts(const Program &program, const Tensor &tensor,
 /// Writes gradients, which are multiplied by `factor`, to a file. All ranks
 /// call it, and rank 0 writes.
 void saveGradients(const Program &program, float factor,
-                   const std::string &path, World &world, Device &device,
-                   const std::byte *arena);
+                   const std::string &path, World &world, const Rank &rank);
 
 /// The same for the model as it is after `step` steps.
 void saveModel(const Program &program, const HostState &host, std::int64_t step,
-               const std::string &path, World &world, Device &device,
-               const std::byte *arena);
+               const std::string &path, World &world, const Rank &rank);
 
 /// Compares, bit by bit, what ranks of a replica hold of the same tile.
 /// Returns the first variable whose copies differ, or null; the same on all
 /// ranks, which all call it while their streams are idle.
 const Tensor *findDifferingCopy(const Program &program, World &world,
-                                Device &device, const std::byte *arena);
+                                const Rank &rank);
 
 } // namespace partita
 

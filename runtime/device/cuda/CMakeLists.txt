@@ -11,6 +11,7 @@ endif()
 
 # The static runtime is what nvcc links by default; a program must not hold two.
 partita_add_runtime_library(PartitaDeviceCuda
-  CapturedStep.cpp CudaDevice.cpp CudaEvent.cpp CudaPrefetch.cpp
-  CudaReadback.cpp CudaStream.cpp HostComm.cpp Staging.cpp Status.cpp
+  CapturedStep.cpp CudaDevice.cpp CudaEvent.cpp CudaHostArena.cpp
+  CudaPrefetch.cpp CudaReadback.cpp CudaStream.cpp HostComm.cpp Staging.cpp
+  Status.cpp
   LINK PartitaDeviceStream CUDA::cudart_static)

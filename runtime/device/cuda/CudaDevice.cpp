@@ -109,6 +109,8 @@ void CudaDevice::copyIn(void *onDevice, const void *host, std::size_t bytes) {
 }
 
 void CudaDevice::copyOut(void *host, const void *onDevice, std::size_t bytes) {
+  // The thread that saves reads the arena while the rank pauses.
+  makeCurrent();
   staging->copyOut(host, onDevice, bytes);
 }
 
@@ -121,6 +123,10 @@ std::unique_ptr<Stream> CudaDevice::makeCompute() {
 
 std::unique_ptr<Stream> CudaDevice::makeComm(Stream & /*compute*/) {
   return adopt(std::make_unique<CudaStream>(*this, CudaStream::Purpose::comm));
+}
+
+std::unique_ptr<CudaStream> CudaDevice::makeCopyStream() {
+  return std::make_unique<CudaStream>(*this, CudaStream::Purpose::copy);
 }
 
 std::unique_ptr<Stream> CudaDevice::adopt(std::unique_ptr<CudaStream> stream) {

@@ -40,7 +40,7 @@ void await(const std::function<bool()> &isDone,
 /// Work on a CUDA stream.
 class CudaStream : public Stream {
 public:
-  enum class Purpose { compute, comm };
+  enum class Purpose { compute, comm, copy };
 
   CudaStream(CudaDevice &device, Purpose purpose);
   ~CudaStream() override;
@@ -164,6 +164,10 @@ public:
   std::unique_ptr<Event::State> makeEvent() override;
   std::unique_ptr<Prefetch>
   makePrefetch(const std::vector<DeviceRange> &inputs) override;
+  std::unique_ptr<HostArena> makeHostArena(std::size_t bytes,
+                                           Stream &compute) override;
+  /// A stream for copies from or to the host arena.
+  virtual std::unique_ptr<CudaStream> makeCopyStream();
 
   /// Makes this GPU the calling thread's current one.
   void makeCurrent() const { PARTITA_CHECK(cudaSetDevice(index)); }

@@ -43,6 +43,8 @@ public:
 
   /// Where it was recorded last, see CapturedStep::place.
   int place = 0;
+  /// Whether a stream for copies has recorded it last.
+  bool followsCopies = false;
 
 private:
   cudaEvent_t native = nullptr;

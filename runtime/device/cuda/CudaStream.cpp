@@ -53,6 +53,7 @@ void CudaStream::wait(Event &event) { waitFor(stateOf(event)); }
 
 void CudaStream::mark(CudaEvent &event) {
   event.place = owner.captured().place();
+  event.followsCopies = purpose == Purpose::copy;
   if (!owner.captured().isRepeating())
     event.record(native);
 }
@@ -69,6 +70,9 @@ void CudaStream::waitFor(CudaEvent &event) {
   const CapturedStep &step = owner.captured();
   if (event.place != step.place() || step.isRepeating())
     return;
+  // Copies are the rank's own work, for the watchdog and for load balancing.
+  if (purpose == Purpose::copy || event.followsCopies)
+    return event.holdUp(native);
   // What the comm stream waits for is told of in traces only.
   if (step.isCapturing() && purpose == Purpose::comm)
     return event.holdUp(native);
@@ -87,7 +91,7 @@ void CudaStream::waitFor(CudaEvent &event) {
 static constexpr std::size_t kMostWaits = 4096;
 
 void CudaStream::measureWait(const std::function<void()> &hold) {
-  if (waits.size() >= kMostWaits)
+  if (waits.size() >= kMostWaits || purpose == Purpose::copy)
     return hold();
   if (spareWaits.empty())
     spareWaits.push_back(std::make_shared<Wait>());

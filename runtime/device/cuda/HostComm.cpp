@@ -16,10 +16,11 @@ using namespace partita;
 
 namespace {
 
-/// A point in one of a rank's two streams.
+/// A point in one of a rank's streams.
 struct Mark {
-  /// Of the compute stream.
+  /// Of a stream of the GPU, and that stream.
   std::optional<CudaEvent> onDevice;
+  const Stream *stream = nullptr;
   /// Of the comm stream: 1 when it has been reached.
   Progress onHost;
 };
@@ -31,11 +32,10 @@ struct MarkedEvent final : Event::State {
 };
 
 /// Orders itself after the comm stream by making the host wait.
-class Compute final : public CudaStream {
+class GpuStream final : public CudaStream {
 public:
-  explicit Compute(CudaDevice &device)
-      : CudaStream(device, Purpose::compute), gpu(device), there(device),
-        back(device) {}
+  GpuStream(CudaDevice &device, Purpose purpose)
+      : CudaStream(device, purpose), gpu(device), there(device), back(device) {}
 
   void record(Event &event) override;
   void wait(Event &event) override;
@@ -54,20 +54,23 @@ static std::shared_ptr<Mark> &markOf(Event &event) {
 }
 
 //===----------------------------------------------------------------------===//
-// The compute stream
+// The streams that compute and copy
 //===----------------------------------------------------------------------===//
 
-void Compute::record(Event &event) {
+void GpuStream::record(Event &event) {
   auto mark = std::make_shared<Mark>();
   mark->onDevice.emplace().record(cuda::nativeStream(*this));
+  mark->stream = this;
   markOf(event) = std::move(mark);
 }
 
-void Compute::wait(Event &event) {
+void GpuStream::wait(Event &event) {
   std::shared_ptr<Mark> mark = markOf(event);
   // What this stream has marked itself lies before what comes now.
-  if (!mark || mark->onDevice || mark->onHost.value() > 0)
+  if (!mark || mark->stream == this || mark->onHost.value() > 0)
     return;
+  if (mark->onDevice)
+    return mark->onDevice->holdUp(cuda::nativeStream(*this));
   measureWait([&] {
     if (observer)
       observer->hostWaitBegan();
@@ -77,7 +80,7 @@ void Compute::wait(Event &event) {
   });
 }
 
-void Compute::communicate(const char *name, std::function<void()> work) {
+void GpuStream::communicate(const char *name, std::function<void()> work) {
   CudaStream &comm = gpu.commFor(name);
   record(there);
   comm.wait(there);
@@ -174,7 +177,11 @@ void HostComm::copy(void *to, const void *from, std::size_t bytes,
 //===----------------------------------------------------------------------===//
 
 std::unique_ptr<Stream> HostCommDevice::makeCompute() {
-  return std::make_unique<Compute>(*this);
+  return std::make_unique<GpuStream>(*this, CudaStream::Purpose::compute);
+}
+
+std::unique_ptr<CudaStream> HostCommDevice::makeCopyStream() {
+  return std::make_unique<GpuStream>(*this, CudaStream::Purpose::copy);
 }
 
 std::unique_ptr<Stream> HostCommDevice::makeComm(Stream & /*compute*/) {

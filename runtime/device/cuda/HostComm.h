@@ -73,6 +73,7 @@ public:
 
   std::unique_ptr<Stream> makeCompute() override;
   std::unique_ptr<Stream> makeComm(Stream &compute) override;
+  std::unique_ptr<CudaStream> makeCopyStream() override;
   std::unique_ptr<Event::State> makeEvent() override;
 };
 

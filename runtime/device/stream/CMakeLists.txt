@@ -7,5 +7,6 @@
 
 partita_add_runtime_library(PartitaDeviceStream
   Device.cpp
+  HostArena.cpp
   WorkQueue.cpp
   LINK PartitaRuntimeBase)

@@ -42,6 +42,7 @@ namespace partita {
 
 class Device;
 class Failure;
+class HostArena;
 class Prefetch;
 
 /// A point in a stream's work. Reusable: each `record` moves it, and a `wait`
@@ -198,6 +199,8 @@ private:
 struct DeviceRange {
   void *data;
   std::size_t bytes;
+  /// Of its elements, where they are read as numbers.
+  DType type = DType::f32;
 };
 
 /// The memory and the streams of one rank's processor.
@@ -249,6 +252,11 @@ public:
   /// How far the times that streams tell an observer may be off the host's
   /// clock.
   virtual std::chrono::nanoseconds clockError() const { return {}; }
+
+  /// Host memory for what is offloaded, with the streams that copy it. It is
+  /// destroyed before `compute`.
+  virtual std::unique_ptr<HostArena> makeHostArena(std::size_t bytes,
+                                                   Stream &compute);
 };
 
 /// One rank's device memory, released with it.

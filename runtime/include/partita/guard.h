@@ -9,8 +9,8 @@
 // the gradient or a result is not finite. They note the step and the place in
 // one word of device memory, which keeps the least of all notes:
 //
-//   bits 63-32  the step
-//   bits 31-0   the parameter's cache line, counted from the start of the arena
+//   bits 63-35  the step
+//   bits 34-0   the parameter's cache line, counted from the start of the arena
 //
 // Tensors and shards begin at whole lines, so a line belongs to one parameter.
 //
@@ -36,15 +36,27 @@ namespace partita {
 struct UpdateGuard {
   static constexpr unsigned long long kNoNote = ~0ull;
   static constexpr std::uint32_t kNoLine = ~0u;
-  static constexpr int kLineBits = 32, kLineBytes = 64;
+  static constexpr int kLineBits = 35, kLineBytes = 64;
+  /// Notes count the host arena as if it began at this byte of the arena.
+  static constexpr std::int64_t kHostStart = std::int64_t(1) << 39;
 
   UpdateGuard() = default;
   explicit UpdateGuard(const Rank &rank)
       : note(rank.badGradientNote), arena(rank.arena), step(rank.stepIndex) {}
+  /// For an update of `staged`, which is a copy of the parameters at `home`.
+  UpdateGuard(const Rank &rank, const void *staged, const void *home)
+      : note(rank.badGradientNote),
+        arena(static_cast<const std::byte *>(staged)), step(rank.stepIndex),
+        start(rank.offsetOf(home)) {
+    if (start >= kHostArena)
+      start += kHostStart - kHostArena;
+  }
 
   unsigned long long *note = nullptr;
   const std::byte *arena = nullptr;
   unsigned long long step = 0;
+  /// The byte that `arena` stands for in notes.
+  std::int64_t start = 0;
 };
 
 #ifdef __CUDACC__
@@ -104,7 +116,8 @@ PARTITA_IN_KERNEL void noteBadLine(UpdateGuard guard, const float *parameters,
                                    std::uint32_t line) {
   if (line == UpdateGuard::kNoLine || !guard.note)
     return;
-  auto offset = reinterpret_cast<const std::byte *>(parameters) - guard.arena;
+  auto offset = reinterpret_cast<const std::byte *>(parameters) - guard.arena +
+                guard.start;
   unsigned long long note = (guard.step << UpdateGuard::kLineBits) +
                             offset / UpdateGuard::kLineBytes + line;
 #ifdef __CUDACC__

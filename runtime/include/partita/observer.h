@@ -91,6 +91,12 @@ public:
   /// A part of the call that has begun has left or arrived; told by the thread
   /// that does the call.
   virtual void moved() {}
+
+  /// A GPU has copied from or to the host arena in `step`. This is told
+  /// afterwards, and only if `tracesCopies`, since it takes two events.
+  virtual void copied(bool /*isUpload*/, std::int64_t /*step*/,
+                      std::int64_t /*bytes*/, const DeviceTimes & /*times*/) {}
+  virtual bool tracesCopies() const { return false; }
 };
 
 } // namespace partita

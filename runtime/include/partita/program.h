@@ -31,6 +31,7 @@
 #include "partita/shares.h"
 #include "partita/types.h"
 
+#include <cstring>
 #include <functional>
 #include <map>
 #include <memory>
@@ -40,6 +41,10 @@
 #include <vector>
 
 namespace partita {
+
+/// Offsets from this one on lie in a rank's host arena, which holds what is
+/// offloaded. Kernels and collectives work on staged copies of that.
+inline constexpr std::int64_t kHostArena = std::int64_t(1) << 48;
 
 /// One axis of the process grid. Ranks are numbered row-major: the last axis
 /// varies fastest.
@@ -122,6 +127,8 @@ struct ShardedBucket {
   std::vector<std::int64_t> elements = {};
   /// One for each rank along the axes; empty for equal shards.
   std::vector<std::int64_t> weights = {};
+  /// Shards begin at multiples of so many elements.
+  std::int64_t multiple = Shares::kLine;
 };
 
 /// A model input or label. The first dimension counts samples.
@@ -185,6 +192,10 @@ struct Variable {
   Encoding encoding = Encoding::plain;
   /// True if the blocks run through the transpose of that weight.
   bool encodesTranspose = false;
+  /// For the 8-bit codes of a moment, the variable that has the scales of their
+  /// blocks, and whether they have signs; see partita/quantized.h.
+  std::string scales = {};
+  bool hasSignedCodes = false;
 };
 
 /// A variable that servers own.
@@ -273,7 +284,8 @@ struct Program {
   std::string modelHash;
   /// Identifies what the ranks do in which order; informative.
   std::string scheduleHash;
-  /// "exact", "exact up to reduction order" or "changes the algorithm".
+  /// "exact", "exact up to reduction order", "exact up to rounding of the
+  /// state" or "changes the algorithm".
   std::string semantics;
   HyperParameters hyper;
 
@@ -368,6 +380,8 @@ struct Program {
   std::vector<int> placement;
   /// With stages, the arithmetic of a step per rank class, in any unit.
   std::vector<double> work;
+  /// Bytes of the host arena, per rank class; empty without offloading.
+  std::vector<std::int64_t> hostArenaBytes;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {
@@ -435,6 +449,37 @@ public:
   /// Sets `microStep` and `firstSample` for the kernels that are issued next.
   void selectBatch(std::int64_t batch);
 
+  /// The memory at a byte offset, in the arena or in the host arena.
+  std::byte *addressOf(std::int64_t offset) const {
+    return offset < kHostArena ? arena + offset
+                               : hostArena + (offset - kHostArena);
+  }
+  /// The inverse of `addressOf`.
+  std::int64_t offsetOf(const void *address) const;
+  /// These copy from and to an offset of either arena, as Device::copyOut and
+  /// Device::copyIn do: the caller has synchronised the streams.
+  void read(void *to, std::int64_t offset, std::size_t bytes) const {
+    if (offset < kHostArena)
+      device.copyOut(to, addressOf(offset), bytes);
+    else if (bytes > 0)
+      std::memcpy(to, addressOf(offset), bytes);
+  }
+  void write(std::int64_t offset, const void *from, std::size_t bytes) const {
+    if (offset < kHostArena)
+      device.copyIn(addressOf(offset), from, bytes);
+    else if (bytes > 0)
+      std::memcpy(addressOf(offset), from, bytes);
+  }
+
+  /// The streams that copy from and to the host arena; on CPUs both are
+  /// `compute`. Each function of a program makes them wait for `compute` before
+  /// it uses them, and makes `compute` wait for them before it ends.
+  Stream &uploads();
+  Stream &downloads();
+  /// These issue a copy on `uploads()` and on `downloads()`.
+  void copyToDevice(void *onDevice, const void *host, std::size_t bytes);
+  void copyToHost(void *host, const void *onDevice, std::size_t bytes);
+
   /// The process grid.
   const std::vector<GridAxis> &grid() const;
   /// This rank's index on a grid axis.
@@ -457,6 +502,7 @@ public:
   Communicator &peers(int phase) const;
 
 private:
+  friend class BucketMembers;
   friend class Pipe;
   friend class StepRunner;
 
@@ -468,6 +514,7 @@ private:
 
   Parts &parts;
   StepRunner *runner = nullptr;
+  std::byte *const hostArena;
 };
 
 /// The base of an emitted program: one object per rank. The constructor makes
@@ -502,9 +549,32 @@ public:
   virtual void refresh() {}
 
 protected:
-  /// The arena's memory at a byte offset.
+  /// The memory at a byte offset of either arena.
   template <typename T> T *at(std::int64_t offset) const {
-    return reinterpret_cast<T *>(rank.arena + offset);
+    return reinterpret_cast<T *>(rank.addressOf(offset));
+  }
+
+  /// Returns the copy that the device has of a host buffer at `offset`.
+  template <typename T> T *staged(T * /*home*/, std::int64_t offset) const {
+    return at<T>(offset);
+  }
+
+  /// Runs `collective` between two steps, with a host buffer staged at
+  /// `offset`.
+  template <typename Collective>
+  void throughDevice(void *home, std::size_t bytes, std::int64_t offset,
+                     const Collective &collective) {
+    device.copyIn(at<std::byte>(offset), home, bytes);
+    collective();
+    comm.sync();
+    device.copyOut(home, at<std::byte>(offset), bytes);
+  }
+
+  std::vector<Event> makeEvents(std::size_t count) const {
+    std::vector<Event> events;
+    while (events.size() < count)
+      events.emplace_back(device);
+    return events;
   }
 
   /// Says that the work issued from now on is for this layer, for traces and

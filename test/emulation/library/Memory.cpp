@@ -37,7 +37,10 @@ struct Store {
   std::mutex mutex;
   /// By the first page, the closed one.
   std::map<const std::byte *, std::shared_ptr<Allocation>> all;
+  /// These have no closed pages beside them.
+  std::map<const std::byte *, std::shared_ptr<Allocation>> registered;
   std::map<int, std::size_t> used;
+  std::size_t pinned = 0;
   /// Work that needs the memory of a device.
   std::map<int, int> openings;
   int count = 0;
@@ -70,7 +73,8 @@ std::string nameOf(const Allocation &allocation) {
   std::string what =
       allocation.kind == Kind::device
           ? "device memory of device " + std::to_string(allocation.device)
-          : "pinned memory";
+      : allocation.kind == Kind::pinned ? "pinned memory"
+                                        : "registered host memory";
   return "the " + std::to_string(allocation.bytes) + " bytes of " + what +
          " that were allocation " + std::to_string(allocation.number);
 }
@@ -79,12 +83,30 @@ std::string nameOf(const Allocation &allocation) {
 std::shared_ptr<Allocation> find(const void *address) {
   auto *at = static_cast<const std::byte *>(address);
   std::lock_guard<std::mutex> lock(store().mutex);
+  for (const auto &[begin, allocation] : store().registered)
+    if (begin <= at && at < allocation->end)
+      return allocation;
   auto &all = store().all;
   auto next = all.upper_bound(at);
   if (next == all.begin())
     return nullptr;
   std::shared_ptr<Allocation> found = std::prev(next)->second;
   return at < found->end + pageBytes() ? found : nullptr;
+}
+
+/// The store is locked for these two.
+std::size_t &usedOf(Kind kind, int device) {
+  return kind == Kind::device ? store().used[device] : store().pinned;
+}
+
+bool takeBytes(Kind kind, int device, std::size_t bytes) {
+  std::size_t limit =
+      kind == Kind::device ? settings().memory : settings().pinnedMemory;
+  std::size_t &used = usedOf(kind, device);
+  if (bytes > limit - used)
+    return false;
+  used += bytes;
+  return true;
 }
 
 } // namespace
@@ -96,11 +118,8 @@ void *emulation::allocate(Kind kind, int device, std::size_t bytes) {
       (bytes + kAlignment - 1) / kAlignment * kAlignment, kAlignment);
   {
     std::lock_guard<std::mutex> lock(store().mutex);
-    std::size_t &used = store().used[device];
-    if (kind == Kind::device && bytes > settings().memory - used)
+    if (!takeBytes(kind, device, bytes))
       return nullptr;
-    if (kind == Kind::device)
-      used += bytes;
   }
   std::size_t paged = (taken + page - 1) / page * page;
   void *memory = mmap(nullptr, paged + 2 * page, PROT_NONE,
@@ -147,12 +166,39 @@ void emulation::freeMemory(const char *call, Kind kind, void *memory) {
     closeMemory(found->device);
   std::lock_guard<std::mutex> lock(store().mutex);
   found->isFreed = true;
-  if (kind == Kind::device)
-    store().used[found->device] -= found->bytes;
+  usedOf(kind, found->device) -= found->bytes;
   auto bytes = static_cast<std::size_t>(found->end - found->begin);
   unpoison(found->begin, bytes);
   madvise(found->begin, bytes, MADV_DONTNEED);
   protect(*found, PROT_NONE);
+}
+
+bool emulation::registerMemory(void *memory, std::size_t bytes) {
+  Unseen unseen;
+  if (bytes == 0 || find(memory))
+    fault("cudaHostRegister", "found " + std::to_string(bytes) + " bytes " +
+                                  placeOf(memory) +
+                                  "; expected some pageable memory");
+  std::lock_guard<std::mutex> lock(store().mutex);
+  if (!takeBytes(Kind::registered, /*device=*/0, bytes))
+    return false;
+  auto *begin = static_cast<std::byte *>(memory);
+  store().registered[begin] = std::make_shared<Allocation>(
+      Allocation{Kind::registered, /*device=*/0, ++store().count, begin, bytes,
+                 begin, begin + bytes, /*isFreed=*/false});
+  return true;
+}
+
+void emulation::unregisterMemory(void *memory) {
+  Unseen unseen;
+  std::shared_ptr<Allocation> found = find(memory);
+  if (!found || found->kind != Kind::registered || found->data != memory)
+    fault("cudaHostUnregister",
+          "found " + hexadecimal(memory) + ", which lies " + placeOf(memory) +
+              "; expected what cudaHostRegister was given");
+  std::lock_guard<std::mutex> lock(store().mutex);
+  store().pinned -= found->bytes;
+  store().registered.erase(found->data);
 }
 
 int emulation::deviceOf(const void *memory) {
@@ -228,7 +274,8 @@ void emulation::checkDeviceRange(const Range &range, int device,
   if (!found && settings().usesHostMemory)
     return;
   if (holds(found, range) &&
-      (found->kind == Kind::device ? found->device == device : pinnedToo))
+      (found->kind == Kind::device ? found->device == device
+                                   : pinnedToo && found->kind == Kind::pinned))
     return;
   refuse(range, std::string("live memory of device ") + std::to_string(device) +
                     (pinnedToo ? " or pinned memory" : "") +
@@ -242,7 +289,7 @@ bool emulation::checkHostRange(const Range &range) {
   std::shared_ptr<Allocation> found = find(range.address);
   if (!found)
     return false;
-  if (holds(found, range) && found->kind == Kind::pinned)
+  if (holds(found, range) && found->kind != Kind::device)
     return true;
   refuse(range, "host memory with room for them");
 }

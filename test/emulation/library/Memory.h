@@ -23,8 +23,9 @@
 
 namespace emulation {
 
-/// What an address must lie in.
-enum class Kind { device, pinned };
+/// What an address must lie in. Registered memory is pinned for copies only:
+/// without cudaHostRegisterMapped, CUDA does not promise that kernels reach it.
+enum class Kind { device, pinned, registered };
 
 struct Allocation {
   Kind kind;
@@ -40,11 +41,15 @@ struct Allocation {
 };
 
 /// New memory, filled with bytes of 255: NaN in every floating-point type, -1
-/// in every integer type. Null when a device has not enough left.
+/// in every integer type. Null when not enough is left.
 void *allocate(Kind kind, int device, std::size_t bytes);
 
 /// Closes an allocation. A fault, naming the call, for any other pointer.
 void freeMemory(const char *call, Kind kind, void *memory);
+
+/// Pins memory of the host; false when not enough can be pinned.
+bool registerMemory(void *memory, std::size_t bytes);
+void unregisterMemory(void *memory);
 
 /// The device of live device memory that begins here, or -1.
 int deviceOf(const void *memory);

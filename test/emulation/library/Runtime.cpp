@@ -185,7 +185,7 @@ cudaError_t cudaHostAlloc(void **memory, std::size_t bytes, unsigned flags) {
     fault("cudaHostAlloc", "found the flags " + std::to_string(flags) +
                                ", expected cudaHostAllocDefault");
   *memory = allocate(Kind::pinned, deviceOfThread, bytes);
-  return cudaSuccess;
+  return note(*memory ? cudaSuccess : cudaErrorMemoryAllocation);
 }
 
 cudaError_t cudaFreeHost(void *memory) {
@@ -195,6 +195,25 @@ cudaError_t cudaFreeHost(void *memory) {
     return note(cudaErrorStreamCaptureUnsupported);
   waitForStreams(deviceOfThread);
   freeMemory("cudaFreeHost", Kind::pinned, memory);
+  return cudaSuccess;
+}
+
+cudaError_t cudaHostRegister(void *memory, std::size_t bytes, unsigned flags) {
+  if (fails("cudaHostRegister"))
+    return note(cudaErrorInvalidValue);
+  if (isForbidden("cudaHostRegister"))
+    return note(cudaErrorStreamCaptureUnsupported);
+  if (flags != cudaHostRegisterDefault)
+    fault("cudaHostRegister", "found the flags " + std::to_string(flags) +
+                                  ", expected cudaHostRegisterDefault");
+  return note(registerMemory(memory, bytes) ? cudaSuccess
+                                            : cudaErrorMemoryAllocation);
+}
+
+cudaError_t cudaHostUnregister(void *memory) {
+  if (isForbidden("cudaHostUnregister"))
+    return note(cudaErrorStreamCaptureUnsupported);
+  unregisterMemory(memory);
   return cudaSuccess;
 }
 
@@ -313,6 +332,17 @@ cudaError_t cudaStreamDestroy(cudaStream_t handle) {
   dropStream("cudaStreamDestroy", handle);
   Unseen unseen;
   stream.reset();
+  return cudaSuccess;
+}
+
+cudaError_t cudaLaunchHostFunc(cudaStream_t handle, void (*function)(void *),
+                               void *argument) {
+  const char *call = "cudaLaunchHostFunc";
+  std::shared_ptr<Stream> stream = usableStream(call, handle);
+  if (stream->capturing().capture)
+    fault(call, "found a stream that is captured: host functions in graphs are "
+                "not emulated");
+  stream->push("a host function", [=] { function(argument); });
   return cudaSuccess;
 }
 
@@ -583,9 +613,10 @@ checkArguments(const Launch &launch, int device) {
       if (!pointer)
         continue;
       std::shared_ptr<const Allocation> found = allocationAt(pointer);
-      bool isWrong = found ? found->isFreed || (found->kind == Kind::device &&
-                                                found->device != device)
-                           : argument.isPointer && !settings().usesHostMemory;
+      bool isWrong =
+          found ? found->isFreed || found->kind == Kind::registered ||
+                      (found->kind == Kind::device && found->device != device)
+                : argument.isPointer && !settings().usesHostMemory;
       if (isWrong)
         fault(nameOf(launch), "found " + hexadecimal(pointer) +
                                   " in argument " + std::to_string(i) +

@@ -73,6 +73,8 @@ static Settings read() {
                                read.cudnnVersion, 90000, 99999);
   read.memory = numberOf("PARTITA_EMULATION_MEMORY", read.memory, 1,
                          std::uint64_t(1) << 46);
+  read.pinnedMemory =
+      numberOf("PARTITA_EMULATION_PINNED", read.pinnedMemory, 0, SIZE_MAX);
   read.seed = numberOf("PARTITA_EMULATION_SEED", read.seed, 0, ~0ull);
   read.patience = std::chrono::milliseconds(
       numberOf("PARTITA_EMULATION_PATIENCE", read.patience.count(), 1,

@@ -11,6 +11,7 @@
 //   PARTITA_EMULATION_DEVICES   number of GPUs (8)
 //   PARTITA_EMULATION_ARCH      their compute capability, as 86 for 8.6 (90)
 //   PARTITA_EMULATION_MEMORY    bytes of memory of each (4294967296)
+//   PARTITA_EMULATION_PINNED    bytes that a process can pin (no limit)
 //   PARTITA_EMULATION_SEED      shakes order and timing; 0: neither (0)
 //   PARTITA_EMULATION_PATIENCE  milliseconds without any progress after which
 //                               what waits is reported (60000)
@@ -57,6 +58,7 @@ struct Settings {
   int architecture = 90;
   std::size_t cudnnVersion = 91900;
   std::size_t memory = std::size_t(4) << 30;
+  std::size_t pinnedMemory = SIZE_MAX;
   std::uint64_t seed = 0;
   std::chrono::milliseconds patience{60000};
   bool closesMemory = false;

@@ -344,6 +344,19 @@ TEST(BlocksFault, an_argument_is_host_memory) {
       "nothing that cudaMalloc or cudaHostAlloc gave");
 }
 
+TEST(BlocksFault, an_argument_is_registered_memory) {
+  expectFault(
+      [] {
+        OwnStream stream;
+        float host[4];
+        EXPECT_CUDA(
+            cudaHostRegister(host, sizeof(host), cudaHostRegisterDefault));
+        run(stream, 1, 32, writeAt, 0LL, static_cast<float *>(host));
+      },
+      "kernel 'writeAt': found 0x[0-9a-f]+ in argument 1, which lies at byte 0 "
+      "of the 16 bytes of registered host memory");
+}
+
 TEST(BlocksFault, an_argument_is_memory_of_another_device) {
   expectFault(
       [] {

@@ -67,6 +67,7 @@ int main() {
   SHOW(cudaEventDisableTiming);
   SHOW(cudaGraphInstantiateFlagUseNodePriority);
   SHOW(cudaHostAllocDefault);
+  SHOW(cudaHostRegisterDefault);
   SHOW(CUBLAS_STATUS_SUCCESS);
   SHOW(CUBLAS_STATUS_NOT_INITIALIZED);
   SHOW(CUBLAS_STATUS_ALLOC_FAILED);

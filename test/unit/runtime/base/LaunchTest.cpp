@@ -7,6 +7,7 @@
 
 #include "base/Launch.h"
 #include "base/HostShare.h"
+#include "train/HostMemory.h"
 
 #include <cstdlib>
 #include <filesystem>
@@ -119,6 +120,13 @@ TEST(HostShare, RoomBelowTheLimitOfAControlGroup) {
   write("/sys/fs/cgroup/memory/job/memory.stat",
         "inactive_file 7\ntotal_inactive_file 400\n");
   EXPECT_EQ(memoryRoom(root).bytes, 500);
+
+  write("/proc/meminfo", "MemTotal: 9 kB\nMemAvailable: 2 kB\n");
+  EXPECT_EQ(findShortage({2048, 500}, "this", root), "");
+  EXPECT_NE(findShortage({2049, 500}, "this", root).find("available"),
+            std::string::npos);
+  EXPECT_NE(findShortage({2048, 501}, "this", root).find("memory limit"),
+            std::string::npos);
   std::filesystem::remove_all(root);
 }
 
