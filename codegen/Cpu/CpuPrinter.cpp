@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Cpu/CpuPrinter.h"
+#include "codegen/Emit/SmallUpdates.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
@@ -70,6 +71,7 @@ void CpuPrinter::printIncludes(raw_ostream &os,
   os << "#include \"partita/cpu_check.h\"\n"
      << (kernels.hasGuards() ? "#include \"partita/guard.h\"\n" : "")
      << (kernels.hasOperandsOf("Bf16") ? "#include \"partita/half.h\"\n" : "")
+     << (kernels.hasSmallState() ? "#include \"partita/small_update.h\"\n" : "")
      << "#include <cmath>\n";
   if (any_of(kernels.all(), [](const auto &k) { return k->hasFewRows; }))
     os << "#include <algorithm>\n";
@@ -119,6 +121,8 @@ void CpuPrinter::printShared(raw_ostream &os,
 
 void CpuPrinter::printKernel(raw_ostream &os,
                              const GeneratedKernel &kernel) const {
+  if (kernel.hasSmallState)
+    return printSmallUpdate(os, kernel, "");
   unsigned inner = kernel.loops - 1;
   kernel.printHead(os);
   os << "  stream.run(\"" << kernel.name << "\", [=] {\n";

@@ -12,6 +12,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Cuda/CudaPrinter.h"
+#include "codegen/Emit/SmallUpdates.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/Support/raw_ostream.h"
 
@@ -93,6 +94,7 @@ void CudaPrinter::printIncludes(raw_ostream &os,
   os << "#include \"partita/cuda.h\"\n#include \"partita/four.h\"\n"
      << (kernels.hasGuards() ? "#include \"partita/guard.h\"\n" : "")
      << (hasHalves ? "#include \"partita/half.h\"\n" : "")
+     << (kernels.hasSmallState() ? "#include \"partita/small_update.h\"\n" : "")
      << "\n#include <cmath>\n";
 }
 
@@ -219,6 +221,8 @@ static void printHost(raw_ostream &os, const GeneratedKernel &kernel) {
 
 void CudaPrinter::printKernel(raw_ostream &os,
                               const GeneratedKernel &kernel) const {
+  if (kernel.hasSmallState)
+    return printSmallUpdate(os, kernel, "__device__ ");
   printElement(os, kernel);
   printList(os, "__global__ void " + kernel.name + "Kernel(",
             kernel.parameters(indexType(kernel)), ") {", 4);

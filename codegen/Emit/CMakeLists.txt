@@ -6,6 +6,7 @@ partita_add_library(PartitaCodegenEmit
   Numbers.cpp
   ScalarCode.cpp
   Schedule.cpp
+  SmallUpdates.cpp
   Splits.cpp
   Text.cpp
   LINK PartitaNNKernels PartitaNN PartitaDist PartitaSPMD PartitaLayouts

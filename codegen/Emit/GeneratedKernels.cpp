@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "codegen/Emit/GeneratedKernels.h"
+#include "codegen/Emit/SmallUpdates.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "llvm/ADT/STLExtras.h"
@@ -312,6 +313,8 @@ bool GeneratedKernels::generates(StringRef kernel) {
 
 FailureOr<GeneratedCall> GeneratedKernels::add(const Launch &launch,
                                                Names &names) {
+  if (nn::optimizerOfKernel(launch.kernel()) && updatesSmallState(launch))
+    return addUpdate(launch, names);
   bool updates = launch.kernel() != "nn.fused";
   for (unsigned i = 0; i < launch.numInputs(); ++i)
     if (failed(checkElements(launch, launch.input(i), updates,
@@ -440,10 +443,11 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
       return launch.op().emitError(
           "hyperparameters differ between rank classes");
   nn::UpdateFormula formula(optimizer, values);
-  size_t tensors = formula.results.size() + 1;
+  size_t tensors = formula.results.size() + 1 + numScales(launch);
   bool hasFactor = launch.numInputs() == tensors + 1;
   const Buffer &last = launch.output(launch.numOutputs() - 1);
-  bool hasCopy = holdsCopies(last);
+  bool hasCopy = holdsCopies(last) &&
+                 !(updatesSmallState(launch) && launch.numOutputs() < tensors);
   if (launch.numInputs() != tensors + hasFactor ||
       launch.numOutputs() != tensors - 1 + hasCopy)
     return launch.op().emitError()
@@ -497,6 +501,11 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
   if (body.uses.contains(formula.lr.name)) {
     kernel.scalars.push_back({formula.lr.name.str(), "float"});
     call.scalars.push_back(host.print(formula.lr));
+  }
+  if (updatesSmallState(launch)) {
+    if (failed(useSmallState(kernel, launch, halves)))
+      return failure();
+    call.scalars.emplace_back("BucketPart()");
   }
   std::string title =
       llvm::convertToCamelFromSnakeCase(launch.kernel().split('.').second);

@@ -65,6 +65,8 @@ struct GeneratedKernel {
   /// An update (partita/guard.h): the body defines `isBad`, the first operand
   /// is the parameter, and the last argument is `guard`.
   bool isGuarded = false;
+  /// An update that SmallUpdates.h prints. Its last scalar is a `BucketPart`.
+  bool hasSmallState = false;
   /// A use has too few rows of the innermost loop for the threads of a CPU to
   /// share evenly, so they share pieces of kPiece elements.
   bool hasFewRows = false;
@@ -128,6 +130,11 @@ public:
       });
     });
   }
+  bool hasSmallState() const {
+    return llvm::any_of(kernels,
+                        [](const auto &k) { return k->hasSmallState; });
+  }
+
   bool hasGuards() const {
     return llvm::any_of(kernels, [](const auto &k) { return k->isGuarded; });
   }

@@ -53,6 +53,12 @@ static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
        << (encoding == nn::kNf4Codes ? "nf4Codes" : "nf4Scales") << ";\n";
   if (op->hasAttr(nn::kEncodesTransposeAttr))
     os << "  " << variable << ".encodesTranspose = true;\n";
+  if (auto scales = op->getAttrOfType<FlatSymbolRefAttr>(nn::kScalesAttr))
+    printList(os, "  setScales(",
+              {"p", name, stringLiteral(scales.getValue()),
+               op->hasAttr(nn::kSignedCodesAttr) ? "/*isSigned=*/true"
+                                                 : "/*isSigned=*/false"},
+              ");", 6);
   if (op->hasAttr(nn::kFoldedAttr))
     os << "  " << variable << ".isFolded = true;\n";
   if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))

@@ -18,6 +18,7 @@
 #include "codegen/Program/StepPrinter.h"
 #include "codegen/Program/SyncTables.h"
 #include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/Dist/IR/Shards.h"
 #include "dialects/NN/IR/ExportedFrozen.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "llvm/ADT/STLExtras.h"
@@ -257,14 +258,18 @@ void TablePrinter::printShard(raw_ostream &os, const Place &place,
   auto perClass = [](ArrayRef<int64_t> values) {
     return braces(llvm::all_equal(values) ? values.take_front() : values);
   };
-  auto [bucket, isNew] =
-      shardedBuckets.try_emplace({axes, elements}, shardedBuckets.size());
+  int64_t multiple =
+      dist::shardMultipleOf(schedule.module) / place.shards.front().getBlock();
+  auto [bucket, isNew] = shardedBuckets.try_emplace({axes, elements, multiple},
+                                                    shardedBuckets.size());
   if (isNew) {
     std::vector<std::string> args = {"p", braces(axes), perClass(elements)};
     if (std::string weights = shardWeights(schedule.module, names);
         !weights.empty())
       args.push_back(weights);
     printList(os, "  addShardedBucket(", args, ");", 6);
+    if (multiple != dist::kUsualShardMultiple)
+      os << "  p.shardedBuckets.back().multiple = " << multiple << ";\n";
   }
   printList(os, "  setBucket(",
             {tensor.str(), std::to_string(bucket->second), perClass(offsets)},
@@ -365,6 +370,9 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
   printBytes("persistentBytes", [](spmd::ClassOp op) {
     return op.getPersistentBytes().value_or(0);
   });
+  auto hostBytesOf = [](spmd::ClassOp op) { return op.getHostBytes(); };
+  if (llvm::any_of(schedule.classes, hostBytesOf))
+    printBytes("hostArenaBytes", hostBytesOf);
   if (StringRef hash = text(kModelHashAttr, ""); !hash.empty())
     os << "  p.modelHash = " << stringLiteral(hash) << ";\n";
   if (StringRef hash = text(kScheduleHashAttr, ""); !hash.empty())

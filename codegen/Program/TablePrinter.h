@@ -88,8 +88,9 @@ private:
   std::vector<Place> inputs, gradients;
   std::vector<std::pair<std::string, Place>> results; ///< Phase and place.
   llvm::StringMap<Place> variables;
-  /// The numbers of Program::shardedBuckets, by axes and elements.
-  std::map<std::pair<std::vector<int64_t>, std::vector<int64_t>>, size_t>
+  /// The numbers of Program::shardedBuckets, by axes, elements and multiple.
+  std::map<std::tuple<std::vector<int64_t>, std::vector<int64_t>, int64_t>,
+           size_t>
       shardedBuckets;
 };
 

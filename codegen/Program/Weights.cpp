@@ -79,6 +79,10 @@ RankedTensorType storedType(nn::VariableOp op) {
     type = type.clone(shape.asArrayRef());
   if (auto dense = dyn_cast<DenseElementsAttr>(op.getInitial()))
     return type.clone(dense.getElementType());
+  // A model's initial weights are the same with any --state-type.
+  if (isa<nn::RandomAttr>(op.getInitial()) && type.getElementType().isBF16() &&
+      op.getRole() == nn::Role::parameter)
+    return type.clone(Float32Type::get(op.getContext()));
   auto file = dyn_cast<nn::FileAttr>(op.getInitial());
   if (file && file.getElement() && !file.getElement().isF64() &&
       !nn::holdsFourBitCodes(file))

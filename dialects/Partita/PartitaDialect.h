@@ -29,6 +29,10 @@ constexpr auto kLrAttr = PartitaDialect::LrAttrHelper::getNameStr();
 constexpr auto kClipNormAttr = PartitaDialect::ClipNormAttrHelper::getNameStr();
 constexpr auto kPrecisionAttr =
     PartitaDialect::PrecisionAttrHelper::getNameStr();
+constexpr auto kSmallStateAttr =
+    PartitaDialect::SmallStateAttrHelper::getNameStr();
+constexpr auto kShardMultipleAttr =
+    PartitaDialect::ShardMultipleAttrHelper::getNameStr();
 constexpr auto kLossScaleAttr =
     PartitaDialect::LossScaleAttrHelper::getNameStr();
 constexpr auto kUnscaleAttr = PartitaDialect::UnscaleAttrHelper::getNameStr();

@@ -26,6 +26,12 @@ def Partita_Dialect : DialectWith<"partita", [
       "The global norm to which gradients are clipped.">,
   Discardable<"precision", StringKind, "module",
       "The mixed precision that has been applied.">,
+  Discardable<"small_state", StringKind, "module",
+      "The options that store trained tensors or their moments in fewer bits, "
+      "as messages name them.">,
+  Discardable<"shard_multiple", IntegerKind, "module",
+      "The shards of buckets begin at multiples of so many elements; 16 where "
+      "it is absent.">,
   Discardable<"loss_scale", SymbolKind, "module",
       "The variable by which the loss is scaled.">,
   Discardable<"unscale", SymbolKind, "module",

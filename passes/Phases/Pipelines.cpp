@@ -19,6 +19,7 @@
 #include "mlir/Transforms/Passes.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Fuse/Passes.h"
+#include "passes/Offload/Passes.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Phases/Passes.h"
 #include "passes/Phases/Settings.h"
@@ -192,6 +193,8 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
     mixed.fastAttention = options.attention == AttentionMode::fast;
     manager.addPass(createMixedPrecision(mixed));
   }
+  // When it is known which parameters are trained, and with which states.
+  manager.addPass(createShrinkState({options.stateType == StateType::bf16}));
   // When all users of a weight are known, and the type that each multiplies.
   manager.addPass(createCompressWeights());
   // Before planning, which counts the activations that are saved.
@@ -249,8 +252,12 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createFuseLoss());
   // After the loss head has taken its matmuls.
   manager.addPass(createFuseAddends());
+  // When the kernel of each gradient is known, which may round it on the way.
+  manager.addPass(createLowerSmallState());
   manager.addPass(createFoldCasts());
   manager.addPass(createFusePointwise());
+  // After fusion, which would join the sums of all slices into one loop.
+  manager.addPass(createSliceRows());
   // When it is known which tensors training stores, and which evaluation does.
   manager.addPass(createChunkInference());
   // When no pass divides the tokens any more.
@@ -270,6 +277,8 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // Each part of a schedule waits for what it needs itself, and does not know
   // what others have waited for.
   manager.addPass(createPruneWaits());
+  // When the size of each arena is known, and every use of every buffer.
+  manager.addPass(createOffloadBuffers());
 }
 
 void addConfigure(OpPassManager &manager, Phase phase,

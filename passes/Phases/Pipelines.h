@@ -55,6 +55,10 @@ constexpr llvm::StringLiteral choicesOf(FrozenType) {
   return "auto|fp32|bf16|nf4";
 }
 
+/// The type in which trained weights, their gradients and moments are stored.
+enum class StateType { fp32, bf16 };
+constexpr llvm::StringLiteral choicesOf(StateType) { return "fp32|bf16"; }
+
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
   /// cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME.
@@ -90,6 +94,7 @@ struct PipelineOptions : planner::SearchOptions {
   static constexpr double kDefaultLr = 0.01;
   /// Those that the user gave; the optimizer has defaults for the rest.
   nn::Hyperparameters hyperparameters;
+  StateType stateType = StateType::fp32;
   Precision precision = Precision::fp32;
   /// Of evaluation and prediction: fp32, or the same as `precision`.
   Precision evalPrecision = Precision::fp32;

@@ -177,6 +177,13 @@ static void bindPrecision(CommandLine &line, PipelineOptions &options) {
              "the same for evaluation and prediction: fp32 (default) or the "
              "type of --precision",
              options.evalPrecision);
+  bindChoice(line, "--state-type",
+             "the type in which trained weights, their gradients and moments "
+             "are stored; bf16 is rounded stochastically, and leaves vectors "
+             "in fp32 (default fp32)",
+             options.stateType)
+      .recorded(
+          [&] { return options.stateType == StateType::bf16 ? "bf16" : ""; });
   bindChoice(line, "--attention",
              "fast lets cuDNN draw its own dropout masks, skip the scores "
              "between packed samples, and take long sequences; results then "

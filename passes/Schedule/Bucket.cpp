@@ -7,6 +7,7 @@
 
 #include "passes/Schedule/Bucket.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/SmallState.h"
 
 using namespace mlir;
 using namespace partita;
@@ -26,9 +27,26 @@ std::vector<int64_t> Bucket::shares() const {
   return dist::divideByWeights(bytes / elementBytes(), weights);
 }
 
-spmd::ShardAttr Bucket::shardAttr(int64_t offset) const {
-  return spmd::ShardAttr::get(axes.getContext(), axes, bytes / elementBytes(),
-                              offset / elementBytes());
+BucketFormat Bucket::formatOfState(size_t state) const {
+  if (!isQuantized)
+    return {};
+  Builder builder(elementType.getContext());
+  if (state < states.front().size() / 2)
+    return {builder.getI8Type()};
+  return {builder.getF32Type(), nn::kStateBlock};
+}
+
+int64_t Bucket::bytesIn(BucketFormat format, int64_t ofParameters) const {
+  if (!format.type)
+    return ofParameters;
+  return llvm::divideCeilSigned(ofParameters / elementBytes(), format.block) *
+         format.type.getIntOrFloatBitWidth() / 8;
+}
+
+spmd::ShardAttr Bucket::shardAttr(int64_t offset, int64_t block) const {
+  return spmd::ShardAttr::get(axes.getContext(), axes,
+                              bytes / elementBytes() / block,
+                              offset / elementBytes() / block, block);
 }
 
 std::string Bucket::label(size_t number) const {
@@ -44,17 +62,20 @@ std::string Bucket::label(size_t number) const {
 
 UpdateOperands::UpdateOperands(
     const Bucket &bucket, const std::string &suffix,
-    llvm::function_ref<Value(StringRef, int64_t, bool)> view) {
+    llvm::function_ref<Value(StringRef, int64_t, bool, BucketFormat)> view) {
   parameters = view("parameters" + suffix, bucket.parameterBegin,
-                    bucket.placements.shardsValue());
+                    bucket.placements.shardsValue(), {});
   gradients = view("gradients" + suffix, bucket.reducedBegin(),
-                   bucket.hasGradientShard());
+                   bucket.hasGradientShard(), {});
   inputs = {parameters, gradients};
   outputs = {parameters};
-  for (auto [what, begin] : llvm::zip_equal(
-           nn::updateStateNames(bucket.updates.front()), bucket.stateBegins)) {
-    Value state =
-        view((what + suffix).str(), begin, bucket.placements.shardsState());
+  SmallVector<StringRef> names = nn::updateStateNames(bucket.updates.front());
+  for (auto [i, begin] : llvm::enumerate(bucket.stateBegins)) {
+    std::string what = names[i % names.size()].str();
+    if (i >= names.size())
+      what += nn::kScalesSuffix;
+    Value state = view(what + suffix, begin, bucket.placements.shardsState(),
+                       bucket.formatOfState(i));
     inputs.push_back(state);
     outputs.push_back(state);
   }

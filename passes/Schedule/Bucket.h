@@ -14,6 +14,13 @@
 
 namespace partita {
 
+/// What a flat buffer has for the elements of a bucket: one of `type` for each
+/// `block` of them. Without a type it has the bucket's own.
+struct BucketFormat {
+  mlir::Type type;
+  int64_t block = 1;
+};
+
 /// Parameters whose gradients are reduced and updated together, their 16-bit
 /// copies, or frozen parameters that are gathered together.
 struct Bucket {
@@ -22,6 +29,10 @@ struct Bucket {
   /// The optimizer operation of each; none if they are frozen or copies.
   std::vector<mlir::Operation *> updates;
   mlir::Type elementType;
+  /// The state variables of each update. If they are 8-bit codes, those of
+  /// their scales follow them.
+  std::vector<llvm::SmallVector<llvm::StringRef>> states;
+  bool isQuantized = false;
   /// Whether it has collectives of its own.
   bool communicates = false;
   /// What is left to do for its gradients. Only those that every micro-step
@@ -93,11 +104,19 @@ struct Bucket {
   int64_t elementBytes() const {
     return (elementType.getIntOrFloatBitWidth() + 7) / 8;
   }
+  /// Whether its update works block by block; see partita/small_update.h.
+  bool hasSmallState() const { return isQuantized || elementType.isBF16(); }
+  BucketFormat formatOfState(size_t state) const;
+  mlir::Type typeIn(BucketFormat format) const {
+    return format.type ? format.type : elementType;
+  }
+  /// Converts a size or an offset among the parameters to one in `format`.
+  int64_t bytesIn(BucketFormat format, int64_t ofParameters) const;
   /// Elements of each owner's shard. Where servers are the owners the ranks
   /// stand before them and have none.
   std::vector<int64_t> shares() const;
   /// Of a shard buffer, or of the tensor that begins `offset` bytes into it.
-  spmd::ShardAttr shardAttr(int64_t offset = 0) const;
+  spmd::ShardAttr shardAttr(int64_t offset = 0, int64_t block = 1) const;
   /// "bucket 3: fc1.bias, fc1.weight"
   std::string label(size_t number) const;
 };
@@ -106,10 +125,10 @@ struct Bucket {
 /// elements from a byte of the arena on as one flat buffer, all of them or the
 /// rank's shard; `suffix` ends the buffers' names.
 struct UpdateOperands {
-  UpdateOperands(
-      const Bucket &bucket, const std::string &suffix,
-      llvm::function_ref<mlir::Value(llvm::StringRef, int64_t, bool isShard)>
-          view);
+  UpdateOperands(const Bucket &bucket, const std::string &suffix,
+                 llvm::function_ref<mlir::Value(llvm::StringRef, int64_t,
+                                                bool isShard, BucketFormat)>
+                     view);
 
   mlir::Value parameters, gradients;
   llvm::SmallVector<mlir::Value> inputs, outputs;

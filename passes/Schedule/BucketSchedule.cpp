@@ -154,10 +154,11 @@ Value BucketSchedule::keptValues(size_t number) {
 
 UpdateOperands BucketSchedule::operandsOf(size_t number) {
   const Bucket &bucket = buckets[number];
-  UpdateOperands operands(bucket, "",
-                          [&](StringRef what, int64_t begin, bool isShard) {
-                            return view(number, what, begin, isShard);
-                          });
+  UpdateOperands operands(
+      bucket, "",
+      [&](StringRef what, int64_t begin, bool isShard, BucketFormat format) {
+        return lower(number).view(what, begin, isShard, format);
+      });
   if (bucket.copy && !bucket.placements.gathersValue())
     operands.outputs.push_back(keptValues(*bucket.copy));
   return operands;
@@ -246,13 +247,21 @@ void BucketSchedule::update(size_t number, Stream stream) {
   if (!bucket.hasServers())
     lower(number).update(operandsOf(number), factor, stream);
   // The members have names of their own, for readers and for the runtime.
-  for (Operation *member : bucket.updates) {
+  for (auto [member, states] : llvm::zip_equal(bucket.updates, bucket.states)) {
     auto type = nn::tensorType(member->getOperand(0));
     out.declare(memory.reducedGradient(nn::updatedVariable(member)), type);
     out.declare(memory.variable(nn::updatedVariable(member)), type);
-    if (!bucket.hasServers())
-      for (StringRef state : nn::updatedStates(member))
-        out.declare(memory.variable(state), type);
+    if (bucket.hasServers())
+      continue;
+    for (auto [i, state] : llvm::enumerate(states)) {
+      BucketFormat format = bucket.formatOfState(i);
+      int64_t blocks =
+          llvm::divideCeilSigned(type.getNumElements(), format.block);
+      out.declare(memory.variable(state),
+                  RankedTensorType::get(format.block > 1 ? ArrayRef(blocks)
+                                                         : type.getShape(),
+                                        bucket.typeIn(format)));
+    }
   }
 }
 

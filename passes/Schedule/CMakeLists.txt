@@ -16,6 +16,7 @@ partita_add_passes(Schedule
   HoistWeightCasts.cpp
   LocalizeReplicas.cpp
   LoopOverlap.cpp
+  LowerSmallState.cpp
   LowerTransfers.cpp
   Mailboxes.cpp
   Mixing.cpp

@@ -15,6 +15,7 @@
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/NN/IR/SmallState.h"
 #include "dialects/SPMD/IR/HostResults.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/GradientNorm.h"
@@ -51,7 +52,7 @@ struct BucketKind {
   int64_t mixPhase = 0;
   /// The element type of the 16-bit copies, or null.
   Type copyElement;
-  bool shardsValue = false;
+  bool shardsValue = false, isQuantized = false;
   /// A bucket lies within one stage, and has the same holders throughout.
   size_t fragment = 0;
   Attribute holders;
@@ -63,7 +64,7 @@ struct BucketKind {
            layoutShards == other.layoutShards && left == other.left &&
            mixPhase == other.mixPhase && copyElement == other.copyElement &&
            shardsValue == other.shardsValue && fragment == other.fragment &&
-           holders == other.holders;
+           holders == other.holders && isQuantized == other.isQuantized;
   }
 };
 
@@ -73,6 +74,7 @@ ArrayAttr listOf(MLIRContext *context, ArrayRef<StringAttr> axes) {
 
 BucketKind kindOf(Operation *update, const GradientFacts &facts) {
   BucketKind kind;
+  kind.isQuantized = !facts.scales.empty();
   kind.fragment = facts.fragment;
   kind.holders = facts.variable->getAttr(dist::kHeldByAttr);
   kind.mixPhase = spmd::numberOf(facts.variable, dist::kMixPhaseAttr);
@@ -105,6 +107,16 @@ BucketKind kindOf(Operation *update, const GradientFacts &facts) {
       kind.layoutShards *= dist::toGrid(grid).partsOf(cut.axes);
   }
   return kind;
+}
+
+/// Returns the bytes at whose multiples the parameters of a bucket begin, so
+/// that their copies, blocks and scales are aligned too.
+int64_t alignmentOf(const Bucket &bucket, bool hasCopy) {
+  if (!bucket.hasSmallState())
+    return spmd::kAlignment * (hasCopy ? 2 : 1);
+  int64_t blocks =
+      bucket.isQuantized ? spmd::kAlignment / int64_t(sizeof(float)) : 1;
+  return blocks * nn::kStateBlock * bucket.elementBytes();
 }
 
 } // namespace
@@ -252,13 +264,16 @@ void ClassMemory::formBuckets(func::FuncOp step,
       buckets.back().elementType = kind.element;
       buckets.back().reduction = kind.left;
       buckets.back().mixPhase = kind.mixPhase;
-      if (kind.copyElement)
-        buckets.back().alignment *= 2;
+      buckets.back().isQuantized = kind.isQuantized;
+      buckets.back().alignment =
+          alignmentOf(buckets.back(), bool(kind.copyElement));
       open.push_back({kind, buckets.size() - 1, 0});
       found = open.end() - 1;
     }
     Bucket &bucket = buckets[found->bucket];
     bucket.updates.push_back(update);
+    bucket.states.push_back(nn::updatedStates(update));
+    bucket.states.back().append(shared(update).scales);
     bucket.ready = std::max(bucket.ready, ready);
     bucket.last = std::max(bucket.last, shared(update).order);
     SmallVector<StringRef> written = variablesOf(update);
@@ -274,6 +289,10 @@ void ClassMemory::formBuckets(func::FuncOp step,
     if (found->bytes >= bucketSizes.bytes)
       open.erase(found);
   }
+  for (Bucket &bucket : buckets)
+    if (bucket.hasSmallState())
+      bucket.bytes = int64_t(
+          llvm::alignTo(bucket.bytes, nn::kStateBlock * bucket.elementBytes()));
   // In the order in which they are sent.
   std::stable_sort(
       buckets.begin(), buckets.end(),
@@ -371,16 +390,18 @@ void ClassMemory::placeBuckets() {
   // Takes room for a bucket or its shard; `nameOf` names the i-th member.
   auto place = [&](const Bucket &bucket, bool isShard,
                    std::map<std::string, Storage> &into, spmd::Purpose purpose,
-                   function_ref<StringRef(size_t)> nameOf) {
-    int64_t begin = take(isShard ? bucket.shardBytes : bucket.bytes);
+                   function_ref<StringRef(size_t)> nameOf,
+                   BucketFormat format = {}) {
+    int64_t begin = take(
+        bucket.bytesIn(format, isShard ? bucket.shardBytes : bucket.bytes));
     for (auto [i, offset] : llvm::enumerate(bucket.offsets)) {
       Storage &storage = into[nameOf(i).str()];
       storage.purpose = purpose;
       storage.name = nameOf(i).str();
-      storage.bytes = bucket.sizes[i];
-      storage.offset = isShard ? begin : begin + offset;
+      storage.bytes = bucket.bytesIn(format, bucket.sizes[i]);
+      storage.offset = isShard ? begin : begin + bucket.bytesIn(format, offset);
       if (isShard)
-        storage.shard = bucket.shardAttr(offset);
+        storage.shard = bucket.shardAttr(offset, format.block);
     }
     return begin;
   };
@@ -406,12 +427,12 @@ void ClassMemory::placeBuckets() {
     // Servers keep the state of what they own.
     if (bucket.hasServers())
       continue;
-    size_t states = nn::updatedStates(bucket.updates.front()).size();
-    for (size_t s = 0; s < states; ++s)
+    for (size_t s = 0; s < bucket.states.front().size(); ++s)
       bucket.stateBegins.push_back(place(
           bucket, bucket.placements.shardsState(), variables,
           spmd::Purpose::variable,
-          [&](size_t i) { return nn::updatedStates(bucket.updates[i])[s]; }));
+          [&](size_t i) { return bucket.states[i][s]; },
+          bucket.formatOfState(s)));
   }
 }
 

@@ -311,6 +311,42 @@ def DowncastCollectives
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def LowerSmallState : Pass<"partita-lower-small-state", "::mlir::ModuleOp"> {
+  let summary = "round gradients to bf16, and give 8-bit moments their scales";
+  let description = [{
+    What: the gradient of a bf16 parameter gets that type, and so do its bucketed
+    all-reduce and its sum over micro-batches. The terms of the sum stay f32,
+    unless a matmul can round them or they are reduced one by one. Each moment of
+    i8 gets a variable with a scale for each block of each of its tiles.
+
+    Needs: a partitioned module that has been verified, since a partial sum
+    passes through the casts.
+
+    Holds afterwards: each gradient has the type of its parameter.
+
+    Example:
+
+    ```mlir
+    module attributes {partita.small_state = "--state-type bf16"} {
+      nn.variable @w parameter : tensor<2x4xbf16> = dense<1.0> : tensor<2x4xbf16>
+      func.func @step_c0(%g: tensor<2x4xf32>) {
+        %sum = nn.accumulate 1, %g : tensor<2x4xf32>
+        nn.sgd @w, %sum : tensor<2x4xf32>
+        return
+      }
+    }
+    ```
+    becomes
+    ```mlir
+      %0 = nn.accumulate 1, %arg0 : tensor<2x4xf32>, tensor<2x4xbf16>
+    ```
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect",
+                           "::partita::dist::DistDialect"];
+}
+
 def ScheduleProgram : Pass<"partita-schedule-program", "::mlir::ModuleOp"> {
   let summary = "place buffers, launches and communication";
   let description = [{

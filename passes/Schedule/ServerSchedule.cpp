@@ -146,7 +146,7 @@ private:
     if (each.isOneOfSeveral)
       suffix += " for group " + std::to_string(each.group);
     return UpdateOperands(
-        bucket, suffix, [&](StringRef name, int64_t begin, bool) {
+        bucket, suffix, [&](StringRef name, int64_t begin, bool, BucketFormat) {
           // What is empty lies where the next one does.
           Value &buffer = flat[{begin, bucket.bytes}];
           if (!buffer)

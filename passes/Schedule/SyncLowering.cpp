@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Schedule/SyncLowering.h"
+#include "dialects/NN/IR/SmallState.h"
 #include "dialects/NN/Kernels/Kernel.h"
 
 using namespace mlir;
@@ -29,13 +30,15 @@ template <typename OpT> void SyncLowering::addShards(OpT op) {
   addServers(op);
 }
 
-Value SyncLowering::view(StringRef what, int64_t begin, bool isShard) {
+Value SyncLowering::view(StringRef what, int64_t begin, bool isShard,
+                         BucketFormat format) {
   auto buffer = out.declareFlat(
       spmd::Purpose::bucket,
       (isShard ? "own " : "") + what + " of bucket " + Twine(number), begin,
-      isShard ? bucket.shardBytes : bucket.bytes, bucket.elementType);
+      bucket.bytesIn(format, isShard ? bucket.shardBytes : bucket.bytes),
+      bucket.typeIn(format));
   if (isShard)
-    buffer.setShardAttr(bucket.shardAttr());
+    buffer.setShardAttr(bucket.shardAttr(0, format.block));
   return buffer;
 }
 
@@ -76,10 +79,16 @@ void SyncLowering::launchOnOwn(StringRef kernel, ValueRange from, ValueRange to,
 }
 
 void SyncLowering::keepShard(Value gradients, Value own) {
+  // Each sum has its own rounding noise, and those of tensors count upwards.
+  Builder builder(out.getContext());
+  NamedAttrList params;
+  if (bucket.placements.shardsGradient() && bucket.elementType.isBF16())
+    params.set("id", builder.getI64IntegerAttr(-1 - int64_t(number)));
   launchOnOwn(bucket.placements.shardsGradient()
                   ? nn::AccumulateOp::getOperationName()
                   : StringRef("copy"),
-              gradients, own);
+              gradients, own, spmd::Stream::comm,
+              params.getDictionary(out.getContext()));
 }
 
 void SyncLowering::reduceReplicas(Value own) {
@@ -92,8 +101,17 @@ void SyncLowering::update(UpdateOperands operands, Value factor,
   if (factor)
     operands.inputs.push_back(factor);
   Operation *update = bucket.updates.front();
+  NamedAttrList params(nn::updateParameters(update));
+  if (bucket.hasSmallState()) {
+    Builder builder(update);
+    std::vector<int64_t> offsets = bucket.offsets;
+    for (int64_t &offset : offsets)
+      offset /= bucket.elementBytes();
+    params.set(nn::kMembersAttr, builder.getStrArrayAttr(bucket.parameters));
+    params.set(nn::kMemberOffsetsAttr, builder.getDenseI64ArrayAttr(offsets));
+  }
   launchOnOwn(nn::updateKernel(update).getValue(), operands.inputs,
-              operands.outputs, stream, nn::updateParameters(update));
+              operands.outputs, stream, params.getDictionary(out.getContext()));
 }
 
 void SyncLowering::downcast(Value parameters, Value copies,

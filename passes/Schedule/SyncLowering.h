@@ -38,7 +38,8 @@ public:
 
   /// Declares the bucket's elements from byte `begin` of the arena on as one
   /// flat buffer: all of them, or the rank's shard.
-  mlir::Value view(llvm::StringRef what, int64_t begin, bool isShard = false);
+  mlir::Value view(llvm::StringRef what, int64_t begin, bool isShard = false,
+                   BucketFormat format = {});
   /// Launches a kernel on the elements that the rank updates.
   void launchOnOwn(llvm::StringRef kernel, mlir::ValueRange from,
                    mlir::ValueRange to,

@@ -15,5 +15,6 @@ partita_add_passes(Train
   Rematerialize.cpp
   RuleText.cpp
   SetDropout.cpp
+  ShrinkState.cpp
   StabilizeNumerics.cpp
   LINK PartitaNN PartitaRuntimeIO PartitaSimplify)

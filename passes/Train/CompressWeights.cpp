@@ -296,6 +296,27 @@ void multiplyAsInTraining(ArrayRef<ReadOp> reads) {
   }
 }
 
+bool mayBeStored(VariableOp weight, Type storage, bool isNf4) {
+  return weight.getRole() == Role::frozen ||
+         (weight.getRole() == Role::parameter && storage.isBF16() && !isNf4);
+}
+
+/// Gives the f32 states of bf16 parameters that type too.
+void halveStates(ModuleOp module) {
+  SymbolTable symbols(module);
+  auto typeOf = [&](StringRef name) {
+    return symbols.lookup<VariableOp>(name).getTensorType().getElementType();
+  };
+  module.walk([&](Operation *op) {
+    if (!isUpdate(op) || !typeOf(updatedVariable(op)).isBF16())
+      return;
+    for (StringRef state : updatedStates(op))
+      if (typeOf(state).isF32())
+        storeInHalves(symbols.lookup<VariableOp>(state), /*reads=*/{},
+                      FloatType::getBF16(op->getContext()));
+  });
+}
+
 struct CompressWeightsPass
     : partita::impl::CompressWeightsBase<CompressWeightsPass> {
   using CompressWeightsBase::CompressWeightsBase;
@@ -318,10 +339,11 @@ struct CompressWeightsPass
       RankedTensorType type = weight.getTensorType();
       if (!storage ||
           !isa<Float32Type, BFloat16Type, Float16Type>(storage.getValue()) ||
-          weight.getRole() != Role::frozen || !type.getElementType().isF32() ||
-          (axis && type.getRank() < 2)) {
+          !mayBeStored(weight, storage.getValue(), bool(axis)) ||
+          !type.getElementType().isF32() || (axis && type.getRank() < 2)) {
         weight.emitError() << kStorageAttr << " must be f32, bf16 or f16, on a "
-                           << "frozen f32 weight; NF4 needs a matrix";
+                           << "frozen f32 weight, or bf16 on a trained one; "
+                              "NF4 needs a matrix";
         return signalPassFailure();
       }
       SmallVector<ReadOp> reads = parameters.readsOf(weight);
@@ -340,6 +362,7 @@ struct CompressWeightsPass
       eraseDeadOperations(function);
     for (VariableOp weight : replaced)
       weight.erase();
+    halveStates(module);
   }
 };
 

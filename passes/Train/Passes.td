@@ -170,14 +170,53 @@ def ChooseStorage : Pass<"partita-choose-storage", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def ShrinkState : Pass<"partita-shrink-state", "::mlir::ModuleOp"> {
+  let summary = "choose bf16 parameters and 8-bit moments";
+  let description = [{
+    What: with `bf16`, each trained tensor but the vectors gets `nn.storage`,
+    which partita-compress-weights follows. If the module's optimizer quantizes
+    its moments, those of tensors with at least 4096 elements become i8.
+
+    Needs: a module after partita-build-gradients.
+
+    Holds afterwards: in either case the module has `partita.small_state`, and
+    shards of buckets will be whole blocks. Gradients are still f32.
+
+    Example:
+
+    ```mlir
+    module attributes {partita.optimizer = "adamw_8bit"} {
+      nn.variable @w parameter : tensor<64x64xf32> = dense<1.0> : tensor<64x64xf32>
+      nn.variable @m optimizer : tensor<64x64xf32> = dense<0.0> : tensor<64x64xf32>
+      nn.variable @v optimizer : tensor<64x64xf32> = dense<0.0> : tensor<64x64xf32>
+      func.func @step(%g: tensor<64x64xf32>) {
+        nn.adam @w moments @m, @v, %g : tensor<64x64xf32>
+        return
+      }
+    }
+    ```
+    gets
+    ```mlir
+    nn.variable @m optimizer : tensor<64x64xi8> = dense<0> : tensor<64x64xi8> {nn.signed_codes}
+    nn.variable @v optimizer : tensor<64x64xi8> = dense<0> : tensor<64x64xi8>
+    ```
+
+    Refuses: nothing.
+  }];
+  let options = [
+    Option<"bf16", "bf16", "bool", "false", "store parameters in bf16">
+  ];
+}
+
 def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
-  let summary = "store frozen weights in 16 or 4 bits";
+  let summary = "store weights in 16 or 4 bits";
   let description = [{
     What: a variable with `nn.storage` gets that type, or becomes NF4 codes and
     scales. Each user gets a copy of its own, decoded right before it to the type
     that it computes in. Look-ups decode only the rows that they return. Under
     mixed precision, evaluation multiplies a weight in 16 bits too if its f32
-    copy would be larger than `max-copy-bytes`.
+    copy would be larger than `max-copy-bytes`. The f32 states of a trained
+    weight get its type too.
 
     Needs: a module after partita-narrow-products, if that runs.
 
@@ -201,7 +240,8 @@ def CompressWeights : Pass<"partita-compress-weights", "::mlir::ModuleOp"> {
     %w = nn.dequantize %codes, %scales {nn.decoded = 0 : i64} : tensor<2x32xi8>, tensor<2x1xf32> -> tensor<2x64xf32>
     ```
 
-    Refuses: marks that are malformed, or are not on a frozen f32 weight.
+    Refuses: marks that are malformed, or are not on a frozen f32 weight. A
+    trained one may only become bf16.
   }];
   let options = [
     Option<"maxCopyBytes", "max-copy-bytes", "int64_t", "134217728",

@@ -162,6 +162,9 @@ void PlacementCheck::visitUpdate(Operation *op, StringRef name) {
   steps.push_back(
       {op, false, (op->getName().getStringRef() + " " + name).str(), "", {}});
   llvm::raw_string_ostream(steps.back().how) << op->getAttrDictionary();
+  // The gradient of a bf16 parameter is rounded in the schedule phase.
+  if (nn::isUpdate(op) && type.getElementType().isBF16())
+    type = type.clone(nn::tensorType(op->getOperand(0)).getElementType());
   if (value->whole != type) {
     std::string message;
     llvm::raw_string_ostream(message)

@@ -59,6 +59,14 @@ void partita::setBucket(Tensor &t, int bucket,
   t.bucketOffsets.resize(t.offsets.size(), *offsets.begin());
 }
 
+void partita::setScales(Program &p, const char *name, const char *scales,
+                        bool isSigned) {
+  Variable &codes = variableNamed(p, name);
+  codes.tensor.type = DType::u8;
+  codes.scales = scales;
+  codes.hasSignedCodes = isSigned;
+}
+
 void partita::addHostVariable(Program &p, const char *name, DType type,
                               std::initializer_list<std::int64_t> dims,
                               std::optional<double> fill) {

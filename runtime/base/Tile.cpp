@@ -108,8 +108,8 @@ static Range ownedOf(const Program &program, const ShardedBucket &bucket,
     all = std::accumulate(place, bucket.weights.end(), before);
   }
   std::int64_t total = bucket.elements[program.classOfRank[worker]];
-  return {Shares::endOf(total, before, all),
-          Shares::endOf(total, before + own, all)};
+  return {Shares::endOf(total, before, all, bucket.multiple),
+          Shares::endOf(total, before + own, all, bucket.multiple)};
 }
 
 LocalShard partita::shardOf(const Program &program, const Tensor &tensor,

@@ -6,9 +6,11 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeCheckpoint
+  BlockMap.cpp
   Chunks.cpp
   HostState.cpp
   Index.cpp
+  MomentConverter.cpp
   Pieces.cpp
   ReplicaFile.cpp
   Saver.cpp

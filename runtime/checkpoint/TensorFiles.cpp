@@ -10,8 +10,37 @@
 #include "io/Encoding.h"
 
 #include <algorithm>
+#include <set>
 
 using namespace partita;
+
+/// With the widest elements first, every tensor is aligned in a file.
+static std::vector<const Tensor *>
+widestFirst(std::vector<const Tensor *> tensors) {
+  std::stable_sort(tensors.begin(), tensors.end(),
+                   [](const Tensor *a, const Tensor *b) {
+                     return sizeOf(a->type) > sizeOf(b->type);
+                   });
+  return tensors;
+}
+
+/// An optimizer has the same moments as its variant in 8 bits.
+static std::string formulaOf(const std::string &optimizer) {
+  return optimizer.substr(0, optimizer.rfind("_8bit"));
+}
+
+static std::string formatOfState(DType type) {
+  return type == DType::u8 ? "8 bits" : nameOf(type);
+}
+
+/// Returns what happens to a variable that a file has in another format.
+static std::string describeConversion(const Variable &variable, DType stored) {
+  std::string what = variable.role == Role::optimizer ? "moments" : "weights";
+  if (stored == variable.tensor.type)
+    return what + " to the 8-bit blocks of this plan";
+  return what + " from " + formatOfState(stored) + " to " +
+         formatOfState(variable.tensor.type);
+}
 
 std::vector<const Tensor *>
 partita::variablesOf(const Program &program,
@@ -20,7 +49,7 @@ partita::variablesOf(const Program &program,
   for (const Variable &variable : program.variables)
     if (std::find(roles.begin(), roles.end(), variable.role) != roles.end())
       tensors.push_back(&variable.tensor);
-  return tensors;
+  return widestFirst(std::move(tensors));
 }
 
 std::vector<const Tensor *> partita::modelVariables(const Program &program,
@@ -29,12 +58,7 @@ std::vector<const Tensor *> partita::modelVariables(const Program &program,
       variablesOf(program, {Role::parameter, Role::state});
   for (const Tensor *tensor : host.tensors())
     tensors.push_back(tensor);
-  // With the widest elements first, every tensor is aligned in the file.
-  std::stable_sort(tensors.begin(), tensors.end(),
-                   [](const Tensor *a, const Tensor *b) {
-                     return sizeOf(a->type) > sizeOf(b->type);
-                   });
-  return tensors;
+  return widestFirst(std::move(tensors));
 }
 
 SafetensorsWriter
@@ -53,6 +77,7 @@ partita::announceTensors(const Program &program,
   if (std::any_of(program.variables.begin(), program.variables.end(),
                   [](const Variable &each) { return each.onnxName; }))
     writer.note("names", "module");
+  noteQuantized(program, tensors, writer);
   host.annotate(writer);
   return writer;
 }
@@ -62,9 +87,12 @@ CheckpointReader::CheckpointReader(const Program &program,
     : parameters(WeightsFile::open(program,
                                    joinPath(checkpoint.path, kParametersFile))),
       optimizer(WeightsFile::open(program,
-                                  joinPath(checkpoint.path, kOptimizerFile))) {
+                                  joinPath(checkpoint.path, kOptimizerFile))),
+      converter(program, joinPath(checkpoint.path, kOptimizerFile)) {
+  std::set<std::string> conversions;
   std::vector<std::string> faults;
-  if (checkpoint.index.optimizer != program.hyper.optimizer)
+  if (formulaOf(checkpoint.index.optimizer) !=
+      formulaOf(program.hyper.optimizer))
     faults.push_back("its optimizer is " + checkpoint.index.optimizer +
                      ", expected " + program.hyper.optimizer);
   for (const Variable *variable : allVariables(program)) {
@@ -80,8 +108,15 @@ CheckpointReader::CheckpointReader(const Program &program,
                       variable->role == Role::buffer ||
                       parameters->omitted(*variable) != nullptr;
     const Dims &dims = savedDims(program, tensor);
-    if (value && value->array.dims == dims &&
-        isFloating(value->array.type) == holdsFloats(*variable))
+    bool isConverted = converter.converts(tensor);
+    if (value && (isOptimizers || variable->role == Role::parameter) &&
+        (value->array.type != tensor.type ||
+         (isConverted && !variable->scales.empty())))
+      conversions.insert(describeConversion(*variable, value->array.type));
+    if (isConverted)
+      stored[&tensor] = {variable, {}};
+    else if (value && value->array.dims == dims &&
+             isFloating(value->array.type) == holdsFloats(*variable))
       stored[&tensor] = {variable, value->array};
     else if (value)
       faults.push_back("'" + nameInFiles(*variable) + "' is " +
@@ -93,6 +128,9 @@ CheckpointReader::CheckpointReader(const Program &program,
   }
   for (const std::string &name : parameters->surplus())
     faults.push_back("the program has no '" + name + "'");
+  for (const std::string &each : conversions)
+    conversion +=
+        (conversion.empty() ? "converting the checkpoint's " : ", ") + each;
   if (faults.empty()) {
     if (hasReplicasOf(checkpoint.index, program))
       replicas.emplace(program, joinPath(checkpoint.path, kReplicasFile));
@@ -117,6 +155,8 @@ void CheckpointReader::read(const Tensor &tensor, Range chunk,
 
 void CheckpointReader::readTile(const Variable &variable, const Tile &tile,
                                 Range range, std::byte *out) const {
+  if (converter.converts(variable.tensor))
+    return converter.readTile(variable.tensor, tile, range, out);
   readVariable(stored.at(&variable.tensor).second, variable, tile, range, out);
   parameters->evict();
   optimizer->evict();

@@ -14,6 +14,7 @@
 #define PARTITA_RUNTIME_CHECKPOINT_TENSORFILES_H
 
 #include "checkpoint/HostState.h"
+#include "checkpoint/MomentConverter.h"
 #include "checkpoint/ReplicaFile.h"
 #include "checkpoint/Store.h"
 #include "io/WeightsFile.h"
@@ -49,9 +50,12 @@ public:
   const std::shared_ptr<const WeightsFile> parameters;
   /// Set if the checkpoint has the replicas of the program's plan.
   std::optional<ReplicaFile> replicas;
+  /// Says how the state is converted for this program; empty if it is not.
+  std::string conversion;
 
 private:
   const std::shared_ptr<const WeightsFile> optimizer;
+  MomentConverter converter;
   std::map<const Tensor *, std::pair<const Variable *, ArrayView>> stored;
 };
 

@@ -228,6 +228,15 @@ std::string ArrayView::textAt(std::int64_t index) const {
   return std::isnan(number) ? "NaN" : text;
 }
 
+std::vector<float> partita::floatsOf(const std::vector<std::byte> &bytes,
+                                     DType type) {
+  std::vector<float> values(bytes.size() / sizeOf(type));
+  auto count = std::int64_t(values.size());
+  ArrayView{type, {count}, bytes.data()}.read(
+      0, count, DType::f32, reinterpret_cast<std::byte *>(values.data()));
+  return values;
+}
+
 void partita::readTile(const ArrayView &array, const Dims &dims,
                        const Tile &tile, DType target, std::byte *out,
                        const std::string &name, Range range) {

@@ -62,6 +62,9 @@ template <typename T> ArrayView viewOf(const std::vector<T> &values) {
           values.size() * sizeof(T)};
 }
 
+/// Returns the elements of `type` that `bytes` holds.
+std::vector<float> floatsOf(const std::vector<std::byte> &bytes, DType type);
+
 /// Reads a range of a shard of the array reshaped to `dims`. Throws `Error` for
 /// a value that would be lost, calling the array `name`.
 void readTile(const ArrayView &array, const Dims &dims, const Tile &tile,

@@ -74,7 +74,8 @@ void ModelValues::warnOfRounding(const WeightsFile &file) {
                                own = start.ownValueOf(variable);
     // Only a weight that merely keeps the type of its file is expected to be
     // exact.
-    if (!given || !own || sizeOf(variable.tensor.type) != 2 ||
+    if (!given || !own || isChanging(variable) ||
+        sizeOf(variable.tensor.type) != 2 ||
         own->array.type != variable.tensor.type ||
         given->array.type == variable.tensor.type ||
         areEqual(*given, own, variable))

@@ -26,9 +26,9 @@ inline Backend::SquareSum makeSquareSum(Stream &compute) {
     auto *zero = reinterpret_cast<double *>(memory->data());
     double *total = zero;
     for (const DeviceRange &range : ranges) {
-      (*kernel)(compute, static_cast<const float *>(range.data), total,
-                zero + 1, std::int64_t(range.bytes / sizeof(float)),
-                /*copies=*/1);
+      (*kernel)(compute, range.data, total, zero + 1,
+                std::int64_t(range.bytes / sizeOf(range.type)),
+                /*copies=*/1, range.type);
       total = zero + 1;
     }
     compute.sync();

@@ -39,6 +39,7 @@ OPTIONS = {
         "--lr 0.05 --momentum 0.8 --nesterov --weight-decay 0.1",
         f"--optimizer adam {ADAPTIVE} --beta1 0.8 --beta2 0.9",
         f"--optimizer adamw {ADAPTIVE}",
+        f"--optimizer adamw_8bit {ADAPTIVE}",
         f"--optimizer rmsprop {ADAPTIVE} --alpha 0.9 --centered --momentum 0.5",
         f"--optimizer accum_adam {ADAPTIVE} --accum-window 3",
         f"--optimizer accum_adamw {ADAPTIVE} --accum-window 2",
@@ -72,6 +73,7 @@ OPTIONS = {
         "--precision fp16 --loss-scale 128",
         "--precision fp16 --loss-scale 128 --eval-precision fp16 --attention fast",
     ],
+    "state type": ["", "--state-type bf16"],
     "comm precision": ["", "--comm-precision bf16"],
     "fusion": ["", "--fuse-layers off"],
     "micro-batches": ["", "--micro-batch 2", "--micro-batch {sizes}"],
@@ -81,6 +83,12 @@ OPTIONS = {
         "--recompute blocks.*",
         "--recompute auto",
     ],
+    "offloading": [
+        "",
+        "--offload optimizer,activations",
+        "--offload optimizer,master,activations,frozen,gradients,weights",
+    ],
+    "row slices": ["", "--row-slice 5"],
     "ranks": [
         "--ranks 2",
         "",
@@ -138,6 +146,8 @@ OPTIONS = {
 PLANNED = [
     "micro-batches",
     "recomputation",
+    "offloading",
+    "row slices",
     "ranks",
     "pipeline",
     "sync",
@@ -214,6 +224,9 @@ REFUSALS = [
     ("can be combined so", "factor_b", "symmetric"),
     ("can be combined so", "factor_b", "output:means", "--unfreeze|--lora"),
     ("divides by a count", "model: own", "usual_loss", "--servers", "--micro"),
+    ("--offload cannot be combined", "--offload", "--servers"),
+    ("averages weights and moments", GOSSIP, "--state-type|8bit"),
+    ("keep their state in fp32", "--servers", "--state-type|8bit"),
     ("no parameter for them", "--servers", "ranks: $|2:model"),
     ("each of the 6 ranks", "--state-shares", *ALL_DEVICES, "search: $"),
     (

@@ -48,6 +48,7 @@ def parse(flags):
         "--dropout": "file",
         "--precision": "fp32",
         "--eval-precision": "fp32",
+        "--state-type": "fp32",
         "--comm-precision": "fp32",
         "--target": "cpu",
     }.items():
@@ -176,7 +177,7 @@ def make_optimizer(o, name, tensor):
                 "centered": o.centered,
             },
         ),
-    }[o.optimizer]
+    }[o.optimizer.removesuffix("_8bit")]
     optimizer = getattr(torch.optim, kind)
     return optimizer([tensor], lr, weight_decay=decay, **settings).step
 

@@ -1,13 +1,13 @@
-# ===- convergence - what gossip learns from equal samples -----------------===#
+# ===- convergence - what gossip and smaller state learn -------------------===#
 #
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""AccumAdam under gossip beside all-reduce Adam, at equal samples.
+"""Gossip and state in fewer bits beside all-reduce Adam, at equal samples.
 
 LeNet-5 learns Fashion-MNIST, and a small GPT the characters of Perl's manual.
-For a seed, both methods get the same initial weights, batches and learning
+For a seed, all methods get the same initial weights, batches and learning
 rates. Needs Debian's dataset-fashion-mnist and perl-doc.
 """
 
@@ -31,6 +31,12 @@ from torch import nn
 
 BASELINE = "--optimizer adam --sync all_reduce"
 GOSSIP = "--optimizer accum_adam --sync gossip:exp"
+# Without weight decay, AdamW is Adam.
+SMALL_STATE = {
+    "bf16_state": f"{BASELINE} --state-type bf16",
+    "adamw_8bit": "--optimizer adamw_8bit --sync all_reduce",
+}
+METHODS = ["gossip", *SMALL_STATE]
 VALIDATION_WINDOWS = 2048
 
 
@@ -90,14 +96,15 @@ def prepare(task: Task, folder: Path, arguments: argparse.Namespace) -> None:
         example = example.astype("float32")
     onnx_file.write(task.build(), example, folder / "model.onnx")
     gossip = arguments.gossip or task.gossip
-    for method, flags in ("all_reduce", BASELINE), ("gossip", gossip):
+    flags = {"all_reduce": BASELINE, "gossip": gossip, **SMALL_STATE}
+    for method in "all_reduce", *arguments.methods:
         call(
             folder,
             arguments.build.resolve() / "bin" / "partita",
             *("compile", "model.onnx", "--quiet", "--search", "off"),
             *("--ranks", arguments.ranks, "--batch", task.batch),
             *("--class-axis=-1", "--lr", task.rate, "-o", method),
-            *shlex.split(flags),
+            *shlex.split(flags[method]),
         )
 
 
@@ -131,7 +138,7 @@ def compare(name: str, arguments: argparse.Namespace) -> None:
     )
     print(f"  {'':<12}{'validation loss':>16}{'accuracy, %':>13}  by seed")
     means = []
-    for method in "all_reduce", "gossip":
+    for method in "all_reduce", *arguments.methods:
         ends = [
             train(task, folder, method, seed, steps)
             for seed in range(1, arguments.seeds + 1)
@@ -143,11 +150,11 @@ def compare(name: str, arguments: argparse.Namespace) -> None:
         print(
             f"  {method:<12}{loss:>16.4f}{accuracy:>13.2f}  {each}", flush=True
         )
-    exact, mixed = means
-    print(
-        f"  {'difference':<12}{100 * (mixed[0] / exact[0] - 1):>+14.2f} %"
-        f"{mixed[1] - exact[1]:>+13.2f}"
-    )
+        if method != "all_reduce":
+            print(
+                f"  {'difference':<12}{100 * (loss / means[0][0] - 1):>+14.2f} %"
+                f"{accuracy - means[0][1]:>+13.2f}"
+            )
 
 
 def run(arguments: argparse.Namespace) -> None:
@@ -159,6 +166,9 @@ def run(arguments: argparse.Namespace) -> None:
 
 def add_options(parser: Any) -> None:
     parser.add_argument("--tasks", nargs="+", choices=TASKS, default=TASKS)
+    parser.add_argument(
+        "--methods", nargs="+", choices=METHODS, default=METHODS
+    )
     parser.add_argument("--ranks", type=int, default=8)
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument(
@@ -167,6 +177,6 @@ def add_options(parser: Any) -> None:
     parser.add_argument(
         "--gossip",
         metavar="ARGUMENTS",
-        help="of `partita compile` for the second method (default: "
+        help="of `partita compile` for gossip (default: "
         f"{GOSSIP}, for gpt with --beta1 0.66)",
     )

@@ -95,6 +95,9 @@ void enlarge(spmd::LaunchOp launch) {
 void expandUpdate(spmd::LaunchOp pattern) {
   OpBuilder builder(pattern);
   for (const nn::Optimizer &optimizer : nn::optimizers()) {
+    // Its formula is that of another one.
+    if (optimizer.quantizesMoments)
+      continue;
     std::map<size_t, nn::Hyperparameters> byStates;
     nn::Hyperparameters values;
     auto record = [&] {

@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/IR/Pipeline.h"
+#include "dialects/Partita/PartitaDialect.h"
 #include "mlir/IR/BuiltinOps.h"
 #include <numeric>
 
@@ -22,16 +23,19 @@ static AttrT moduleAttribute(Operation *op, StringRef name) {
   return module->getAttrOfType<AttrT>(name);
 }
 
-/// The elements of four bytes in a cache line.
-constexpr int64_t kLine = 16;
+int64_t shardMultipleOf(Operation *op) {
+  auto given = moduleAttribute<IntegerAttr>(op, kShardMultipleAttr);
+  return std::max(given ? given.getInt() : 0, kUsualShardMultiple);
+}
 
-std::vector<int64_t> divideByWeights(int64_t count, ArrayRef<int64_t> weights) {
-  int64_t lines = (count + kLine - 1) / kLine, sum = 0, before = 0;
+std::vector<int64_t> divideByWeights(int64_t count, ArrayRef<int64_t> weights,
+                                     int64_t multiple) {
+  int64_t lines = (count + multiple - 1) / multiple, sum = 0, before = 0;
   int64_t all = std::accumulate(weights.begin(), weights.end(), int64_t(0));
   std::vector<int64_t> parts;
   for (int64_t weight : weights) {
     sum += weight;
-    int64_t end = std::min(count, lines * sum / all * kLine);
+    int64_t end = std::min(count, lines * sum / all * multiple);
     parts.push_back(end - std::exchange(before, end));
   }
   return parts;
@@ -87,7 +91,7 @@ ShardAxes::ShardAxes(Operation *op, ArrayRef<StringAttr> axes) {
 }
 
 ShardOwners::ShardOwners(Operation *op, ArrayRef<StringAttr> names)
-    : grid(gridOf(op)) {
+    : grid(gridOf(op)), multiple(shardMultipleOf(op)) {
   int64_t owners = 1;
   for (auto [i, axis] : llvm::enumerate(grid.getAxes()))
     if (llvm::is_contained(names, axis)) {
@@ -115,7 +119,7 @@ int64_t ShardOwners::placeOf(int64_t rank) const {
 
 int64_t ShardOwners::padded(int64_t count) const {
   return llvm::all_equal(weights)
-             ? int64_t(llvm::alignTo(count, kLine * size()))
+             ? int64_t(llvm::alignTo(count, multiple * size()))
              : count;
 }
 

@@ -19,9 +19,17 @@
 
 namespace partita::dist {
 
+/// The elements of four bytes in a cache line.
+inline constexpr int64_t kUsualShardMultiple = 16;
+
+/// Returns the number of elements at whose multiples shards begin, in the
+/// module that is or contains `op`.
+int64_t shardMultipleOf(mlir::Operation *op);
+
 /// Elements of each owner's shard of `count` elements.
 std::vector<int64_t> divideByWeights(int64_t count,
-                                     llvm::ArrayRef<int64_t> weights);
+                                     llvm::ArrayRef<int64_t> weights,
+                                     int64_t multiple = kUsualShardMultiple);
 
 /// The axes of a sync method, as `dist.zero_group` divides them.
 struct ShardAxes {
@@ -62,7 +70,7 @@ public:
   llvm::ArrayRef<int64_t> getWeights() const { return weights; }
   int64_t placeOf(int64_t rank) const;
   std::vector<int64_t> parts(int64_t count) const {
-    return divideByWeights(count, weights);
+    return divideByWeights(count, weights, multiple);
   }
   /// Rounds `count` up so that owners of equal weights get equal shards. NCCL
   /// has an all-gather and a reduce-scatter only for those.
@@ -75,6 +83,7 @@ private:
   GridAttr grid;
   llvm::SmallVector<int> axes;
   std::vector<int64_t> weights = {1};
+  int64_t multiple = kUsualShardMultiple;
 };
 
 } // namespace partita::dist

@@ -46,6 +46,11 @@ struct GossipScheme final : SyncScheme {
                       ModuleOp module) const override {
     if (!settings.gossip)
       return success();
+    if (auto option = module->getAttrOfType<StringAttr>(kSmallStateAttr))
+      return optionError(module.getContext())
+             << "--sync gossip averages weights and moments in fp32, and does "
+                "not work with "
+             << option.getValue() << "; leave out one of the two";
     return formReplicas(module, settings.gossip->topology,
                         std::max<int64_t>(settings.mixEvery, 1));
   }

@@ -58,6 +58,12 @@ struct ServerScheme final : SyncScheme {
              << ", expected a number from 0 to " << kMaxRanks - ranks
              << ", as there are " << ranks << " ranks in the grid and at most "
              << kMaxRanks << " in all";
+    if (auto option = module->getAttrOfType<StringAttr>(kSmallStateAttr);
+        option && settings.servers > 0)
+      return optionError(module.getContext())
+             << "--servers keep their state in fp32, and do not work with "
+             << option.getValue()
+             << "; leave them out, and shard the state with --zero 1";
     if (settings.servers > 0)
       module->setAttr(kServersAttr,
                       Builder(module).getI64IntegerAttr(settings.servers));

@@ -62,6 +62,9 @@ constexpr auto kEncodingAttr = NNDialect::EncodingAttrHelper::getNameStr();
 constexpr auto kSourceAttr = NNDialect::SourceAttrHelper::getNameStr();
 constexpr auto kEncodesTransposeAttr =
     NNDialect::EncodesTransposeAttrHelper::getNameStr();
+constexpr auto kScalesAttr = NNDialect::ScalesAttrHelper::getNameStr();
+constexpr auto kSignedCodesAttr =
+    NNDialect::SignedCodesAttrHelper::getNameStr();
 constexpr auto kModelAttr = NNDialect::ModelAttrHelper::getNameStr();
 constexpr auto kOpsetAttr = NNDialect::OpsetAttrHelper::getNameStr();
 constexpr auto kProducerAttr = NNDialect::ProducerAttrHelper::getNameStr();

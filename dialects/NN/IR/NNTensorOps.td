@@ -334,7 +334,7 @@ def NN_FirstSampleOp : NN_TensorOp<"first_sample", [PartitionableMethods]> {
 }
 
 def NN_AccumulateOp : NN_Op<"accumulate", [MemoryEffects<[MemRead, MemWrite]>,
-    AllTypesMatch<["x", "total"]>, PartitionableMethods]> {
+    AllShapesMatch<["x", "total"]>, PartitionableMethods]> {
   let summary = "the sum of a value over the micro-steps so far";
   let description = [{
     Adds the operand to accumulator `id`, which @accumulate and @step share, and
@@ -342,10 +342,18 @@ def NN_AccumulateOp : NN_Op<"accumulate", [MemoryEffects<[MemRead, MemWrite]>,
     sum stays partial: each rank adds up its own.
 
         %total = nn.accumulate 3, %gradient : tensor<8x4xf32>
+
+    A total of bf16 is added up in f32 and rounded stochastically.
+
+    Constraints: (C1) the total has the operand's type, or is a bf16 sum of f32.
   }];
   let arguments = (ins I64Attr:$id, NN_FloatTensor:$x);
   let results = (outs NN_FloatTensor:$total);
-  let assemblyFormat = "$id `,` $x attr-dict `:` type($x)";
+  let assemblyFormat = [{
+    $id `,` $x attr-dict `:` type($x)
+    `` custom<OtherType>(ref(type($x)), type($total))
+  }];
+  let hasVerifier = 1;
 }
 
 def NN_CorrectOp : NN_TensorOp<"correct", [NN_InferType,

@@ -136,10 +136,14 @@ def NN_UpdateOp : NN_UpdateOpBase<"update"> {
 
         nn.update "sgd" {momentum = 0.9} @w [@w.momentum], %g : tensor<3xf32>
 
-    Constraints: (C1) the symbol names a parameter of the gradient's type;
-    (C2) the optimizer exists and accepts the hyperparameters; (C3) there is one
-    variable of the parameter's type for each state of the formula; (C4) unscale
-    names a scalar variable of the gradient's element type.
+    A parameter of bf16 is updated in f32, and stored with stochastic rounding
+    like its states. A state of i8 holds the codes of a quantized moment.
+
+    Constraints: (C1) the symbol names a parameter of the gradient's type, or one
+    of bf16 if that is f32; (C2) the optimizer exists and accepts the
+    hyperparameters; (C3) there is one variable for each state of the formula,
+    of the parameter's type or, for both moments of Adam, of its shape and i8;
+    (C4) unscale names a scalar variable of the type that the update computes in.
   }];
   let arguments = (ins StrAttr:$optimizer, DictionaryAttr:$hyperparameters,
     FlatSymbolRefAttr:$variable, FlatSymbolRefArrayAttr:$states,

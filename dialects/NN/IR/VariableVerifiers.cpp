@@ -47,7 +47,11 @@ LogicalResult verifyUpdate(Operation *op, SymbolTableCollection &symbols) {
     return op->emitOpError()
            << "updates " << symbol << ", which is no "
            << "parameter but " << stringifyRole(variable.getRole());
-  if (!isPartOf(tensorType(grad), variable.getTensorType()))
+  RankedTensorType stored = variable.getTensorType(), computed = stored;
+  if (stored.getElementType().isBF16())
+    computed = stored.clone(Float32Type::get(op->getContext()));
+  if (!isPartOf(tensorType(grad), stored) &&
+      !isPartOf(tensorType(grad), computed))
     return op->emitOpError()
            << "gradient has type " << grad.getType() << " but " << symbol
            << " is " << variable.getType();
@@ -64,15 +68,19 @@ LogicalResult verifyUpdate(Operation *op, SymbolTableCollection &symbols) {
     return op->emitOpError()
            << "needs the state variables [" << names
            << "] with these hyperparameters, found " << states.size();
+  Type wanted = stored;
   for (StringRef name : states) {
     auto state = FlatSymbolRefAttr::get(op->getContext(), name);
     VariableOp moment = findVariable(op, state, symbols);
     if (!moment)
       return failure();
-    if (moment.getType() != variable.getType())
+    if (Type element = moment.getTensorType().getElementType();
+        isa<AdamOp>(op) && name == states.front() && element.isInteger(8))
+      wanted = stored.clone(element);
+    if (moment.getType() != wanted)
       return op->emitOpError()
              << "state " << state << " has type " << moment.getType()
-             << ", expected that of " << symbol << ", " << variable.getType();
+             << ", expected that of " << symbol << ", " << wanted;
   }
   // C4
   auto unscale = op->getAttrOfType<FlatSymbolRefAttr>("unscale");
@@ -81,7 +89,7 @@ LogicalResult verifyUpdate(Operation *op, SymbolTableCollection &symbols) {
   variable = findVariable(op, unscale, symbols);
   if (!variable)
     return failure();
-  auto expected = RankedTensorType::get({}, tensorType(grad).getElementType());
+  auto expected = RankedTensorType::get({}, computed.getElementType());
   if (variable.getType() == expected)
     return success();
   return op->emitOpError() << "unscale " << unscale << " has type "
@@ -122,11 +130,12 @@ LogicalResult VariableOp::verify() {
                               "floating-point type: "
                            << type;
   } else if (auto elements = dyn_cast<ElementsAttr>(getInitial())) {
-    // A program rounds a frozen weight to 16 bits as it loads it.
-    bool isRounded = getRole() == Role::frozen &&
-                     elements.getElementType().isF32() &&
-                     isa<BFloat16Type, Float16Type>(type.getElementType()) &&
-                     elements.getShapedType().getShape() == type.getShape();
+    // A program rounds a weight to 16 bits as it loads it.
+    bool isRounded =
+        (getRole() == Role::frozen || getRole() == Role::parameter) &&
+        elements.getElementType().isF32() &&
+        isa<BFloat16Type, Float16Type>(type.getElementType()) &&
+        elements.getShapedType().getShape() == type.getShape();
     if (elements.getType() != type && !isRounded)
       return emitOpError() << "initial value has type " << elements.getType()
                            << ", expected " << type;
@@ -196,6 +205,16 @@ LogicalResult SgdOp::verifySymbolUses(SymbolTableCollection &symbols) {
 
 LogicalResult AdamOp::verifySymbolUses(SymbolTableCollection &symbols) {
   return verifyUpdate(*this, symbols);
+}
+
+LogicalResult AccumulateOp::verify() {
+  // C1
+  Type term = tensorType(getX()).getElementType(),
+       total = tensorType(getTotal()).getElementType();
+  if (term == total || (term.isF32() && total.isBF16()))
+    return success();
+  return emitOpError() << "cannot add terms of " << term << " to a total of "
+                       << total;
 }
 
 LogicalResult ConstantOp::verify() {

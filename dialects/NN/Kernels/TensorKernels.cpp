@@ -36,6 +36,7 @@ static void sumOfSquares(CallBuilder &c) {
   c.construct("SumOfSquares", "Squares", {});
   c.arguments.emplace_back(countOf(c.shape(0)));
   c.arguments.emplace_back(Arg::Kind::count, "Copies", c.integer("copies", 1));
+  c.arguments.push_back(c.dtype(0).unless("DType::f32"));
 }
 
 static void cumSum(CallBuilder &c) {
@@ -54,12 +55,25 @@ static void topK(CallBuilder &c) {
 
 /// The total is read as well as written.
 static double accumulateBytes(const LaunchShape &shape) {
-  return 3 * shape.operand(0).bytes();
+  const TensorShape &term = shape.operand(0);
+  return term.bytes() +
+         2 * term.elements() * double(shape.operand(kResult).elementBytes);
 }
 
 static void accumulate(CallBuilder &c) {
-  c.construct("Accumulate", "Accumulate", {countOf(c.shape(kResult))});
+  Type term = c.type(0).getElementType(),
+       total = c.type(kResult).getElementType();
+  if (total.isF16() || (term != total && !term.isF32()))
+    return c.fail("a sum is of f32 or bf16, and its terms of that type or f32");
+  c.construct(total.isBF16() ? "RoundedAccumulate" : "Accumulate", "Accumulate",
+              {countOf(c.shape(kResult))});
   c.arguments.push_back(Arg::runTime("rank.microStep"));
+  if (!total.isBF16())
+    return;
+  c.constructor.push_back(c.dtype(0));
+  c.arguments.push_back(Arg::runTime("rank.seed"));
+  c.arguments.push_back(Arg::runTime("rank.stepIndex"));
+  c.arguments.emplace_back(Arg::Kind::count, "Sum", c.integer("id", 0));
 }
 
 /// Makes the sum over a step's gossip group its mean.
@@ -238,14 +252,14 @@ std::vector<KernelDefinition> tensorKernels() {
       {"nn.reduce", {{E::real}, {E::f32}}, memory, reduce},
       {"nn.variance", {{E::real, E::f32}, {E::f32}}, memory, variance},
       {kSumOfSquares,
-       {{E::f32, E::f64}, {E::f64}, 2, 2, /*inPlace=*/true},
+       {{E::real, E::f64}, {E::f64}, 2, 2, /*inPlace=*/true},
        memory,
        sumOfSquares,
        {"copies"}},
       {"nn.cumsum", unary(E::f32OrI64), memory, cumSum},
       {"nn.top_k", unary(E::f32OrI64), {topKFlops}, topK},
       {"nn.accumulate",
-       floats(1),
+       unary(E::real),
        {memory.flops, memoryFeatures, accumulateBytes},
        accumulate,
        {"id"}},

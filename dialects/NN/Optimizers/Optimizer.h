@@ -56,6 +56,8 @@ struct Optimizer {
   /// A variant shares the kernel name of optimizer `variantOf`, and is told
   /// from it by the unit attribute `marker`.
   llvm::StringRef variantOf = {}, marker = {};
+  /// Whether the moments of large tensors are stored in 8 bits.
+  bool quantizesMoments = false;
 
   /// The name of its launches and calibration points: "nn.sgd".
   std::string kernel() const;

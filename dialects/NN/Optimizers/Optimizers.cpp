@@ -120,6 +120,8 @@ llvm::ArrayRef<Optimizer> optimizers() {
       {"sgd", {momentum, nesterov, decay}, sgd},
       {"adam", adam, coupled<adamStep>},
       {"adamw", adam, decoupled<adamStep>, "adam", "decoupled"},
+      {"adamw_8bit", adam, decoupled<adamStep>, "adam", "decoupled",
+       /*quantizesMoments=*/true},
       {"rmsprop", {alpha, eps, momentum, centered, decay}, rmsprop},
       {"accum_adam", accum, coupled<accumAdamStep>},
       {"accum_adamw", accum, decoupled<accumAdamStep>, "accum_adam",

@@ -316,6 +316,8 @@ struct PropagateSplitsPass
     module->removeAttr(kSemanticsAttr);
     weakenSemantics(module, grid.getNumRanks() == 1 ? Semantics::exact
                                                     : Semantics::reordered);
+    if (module->hasAttr(kSmallStateAttr))
+      weakenSemantics(module, Semantics::rounded);
   }
 
 private:

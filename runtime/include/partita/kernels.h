@@ -335,6 +335,10 @@ public:
   explicit SumOfSquares(Device &device);
   void operator()(Stream &stream, const float *x, const double *before,
                   double *after, std::int64_t count, std::int64_t copies) const;
+  /// The same for elements of `type`, which is DType::f32 or DType::bf16.
+  void operator()(Stream &stream, const void *x, const double *before,
+                  double *after, std::int64_t count, std::int64_t copies,
+                  DType type) const;
 };
 
 /// y = gamma * (x - mean) / sqrt(var + eps) + beta with x seen as
@@ -589,6 +593,17 @@ public:
   Accumulate(Device &device, std::int64_t count);
   void operator()(Stream &stream, const float *x, float *total,
                   std::int64_t microStep) const;
+};
+
+/// The same for a total of bf16, and `terms` of DType::f32 or DType::bf16. The
+/// sum is rounded stochastically, so that small terms are not lost. Its random
+/// numbers depend on the seed, the step, the micro-step, `id` and the index.
+class RoundedAccumulate : public Kernel {
+public:
+  RoundedAccumulate(Device &device, std::int64_t count, DType terms);
+  void operator()(Stream &stream, const void *x, void *total,
+                  std::int64_t microStep, std::uint64_t seed, std::int64_t step,
+                  std::int64_t id) const;
 };
 
 /// y[0..count) = x * factor.

@@ -40,20 +40,26 @@ namespace partita {
 /// The first `workers` ranks of the group have none.
 class Shares {
 public:
+  /// The elements of four bytes in a cache line.
+  static constexpr std::int64_t kLine = 16;
+
   Shares(const Communicator &group, std::int64_t total, int workers = 0)
       : Shares(group, total, equalWeights(group.size(), workers)) {}
-  /// Shares that are proportional to `weights`, one for each rank.
+  /// Shares that are proportional to `weights`, one for each rank, or equal if
+  /// there are none. They begin at multiples of `multiple` elements.
   Shares(const Communicator &group, std::int64_t total,
-         const std::vector<std::int64_t> &weights)
-      : counts(divide(total, weights)), begin(counts.offset(group.rank())),
-        count(counts[group.rank()]) {}
+         const std::vector<std::int64_t> &weights,
+         std::int64_t multiple = kLine)
+      : counts(divide(total,
+                      weights.empty() ? equalWeights(group.size(), 0) : weights,
+                      multiple)),
+        begin(counts.offset(group.rank())), count(counts[group.rank()]) {}
 
-  /// Where the shares end that have `weight` of `all` weights together: at a
-  /// whole cache line of four-byte elements.
+  /// Where the shares end that have `weight` of `all` weights together.
   static std::int64_t endOf(std::int64_t total, std::int64_t weight,
-                            std::int64_t all) {
-    constexpr std::int64_t kLine = 16;
-    return std::min(total, (total + kLine - 1) / kLine * weight / all * kLine);
+                            std::int64_t all, std::int64_t multiple = kLine) {
+    return std::min(total, (total + multiple - 1) / multiple * weight / all *
+                               multiple);
   }
 
   /// Elements of each rank's share, which follow one another in rank order.
@@ -63,14 +69,15 @@ public:
 
 private:
   static std::vector<std::int64_t>
-  divide(std::int64_t total, const std::vector<std::int64_t> &weights) {
+  divide(std::int64_t total, const std::vector<std::int64_t> &weights,
+         std::int64_t multiple) {
     std::int64_t all = 0, sum = 0;
     for (std::int64_t weight : weights)
       all += weight;
     std::vector<std::int64_t> result;
     for (std::int64_t weight : weights) {
-      result.push_back(endOf(total, sum + weight, all) -
-                       endOf(total, sum, all));
+      result.push_back(endOf(total, sum + weight, all, multiple) -
+                       endOf(total, sum, all, multiple));
       sum += weight;
     }
     return result;

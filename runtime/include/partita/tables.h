@@ -63,6 +63,9 @@ void setSavedShape(Program &p, const char *name,
 void setOnnxName(Program &p, const char *name, const char *onnxName,
                  bool transposed);
 
+/// Makes the variable `name` the codes of an 8-bit moment.
+void setScales(Program &p, const char *name, const char *scales, bool isSigned);
+
 /// Appends to Program::hostVariables.
 void addHostVariable(Program &p, const char *name, DType type,
                      std::initializer_list<std::int64_t> dims,

@@ -13,6 +13,7 @@
 #include "../Plans.h"
 #include "KernelState.h"
 #include "Parallel.h"
+#include "partita/rounding.h"
 
 #include <array>
 #include <cstring>
@@ -108,6 +109,46 @@ void Accumulate::operator()(Stream &stream, const float *x, float *total,
       else
         for (std::int64_t i = begin; i < end; ++i)
           total[i] += x[i];
+    });
+  });
+}
+
+namespace {
+struct RoundedSumState final : Kernel::State {
+  RoundedSumState(std::int64_t count, DType terms)
+      : count(count), terms(terms) {}
+
+  std::int64_t count;
+  DType terms;
+};
+
+template <typename T>
+void addRounded(const T *x, std::uint16_t *total, std::int64_t begin,
+                std::int64_t end, RoundingNoise noise,
+                std::uint32_t microStep) {
+  std::uint16_t kept = microStep == 0 ? 0 : UINT16_MAX;
+  for (std::int64_t i = begin; i < end; ++i)
+    total[i] = roundToBf16(widenBf16(total[i] & kept) + float(x[i]),
+                           noise(std::uint32_t(i), microStep));
+}
+} // namespace
+
+RoundedAccumulate::RoundedAccumulate(Device &, std::int64_t count, DType terms)
+    : Kernel(std::make_unique<RoundedSumState>(count, terms)) {
+  checkShape("accumulate", {count});
+}
+
+void RoundedAccumulate::operator()(Stream &stream, const void *x, void *total,
+                                   std::int64_t microStep, std::uint64_t seed,
+                                   std::int64_t step, std::int64_t id) const {
+  const auto &sum = as<RoundedSumState>(state);
+  RoundingNoise noise(seed, step, std::uint64_t(id));
+  auto *bits = static_cast<std::uint16_t *>(total);
+  stream.run("accumulate", [=, &sum] {
+    parallelFor(sum.count, 1, [&](std::int64_t begin, std::int64_t end, int) {
+      withElements(sum.terms, x, [&](auto *terms) {
+        addRounded(terms, bits, begin, end, noise, std::uint32_t(microStep));
+      });
     });
   });
 }

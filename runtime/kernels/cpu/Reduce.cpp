@@ -264,7 +264,7 @@ void Variance::operator()(Stream &stream, const void *x, const float *mean,
   });
 }
 
-static double squaresOf(const float *x, std::int64_t count) {
+template <typename T> static double squaresOf(const T *x, std::int64_t count) {
   // Enough independent sums for several vector registers.
   constexpr int kSums = 32;
   double sums[kSums] = {};
@@ -282,6 +282,13 @@ SumOfSquares::SumOfSquares(Device &) : Kernel(std::make_unique<State>()) {}
 void SumOfSquares::operator()(Stream &stream, const float *x,
                               const double *before, double *after,
                               std::int64_t count, std::int64_t copies) const {
+  (*this)(stream, x, before, after, count, copies, DType::f32);
+}
+
+void SumOfSquares::operator()(Stream &stream, const void *x,
+                              const double *before, double *after,
+                              std::int64_t count, std::int64_t copies,
+                              DType type) const {
   stream.run("sum of squares", [=] {
     // The pieces do not depend on the number of threads, which replicas need
     // not share.
@@ -292,7 +299,10 @@ void SumOfSquares::operator()(Stream &stream, const float *x,
         pieces, count / pieces, [&](std::int64_t begin, std::int64_t end, int) {
           for (std::int64_t i = begin; i < end; ++i) {
             std::int64_t first = count * i / pieces;
-            sums[i] = squaresOf(x + first, count * (i + 1) / pieces - first);
+            withElements(type, x, [&](auto *elements) {
+              sums[i] =
+                  squaresOf(elements + first, count * (i + 1) / pieces - first);
+            });
           }
         });
     *after =

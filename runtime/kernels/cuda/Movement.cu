@@ -15,6 +15,7 @@
 #include "Fill.h"
 #include "KernelState.h"
 #include "Packs.h"
+#include "partita/rounding.h"
 
 #include <algorithm>
 
@@ -167,6 +168,57 @@ void Accumulate::operator()(Stream &stream, const float *x, float *total,
       accumulate<4>(stream, microStep == 0, x, total, count);
     else
       accumulate<1>(stream, microStep == 0, x, total, count);
+  });
+}
+
+namespace {
+struct RoundedSumState final : Kernel::State {
+  RoundedSumState(std::int64_t count, DType terms)
+      : count(count), terms(terms) {}
+
+  std::int64_t count;
+  DType terms;
+};
+
+template <int kCount>
+__global__ void addRoundedKernel(Packs x, std::uint16_t *total,
+                                 std::int64_t packs, RoundingNoise noise,
+                                 std::uint32_t microStep) {
+  auto *sums = reinterpret_cast<Pack<kCount, std::uint16_t> *>(total);
+#pragma unroll 1
+  for (std::int64_t i = cuda::firstIndex(); i < packs;
+       i += cuda::indexStride()) {
+    Pack<kCount> term = x.load<kCount>(i * kCount);
+    Pack<kCount, std::uint16_t> sum = {};
+    if (microStep > 0)
+      sum = sums[i];
+#pragma unroll
+    for (int k = 0; k < kCount; ++k)
+      sum.at[k] = roundToBf16(widenBf16(sum.at[k]) + term.at[k],
+                              noise(std::uint32_t(i * kCount + k), microStep));
+    sums[i] = sum;
+  }
+}
+} // namespace
+
+RoundedAccumulate::RoundedAccumulate(Device &, std::int64_t count, DType terms)
+    : Kernel(std::make_unique<RoundedSumState>(count, terms)) {
+  checkShape("accumulate", {count});
+}
+
+void RoundedAccumulate::operator()(Stream &stream, const void *x, void *total,
+                                   std::int64_t microStep, std::uint64_t seed,
+                                   std::int64_t step, std::int64_t id) const {
+  const auto &sum = as<RoundedSumState>(state);
+  RoundingNoise noise(seed, step, std::uint64_t(id));
+  auto *bits = static_cast<std::uint16_t *>(total);
+  stream.run("accumulate", [=, &stream, &sum] {
+    bool isInFours = areFours(sum.count, {x, total});
+    std::int64_t packs = isInFours ? sum.count / 4 : sum.count;
+    cuda::launch(isInFours ? addRoundedKernel<4> : addRoundedKernel<1>,
+                 cuda::blocksFor(packs), cuda::kThreads, 0, stream,
+                 Packs(x, sum.terms), bits, packs, noise,
+                 std::uint32_t(microStep));
   });
 }
 

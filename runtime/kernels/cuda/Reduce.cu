@@ -127,7 +127,7 @@ constexpr int kSquares = 32;
 
 /// A term is the sum over a group of elements. They are scaled by a power of
 /// two first, since the square of a float may overflow.
-struct AddedSquares {
+template <typename T> struct AddedSquares {
   using Value = double;
   __device__ Value start() const { return 0.0; }
   __device__ Value term(std::int64_t group, std::int64_t) const {
@@ -135,7 +135,7 @@ struct AddedSquares {
 #pragma unroll
     for (int k = 0; k < kSquares; ++k) {
       std::int64_t at = k * groups + group;
-      own[k] = at < count ? x[at] : 0.0f;
+      own[k] = at < count ? float(x[at]) : 0.0f;
       largest = fmaxf(largest, fabsf(own[k]));
     }
     float scale = largest > 0x1p30f    ? 0x1p-70f
@@ -156,7 +156,7 @@ struct AddedSquares {
     *after = *before + value / copies;
   }
 
-  const float *x;
+  const T *x;
   std::int64_t count, groups;
   const double *before;
   double *after;
@@ -221,11 +221,26 @@ SumOfSquares::SumOfSquares(Device &device)
 void SumOfSquares::operator()(Stream &stream, const float *x,
                               const double *before, double *after,
                               std::int64_t count, std::int64_t copies) const {
+  (*this)(stream, x, before, after, count, copies, DType::f32);
+}
+
+void SumOfSquares::operator()(Stream &stream, const void *x,
+                              const double *before, double *after,
+                              std::int64_t count, std::int64_t copies,
+                              DType type) const {
   double *partials = as<SquaresState>(state).partials;
   stream.run("sum of squares", [=, &stream] {
     std::int64_t groups = (count + kSquares - 1) / kSquares;
-    reduce(stream, ReducePlan("sum of squares", {groups}, {0}),
-           AddedSquares{x, count, groups, before, after, double(copies)},
-           partials);
+    auto addUp = [&](auto element) {
+      using T = decltype(element);
+      reduce(stream, ReducePlan("sum of squares", {groups}, {0}),
+             AddedSquares<T>{static_cast<const T *>(x), count, groups, before,
+                             after, double(copies)},
+             partials);
+    };
+    if (type == DType::bf16)
+      addUp(__nv_bfloat16());
+    else
+      addUp(float());
   });
 }

@@ -58,4 +58,4 @@ func.func @forward(%x: tensor<3xi64>) -> tensor<3x5xf32> {
 // -----
 
 // expected-error @below {{nn.storage must be f32, bf16 or f16, on a frozen f32 weight}}
-nn.variable @w parameter : tensor<2x2xf32> = dense<1.0> : tensor<2x2xf32> {nn.storage = bf16}
+nn.variable @w parameter : tensor<2x2xf32> = dense<1.0> : tensor<2x2xf32> {nn.storage = f16}
