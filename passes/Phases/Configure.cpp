@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/SPMDDialect.h"
@@ -85,11 +86,23 @@ LogicalResult verifyFits(ModuleOp module) {
            << formatBytes(overflow.device->memory) << " of '"
            << overflow.device->name << "'; try more ranks, "
            << listUnusedSavings(module)
+           << (module->hasAttr(dist::kOffloadAttr) ||
+                       cost::computeCapabilityOf(*overflow.device) == 0
+                   ? ""
+                   : "--offload auto, ")
            << "or --search on without a grid or plan file. Weights, gradients "
               "and optimizer state take "
            << formatBytes(state) << ", activations and buffers "
            << formatBytes(overflow.bytes - state);
   }
+  if (cost::HostUse host = cost::fullestHostOf(module, *machine); !host.fits())
+    return emitError(UnknownLoc::get(context))
+           << "--machine: the ranks of node " << host.node << " offload "
+           << formatBytes(host.bytes) << ", expected at most the "
+           << formatBytes(host.capacity)
+           << " that its 'host_memory' leaves them; try more host memory or "
+              "nodes, fewer kinds in --offload, or smaller state with "
+              "--state-type bf16 or --optimizer adamw_8bit";
   return fits;
 }
 

@@ -248,16 +248,26 @@ void Compilation::describeProgram() {
         classOp.getServers() ? ", servers" : "",
         formatBytes(double(classOp.getArenaBytes().value_or(0))),
         formatBytes(double(classOp.getPersistentBytes().value_or(0))));
+    if (auto host = double(classOp.getHostBytes()); host > 0)
+      say() << "offloads  " << formatBytes(host)
+            << " of each of these ranks to host memory\n";
   }
-  int64_t collectives = 0, bytes = 0;
+  int64_t collectives = 0, bytes = 0, copies = 0, copied = 0;
   spmd::ClassOp first = *module.getOps<spmd::ClassOp>().begin();
-  if (func::FuncOp step = first.getFunction(spmd::Phase::step))
+  if (func::FuncOp step = first.getFunction(spmd::Phase::step)) {
     for (const spmd::FragmentRun &run : spmd::unroll(step, /*mostTrips=*/1))
       for (Operation *action : run.actions)
         if (auto op = dyn_cast<spmd::CommunicateOp>(action)) {
           collectives += run.times;
           bytes += run.times * spmd::bufferBytes(op.getBuffer());
+        } else if (auto copy = dyn_cast<spmd::CopyOp>(action)) {
+          copies += run.times;
+          copied += run.times * spmd::bufferBytes(copy.getBuffer());
         }
+  }
+  if (copies)
+    say() << formatv("per step  {0} copies of {1} from and to host memory\n",
+                     copies, formatBytes(double(copied)));
   if (collectives)
     say() << formatv("per step  {0} collectives on {1}\n", collectives,
                      formatBytes(double(bytes)));

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "HostOptions.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Analysis/Calibration/Calibration.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "runtime/text/Quantity.h"
@@ -30,6 +31,9 @@ A machine file is YAML:
       bandwidth: 2039 GB/s  # of the memory
       tf32_flops: 156 T     # of tensor cores, without sparsity
       half_flops: 312 T     # the same in bf16 or fp16
+      host_memory: 256 GB   # of a node; with it, plans may offload
+      host_link: pcie-4 x8  # of a device, or a rate; else 16 lanes
+      host_bandwidth: 80 GB/s  # of the host's memory, which its devices share
       price: 3.20           # of a device for an hour
       node_price: 1.50      # of a node for an hour, without its devices
       cores: 16             # where devices are CPUs: of a machine, whose ranks
@@ -142,6 +146,11 @@ void describe(const cost::Machine &machine) {
                         "group", group.nodes, group.devices, group.kind.name,
                         group.kind.memory / 1e9, group.kind.flops / 1e12,
                         group.kind.bandwidth / 1e9, group.kind.source);
+    if (group.hostMemory > 0)
+      os << llvm::formatv(
+          "{0,-10}{1} on each node, {2:F1} GB/s to and from each device\n",
+          "host", formatBytes(group.hostMemory),
+          1e-9 / cost::hostLinkOf(group).beta);
     describe(group.profile);
   }
   describe("inside", machine.inside);

@@ -45,6 +45,8 @@ constexpr auto kZeroGroupAttr = DistDialect::ZeroGroupAttrHelper::getNameStr();
 constexpr auto kStateSharesAttr =
     DistDialect::StateSharesAttrHelper::getNameStr();
 constexpr auto kRecomputeAttr = DistDialect::RecomputeAttrHelper::getNameStr();
+constexpr auto kOffloadAttr = DistDialect::OffloadAttrHelper::getNameStr();
+constexpr auto kRowSliceAttr = DistDialect::RowSliceAttrHelper::getNameStr();
 constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
 constexpr auto kMixPhaseAttr = DistDialect::MixPhaseAttrHelper::getNameStr();
 constexpr auto kHeldByAttr = DistDialect::HeldByAttrHelper::getNameStr();
@@ -66,7 +68,7 @@ constexpr int64_t kMostStateShare = 4096;
 
 /// How a step differs from that of one rank on the whole batch. The module's
 /// attribute `partita.semantics` says it in words.
-enum class Semantics { exact, reordered, changed };
+enum class Semantics { exact, reordered, rounded, changed };
 
 /// Notes that a module's step differs at least this much.
 void weakenSemantics(mlir::Operation *module, Semantics semantics);

@@ -50,6 +50,11 @@ def Dist_Dialect : DialectWith<"dist", [
       "For each rank, a number to which its shards of the state are "
       "proportional.">,
   Discardable<"recompute", ListKind, "module", "The patterns of `--recompute`.">,
+  Discardable<"offload", ListKind, "module",
+      "The kinds of data that live in host memory, or `auto` for as little as "
+      "lets each arena fit its device.">,
+  Discardable<"row_slice", IntegerKind, "module",
+      "The most tokens that token-wise layers work on at once.">,
   Discardable<"downcast", UnitKind, "module, collective",
       "Gradients and activations are sent in bf16.">,
   Discardable<"mix_phase", IntegerKind, "parameter",
@@ -417,10 +422,13 @@ def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
     `profile` lists pairs of a micro-batch size and the seconds that a device
     took for its forward and backward pass, with the model `profile_model`.
     `site` names the place of the nodes, for the `pairs` of the machine.
+    `host_memory` is a node's main memory in bytes, `host_bandwidth` the bytes
+    per second of that memory, and `host_link` those between it and one device
+    in each direction.
 
     Constraints: (C1) the kind has a name; (C2) nodes and devices are from 1 to
     1048576; (C3) memory, flops and bandwidth are positive and finite, as are
-    the rates of tensor cores where given; (C4)
+    the rates of tensor cores and the figures of the host where given; (C4)
     prices are finite and not negative; (C5) cores and threads are from 0 to
     1048576, containers a divisor of the nodes, and without cores there are
     neither; (C6) the sizes of a profile are whole, positive and increasing, and
@@ -440,7 +448,10 @@ def Dist_DeviceGroupAttr : Dist_Attr<"DeviceGroup", "devices"> {
                         "::mlir::StringAttr":$calibration,
                         "::mlir::DenseF64ArrayAttr":$profile,
                         "::mlir::StringAttr":$profileModel,
-                        "::mlir::StringAttr":$site);
+                        "::mlir::StringAttr":$site,
+                        APFloatParameter<"bytes">:$hostMemory,
+                        APFloatParameter<"bytes per second">:$hostLink,
+                        APFloatParameter<"bytes per second">:$hostBandwidth);
 }
 
 def Dist_LinkAttr : Dist_Attr<"Link", "link"> {

@@ -10,6 +10,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/IR/Offload.h"
 #include "mlir/IR/BuiltinAttributes.h"
 #include "mlir/IR/BuiltinOps.h"
 #include "mlir/IR/DialectImplementation.h"
@@ -127,6 +128,7 @@ Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
   int64_t nodes = 1, devices = 1, cores = 0, threads = 0, containers = 1;
   double memory = 0, flops = 0, bandwidth = 0, price = 0, nodePrice = 0;
   double tf32Flops = 0, halfFlops = 0;
+  double hostMemory = 0, hostLink = 0, hostBandwidth = 0;
   const Field fields[] = {
       {"nodes", nullptr, &nodes},
       {"devices", nullptr, &devices},
@@ -143,7 +145,10 @@ Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
       {"source", nullptr, nullptr, &source},
       {"calibration", nullptr, nullptr, &calibration},
       {"profile_model", nullptr, nullptr, &profileModel},
-      {"site", nullptr, nullptr, &site}};
+      {"site", nullptr, nullptr, &site},
+      {"host_memory", &hostMemory},
+      {"host_link", &hostLink},
+      {"host_bandwidth", &hostBandwidth}};
   auto profile = DenseF64ArrayAttr::get(parser.getContext(), {});
   auto parseProfile = [&](StringRef field) -> OptionalParseResult {
     if (field != "profile")
@@ -159,7 +164,8 @@ Attribute DeviceGroupAttr::parse(AsmParser &parser, Type) {
       APFloat(halfFlops), APFloat(bandwidth), APFloat(price),
       APFloat(nodePrice), cores, threads, containers, textAttr(parser, source),
       textAttr(parser, calibration), profile, textAttr(parser, profileModel),
-      textAttr(parser, site));
+      textAttr(parser, site), APFloat(hostMemory), APFloat(hostLink),
+      APFloat(hostBandwidth));
 }
 
 void DeviceGroupAttr::print(AsmPrinter &printer) const {
@@ -189,6 +195,12 @@ void DeviceGroupAttr::print(AsmPrinter &printer) const {
     printer << ", profile = " << Attribute(getProfile());
   printText(printer, "profile_model", getProfileModel());
   printText(printer, "site", getSite());
+  for (const auto &[name, figure] :
+       {std::pair("host_memory", getHostMemory()),
+        std::pair("host_link", getHostLink()),
+        std::pair("host_bandwidth", getHostBandwidth())})
+    if (!figure.isZero())
+      printNumber(printer, name, figure);
   printer << '>';
 }
 
@@ -197,7 +209,8 @@ LogicalResult DeviceGroupAttr::verify(
     APFloat memory, APFloat flops, APFloat tf32Flops, APFloat halfFlops,
     APFloat bandwidth, APFloat price, APFloat nodePrice, int64_t cores,
     int64_t threads, int64_t containers, StringAttr, StringAttr,
-    DenseF64ArrayAttr profile, StringAttr, StringAttr) {
+    DenseF64ArrayAttr profile, StringAttr, StringAttr, APFloat hostMemory,
+    APFloat hostLink, APFloat hostBandwidth) {
   constexpr StringLiteral kWhat = "a group of devices";
   // C1
   if (kind.getValue().empty())
@@ -216,6 +229,10 @@ LogicalResult DeviceGroupAttr::verify(
   for (const APFloat &each : {tf32Flops, halfFlops})
     if (!each.isZero() &&
         failed(verifyPositive(emitError, kWhat, "rate of tensor cores", each)))
+      return failure();
+  for (const APFloat &each : {hostMemory, hostLink, hostBandwidth})
+    if (!each.isZero() &&
+        failed(verifyPositive(emitError, kWhat, "the host figure", each)))
       return failure();
   // C4
   for (const APFloat &each : {price, nodePrice})
@@ -516,8 +533,9 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
                   "an array of i64 from 1 to " + Twine(kMostStateShare));
   if (attribute.getName() == kDevicesAttr)
     return expect(liesIn(0, INT64_MAX), "an array of device numbers");
-  if (llvm::is_contained({kZeroGroupAttr, kServersAttr, kBucketBytesAttr},
-                         attribute.getName().getValue())) {
+  if (llvm::is_contained(
+          {kZeroGroupAttr, kServersAttr, kBucketBytesAttr, kRowSliceAttr},
+          attribute.getName().getValue())) {
     auto number = dyn_cast<IntegerAttr>(attribute.getValue());
     return expect(number && number.getType().isSignlessInteger(64) &&
                       number.getInt() > 0,
@@ -543,6 +561,17 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
     auto rules = dyn_cast<ArrayAttr>(attribute.getValue());
     return expect(rules && llvm::all_of(rules, llvm::IsaPred<StringAttr>),
                   "an array of strings");
+  }
+  if (attribute.getName() == kOffloadAttr) {
+    auto kinds = dyn_cast<ArrayAttr>(attribute.getValue());
+    auto isKnown = [&](Attribute each) {
+      auto name = dyn_cast<StringAttr>(each);
+      return name && (name.getValue() == "auto"
+                          ? kinds.size() == 1
+                          : parseOffloadKind(name.getValue()).has_value());
+    };
+    return expect(kinds && !kinds.empty() && llvm::all_of(kinds, isKnown),
+                  "an array of the kinds of --offload, or of \"auto\"");
   }
   bool isMachine = attribute.getName() == kMachineAttr;
   if (!isMachine && attribute.getName() != kCalibrationsAttr)

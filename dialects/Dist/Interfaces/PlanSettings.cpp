@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/PlanSettings.h"
+#include "dialects/Dist/IR/Offload.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/SyncSchemes.h"
 #include "llvm/ADT/StringExtras.h"
@@ -15,21 +16,49 @@ using namespace mlir;
 
 namespace partita::dist {
 
+std::string PlanSettings::setOffload(StringRef text) {
+  std::string lower = text.lower();
+  text = lower;
+  offload.clear();
+  if (text == "auto" || text == "off") {
+    offload = {text.str()};
+    return "";
+  }
+  for (StringRef kind : llvm::split(text, ',')) {
+    if (!parseOffloadKind(kind.trim()))
+      return "auto, off, or some of " +
+             llvm::join(std::begin(kOffloadKindNames),
+                        std::end(kOffloadKindNames), ", ");
+    if (!llvm::is_contained(offload, kind.trim()))
+      offload.push_back(kind.trim().str());
+  }
+  return "";
+}
+
+std::string PlanSettings::setRowSlice(StringRef text) {
+  rowSlice = text == "off" ? kWholeRows : 0;
+  bool isValid = text == "auto" || text == "off" ||
+                 (!text.getAsInteger(10, rowSlice) && rowSlice > 0);
+  return isValid ? "" : "auto, off, or a positive number of tokens";
+}
+
 void PlanSettings::overrideWith(const PlanSettings &other) {
   int64_t pipeRanks = pipeline.numPipeRanks();
   pipeline.overrideWith(other.pipeline);
   if (pipeline.numPipeRanks() != pipeRanks)
     devices.clear();
   for (auto field : {&PlanSettings::servers, &PlanSettings::bucketBytes,
-                     &PlanSettings::zeroGroup, &PlanSettings::mixEvery})
+                     &PlanSettings::zeroGroup, &PlanSettings::mixEvery,
+                     &PlanSettings::rowSlice})
     if (other.*field != 0)
       this->*field = other.*field;
   for (auto field : {&PlanSettings::microBatch, &PlanSettings::stateShares,
                      &PlanSettings::devices})
     if (!(other.*field).empty())
       this->*field = other.*field;
-  if (!other.recompute.empty())
-    recompute = other.recompute;
+  for (auto field : {&PlanSettings::recompute, &PlanSettings::offload})
+    if (!(other.*field).empty())
+      this->*field = other.*field;
   if (other.zero)
     zero = other.zero;
   if (other.gossip)
@@ -49,11 +78,20 @@ PlanSettings PlanSettings::of(ModuleOp module) {
   if (auto patterns = module->getAttrOfType<ArrayAttr>(kRecomputeAttr))
     for (StringRef pattern : patterns.getAsValueRange<StringAttr>())
       settings.recompute.push_back(pattern.str());
+  if (auto kinds = module->getAttrOfType<ArrayAttr>(kOffloadAttr))
+    for (StringRef kind : kinds.getAsValueRange<StringAttr>())
+      settings.offload.push_back(kind.str());
+  if (auto tokens = module->getAttrOfType<IntegerAttr>(kRowSliceAttr))
+    settings.rowSlice = tokens.getInt();
   settings.pipeline = PipelineChoice::of(module);
   return settings;
 }
 
 LogicalResult PlanSettings::verify(MLIRContext *context) const {
+  if (offloads() && servers > 0)
+    return optionError(context)
+           << "--offload cannot be combined with --servers, which hold the "
+              "optimizer state themselves; leave out one of the two";
   return success(llvm::all_of(syncSchemes(), [&](const SyncScheme *scheme) {
     return succeeded(scheme->verify(*this, context));
   }));
@@ -107,6 +145,11 @@ LogicalResult PlanSettings::writeTo(ModuleOp module) const {
   }
   if (bucketBytes > 0)
     module->setAttr(kBucketBytesAttr, builder.getI64IntegerAttr(bucketBytes));
+  if (offloads())
+    module->setAttr(kOffloadAttr, builder.getStrArrayAttr(
+                                      llvm::to_vector_of<StringRef>(offload)));
+  if (rowSlice > 0)
+    module->setAttr(kRowSliceAttr, builder.getI64IntegerAttr(rowSlice));
   // The step has been prepared for the micro-batches that the module names.
   if (!microBatch.empty() && !module->hasAttr(kMicroBatchAttr))
     module->setAttr(kMicroBatchAttr, builder.getDenseI64ArrayAttr(microBatch));
@@ -138,8 +181,11 @@ LogicalResult PlanSettings::verifyEffect(ModuleOp module) const {
 
 std::string PlanSettings::describeSavings() const {
   std::string text = zero > 0 ? "ZeRO stage " + std::to_string(*zero) : "";
-  if (!recompute.empty())
-    text += text.empty() ? "recomputation" : ", recomputation";
+  for (auto [name, isUsed] : {std::pair("recomputation", !recompute.empty()),
+                              std::pair("offloading", offloads()),
+                              std::pair("row slices", rowSlice > 0)})
+    if (isUsed)
+      text.append(text.empty() ? "" : ", ").append(name);
   return text;
 }
 

@@ -49,6 +49,21 @@ struct PlanSettings {
   std::vector<std::string> recompute;
   std::vector<int64_t> devices;
   PipelineChoice pipeline;
+  /// Has kinds, "auto" or "off". As a flag, "auto" only permits offloading.
+  std::vector<std::string> offload;
+  /// Is `kWholeRows` if rows must not be sliced.
+  int64_t rowSlice = 0;
+  static constexpr int64_t kWholeRows = -1;
+
+  /// These take the text of a flag, and return "" or what was expected.
+  std::string setOffload(llvm::StringRef text);
+  std::string setRowSlice(llvm::StringRef text);
+  /// True if anything may live in host memory.
+  bool offloads() const { return !offload.empty() && offload.front() != "off"; }
+  /// True if the scheduler chooses what does.
+  bool offloadsAsNeeded() const {
+    return !offload.empty() && offload.front() == "auto";
+  }
 
   /// Takes every setting that `other` has decided.
   void overrideWith(const PlanSettings &other);
@@ -89,7 +104,7 @@ struct PlanSettings {
   /// That holds for one number of ranks only.
   bool placesShards() const { return zeroGroup > 0 || !stateShares.empty(); }
 
-  /// Returns "ZeRO stage 2, recomputation", or "" for neither.
+  /// Returns "ZeRO stage 2, recomputation, offloading", or "" for no savings.
   std::string describeSavings() const;
 };
 

@@ -1,5 +1,6 @@
 partita_add_library(PartitaMachine
   GpuEfficiency.cpp
+  HostMemory.cpp
   Machine.cpp
   MachineAttribute.cpp
   RankDevices.cpp

@@ -145,6 +145,10 @@ struct DeviceGroup {
   StepProfile profile = {};
   /// The name of the nodes' place, such as a room, for `Machine::pairs`.
   std::string site = {};
+  /// The bytes of a node's main memory, the bytes per second between it and one
+  /// device, and those of the memory itself. Each is 0 if it is not given; see
+  /// HostMemory.h.
+  double hostMemory = 0, hostLink = 0, hostBandwidth = 0;
 
   int64_t size() const { return nodes * devices; }
   bool isHost() const { return cores > 0; }

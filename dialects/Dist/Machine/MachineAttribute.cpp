@@ -52,7 +52,8 @@ dist::MachineAttr machineAttr(MLIRContext *context, const Machine &machine) {
         StringAttr::get(context, group.kind.curves ? group.kind.source : ""),
         DenseF64ArrayAttr::get(context, profile),
         StringAttr::get(context, group.profile.model),
-        StringAttr::get(context, group.site)));
+        StringAttr::get(context, group.site), APFloat(group.hostMemory),
+        APFloat(group.hostLink), APFloat(group.hostBandwidth)));
   }
   SmallVector<dist::LinkAttr> pairs;
   for (const LinkKind &link : machine.pairs)
@@ -80,6 +81,9 @@ static DeviceGroup groupOf(dist::DeviceGroupAttr given) {
   group.threads = given.getThreads();
   group.containers = given.getContainers();
   group.site = given.getSite().str();
+  group.hostMemory = given.getHostMemory().convertToDouble();
+  group.hostLink = given.getHostLink().convertToDouble();
+  group.hostBandwidth = given.getHostBandwidth().convertToDouble();
   group.profile.model = given.getProfileModel().str();
   ArrayRef<double> profile = given.getProfile();
   for (size_t i = 0; i < profile.size(); i += 2)

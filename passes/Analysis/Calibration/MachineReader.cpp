@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Analysis/Calibration/MachineReader.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/Machine.h"
 #include "passes/Analysis/Calibration/Curves.h"
 #include "runtime/text/Quantity.h"
@@ -259,9 +260,20 @@ private:
          {"containers", [&](Node *n) { group.containers = count(n); }},
          {"site", [&](Node *n) { group.site = textOf(n); }},
          {"calibration", [&](Node *n) { measured = calibration(n); }},
-         {"profile", [&](Node *n) { readProfile(n, group.profile); }}});
+         {"profile", [&](Node *n) { readProfile(n, group.profile); }},
+         {"host_memory", into(group.hostMemory, Unit::bytes, "64 GB")},
+         {"host_link", [&](Node *n) { readHostLink(n, group); }},
+         {"host_bandwidth",
+          into(group.hostBandwidth, Unit::bytesPerSecond, "80 GB/s")}});
     groupNodes.push_back({mapping, measured});
     return group;
+  }
+
+  void readHostLink(Node *node, DeviceGroup &group) {
+    group.hostLink = parsePcieSlot(textOf(node)).value_or(0);
+    if (group.hostLink == 0)
+      into(group.hostLink, Unit::bytesPerSecond,
+           "24 GB/s, or a slot such as pcie-4 x8")(node);
   }
 
   void readProfile(Node *node, StepProfile &profile) {

@@ -57,6 +57,12 @@ static void printGroup(const DeviceGroup &group, llvm::raw_ostream &os) {
         speedup > 0 &&
         (isOwn(&DeviceKind::flops) || preset->tensorCores.*rate != speedup))
       printFigure(os, key, speedup * kind.flops / 1e9, " G");
+  if (group.hostMemory > 0)
+    printFigure(os, "host_memory", group.hostMemory / 1e9, " GB");
+  if (group.hostLink > 0)
+    printFigure(os, "host_link", group.hostLink / 1e9, " GB/s");
+  if (group.hostBandwidth > 0)
+    printFigure(os, "host_bandwidth", group.hostBandwidth / 1e9, " GB/s");
   if (!group.site.empty())
     os << "    site: " << yamlText(group.site) << '\n';
   if (group.price > 0)

@@ -114,7 +114,7 @@ void MeanStep::add(const SimEngine::Done &done) {
   span.bytes += weight * done.action->bytes;
   result.mixedBytes += weight * double(classes[player.inClass].ranks) *
                        done.action->networkBytes;
-  if (done.end > done.met && !span.isTransfer)
+  if (done.end > done.met && !span.isTransfer && !span.isCopy())
     player.sends.push_back({done.met, done.end, done.action->bytes});
 }
 
@@ -152,7 +152,8 @@ void MeanStep::addSkippedSends(Player &player,
   const SimLoop &loop = program.loops[done.place - program.step.size()];
   double bytes = 0;
   for (size_t i = loop.begin; i < loop.end; ++i)
-    bytes += double(loop.skipped) * program.step[i].bytes;
+    if (program.step[i].kind != SimAction::Kind::copy)
+      bytes += double(loop.skipped) * program.step[i].bytes;
   if (bytes > 0 && done.end > done.begin)
     player.sends.push_back({done.begin, done.end, bytes});
 }
@@ -175,9 +176,12 @@ SimSpan &MeanStep::spanOf(size_t c, size_t place) {
     return span;
   }
   const SimAction &action = program.step[place];
-  span.lane = action.kind == SimAction::Kind::wait ? SimSpan::Lane::wait
-              : action.stream == SimStream::comm   ? SimSpan::Lane::comm
-                                                   : SimSpan::Lane::compute;
+  using Lane = SimSpan::Lane;
+  constexpr Lane kLanes[kSimStreams] = {Lane::compute, Lane::comm, Lane::upload,
+                                        Lane::download};
+  span.lane = action.kind == SimAction::Kind::wait
+                  ? Lane::wait
+                  : kLanes[size_t(action.stream)];
   span.name = action.name;
   span.layer = action.layer;
   span.section = action.section;

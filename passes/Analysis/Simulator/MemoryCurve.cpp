@@ -9,6 +9,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/SPMD/IR/LayerNames.h"
+#include "dialects/SPMD/IR/Offload.h"
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "llvm/ADT/MapVector.h"
 #include <map>
@@ -70,7 +71,7 @@ struct ActionTimes {
         begin[span.action] = span.begin;
         end[span.action] = span.end;
       }
-    double now[2] = {0, 0};
+    double now[kSimStreams] = {};
     for (size_t i = 0; i < begin.size(); ++i) {
       double &stream = now[size_t(program.step[i].stream)];
       if (begin[i] < 0)
@@ -370,6 +371,29 @@ private:
   std::vector<Placed> placed;
 };
 
+bool liesOnHost(const Placed &placed) {
+  return placed.begin >= spmd::kHostArena;
+}
+
+/// Returns the parts of the staging area that hold host buffers outside the
+/// update, whose staging overlays the temporaries.
+std::vector<Placed> stagingOf(func::FuncOp step, double seconds) {
+  Placed area;
+  area.begin = INT64_MAX;
+  for (auto copy : spmd::actionsOf<spmd::CopyOp>(step))
+    if (auto fragment = copy->getParentOfType<spmd::FragmentOp>();
+        !fragment || fragment.getKind() != spmd::FragmentKind::update) {
+      auto begin = int64_t(copy.getStaged());
+      area.begin = std::min(area.begin, begin);
+      area.end =
+          std::max(area.end, begin + spmd::bufferBytes(copy.getBuffer()));
+    }
+  area.name = area.purpose = "staging area";
+  area.isUsed = true;
+  area.to = seconds;
+  return area.end > 0 ? std::vector{area} : std::vector<Placed>();
+}
+
 /// The most bytes that temporary buckets of one purpose take at once.
 double peakOf(ArrayRef<Placed> buffers, StringRef purpose) {
   std::map<double, int64_t> changes;
@@ -435,6 +459,9 @@ MemoryCurve memoryCurveOf(ModuleOp module, const std::vector<SimClass> &classes,
                 : placedOf(step, flatten(simulatedRunsOf(step)),
                            ActionTimes(classes[inClass], simulation, inClass),
                            purposes);
+  llvm::erase_if(buffers, liesOnHost);
+  llvm::append_range(buffers, stagingOf(step, simulation.stepSeconds));
+
   // What begins or ends when; ends first, as their places are free then.
   struct Change {
     double at;
@@ -502,7 +529,19 @@ MemoryUse memoryUseOf(ModuleOp module, size_t inClass) {
   std::vector<RunAction> actions = flatten(runs);
   std::vector<Placed> buffers =
       placedOf(step, actions, ActionTimes(actions.size()), Purposes(classOp));
-  std::map<std::string, std::multimap<int64_t, int64_t>> intervals;
+  llvm::erase_if(buffers, liesOnHost);
+  std::map<std::string, std::multimap<int64_t, int64_t>> intervals, homes;
+  for (auto buffer : step.getOps<spmd::BufferOp>())
+    if (std::optional<StringRef> kind = buffer.getOffloaded())
+      for (int64_t slot = 0; slot < std::max<int64_t>(buffer.getDepth(), 1);
+           ++slot) {
+        int64_t begin = spmd::offsetOf(buffer, slot);
+        homes[kind->str()].emplace(
+            begin, begin + spmd::bufferBytes(buffer.getBuffer()));
+      }
+  use.host = double(classOp.getHostBytes());
+  for (const auto &[kind, places] : homes)
+    use.offloaded[kind] = double(unionOf(places));
   for (const Placed &placed : buffers)
     intervals[placed.purpose].emplace(placed.begin, placed.end);
   use.gathered = peakOf(buffers, kGatherBuffer);

@@ -18,6 +18,7 @@
 
 #include "mlir/IR/BuiltinOps.h"
 #include "passes/Analysis/Simulator/Simulator.h"
+#include <map>
 
 namespace partita::cost {
 
@@ -59,6 +60,9 @@ struct MemoryUse {
   /// The most at any time of the temporary buckets of ZeRO: parameters while
   /// they are gathered, and gradients until they are reduce-scattered.
   double gathered = 0, unreduced = 0;
+  /// The host arena, which is no part of the above, and its bytes by kind.
+  double host = 0;
+  std::map<std::string, double> offloaded;
 
   double state() const { return parameters + gradients + optimizer; }
 };

@@ -12,6 +12,7 @@
 #include "passes/Analysis/Simulator/ProgramCost.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -22,6 +23,7 @@
 #include "passes/Analysis/Simulator/CollectiveCost.h"
 #include "passes/Analysis/Simulator/LaunchPrices.h"
 #include "passes/Analysis/Simulator/PipelineOrder.h"
+#include "llvm/ADT/DenseMap.h"
 #include <cmath>
 #include <numeric>
 
@@ -34,7 +36,17 @@ namespace {
 double bytesOf(Value buffer) { return double(spmd::bufferBytes(buffer)); }
 
 SimStream streamOf(spmd::Stream stream) {
-  return stream == spmd::Stream::comm ? SimStream::comm : SimStream::compute;
+  switch (stream) {
+  case spmd::Stream::compute:
+    return SimStream::compute;
+  case spmd::Stream::comm:
+    return SimStream::comm;
+  case spmd::Stream::upload:
+    return SimStream::upload;
+  case spmd::Stream::download:
+    return SimStream::download;
+  }
+  llvm_unreachable("unknown stream");
 }
 
 /// The ranks of a class that are on equally fast devices.
@@ -57,7 +69,10 @@ std::vector<ClassPart> partsOf(ModuleOp module, const Machine &machine) {
       const DeviceGroup &group =
           machine.groups[placeOf(machine, devices[size_t(rank)]).group];
       auto part = llvm::find_if(own, [&](const ClassPart &known) {
-        return known.group == &group || areEquallyFast(*known.group, group);
+        return known.group == &group ||
+               (areEquallyFast(*known.group, group) &&
+                (!module->hasAttr(dist::kOffloadAttr) ||
+                 hostLinkOf(*known.group).beta == hostLinkOf(group).beta));
       });
       if (part == own.end())
         part = own.insert(part, {classOp, classOp.getSymName().str(), &group});
@@ -360,8 +375,14 @@ private:
   void priceActions(func::FuncOp step, int64_t pipeRank) {
     SmallVector<Operation *> ops = spmd::actionsOf(step);
     costs.reserve(ops.size());
-    for (Operation *op : ops)
-      costs[op] = actionOf(op);
+    llvm::DenseMap<int64_t, SimStream> recorders;
+    for (Operation *op : ops) {
+      SimAction &action = costs[op] = actionOf(op);
+      if (action.kind == SimAction::Kind::record)
+        recorders[action.event] = action.stream;
+      action.awaitsCopy = action.kind == SimAction::Kind::wait &&
+                          recorders.lookup(action.event) >= SimStream::upload;
+    }
     if (part.group->profile.points.empty() ||
         spmd::ClassOp(part.op).getServers())
       return;
@@ -420,6 +441,8 @@ private:
     if (auto call = dyn_cast<spmd::CommunicateOp>(op))
       return program.collectives.of(call, {index, &device, isHost, turns},
                                     calls++);
+    if (auto copy = dyn_cast<spmd::CopyOp>(op))
+      return actionOf(copy);
     if (auto record = dyn_cast<spmd::RecordOp>(op))
       return mark(SimAction::Kind::record, streamOf(record.getStream()),
                   int64_t(record.getEvent()));
@@ -556,6 +579,18 @@ private:
     return action;
   }
 
+  SimAction actionOf(spmd::CopyOp copy) {
+    SimAction action;
+    action.kind = SimAction::Kind::copy;
+    action.stream = streamOf(copy.getStream());
+    action.name = stringifyEnum(copy.getStream()).str();
+    if (auto buffer = copy.getBuffer().getDefiningOp<spmd::BufferOp>())
+      action.layer = buffer.getName().str();
+    action.bytes = bytesOf(copy.getBuffer());
+    action.seconds = hostLink.message(action.bytes);
+    return action;
+  }
+
   static int64_t sumOf(ArrayRef<int64_t> parts) {
     return std::accumulate(parts.begin(), parts.end(), int64_t(0));
   }
@@ -583,6 +618,7 @@ private:
   Load alone, crowded;
   LaunchPrices &prices;
   bool isHost = false;
+  AlphaBeta hostLink = hostLinkOf(program.places.hostOf(index));
   double turns = 1;
   int64_t lastEvent = -1, calls = 0;
   llvm::DenseMap<Operation *, Misses> misses;

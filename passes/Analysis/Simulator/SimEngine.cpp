@@ -162,7 +162,7 @@ std::string SimEngine::complaint() const {
 void SimEngine::progress(size_t c) {
   for (bool isMoving = true; isMoving;) {
     isMoving = issue(c);
-    for (size_t stream : {0, 1})
+    for (size_t stream = 0; stream < kSimStreams; ++stream)
       isMoving |= pump(c, stream);
   }
 }
@@ -284,6 +284,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
     }
     bool takesTime =
         action.kind == SimAction::Kind::call || !action.messages.empty() ||
+        action.kind == SimAction::Kind::copy ||
         (action.kind == SimAction::Kind::launch && action.seconds > 0);
     if (takesTime) {
       queue.isRunning = true;
@@ -295,6 +296,8 @@ bool SimEngine::pump(size_t c, size_t stream) {
         player.transfer = {};
         for (const SimAction &message : action.messages)
           arrive(c, stream, message);
+      } else if (action.kind == SimAction::Kind::copy) {
+        start(flowOf(c, stream), action.seconds);
       } else {
         if (stream == size_t(SimStream::compute))
           wakeComm(c);
@@ -315,7 +318,7 @@ bool SimEngine::pump(size_t c, size_t stream) {
         queue.wakeSeconds = player.isHelping ? 0 : classes[c].wakeSeconds;
         return isMoving;
       }
-      if (!isComm) {
+      if (stream == size_t(SimStream::compute)) {
         player.waited = waitedBy(c);
         queue.since = queue.since < 0 ? now : queue.since;
         note(c, stream, now);

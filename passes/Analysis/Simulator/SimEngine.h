@@ -5,11 +5,10 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Plays the classes of Simulator.h. Three things of a class can be under way at
-// the same time: a launch on the compute stream, a launch on the comm stream,
-// and the host that issues; and each communicator has one call at most,
-// which may be a message. These are the flows; a flow's rate says how fast its
-// seconds go by.
+// Plays the classes of Simulator.h. These things of a class can be under way at
+// the same time: a launch or a copy on each stream, and the host that issues;
+// and each communicator has one call at most, which may be a message. These are
+// the flows; a flow's rate says how fast its seconds go by.
 //
 //===----------------------------------------------------------------------===//
 
@@ -70,10 +69,12 @@ public:
 private:
   static constexpr size_t kNone = std::numeric_limits<size_t>::max();
   static constexpr double kEnough = std::numeric_limits<double>::infinity();
-  /// What of a class may be under way; the first two by their stream.
+  /// What of a class may be under way; the first four by their stream.
   enum FlowKind : size_t {
     computeFlow,
     commFlow,
+    uploadFlow,
+    downloadFlow,
     hostFlow,
     loaderFlow,
     skipFlow,
@@ -135,7 +136,7 @@ private:
     /// whether the host does it, too, as it would only wait
     /// (runtime/device/cpu/CpuDevice.h).
     bool isCommLeft = false, isCommPostponed = false, isHelping = false;
-    std::array<Queue, 2> queues;
+    std::array<Queue, kSimStreams> queues;
     /// The last step that has recorded an event; -1 before the first.
     std::vector<int> recorded;
     std::vector<Lap> laps;

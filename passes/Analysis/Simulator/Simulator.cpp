@@ -48,7 +48,7 @@ double Simulation::exposedSeconds() const {
 std::vector<SimLayer> Simulation::layersOf(size_t inClass) const {
   std::vector<const SimSpan *> own;
   for (const SimSpan &span : spans)
-    if (span.inClass == inClass && span.times > 0)
+    if (span.inClass == inClass && span.times > 0 && !span.isCopy())
       own.push_back(&span);
   llvm::sort(own, [](const SimSpan *a, const SimSpan *b) {
     return a->begin < b->begin;
@@ -108,6 +108,17 @@ Simulation simulate(const std::vector<SimClass> &classes) {
   for (const SimSpan &span : result.spans)
     if (span.lane == SimSpan::Lane::compute && result.stepSeconds > 0)
       result.utilisation[span.inClass] += span.total() / result.stepSeconds;
+  result.copies.resize(classes.size());
+  for (const SimSpan &span : result.spans) {
+    SimCopies &copies = result.copies[span.inClass];
+    if (span.isCopy())
+      (span.lane == SimSpan::Lane::upload ? copies.uploadedBytes
+                                          : copies.downloadedBytes) +=
+          double(span.times) * span.bytes;
+    else if (span.lane == SimSpan::Lane::wait &&
+             classes[span.inClass].step[span.action].awaitsCopy)
+      copies.exposed += span.total();
+  }
   llvm::StringMap<size_t> rows;
   for (const SimSpan &span : result.spans) {
     if (span.inClass != 0 || !isCall(span))
@@ -130,8 +141,8 @@ std::string traceOf(const std::vector<SimClass> &classes,
   std::string text;
   llvm::raw_string_ostream stream(text);
   llvm::json::OStream json(stream);
-  constexpr const char *kLanes[] = {"compute", "comm",
-                                    "compute waits for comm"};
+  constexpr const char *kLanes[] = {"compute", "comm", "compute waits for comm",
+                                    "upload", "download"};
   json.object([&] {
     json.attribute("displayTimeUnit", "ms");
     json.attributeArray("traceEvents", [&] {
@@ -149,7 +160,9 @@ std::string traceOf(const std::vector<SimClass> &classes,
         name("process_name", i, 0,
              "class " + program.name + " (" + std::to_string(program.ranks) +
                  (program.ranks == 1 ? " rank" : " ranks") + "), simulated");
-        for (size_t lane = 0; lane < 3; ++lane)
+        bool copies =
+            i < simulation.copies.size() && simulation.copies[i].bytes() > 0;
+        for (size_t lane = 0; lane < (copies ? 5u : 3u); ++lane)
           name("thread_name", i, lane, kLanes[lane]);
       }
       auto isDrawn = [](const SimSpan &span) { return !span.isMean; };

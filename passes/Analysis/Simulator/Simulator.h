@@ -10,6 +10,7 @@
 // played once, however many ranks it has:
 //
 //   launch   occupies its stream for its seconds
+//   copy     does the same on the upload or the download stream
 //   call     begins on its stream when that is free; what is communicated
 //            begins when all classes have begun it and ends for all at once
 //   transfer begins on the comm stream; each of its messages moves when both
@@ -54,7 +55,8 @@
 
 namespace partita::cost {
 
-enum class SimStream { compute, comm };
+enum class SimStream { compute, comm, upload, download };
+constexpr size_t kSimStreams = 4;
 
 /// Which of a node's links a call takes.
 enum class SimLink { none, inside, between };
@@ -76,7 +78,7 @@ enum class SimTraffic : uint8_t {
 };
 
 struct SimAction {
-  enum class Kind { launch, call, record, wait, transfer };
+  enum class Kind { launch, call, record, wait, transfer, copy };
 
   Kind kind = Kind::launch;
   SimStream stream = SimStream::compute;
@@ -128,6 +130,9 @@ struct SimAction {
   SimTraffic traffic = SimTraffic::other;
   /// The kind of a collective, such as "all_reduce".
   llvm::StringRef collective = {};
+
+  /// True for a wait whose event is recorded on a stream of copies.
+  bool awaitsCopy = false;
 
   /// Steps count from 0.
   const SimAction &inStep(int step) const {
@@ -251,7 +256,7 @@ std::vector<size_t> leadingClassesOf(const std::vector<SimClass> &classes);
 
 /// Something that took time, of the mean step.
 struct SimSpan {
-  enum class Lane { compute, comm, wait };
+  enum class Lane { compute, comm, wait, upload, download };
 
   size_t inClass = 0;
   Lane lane = Lane::compute;
@@ -275,6 +280,7 @@ struct SimSpan {
   /// that can be exposed. The rest is spent waiting for other stages.
   bool isTransfer = false;
 
+  bool isCopy() const { return lane == Lane::upload || lane == Lane::download; }
   /// The seconds of all its runs.
   double total() const {
     return double(times) * (end - (isTransfer ? met : begin));
@@ -311,11 +317,22 @@ struct SimLayer {
   double communication = 0, exposed = 0;
 };
 
+/// What a rank copies from and to host memory in a step.
+struct SimCopies {
+  double uploadedBytes = 0, downloadedBytes = 0;
+  /// The seconds in which the compute stream waits for copies.
+  double exposed = 0;
+
+  double bytes() const { return uploadedBytes + downloadedBytes; }
+};
+
 struct Simulation {
   /// From one step to the next, when the pipeline is full.
   double stepSeconds = 0;
   /// Share of the step in which a class computes.
   std::vector<double> utilisation;
+  /// There is an entry for each class.
+  std::vector<SimCopies> copies;
   /// Of the first class, in the order of their first begin.
   std::vector<SimCall> calls;
   std::vector<SimSpan> spans;

@@ -49,9 +49,11 @@ void SimEngine::addLaps(size_t c, size_t group) {
   LoopGroup &joined = loopGroups[group];
   joined.classes.push_back(c);
   const SimLoop &loop = classes[c].loops[joined.loop];
+  // No copy outlives its fragment, so copies have no pace of their own.
   std::array<size_t, 2> last = {kNone, kNone};
   for (size_t i = loop.begin; i < loop.end; ++i)
-    last[size_t(classes[c].step[i].stream)] = i;
+    if (auto stream = size_t(classes[c].step[i].stream); stream < last.size())
+      last[stream] = i;
   joined.usesComm |= last[commFlow] != kNone;
   // A comm stream that works only while it is awaited has no pace of its own.
   if (!classes[c].overlaps)
@@ -91,7 +93,7 @@ void SimEngine::pause(size_t c, const LoopGroup &group) {
       reschedule(flow, flows[flow].rate, now + seconds);
   };
   delay(flowOf(c, hostFlow));
-  for (size_t stream : {computeFlow, commFlow}) {
+  for (size_t stream : {computeFlow, commFlow, uploadFlow, downloadFlow}) {
     if (stream == commFlow && !group.usesComm)
       continue;
     player.queues[stream].isPaused = true;

@@ -30,6 +30,8 @@ llvm::StringRef nameOf(Resource resource) {
     return "speed of the link inside nodes";
   case Resource::betweenLink:
     return "speed of the link between nodes";
+  case Resource::hostLink:
+    return "speed of the link to host memory";
   }
   return "";
 }
@@ -89,6 +91,7 @@ Machine withMore(Machine machine, Resource resource, double factor) {
   case Resource::devices:
   case Resource::insideLink:
   case Resource::betweenLink:
+  case Resource::hostLink:
     break;
   }
   return machine;
@@ -97,6 +100,8 @@ Machine withMore(Machine machine, Resource resource, double factor) {
 std::vector<SimClass> withMore(std::vector<SimClass> classes, Resource resource,
                                double factor) {
   auto isOf = [&](const SimAction &action) {
+    if (resource == Resource::hostLink)
+      return action.kind == SimAction::Kind::copy;
     if (resource == Resource::devices)
       return action.kind == SimAction::Kind::launch;
     return action.kind == SimAction::Kind::call &&

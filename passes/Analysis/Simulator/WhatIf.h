@@ -33,7 +33,9 @@ enum class Resource {
   betweenLatency,
   /// Links with measured times.
   insideLink,
-  betweenLink
+  betweenLink,
+  /// Only a program that offloads uses it, so `resourcesOf` leaves it out.
+  hostLink
 };
 
 /// "operations per second", ...

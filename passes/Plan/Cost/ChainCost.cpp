@@ -6,6 +6,8 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Cost/ChainCost.h"
+#include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "passes/Plan/Apply/StepLayers.h"
 #include "passes/Recompute/Recomputation.h"
 #include "llvm/ADT/DenseSet.h"
 #include "llvm/Support/MathExtras.h"
@@ -170,12 +172,14 @@ void ChainCost::countActivations() {
   for (int end = span; end <= size; ++end)
     copies = std::max(copies, saved(end - span, end) - kept(end - span, end));
 
+  double wireShare = dist::wireShareOf(
+      chain.getStepLayers().getStep()->getParentOfType<mlir::ModuleOp>());
   cutBytes.assign(size_t(size) + 1, 0);
   for (auto [tensor, bytes, last] :
        llvm::zip(graph.tensors, storedBytes, lastReader)) {
     if (tensor.producer < 0 || !chain.isStaged[tensor.producer])
       continue;
-    double share = tensor.shape.elementBytes == 4 ? graph.wireShare : 1;
+    double share = tensor.shape.elementBytes == 4 ? wireShare : 1;
     for (int cut = chain.layerOf[tensor.producer] + 1; cut <= last; ++cut)
       cutBytes[cut] += share * bytes;
   }
@@ -193,7 +197,7 @@ size_t ChainCost::setOf(const Inventory::Weight &weight) {
   LayerSums sums(chain.size());
   LayerMaxima maxima(chain.size());
   weightSets.push_back({method, weight.owners, reducesGradient, sums, sums,
-                        sums, sums, maxima, maxima});
+                        sums, sums, sums, maxima, maxima});
   return weightSets.size() - 1;
 }
 
@@ -219,11 +223,12 @@ void ChainCost::countWeights() {
     set.master.add(layers.front(), bytes.master);
     set.gradients.add(layers.front(), bytes.gradients);
     set.optimizer.add(layers.front(), bytes.optimizer);
+    set.frozen.add(layers.front(), bytes.frozen);
   }
   syncAxes = llvm::max_element(reduced, llvm::less_second())->first;
   for (WeightSet &set : weightSets) {
     for (LayerSums *sums :
-         {&set.read, &set.master, &set.gradients, &set.optimizer})
+         {&set.read, &set.master, &set.gradients, &set.optimizer, &set.frozen})
       sums->finish();
     set.largestGradient.finish();
     set.largestRead.finish();

@@ -73,12 +73,12 @@ public:
     /// The axes along which ranks hold the same shard.
     Axes owners = 0;
     bool reducesGradient = false;
-    LayerSums read, master, gradients, optimizer;
+    LayerSums read, master, gradients, optimizer, frozen;
     LayerMaxima largestRead, largestGradient;
 
     WeightBytes bytesOf(int begin, int end) const {
       return {read(begin, end), master(begin, end), gradients(begin, end),
-              optimizer(begin, end)};
+              optimizer(begin, end), frozen(begin, end)};
     }
   };
   /// A weight that several layers read.

@@ -35,6 +35,8 @@ public:
 
   /// The factor on temporary memory until an arena has been noted.
   double memoryFactor = 1;
+  /// The share of temporary memory that no offloading takes off the device.
+  double resident = 0.05;
   /// The share of a device that an estimate may fill.
   double usable = 0.95;
   /// By rank, a factor on its compute time, since fusion helps some devices

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Cost/DeviceCost.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include <map>
 
@@ -95,16 +96,26 @@ RankCosts::RankCosts(const StepGraph &graph, const cost::Machine &machine,
     size_t index = cost::placeOf(machine, rank).group;
     const cost::DeviceGroup &group = machine.groups[index];
     std::optional<size_t> &kind = kindOfGroup[index];
+    auto roomOf = [&](const cost::DeviceGroup &each) {
+      return cost::hostCapacityOf(machine, each) /
+             double(std::min(each.devices, ranks));
+    };
     if (!kind)
-      kind =
-          llvm::find_if(kinds,
-                        [&](const DeviceCost &known) {
-                          return cost::areEquallyFast(known.group, group) &&
-                                 known.group.kind.memory == group.kind.memory;
-                        }) -
-          kinds.begin();
-    if (*kind == kinds.size())
+      kind = llvm::find_if(
+                 kinds,
+                 [&](const DeviceCost &known) {
+                   return cost::areEquallyFast(known.group, group) &&
+                          known.group.kind.memory == group.kind.memory &&
+                          (!graph.offloads ||
+                           (known.hostRoom == roomOf(group) &&
+                            known.hostBeta == cost::hostLinkOf(group).beta));
+                 }) -
+             kinds.begin();
+    if (*kind == kinds.size()) {
       kinds.push_back({group});
+      kinds.back().hostRoom = roomOf(group);
+      kinds.back().hostBeta = cost::hostLinkOf(group).beta;
+    }
     ++kinds[*kind].ranks;
     kindOfRank.push_back(*kind);
   }

@@ -31,6 +31,9 @@ struct DeviceCost {
   double slowness = 1;
   /// Of the forward and backward pass, at an equal share of the batch.
   double samplesPerSecond = 0;
+  /// A rank's share of its host's memory, and the seconds of a byte on the way
+  /// there.
+  double hostRoom = 0, hostBeta = 0;
 
   double seconds(const cost::LaunchShape &shape) const {
     return slowness * cost::launchSeconds(shape, group.kind, load);

@@ -33,7 +33,7 @@ Division PipelineDevices::divide(ArrayRef<int64_t> order,
     PipeRank &rank = division.emplace_back();
     rank.devices = order.take_front(size_t(size));
     order = order.drop_front(size_t(size));
-    rank.memory = HUGE_VAL;
+    rank.memory = rank.hostRoom = HUGE_VAL;
     rank.node = cost::placeOf(machine, rank.devices.front()).node;
     std::map<int64_t, int64_t> onNode;
     for (int64_t device : rank.devices) {
@@ -43,6 +43,8 @@ Division PipelineDevices::divide(ArrayRef<int64_t> order,
           kind.samplesPerSecond < rank.slowest->samplesPerSecond)
         rank.slowest = &kind;
       rank.memory = std::min(rank.memory, kind.group.kind.memory);
+      rank.hostRoom = std::min(rank.hostRoom, kind.hostRoom);
+      rank.hostBeta = std::max(rank.hostBeta, kind.hostBeta);
       rank.perNode =
           std::max(rank.perNode, ++onNode[cost::placeOf(machine, device).node]);
     }

@@ -21,6 +21,8 @@ struct PipeRank {
   double memory = 0;
   /// The node of its first device, and the most devices that it has on a node.
   int64_t node = 0, perNode = 0;
+  /// The worst of its devices; see DeviceCost.
+  double hostRoom = 0, hostBeta = 0;
 
   int64_t size() const { return int64_t(devices.size()); }
 };

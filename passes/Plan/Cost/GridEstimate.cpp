@@ -113,8 +113,7 @@ GridProblem::ChosenStep GridProblem::stepOf(const search::Choice &choice,
     one.ready = graph.tensors[parameter.gradient].producer;
     one.need = std::max(firstUse[parameter.value], 0);
     one.axes = cost.layout(gradient).partial;
-    one.bytes =
-        cost.localBytes(graph.tensors[parameter.gradient].shape, gradient);
+    one.bytes = cost.localBytes(graph.tensors[parameter.value].shape, gradient);
     one.method = syncOf(choice, int(p));
     KnownSync &known = knownSyncs[p];
     if (known.gradient != gradient || known.method != one.method ||

@@ -312,7 +312,7 @@ GridProblem::SyncCost GridProblem::syncCost(int index, SyncMethod method,
                                             LayoutId gradient,
                                             const Factors &factors) {
   const Parameter &parameter = graph.parameters[index];
-  const cost::TensorShape &shape = graph.tensors[parameter.gradient].shape;
+  const cost::TensorShape &shape = graph.tensors[parameter.value].shape;
   Axes axes = cost.layout(gradient).partial;
   double bytes = cost.localBytes(shape, gradient);
   const dist::SyncDefinition &definition = dist::definitionOf(method);

@@ -19,6 +19,8 @@ struct Recomputing {
   std::vector<std::string> patterns;
   /// These are factors on the peak of its activations, and on its time.
   double memory = 1, work = 1;
+  /// The factor on what the forward pass leaves for the backward pass.
+  double kept = 1;
 };
 
 /// The ways to save memory that a step allows.

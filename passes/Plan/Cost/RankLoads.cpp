@@ -15,6 +15,8 @@ constexpr double kTypicalBytes = 4 * kBucketBytes;
 
 struct RankLoads::StateLoad {
   double persistent = 0, gradients = 0;
+  /// The kinds of `persistent`, if the shape offloads.
+  WeightBytes held;
   /// The bytes that the update reads and writes.
   double updateTraffic = 0;
   /// The bytes that are all-gathered for each pass, and those that are
@@ -165,6 +167,8 @@ void RankLoads::addWeights(StateLoad &state, const Sharding &sharding,
   const StatePlacements &placements = sharding.placements;
   state.persistent += StateCost(bytes, placements).onRank(sharding.share);
   state.gradients += bytes.gradients;
+  if (!shape.offload.empty())
+    state.held += bytesOnRank(bytes, placements, sharding.share);
   // Clipping reads the gradient once more.
   state.updateTraffic +=
       (placements.shardsState() ? sharding.share : 1) *
@@ -284,6 +288,38 @@ RankLoad RankLoads::loadOfStage(int64_t stage, int begin, int end) const {
                      limitOfStage(stage), /*details=*/nullptr);
 }
 
+double RankLoads::cheapBytesOf(int64_t index, const WeightBytes &held,
+                               double share) const {
+  if (shape.offload.empty())
+    return 0;
+  return Offloaded{held}
+      .select(shape.offload, held.optimizer + held.master,
+              share * (*shape.division)[index].hostRoom)
+      .total();
+}
+
+void RankLoads::offload(int64_t index, const Offloaded &all, double limit,
+                        double share, bool recomputes, RankLoad &load) const {
+  if (shape.offload.empty())
+    return;
+  const PipeRank &devices = (*shape.division)[index];
+  // One more byte keeps the rest below the limit in spite of rounding.
+  load.offloaded = all.select(shape.offload, load.memory - limit + 1,
+                              share * devices.hostRoom);
+  load.memory -= load.offloaded.total();
+  load.persistent -= load.offloaded.state.total();
+  Offloaded each = load.offloaded;
+  each.activations /= depthsOf(ranks[index].stages.front()).first;
+  double forward = load.compute / (recomputes ? 4 : 3);
+  load.passWait =
+      each.forwardWait(devices.hostBeta, forward) +
+      each.backwardWait(devices.hostBeta, load.compute - forward, recomputes);
+  load.updateWait = each.updateWait(devices.hostBeta,
+                                    shape.costs->chain.graph.needsGradientNorm);
+  load.compute += load.passWait;
+  load.update += load.updateWait;
+}
+
 RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
                                 double limit, Details *details) const {
   const Rank &rank = ranks[index];
@@ -318,6 +354,8 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
       addWeights(all, rank.shardings[weight.set], weight.bytes);
     else if (readers > 0)
       addSharedWeight(index, weight, spans.front().begin, load);
+    if (readers > 0 && readers < weight.layers.size())
+      all.held += weight.bytes;
   }
   addState(rank, all, backward, load);
   load.mailboxes *= corrections.transient;
@@ -329,7 +367,9 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
 
   // Earlier stages hold more micro-batches, and so gain more by recomputing.
   double scale = corrections.transient * samples;
-  double live = 0;
+  double live = 0, saved = 0;
+  double share = double(spans.size()) / double(rank.stages.size());
+  double cheap = cheapBytesOf(index, all.held, share);
   for (const Span &span : spans) {
     int begin = span.begin, end = begin;
     double depth = depthsOf(span.stage).first, dropped = 0;
@@ -339,13 +379,15 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
                       depth * dropped);
     };
     while (end < span.end && !costs.replays.patterns.empty() &&
-           (!costs.replays.isOptional || bytesWithCopies() > limit)) {
+           (!costs.replays.isOptional || bytesWithCopies() > limit + cheap)) {
       end = costs.replays.isOptional
                 ? std::min(costs.chain.blockEnd(end), span.end)
                 : span.end;
       dropped = std::max(0.0, costs.saved(begin, end) - costs.kept(begin, end));
     }
     load.memory -= scale * depth * dropped;
+    if (depth > 1 || dropped > 0)
+      saved += scale * depth * (costs.saved(begin, span.end) - dropped);
     live = std::max(live, std::min(costs.copies, dropped));
 
     StateLoad own;
@@ -367,6 +409,15 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
     }
   }
   load.memory += scale * live;
+  offload(index, {all.held, saved}, limit, share, /*recomputes=*/live > 0,
+          load);
+  if (details && load.passWait > 0)
+    for (const Span &span : spans) {
+      pipeline::StageSeconds &seconds = details->seconds[span.stage];
+      for (double *each :
+           {&seconds.forward, &seconds.backward, &seconds.weights})
+        *each *= load.compute / (load.compute - load.passWait);
+    }
   return load;
 }
 
@@ -401,6 +452,11 @@ RankLoad RankLoads::meanLoadOf(int64_t index, double share) const {
     load.memory -= std::exchange(load.savable, 0);
     load.compute += std::exchange(load.replay, 0);
   }
+  double recomputed = std::max(
+      0.0, std::min(load.savable, load.memory - limitOf(index) -
+                                      cheapBytesOf(index, state.held, 1)));
+  offload(index, {state.held, load.memory - load.persistent - load.savable},
+          limitOf(index) + recomputed, /*share=*/1, recomputed > 0, load);
   return load;
 }
 

@@ -29,6 +29,8 @@ struct PipelineShape {
   bool sumsApart = false;
   /// The most ranks that share the shards of a weight, or 0 for all.
   int64_t zeroGroup = 0;
+  /// The kinds of `dist.offload`.
+  llvm::ArrayRef<std::string> offload = {};
 };
 
 /// What lowered pipelines have shown the estimate to miss.
@@ -60,6 +62,10 @@ struct RankLoad {
   /// The bytes that recomputing all that it may would still save, and the
   /// seconds that this would add to a micro-batch.
   double savable = 0, replay = 0;
+  /// What lies in host memory, which `memory` and `persistent` leave out.
+  Offloaded offloaded = {};
+  /// The parts of `compute` and `update` that are waits for copies.
+  double passWait = 0, updateWait = 0;
 };
 
 /// Prices the stages of a pipeline. Every choice of cuts uses this one model.
@@ -168,6 +174,15 @@ private:
   /// Adds a weight that other pipeline ranks hold too.
   void addSharedWeight(int64_t index, const ChainCost::Tied &weight, int begin,
                        RankLoad &load) const;
+  /// Returns the bytes that a pipeline rank can offload at a cost only once a
+  /// step, which it does rather than recompute. `share` is that of its host's
+  /// memory.
+  double cheapBytesOf(int64_t index, const WeightBytes &held,
+                      double share) const;
+  /// Takes bytes of `all` off the device to get a load down to `limit`, and
+  /// adds the waits for their copies.
+  void offload(int64_t index, const Offloaded &all, double limit, double share,
+               bool recomputes, RankLoad &load) const;
   RankLoad loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans, double limit,
                        Details *details) const;
   /// The micro-batches whose backward pass, and whose weight gradients, a stage

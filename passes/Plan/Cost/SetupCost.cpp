@@ -194,8 +194,37 @@ allocation::Communication SetupCost::perMicroStep() const {
   return {repeated, gathersValues ? 1 : kBackward};
 }
 
+const DeviceCost &SetupCost::deviceOf(size_t rank) const {
+  return *footprint.kinds[footprint.kindOfRank[rank]].device;
+}
+
 double SetupCost::memoryOf(size_t rank) const {
-  return footprint.kinds[footprint.kindOfRank[rank]].device->group.kind.memory;
+  return deviceOf(rank).group.kind.memory;
+}
+
+Offloaded SetupCost::offloadedOf(size_t rank, int64_t samples,
+                                 double limit) const {
+  if (!setup.offloads())
+    return {};
+  TransientBytes estimated = transientBytes(rank, samples);
+  double transient = corrections.expect(estimated);
+  Offloaded all{
+      ranks[rank].held,
+      std::min(estimated.ofSamples / recompute.memory * recompute.kept,
+               (1 - corrections.resident) * transient)};
+  // Unless it is told to, the scheduler offloads only checkpoints.
+  if (setup.offloadsAsNeeded() && recompute.patterns.empty())
+    all.activations = 0;
+  return all.select(setup.offload, all.state.total() + transient - limit,
+                    deviceOf(rank).hostRoom);
+}
+
+double SetupCost::copyWaitOf(size_t rank, const Offloaded &offloaded,
+                             double seconds) const {
+  double beta = deviceOf(rank).hostBeta,
+         forward = (1 - kBackward) * seconds / recompute.work;
+  return offloaded.forwardWait(beta, forward) +
+         offloaded.backwardWait(beta, seconds - forward, recompute.work > 1);
 }
 
 TransientBytes SetupCost::transientBytes(size_t rank, int64_t samples) const {
@@ -207,7 +236,9 @@ TransientBytes SetupCost::transientBytes(size_t rank, int64_t samples) const {
 
 double SetupCost::freeBytes(size_t rank, int64_t samples) const {
   return corrections.usable * memoryOf(rank) - ranks[rank].held.total() +
-         ranks[rank].shards - corrections.expect(transientBytes(rank, samples));
+         ranks[rank].shards -
+         corrections.expect(transientBytes(rank, samples)) +
+         offloadedOf(rank, samples, /*limit=*/0).total();
 }
 
 std::vector<int64_t> SetupCost::largestMicroBatches(int64_t limit,
@@ -244,9 +275,15 @@ SetupCost::devices(ArrayRef<int64_t> most, ArrayRef<int64_t> sizes) const {
       work = std::max(work, kinds[member].work);
     }
     list.push_back({{}, most[shard], /*count=*/1, size});
-    for (int64_t samples : footprint.microBatches)
-      list.back().curve.add(samples,
-                            work * shardKind.curve.at(samples) + extra);
+    size_t rank = llvm::find(footprint.shardOfRank, shard) -
+                  footprint.shardOfRank.begin();
+    for (int64_t samples : footprint.microBatches) {
+      double seconds = work * shardKind.curve.at(samples) + extra;
+      list.back().curve.add(
+          samples,
+          seconds + copyWaitOf(rank, offloadedOf(rank, samples, memoryOf(rank)),
+                               seconds));
+    }
   }
   return list;
 }
@@ -257,6 +294,7 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
   Allocated made{setup, {}};
   // When the last rank ends its micro-steps, and begins its last backward pass.
   double end = 0, backward = 0, microStep = 0, lastStep = 0, trips = 0;
+  double updateWait = 0;
   for (auto [rank, index, shard] :
        llvm::enumerate(footprint.kindOfRank, footprint.shardOfRank)) {
     int64_t size = batches.sizes[shard], last = batches.last[shard];
@@ -269,6 +307,14 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
     const allocation::TimeCurve &ofShard =
         footprint.shardKinds[footprint.kindOfShard[shard]].curve;
     double one = secondsOf(ofShard, size), rest = secondsOf(ofShard, last);
+    Offloaded offloaded =
+        offloadedOf(rank, size, corrections.usable * memoryOf(rank));
+    one += copyWaitOf(rank, offloaded, one);
+    rest += copyWaitOf(rank, offloaded, rest);
+    updateWait = std::max(
+        updateWait,
+        offloaded.updateWait(deviceOf(rank).hostBeta,
+                             footprint.grid->step().needsGradientNorm));
     microStep = std::max(microStep, one);
     lastStep = std::max(lastStep, rest + kinds[index].serial);
     trips = std::max(trips, full);
@@ -282,7 +328,10 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
     load.stateShare = ranks[rank].stateShare;
     load.state = ranks[rank].held;
     load.transient = transientBytes(rank, size);
-    load.memory = load.state.total() + corrections.expect(load.transient);
+    load.offloaded = offloaded;
+    load.offloadable = offloadedOf(rank, size, /*limit=*/0);
+    load.memory = load.state.total() + corrections.expect(load.transient) -
+                  offloaded.total();
     load.busySeconds = full * secondsOf(own, size) + secondsOf(own, last) +
                        kinds[index].serial;
     if (double fullness = (load.memory - kRounding) / memoryOf(rank);
@@ -308,7 +357,7 @@ Allocated SetupCost::estimate(ArrayRef<int64_t> shares,
   made.exposed = trips * exposed(repeated, perMicroStep().overlap * microStep) +
                  exposed(repeated + once, window) + afterwards;
   made.reshards = footprint.reshardSeconds;
-  made.seconds = end + made.reshards + made.exposed;
+  made.seconds = end + made.reshards + made.exposed + updateWait;
   return made;
 }
 

@@ -23,9 +23,18 @@ struct Allocated {
     /// What it holds between steps, and its temporaries before corrections.
     WeightBytes state;
     TransientBytes transient;
+    /// The part of both that lies in host memory, and the most that could.
+    Offloaded offloaded, offloadable;
     /// The bytes of its arena, with corrections.
     double memory = 0;
     double busySeconds = 0;
+
+    /// Returns the state that stays on its device.
+    WeightBytes residentState() const {
+      WeightBytes rest = offloaded.state;
+      rest *= -1;
+      return rest += state;
+    }
   };
 
   Setup setup;
@@ -53,6 +62,7 @@ public:
   /// Whether all ranks must make the same number of trips.
   bool isLockstep() const { return lockstep; }
   allocation::Communication perMicroStep() const;
+  bool offloadsAsNeeded() const { return setup.offloadsAsNeeded(); }
 
   /// What a rank holds of sharded state.
   double shardBytes(size_t rank) const { return ranks[rank].shards; }
@@ -91,7 +101,14 @@ private:
   /// By rank, the fraction that it owns of what `axes` shard.
   std::vector<double> ownerShares(Axes axes) const;
   TransientBytes transientBytes(size_t rank, int64_t samples) const;
+  const DeviceCost &deviceOf(size_t rank) const;
   double memoryOf(size_t rank) const;
+  /// Returns what a rank offloads to get its arena down to `limit`.
+  Offloaded offloadedOf(size_t rank, int64_t samples, double limit) const;
+  /// Returns how long a micro-step that computes for `seconds` waits for
+  /// copies.
+  double copyWaitOf(size_t rank, const Offloaded &offloaded,
+                    double seconds) const;
 
   const Footprint &footprint;
   Setup setup;

@@ -6,13 +6,16 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Cost/StateCost.h"
+#include "dialects/Dist/IR/Offload.h"
+#include "llvm/ADT/STLExtras.h"
+#include <algorithm>
 
 namespace partita::planner {
 
 WeightBytes WeightBytes::of(double bytes, bool isTrained, bool hasCopy,
                             double stateFactor) {
   return {hasCopy ? bytes / 2 : bytes, hasCopy ? bytes : 0,
-          isTrained ? bytes : 0, bytes * stateFactor};
+          isTrained ? bytes : 0, bytes * stateFactor, isTrained ? 0 : bytes};
 }
 
 WeightBytes &WeightBytes::operator+=(const WeightBytes &other) {
@@ -20,11 +23,12 @@ WeightBytes &WeightBytes::operator+=(const WeightBytes &other) {
   master += other.master;
   gradients += other.gradients;
   optimizer += other.optimizer;
+  frozen += other.frozen;
   return *this;
 }
 
 WeightBytes &WeightBytes::operator*=(double factor) {
-  for (double *bytes : {&read, &master, &gradients, &optimizer})
+  for (double *bytes : {&read, &master, &gradients, &optimizer, &frozen})
     *bytes *= factor;
   return *this;
 }
@@ -53,7 +57,8 @@ WeightBytes bytesOnRank(const WeightBytes &weights,
   return {weights.read * held(placements.shardsValue()),
           weights.master * held(placements.shardsMaster),
           weights.gradients * gradients,
-          weights.optimizer * held(placements.shardsState())};
+          weights.optimizer * held(placements.shardsState()),
+          weights.frozen * held(placements.shardsValue())};
 }
 
 StateCost::StateCost(const WeightBytes &weights,
@@ -66,6 +71,53 @@ double bucketBufferBytes(const dist::Placements &placements, double largestRead,
   // One bucket is in use while the next one is in flight.
   return (placements.shardsValue() ? 2 * largestRead : 0) +
          (placements.shardsGradient() ? 2 * largestGradient : 0);
+}
+
+Offloaded Offloaded::select(llvm::ArrayRef<std::string> kinds, double excess,
+                            double room) const {
+  bool isAutomatic = llvm::is_contained(kinds, "auto");
+  double left = isAutomatic ? std::min(excess, room) : room;
+  using dist::OffloadKind;
+  auto take = [&](OffloadKind kind, double bytes) {
+    bytes = isAutomatic || llvm::is_contained(kinds, stringifyOffloadKind(kind))
+                ? std::max(0.0, std::min(bytes, left))
+                : 0;
+    left -= bytes;
+    return bytes;
+  };
+  Offloaded moved;
+  moved.state.optimizer = take(OffloadKind::optimizer, state.optimizer);
+  moved.state.master = take(OffloadKind::master, state.master);
+  moved.activations = take(OffloadKind::activations, activations);
+  moved.state.frozen = take(OffloadKind::frozen, state.frozen);
+  moved.state.gradients = take(OffloadKind::gradients, state.gradients);
+  moved.state.read = moved.state.frozen +
+                     take(OffloadKind::weights, state.read - state.frozen);
+  return moved;
+}
+
+/// Returns the part of the copies of a pass that its computation does not hide.
+static double waitFor(double copies, double computation) {
+  // The first upload and the last download of a pass hide behind nothing.
+  constexpr double kEnds = 0.1;
+  return std::max(copies - computation, kEnds * copies);
+}
+
+double Offloaded::forwardWait(double beta, double seconds) const {
+  return waitFor(beta * std::max(state.read, activations), seconds);
+}
+
+double Offloaded::backwardWait(double beta, double seconds,
+                               bool recomputes) const {
+  // The gradients go back at the same time, since the link is full duplex.
+  return waitFor(beta * ((recomputes ? 2 : 1) * state.read + activations +
+                         state.gradients),
+                 seconds);
+}
+
+double Offloaded::updateWait(double beta, bool needsGradientNorm) const {
+  return beta * (state.total() - state.frozen +
+                 (needsGradientNorm ? state.gradients : 0));
 }
 
 } // namespace partita::planner

@@ -15,6 +15,8 @@
 #define PARTITA_PASSES_PLAN_COST_STATECOST_H
 
 #include "dialects/Dist/Interfaces/SyncMethods.h"
+#include "llvm/ADT/ArrayRef.h"
+#include <string>
 
 namespace partita::planner {
 
@@ -25,6 +27,8 @@ struct WeightBytes {
   /// that have one, and `master` counts the fp32 values of those weights.
   double read = 0, master = 0;
   double gradients = 0, optimizer = 0;
+  /// The part of `read` that is not trained.
+  double frozen = 0;
 
   /// Describes a weight whose value has `bytes`, and whose optimizer keeps
   /// `stateFactor` times as many.
@@ -81,6 +85,25 @@ WeightBytes bytesOnRank(const WeightBytes &weights,
 /// gradients are produced, given the largest bucket of each.
 double bucketBufferBytes(const dist::Placements &placements, double largestRead,
                          double largestGradient);
+
+/// What a rank keeps in host memory.
+struct Offloaded {
+  WeightBytes state;
+  double activations = 0;
+
+  double total() const { return state.total() + activations; }
+
+  /// Returns what the scheduler moves of these bytes under `dist.offload =
+  /// kinds`, if the device lacks `excess` bytes and the host has `room`.
+  Offloaded select(llvm::ArrayRef<std::string> kinds, double excess,
+                   double room) const;
+
+  // The rest returns the seconds that a rank waits for copies, which take
+  // `beta` seconds for each byte. A pass computes for `seconds`.
+  double forwardWait(double beta, double seconds) const;
+  double backwardWait(double beta, double seconds, bool recomputes) const;
+  double updateWait(double beta, bool needsGradientNorm) const;
+};
 
 } // namespace partita::planner
 

@@ -345,11 +345,20 @@ private:
   }
 
   void findParameters() {
+    SymbolTable symbols(step->getParentOp());
+    auto widthOf = [&](StringRef name) {
+      auto variable = symbols.lookup<nn::VariableOp>(name);
+      return variable ? variable.getTensorType().getElementTypeBitWidth() / 8.0
+                      : sizeof(float);
+    };
     for (mlir::Operation *update : updates) {
       Parameter made;
       made.name = nn::updatedVariable(update).str();
       made.gradient = numbers.lookup(update->getOperand(0));
-      made.stateFactor = double(nn::updatedStates(update).size());
+      for (StringRef state : nn::updatedStates(update))
+        made.stateFactor +=
+            (widthOf(state) == 1 ? kQuantizedStateBytes : widthOf(state)) /
+            widthOf(made.name);
       made.hasCopy = copied.contains(made.name);
       auto variable = variables.find(made.name);
       if (variable == variables.end())
@@ -466,7 +475,13 @@ StepGraph readStep(ModuleOp module, bool ties) {
   graph.sampleFlops = step ? cost::sampleFlopsOf(step) : 0;
   graph.rewrites = simplify::rewritesOf(module);
   graph.needsGradientNorm = dist::needsGradientNorm(module);
-  graph.wireShare = dist::wireShareOf(module);
+  // Gradients travel in the type of their parameters, so those of 16 bits are
+  // not halved again.
+  bool areHalved = llvm::any_of(graph.parameters, [&](const Parameter &each) {
+    return each.value >= 0 && graph.tensors[each.value].shape.elementBytes == 2;
+  });
+  graph.wireShare = areHalved ? 1 : dist::wireShareOf(module);
+  graph.offloads = module->hasAttr(dist::kOffloadAttr);
   if (auto sizes =
           module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))
     llvm::append_range(graph.microBatch, sizes.asArrayRef());

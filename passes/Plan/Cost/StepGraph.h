@@ -109,6 +109,9 @@ struct Signature {
   bool hasSamplesFirst = false;
 };
 
+/// An element of 8-bit optimizer state has a share in the scale of its block.
+constexpr double kQuantizedStateBytes = 1 + 4.0 / 256;
+
 /// A parameter that is trained.
 struct Parameter {
   std::string name;
@@ -157,6 +160,8 @@ struct StepGraph {
   llvm::SmallVector<int64_t> microBatch;
   /// Whether updates wait for all gradients; see dist::needsGradientNorm.
   bool needsGradientNorm = false;
+  /// Whether it uses host memory, so that devices also differ by their hosts.
+  bool offloads = false;
   /// See dist::SyncSizes.
   double wireShare = 1;
   /// The methods that the search may choose, the default first.

@@ -104,6 +104,17 @@ static void bindMemory(CommandLine &line, PlanRequest &options) {
               options.stateShares, dist::kMostStateShare,
               "a number from 1 to " + std::to_string(dist::kMostStateShare) +
                   " for each rank, for example 80,80,48,48");
+  line.option("--offload", "auto|off|KIND,...",
+              "keep these in host memory: optimizer, master, activations, "
+              "frozen, gradients, weights; auto (default if --machine has "
+              "host_memory): as little as the search needs",
+              [&](StringRef given) { return options.setOffload(given); })
+      .commaSeparated();
+  line.option("--row-slice", "auto|off|TOKENS",
+              "run the layers that act on each token alone over so many tokens "
+              "at a time, which saves memory with --recompute; auto (default): "
+              "if long rows do not fit otherwise",
+              [&](StringRef given) { return options.setRowSlice(given); });
 }
 
 static void bindStages(CommandLine &line, dist::PipelineChoice &choice) {

@@ -112,6 +112,8 @@ public:
             plan.mixEvery = bounded(e, 1, dist::GossipAttr::kMostPhases);
           }},
          {"recompute", [&](auto &e) { plan.recompute = strings(e); }},
+         {"offload", [&](auto &e) { readOffload(e); }},
+         {"row_slice", [&](auto &e) { readRowSlice(e); }},
          {"devices", [&](auto &e) { plan.devices = perRank(e, 0, INT32_MAX); }},
          {"pipeline", [&](auto &e) { readStages(e); }},
          {"first_layers",
@@ -322,8 +324,26 @@ private:
   void readAsFlag(const Entry &entry,
                   std::string (dist::PipelineChoice::*set)(StringRef)) {
     if (std::optional<std::string> text = string(entry))
-      if (std::string expected = (plan.pipeline.*set)(*text); !expected.empty())
-        fail(entry, "found " + plan::quoted(*text) + ", expected " + expected);
+      checkFlag(entry, *text, (plan.pipeline.*set)(*text));
+  }
+
+  /// Reports what the setter of a flag has expected instead of `text`.
+  void checkFlag(const Entry &entry, const std::string &text,
+                 const std::string &expected) {
+    if (!expected.empty())
+      fail(entry, "found " + plan::quoted(text) + ", expected " + expected);
+  }
+
+  void readOffload(const Entry &entry) {
+    std::string text = join(strings(entry), ",");
+    if (!text.empty())
+      checkFlag(entry, text, plan.setOffload(text));
+  }
+
+  void readRowSlice(const Entry &entry) {
+    if (const auto *text = entry.value.get_ptr<const std::string *>())
+      return checkFlag(entry, *text, plan.setRowSlice(*text));
+    plan.rowSlice = positive(entry, "tokens");
   }
 
   void readStages(const Entry &entry) {

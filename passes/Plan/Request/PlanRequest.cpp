@@ -72,6 +72,8 @@ static Plan merge(const PlanRequest &flags, Plan plan) {
   dist::PlanSettings settings = flags;
   if (!plan.recompute.empty())
     llvm::erase(settings.recompute, recompute::kAuto);
+  if (settings.offloadsAsNeeded())
+    settings.offload.clear();
   plan.overrideWith(settings);
   plan.hasExactBuckets |= flags.bucketBytes > 0;
   plan.flags = flags;

@@ -218,13 +218,24 @@ private:
           shares.push_back(share.samples);
     Allocated made = finish(cost, shares.empty() ? balanced : shares, sizes);
     for (auto [rank, shard] : llvm::zip(made.ranks, footprint.shardOfRank))
-      isShort |= !made.fits || (rank.microBatch >= most[shard] &&
-                                most[shard] < batch && sizes.empty());
+      isShort |= !made.fits ||
+                 (cost.offloadsAsNeeded() && rank.offloaded.total() > 0) ||
+                 (rank.microBatch >= most[shard] && most[shard] < batch &&
+                  sizes.empty());
     consider(std::move(made));
   }
 
   void tryAccumulation(const SetupCost &cost) {
     std::vector<int64_t> most = cost.largestMicroBatches(batch);
+    // A larger micro-batch hides more copies, but pushes more off the device.
+    for (int64_t size = 1;
+         cost.offloadsAsNeeded() && size < *llvm::max_element(most); size *= 2)
+      tryMicroBatches(cost, cost.largestMicroBatches(size));
+    tryMicroBatches(cost, most);
+  }
+
+  /// `most` has the largest micro-batch of each batch shard.
+  void tryMicroBatches(const SetupCost &cost, ArrayRef<int64_t> most) {
     std::vector<int64_t> shares = fixedShares, sizes;
     if (*llvm::min_element(most) < 1)
       return consider(finish(cost, shares.empty() ? balanced : shares, {1}));

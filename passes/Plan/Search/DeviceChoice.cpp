@@ -131,7 +131,12 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
     all.push_back(std::clamp<int64_t>(problem.ranks - first, 0, group.size()));
     RankCosts alone(graph, cost::selectDevices(machine, first), /*ranks=*/1);
     speeds.push_back(all.back() ? alone.of(0).samplesPerSecond : 0);
-    memories.push_back(group.kind.memory);
+    // An unknown host memory is infinite, which a count of 0 would turn into
+    // NaN.
+    memories.push_back(
+        group.kind.memory +
+        (graph.offloads ? std::min(alone.of(0).hostRoom, stateBytesOf(graph))
+                        : 0));
     first += group.size();
   }
   auto sumOf = [](const Counts &counts, ArrayRef<double> figures) {

@@ -68,6 +68,7 @@ void Selection::keepSplitsOf(const plan::Plan &applied) {
   if (!areAlike)
     found.graph =
         std::make_shared<StepGraph>(readStep(trained, /*ties=*/false));
+  found.graph->offloads = applied.offloads();
   // A ZeRO stage may still replace the default method, where no rule names it.
   for (const plan::PlanParameter &parameter : applied.parameters)
     if (parameter.sync->method != dist::SyncMethod::all_reduce ||
@@ -108,8 +109,7 @@ Candidate Selection::describe(StepPlanner &planner, const plan::Plan &plan,
   return made;
 }
 
-/// True if the parameters, gradients and optimizer state alone are too large.
-static bool overflowsWithState(const Candidate &plan) {
+bool overflowsWithState(const Candidate &plan) {
   return llvm::any_of(plan.groups, [](const GroupLoad &group) {
     return group.persistent > group.capacity;
   });
@@ -149,7 +149,8 @@ FailureOr<Candidate> Selection::tryGiven(StepPlanner &planner,
   return made;
 }
 
-FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
+FailureOr<Resolution> Selection::complete(const plan::Plan &given,
+                                          bool hasFallback) {
   // A plan file has made these choices, and servers hold the state themselves.
   bool isOpen =
       !options.decisions && options.planFile.empty() && given.extraRanks() == 0;
@@ -165,7 +166,7 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
   };
   if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
-      (!options.explains && !mayShard && !mayRecompute &&
+      (!options.explains && !hasFallback && !mayShard && !mayRecompute &&
        !hasOpenMicroBatch(given, options)))
     return unchanged();
   Lowered split = splitCopyOf(trained, given);
@@ -222,10 +223,12 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
     for (int zero = 0; zero <= lastStage && !(chosen.given && chosen.fits);
          ++zero)
       if (failed(tryPlan(recompute, zero,
-                         zero == lastStage &&
+                         !hasFallback && zero == lastStage &&
                              &recompute == &recomputations.back())))
         return failure();
 
+  isOverflowing =
+      !chosen.fits && !(trials->knows(chosen) && trials->isRefused(chosen));
   Resolution resolved{*chosen.given, std::nullopt, saved.describeSavings()};
   if (!options.explains)
     return resolved;

@@ -32,6 +32,7 @@ static std::vector<GroupLoad> groupsOf(const Candidate &candidate,
       group.trips = loads.shape.microBatches;
       group.samples = std::min(group.microBatch * group.trips, batch);
       group.memory = std::max(group.memory, rank.memory);
+      group.host = std::max(group.host, rank.host);
       group.persistent = std::max(group.persistent, rank.persistent);
       group.idle += (rank.idle - group.idle) / double(group.ranks);
     }
@@ -86,7 +87,7 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
     made.pipeRanks.push_back({rank.devices, rank.slowest->group.kind.name,
                               load.memory, load.persistent, rank.memory,
                               std::max(0.0, 1 - busy / estimate.seconds),
-                              trips * load.link});
+                              trips * load.link, load.offloaded.total()});
   }
   made.hourPrice = cost::selectDevices(machine, setup.devices).price();
   if (llvm::all_equal(pipeline.widths))

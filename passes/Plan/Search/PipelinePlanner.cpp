@@ -230,7 +230,7 @@ void PipelinePlanner::addShapes(const Division &division,
             shapes.push_back({&division, &chainCost, placement, order, warmup,
                               samples, count, dist::methodOfZeroStage(zero),
                               savings.defersDivisor && count > 1,
-                              given.zeroGroup});
+                              given.zeroGroup, given.offload});
     }
 }
 
@@ -453,13 +453,23 @@ void PipelinePlanner::learn(const Candidate *scheduled) {
       ofFamilies.try_emplace(family, corrections).first->second;
   own.bytes.resize(shape.division->size(), 0);
   own.paces.resize(shape.division->size(), 1);
+  // These are the temporary bytes in both memories.
+  auto estimatedOf = [](const RankLoad &before) {
+    return before.memory - before.persistent + before.offloaded.activations;
+  };
+  auto scheduledOf = [](const RankLoad &before, const PipeRankLoad &after) {
+    return after.memory + after.host - before.persistent -
+           before.offloaded.state.total();
+  };
   // What is off on all pipeline ranks will be off in other pipelines too.
   std::vector<double> sizes, paces;
   for (auto [i, before, after] :
        llvm::enumerate(last.estimate.ranks, scheduled->pipeRanks)) {
-    sizes.push_back((after.memory - before.persistent) /
-                    std::max(before.memory - before.persistent, 1.0));
-    double busy = double(shape.microBatches) * before.compute + before.update;
+    sizes.push_back(scheduledOf(before, after) /
+                    std::max(estimatedOf(before), 1.0));
+    double busy =
+        double(shape.microBatches) * (before.compute - before.passWait) +
+        before.update - before.updateWait;
     // The estimate counts the collectives inside a call as its computation.
     bool isComparable = scheduled->scheduledSeconds && busy > 0 &&
                         !loadsOf(shape).hasCollectives(int64_t(i));
@@ -476,8 +486,7 @@ void PipelinePlanner::learn(const Candidate *scheduled) {
   own.pace = corrections.pace *= pace;
   for (auto [i, before, after] :
        llvm::enumerate(last.estimate.ranks, scheduled->pipeRanks)) {
-    own.bytes[i] += after.memory - before.persistent -
-                    size * (before.memory - before.persistent);
+    own.bytes[i] += scheduledOf(before, after) - size * estimatedOf(before);
     own.paces[i] *= paces[i] / pace;
   }
   // Each miss keeps the next try further from the limit.

@@ -167,22 +167,24 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
     trials.reportRefusal(*chosen);
     return failure();
   }
+  PlanResult result;
   // A nominal machine is no reason to fail.
   if (const PipeRankLoad &fullest = fullestOf(*chosen);
       !chosen->fits && problem.knowsMemory)
-    return error() << llvm::formatv(
-                          "no plan with {0} stages fits: the closest needs {1} "
-                          "on pipeline rank {2}, and a device has {3}; "
-                          "weights, gradients and "
-                          "optimizer state take {4}; try {5}more ranks, or "
-                          "devices with more memory",
-                          stages, formatBytes(fullest.memory),
-                          &fullest - chosen->pipeRanks.data(),
-                          formatBytes(fullest.capacity),
-                          formatBytes(fullest.persistent),
-                          listWithheld(problem, *found.graph, fullest))
-                          .str();
-  PlanResult result;
+    result.error =
+        llvm::formatv("no plan with {0} stages fits: the closest needs {1} "
+                      "on pipeline rank {2}, and a device has {3}; "
+                      "weights, gradients and "
+                      "optimizer state take {4}; try {5}more ranks, or "
+                      "devices with more memory",
+                      stages, formatBytes(fullest.memory),
+                      &fullest - chosen->pipeRanks.data(),
+                      formatBytes(fullest.capacity),
+                      formatBytes(fullest.persistent),
+                      listWithheld(problem, *found.graph, fullest))
+            .str();
+  if (!result.error.empty())
+    result.error += describeHost(*chosen);
   result.chosen = std::move(*chosen);
   result.isShortOfMemory =
       result.chosen.setup.zero > 0 || !result.chosen.setup.recompute.empty();

@@ -14,7 +14,8 @@
 namespace partita::planner {
 
 /// Returns the fastest pipeline with the stages that `problem` asks for.
-/// `sizes` has the ranks of each pipeline rank. Fails after diagnostics.
+/// `sizes` has the ranks of each pipeline rank. If none fits, `error` says why.
+/// Fails after diagnostics.
 mlir::FailureOr<PlanResult>
 planStages(mlir::ModuleOp trained, const FoundPlan &found,
            const PlannerOptions &problem, llvm::ArrayRef<int64_t> sizes,

@@ -188,7 +188,7 @@ double Candidate::score(double worthwhile) const {
 }
 
 double Candidate::fullness() const {
-  double most = 0;
+  double most = host.fits() ? 0 : host.bytes / std::max(host.capacity, 1.0);
   for (const GroupLoad &group : groups)
     most = std::max(most, group.memory / group.capacity);
   return most;

@@ -21,6 +21,7 @@
 
 #include "passes/Plan/Cost/SetupCost.h"
 
+#include "dialects/Dist/Machine/HostMemory.h"
 #include <memory>
 
 namespace partita::planner {
@@ -68,6 +69,8 @@ struct GroupLoad {
   double memory = 0, persistent = 0, capacity = 0;
   /// The share of the step in which a rank does not compute, on average.
   double idle = 0;
+  /// The bytes of the largest host arena, which are no part of `memory`.
+  double host = 0;
 };
 
 /// What a stage of a pipeline does for one micro-batch.
@@ -94,6 +97,8 @@ struct PipeRankLoad {
   double memory = 0, persistent = 0, capacity = 0, idle = 0;
   /// How long the port of a rank sends messages to other pipeline ranks.
   double linkSeconds = 0;
+  /// As in GroupLoad.
+  double host = 0;
 };
 
 /// The name of a plan whose splits are all the user's.
@@ -132,6 +137,9 @@ struct Candidate {
   /// of the step in which the rank computes. The latter needs
   /// `scheduledSeconds`.
   std::vector<double> arenas, utilisation;
+  /// The same of the host arenas, and what they take on the fullest node.
+  std::vector<double> hostArenas;
+  cost::HostUse host;
   /// Of the devices in use; 0 if unknown.
   double hourPrice = 0;
   /// Empty without a pipeline. With one, `grid` is that of a pipeline rank.
@@ -201,6 +209,10 @@ struct PlanResult {
     return nullptr;
   }
 };
+
+/// Returns what a plan that does not fit keeps in host memory, as a clause of
+/// an error, or "".
+std::string describeHost(const Candidate &plan);
 
 /// The search among balanced splits that StepPlanner begins with.
 struct SplitSearch {

@@ -114,8 +114,15 @@ Candidate Refinement::candidateOf(const Family &family) const {
 void Refinement::learn(Family &family, const Candidate &scheduled) {
   Corrections &corrections = family.corrections;
   double largestRatio = 0;
-  for (auto [rank, arena] : llvm::zip(family.next.ranks, scheduled.arenas)) {
-    double bytes = std::max(arena - rank.state.total(), 0.0);
+  for (auto [rank, arena, host] :
+       llvm::zip(family.next.ranks, scheduled.arenas, scheduled.hostArenas)) {
+    double bytes = std::max(arena + host - rank.state.total(), 0.0);
+    // A device overflows only when all that can move has moved.
+    if (double saved = host - rank.offloadable.state.total();
+        !scheduled.fits && scheduled.host.fits() && arena > rank.memory &&
+        host > 0)
+      corrections.resident = std::clamp(1 - saved / std::max(bytes, 1.0),
+                                        corrections.resident, 1.0);
     corrections.addArena(rank.transient, bytes);
     largestRatio =
         std::max(largestRatio, bytes / std::max(rank.transient.total(), 1.0));
@@ -185,7 +192,8 @@ void Refinement::findOneThatFits() {
 
   // The cost of state is exact, so a plan is hopeless if the state and a small
   // share of its estimated temporaries are too much.
-  constexpr double kLeastShare = 0.2;
+  // The estimate does not know what row slices save.
+  constexpr double kLeastShare = 0.2, kSlicedShare = 0.05;
   for (Family &family : families)
     family.isAwake |= measured.empty();
   for (int left = kMostTrials; measured.empty() && left > 0;) {
@@ -194,7 +202,9 @@ void Refinement::findOneThatFits() {
     if (!family)
       break;
     const Allocated::Rank &rank = family->next.ranks[family->next.fullest];
-    double least = rank.state.total() + kLeastShare * rank.transient.total();
+    double share = family->next.setup.rowSlice > 0 ? kSlicedShare : kLeastShare;
+    double least = rank.state.total() + share * rank.transient.total() -
+                   rank.offloadable.total();
     if (least * family->next.fullness <= rank.memory) {
       left -= tryNext(*family);
       continue;

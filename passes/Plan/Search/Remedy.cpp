@@ -5,9 +5,11 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Plan/Search/StepPlanner.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
+#include <cmath>
 
 namespace partita::planner {
 
@@ -89,11 +91,96 @@ static std::string describeOverflow(const Candidate &closest) {
   return parts.empty() ? text : text + "; it holds " + llvm::join(parts, ", ");
 }
 
+std::string describeHost(const Candidate &plan) {
+  if (!plan.host.fits())
+    return "; node " + std::to_string(plan.host.node) + " offloads " +
+           formatBytes(plan.host.bytes) + ", and its host_memory leaves " +
+           formatBytes(plan.host.capacity);
+  double bytes = fullestOf(plan).host;
+  return bytes > 0 ? "; " + formatBytes(bytes) + " more are offloaded" : "";
+}
+
+/// Returns the graph as --state-type bf16 and --optimizer adamw_8bit would
+/// change its state.
+static StepGraph withSmallerState(StepGraph graph, bool inBf16,
+                                  bool inEightBits) {
+  constexpr double kLeastQuantized = 4096;
+  for (Parameter &parameter : graph.parameters) {
+    if (parameter.value < 0)
+      continue;
+    cost::TensorShape &shape = graph.tensors[parameter.value].shape;
+    // Only quantized state is no multiple of its parameter.
+    bool isQuantized =
+        parameter.stateFactor != std::floor(parameter.stateFactor) ||
+        (inEightBits && parameter.stateFactor == 2 &&
+         shape.elements() >= kLeastQuantized);
+    if (inBf16 &&
+        llvm::count_if(shape.dims, [](int64_t size) { return size > 1; }) > 1) {
+      shape.elementBytes = 2;
+      parameter.hasCopy = false;
+    }
+    if (isQuantized)
+      parameter.stateFactor =
+          2 * kQuantizedStateBytes / double(shape.elementBytes);
+  }
+  return graph;
+}
+
+std::string StepPlanner::adviseOnState(const Corrections &corrections) const {
+  if (options.constraints.extraRanks() > 0)
+    return "";
+  std::string text;
+  // Advice that the estimate cannot tell from the present plan is none.
+  if (StepPlanner(graph, machine, options).quickPlan(corrections).fits)
+    return text;
+  bool hasCopies =
+      llvm::any_of(graph.parameters, std::mem_fn(&Parameter::hasCopy));
+  for (auto [flags, inBf16, inEightBits] :
+       {std::tuple("--optimizer adamw_8bit", false, true),
+        std::tuple("--state-type bf16", true, false),
+        std::tuple("--state-type bf16 with --optimizer adamw_8bit", true,
+                   true)}) {
+    if (inBf16 && (!hasCopies || (inEightBits && !text.empty())))
+      continue;
+    StepGraph smaller = withSmallerState(graph, inBf16, inEightBits);
+    if (StepPlanner(smaller, machine, options).quickPlan(corrections).fits)
+      text.append(flags).append(", or ");
+  }
+  if (!llvm::all_of(machine.groups, cost::hasOwnMemory))
+    return text;
+
+  PlannerOptions offloading = options;
+  offloading.constraints.setOffload("auto");
+  if (std::isfinite(cost::hostCapacityOf(machine, machine.groups.front())) &&
+      StepPlanner(graph, machine, offloading).quickPlan(corrections).fits)
+    return "--offload auto, or " + text;
+  cost::Machine unlimited = machine;
+  for (cost::DeviceGroup &group : unlimited.groups)
+    group.hostMemory = 0;
+  Candidate made =
+      StepPlanner(graph, unlimited, offloading).quickPlan(corrections);
+  double bytes = 0;
+  for (const GroupLoad &group : made.groups)
+    bytes = std::max(
+        bytes,
+        group.host *
+            double(std::min(group.ranks, machine.groups[group.group].devices)));
+  if (!made.fits)
+    return text;
+  return "--offload auto with a host_memory of " +
+         std::to_string(
+             int64_t(std::ceil((bytes + cost::kHostReserve) / 1e9))) +
+         " GB in the machine file, or " + text;
+}
+
 std::string StepPlanner::whatIsMissing(const Candidate &closest,
                                        double memoryFactor) const {
   const GroupLoad &fullest = fullestOf(closest);
   std::string text = "no plan fits: the one with the least memory needs " +
-                     describeOverflow(closest) + "; try ";
+                     describeOverflow(closest) + describeHost(closest) +
+                     "; try ";
+  if (!closest.host.fits() && !options.constraints.offloadsAsNeeded())
+    return text + "--offload auto, fewer kinds, or more host_memory";
   // Advice must also hold if the estimate misses as much as it has here.
   Corrections corrections;
   corrections.memoryFactor = std::max(1.0, memoryFactor);
@@ -143,7 +230,7 @@ std::string StepPlanner::whatIsMissing(const Candidate &closest,
                            (fullest.memory - fullest.persistent));
       room > 0 && batch >= options.ranks && fullest.trips == 1)
     text += "--batch " + std::to_string(batch) + ", or ";
-  text += adviseOnTraining(closest, graph);
+  text += adviseOnState(corrections) + adviseOnTraining(closest, graph);
   if (given.pipeline.numStages() == 1 && options.ranks > 1)
     text += "--pipeline auto, or ";
 

@@ -6,7 +6,9 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Plan/Search/Savings.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Pass.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
 #include "passes/Plan/Cost/StepChain.h"
@@ -36,7 +38,11 @@ FailureOr<Recomputing> recomputingOf(ModuleOp trained,
   Recomputing made{patterns};
   if (found->getReplays().empty())
     return made;
-  made.memory = double(found->activationBytes().peak) / peakBytesOf(step);
+  recompute::ActivationBytes with = found->activationBytes(),
+                             without = Recomputation::compute(step, {})
+                                           ->activationBytes();
+  made.memory = double(with.peak) / double(without.peak);
+  made.kept = double(with.kept) / double(std::max<int64_t>(without.kept, 1));
   double once = 0, again = 0;
   for (mlir::Operation &op : step.front())
     once += cost::opSeconds(&op, device);
@@ -100,6 +106,55 @@ Savings savingsOf(ModuleOp trained, const cost::DeviceKind &device) {
   return savings;
 }
 
+bool mayOffload(const SearchOptions &options) {
+  if (!options.machine)
+    return false;
+  plan::Plan given = options.merged();
+  if (!given.offload.empty() || given.extraRanks() > 0)
+    return false;
+  return options.offloadsAsNeeded() ||
+         llvm::any_of(
+             options.machine->groups, [](const cost::DeviceGroup &group) {
+               return group.hostMemory > 0 && cost::hasOwnMemory(group);
+             });
+}
+
+/// Returns the most rows that a sample has in a product with a matrix.
+static int64_t tokensOfSample(func::FuncOp step) {
+  int64_t rows = 0;
+  for (auto matmul : step.getOps<nn::MatmulOp>())
+    if (RankedTensorType result = nn::tensorType(matmul->getResult(0));
+        nn::isForward(matmul) &&
+        nn::tensorType(matmul->getOperand(1)).getRank() == 2)
+      rows = std::max(
+          rows, ShapedType::getNumElements(result.getShape().drop_back()));
+  return rows / std::max<int64_t>(nn::batchOf(step).value_or(1), 1);
+}
+
+std::vector<dist::PlanSettings> fallbacksOf(ModuleOp trained,
+                                            const SearchOptions &options) {
+  std::vector<dist::PlanSettings> list;
+  if (!options.machine || !stepOf(trained))
+    return list;
+  dist::PlanSettings next;
+  if (mayOffload(options)) {
+    next.setOffload("auto");
+    list.push_back(next);
+  }
+  // Shorter slices starve the matmuls, and each slice lengthens the program.
+  constexpr int64_t kLeastTokens = 1024;
+  int64_t tokens = tokensOfSample(stepOf(trained));
+  if (tokens < 4 * kLeastTokens || options.merged().rowSlice != 0)
+    return list;
+  for (int64_t slices : {8, 16})
+    if (next.rowSlice != kLeastTokens) {
+      next.rowSlice =
+          std::max(llvm::divideCeilSigned(tokens, slices), kLeastTokens);
+      list.push_back(next);
+    }
+  return list;
+}
+
 bool fitsLooseBound(ModuleOp module, const cost::Machine &machine) {
   func::FuncOp step = stepOf(module);
   // A parameter has a gradient and at most two 16-bit or temporary copies.
@@ -125,7 +180,10 @@ bool fitsLooseBound(ModuleOp module, const cost::Machine &machine) {
   }
   double bytes = variables + 2 * peakBytesOf(step) * own / whole + largest;
   return llvm::all_of(machine.groups, [&](const cost::DeviceGroup &group) {
-    return bytes <= group.kind.memory;
+    return bytes <= group.kind.memory &&
+           (!module->hasAttr(dist::kOffloadAttr) ||
+            bytes * double(group.devices) <=
+                cost::hostCapacityOf(machine, group));
   });
 }
 

@@ -20,6 +20,11 @@ mlir::FailureOr<Recomputing> recomputingOf(mlir::ModuleOp trained,
 
 Savings savingsOf(mlir::ModuleOp trained, const cost::DeviceKind &device);
 
+/// Returns the settings that a plan may fall back on where memory is short, the
+/// mildest first: offloading, and then ever shorter row slices as well.
+std::vector<dist::PlanSettings> fallbacksOf(mlir::ModuleOp trained,
+                                            const SearchOptions &options);
+
 /// True if a loose upper bound of the arena fits the smallest device, so that
 /// no schedule is needed to know that the program fits. The module may be
 /// planned; otherwise one rank computes all of it.

@@ -100,6 +100,9 @@ bool leavesPlanOpen(const SearchOptions &options);
 /// short of memory.
 bool wantsSearch(const SearchOptions &options);
 
+/// Whether the options leave it to the search to offload what does not fit.
+bool mayOffload(const SearchOptions &options);
+
 /// A complete plan, and how it came about.
 struct Resolution {
   plan::Plan plan;

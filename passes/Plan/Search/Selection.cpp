@@ -115,6 +115,7 @@ LogicalResult Selection::prepare(const plan::Plan &given,
   if (failed(cost::verifyRanks(context, *found.machine, ranks)))
     return failure();
   found.graph = std::make_shared<StepGraph>(readStep(trained, options.ties));
+  found.graph->offloads = given.offloads();
   found.worthwhile = problem.worthwhile;
   problem.constraints = constraintsOf(given, trained, *found.graph);
   if (int64_t(given.devices.size()) != ranks + given.extraRanks())
@@ -132,6 +133,9 @@ LogicalResult Selection::prepare(const plan::Plan &given,
   finalists.emplace(*trials, options, found, [this] {
     return ShortTrials::create(trained, options, lowering, *found.machine);
   });
+  // A step with fewer blocks would offload less, or nothing.
+  if (given.offloads())
+    finalists->stopShortening();
   return success();
 }
 
@@ -189,7 +193,7 @@ FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
       finalists->select(planner, limit, /*isFallback=*/rival != nullptr);
   if (failed(result) || trials->foundBug())
     return failure();
-  if (!rival)
+  if (&devices == &problem)
     onAllDevices = *result;
   if (!isSimulated() || scoreOf(&result->chosen) <= scoreOf(&*pipeline)) {
     result->withStages = pipeline;
@@ -204,14 +208,19 @@ FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
   return result;
 }
 
-LogicalResult Selection::searchFreely(const plan::Plan &given) {
+LogicalResult Selection::searchFreely(const plan::Plan &given,
+                                      const Candidate *rival) {
   // Gossip is put on a pipeline only if the user asks for both.
   if (given.changesAlgorithm())
     problem.constraints.pipeline.stages = 1;
-  FailureOr<PlanResult> result = searchOn(problem, nullptr);
+  FailureOr<PlanResult> result = searchOn(problem, rival);
   if (failed(result))
     return failure();
   found.result = std::move(*result);
+  if (rival && !found.result.chosen.fits) {
+    found.result.error = "no faster plan fits";
+    return success();
+  }
   if (given.changesAlgorithm() || !problem.knowsMemory ||
       countsRanks(problem, *found.graph))
     return success();
@@ -242,7 +251,8 @@ bool Selection::confirmWinner() {
   return true;
 }
 
-FailureOr<FoundPlan> Selection::search() {
+FailureOr<FoundPlan> Selection::search(const dist::PlanSettings &fallback,
+                                       const Candidate *rival) {
   auto fail = [&](const Twine &text) {
     return emitError(UnknownLoc::get(context), text);
   };
@@ -251,12 +261,17 @@ FailureOr<FoundPlan> Selection::search() {
   FailureOr<plan::Plan> given = options.merged(context);
   if (failed(given) || failed(given->verify(context)))
     return failure();
+  given->overrideWith(fallback);
   llvm::Expected<plan::GridText> grid = options.gridOver(*given);
   if (!grid)
     return fail(toString(grid.takeError()));
   if (failed(prepare(*given, *grid, ranksAskedFor(options))))
     return failure();
 
+  // Slices pay only between checkpoints, and are slow to lower.
+  if (fallback.rowSlice > 0 && !problem.recompute)
+    problem.recompute =
+        problem.findSavings().blocks ? savings->blocks : savings->everything;
   // A winner that turns out too large is known to the next round. After two of
   // them no step is extrapolated, and after a third no function is left out.
   constexpr int kMostExtrapolated = 2;
@@ -264,18 +279,21 @@ FailureOr<FoundPlan> Selection::search() {
     if (misses == kMostExtrapolated)
       finalists->stopShortening();
     if (failed(given->pipeline.hasStages() ? searchWithStages(*given)
-                                           : searchFreely(*given)))
+                                           : searchFreely(*given, rival)))
       return failure();
     if (!found.result.error.empty())
-      return fail(found.result.error);
+      return finish();
     if (failed(GossipSearch(found, onAllDevices, options, *trials, *finalists)
                    .run(*given, context)))
       return failure();
     if (!problem.knowsMemory || confirmWinner() || trials->foundBug())
       break;
-    if (misses > kMostExtrapolated + 1)
-      return fail("no plan fits: evaluation or prediction needs more memory "
-                  "than a device has; try a smaller --micro-batch or --batch");
+    if (misses > kMostExtrapolated + 1) {
+      found.result.error =
+          "no plan fits: evaluation or prediction needs more memory than a "
+          "device has; try a smaller --micro-batch or --batch";
+      return finish();
+    }
   }
   // Later passes verify the plan too, but cannot blame the search.
   const Candidate &chosen = found.result.chosen;

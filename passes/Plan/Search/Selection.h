@@ -29,13 +29,20 @@ public:
       : trained(trained), context(trained.getContext()),
         options(std::move(options)), lowering(lowering) {}
 
-  /// Returns the fastest plan within the options. Fails after diagnostics.
-  mlir::FailureOr<FoundPlan> search();
+  /// Returns the fastest plan within the options. It also has the settings of
+  /// `fallback`. Plans that cannot beat `rival` may be left untried. If none
+  /// fits, the result's `error` is set. Fails after diagnostics.
+  mlir::FailureOr<FoundPlan> search(const dist::PlanSettings &fallback = {},
+                                    const Candidate *rival = nullptr);
 
   /// Completes a plan whose splits are the user's, with the cuts of its stages
   /// and the least savings that fit. Faults of the plan are left to the passes
-  /// that apply it.
-  mlir::FailureOr<Resolution> complete(const plan::Plan &given);
+  /// that apply it. With `hasFallback`, the last of these savings are tried out
+  /// too, so that `overflows` knows.
+  mlir::FailureOr<Resolution> complete(const plan::Plan &given,
+                                       bool hasFallback);
+  /// True if the plan of `complete` is known not to fit.
+  bool overflows() const { return isOverflowing; }
 
 private:
   /// Reads the step and sets up `problem` for `ranks` ranks on `grid`, which
@@ -49,7 +56,8 @@ private:
   bool confirmWinner();
 
   mlir::LogicalResult searchWithStages(const plan::Plan &given);
-  mlir::LogicalResult searchFreely(const plan::Plan &given);
+  mlir::LogicalResult searchFreely(const plan::Plan &given,
+                                   const Candidate *rival);
   /// Returns the best plan on some devices, with or without stages. With a
   /// `rival`, only a faster one counts.
   mlir::FailureOr<PlanResult> searchOn(const PlannerOptions &devices,
@@ -81,10 +89,14 @@ private:
   FoundPlan found;
   /// The result without stages on all devices, on which gossip is put.
   PlanResult onAllDevices;
+  bool isOverflowing = false;
   std::optional<Savings> savings;
   std::optional<Trials> trials;
   std::optional<Finalists> finalists;
 };
+
+/// True if the parameters, gradients and optimizer state alone are too large.
+bool overflowsWithState(const Candidate &plan);
 
 /// Returns the ranks of each pipeline rank of an arranged pipeline, of which
 /// the widest has `widest`.

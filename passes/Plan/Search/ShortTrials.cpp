@@ -56,6 +56,7 @@ Outcome ShortTrials::extrapolate(const Outcome &few, const Outcome &more,
   constexpr double kLeastShare = 0.3;
   Outcome made;
   made.fits = true;
+  made.hostArenas = more.hostArenas;
   std::vector<int64_t> devices = cost::devicesOfRanks(
       int64_t(more.arenas.size()), estimated.setup.devices);
   for (auto [a, b, device] : llvm::zip(few.arenas, more.arenas, devices)) {

@@ -89,7 +89,8 @@ static PipelineShape shapeOf(func::FuncOp step,
           count,
           dist::methodOfZeroStage(settings.zeroStage()),
           dividesSums && count > 1,
-          settings.zeroGroup};
+          settings.zeroGroup,
+          settings.offload};
 }
 
 /// Cuts for a nominal machine. Its links are a guess, so a little balance is

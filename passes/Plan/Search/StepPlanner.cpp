@@ -55,14 +55,15 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
   double compute = 0;
   for (const Allocated::Rank &rank : allocated.ranks)
     compute = std::max(compute, rank.busySeconds);
-  double transient = ratio(fullest.memory - fullest.state.total(),
+  double transient = ratio(fullest.memory - fullest.residentState().total(),
                            estimate.memory - estimate.persistent);
   for (LayerEstimate &layer : estimate.layers) {
     layer.compute *= ratio(compute, estimate.compute);
     layer.gradients *= ratio(allocated.gradients, estimate.gradients);
     layer.exposed *= ratio(allocated.exposed, estimate.exposed);
     layer.memory = (layer.memory - layer.persistent) * transient;
-    layer.persistent *= ratio(fullest.state.total(), estimate.persistent);
+    layer.persistent *=
+        ratio(fullest.residentState().total(), estimate.persistent);
     layer.memory += layer.persistent;
     if (auto method = dist::symbolizeSyncMethod(layer.sync);
         method && !layer.isSyncGiven)
@@ -75,7 +76,7 @@ void rescale(Estimate &estimate, const Allocated &allocated) {
   estimate.gradients = allocated.gradients;
   estimate.exposed = allocated.exposed;
   estimate.memory = fullest.memory;
-  estimate.persistent = fullest.state.total();
+  estimate.persistent = fullest.residentState().total();
 }
 
 } // namespace
@@ -103,7 +104,7 @@ void StepPlanner::describe(Candidate &candidate,
   std::vector<int64_t> devices =
       cost::devicesOfRanks(options.ranks, options.constraints.devices);
   candidate.setup = allocated.setup;
-  candidate.state = allocated.ranks[allocated.fullest].state;
+  candidate.state = allocated.ranks[allocated.fullest].residentState();
   candidate.hourPrice = cost::selectDevices(machine, devices).price();
   double samples = 0, state = 0;
   for (const Allocated::Rank &rank : allocated.ranks) {
@@ -123,7 +124,8 @@ void StepPlanner::describe(Candidate &candidate,
     group.microBatch = std::max(group.microBatch, rank.microBatch);
     group.trips = std::max(group.trips, rank.trips);
     group.memory = std::max(group.memory, rank.memory);
-    group.persistent = std::max(group.persistent, rank.state.total());
+    group.persistent = std::max(group.persistent, rank.residentState().total());
+    group.host = std::max(group.host, rank.offloaded.total());
     group.capacity = machine.groups[index].kind.memory;
     group.idle +=
         std::max(0.0, 1 - rank.busySeconds / candidate.estimate.seconds);

@@ -85,6 +85,9 @@ private:
                                            const Corrections &corrections);
   std::vector<std::pair<Grid, search::Choice>> uniformChoices() const;
   void describe(Candidate &candidate, const Allocated &allocated) const;
+  /// Returns the ways to shrink or offload the state that would fit, each
+  /// followed by ", or ".
+  std::string adviseOnState(const Corrections &corrections) const;
   bool keepBalanced(PlanResult &result);
   const std::vector<std::pair<Grid, search::Choice>> &leanSplits();
 

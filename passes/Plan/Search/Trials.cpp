@@ -51,15 +51,19 @@ void Outcome::describe(Candidate &candidate,
   candidate.scheduledSeconds = seconds;
   candidate.fits = fits;
   candidate.arenas = arenas;
+  candidate.hostArenas = hostArenas;
+  candidate.host = host;
   candidate.utilisation = utilisation;
   std::vector<int64_t> devices =
       cost::devicesOfRanks(candidate.numRanks(), candidate.setup.devices);
   auto sumUp = [&](auto &load, auto has) {
     double memory = 0, idle = 0, count = 0;
+    load.host = 0;
     for (auto [rank, device] : llvm::enumerate(devices)) {
       if (!has(device))
         continue;
       memory = std::max(memory, arenas[rank]);
+      load.host = std::max(load.host, hostArenas[rank]);
       idle += seconds ? std::max(0.0, 1 - utilisation[rank]) : load.idle;
       ++count;
     }
@@ -243,12 +247,17 @@ void Trials::measure(const Candidate &candidate) {
   ModuleOp module = *lowered.module;
   int64_t ranks = cost::ranksOf(module);
   Outcome outcome;
-  outcome.fits = cost::overflowsOf(module, machine).empty();
+  outcome.host = cost::fullestHostOf(module, machine);
+  outcome.fits =
+      outcome.host.fits() && cost::overflowsOf(module, machine).empty();
+  outcome.hostArenas.resize(size_t(ranks));
   outcome.arenas.resize(size_t(ranks));
   for (auto classOp : module.getOps<spmd::ClassOp>())
-    for (int64_t rank : classOp.getRanks())
+    for (int64_t rank : classOp.getRanks()) {
       outcome.arenas[size_t(rank)] =
           double(classOp.getArenaBytes().value_or(0));
+      outcome.hostArenas[size_t(rank)] = double(classOp.getHostBytes());
+    }
   if (outcome.fits && ranks <= machine.devices()) {
     std::vector<cost::SimClass> classes =
         cost::simulationOf(module, machine, options.jitter);

@@ -17,6 +17,9 @@ struct Outcome {
   /// By rank: the bytes of its arena, and the share of the step in which it
   /// computes. The latter is empty without `seconds`.
   std::vector<double> arenas, utilisation;
+  /// As in Candidate.
+  std::vector<double> hostArenas;
+  cost::HostUse host;
   bool fits = false;
   /// Only a plan that fits is simulated.
   std::optional<double> seconds;

@@ -90,7 +90,8 @@ TEST(PlanReader, EveryFaultIsReportedInTheOrderOfTheFile) {
           "'version', 'grid', 'axis_order', 'servers', 'bucket_bytes', "
           "'exact_buckets', "
           "'micro_batch', 'zero', 'zero_group', 'state_shares', 'gossip', "
-          "'mix_every', 'recompute', 'devices', 'pipeline', 'first_layers', "
+          "'mix_every', 'recompute', 'offload', 'row_slice', 'devices', "
+          "'pipeline', 'first_layers', "
           "'stage', 'pipeline_placement', 'pipeline_widths', "
           "'pipeline_schedule', 'pipeline_warmup', 'semantics', "
           "'layers', 'parameters', 'rewrites'",

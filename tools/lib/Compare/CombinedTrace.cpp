@@ -159,7 +159,8 @@ private:
       event(2 * rank + 1, stepLane, step.name, "simulated", step.begin,
             simulation.stepSeconds, "", "", step.step, 0);
       for (const SimSpan &span : simulation.spans)
-        if (span.inClass == classOf[size_t(rank)] && !span.isMean)
+        if (span.inClass == classOf[size_t(rank)] && !span.isMean &&
+            !span.isCopy())
           event(2 * rank + 1, int64_t(span.lane), span.name, "simulated",
                 step.begin + span.begin, span.end - span.begin, span.layer,
                 span.section, step.step, span.bytes);

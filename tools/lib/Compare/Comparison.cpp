@@ -162,7 +162,7 @@ private:
   void predict() {
     std::vector<const SimSpan *> ordered;
     for (const SimSpan &span : simulation.spans)
-      if (span.times > 0)
+      if (span.times > 0 && !span.isCopy())
         ordered.push_back(&span);
     llvm::stable_sort(ordered, [](const SimSpan *a, const SimSpan *b) {
       return a->begin < b->begin;

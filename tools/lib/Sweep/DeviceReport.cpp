@@ -9,6 +9,7 @@
 #include "tools/lib/Report/Wrapping.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
+#include <cmath>
 
 using namespace partita::report;
 using llvm::formatv;
@@ -106,6 +107,33 @@ Facts deviceFacts(const DeviceUse &use) {
   return facts;
 }
 
+Facts offloadFacts(const DeviceUse &use) {
+  Facts facts;
+  if (use.savings.rowSlice > 0)
+    facts.add("row slices", formatv("up to {0} tokens", use.savings.rowSlice));
+  if (use.host.bytes == 0)
+    return facts;
+  facts.add("host memory",
+            formatBytes(use.host.bytes) +
+                (std::isinf(use.host.capacity)
+                     ? ""
+                     : " of " + formatBytes(use.host.capacity)) +
+                " on the fullest node",
+            Origin::planned);
+  std::vector<std::string> kinds;
+  for (const auto &[kind, bytes] : use.mostOffloaded.offloaded)
+    kinds.push_back(kind + " " + formatBytes(bytes));
+  facts.add("offloaded", llvm::join(kinds, ", ") + " by one rank",
+            Origin::planned);
+  facts.add("copies",
+            formatv("{0} up and {1} down per step; the rank waits {2} for them",
+                    formatBytes(use.copies.uploadedBytes),
+                    formatBytes(use.copies.downloadedBytes),
+                    formatSeconds(use.copies.exposed)),
+            Origin::simulated);
+  return facts;
+}
+
 static void printLoads(const Printer &out, const DeviceUse &use) {
   out.line("device groups, simulated: shares of the group, the rest per rank");
   printFitted(out, loadTable(use), /*indent=*/2);
@@ -199,6 +227,13 @@ Bars memoryBars(const DeviceUse &use, const PipelineUse &pipeline) {
          {memory.parameters, memory.gradients, memory.optimizer,
           memory.gathered, unreduced, temporary - memory.gathered - unreduced},
          "of " + formatBytes(capacity)});
+    if (memory.host == 0)
+      return;
+    std::map<std::string, double> kinds = memory.offloaded;
+    bars.bars.push_back(
+        {label + ", host",
+         {kinds["master"] + kinds["frozen"] + kinds["weights"],
+          kinds["gradients"], kinds["optimizer"], 0, 0, kinds["activations"]}});
   };
   for (auto [number, own] : llvm::enumerate(pipeline.pipeRanks))
     add(formatv("{0}: {1}", number, own.devices), own.memory, own.capacity);

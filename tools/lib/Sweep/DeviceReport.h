@@ -20,6 +20,9 @@ void printDevices(const report::Printer &out, const DeviceUse &use);
 void printDeviceTables(const report::Printer &out, const DeviceUse &use);
 /// The ZeRO stage, the recomputation and the devices that are left out.
 report::Facts deviceFacts(const DeviceUse &use);
+
+/// Describes row slices, host memory and copies, if the plan has any.
+report::Facts offloadFacts(const DeviceUse &use);
 report::Section deviceSection(const DeviceUse &use);
 
 /// "parameters 1 MB, gradients 1 MB, optimizer 2 MB".

@@ -32,6 +32,10 @@ std::string listSavings(const dist::PlanSettings &settings) {
   if (!settings.recompute.empty())
     parts.push_back("recomputes '" + llvm::join(settings.recompute, "', '") +
                     "'");
+  if (settings.offloads())
+    parts.emplace_back("offloads");
+  if (settings.rowSlice > 0)
+    parts.push_back(formatv("slices of {0} tokens", settings.rowSlice));
   if (!settings.microBatch.empty())
     parts.push_back(formatv("micro-batches of up to {0}",
                             *llvm::max_element(settings.microBatch)));
@@ -120,6 +124,7 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
   if (auto planned = dist::MicroStepsAttr::of(module))
     use.savings.microBatch = planned.getSizes().asArrayRef();
   use.hasShares = !dist::PipelineAttr::of(module);
+  use.host = cost::fullestHostOf(module, machine);
   std::vector<int64_t> devices =
       cost::devicesOfRanks(cost::ranksOf(module), cost::devicesOf(module));
   std::vector<double> idle(devices.size(), 0);
@@ -133,6 +138,10 @@ DeviceUse deviceUseOf(ModuleOp module, const cost::Machine &machine,
   double allSamples = 0, allWeights = 0;
   for (auto [i, classOp] : llvm::enumerate(module.getOps<spmd::ClassOp>())) {
     cost::MemoryUse memory = cost::memoryUseOf(module, i);
+    if (memory.host > use.mostOffloaded.host) {
+      use.mostOffloaded = memory;
+      use.copies = simulation.copies[i];
+    }
     int64_t samples = 0, size = 0, trips = 0;
     for (auto [rows, times] : batchesOf(classOp)) {
       samples += rows * times;

@@ -8,6 +8,7 @@
 #ifndef PARTITA_TOOLS_LIB_SWEEP_DEVICEUSE_H
 #define PARTITA_TOOLS_LIB_SWEEP_DEVICEUSE_H
 
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Analysis/Simulator/MemoryCurve.h"
 #include "passes/Plan/Search/Search.h"
 
@@ -42,6 +43,11 @@ struct DeviceUse {
   std::string leftOut;
   /// If a search has run on unequal devices: its choice, then the others.
   std::vector<Allocation> allocations;
+  /// The fullest host, and the memory and the copies of the rank that offloads
+  /// most. They are 0 without a scheduled program.
+  cost::HostUse host;
+  cost::MemoryUse mostOffloaded;
+  cost::SimCopies copies;
 
   /// Takes from the search what the program cannot tell.
   void explainBy(const DeviceUse &searched) {

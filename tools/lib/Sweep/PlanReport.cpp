@@ -202,6 +202,14 @@ std::string bottleneckOf(const ChosenPlan &chosen) {
     return computation;
   double waits =
       traffic.kinds.empty() ? 0 : traffic.exposed.value_or(1 - computes);
+  if (double copies = chosen.devices.copies.exposed / plan.seconds();
+      copies > std::max(waits, (1 - computes) / 3))
+    return copies <= computes
+               ? computation + ", then copies from and to host memory"
+               : formatv("the link to host memory: ranks wait for it {0:F0} % "
+                         "of the step",
+                         100 * copies)
+                     .str();
   if (waits < (1 - computes) / 3)
     return computation + (plan.setup.pipeline.hasStages()
                               ? ", then bubbles"
@@ -333,6 +341,8 @@ void printSummary(const Printer &out, const ChosenPlan &chosen,
     }
   say("step", stepOf(found));
   say("memory", memoryOf(chosen));
+  for (const Fact &fact : offloadFacts(chosen.devices).facts)
+    say(fact.name, fact.value);
   say("bottleneck", bottleneckOf(chosen));
   say("communication", chosen.traffic.describe());
   if (found.result.lowerBound > 0)

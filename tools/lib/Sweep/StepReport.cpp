@@ -93,6 +93,7 @@ Facts resultsOf(const Step &step, int64_t samples) {
   facts.add("state", describeState(step.memoryUse), Origin::planned);
   if (std::string buckets = describeBuckets(step.memoryUse); !buckets.empty())
     facts.add("gather buffers", buckets, Origin::planned);
+  llvm::append_range(facts.facts, offloadFacts(step.devices).facts);
   std::string bottleneck = step.bottleneckName();
   if (const Variant *gain = step.bottleneck())
     bottleneck += formatv("; twice as fast, it would make the step {0:F3} ms",
@@ -234,19 +235,22 @@ Timeline timelineOf(const Step &step) {
                      std::to_string(step.classes.size()) + " classes.";
   timeline.categories = {"forward", "loss",          "backward",
                          "update",  "communication", "waiting"};
+  std::vector<std::string> lanes = {"computing", "communicating", "waiting"};
+  if (step.hostMemory > 0)
+    lanes.insert(lanes.end(), {"uploading", "downloading"});
   for (size_t i = 0; i < shown; ++i) {
     const cost::SimClass &program = step.classes[i];
     std::string group = "class " + program.name + ", " +
                         std::to_string(program.ranks) +
                         (program.ranks == 1 ? " rank" : " ranks");
-    for (const char *lane : {"computing", "communicating", "waiting"})
+    for (const std::string &lane : lanes)
       timeline.lanes.push_back({group, lane});
   }
   for (const cost::SimSpan &span : step.simulation.spans) {
     if (span.inClass >= shown || span.isMean)
       continue;
     Span drawn;
-    drawn.lane = 3 * span.inClass + size_t(span.lane);
+    drawn.lane = lanes.size() * span.inClass + size_t(span.lane);
     drawn.begin = span.isTransfer ? span.met : span.begin;
     drawn.end = span.end;
     auto section = llvm::find(timeline.categories, span.section);

@@ -9,6 +9,7 @@
 #include "dialects/Dist/IR/Gossip.h"
 #include "dialects/Dist/IR/Servers.h"
 #include "dialects/Dist/Interfaces/Layouts.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/NNOps.h"
@@ -153,7 +154,8 @@ std::string machineKey(const cost::Machine &machine) {
     os << group.nodes << 'x' << group.devices << ' ' << group.kind.name << ' '
        << group.kind.memory << ' ' << group.kind.flops << ' '
        << group.kind.tensorCores.tf32 << ' ' << group.kind.tensorCores.half
-       << ' ' << group.kind.bandwidth << ' ' << group.kind.curves.get() << ';';
+       << ' ' << group.kind.bandwidth << ' ' << group.kind.curves.get() << ' '
+       << group.hostMemory << ' ' << cost::hostLinkOf(group).beta << ';';
   for (const cost::DeviceGroup &group : machine.groups)
     for (auto [samples, seconds] : group.profile.points)
       os << samples << ' ' << seconds << ';';
@@ -194,10 +196,11 @@ const Variant *StepResult::bottleneck() const {
 StepSimulator::Keys StepSimulator::keysOf(const ModelOptions &options) {
   const PipelineOptions &pipeline = options.pipeline;
   std::string machine = machineKey(*pipeline.machine);
-  // Without a search or stages, which are cut by the speed of the devices,
-  // planning only asks for enough devices and memory.
-  bool needsSpeeds =
-      planner::wantsSearch(pipeline) || pipeline.merged().pipeline.hasStages();
+  // Without a search, offloading or stages, which are cut by the speed of the
+  // devices, planning only asks for enough devices and memory.
+  bool needsSpeeds = planner::wantsSearch(pipeline) ||
+                     pipeline.merged().pipeline.hasStages() ||
+                     planner::mayOffload(pipeline);
   std::string room = std::to_string(pipeline.machine->devices());
   for (const cost::DeviceGroup &group : pipeline.machine->groups)
     room += " " + std::to_string(group.kind.memory);
@@ -334,7 +337,11 @@ Step StepSimulator::run(const ModelOptions &options, bool withDetails) {
   step.networkPeak = simulation.networkPeak;
   step.gossip = describeGossip(module, step.machine, simulation);
   step.pipeline = pipelineUseOf(module, step.machine, step.classes, simulation);
-  for (cost::Resource resource : cost::resourcesOf(step.machine)) {
+  step.hostMemory = cost::fullestHostOf(module, step.machine).bytes;
+  std::vector<cost::Resource> resources = cost::resourcesOf(step.machine);
+  if (step.hostMemory > 0)
+    resources.push_back(cost::Resource::hostLink);
+  for (cost::Resource resource : resources) {
     cost::Machine better = cost::withMore(step.machine, resource, 2);
     cost::Simulation other = cost::simulate(cost::withMore(
         cost::simulationOf(module, better, step.jitter), resource, 2));

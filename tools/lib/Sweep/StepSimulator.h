@@ -57,8 +57,8 @@ struct StepResult {
   double communication = 0, exposed = 0;
   /// Bytes per second that a rank sends at most.
   double networkPeak = 0;
-  /// Bytes of the largest arena.
-  double memory = 0;
+  /// Bytes of the largest arena, and of the host arenas of the fullest node.
+  double memory = 0, hostMemory = 0;
   cost::MemoryUse memoryUse;
   /// Of the machine without the devices that the plan leaves out; 0 if unknown.
   double hourPrice = 0;

@@ -97,6 +97,9 @@ std::vector<Metric> metricsOf(const StepResult &step, double samples) {
   add("bubble_share_simulated", Format::text, numberColumn("bubbles %"),
       {fixedCell(100 * pipeline.bubbles(), 1).text, pipeline.bubbles()},
       pipeline.hasStages());
+  add("host_bytes_planned", Format::text,
+      numberColumn("host memory", Origin::planned),
+      numberCell(step.hostMemory, Unit::bytes), step.hostMemory > 0);
   return metrics;
 }
 

@@ -141,6 +141,14 @@ private:
   }
 
   std::string blameBubbles() {
+    if (2 * simulation.copies[cause.busiestClass].exposed >
+        cause.bubbles * simulation.stepSeconds) {
+      suggest("a larger --batch");
+      suggest("a larger --micro-batch");
+      suggest("fewer kinds in --offload",
+              !dist::PlanSettings::of(module).offloadsAsNeeded());
+      return "for copies from and to host memory";
+    }
     if (!pipeline.hasStages()) {
       suggest("a larger --batch");
       return "for updates and inputs";
