@@ -71,9 +71,11 @@ public:
     Block::iterator end = isa<func::FuncOp>(body.getParentOp())
                               ? std::prev(body.end())
                               : body.end();
-    for (unsigned other : llvm::reverse(llvm::seq(spmd::kNumStreams)))
-      if (!queues[other].empty() && queues[other].back().op)
-        wait(unsigned(Stream::compute), other, queues[other].size(), end);
+    Clock all = {};
+    for (auto [count, queue] : llvm::zip_equal(all, queues))
+      if (!queue.empty() && queue.back().op)
+        count = queue.size();
+    wait(unsigned(Stream::compute), all, end);
   }
 
 private:
@@ -105,15 +107,13 @@ private:
         return own.conflictsWith(earlier);
       });
     };
-    // Waiting for an upload often implies the download that made room for it,
-    // and that in turn the launch before it.
-    for (Stream each :
-         {Stream::upload, Stream::download, Stream::comm, Stream::compute}) {
-      auto other = unsigned(each);
-      for (size_t n = queues[other].size(); n > clocks[stream][other]; --n)
+    Clock needed = {};
+    for (unsigned other : llvm::seq(spmd::kNumStreams))
+      for (size_t n = queues[other].size();
+           n > clocks[stream][other] && needed[other] == 0; --n)
         if (llvm::any_of(queues[other][n - 1].accesses, conflicts))
-          wait(stream, other, n, op->getIterator());
-    }
+          needed[other] = n;
+    wait(stream, needed, op->getIterator());
     append(stream, op, std::move(accesses));
   }
 
@@ -125,6 +125,19 @@ private:
   void join(unsigned stream, const Clock &other) {
     for (auto [own, told] : llvm::zip_equal(clocks[stream], other))
       own = std::max(own, told);
+  }
+
+  /// Makes `stream` wait at `place` for those of the `needed` entries that no
+  /// other of them follows.
+  void wait(unsigned stream, const Clock &needed, Block::iterator place) {
+    for (unsigned other : llvm::seq(spmd::kNumStreams)) {
+      auto follows = [&](unsigned third) {
+        return third != other && needed[third] > 0 &&
+               queues[third][needed[third] - 1].after[other] >= needed[other];
+      };
+      if (llvm::none_of(llvm::seq(spmd::kNumStreams), follows))
+        wait(stream, other, needed[other], place);
+    }
   }
 
   /// Makes `stream` wait at `place` for the first `count` entries of `other`.
