@@ -163,6 +163,8 @@ private:
                               const std::string &capture) {
     args.insert(args.begin(), "stream");
     args.insert(args.end(), call.scalars.size(), floatLiteral(kRate));
+    if (call.kernel->hasSmallState)
+      args.back() = call.scalars.back();
     // The operands are the inputs, followed by what is only written.
     for (auto [i, operand] : llvm::enumerate(call.kernel->operands))
       args.push_back(bufferArgument(operand.type, i));
