@@ -127,8 +127,14 @@ std::string listWithheld(const PlannerOptions &problem, const StepGraph &graph,
   if (problem.constraints.zero && *problem.constraints.zero < 3 &&
       fullest.devices.size() > 1)
     text += "--zero auto, ";
-  if (fullest.persistent > fullest.capacity)
+  if (fullest.persistent > fullest.capacity) {
+    if (!graph.offloads)
+      text += "--offload auto, ";
+    if (!problem.constraints.gossip &&
+        llvm::any_of(graph.parameters, std::mem_fn(&Parameter::hasCopy)))
+      text += "--state-type bf16, ";
     return text;
+  }
   if (!graph.microBatch.empty() && *llvm::max_element(graph.microBatch) > 1)
     text += "a smaller --micro-batch, ";
   if (problem.recompute)

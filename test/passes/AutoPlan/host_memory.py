@@ -116,6 +116,9 @@ def smaller_state() -> None:
     for flags in "--optimizer adamw_8bit", "--state-type bf16":
         assert f"{flags}, or" in error, error
         searched(*options, *flags.split())
+    options = [*model(), "--precision", "bf16", *machine(device(10, "5 MB", 2))]
+    error = refusal(*options, "--pipeline", 2)
+    assert "try --offload auto, --state-type bf16, " in error, error
 
 
 def long_rows() -> None:
