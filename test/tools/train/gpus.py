@@ -95,6 +95,7 @@ def unequal_cards():
     # Eight lanes of PCIe 4, and half of that without peer access.
     text = detect()
     assert "no peer access" in text and "bandwidth: 7.875 GB/s" in text, text
+    assert text.count("host_memory:") == text.count("host_link:") == 2, text
 
 
 def visible_cards():

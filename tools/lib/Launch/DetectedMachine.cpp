@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/DetectedMachine.h"
+#include "dialects/Dist/Machine/HostMemory.h"
 #include "passes/Analysis/Calibration/MachineFile.h"
 #include "passes/Analysis/Calibration/MachineWriter.h"
 #include "runtime/io/File.h"
@@ -64,7 +65,34 @@ bool areAlike(const cost::DeviceGroup &a, const cost::DeviceGroup &b) {
   return a.kind.name == b.kind.name && a.cores == b.cores &&
          a.threads == b.threads && a.site == b.site &&
          isWithin(kMemory, a.kind.memory, b.kind.memory) &&
-         isWithin(kSpeed, a.kind.flops, b.kind.flops);
+         isWithin(kSpeed, a.kind.flops, b.kind.flops) &&
+         isWithin(kMemory, a.hostMemory, b.hostMemory) &&
+         isWithin(kSpeed, a.hostLink, b.hostLink);
+}
+
+/// Gives the nodes of a host its memory, in proportion to their ranks, and the
+/// slowest PCIe slot among their GPUs.
+void addHostMemory(const DetectedHost &host,
+                   std::vector<cost::DeviceGroup> &nodes) {
+  const HostFacts &facts = host.facts;
+  // A GPU that computes in the host's memory has nowhere to offload to.
+  if (facts.gpus.empty() || facts.gpus.front().sharesHostMemory)
+    return;
+  size_t rank = 0;
+  for (cost::DeviceGroup &node : nodes) {
+    node.hostMemory =
+        facts.memoryBytes * double(node.devices) / double(host.ranks);
+    // The reader takes the reserve only from a large memory.
+    if (node.hostMemory < cost::kSmallestHost)
+      node.hostMemory /= 2;
+    for (int64_t device = 0; device < node.devices; ++device) {
+      const Gpu &gpu = facts.gpus[rank++ % facts.gpus.size()];
+      if (gpu.pcieGeneration <= 0 || gpu.pcieLanes <= 0)
+        continue;
+      double rate = cost::pcieRate(gpu.pcieGeneration, gpu.pcieLanes);
+      node.hostLink = node.hostLink > 0 ? std::min(node.hostLink, rate) : rate;
+    }
+  }
 }
 
 /// Returns a node for each run of like GPUs among those that the ranks take.
@@ -88,6 +116,7 @@ std::vector<cost::DeviceGroup> nodesOf(const DetectedHost &host) {
     nodes.back().kind.memory =
         std::min(nodes.back().kind.memory, own.kind.memory);
   }
+  addHostMemory(host, nodes);
   return nodes;
 }
 
@@ -162,7 +191,8 @@ bool stillHolds(const cost::Machine &earlier, const cost::Machine &now) {
   constexpr double kLeastShare = 0.98;
   auto holds = [](const cost::DeviceGroup &a, const cost::DeviceGroup &b) {
     return areAlike(a, b) && a.nodes == b.nodes && a.devices == b.devices &&
-           b.kind.memory >= kLeastShare * a.kind.memory;
+           b.kind.memory >= kLeastShare * a.kind.memory &&
+           b.hostMemory >= kLeastShare * a.hostMemory;
   };
   return std::equal(earlier.groups.begin(), earlier.groups.end(),
                     now.groups.begin(), now.groups.end(), holds) &&
@@ -226,6 +256,7 @@ DetectedMachine::DetectedMachine(llvm::ArrayRef<DetectedHost> hosts,
         continue;
       }
       ++last->nodes;
+      last->hostMemory = std::min(last->hostMemory, node.hostMemory);
       last->kind.memory = std::min(last->kind.memory, node.kind.memory);
     }
   }

@@ -6,8 +6,6 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/HostFacts.h"
-#include "partita/host.h"
-#include "runtime/base/HostShare.h"
 #include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringMap.h"
@@ -26,7 +24,13 @@ echo cores $(env -u OMP_NUM_THREADS -u OMP_THREAD_LIMIT nproc)
 echo kilohertz $(cat /sys/devices/system/cpu/cpu0/cpufreq/cpuinfo_max_freq)
 echo megahertz $(grep -m1 '^cpu MHz' /proc/cpuinfo | cut -d: -f2)
 echo kibibytes $(grep '^MemTotal' /proc/meminfo | tr -cd 0-9)
-echo limit $(cat "/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/memory.max")
+limits() {
+  group=$(sed -n "s/^$1://p" /proc/self/cgroup)/
+  while [ -n "$group" ]; do
+    group=${group%/*}; echo limit $(cat "/sys/fs/cgroup$2$group/$3")
+  done
+}
+limits 0: '' memory.max; limits '[0-9]*:memory' /memory memory.limit_in_bytes
 set -- $(df -Pk . | tail -n 1); echo disk $4
 set -- $SSH_CONNECTION; echo login $3
 getconf GNU_LIBC_VERSION
@@ -78,7 +82,8 @@ void addGpu(StringRef line, HostFacts &host) {
           int(numberOf(fields[6])),
           int(numberOf(fields[7]))};
   // A GPU that shares the host's memory reports none of its own.
-  if (gpu.totalBytes == 0)
+  gpu.sharesHostMemory = gpu.totalBytes == 0;
+  if (gpu.sharesHostMemory)
     gpu.totalBytes = gpu.freeBytes = host.memoryBytes;
   if (gpu.capability == 0 && gpu.hasPreset())
     gpu.capability = cost::computeCapabilityOf(gpu.nearestPreset());
@@ -158,8 +163,9 @@ HostFacts HostFacts::parse(const Words &lines) {
     if (gigahertz > 0)
       host.gigahertz = gigahertz;
   host.memoryBytes = 1024 * numberOf(valueOf("kibibytes"));
-  if (double limit = numberOf(valueOf("limit")); limit > 0)
-    host.memoryBytes = std::min(host.memoryBytes, limit);
+  for (StringRef line : values["limit"])
+    if (double limit = numberOf(line); limit > 0)
+      host.memoryBytes = std::min(host.memoryBytes, limit);
   host.freeDiskBytes = 1024 * numberOf(valueOf("disk"));
   host.loginAddress = valueOf("login");
   if (host.glibc.tryParse(valueOf("glibc")))
@@ -189,11 +195,7 @@ HostFacts HostFacts::ofThisHost(bool asksGpus) {
   Process shell(Words{"sh", "-c", script(asksGpus)}, {/*captures=*/true});
   shell.wait(throwIfInterrupted);
   auto lines = llvm::split(shell.output, '\n');
-  HostFacts host = parse(Words(lines.begin(), lines.end()));
-  // The runtime also knows the limits of enclosing control groups.
-  host.memoryBytes =
-      double(std::min(describeHost().memory, memoryLimit().bytes));
-  return host;
+  return parse(Words(lines.begin(), lines.end()));
 }
 
 Words HostFacts::describe() const {

@@ -23,6 +23,7 @@ struct Gpu {
   /// The compute capability, as 86 for 8.6.
   int capability = 0;
   int pcieGeneration = 0, pcieLanes = 0;
+  bool sharesHostMemory = false;
 
   bool hasPreset() const { return cost::findProduct(name, totalBytes); }
   /// Returns the preset that is most like it, which is its own if it has one.
