@@ -57,6 +57,9 @@ static void printHead(const Schedule &schedule, StringRef name,
        << (each.getServers() ? ", servers" : "")
        << (stages.empty() ? "" : ", " + stages) << ": an arena of "
        << *each.getArenaBytes() << " bytes\n";
+    if (each.getHostBytes() > 0)
+      os << "//               and " << each.getHostBytes()
+         << " bytes on the host\n";
   }
   os << '\n';
 }

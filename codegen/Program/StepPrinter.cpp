@@ -192,7 +192,7 @@ LogicalResult printStepTables(raw_ostream &os, const Schedule &schedule,
           run.times *
           llvm::count_if(run.actions,
                          llvm::IsaPred<spmd::LaunchOp, spmd::CommunicateOp,
-                                       spmd::TransferOp>);
+                                       spmd::TransferOp, spmd::CopyOp>);
     mostLaunches = std::max(mostLaunches, launches);
     overlaps |= spmd::overlapsSteps(step);
   }

@@ -546,6 +546,7 @@ LogicalResult SyncAttr::verify(Verifier emitError, SyncMethod method,
 
 void partita::dist::weakenSemantics(Operation *module, Semantics semantics) {
   constexpr StringLiteral kWords[] = {"exact", "exact up to reduction order",
+                                      "exact up to rounding of the state",
                                       "changes the algorithm"};
   ArrayRef<StringLiteral> weaker =
       ArrayRef(kWords).drop_front(size_t(semantics));

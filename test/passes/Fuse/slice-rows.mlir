@@ -1,4 +1,4 @@
-// RUN: partita-opt %s -partita-fuse-pointwise -partita-slice-rows | FileCheck %s
+// RUN: partita-opt %s -split-input-file -partita-fuse-pointwise -partita-slice-rows | FileCheck %s
 
 module attributes {dist.row_slice = 4 : i64} {
 
@@ -17,6 +17,11 @@ func.func @step(%x: tensor<6x8xf32>, %w: tensor<8x64xf32>) -> tensor<8x64xf32> {
   %dw = nn.matmul %x, %h {transpose_a} : tensor<6x8xf32>, tensor<6x64xf32>
   return %dw : tensor<8x64xf32>
 }
+}
+
+// -----
+
+module attributes {dist.row_slice = 4 : i64} {
 
 // A sum is rounded once, and is a sum even if it has as many rows as its terms.
 // CHECK-LABEL: func.func @square(
