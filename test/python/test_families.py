@@ -12,6 +12,7 @@ from pathlib import Path
 import peft
 import pytest
 import torch
+import transformers
 from families import TEXT, WITH_VISION, save_family
 from harness import (
     array,
@@ -153,4 +154,16 @@ def test_unpacked_rows(kind):
     write_tokens()
     train()
     expect_first_loss(model)
+    load_like(model, "model.run/model")
+
+
+@pytest.mark.full
+def test_named_task_takes_the_text_model_alone():
+    save_family("qwen3_5")
+    model = transformers.AutoModelForCausalLM.from_pretrained("hub")
+    export("--task", "causal-lm", "--no-copy-weights")
+    write_tokens()
+    train("--freeze", "model.layers.0")
+    expect_first_loss(model)
+    model.config.architectures = ["Qwen3_5ForCausalLM"]
     load_like(model, "model.run/model")

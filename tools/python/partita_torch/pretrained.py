@@ -195,23 +195,20 @@ def task_of(config: Any, classes: str | None = None) -> str | None:
     is_seq2seq = getattr(config, "is_encoder_decoder", False)
     if is_seq2seq and not re.search("For(?!ConditionalGeneration)", classes):
         return "seq2seq-lm"
-    if _multimodal_class(config, classes):
+    if _is_multimodal(config, classes):
         return "causal-lm"
     classes = classes.replace("LMHeadModel", "ForCausalLM")
     return next((task for task, end in TASKS.items() if end in classes), None)
 
 
-def _multimodal_class(config: Any, classes: str) -> Any:
-    """The Auto class, if `classes` has a decoder with towers for other media."""
-    import transformers
+def _is_multimodal(config: Any, classes: str) -> bool:
+    """Whether `classes` has a decoder with towers for other media."""
     from transformers.models.auto import modeling_auto as auto
 
     if config.get_text_config() is config or config.is_encoder_decoder:
-        return None
+        return False
     own = auto.MODEL_FOR_MULTIMODAL_LM_MAPPING_NAMES.get(config.model_type)
-    if own in classes.split():
-        return transformers.AutoModelForMultimodalLM
-    return None
+    return own in classes.split()
 
 
 def task_of_module(module: Any) -> str | None:
@@ -300,6 +297,19 @@ def _default_task(config: Any, num_labels: int | None) -> str:
     return own
 
 
+def _auto_class(config: Any, task: str | None, num_labels: int | None) -> Any:
+    import transformers
+
+    # The towers stay, so that the result has the original class. A task that is
+    # named takes its own Auto class, which may build the text model alone.
+    is_named = task and type(config) in transformers.MODEL_FOR_CAUSAL_LM_MAPPING
+    task = task or _default_task(config, num_labels)
+    classes = " ".join(config.architectures or [])
+    if task == "causal-lm" and not is_named and _is_multimodal(config, classes):
+        return transformers.AutoModelForMultimodalLM
+    return getattr(transformers, f"AutoModel{TASKS[task]}")
+
+
 def _load_transformers(
     name: str,
     task: str | None,
@@ -311,6 +321,7 @@ def _load_transformers(
     config = transformers.AutoConfig.from_pretrained(
         name, trust_remote_code=False
     )
+    auto = _auto_class(config, task, num_labels)
     task = task or _default_task(config, num_labels)
     text = config.get_text_config()
     config.use_cache = text.use_cache = False
@@ -321,14 +332,8 @@ def _load_transformers(
     if task == "text-classification" and not is_padded:
         text.pad_token_id = pad_id(config, load_tokenizer(name))
         config.pad_token_id = text.pad_token_id
-    auto = getattr(transformers, f"AutoModel{TASKS[task]}")
-    # The towers stay in the module, so that the result has the original class.
-    classes = " ".join(config.architectures or [])
-    whole = _multimodal_class(config, classes) if task == "causal-lm" else None
-    loaded = _load_weights(
-        name, whole or auto, config, stored, num_labels is not None
-    )
-    if whole:
+    loaded = _load_weights(name, auto, config, stored, num_labels is not None)
+    if _is_multimodal(config, type(loaded.module).__name__):
         loaded.notes.append(
             "only the text model is trained; the other weights pass into the "
             "result unchanged"
