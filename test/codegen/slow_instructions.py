@@ -15,8 +15,9 @@ import tempfile
 from pathlib import Path
 
 SOURCES = (
-    "CopyBoxes Dequantize DropoutMask Gather LayerNorm LinearCrossEntropy "
-    "Movement Pad Reduce Rotary Slice Softmax TopK Transpose"
+    "CausalConv CopyBoxes Dequantize DropoutMask Gather LayerNorm "
+    "LinearAttention LinearCrossEntropy Movement Pad Reduce Rotary Slice "
+    "Softmax TopK Transpose"
 )
 
 
