@@ -136,12 +136,11 @@ double GpuCost::convSeconds(const LaunchShape &shape) const {
 }
 
 /// The loss head takes its rows in chunks, each of which adds to the whole
-/// gradient of the weight. Beside a 16-bit gradient, f32 logits are computed in
-/// thirds of a chunk. The sizes are those of
+/// gradient of the weight. The logits have the type of the factors, and their
+/// gradient overwrites them. The sizes are those of
 /// runtime/kernels/cuda/LossHeadPlan.h, without its rounding.
 double GpuCost::lossSeconds(const LaunchShape &shape) const {
   constexpr double kUsualBytes = 320 << 20, kEnoughRows = 1536;
-  constexpr double kDepthOfF32Logits = 2048;
   const TensorShape &x = shape.operand(0), &w = shape.operand(1);
   double depth = x.dim(-1), rows = x.elements() / depth;
   double classes = w.elements() / depth;
@@ -149,25 +148,14 @@ double GpuCost::lossSeconds(const LaunchShape &shape) const {
   double rowBytes = classes * (x.elementBytes == 2 ? 2 + 4.0 / 3 : 4);
   double workspace =
       std::clamp(kEnoughRows * rowBytes, kUsualBytes, 2 * kUsualBytes);
-  double logitBytes = depth < kDepthOfF32Logits ? factorBytes : 4;
-  bool isInPlace = logitBytes == factorBytes;
-  double chunks = std::ceil(
-      rows * (isInPlace ? classes * logitBytes : rowBytes) / workspace);
+  double chunks = std::ceil(rows * classes * factorBytes / workspace);
   rows /= chunks;
   double logits = rows * classes, ofRows = rows * depth * factorBytes;
-  double parts =
-      isInPlace ? 1 : std::ceil(4 * logits / (workspace - 2 * logits));
+  double bytes = factorBytes * logits + w.bytes() + ofRows;
   ProductCurve curve = matmulCurve(shape);
-  double seconds =
-      parts *
-          (productSeconds({1, rows / parts, classes, depth,
-                           w.bytes() + (ofRows + logitBytes * logits) / parts},
-                          curve) +
-           kLaunch) +
-      rowSeconds((logitBytes + factorBytes) * logits) +
-      productSeconds(
-          {1, rows, depth, classes, factorBytes * logits + w.bytes() + ofRows},
-          curve);
+  double seconds = productSeconds({1, rows, classes, depth, bytes}, curve) +
+                   kLaunch + rowSeconds(2 * factorBytes * logits) +
+                   productSeconds({1, rows, depth, classes, bytes}, curve);
   if (const TensorShape &dw = shape.operand(kResult - 2); dw.dims.size() == 2)
     seconds += productSeconds(
         {1, classes, depth, rows,

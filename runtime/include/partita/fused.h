@@ -199,7 +199,7 @@ struct LinearCrossEntropySizes {
   /// Unless this is 0, a scaled logit z becomes softcap * tanh(z / softcap).
   float softcap = 0.0f;
   /// Whether x w may be stored in the type of the factors, as under PyTorch's
-  /// autocast. A GPU does so where the depth is small.
+  /// autocast. A GPU does so, and a CPU does not.
   bool mayRoundLogits = false;
 };
 

@@ -80,7 +80,7 @@ LossHeadPlan::LossHeadPlan(const LinearCrossEntropySizes &sizes) {
   // Parts of a third balance the reads of w against the traffic of dw.
   std::int64_t withPart = rowBytes + logitBytes / 3;
   budget = bytesOfChunk(budget, withPart);
-  if (sizes.mayRoundLogits && sizes.depth < kDepthOfF32Logits) {
+  if (sizes.mayRoundLogits) {
     logits = sizes.factors;
     part = chunk = rowsOfChunk(sizes, budget / rowBytes);
     return;

@@ -28,9 +28,6 @@ namespace partita::kernels {
 struct LossHeadPlan {
   /// The most workspace that a loss head takes unless its sizes have a budget.
   static constexpr std::int64_t kBudget = 640 << 20;
-  /// From this depth on the matmuls take so long that rounding the logits would
-  /// save little.
-  static constexpr std::int64_t kDepthOfF32Logits = 2048;
 
   /// A range of classes whose logits are one dense matrix.
   struct Piece {

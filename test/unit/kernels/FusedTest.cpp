@@ -492,7 +492,7 @@ TEST_F(Fused, linear_cross_entropy_in_pieces) {
     }
 }
 
-TEST_F(Fused, linear_cross_entropy_rounds_the_logits_of_narrow_models) {
+TEST_F(Fused, linear_cross_entropy_rounds_logits_as_autocast_does) {
   for (DType type : kTypes)
     for (std::int64_t budget : {0, 1500})
       for (bool transposed : {false, true})
@@ -500,8 +500,10 @@ TEST_F(Fused, linear_cross_entropy_rounds_the_logits_of_narrow_models) {
                                   false, budget}),
                   transposed);
   kernels::LossHeadPlan wide(
-      roundingLogits({8, 4096, 8, true, 1.0f, DType::bf16}));
-  EXPECT_EQ(wide.logits, DType::f32);
+      roundingLogits({4096, 4096, 128256, true, 1.0f, DType::bf16}));
+  EXPECT_EQ(wide.logits, DType::bf16);
+  EXPECT_GE(wide.chunk, 2048);
+  EXPECT_LE(2 * wide.chunk * wide.padded, wide.kBudget);
 }
 
 /// Rows of 16 bytes in every matmul, whatever the vocabulary and the layout.
