@@ -227,14 +227,19 @@ struct Argument {
 };
 
 /// The argument that a kernel is given, without garbage where the compiler can
-/// tell what belongs to the value. GCC 12 overlooks what lies behind the last
-/// member of a structure that has an array of structures.
+/// tell what belongs to the value.
 template <typename T> Argument argumentFor(T &value) {
   bool hasGarbage = false;
   if constexpr (std::is_class_v<T> &&
                 !std::has_unique_object_representations_v<T>) {
 #if __has_builtin(__builtin_clear_padding)
-    __builtin_clear_padding(&value);
+    // Behind an array of structures GCC 12 clears the wrong bytes, except
+    // inside a union.
+    union {
+      T value;
+    } cleared{value};
+    __builtin_clear_padding(&cleared);
+    __builtin_memcpy(static_cast<void *>(&value), &cleared, sizeof(T));
 #else
     hasGarbage = true;
 #endif

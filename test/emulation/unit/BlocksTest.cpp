@@ -382,6 +382,21 @@ struct Scale {
 };
 __global__ void takesScale(Scale scale, float *to) { to[0] = scale.factor; }
 
+struct Ranges {
+  struct {
+    long long begin, end, step;
+  } at[8];
+  bool isLast;
+};
+
+TEST(Blocks, clearing_the_padding_of_an_argument_keeps_its_members) {
+  Ranges given{};
+  std::memset(given.at, 0xff, sizeof(given.at));
+  Ranges taken = given;
+  emulation::argumentFor(taken);
+  EXPECT_EQ(std::memcmp(taken.at, given.at, sizeof(given.at)), 0);
+}
+
 TEST(Blocks, bytes_between_members_are_no_pointers) {
   OwnStream stream;
   float *freed;
