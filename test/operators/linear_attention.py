@@ -2,7 +2,6 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """LinearAttention and CausalConvWithState against ONNX's reference."""
 
-import numpy as np
 import onnx
 from graphs import randn
 from harness import expect_text, main, run, write_data
