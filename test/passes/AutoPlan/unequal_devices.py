@@ -283,7 +283,7 @@ def without_search() -> None:
 
     auto = ("--recompute", "auto")
     assert saved("1 GB", 4, *auto) == (0, False)
-    assert saved("4 MB", 4, *auto) == (1, False)
+    assert saved("3.5 MB", 4, *auto) == (1, False)
     assert saved("1 GB", 1, *auto) == (0, False)
     assert saved("6 MB", 1, *auto) == (0, True)
 
@@ -297,7 +297,7 @@ def one_rank() -> None:
 
     assert saved("1 GB") == (False, False)
     assert saved("6 MB") == (True, False)
-    assert saved("4 MB") == (True, True)
+    assert saved("3.8 MB") == (True, True)
     assert saved("6 MB", "--micro-batch", 4) == (True, True)
     options = [*model, *machine(device(1, "2 MB")), "--emit", "plan"]
     assert "no plan fits" in run("partita", "compile", *options, code=1)
