@@ -114,8 +114,21 @@ PROGRAMS += [
     ]
 ]
 
+# The streams that copy from and to the host arena, and saving without a snapshot.
+OFFLOADED = [
+    (model, ranks, CUDA + [
+        "--ranks", str(ranks), "--search", "off", "--optimizer", "adamw",
+        "--bucket-size", "16K", "--micro-batch", "2", "--offload",
+        "optimizer,master,activations,gradients,weights"] + own + options)
+    for model, own in [("gpt_tiny", ["--class-axis=-1"]), ("lenet5", [])]
+    for ranks, options in [(1, []), (2, ["--pipeline", "2"]),
+                           (2, ["--zero", "3"])]
+]
+PROGRAMS += OFFLOADED
+
 # Programs for GPUs whose ranks share one and communicate through the host.
 SHARED = [
+    OFFLOADED[-1],
     ("mlp", 5, CUDA + ["--ranks", "3", "--sync", "parameter_server",
                        "--servers", "2", "--bucket-size", "16K"]),
     ("lenet5", 4, CUDA + HALOS + ["--sync", "poseidon", "--bucket-size", "4K"]),
