@@ -25,7 +25,10 @@ LIBRARIES = "mpi open-pal pmix dnnl jpeg png16 zip gomp stdc++".split()
 def strip(hosts, host):
     """Hides programs and libraries from a host, wherever they are."""
     programs = [Path(x) for x in map(shutil.which, PROGRAMS) if x]
-    folders = [*Path("/usr/lib").glob("*-linux-gnu")]
+    # The wheel has its own, which are not on the PATH.
+    prefix = Path(shutil.which("partita")).parents[1]
+    programs += prefix.glob("libexec/openmpi/bin/*")
+    folders = [*Path("/usr/lib").glob("*-linux-gnu"), prefix / "lib/partita"]
     folders += [each.parents[1] / "lib" for each in programs]
     libraries = [
         file
@@ -45,6 +48,7 @@ def trains_as_one_rank(hosts, *flags):
     shutil.rmtree(RUN, ignore_errors=True)
     with hosts.job(*SHORT, *flags, hosts=(1, 2)) as job:
         said = job.ends()
+    assert "supposed to get help" not in said, said
     if not Path("one").exists():
         train("--steps", 20, run="one")
     runs.expect_same_training(RUN, "one", 1e-5)

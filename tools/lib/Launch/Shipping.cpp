@@ -57,6 +57,15 @@ while read -r sum bytes; do
 done
 )sh";
 
+/// The variables that tell Open MPI where its parts are.
+constexpr std::pair<const char *, const char *> kPlaces[] = {
+    {"OPAL_PKGLIBDIR", "openmpi"},
+    {"OPAL_PKGDATADIR", "share"},
+    {"OPAL_SYSCONFDIR", "etc"},
+    {"PMIX_PKGLIBDIR", "pmix"},
+    // The plugins of the host's own hwloc may not suit the shipped one.
+    {"HWLOC_PLUGINS_PATH", "none"}};
+
 class Shipment {
 public:
   Shipment(const Dependencies &dependencies, Connection &host, bool needsGlibc,
@@ -156,6 +165,15 @@ private:
 
   std::string plainRunner() const {
     std::string script = choosingProgram(/*isInPlace=*/true);
+    // An Open MPI that was moved, as the wheel's, does not know its own place.
+    for (auto [variable, place] : kPlaces) {
+      std::string folder = std::string(place) + "/";
+      if (auto first = files.lower_bound(folder);
+          first != files.end() && StringRef(first->first).starts_with(folder))
+        script += llvm::formatv(
+            "export {0}={1}\n", variable,
+            shellQuote(fs::path(first->second.path).parent_path().string()));
+    }
     // An Open MPI from an environment module finds its libraries in this way.
     if (const char *path = std::getenv("LD_LIBRARY_PATH"))
       script += "export LD_LIBRARY_PATH=" + shellQuote(path) + "\n";
@@ -164,13 +182,6 @@ private:
 
   std::string loaderRunner() const {
     std::string script = choosingProgram(/*isInPlace=*/false);
-    constexpr std::pair<const char *, const char *> kPlaces[] = {
-        {"OPAL_PKGLIBDIR", "openmpi"},
-        {"OPAL_PKGDATADIR", "share"},
-        {"OPAL_SYSCONFDIR", "etc"},
-        {"PMIX_PKGLIBDIR", "pmix"},
-        // The plugins of the host's own hwloc may not suit the shipped one.
-        {"HWLOC_PLUGINS_PATH", "none"}};
     for (auto [variable, place] : kPlaces)
       script += llvm::formatv("export {0}={1}\n", variable,
                               shellQuote(shipped(place)));
