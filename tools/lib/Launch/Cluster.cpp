@@ -158,7 +158,8 @@ static const std::string kDaemon = "partita-daemon";
 
 /// mpirun logs in through this script. It drops what mpirun puts around the
 /// daemon's command, which assumes the same installation everywhere.
-void Cluster::writeLoginScript(const HostList &placement) {
+void Cluster::writeLoginScript(const HostList &placement,
+                               bool namesInterfaces) {
   std::string script = "host=$1; shift; words=$*; words=${words#*" + kDaemon +
                        " }; words=${words% )*}\ncd " +
                        shellQuote(fs::current_path()) + "\ncase $host in\n";
@@ -166,9 +167,16 @@ void Cluster::writeLoginScript(const HostList &placement) {
     const Connection &connection = connectionTo(host);
     if (connection.isLocal)
       continue;
+    // The last value of a parameter counts.
+    std::string arguments = " \"$@\"";
+    if (namesInterfaces)
+      for (const std::string &word :
+           mpi.option(OpenMpi::daemonInterfaces,
+                      llvm::join(memberOf(host).interfaces, ",")))
+        arguments += " " + shellQuote(word);
     Words command = connection.login(
         "exec sh " + shellQuote(joinPath(connection.directory, kRunner)) + " " +
-        fs::path(mpi.daemon).filename().string() + " \"$@\"");
+        fs::path(mpi.daemon).filename().string() + arguments);
     script += shellQuote(host.name) + ") exec";
     for (const std::string &word : command)
       script += " " + shellQuote(word);
@@ -201,23 +209,25 @@ Words Cluster::mpirun(
   auto set = [&](OpenMpi::Parameter parameter, const std::string &value) {
     llvm::append_range(command, mpi.option(parameter, value));
   };
-  writeLoginScript(placement);
   set(OpenMpi::loginCommand, "sh ./login");
   set(OpenMpi::daemonCommand, kDaemon);
   // Without tree spawn, only this host needs to log in to others.
   set(OpenMpi::noTreeSpawn, "1");
   set(OpenMpi::keepHostNames, "1");
-  // One list serves all daemons, and each ignores the names that it lacks.
+  // One list serves all daemons of Open MPI 4, which ignore the names that they
+  // lack. Those of Open MPI 5 crash on them, so each gets its own.
   std::set<std::string> interfaces = probed.ownInterfaces;
   bool isChosen = launcher.configuresMpi ||
                   std::getenv("OMPI_MCA_oob_tcp_if_include") ||
                   std::getenv("OMPI_MCA_oob_tcp_if_exclude");
   for (const HostSlots &host : placement) {
     const Member &member = memberOf(host);
-    interfaces.insert(member.interfaces.begin(), member.interfaces.end());
+    if (!mpi.hasPrrte || connectionTo(host).isLocal)
+      interfaces.insert(member.interfaces.begin(), member.interfaces.end());
     isChosen |= member.facts.configuresMpi || member.interfaces.empty();
   }
-  if (!isChosen)
+  writeLoginScript(placement, !isChosen && mpi.hasPrrte);
+  if (!isChosen && !interfaces.empty())
     set(OpenMpi::daemonInterfaces, llvm::join(interfaces, ","));
   for (const HostSlots &host : placement) {
     command.insert(command.end(), {"-np", std::to_string(host.slots), "--host",

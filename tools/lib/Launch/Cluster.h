@@ -67,7 +67,7 @@ private:
   /// Returns shell commands that choose the network of a rank, unless the user
   /// has done so.
   std::string chooseInterfaces(const HostSlots &host);
-  void writeLoginScript(const HostList &placement);
+  void writeLoginScript(const HostList &placement, bool namesInterfaces);
   void tryMpi(const HostSlots &host);
   bool tryToReturn(const HostSlots &host);
 

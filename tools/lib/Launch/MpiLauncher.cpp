@@ -223,6 +223,13 @@ Ending MpiLauncher::run(const HostList &placement, llvm::ArrayRef<int64_t>,
       warn(cluster.dropLostHosts());
     if (mirror)
       mirror->finish();
+    // The mpirun of Open MPI 5 may exit with 0 when it has lost a daemon.
+    if (std::optional<std::string> status =
+            training.programFlags.find("--status");
+        ending.exitCode == kSuccess && status && !fs::exists(*status)) {
+      ending.exitCode = kFailure;
+      warn(cluster.dropLostHosts());
+    }
     if (ending.exitCode != kSuccess && training.pipeline.forGpus)
       for (const HostSlots &host : cluster.remaining())
         llvm::append_range(ending.memoryReports,

@@ -33,7 +33,6 @@ public:
   /// These are the directories of its plugins, messages and settings.
   std::string plugins, messages, settings;
 
-private:
   bool hasPrrte = false;
 };
 

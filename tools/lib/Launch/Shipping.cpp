@@ -150,7 +150,8 @@ private:
 
   /// Returns the start of a runner, which finds the programs that it knows.
   std::string choosingProgram(bool isInPlace) const {
-    std::string script = "program=$1; shift\n";
+    // Open MPI 5 crashes without a HOME.
+    std::string script = "export HOME=\"${HOME:-/}\"\nprogram=$1; shift\n";
     for (const auto &[name, file] : files)
       if (StringRef tool = name; tool.consume_front("bin/"))
         script +=
