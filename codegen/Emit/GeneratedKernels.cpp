@@ -148,6 +148,12 @@ struct TermPrinter {
         operands.push_back(print(operand));
       return "std::" + term.name.str() + "(" + llvm::join(operands, ", ") + ")";
     }
+    // GCC vectorizes neither std::fmin nor std::fmax.
+    if (term.kind == nn::Term::extremum) {
+      std::string a = print(term.operands[0]), b = print(term.operands[1]);
+      return "blend(" + a + " " + term.name.str() + " " + b + ", " + a + ", " +
+             b + ")";
+    }
     int precedence = term.name == "+" || term.name == "-" ? 1 : 2;
     std::string text = print(term.operands[0], precedence) + " " +
                        term.name.str() + " " +
@@ -442,7 +448,7 @@ FailureOr<GeneratedCall> GeneratedKernels::addUpdate(const Launch &launch,
     if (optimizer.fromAttributes(launch.op(c).getParamsAttr()) != values)
       return launch.op().emitError(
           "hyperparameters differ between rank classes");
-  nn::UpdateFormula formula(optimizer, values);
+  nn::UpdateFormula formula(optimizer, values, updatesSmallState(launch));
   size_t tensors = formula.results.size() + 1 + numScales(launch);
   bool hasFactor = launch.numInputs() == tensors + 1;
   const Buffer &last = launch.output(launch.numOutputs() - 1);

@@ -11,6 +11,8 @@
 
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 
+#include <cmath>
+
 namespace partita::nn {
 
 /// The gradient with L2 regularization.
@@ -40,12 +42,25 @@ static Term correctedStep(UpdateFormula &f, const Term &m, const Term &v,
   return stepSize * m / f.let("root", sqrt(v) * correction + f["eps"]);
 }
 
+/// Limits a rounded first moment to what exact arithmetic allows beside the
+/// second one. The bound follows from the Cauchy-Schwarz inequality.
+static Term limitedMoment(UpdateFormula &f, const Term &m, const Term &v) {
+  double beta1 = f["beta1"], beta2 = f["beta2"];
+  if (!f.hasRoundedState || beta1 * beta1 >= beta2)
+    return m;
+  double ratio =
+      (1 - beta1) / std::sqrt((1 - beta2) * (1 - beta1 * beta1 / beta2));
+  Term bound = f.let("bound", ratio * sqrt(v));
+  return f.let("limited", max(0 - bound, f.let("capped", min(bound, m))));
+}
+
 /// Kingma and Ba, ICLR 2015, algorithm 1.
 static Term adamStep(UpdateFormula &f, const Term &g) {
   double beta1 = f["beta1"], beta2 = f["beta2"];
   Term m = f.state("exp_avg", "m"), v = f.state("exp_avg_sq", "v");
-  m = f.store(m, f.let("first", beta1 * m + (1 - beta1) * g));
+  Term first = f.let("first", beta1 * m + (1 - beta1) * g);
   v = f.store(v, f.let("second", beta2 * v + (1 - beta2) * g * g));
+  m = f.store(m, limitedMoment(f, first, v));
   return correctedStep(f, m, v, f.t);
 }
 
@@ -91,7 +106,10 @@ static void rmsprop(UpdateFormula &f) {
   if (f["centered"] != 0) {
     Term a = f.state("grad_avg", "a");
     a = f.store(a, f.let("mean", a + (1 - alpha) * (g - a)));
-    v = v - a * a;
+    // A variance below the resolution of bf16 is noise, and may be negative.
+    constexpr double kResolution = 1.0 / 128;
+    v = f.hasRoundedState ? max(kResolution * v, f.let("variance", v - a * a))
+                          : v - a * a;
   }
   Term step = f.let("scaled", g / (sqrt(v) + f["eps"]));
   if (double momentum = f["momentum"]; momentum != 0) {

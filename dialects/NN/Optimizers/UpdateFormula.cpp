@@ -19,8 +19,9 @@ static void scaleVariable(Term &term, StringRef name, double scale) {
 }
 
 UpdateFormula::UpdateFormula(const Optimizer &optimizer,
-                             const Hyperparameters &given)
-    : results{{w.name, w}}, values(optimizer.withDefaults(given)) {
+                             const Hyperparameters &given, bool hasRoundedState)
+    : hasRoundedState(hasRoundedState), results{{w.name, w}},
+      values(optimizer.withDefaults(given)) {
   optimizer.define(*this);
   if (double scale = (*this)[kLrScale.name]; scale != 1)
     for (Definition &each : llvm::concat<Definition>(scalars, locals, results))

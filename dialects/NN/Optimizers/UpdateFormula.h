@@ -20,7 +20,9 @@ namespace partita::nn {
 
 /// An expression. It is evaluated as written, without reassociation.
 struct Term {
-  enum Kind { constant, variable, infix, call };
+  /// An `extremum` is its first operand if the comparison `name` holds between
+  /// the two, and otherwise its second.
+  enum Kind { constant, variable, infix, call, extremum };
 
   Term(double value) : value(value) {}
   Term(Kind kind, llvm::StringRef name, std::vector<Term> operands = {})
@@ -50,11 +52,22 @@ struct Term {
   friend Term pow(const Term &a, const Term &b) {
     return {call, "pow", {a, b}};
   }
+  friend Term min(const Term &a, const Term &b) {
+    return {extremum, "<", {a, b}};
+  }
+  friend Term max(const Term &a, const Term &b) {
+    return {extremum, ">", {a, b}};
+  }
 };
 
 class UpdateFormula {
 public:
-  UpdateFormula(const Optimizer &optimizer, const Hyperparameters &given);
+  UpdateFormula(const Optimizer &optimizer, const Hyperparameters &given,
+                bool hasRoundedState = false);
+
+  /// True if the states are stored in fewer bits than f32. Each is rounded by
+  /// itself, so an inequality between two of them may no longer hold.
+  const bool hasRoundedState;
 
   /// The parameter, its gradient and the learning rate.
   const Term w{Term::variable, "w"}, g{Term::variable, "g"},

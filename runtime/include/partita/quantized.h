@@ -32,7 +32,7 @@ public:
     int level = (code < kZero ? kZero - code : code - kZero) + kFewest - 1;
     Decade own = find([&](Decade each) { return float(level) >= each.parts; });
     float value = own.begin + (float(level) - own.parts + 0.5f) * own.width;
-    value = code == kZero ? 0.0f : value;
+    value = code == kZero ? kLeast : value;
     value = code == kOne ? 1.0f : value;
     return code < kZero ? -value : value;
   }
@@ -53,6 +53,9 @@ public:
 
 private:
   static constexpr int kZero = kIsSigned ? 127 : 0, kOne = 255;
+  /// Updates divide by the unsigned moment. So its code for 0 is read as about
+  /// the largest number that rounds to it, which errs towards a shorter step.
+  static constexpr float kLeast = kIsSigned ? 0.0f : 1.5e-7f;
   /// The parts of the lowest decade.
   static constexpr int kFewest = kIsSigned ? 1 : 2;
 

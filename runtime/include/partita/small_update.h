@@ -133,6 +133,20 @@ PARTITA_IN_UPDATE float scaleOf(const Lanes<float> &x) {
   return scale;
 }
 
+/// Returns the next code towards 0 if `value` has decayed but rounds back to
+/// its old level. The small levels lie so far apart that a first moment would
+/// stay on one, and move its weight in every step without any gradient.
+PARTITA_IN_UPDATE int keepDecaying(int code, int oldCode, float value,
+                                   float scale) {
+  constexpr float kDecayed = 0.96f, kSmall = 0.01f;
+  float level = MomentCode<true>::decode(code);
+  float limit =
+      blend(level * level < kSmall * kSmall, kDecayed * level * scale, 0.0f);
+  int down = int(limit > 0) & int(value < limit);
+  int up = int(limit < 0) & int(value > limit);
+  return code == oldCode ? code - down + up : code;
+}
+
 /// A moment in the format of partita/quantized.h.
 template <bool kIsSigned> struct Quantized {
   using Codes = Lanes<std::uint8_t>;
@@ -152,12 +166,17 @@ template <bool kIsSigned> struct Quantized {
     // There is no code for -1, so encoding a block again may change it.
     if (place.isSkipped)
       return;
+    float oldScale = scales[place.offset / kMomentBlock];
     float scale = scaleOf(x), divisor = scale > 0 ? scale : 1.0f;
-    Codes codes;
+    Codes codes = *reinterpret_cast<const Codes *>(data + place.offset);
     PARTITA_ALL_LANES
-    for (int i = 0; i < kLanes; ++i)
-      codes.at[i] =
-          std::uint8_t(MomentCode<kIsSigned>::encode(x.at[i] / divisor));
+    for (int i = 0; i < kLanes; ++i) {
+      int code = MomentCode<kIsSigned>::encode(x.at[i] / divisor);
+      if constexpr (kIsSigned)
+        code = keepDecaying(code, codes.at[i], x.at[i],
+                            oldScale < scale ? oldScale : scale);
+      codes.at[i] = std::uint8_t(code);
+    }
     *reinterpret_cast<Codes *>(data + place.offset) = codes;
     if (place.offset % kMomentBlock == 0)
       scales[place.offset / kMomentBlock] = scale;
