@@ -29,7 +29,7 @@ static bool mayBeContracted(Operation *op) {
 static bool isAlwaysKept(Operation *op) {
   return isa<nn::ConstantOp, nn::ReduceOp, nn::VarianceOp, nn::GroupMeanOp>(
              op) ||
-         !isPure(op) || mayBeContracted(op) ||
+         !isPure(op) || mayBeContracted(op) || nn::dependsOnExactBits(op) ||
          llvm::any_of(op->getUsers(), llvm::IsaPred<func::ReturnOp>);
 }
 

@@ -126,7 +126,8 @@ private:
   bool isCheap(Value value) const {
     Operation *op = value.getDefiningOp();
     return isa_and_nonnull<PointwiseOpInterface, NormalizeOp>(op) &&
-           !kept.contains(value) && !isRoundedMatmul(value);
+           !kept.contains(value) && !isRoundedMatmul(value) &&
+           !dependsOnExactBits(op);
   }
 
   /// A matmul writes its rounded result itself, so keeping that takes half the

@@ -33,6 +33,7 @@ partita_add_library(PartitaNN
   NamePatterns.cpp
   Pass.cpp
   PointwiseOps.cpp
+  Recomputed.cpp
   RecurrentOps.cpp
   RowOps.cpp
   TensorBytes.cpp

@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Recomputed.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -154,7 +155,7 @@ Value slopeOf(OpBuilder &b, ScatterReduceOp op) {
                             b.create<CompareOp>(loc, Predicate::eq, x, y));
   };
   if (op.getKind() != ReduceKind::prod) {
-    Value wins = equals(updates, gatherBack(b, op, op.getY()));
+    Value wins = equals(updates, gatherBack(b, op, computeAgain(b, op)));
     return b.create<DivOp>(loc, wins, overRow(ReduceKind::sum, wins));
   }
   // The product of the other factors, without dividing by zero.

@@ -32,6 +32,20 @@ inline bool isSameOrDecodedAgain(mlir::Value a, mlir::Value b) {
                      second->operand_begin(), isSameOrDecodedAgain));
 }
 
+/// Returns the result of a copy of `op` that CSE does not merge with it. A
+/// gradient finds the largest elements by such a copy of their maximum: its
+/// operand may be recomputed, with other bits than the forward pass has seen.
+inline mlir::Value computeAgain(mlir::OpBuilder &builder, mlir::Operation *op) {
+  mlir::Operation *copy = builder.clone(*op);
+  copy->setAttr(kRematerializedAttr, builder.getI64IntegerAttr(0));
+  return copy->getResult(0);
+}
+
+/// True if `op` compares floats that may be equal by construction, as in
+/// `x == max(x)`. Loops round differently, so the backward pass must read its
+/// result and not compute it again.
+bool dependsOnExactBits(mlir::Operation *op);
+
 /// Marks `made` as `origin`, which it is made from, is marked.
 inline void inheritRecomputed(mlir::Operation *origin, mlir::Operation *made) {
   for (llvm::StringRef name :

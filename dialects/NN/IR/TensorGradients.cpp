@@ -11,6 +11,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/Recomputed.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -65,7 +66,8 @@ LogicalResult ReduceOp::buildVjp(OpBuilder &b, ValueRange dy, ArrayRef<bool>,
   case ReduceKind::max:
   case ReduceKind::min: {
     // Equal extremes share the gradient.
-    Value best = keepDims(b, loc, getY(), type.getShape(), getAxes());
+    Value best =
+        keepDims(b, loc, computeAgain(b, *this), type.getShape(), getAxes());
     Value isBest = b.create<CompareOp>(loc, Predicate::eq, getX(), best);
     Value hits = b.create<CastOp>(loc, type, isBest);
     Value count = b.create<ReduceOp>(loc, ReduceKind::sum, hits, getAxes());

@@ -256,7 +256,8 @@ func.func @step(%c: tensor<4xf32>) -> tensor<f32> {
 // CHECK: nn.broadcast %{{.*}} : tensor<f32>
 // CHECK: %[[DY:.*]] = nn.mul %{{.*}}, %arg0 {nn.pass = #nn.pass<backward>} :
 // CHECK-NEXT: %[[V7:.*]] = nn.reshape %[[DY]]
-// CHECK-NEXT: %[[V8:.*]] = nn.reshape %[[Y]]
+// CHECK-NEXT: %[[AGAIN:.*]] = nn.reduce max %[[P]] {{.*}}nn.rematerialized
+// CHECK-NEXT: %[[V8:.*]] = nn.reshape %[[AGAIN]]
 // CHECK-NEXT: %[[V9:.*]] = nn.compare eq, %[[P]], %[[V8]]
 // CHECK-NEXT: %[[V10:.*]] = nn.cast %[[V9]]
 // CHECK-NEXT: %[[V11:.*]] = nn.reduce sum %[[V10]] {axes = array<i64: 1>, nn.pass = #nn.pass<backward>}
