@@ -545,9 +545,14 @@ void PhaseText::collectCalls(ParameterFacts &facts) const {
                           [&](ByteRange bytes) { return bytes.contains(at); });
     });
     LaunchFacts made = certificate::factsOf(launch, grid, false);
-    for (const auto &axes : made.partial)
+    // The other results of a launch may be partial over other axes.
+    for (auto [output, axes] : llvm::zip(launch.getOutputs(), made.partial))
       for (StringAttr axis : axes)
-        if (!llvm::is_contained(facts.partial, axis))
+        if (llvm::any_of(written,
+                         [own = bytesOf(output)](ByteRange bytes) {
+                           return bytes.overlaps(own);
+                         }) &&
+            !llvm::is_contained(facts.partial, axis))
           facts.partial.push_back(axis);
     StringRef kernel = launch.getKernel();
     bool isSum = kernel == "nn.add" || kernel == "nn.sub" ||

@@ -8,6 +8,7 @@
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/IR/Shards.h"
 #include "dialects/Dist/Interfaces/Downcasts.h"
+#include "dialects/Dist/Interfaces/PartialSums.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
@@ -239,6 +240,48 @@ private:
   DenseMap<std::pair<Value, int64_t>, Value> ofStage;
 };
 
+/// True if a term of `gradient` comes from another stage by linear operations.
+bool hasReceivedTerm(Value gradient) {
+  llvm::SetVector<Value> terms;
+  terms.insert(gradient);
+  for (size_t i = 0; i < terms.size(); ++i) {
+    Operation *op = terms[i].getDefiningOp();
+    if (isa_and_nonnull<spmd::ReceiveOp>(op))
+      return true;
+    if (op && isLinear(op))
+      terms.insert(op->operand_begin(), op->operand_end());
+  }
+  return false;
+}
+
+/// A partial sum is reduced before it crosses a cut. The gradient of a bias
+/// just before the cut may then be partial over fewer axes than the plan has
+/// found.
+LogicalResult narrowSyncAxes(func::FuncOp function) {
+  std::optional<ValueLayouts> layouts;
+  for (Operation &op : function.front()) {
+    if (!nn::isUpdate(&op) || !hasReceivedTerm(op.getOperand(0)))
+      continue;
+    Operation *variable = SymbolTable::lookupSymbolIn(function->getParentOp(),
+                                                      nn::updatedVariable(&op));
+    auto sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
+    SmallVector<int64_t> holders = holdersOf(variable);
+    if (!sync || holders.size() > 1)
+      continue;
+    if (!layouts)
+      layouts = ValueLayouts::compute(
+          function, gridOf(function).getSubGrid(holders.front()));
+    if (!layouts)
+      return failure();
+    ArrayRef<StringAttr> axes = layouts->of(op.getOperand(0)).getPartial();
+    if (axes.size() < sync.getAxes().size())
+      variable->setAttr(kSyncAttr,
+                        SyncAttr::get(op.getContext(), SyncMethod::all_reduce,
+                                      axes, Algorithm::automatic));
+  }
+  return success();
+}
+
 struct CutStagesPass : partita::impl::CutStagesBase<CutStagesPass> {
   void runOnOperation() override {
     ModuleOp module = getOperation();
@@ -277,6 +320,9 @@ private:
       return failure();
     for (WholeFunction &whole : functions)
       whole.function.erase();
+    for (auto function : module.getOps<func::FuncOp>())
+      if (failed(narrowSyncAxes(function)))
+        return failure();
     return success();
   }
 

@@ -263,6 +263,16 @@ void BucketSchedule::update(size_t number, Stream stream) {
                                         bucket.typeIn(format)));
     }
   }
+  if (!bucket.copy)
+    return;
+  // A stage that shares a weight renews its 16-bit copy even if only another
+  // stage reads that.
+  const Bucket &copies = buckets[*bucket.copy];
+  for (auto [member, name] : llvm::zip_equal(bucket.updates, copies.parameters))
+    if (!out.isDeclared(memory.variable(name)))
+      out.declare(
+          memory.variable(name),
+          nn::tensorType(member->getOperand(0)).clone(copies.elementType));
 }
 
 /// Updates on the comm stream; the next step waits for the parameters.

@@ -75,6 +75,16 @@ void ValueCheck::checkUpdate(const Action &launch, const ParameterUse &use) {
       use.gradient.begin - phase.buffers[gradient].bytes.begin;
   if (valueAt != gradientAt)
     return refusePair(valueAt, gradientAt, where);
+  // The owners will gather each other's results. Without optimizer state there
+  // is no shard by which checkShards could notice.
+  if (AxisSet axes = certificate.significant(
+          certificate.parameters[use.parameter].cutAxes() & launch.axes);
+      axes && !launch.parts.empty())
+    return refuse("an update is divided among ranks that have different parts "
+                  "of its parameter",
+                  "cut and divided over " + axesText(axes),
+                  "owners that compute with the same values",
+                  "shard over the axes that divide the samples", where);
   outdateCopy(use);
   checkGradient(launch, use, gradient, where);
   if (isGood)

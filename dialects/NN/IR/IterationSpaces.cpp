@@ -507,12 +507,12 @@ IterationSpace ReshapeOp::getIterationSpace() {
                            fits ? DimKind::parallel : DimKind::whole,
                            group == 0 ? DimRole::batch : DimRole::none);
     ++group;
-    mapX[beginX] = direct(dim);
-    mapY[beginY] = direct(dim);
-    if (fits) {
-      mapX[beginX].block = outerX / outer;
-      mapY[beginY].block = outerY / outer;
-    }
+    // As in [6, 4] -> [4, 6], no loop then runs over either side.
+    if (!fits)
+      continue;
+    mapX[beginX] = mapY[beginY] = direct(dim);
+    mapX[beginX].block = outerX / outer;
+    mapY[beginY].block = outerY / outer;
   }
   space.operands = {mapX};
   space.results = {mapY};

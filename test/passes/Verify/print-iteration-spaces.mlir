@@ -116,7 +116,7 @@ func.func @reshape(%a: tensor<8x16x5x5xf32>, %b: tensor<64x10xf32>, %c: tensor<6
   %0 = nn.reshape %a : tensor<8x16x5x5xf32> -> tensor<8x400xf32>
   // expected-remark @+1 {{g0 = 64 parallel batch: (g0, *) -> (g0 by 10)}}
   %1 = nn.reshape %b : tensor<64x10xf32> -> tensor<640xf32>
-  // expected-remark @+1 {{g0 = 6 whole batch: (g0, *) -> (g0, *)}}
+  // expected-remark @+1 {{g0 = 6 whole batch: (*, *) -> (*, *)}}
   %2 = nn.reshape %c : tensor<6x4xf32> -> tensor<8x3xf32>
   // expected-remark @+1 {{g0 = 2 parallel batch, g1 = 3 parallel: (g0 by 2, *, g1) -> (g0, *, g1)}}
   %3 = nn.reshape %d : tensor<4x2x3xf32> -> tensor<2x4x3xf32>
