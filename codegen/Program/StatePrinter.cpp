@@ -59,6 +59,8 @@ static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
                op->hasAttr(nn::kSignedCodesAttr) ? "/*isSigned=*/true"
                                                  : "/*isSigned=*/false"},
               ");", 6);
+  if (auto input = op->getAttrOfType<StringAttr>(nn::kBatchOfAttr))
+    os << "  " << variable << ".batchOf = " << stringLiteral(input) << ";\n";
   if (op->hasAttr(nn::kFoldedAttr))
     os << "  " << variable << ".isFolded = true;\n";
   if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))

@@ -11,4 +11,5 @@ partita_add_passes(Partition
   SplitMicroBatches.cpp
   StageAxes.cpp
   StagePlaces.cpp
+  WholeBatch.cpp
   LINK PartitaNN PartitaSPMD PartitaLayouts)

@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/Pass.h"
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
+#include "passes/Partition/WholeBatch.h"
 
 using namespace mlir;
 using namespace partita;
@@ -104,6 +105,7 @@ struct PrepareAccumulationPass
     if (*llvm::min_element(sizes.asArrayRef()) >= batch)
       return;
     deferDivisor(step);
+    countInWholeBatch(step);
     // Frozen batch norm ignores its two sums; any vector can stand in for them.
     for (auto grad : step.getOps<nn::NormalizeGradOp>())
       if (grad.getScale().isZero())

@@ -185,11 +185,38 @@ void StepRunner::load(std::int64_t batch) {
 }
 
 //===----------------------------------------------------------------------===//
+void StepRunner::loadWholeBatch(const Variable &variable) {
+  const Tensor &tensor = variable.tensor;
+  if (readError || !hasTile(program, tensor, rank.index))
+    return;
+  Tile tile = tileOf(program, tensor, rank.index);
+  std::vector<std::int64_t> ids(tile.size[0]);
+  for (std::int64_t i = 0; i < tile.size[0]; ++i)
+    ids[i] = sampleAfter(rank.stepIndex - 1, tile.start[0] + i);
+  std::vector<std::byte> values(tile.elements() * sizeOf(tensor.type));
+  try {
+    RankLog::Doing doing(log, Activity::data);
+    for (std::size_t i = 0; i < program.inputs.size(); ++i)
+      if (program.inputs[i].tensor.name == variable.batchOf)
+        training->sources[i]->read(ids, tile, values.data());
+  } catch (const Error &) {
+    // The loader that reads this sample for its micro-batch reports the error.
+    return;
+  }
+  // A GPU may still be working on the step before.
+  finishCompute();
+  rank.device.copyIn(rank.arena + shardOf(program, tensor, rank.index).offset,
+                     values.data(), values.size());
+}
+
 // Work
 //===----------------------------------------------------------------------===//
 
 std::optional<std::string> StepRunner::issueStep() {
   bool hadFailed = readError.has_value();
+  for (const Variable &variable : program.variables)
+    if (!variable.batchOf.empty())
+      loadWholeBatch(variable);
   if (!isDivided)
     rank.loadBatch(0);
   if (loadsWholeSteps())

@@ -82,6 +82,8 @@ private:
   friend class Rank;
 
   void load(std::int64_t batch);
+  /// Fills a variable that holds an input's samples of the whole step.
+  void loadWholeBatch(const Variable &variable);
   /// Calls `take` with the training loader, and falls back to zeros.
   void takeOrZero(const std::function<void(Loader &)> &take);
   void finishCompute();

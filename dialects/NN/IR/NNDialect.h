@@ -41,6 +41,7 @@ constexpr auto kStatisticAttr = NNDialect::StatisticAttrHelper::getNameStr();
 constexpr auto kOneSampleAttr = NNDialect::OneSampleAttrHelper::getNameStr();
 constexpr auto kSharedBiasAttr = NNDialect::SharedBiasAttrHelper::getNameStr();
 constexpr auto kNameAttr = NNDialect::NameAttrHelper::getNameStr();
+constexpr auto kBatchOfAttr = NNDialect::BatchOfAttrHelper::getNameStr();
 constexpr auto kBatchDimAttr = NNDialect::BatchDimAttrHelper::getNameStr();
 constexpr auto kLabelAttr = NNDialect::LabelAttrHelper::getNameStr();
 constexpr auto kLimitAttr = NNDialect::LimitAttrHelper::getNameStr();

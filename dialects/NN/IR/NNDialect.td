@@ -25,8 +25,8 @@ def NN_Dialect : DialectWith<"nn", [
       "It copies a forward operation in the backward pass. Passes neither "
       "hoist it nor fuse it with gradients.">,
   Discardable<"rematerialized", IntegerKind, "operation",
-      "It copies a cheap operation, to be fused with its users. The number "
-      "keeps CSE from merging copies.">,
+      "It copies a cheap operation for the users beside it. The number keeps "
+      "CSE from merging copies.">,
   Discardable<"decoded", IntegerKind, "operation",
       "It turns a stored weight into what one user reads, and stays right "
       "before that user. The number keeps CSE from merging copies.">,
@@ -67,6 +67,9 @@ def NN_Dialect : DialectWith<"nn", [
       "in the state dict.">,
   Discardable<"per_step", IntegerKind, "variable",
       "What each step adds to this counter of the calls of a batch norm.">,
+  Discardable<"batch_of", StringKind, "variable",
+      "The input of which it holds all samples of the step, whichever "
+      "micro-batch is running.">,
   Discardable<"exported_frozen", UnitKind, "variable",
       "It had `requires_grad=False` in PyTorch.">,
   Discardable<"storage", TypeKind, "variable",

@@ -278,8 +278,9 @@ private:
         applySplit(layer, choice.items, unused);
     SplitItems balanced = choice.items;
     std::deque<SplitItem> inRows;
+    if (!choice.exact)
+      skipOpsWithoutSamples(layer, cuts);
     countRowsOfSamples(layer, cuts, inRows);
-
     confineTables(layer, choice.items, balanced, cuts);
     for (const SplitItem &item : choice.items)
       if (!llvm::is_contained(unused, &item))
@@ -290,7 +291,10 @@ private:
       bool isRoles = llvm::all_of(choice.items, [](const SplitItem &item) {
         return isRole(item.what);
       });
-      if (!choice.exact && isRoles && (layer.follows() || layer.name == "loss"))
+      bool isBatch =
+          choice.items.size() == 1 && choice.items[0].what == "batch";
+      if (!choice.exact && isRoles &&
+          (isBatch || layer.follows() || layer.name == "loss"))
         choice.followers.push_back(layer.name);
       else
         for (const SplitItem *item : unused)
@@ -310,6 +314,23 @@ private:
     if (!op.batch || op.batch->dim != dim)
       return 1;
     return dist::blockOfSamples(op.batch->size, op.batch->inner, partsOf(item));
+  }
+
+  /// A wildcard also matches operations on weights, and those that need all
+  /// samples at once. Batch shares leave these to follow their operands.
+  static void skipOpsWithoutSamples(const Layer &layer,
+                                    MutableArrayRef<SmallVector<Cut>> cuts) {
+    for (auto [op, list] : llvm::zip(layer.ops, cuts))
+      llvm::erase_if(list, [&op = op](const Cut &cut) {
+        ArrayRef<int64_t> shares = cut.item->sizes;
+        bool countsSamples =
+            std::accumulate(shares.begin(), shares.end(), int64_t(0)) ==
+            batchOf(op.function);
+        bool hasSamples = op.batch && op.batch->dim == int(cut.dim);
+        return cut.item->what == "batch" &&
+               (!canSplit(op.space.dims[cut.dim]) ||
+                (countsSamples && !hasSamples));
+      });
   }
 
   /// A split of the batch counts samples, also where an operation has merged

@@ -241,10 +241,9 @@ void partita::plan::assignBatchRole(IterationSpace &space,
                                     std::optional<Factor> batch) {
   if (!batch || batch->size == 1 || batch->outer != 1)
     return;
-  if (int first = findDim(space, "batch"); first >= 0) {
+  if (int first = findDim(space, "batch"); first >= 0)
     space.dims[first].role = DimRole::domain;
-    space.dims[batch->dim].role = DimRole::batch;
-  }
+  space.dims[batch->dim].role = DimRole::batch;
 }
 
 int partita::plan::findDim(const IterationSpace &space, StringRef what) {

@@ -196,6 +196,9 @@ struct Variable {
   /// blocks, and whether they have signs; see partita/quantized.h.
   std::string scales = {};
   bool hasSignedCodes = false;
+  /// If set, the name of an input. Before each step the variable gets that
+  /// input's samples of the whole batch, which no micro-batch has.
+  std::string batchOf = {};
 };
 
 /// A variable that servers own.
