@@ -6,14 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/Servers.h"
-#include "dialects/Dist/Machine/MachineAttribute.h"
-#include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Offload/Passes.h"
 #include "passes/Offload/Segments.h"
 #include "passes/Offload/Staging.h"
-#include "llvm/ADT/StringMap.h"
 #include "llvm/Support/MathExtras.h"
-#include <cmath>
 #include <map>
 
 using namespace mlir;
@@ -67,7 +63,11 @@ void offloadToFit(Segments &segments, int64_t capacity) {
 }
 
 void offloadClass(spmd::ClassOp rankClass, const SymbolTable &symbols,
-                  dist::Offload request, int64_t capacity) {
+                  dist::Offload request) {
+  auto capacity = int64_t(*rankClass.getArenaBytes());
+  if (int64_t excess = capacity - request.budgetOf(rankClass.getRanks());
+      excess > 0)
+    capacity -= spmd::alignUp(excess);
   Segments segments(rankClass, symbols);
   for (Segment &segment : segments.get())
     segment.isOnHost = request.moves(segment.kind);
@@ -96,17 +96,10 @@ struct OffloadBuffersPass
       module.emitError("has dist.offload and servers, expected one of them");
       return signalPassFailure();
     }
-    llvm::StringMap<int64_t> excess;
-    if (std::optional<cost::Machine> machine = cost::figuresOf(module))
-      for (const cost::Overflow &each : cost::overflowsOf(module, *machine))
-        excess[each.inClass] =
-            spmd::alignUp(int64_t(std::ceil(each.bytes - each.device->memory)));
     SymbolTable symbols(module);
     for (auto rankClass : module.getOps<spmd::ClassOp>())
-      if (std::optional<uint64_t> arena = rankClass.getArenaBytes();
-          arena && rankClass.getHostBytes() == 0)
-        offloadClass(rankClass, symbols, request,
-                     int64_t(*arena) - excess.lookup(rankClass.getSymName()));
+      if (rankClass.getArenaBytes() && rankClass.getHostBytes() == 0)
+        offloadClass(rankClass, symbols, request);
   }
 };
 

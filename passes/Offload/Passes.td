@@ -16,7 +16,8 @@ def OffloadBuffers : Pass<"partita-offload", "::mlir::ModuleOp"> {
     What: gives buckets, frozen weights and saved values a place in the host
     arena, and closes the gaps that they leave on the device. `dist.offload`
     names their kinds; with "auto", each class moves as few as let it fit its
-    devices. Launches and collectives find such operands in a staging area, which
+    `dist.device_budgets`.
+    Launches and collectives find such operands in a staging area, which
     is a cache that evicts what was used least recently. An upload starts as soon
     as its bytes are free, and a download after the last write.
 

@@ -5,6 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/Dist/IR/Offload.h"
 #include "dialects/Dist/Interfaces/SyncMethods.h"
 #include "dialects/Dist/Machine/HostMemory.h"
 #include "dialects/Dist/Machine/RankDevices.h"
@@ -54,17 +55,35 @@ static std::string listUnusedSavings(ModuleOp module) {
                   settings.microBatch.empty() ||
                       *llvm::max_element(settings.microBatch) > 1),
         std::pair("--recompute auto, ", settings.recompute.empty()),
-        std::pair("--zero 3, ", hasPeers && !shardsValues),
+        std::pair("--zero 3, ",
+                  hasPeers && !shardsValues &&
+                      (!settings.gossip || settings.zeroGroup > 0)),
         std::pair("--pipeline N, ",
                   hasPeers && !settings.pipeline.hasStages())})
     text += isUnused ? flag : "";
   return text;
 }
 
+/// Without a machine, the budgets of a saved plan stand for its devices.
+static LogicalResult verifyBudgets(ModuleOp module) {
+  for (auto rankClass : module.getOps<spmd::ClassOp>()) {
+    auto arena = double(rankClass.getArenaBytes().value_or(0));
+    auto budget = double(dist::Offload(module).budgetOf(rankClass.getRanks()));
+    if (arena > budget)
+      return emitError(UnknownLoc::get(module.getContext()))
+             << "class " << rankClass.getSymName() << " needs "
+             << formatBytes(arena) << ", expected at most the "
+             << formatBytes(budget)
+             << " of the plan's \"device_budgets\"; give the options that it "
+                "was planned with, or plan again with --machine";
+  }
+  return success();
+}
+
 LogicalResult verifyFits(ModuleOp module) {
   std::optional<cost::Machine> machine = cost::figuresOf(module);
   if (!machine)
-    return success();
+    return verifyBudgets(module);
   MLIRContext *context = module.getContext();
   LogicalResult fits =
       cost::verifyRanks(context, *machine, cost::ranksOf(module));
@@ -143,6 +162,8 @@ struct ConfigurePass : impl::ConfigureBase<ConfigurePass> {
       if (std::optional<int64_t> batch = nn::batchOf(forward))
         module->setAttr(kBatchAttr, Builder(module).getI64IntegerAttr(*batch));
     noteSampleFlops(module);
+    // The machine may be new, and planned IR of version 0.1 has no budgets.
+    cost::updateDeviceBudgets(module);
     // No operation has changed, so none needs to be verified again.
     markAllAnalysesPreserved();
   }

@@ -75,14 +75,17 @@ int PlanCommand::resolve() {
     written = found->result.chosen.plan();
 
   // The passes say what is wrong with a plan of the user's, as they do for
-  // compile. They also turn its rules into splits, and count its micro-batches.
-  if (hasRules || !pipeline.microBatch.empty() || !pipeline.planFile.empty() ||
+  // compile. They also turn its rules into splits, count its micro-batches, and
+  // find its device budgets.
+  if (hasRules || plan.offloads() || !pipeline.microBatch.empty() ||
+      !pipeline.planFile.empty() ||
       (*trained)->hasAttr(dist::kMicroBatchAttr)) {
     PipelineOptions applied = pipeline;
     applied.usePlan(plan);
     OwningOpRef<ModuleOp> module(trained->clone());
     if (failed(runPhase(*module, Phase::plan, applied)))
       return kFailure;
+    written.deviceBudgets = dist::PlanSettings::of(*module).deviceBudgets;
     if (hasRules) {
       written = plan::planOf(*module);
       // The stage would also shard frozen weights that a sync rule has spared.

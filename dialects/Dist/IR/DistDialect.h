@@ -46,6 +46,8 @@ constexpr auto kStateSharesAttr =
     DistDialect::StateSharesAttrHelper::getNameStr();
 constexpr auto kRecomputeAttr = DistDialect::RecomputeAttrHelper::getNameStr();
 constexpr auto kOffloadAttr = DistDialect::OffloadAttrHelper::getNameStr();
+constexpr auto kDeviceBudgetsAttr =
+    DistDialect::DeviceBudgetsAttrHelper::getNameStr();
 constexpr auto kRowSliceAttr = DistDialect::RowSliceAttrHelper::getNameStr();
 constexpr auto kDowncastAttr = DistDialect::DowncastAttrHelper::getNameStr();
 constexpr auto kMixPhaseAttr = DistDialect::MixPhaseAttrHelper::getNameStr();

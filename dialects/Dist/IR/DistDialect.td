@@ -52,7 +52,10 @@ def Dist_Dialect : DialectWith<"dist", [
   Discardable<"recompute", ListKind, "module", "The patterns of `--recompute`.">,
   Discardable<"offload", ListKind, "module",
       "The kinds of data that live in host memory, or `auto` for as little as "
-      "lets each arena fit its device.">,
+      "lets each arena fit its budget.">,
+  Discardable<"device_budgets", IntegersKind, "module",
+      "The bytes that offloading may leave on a device: one number, or one for "
+      "each rank.">,
   Discardable<"row_slice", IntegerKind, "module",
       "The most tokens that token-wise layers work on at once.">,
   Discardable<"downcast", UnitKind, "module, collective",

@@ -526,7 +526,8 @@ LogicalResult DistDialect::verifyOperationAttribute(Operation *op,
            *llvm::min_element(list.asArrayRef()) >= least &&
            *llvm::max_element(list.asArrayRef()) <= most;
   };
-  if (attribute.getName() == kMicroBatchAttr)
+  if (attribute.getName() == kMicroBatchAttr ||
+      attribute.getName() == kDeviceBudgetsAttr)
     return expect(liesIn(1, INT64_MAX), "an array of positive i64");
   if (attribute.getName() == kStateSharesAttr)
     return expect(liesIn(1, kMostStateShare),

@@ -39,17 +39,28 @@ inline std::optional<OffloadKind> parseOffloadKind(llvm::StringRef name) {
   return OffloadKind(found - kOffloadKindNames);
 }
 
-/// The attribute `dist.offload` of a module.
+/// The attributes `dist.offload` and `dist.device_budgets` of a module.
 class Offload {
 public:
   explicit Offload(mlir::ModuleOp module)
-      : names(module->getAttrOfType<mlir::ArrayAttr>(kOffloadAttr)) {}
+      : names(module->getAttrOfType<mlir::ArrayAttr>(kOffloadAttr)),
+        budgets(module->getAttrOfType<mlir::DenseI64ArrayAttr>(
+            kDeviceBudgetsAttr)) {}
 
   explicit operator bool() const { return names && !names.empty(); }
   /// True if each rank offloads as little as lets its arena fit.
   bool isAuto() const { return has("auto"); }
   /// True if all tensors of `kind` live on the host.
   bool moves(OffloadKind kind) const { return has(stringifyOffloadKind(kind)); }
+  /// Returns the largest arena that all of these ranks may have on their
+  /// device.
+  int64_t budgetOf(llvm::ArrayRef<int64_t> ranks) const {
+    int64_t least = INT64_MAX;
+    if (budgets)
+      for (int64_t rank : ranks)
+        least = std::min(least, budgets[rank % budgets.size()]);
+    return least;
+  }
 
 private:
   bool has(llvm::StringRef name) const {
@@ -58,6 +69,7 @@ private:
   }
 
   mlir::ArrayAttr names;
+  mlir::DenseI64ArrayAttr budgets;
 };
 
 } // namespace partita::dist

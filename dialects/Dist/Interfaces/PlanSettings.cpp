@@ -9,6 +9,7 @@
 #include "dialects/Dist/IR/Offload.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/SyncSchemes.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "llvm/ADT/StringExtras.h"
 #include <set>
 
@@ -53,7 +54,7 @@ void PlanSettings::overrideWith(const PlanSettings &other) {
     if (other.*field != 0)
       this->*field = other.*field;
   for (auto field : {&PlanSettings::microBatch, &PlanSettings::stateShares,
-                     &PlanSettings::devices})
+                     &PlanSettings::devices, &PlanSettings::deviceBudgets})
     if (!(other.*field).empty())
       this->*field = other.*field;
   for (auto field : {&PlanSettings::recompute, &PlanSettings::offload})
@@ -75,6 +76,8 @@ PlanSettings PlanSettings::of(ModuleOp module) {
     settings.microBatch = sizes.asArrayRef();
   if (auto devices = module->getAttrOfType<DenseI64ArrayAttr>(kDevicesAttr))
     settings.devices = devices.asArrayRef();
+  if (auto bytes = module->getAttrOfType<DenseI64ArrayAttr>(kDeviceBudgetsAttr))
+    settings.deviceBudgets = bytes.asArrayRef();
   if (auto patterns = module->getAttrOfType<ArrayAttr>(kRecomputeAttr))
     for (StringRef pattern : patterns.getAsValueRange<StringAttr>())
       settings.recompute.push_back(pattern.str());
@@ -119,6 +122,31 @@ llvm::Error PlanSettings::checkPipeline() const {
   return llvm::Error::success();
 }
 
+static LogicalResult writeDeviceBudgets(const PlanSettings &settings,
+                                        ModuleOp module) {
+  MLIRContext *context = module.getContext();
+  if (module->hasAttr(kMachineAttr)) {
+    cost::updateDeviceBudgets(module);
+    return success();
+  }
+  ArrayRef<int64_t> budgets = settings.deviceBudgets;
+  int64_t ranks = fullGridOf(module).getNumRanks();
+  if (budgets.size() > 1 && int64_t(budgets.size()) != ranks)
+    return optionError(context)
+           << "\"device_budgets\" of the plan: found " << budgets.size()
+           << " numbers, expected one, or one for each of the " << ranks
+           << " ranks; with --machine they follow from its devices";
+  if (!budgets.empty())
+    module->setAttr(kDeviceBudgetsAttr,
+                    DenseI64ArrayAttr::get(context, budgets));
+  else if (settings.offloadsAsNeeded())
+    emitWarning(UnknownLoc::get(context))
+        << "the plan offloads what does not fit, but has no "
+           "\"device_budgets\", "
+           "so nothing is offloaded; give its --machine";
+  return success();
+}
+
 LogicalResult PlanSettings::writeTo(ModuleOp module) const {
   Builder builder(module);
   if (llvm::Error error = checkPipeline())
@@ -153,9 +181,10 @@ LogicalResult PlanSettings::writeTo(ModuleOp module) const {
   // The step has been prepared for the micro-batches that the module names.
   if (!microBatch.empty() && !module->hasAttr(kMicroBatchAttr))
     module->setAttr(kMicroBatchAttr, builder.getDenseI64ArrayAttr(microBatch));
-  return success(llvm::all_of(syncSchemes(), [&](const SyncScheme *scheme) {
-    return succeeded(scheme->write(*this, module));
-  }));
+  for (const SyncScheme *scheme : syncSchemes())
+    if (failed(scheme->write(*this, module)))
+      return failure();
+  return offloads() ? writeDeviceBudgets(*this, module) : success();
 }
 
 std::optional<SyncMethod> PlanSettings::defaultMethod(ModuleOp module) const {

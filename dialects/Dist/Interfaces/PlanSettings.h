@@ -51,6 +51,8 @@ struct PlanSettings {
   PipelineChoice pipeline;
   /// Has kinds, "auto" or "off". As a flag, "auto" only permits offloading.
   std::vector<std::string> offload;
+  /// A module that has a machine takes these from its devices instead.
+  std::vector<int64_t> deviceBudgets;
   /// Is `kWholeRows` if rows must not be sliced.
   int64_t rowSlice = 0;
   static constexpr int64_t kWholeRows = -1;

@@ -115,6 +115,30 @@ static double communicatorBytesOf(ModuleOp module) {
   return kRingBytes * double(different.size() - 1);
 }
 
+static bool isGpu(const DeviceKind &device) {
+  // IR keeps the name of a device, but not its type.
+  return device.type == DeviceType::cuda || computeCapabilityOf(device) > 0;
+}
+
+void updateDeviceBudgets(ModuleOp module) {
+  std::optional<Machine> machine =
+      module->hasAttr(dist::kOffloadAttr) ? figuresOf(module) : std::nullopt;
+  if (!machine)
+    return;
+  double communicators = communicatorBytesOf(module);
+  SmallVector<int64_t> budgets;
+  for (int64_t index : devicesOfRanks(ranksOf(module), devicesOf(module))) {
+    const DeviceKind &device =
+        machine->groups[placeOf(*machine, index).group].kind;
+    double bytes = device.memory - (isGpu(device) ? communicators : 0);
+    budgets.push_back(int64_t(std::clamp(bytes, 1.0, 0x1p62)));
+  }
+  if (llvm::all_equal(budgets))
+    budgets.resize(1);
+  module->setAttr(dist::kDeviceBudgetsAttr,
+                  DenseI64ArrayAttr::get(module.getContext(), budgets));
+}
+
 std::vector<Overflow> overflowsOf(ModuleOp module, const Machine &machine,
                                   double share) {
   std::vector<int64_t> devices =
@@ -127,10 +151,7 @@ std::vector<Overflow> overflowsOf(ModuleOp module, const Machine &machine,
     for (int64_t rank : classOp.getRanks()) {
       const DeviceKind &device =
           machine.groups[placeOf(machine, devices[size_t(rank)]).group].kind;
-      // IR keeps the name of a device, but not its type.
-      bool isGpu =
-          device.type == DeviceType::cuda || computeCapabilityOf(device) > 0;
-      double bytes = arena + (isGpu ? communicators : 0);
+      double bytes = arena + (isGpu(device) ? communicators : 0);
       if (!worst.device || share * device.memory - bytes <
                                share * worst.device->memory - worst.bytes)
         worst = {worst.inClass, bytes, &device};

@@ -73,6 +73,10 @@ bool areEquallyFast(const DeviceGroup &a, const DeviceGroup &b);
 /// work other than the profiled one counts as the samples of as many FLOPs.
 double measuredSeconds(const StepProfile &profile, double samples);
 
+/// If a module offloads and has a machine, sets its `dist.device_budgets` to
+/// the largest arenas that the devices hold.
+void updateDeviceBudgets(mlir::ModuleOp module);
+
 } // namespace partita::cost
 
 #endif // PARTITA_DIALECTS_DIST_MACHINE_RANKDEVICES_H

@@ -8,6 +8,7 @@
 #ifndef PARTITA_PASSES_PLAN_COST_MEMORYSAVINGS_H
 #define PARTITA_PASSES_PLAN_COST_MEMORYSAVINGS_H
 
+#include "dialects/Dist/Interfaces/PlanSettings.h"
 #include <optional>
 #include <string>
 #include <vector>
@@ -21,6 +22,31 @@ struct Recomputing {
   double memory = 1, work = 1;
   /// The factor on what the forward pass leaves for the backward pass.
   double kept = 1;
+};
+
+/// The savings that a candidate has beside ZeRO and recomputation, as far as
+/// the search has chosen them and not the user.
+struct ExtraSavings {
+  bool offloads = false;
+  /// The tokens of a slice, or 0 for whole rows.
+  int64_t rowSlice = 0;
+
+  bool empty() const { return !offloads && rowSlice == 0; }
+  bool operator==(const ExtraSavings &other) const {
+    return offloads == other.offloads && rowSlice == other.rowSlice;
+  }
+  void addTo(dist::PlanSettings &settings) const {
+    if (offloads)
+      settings.setOffload("auto");
+    if (rowSlice > 0)
+      settings.rowSlice = rowSlice;
+  }
+  /// Returns the factor by which a plan with them must be faster. Offloading
+  /// pins the host's memory, and slices make the program several times as long.
+  double surcharge() const {
+    constexpr double kEach = 0.01;
+    return 1 + (offloads ? kEach : 0) + (rowSlice > 0 ? kEach : 0);
+  }
 };
 
 /// The ways to save memory that a step allows.

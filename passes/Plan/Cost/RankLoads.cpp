@@ -328,11 +328,12 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
   RankLoad load;
   StateLoad all;
   double working = 0, backward = 0;
+  double inSlices = costs.chain.graph.shareInSlices(shape.rowSlice);
   for (auto [stage, begin, end] : spans) {
     addLayers(all, rank, begin, end);
     backward +=
         rank.seconds->backward(begin, end) + rank.seconds->weights(begin, end);
-    working = std::max(working, costs.working(begin, end));
+    working = std::max(working, inSlices * costs.working(begin, end));
     // Each end of a cut has two mailboxes, one of which may be in use twice.
     constexpr double kMailboxes = 4;
     load.mailboxes +=
@@ -379,8 +380,8 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
                       depth * dropped);
     };
     while (end < span.end && !costs.replays.patterns.empty() &&
-           (!costs.replays.isOptional || bytesWithCopies() > limit + cheap)) {
-      end = costs.replays.isOptional
+           (!shape.recomputesAsNeeded() || bytesWithCopies() > limit + cheap)) {
+      end = shape.recomputesAsNeeded()
                 ? std::min(costs.chain.blockEnd(end), span.end)
                 : span.end;
       dropped = std::max(0.0, costs.saved(begin, end) - costs.kept(begin, end));
@@ -388,7 +389,7 @@ RankLoad RankLoads::loadOfSpans(int64_t index, llvm::ArrayRef<Span> spans,
     load.memory -= scale * depth * dropped;
     if (depth > 1 || dropped > 0)
       saved += scale * depth * (costs.saved(begin, span.end) - dropped);
-    live = std::max(live, std::min(costs.copies, dropped));
+    live = std::max(live, inSlices * std::min(costs.copies, dropped));
 
     StateLoad own;
     addLayers(own, rank, begin, span.end);
@@ -448,7 +449,7 @@ RankLoad RankLoads::meanLoadOf(int64_t index, double share) const {
   }
   load.memory = load.persistent + corrections.transient * load.memory;
   load.replay = rank.pace * share * rank.seconds->replay(0, size);
-  if (!costs.replays.isOptional) {
+  if (!shape.recomputesAsNeeded()) {
     load.memory -= std::exchange(load.savable, 0);
     load.compute += std::exchange(load.replay, 0);
   }

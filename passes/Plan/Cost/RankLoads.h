@@ -31,6 +31,13 @@ struct PipelineShape {
   int64_t zeroGroup = 0;
   /// The kinds of `dist.offload`.
   llvm::ArrayRef<std::string> offload = {};
+  /// The tokens of a row slice. If it is positive, all blocks are recomputed.
+  int64_t rowSlice = 0;
+
+  /// True if each stage recomputes only as many blocks as make it fit.
+  bool recomputesAsNeeded() const {
+    return costs->replays.isOptional && rowSlice <= 0;
+  }
 };
 
 /// What lowered pipelines have shown the estimate to miss.

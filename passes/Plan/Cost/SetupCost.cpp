@@ -54,6 +54,10 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
       lockstep(corrections.isLockstep || footprint.reshardSeconds > 0),
       ranks(footprint.kindOfRank.size()), kinds(footprint.kinds.size()) {
   setup.recompute = recompute.patterns;
+  // Slices shrink the block that is being recomputed, but no checkpoint.
+  recompute.memory -=
+      std::max(recompute.memory - recompute.kept, 0.0) *
+      (1 - footprint.grid->step().shareInSlices(setup.rowSlice));
   for (auto [rank, kind] : llvm::enumerate(footprint.kindOfRank))
     kinds[kind].work =
         recompute.work *
@@ -84,6 +88,8 @@ SetupCost::SetupCost(const Footprint &footprint, Setup chosen,
     for (KindState &kind : kinds)
       kind.serial += set.serial;
   }
+  // Gossip sends about as many bytes as an all-reduce, but once in a period.
+  once /= double(std::max<int64_t>(setup.mixEvery, 1));
 }
 
 /// As dist::ShardOwners has them.

@@ -47,6 +47,11 @@ struct Allocated {
   size_t fullest = 0;
   double fullness = 0;
   bool fits = false;
+
+  bool usesHostMemory() const {
+    return llvm::any_of(
+        ranks, [](const Rank &rank) { return rank.offloaded.total() > 0; });
+  }
 };
 
 /// Where gradients add up over micro-steps. `apart`: see

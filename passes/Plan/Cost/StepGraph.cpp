@@ -469,6 +469,18 @@ int64_t haloRows(const nn::DimMap &map) {
   return 0;
 }
 
+int64_t tokensOfSample(ModuleOp module) {
+  auto step = module.lookupSymbol<func::FuncOp>("step");
+  int64_t rows = 0;
+  for (auto matmul : step.getOps<nn::MatmulOp>())
+    if (RankedTensorType result = nn::tensorType(matmul->getResult(0));
+        nn::isForward(matmul) &&
+        nn::tensorType(matmul->getOperand(1)).getRank() == 2)
+      rows = std::max(
+          rows, ShapedType::getNumElements(result.getShape().drop_back()));
+  return rows / std::max<int64_t>(nn::batchOf(step).value_or(1), 1);
+}
+
 StepGraph readStep(ModuleOp module, bool ties) {
   auto step = module.lookupSymbol<func::FuncOp>("step");
   StepGraph graph = step ? StepReader(step).read(ties) : StepGraph();
@@ -481,6 +493,7 @@ StepGraph readStep(ModuleOp module, bool ties) {
     return each.value >= 0 && graph.tensors[each.value].shape.elementBytes == 2;
   });
   graph.wireShare = areHalved ? 1 : dist::wireShareOf(module);
+  graph.rowTokens = tokensOfSample(module);
   graph.offloads = module->hasAttr(dist::kOffloadAttr);
   if (auto sizes =
           module->getAttrOfType<DenseI64ArrayAttr>(dist::kMicroBatchAttr))

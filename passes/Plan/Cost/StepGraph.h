@@ -162,6 +162,17 @@ struct StepGraph {
   bool needsGradientNorm = false;
   /// Whether it uses host memory, so that devices also differ by their hosts.
   bool offloads = false;
+  /// See tokensOfSample.
+  int64_t rowTokens = 0;
+
+  /// Returns the share of a recomputed block's memory that remains with slices
+  /// of `rowSlice` tokens. Attention still needs the tensors of whole rows.
+  double shareInSlices(int64_t rowSlice) const {
+    constexpr double kWholeRows = 0.25;
+    if (rowSlice <= 0 || rowSlice >= rowTokens)
+      return 1;
+    return kWholeRows + (1 - kWholeRows) * double(rowSlice) / double(rowTokens);
+  }
   /// See dist::SyncSizes.
   double wireShare = 1;
   /// The methods that the search may choose, the default first.
@@ -180,6 +191,9 @@ int64_t haloRows(const nn::DimMap &map);
 /// Reads @step of a module that has been through the phase train. `ties`:
 /// whether repeated blocks are one decision.
 StepGraph readStep(mlir::ModuleOp module, bool ties = true);
+
+/// Returns the most rows that a sample has in a matmul of @step with a matrix.
+int64_t tokensOfSample(mlir::ModuleOp module);
 
 } // namespace partita::planner
 

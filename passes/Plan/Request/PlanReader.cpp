@@ -113,6 +113,8 @@ public:
           }},
          {"recompute", [&](auto &e) { plan.recompute = strings(e); }},
          {"offload", [&](auto &e) { readOffload(e); }},
+         {"device_budgets",
+          [&](auto &e) { plan.deviceBudgets = perRank(e, 1, INT64_MAX); }},
          {"row_slice", [&](auto &e) { readRowSlice(e); }},
          {"devices", [&](auto &e) { plan.devices = perRank(e, 0, INT32_MAX); }},
          {"pipeline", [&](auto &e) { readStages(e); }},

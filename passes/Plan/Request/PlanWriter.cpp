@@ -55,6 +55,8 @@ static std::vector<Setting> listSettings(const dist::PlanSettings &plan) {
       {"mix_every", std::max<int64_t>(plan.mixEvery, 1), plan.mixEvery > 1},
       optional("recompute", !plan.recompute.empty(), plan.recompute),
       optional("offload", !plan.offload.empty(), plan.offload),
+      optional("device_budgets", !plan.deviceBudgets.empty(),
+               plan.deviceBudgets),
       optional("row_slice", plan.rowSlice != 0,
                plan.rowSlice > 0 ? llvm::json::Value(plan.rowSlice) : "off"),
       optional("devices", !plan.devices.empty(), plan.devices),

@@ -18,6 +18,8 @@ namespace {
 constexpr int64_t kMostOperations = 12000;
 /// What the estimate of transient memory may be off by, either way.
 constexpr double kDoubt = 3;
+/// The fewest trials of recipes where memory is ample.
+constexpr int64_t kLeastAmple = 3;
 
 /// Whether a plan fits if the estimate of its transient memory is off by
 /// `factor`.
@@ -91,7 +93,9 @@ int64_t Finalists::budgetFor(const Candidate &candidate) const {
 }
 
 bool Finalists::isShortened(const Candidate &candidate) {
-  if (!isShortening || plansWithin(candidate, found.graph->numOperations) > 1)
+  // A step with fewer blocks would offload less, or nothing.
+  if (!isShortening || candidate.setup.offloads() ||
+      plansWithin(candidate, found.graph->numOperations) > 1)
     return false;
   if (shorten)
     shortened = std::exchange(shorten, nullptr)();
@@ -109,6 +113,39 @@ int64_t Finalists::affordable(const Candidate &candidate) {
     return plansWithin(candidate, found.graph->numOperations);
   return std::max<int64_t>(plansWithin(candidate, shortened->numOperations()),
                            2);
+}
+
+int64_t Finalists::trialsFor(Candidate candidate, ExtraSavings extra,
+                             bool isShortOfMemory) {
+  // The limits count lowered plans, so that every host finds the same plan.
+  constexpr int64_t kLeastShort = 12, kMostShort = 48, kMostAmple = 24,
+                    kMostLarge = 4, kUsualFinalists = 8;
+  extra.addTo(candidate.setup);
+  int64_t plans = affordable(candidate);
+  int64_t budget = plans < 2 ? kMostLarge
+                   : isShortOfMemory
+                       ? std::clamp(4 * plans, kLeastShort, kMostShort)
+                       : std::clamp(plans, kLeastAmple, kMostAmple);
+  // Slices make a step several times as long to lower.
+  constexpr int64_t kSlicedCost = 3;
+  return llvm::divideCeilSigned(budget * options.finalists,
+                                kUsualFinalists *
+                                    (extra.rowSlice > 0 ? kSlicedCost : 1));
+}
+
+std::optional<Candidate> Finalists::fastestOfRecipes(StepPlanner &planner) {
+  stopShortening();
+  Candidate first = planner.dataParallel();
+  Refinement refinement(planner, *this, found.worthwhile, timeFactor,
+                        /*isThorough=*/true, {});
+  for (ExtraSavings extra : planner.getOptions().extraSavings) {
+    refinement.findOneThatFits(extra);
+    refinement.improve(extra, HUGE_VAL,
+                       trialsFor(first, extra, /*isShortOfMemory=*/true));
+  }
+  if (const Candidate *best = refinement.best())
+    return *best;
+  return std::nullopt;
 }
 
 void Finalists::simulate(ArrayRef<Candidate *> candidates) {
@@ -215,7 +252,7 @@ void Finalists::choose(std::vector<Candidate> measured, double limit,
 FailureOr<PlanResult>
 Finalists::select(StepPlanner &planner,
                   function_ref<double(const Candidate &)> rival,
-                  bool isFallback) {
+                  bool mustBeatRival) {
   bool knowsMemory = planner.getOptions().knowsMemory;
   PlanResult result = planner.plan();
   Candidate first = result.chosen;
@@ -229,10 +266,10 @@ Finalists::select(StepPlanner &planner,
   }
 
   std::vector<Candidate> measured;
-  // A fallback is simulated only if it may win, by a generous margin.
+  // A plan whose estimate is twice the rival's step is not worth a trial.
   constexpr double kLuck = 0.5;
   if (!result.isShortOfMemory &&
-      (!isFallback || kLuck * first.seconds() < rival(first))) {
+      (!mustBeatRival || kLuck * first.seconds() < rival(first))) {
     measured = compare(result);
     // Servers may have no devices, which a later pass reports. A nominal
     // machine is no reason to fail either.
@@ -249,25 +286,23 @@ Finalists::select(StepPlanner &planner,
   if (trialsOf(first).knows(first) && trialsOf(first).isRefused(first))
     refused = first;
   if (knowsMemory && !trials.foundBug()) {
-    // The limits count lowered plans, so that every host finds the same plan.
-    constexpr int64_t kLeastShort = 12, kMostShort = 48, kLeastAmple = 3,
-                      kMostAmple = 24, kMostLarge = 4, kUsualFinalists = 8;
     int64_t plans = affordable(first);
-    int64_t budget = plans < 2 ? kMostLarge
-                     : result.isShortOfMemory
-                         ? std::clamp(4 * plans, kLeastShort, kMostShort)
-                         : std::clamp(plans, kLeastAmple, kMostAmple);
-    budget =
-        llvm::divideCeilSigned(budget * options.finalists, kUsualFinalists);
     Refinement refinement(planner, *this, found.worthwhile, timeFactor,
                           result.isShortOfMemory || plans > kLeastAmple,
                           std::move(measured));
+    ArrayRef<ExtraSavings> extras = planner.getOptions().extraSavings;
     // Reports and the search for stages want some plan that fits.
-    if (!isFallback)
-      refinement.findOneThatFits();
+    for (ExtraSavings extra : extras)
+      if (!mustBeatRival && !extra.offloads)
+        refinement.findOneThatFits(extra);
     result.chosen.fits = false;
     limit = rival(refinement.best() ? *refinement.best() : result.chosen);
-    refinement.improve(limit, budget);
+    for (ExtraSavings extra : extras) {
+      if (!mustBeatRival && extra.offloads && std::isinf(limit))
+        refinement.findOneThatFits(extra);
+      refinement.improve(extra, limit,
+                         trialsFor(first, extra, result.isShortOfMemory));
+    }
     timeFactor = refinement.timeFactor;
     memoryFactor = refinement.memoryFactor;
     result.isShortOfMemory |= refinement.hasOverflowed;
@@ -298,13 +333,13 @@ Finalists::select(StepPlanner &planner,
     }
     return result;
   }
-  if (refused && !isFallback) {
+  if (refused && !mustBeatRival) {
     trials.simulate(&*refused);
     trials.reportRefusal(*refused);
     return failure();
   }
   result.chosen.fits = false;
-  if (!isFallback)
+  if (!mustBeatRival)
     result.error = planner.whatIsMissing(result.chosen, memoryFactor);
   return result;
 }

@@ -40,10 +40,15 @@ public:
   ///
   /// `rival` returns the score of the best plan from elsewhere, given the best
   /// plan so far. Plans that cannot beat it are not simulated. With
-  /// `isFallback`, the result only counts if it does beat it.
+  /// `mustBeatRival`, the result only counts if it does beat it.
   mlir::FailureOr<PlanResult>
   select(StepPlanner &planner,
-         llvm::function_ref<double(const Candidate &)> rival, bool isFallback);
+         llvm::function_ref<double(const Candidate &)> rival,
+         bool mustBeatRival);
+
+  /// Returns the fastest plan of the planner's recipes that fits, if any. It
+  /// lowers whole steps, and compares with no baseline.
+  std::optional<Candidate> fastestOfRecipes(StepPlanner &planner);
 
   /// Makes sure that the whole program of a plan fits, where the trials have
   /// left out blocks or functions. If it does not, another selection avoids it.
@@ -68,6 +73,10 @@ private:
   /// Returns how many plans like this one the operations of the budget allow,
   /// with short steps where they stand in.
   int64_t affordable(const Candidate &candidate);
+  /// Returns how many trials the recipes with these extra savings get, if their
+  /// plans are about as large as `candidate`.
+  int64_t trialsFor(Candidate candidate, ExtraSavings extra,
+                    bool isShortOfMemory);
   /// Simulates the finalists of a result, and returns those that fit.
   std::vector<Candidate> compare(PlanResult &result);
   void choose(std::vector<Candidate> measured, double limit,

@@ -6,13 +6,14 @@
 //===----------------------------------------------------------------------===//
 //
 // Where flags or a plan file fix the splits, the generators have one plan for
-// each ZeRO stage and recomputation. They estimate it for the report, and the
+// each combination of savings. They estimate it for the report, and the
 // trials decide whether it fits.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Machine/RankDevices.h"
 #include "passes/Plan/Apply/ApplyPlan.h"
+#include "passes/Plan/Search/GossipSearch.h"
 #include "passes/Plan/Search/PipelinePlanner.h"
 #include "passes/Plan/Search/Savings.h"
 #include "passes/Plan/Search/Selection.h"
@@ -68,7 +69,8 @@ void Selection::keepSplitsOf(const plan::Plan &applied) {
   if (!areAlike)
     found.graph =
         std::make_shared<StepGraph>(readStep(trained, /*ties=*/false));
-  found.graph->offloads = applied.offloads();
+  found.graph->offloads =
+      applied.offloads() || problem.extraSavings.back().offloads;
   // A ZeRO stage may still replace the default method, where no rule names it.
   for (const plan::PlanParameter &parameter : applied.parameters)
     if (parameter.sync->method != dist::SyncMethod::all_reduce ||
@@ -77,10 +79,11 @@ void Selection::keepSplitsOf(const plan::Plan &applied) {
 }
 
 Candidate Selection::describe(StepPlanner &planner, const plan::Plan &plan,
-                              const Recomputing &recompute) {
-  Candidate made = planner.asGiven(plan.zeroStage(), recompute);
+                              const Recomputing &recompute,
+                              ExtraSavings extra) {
+  Candidate made = planner.asGiven(plan.zeroStage(), recompute, extra);
   if (plan.pipeline.hasStages()) {
-    PlannerOptions staged = problem;
+    PlannerOptions staged = problem.with(extra);
     staged.recompute = recompute;
     staged.constraints.zero = plan.zeroStage();
     dist::PipelineChoice &choice = staged.constraints.pipeline = plan.pipeline;
@@ -109,7 +112,8 @@ Candidate Selection::describe(StepPlanner &planner, const plan::Plan &plan,
   return made;
 }
 
-bool overflowsWithState(const Candidate &plan) {
+/// True if the parameters, gradients and optimizer state alone are too large.
+static bool overflowsWithState(const Candidate &plan) {
   return llvm::any_of(plan.groups, [](const GroupLoad &group) {
     return group.persistent > group.capacity;
   });
@@ -126,7 +130,7 @@ static bool hasOpenMicroBatch(const plan::Plan &plan,
 FailureOr<Candidate> Selection::tryGiven(StepPlanner &planner,
                                          const plan::Plan &plan,
                                          const Recomputing &recompute,
-                                         bool isLast) {
+                                         ExtraSavings extra, bool isOnly) {
   bool mayShrink = hasOpenMicroBatch(plan, options);
   Candidate made;
   for (int64_t most = INT64_MAX; most > 0;) {
@@ -136,12 +140,13 @@ FailureOr<Candidate> Selection::tryGiven(StepPlanner &planner,
     int64_t size = staged->microBatch.empty() ? 1 : staged->microBatch.front();
     if (size > most)
       break;
-    made = describe(planner, *staged, recompute);
+    made = describe(planner, *staged, recompute, extra);
     made.fits = false;
     bool isHopeless = overflowsWithState(made);
     most = mayShrink && !isHopeless ? size - 1 : 0;
-    // The verdict on the very last plan changes nothing, but a report shows it.
-    if (isLast && most == 0 ? !options.explains : isHopeless)
+    // The verdict on the only possible plan changes nothing, but a report shows
+    // it.
+    if (isOnly && most == 0 ? !options.explains : isHopeless)
       break;
     if (trials->confirm(made) || trials->isRefused(made))
       break;
@@ -149,15 +154,83 @@ FailureOr<Candidate> Selection::tryGiven(StepPlanner &planner,
   return made;
 }
 
-FailureOr<Resolution> Selection::complete(const plan::Plan &given,
-                                          bool hasFallback) {
-  // A plan file has made these choices, and servers hold the state themselves.
-  bool isOpen =
-      !options.decisions && options.planFile.empty() && given.extraRanks() == 0;
-  bool mayShard =
-      isOpen && options.machine && !given.zero && given.gridRanks > 1;
-  bool mayRecompute =
-      isOpen && given.recompute == std::vector{recompute::kAuto.str()};
+static OpenSavings openSavingsOf(ModuleOp trained, const plan::Plan &given,
+                                 const SearchOptions &options) {
+  OpenSavings open;
+  if (options.decisions)
+    return open;
+  // A plan file has made these choices, unless --offload auto opens some again.
+  if (options.planFile.empty() || options.offloadsAsNeeded())
+    open.extras = extraSavingsOf(trained, options);
+  // Servers hold the state themselves.
+  if (!options.planFile.empty() || given.extraRanks() > 0)
+    return open;
+  open.zero = options.machine && !given.zero && given.gridRanks > 1;
+  open.recompute = given.recompute == std::vector{recompute::kAuto.str()};
+  SearchOptions exact = options;
+  exact.makeExact();
+  open.ofReplicas = options.machine && given.changesAlgorithm() &&
+                    !given.pipeline.hasStages() && wantsSearch(exact);
+  return open;
+}
+
+FailureOr<dist::PlanSettings>
+Selection::chooseLeastSavings(const plan::Plan &given,
+                              const OpenSavings &open) {
+  PlannerOptions flat = problem;
+  flat.ranks = given.gridRanks;
+  flat.constraints.pipeline = {};
+  flat.constraints.listsAlternatives = true;
+  if (!flat.constraints.devices.empty())
+    flat.constraints.devices.resize(flat.ranks);
+  StepPlanner planner(*found.graph, *found.machine, flat);
+
+  std::vector recomputations = {problem.recompute.value_or(Recomputing())};
+  if (open.recompute && problem.findSavings().everything)
+    recomputations.push_back(*savings->everything);
+  std::vector<StepPlanner::Recipe> recipes;
+  for (ExtraSavings extra : open.extras)
+    for (const Recomputing &recompute : recomputations)
+      for (int zero = 0; zero <= (open.zero ? 3 : 0); ++zero)
+        if (extra.rowSlice == 0 || !recompute.patterns.empty())
+          recipes.push_back(
+              {"", /*footprint=*/nullptr, zero, recompute, extra});
+
+  // The user expects the plan of the flags, so the least savings that fit win,
+  // even if more would be faster.
+  Candidate &chosen = found.result.chosen;
+  dist::PlanSettings saved;
+  for (const StepPlanner::Recipe &recipe : recipes) {
+    dist::PlanSettings more;
+    if (recipe.zero > 0)
+      more.zero = recipe.zero;
+    if (open.recompute)
+      more.recompute = recipe.recompute.patterns;
+    recipe.extra.addTo(more);
+    plan::Plan plan = given;
+    plan.overrideWith(more);
+    plan.flags.overrideWith(more);
+    // Savings that conflict with the options are no remedy, and the user must
+    // not be blamed for them.
+    if (chosen.given && !splitCopyOf(trained, plan).error.empty())
+      continue;
+    std::optional<Candidate> made =
+        tryGiven(planner, plan, recipe.recompute, recipe.extra,
+                 /*isOnly=*/recipes.size() == 1 && !open.ofReplicas);
+    if (!made)
+      return failure();
+    if (chosen.given && trials->knows(*made) && trials->isRefused(*made))
+      continue;
+    chosen = std::move(*made);
+    saved = more;
+    if (chosen.fits)
+      break;
+  }
+  return saved;
+}
+
+FailureOr<Resolution> Selection::complete(const plan::Plan &given) {
+  OpenSavings open = openSavingsOf(trained, given, options);
   int64_t ranks = given.pipeline.hasStages()
                       ? plan::ranksOfPipeline(given.pipeline, given.gridRanks)
                       : given.gridRanks;
@@ -166,8 +239,7 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given,
     return plan ? Resolution{std::move(*plan)} : FailureOr<Resolution>();
   };
   if (!trained.lookupSymbol<func::FuncOp>("step") || ranks > plan::kMaxRanks ||
-      (!options.explains && !hasFallback && !mayShard && !mayRecompute &&
-       !hasOpenMicroBatch(given, options)))
+      (!options.explains && !open.any() && !hasOpenMicroBatch(given, options)))
     return unchanged();
   Lowered split = splitCopyOf(trained, given);
   if (!split.error.empty())
@@ -179,57 +251,33 @@ FailureOr<Resolution> Selection::complete(const plan::Plan &given,
   if (!options.explains && (surelyFits || applied.grid.axes.size() > kMaxAxes))
     return unchanged();
 
+  if (surelyFits)
+    open = {};
+  problem.extraSavings = open.extras;
   if (failed(prepare(given, applied.grid, ranks)))
     return failure();
+  PlannerOptions replicas = problem;
   keepSplitsOf(applied);
-  PlannerOptions flat = problem;
-  flat.ranks = given.gridRanks;
-  flat.constraints.pipeline = {};
-  flat.constraints.listsAlternatives = true;
-  if (!flat.constraints.devices.empty())
-    flat.constraints.devices.resize(flat.ranks);
-  StepPlanner planner(*found.graph, *found.machine, flat);
+  // For a replica, the search weighs extra savings against micro-batches.
+  if (open.ofReplicas)
+    open.extras.resize(1);
+  std::optional<dist::PlanSettings> saved = chooseLeastSavings(given, open);
+  if (!saved)
+    return failure();
 
-  // The user expects the plan of the flags, so the least savings that fit win,
-  // even if more would be faster.
-  std::vector<Recomputing> recomputations = {
-      problem.recompute.value_or(Recomputing())};
-  if (mayRecompute && !surelyFits && problem.findSavings().everything)
-    recomputations.push_back(*savings->everything);
   Candidate &chosen = found.result.chosen;
-  dist::PlanSettings saved;
-  auto tryPlan = [&](const Recomputing &recompute, int zero, bool isLast) {
-    dist::PlanSettings more;
-    if (zero > 0)
-      more.zero = zero;
-    if (mayRecompute)
-      more.recompute = recompute.patterns;
-    plan::Plan plan = given;
-    plan.overrideWith(more);
-    plan.flags.overrideWith(more);
-    std::optional<Candidate> made = tryGiven(planner, plan, recompute, isLast);
-    if (!made)
-      return failure();
-    // Savings that conflict with the options are no remedy.
-    bool isRefused = trials->knows(*made) && trials->isRefused(*made);
-    if (!isRefused || !chosen.given) {
-      chosen = std::move(*made);
-      saved = more;
-    }
-    return success();
-  };
-  int lastStage = mayShard && !surelyFits ? 3 : 0;
-  for (const Recomputing &recompute : recomputations)
-    for (int zero = 0; zero <= lastStage && !(chosen.given && chosen.fits);
-         ++zero)
-      if (failed(tryPlan(recompute, zero,
-                         !hasFallback && zero == lastStage &&
-                             &recompute == &recomputations.back())))
+  Resolution resolved{*chosen.given, std::nullopt, saved->describeSavings()};
+  if (open.ofReplicas && !chosen.fits)
+    if (auto fitted = fitReplicas(found, replicas, given, *finalists)) {
+      chosen = std::move(*fitted);
+      std::optional<plan::Plan> plan =
+          options.constrain(chosen.plan(), context);
+      if (!plan)
         return failure();
-
-  isOverflowing =
-      !chosen.fits && !(trials->knows(chosen) && trials->isRefused(chosen));
-  Resolution resolved{*chosen.given, std::nullopt, saved.describeSavings()};
+      resolved = {*plan, std::nullopt, chosen.setup.describeSavings()};
+    }
+  if (trials->foundBug())
+    return failure();
   if (!options.explains)
     return resolved;
   chosen.setup.gossip = applied.gossip;

@@ -74,15 +74,29 @@ Candidate withModelOver(size_t axis, Candidate plan) {
 
 } // namespace
 
+std::optional<Candidate> fitReplicas(const FoundPlan &found,
+                                     PlannerOptions problem,
+                                     const dist::PlanSettings &wanted,
+                                     Finalists &finalists) {
+  Constraints &constraints = problem.constraints;
+  constraints.gossip = wanted.gossip.value_or(dist::GossipChoice());
+  constraints.mixEvery = wanted.mixEvery;
+  if (constraints.zeroGroup == 0)
+    constraints.zero = constraints.zeroStage();
+  StepPlanner planner(*found.graph, *found.machine, problem);
+  return finalists.fastestOfRecipes(planner);
+}
+
 GossipSearch::GossipSearch(FoundPlan &found, PlanResult onAllDevices,
-                           const SearchOptions &options, Trials &trials,
-                           const Finalists &finalists)
-    : found(found), options(options), trials(trials), finalists(finalists),
-      onAllDevices(std::move(onAllDevices)) {}
+                           const SearchOptions &options,
+                           const PlannerOptions &problem, Trials &trials,
+                           Finalists &finalists)
+    : found(found), options(options), problem(problem), trials(trials),
+      finalists(finalists), onAllDevices(std::move(onAllDevices)) {}
 
 /// The plans that may be the fastest once gradients need not be waited for.
-std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
-                                                    int64_t mixEvery) {
+std::vector<Candidate>
+GossipSearch::simulatedPlans(const dist::PlanSettings &given) {
   std::vector<Candidate> plans;
   if (const Candidate *simple = onAllDevices.dataParallel())
     plans.push_back(*simple);
@@ -93,8 +107,8 @@ std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
     llvm::append_range(plans, onAllDevices.allocations);
   auto simulate = [&](Candidate &plan) {
     Setup &setup = plan.setup;
-    setup.gossip = gossip;
-    setup.mixEvery = mixEvery;
+    setup.gossip = given.gossip.value_or(dist::GossipChoice());
+    setup.mixEvery = given.mixEvery;
     // State is sharded inside a replica only.
     if (setup.zeroGroup == 0) {
       setup.zero = 0;
@@ -103,6 +117,11 @@ std::vector<Candidate> GossipSearch::simulatedPlans(dist::GossipChoice gossip,
     trials.simulate(&plan);
   };
   llvm::for_each(plans, simulate);
+  if (!plans.front().fits && problem.knowsMemory &&
+      !problem.constraints.pipeline.hasStages() &&
+      (given.gossip || options.allowsGossip))
+    if (auto fitted = fitReplicas(found, problem, given, finalists))
+      plans.push_back(std::move(*fitted));
   // An exact plan may shard anything over any axis, and the options may rule
   // out data parallelism over all axes.
   size_t axes = onAllDevices.chosen.grid->shape().sizes.size();
@@ -128,7 +147,7 @@ LogicalResult GossipSearch::run(const dist::PlanSettings &given,
     weigh(given);
     return success();
   }
-  std::vector<Candidate> plans = simulatedPlans(*given.gossip, given.mixEvery);
+  std::vector<Candidate> plans = simulatedPlans(given);
   Candidate &best = fastestOf(plans);
   if (trials.foundBug())
     return failure();
@@ -158,7 +177,7 @@ void GossipSearch::weigh(const dist::PlanSettings &given) {
     gain.reason = "a step this large is simulated only with --allow gossip";
   if (!gain.reason.empty())
     return;
-  std::vector<Candidate> plans = simulatedPlans({}, /*mixEvery=*/0);
+  std::vector<Candidate> plans = simulatedPlans({});
   Candidate &best = fastestOf(plans);
   trials.simulate(&exact);
   if (!best.scheduledSeconds)

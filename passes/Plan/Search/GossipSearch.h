@@ -18,13 +18,21 @@
 
 namespace partita::planner {
 
+/// Returns the fastest data-parallel plan that fits with the gossip of
+/// `wanted`, if any. Replicas cannot shard their state among each other and
+/// need room to mix, so the savings of an exact plan may not serve them.
+std::optional<Candidate> fitReplicas(const FoundPlan &found,
+                                     PlannerOptions problem,
+                                     const dist::PlanSettings &wanted,
+                                     Finalists &finalists);
+
 class GossipSearch {
 public:
   /// Gossip is put on the plans for all devices: replicas do not wait for a
   /// slow link as an exact step does, for which `found` may leave some out.
   GossipSearch(FoundPlan &found, PlanResult onAllDevices,
-               const SearchOptions &options, Trials &trials,
-               const Finalists &finalists);
+               const SearchOptions &options, const PlannerOptions &problem,
+               Trials &trials, Finalists &finalists);
 
   /// If `given` asks for gossip, chooses the fastest plan with it. Otherwise,
   /// as far as the options want it, notes what gossip gains over the chosen
@@ -34,16 +42,16 @@ public:
 
 private:
   void weigh(const dist::PlanSettings &given);
-  std::vector<Candidate> simulatedPlans(dist::GossipChoice gossip,
-                                        int64_t mixEvery);
+  std::vector<Candidate> simulatedPlans(const dist::PlanSettings &given);
   std::string whyNot(const Candidate &candidate);
   GossipGain compare(Candidate &exact, Candidate &best);
   void choose(Candidate best);
 
   FoundPlan &found;
   const SearchOptions &options;
+  const PlannerOptions &problem;
   Trials &trials;
-  const Finalists &finalists;
+  Finalists &finalists;
   PlanResult onAllDevices;
 };
 

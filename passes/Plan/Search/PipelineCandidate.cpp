@@ -56,7 +56,8 @@ Candidate PipelinePlanner::describe(const Proposal &proposal) const {
   made.fits = estimate.fits();
 
   Setup &setup = made.setup;
-  setup.overrideWith(options.constraints);
+  made.extra = extra;
+  setup.overrideWith(settings);
   setup.makeExact();
   setup.zero = dist::zeroStageOf(shape.method);
   setup.microBatch.assign(graph.microBatch.begin(), graph.microBatch.end());

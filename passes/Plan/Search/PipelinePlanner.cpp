@@ -51,6 +51,7 @@ PipelinePlanner::PipelinePlanner(mlir::func::FuncOp step,
                                  PlannerOptions problem,
                                  ArrayRef<int64_t> givenSizes)
     : graph(graph), machine(machine), options(std::move(problem)),
+      settings(options.constraints),
       savings(options.findSavings ? options.findSavings() : Savings()),
       chain(step, graph, leastLayersOf(options)),
       pool(graph, machine,
@@ -230,8 +231,23 @@ void PipelinePlanner::addShapes(const Division &division,
             shapes.push_back({&division, &chainCost, placement, order, warmup,
                               samples, count, dist::methodOfZeroStage(zero),
                               savings.defersDivisor && count > 1,
-                              given.zeroGroup, given.offload});
+                              given.zeroGroup, settings.offload,
+                              extra.rowSlice});
     }
+}
+
+void PipelinePlanner::setExtraSavings(ExtraSavings next) {
+  extra = next;
+  settings = options.constraints;
+  extra.addTo(settings);
+  for (PipelineShape &shape : shapes) {
+    shape.offload = settings.offload;
+    shape.rowSlice = extra.rowSlice;
+  }
+  proposed.clear();
+  // Other savings change the arenas, but hardly the speed of the kernels.
+  ofFamilies.clear();
+  corrections.transient = 1;
 }
 
 RankLoads PipelinePlanner::loadsOf(const PipelineShape &shape) const {
@@ -427,9 +443,13 @@ std::optional<Candidate> PipelinePlanner::next(double limit) {
     if (other && (!best || other->rank() < best->rank()))
       best = std::move(other);
   }
+  lackedMemory |= isShortOfMemory;
   if (!best)
     return std::nullopt;
-  return describe(proposed.emplace_back(std::move(*best)));
+  Candidate made = describe(proposed.emplace_back(std::move(*best)));
+  lackedMemory |=
+      !made.fits || (!options.recompute && !made.setup.recompute.empty());
+  return made;
 }
 
 std::optional<Candidate> PipelinePlanner::smallest() {
@@ -447,6 +467,7 @@ void PipelinePlanner::learn(const Candidate *scheduled) {
     });
     return;
   }
+  lackedMemory |= !scheduled->fits;
   Family family(shape.division, shape.placement);
   bool isFirst = ofFamilies.empty();
   PipelineCorrections &own =

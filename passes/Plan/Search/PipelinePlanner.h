@@ -36,6 +36,11 @@ public:
                   const cost::Machine &machine, PlannerOptions options,
                   llvm::ArrayRef<int64_t> givenSizes);
 
+  /// Gives the pipelines that are returned from now on these extra savings.
+  void setExtraSavings(ExtraSavings next);
+  /// True if memory has ruled out or slowed a promising pipeline so far.
+  bool hasLackedMemory() const { return lackedMemory; }
+
   /// Returns the fastest pipeline that fits and has not been learned from,
   /// among those that may take less than `limit` seconds. If none fits, it
   /// returns the closest.
@@ -93,6 +98,10 @@ private:
   const StepGraph &graph;
   const cost::Machine &machine;
   PlannerOptions options;
+  /// The user's settings with `extra` added. All shapes refer to them.
+  dist::PlanSettings settings;
+  ExtraSavings extra;
+  bool lackedMemory = false;
   Savings savings;
   StepChain chain;
   PipelineDevices pool;
@@ -108,7 +117,7 @@ private:
   std::map<Family, PipelineCorrections> ofFamilies;
   /// True while `smallest` searches.
   bool minimizesMemory = false;
-  /// The results of `next` and `smallest`.
+  /// The results of `next` and `smallest` with the present extra savings.
   std::vector<Proposal> proposed;
 };
 

@@ -28,24 +28,35 @@ const PipeRankLoad &fullestOf(const Candidate &pipeline) {
 /// next.
 class PipelineSelection {
 public:
-  PipelineSelection(PipelinePlanner &planner, bool knowsMemory,
+  PipelineSelection(PipelinePlanner &planner, const PlannerOptions &problem,
                     const Finalists &finalists, Trials &trials)
-      : planner(planner), knowsMemory(knowsMemory), finalists(finalists),
+      : planner(planner), knowsMemory(problem.knowsMemory),
+        extraSavings(problem.extraSavings), finalists(finalists),
         trials(trials) {}
 
   /// Looks for a pipeline that takes less than `limit` seconds. Returns the
   /// fastest that fits, or else the closest.
   std::optional<Candidate> run(double limit) {
-    tryFastest(limit);
-    // Without a limit, no other plan fits. Estimates alone must not give up.
-    if (!best && knowsMemory && std::isinf(limit) && !trials.foundBug()) {
-      trySmallest();
-      if (best)
-        tryFastest(limit);
+    std::optional<Candidate> closest;
+    for (ExtraSavings extra : extraSavings) {
+      if (!extra.empty() && !planner.hasLackedMemory())
+        break;
+      planner.setExtraSavings(extra);
+      tryFastest(limit, extra);
+      // Without a limit, no other plan fits. Estimates alone must not give up.
+      if (!best && knowsMemory && std::isinf(limit) && !trials.foundBug()) {
+        trySmallest();
+        if (best)
+          tryFastest(limit, extra);
+      }
+      if (trials.foundBug())
+        return std::nullopt;
+      if (last &&
+          (!closest || std::max(last->fullness(), 1.0) < closest->fullness()))
+        closest = last;
+      last.reset();
     }
-    if (trials.foundBug())
-      return std::nullopt;
-    return best ? best : last;
+    return best ? best : closest;
   }
 
 private:
@@ -55,13 +66,15 @@ private:
       return;
     planner.learn(trials.outcomeOf(candidate) ? &candidate : nullptr);
     candidate.fits = candidate.scheduledSeconds.has_value();
-    if (candidate.fits && (!best || candidate.seconds() < best->seconds()))
+    if (candidate.fits &&
+        (!best || candidate.seconds() * candidate.extra.surcharge() <
+                      best->seconds() * best->extra.surcharge()))
       best = candidate;
     last = std::move(candidate);
   }
 
   /// Goes on while the planner's next choice promises to fit and to be faster.
-  void tryFastest(double limit) {
+  void tryFastest(double limit, ExtraSavings extra) {
     constexpr int64_t kMostTries = 5;
     // The share of the step that another round must promise.
     constexpr double kWorthwhile = 0.99;
@@ -69,21 +82,24 @@ private:
     constexpr double kMemoryDoubt = 2;
     for (int64_t round = 0; round < kMostTries && !trials.foundBug(); ++round) {
       // A pipeline that nearly fits gets a second try beyond the budget.
-      if (best && (!knowsMemory ||
-                   round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
+      if (best && last &&
+          (!knowsMemory ||
+           round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
         return;
       double bound = best    ? std::min(kWorthwhile * best->seconds(), limit)
                      : !last ? limit / kLuck
                              : limit;
+      bound /= extra.surcharge();
       std::optional<Candidate> next = planner.next(bound);
       if (!next)
         return;
       const PipeRankLoad &fullest = fullestOf(*next);
       bool mayFit =
           next->fits ||
-          (!last && fullest.persistent + (fullest.memory - fullest.persistent) /
-                                             kMemoryDoubt <=
-                        fullest.capacity);
+          (!last && !best &&
+           fullest.persistent +
+                   (fullest.memory - fullest.persistent) / kMemoryDoubt <=
+               fullest.capacity);
       if (!mayFit || next->estimate.seconds >= bound) {
         if (!last)
           last = std::move(next);
@@ -113,6 +129,7 @@ private:
 
   PipelinePlanner &planner;
   bool knowsMemory;
+  ArrayRef<ExtraSavings> extraSavings;
   const Finalists &finalists;
   Trials &trials;
   /// The fastest pipeline that fits, and the last one that was considered.
@@ -161,8 +178,7 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
                    << planner.numLayers() << " stages, found " << stages
                    << "; ask for fewer";
   std::optional<Candidate> chosen =
-      PipelineSelection(planner, problem.knowsMemory, finalists, trials)
-          .run(HUGE_VAL);
+      PipelineSelection(planner, problem, finalists, trials).run(HUGE_VAL);
   if (trials.foundBug())
     return failure();
   if (!chosen)
@@ -192,8 +208,9 @@ FailureOr<PlanResult> planStages(ModuleOp trained, const FoundPlan &found,
   if (!result.error.empty())
     result.error += describeHost(*chosen);
   result.chosen = std::move(*chosen);
-  result.isShortOfMemory =
-      result.chosen.setup.zero > 0 || !result.chosen.setup.recompute.empty();
+  result.isShortOfMemory = result.chosen.setup.zero > 0 ||
+                           !result.chosen.extra.empty() ||
+                           !result.chosen.setup.recompute.empty();
   result.grids = planner.numGrids();
   result.lowerBound = lowerBoundOf(*found.graph, planner.devices());
   return result;
@@ -230,8 +247,7 @@ std::optional<Candidate> tryStages(ModuleOp trained, const FoundPlan &found,
   if ((1 + kLeastOverhead) * busySecondsOf(rival) / duplication >= limit)
     return std::nullopt;
   PipelinePlanner planner(stepIn(trained), graph, *found.machine, problem, {});
-  return PipelineSelection(planner, /*knowsMemory=*/true, finalists, trials)
-      .run(limit);
+  return PipelineSelection(planner, problem, finalists, trials).run(limit);
 }
 
 } // namespace partita::planner

@@ -184,7 +184,8 @@ void tryUniform(const std::shared_ptr<GridProblem> &problem,
 double Candidate::score(double worthwhile) const {
   constexpr double kAnyStage = 0.007, kEachStage = 0.001;
   double ofZero = setup.zero > 0 ? kAnyStage + kEachStage * *setup.zero : 0;
-  return seconds() * (1 + std::max(isDataParallel ? 0 : worthwhile, ofZero));
+  return seconds() * extra.surcharge() *
+         (1 + std::max(isDataParallel ? 0 : worthwhile, ofZero));
 }
 
 double Candidate::fullness() const {

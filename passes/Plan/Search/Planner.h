@@ -5,14 +5,9 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// Chooses grid, splits and synchronisation for a step on a machine: for every
-// way to write the ranks as a grid, the exact solution of its problem; of these
-// and of the plans that people make by hand (samples over all ranks, parameters
-// over all ranks, one use of a grid for all layers) the one whose simulated
-// step is shortest. So the plan is never slower, simulated, than those.
-//
-// On unequal devices, or where memory is short, each of these plans then gets
-// its ZeRO stage, shares, micro-batches and recomputation (StepPlanner.h).
+// Declares the candidates that all parts of the search exchange, and the search
+// for splits. That solves each grid of the ranks, and compares the solutions
+// with data parallelism and the other plans that people write by hand.
 //
 //===----------------------------------------------------------------------===//
 
@@ -35,6 +30,8 @@ struct PlannerOptions {
   std::optional<Recomputing> recompute;
   /// Asked only where memory is short, but then often. Null: there are none.
   std::function<Savings()> findSavings;
+  /// The extra savings that candidates may have; see extraSavingsOf.
+  std::vector<ExtraSavings> extraSavings = {ExtraSavings()};
   /// Whether micro-batches may be chosen though batch norm would notice.
   bool acceptsBatchStatistics = false;
   /// The only ZeRO stage to try. Unlike a stage of the user's, it leaves the
@@ -51,6 +48,14 @@ struct PlannerOptions {
   /// are tried after the search; a number and not a time, so that the same
   /// question has the same answer.
   int64_t polishOperations = 400000;
+
+  /// Returns these options with the extra savings decided.
+  PlannerOptions with(ExtraSavings extra) const {
+    PlannerOptions decided = *this;
+    extra.addTo(decided.constraints);
+    decided.extraSavings = {ExtraSavings()};
+    return decided;
+  }
 };
 
 /// What the ranks on one group of the machine file do in a step.
@@ -120,11 +125,13 @@ struct Candidate {
   int64_t bucketBytes = 0;
   Estimate estimate;
   bool fits = true;
-  /// Of a step of the scheduled program, where somebody has played it.
+  /// The simulated step of the scheduled program, once it has had a trial.
   std::optional<double> scheduledSeconds;
   /// Whether those seconds and its memory come from steps with fewer blocks.
   bool isExtrapolated = false;
   Setup setup;
+  /// The offloading and row slices that the search has put into `setup`.
+  ExtraSavings extra;
   /// Whether the estimate is the allocator's, not that of balanced shards.
   bool isAllocated = false;
   /// The groups that have ranks. Memory and idle time are those of the
@@ -153,7 +160,7 @@ struct Candidate {
   /// The best that is known of a step.
   double seconds() const { return scheduledSeconds.value_or(estimate.seconds); }
   /// Returns the seconds with a surcharge for what is less plain than data
-  /// parallelism without ZeRO, by which plans are compared.
+  /// parallelism without savings, by which plans are compared.
   double score(double worthwhile) const;
   /// Returns the largest share of a device's memory that a rank needs.
   double fullness() const;

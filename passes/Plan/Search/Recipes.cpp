@@ -9,7 +9,7 @@
 
 namespace partita::planner {
 
-std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
+std::vector<StepPlanner::Recipe> StepPlanner::plainRecipes(bool isThorough) {
   const Constraints &given = options.constraints;
   std::vector<Recipe> plain;
   auto add = [&](const std::string &name, const Grid &grid,
@@ -28,6 +28,15 @@ std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
         return;
     }
   };
+  // Other splits could make all ranks one replica, which has nobody to mix
+  // with.
+  if (given.changesAlgorithm()) {
+    const Grid &grid = grids.front();
+    add("data parallel", grid,
+        grid->uniform(
+            std::vector<std::string>(grid->shape().sizes.size(), "batch")));
+    return plain;
+  }
   for (const Candidate &baseline : splits->result.baselines)
     if (isThorough || baseline.isDataParallel)
       add(baseline.name, baseline.grid, baseline.choice);
@@ -64,21 +73,35 @@ std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
     for (const Grid &grid : llvm::ArrayRef(grids).take_front(kMostGrids))
       add("searched", grid, searchLeanSplits(*grid, kTooMuch, grids.size()));
   }
+  return plain;
+}
 
-  std::vector<Recipe> list = plain;
-  if (options.recompute || !options.findSavings || !isThorough)
-    return list;
-  Savings savings = options.findSavings();
+std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
+  std::vector<Recipe> plain = plainRecipes(isThorough);
+  if (!options.findSavings || !isThorough)
+    return plain;
+  std::vector recomputations = {options.recompute.value_or(Recomputing())};
+  Savings savings = options.recompute ? Savings() : options.findSavings();
   for (const auto &recompute : {savings.everything, savings.blocks})
     if (recompute)
+      recomputations.push_back(*recompute);
+
+  std::vector<Recipe> list;
+  for (ExtraSavings extra : options.extraSavings)
+    for (const Recomputing &recompute : recomputations) {
+      // With slices, both kinds of recomputation have about the same blocks.
+      if (extra.rowSlice > 0 && &recompute != &recomputations.back())
+        continue;
       for (const Recipe &recipe : plain)
-        list.emplace_back(recipe).recompute = *recompute;
+        list.push_back(
+            {recipe.name, recipe.footprint, recipe.zero, recompute, extra});
+    }
   return list;
 }
 
 Allocations StepPlanner::follow(const Recipe &recipe,
                                 const Corrections &corrections) const {
-  PlannerOptions narrowed = options;
+  PlannerOptions narrowed = options.with(recipe.extra);
   narrowed.zeroStage = recipe.zero;
   narrowed.recompute = recipe.recompute;
   return allocate(*recipe.footprint, narrowed, corrections, ShareRule::speed);

@@ -1,4 +1,4 @@
-//===- Refinement.cpp - Fitting recipes by their schedules ----------------===//
+//===- Refinement.cpp - Trials of the most promising recipes --------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -22,10 +22,11 @@ Refinement::Refinement(StepPlanner &planner, Finalists &finalists,
     : measured(std::move(known)), timeFactor(timeFactor), planner(planner),
       finalists(finalists), worthwhile(worthwhile) {
   for (StepPlanner::Recipe &recipe : planner.recipes(isThorough)) {
-    Family &family = families.emplace_back(Family{std::move(recipe)});
-    family.corrections.usable = 1;
-    family.isAwake = planner.getOptions().recompute ||
-                     family.recipe.recompute.patterns.empty();
+    Entry &entry = entries.emplace_back(Entry{std::move(recipe)});
+    entry.corrections.usable = 1;
+    entry.isNeeded =
+        entry.recipe.extra.empty() && (planner.getOptions().recompute ||
+                                       entry.recipe.recompute.patterns.empty());
   }
 }
 
@@ -37,14 +38,55 @@ const Candidate *Refinement::best() const {
   return least == measured.end() ? nullptr : &*least;
 }
 
-void Refinement::estimate(Family &family) {
-  // Until a family has schedules of its own, it borrows from its relatives.
+Refinement::Entry &Refinement::variantOf(const Entry &entry,
+                                         ExtraSavings extra) {
+  const StepPlanner::Recipe &own = entry.recipe;
+  return *llvm::find_if(entries, [&](const Entry &each) {
+    const StepPlanner::Recipe &other = each.recipe;
+    return other.extra == extra && other.footprint == own.footprint &&
+           other.zero == own.zero &&
+           other.recompute.patterns == own.recompute.patterns;
+  });
+}
+
+void Refinement::markNeeded(ExtraSavings extra) {
+  if (extra.empty())
+    return;
+  // Slices are compared with the next longer ones, and offloading with none.
+  ExtraSavings fewer =
+      extra.rowSlice > 0
+          ? *std::prev(llvm::find(planner.getOptions().extraSavings, extra))
+          : ExtraSavings();
+  for (Entry &entry : entries) {
+    if (!(entry.recipe.extra == extra) || entry.isNeeded)
+      continue;
+    // Offloading moves temporaries, but does not change how many there are.
+    if (extra.offloads)
+      entry.corrections =
+          variantOf(entry, {/*offloads=*/false, extra.rowSlice}).corrections;
+    Entry &without = variantOf(entry, fewer);
+    if (!without.isNeeded)
+      continue;
+    if (without.estimatedAt < trials)
+      estimate(without);
+    // A row that is worth slicing fills the device by itself, so a larger
+    // micro-batch is no reason for slices.
+    entry.isNeeded = extra.rowSlice > 0
+                         ? !without.next.fits || without.next.usesHostMemory()
+                         : without.isShortOfMemory;
+  }
+}
+
+void Refinement::estimate(Entry &entry) {
+  // Before its first trial, a recipe takes its correction of memory from those
+  // with the same recomputation, and that of time from one with the same
+  // splits.
   constexpr double kFirstGuess = 0.7, kOptimism = 0.85;
-  const StepPlanner::Recipe &recipe = family.recipe;
-  Corrections &corrections = family.corrections;
+  const StepPlanner::Recipe &recipe = entry.recipe;
+  Corrections &corrections = entry.corrections;
   double ratio = HUGE_VAL;
-  const Family *timed = family.isTimed ? &family : nullptr;
-  for (const Family &other : families) {
+  const Entry *timed = entry.isTimed ? &entry : nullptr;
+  for (const Entry &other : entries) {
     if (other.recipe.recompute.patterns == recipe.recompute.patterns)
       ratio = std::min(ratio, other.memoryRatio);
     if (!timed && other.isTimed && other.recipe.footprint == recipe.footprint)
@@ -55,67 +97,74 @@ void Refinement::estimate(Family &family) {
   if (!timed)
     corrections.timeFactors.assign(recipe.footprint->kindOfRank.size(),
                                    timeFactor);
-  else if (timed != &family)
+  else if (timed != &entry)
     corrections.timeFactors = timed->corrections.timeFactors;
 
   Allocations made = planner.follow(recipe, corrections);
-  family.next = std::move(made.list.front());
-  family.age = trials;
+  entry.next = std::move(made.list.front());
+  entry.estimatedAt = trials;
+  entry.isShortOfMemory = made.isShortOfMemory;
   if (made.isShortOfMemory)
-    for (Family &other : families)
-      other.isAwake |= other.recipe.footprint == recipe.footprint &&
-                       other.recipe.zero == recipe.zero;
+    for (Entry &other : entries)
+      other.isNeeded |= other.recipe.extra.empty() &&
+                        other.recipe.footprint == recipe.footprint &&
+                        other.recipe.zero == recipe.zero;
 }
 
-Refinement::Family *
-Refinement::pick(llvm::function_ref<double(const Family &)> key) {
+Refinement::Entry *
+Refinement::pick(ExtraSavings extra,
+                 llvm::function_ref<double(const Entry &)> key) {
   // Trials mostly make estimates worse, so only the best one is brought up to
   // date, until it stays the best.
   while (true) {
-    Family *least = nullptr;
-    for (Family &family : families) {
-      if (!family.isAwake || family.isDone)
+    Entry *least = nullptr;
+    for (Entry &entry : entries) {
+      if (!entry.isNeeded || entry.isDone || !(entry.recipe.extra == extra))
         continue;
-      if (family.age < 0 || (family.age < trials && !family.next.fits))
-        estimate(family);
-      if (key(family) < (least ? key(*least) : HUGE_VAL))
-        least = &family;
+      if (entry.estimatedAt < 0 ||
+          (entry.estimatedAt < trials && !entry.next.fits))
+        estimate(entry);
+      if (key(entry) < (least ? key(*least) : HUGE_VAL))
+        least = &entry;
     }
-    if (!least || least->age == trials)
+    if (!least || least->estimatedAt == trials)
       return least;
     estimate(*least);
   }
 }
 
-double Refinement::scoreOf(const Family &family, double seconds) const {
+double Refinement::scoreOf(const Entry &entry, double seconds) const {
   Candidate like;
-  like.isDataParallel = family.recipe.name == "data parallel";
-  like.setup.zero = family.recipe.zero;
+  like.isDataParallel = entry.recipe.name == "data parallel";
+  like.setup.zero = entry.recipe.zero;
+  like.extra = entry.recipe.extra;
   like.scheduledSeconds = seconds;
   return like.score(worthwhile);
 }
 
-double Refinement::estimatedScoreOf(const Family &family) const {
-  return family.next.fits ? scoreOf(family, family.next.seconds) : HUGE_VAL;
+Refinement::Entry *Refinement::pickFastest(ExtraSavings extra) {
+  return pick(extra, [&](const Entry &entry) {
+    return entry.next.fits ? scoreOf(entry, entry.next.seconds) : HUGE_VAL;
+  });
 }
 
-Candidate Refinement::candidateOf(const Family &family) const {
+Candidate Refinement::candidateOf(const Entry &entry) const {
   // Reports and the search for stages compare estimates without corrections.
-  Allocated plain = family.next;
-  double factor = meanOf(family.corrections.timeFactors), busiest = 0;
+  Allocated plain = entry.next;
+  double factor = meanOf(entry.corrections.timeFactors), busiest = 0;
   for (Allocated::Rank &rank : plain.ranks) {
     busiest = std::max(busiest, rank.busySeconds);
     rank.busySeconds /= factor;
   }
   plain.seconds += busiest / factor - busiest;
-  return planner.candidateOf(family.recipe, plain);
+  return planner.candidateOf(entry.recipe, plain);
 }
 
-void Refinement::learn(Family &family, const Candidate &scheduled) {
-  Corrections &corrections = family.corrections;
+void Refinement::learn(Entry &entry, const Candidate &scheduled) {
+  Corrections &corrections = entry.corrections;
   double largestRatio = 0;
   for (auto [rank, arena, host] :
-       llvm::zip(family.next.ranks, scheduled.arenas, scheduled.hostArenas)) {
+       llvm::zip(entry.next.ranks, scheduled.arenas, scheduled.hostArenas)) {
     double bytes = std::max(arena + host - rank.state.total(), 0.0);
     // A device overflows only when all that can move has moved.
     if (double saved = host - rank.offloadable.state.total();
@@ -127,10 +176,10 @@ void Refinement::learn(Family &family, const Candidate &scheduled) {
     largestRatio =
         std::max(largestRatio, bytes / std::max(rank.transient.total(), 1.0));
     corrections.isLockstep |=
-        rank.trips != family.next.ranks.front().trips &&
+        rank.trips != entry.next.ranks.front().trips &&
         finalists.trialsOf(scheduled).isInLockstep(scheduled);
   }
-  family.memoryRatio = std::min(family.memoryRatio, largestRatio);
+  entry.memoryRatio = std::min(entry.memoryRatio, largestRatio);
   if (!scheduled.fits) {
     hasOverflowed = true;
     if (!leanest || leanest->arenas.empty() ||
@@ -144,97 +193,101 @@ void Refinement::learn(Family &family, const Candidate &scheduled) {
   constexpr double kMostChange = 3;
   std::vector<double> &factors = corrections.timeFactors;
   for (auto [factor, rank, share] :
-       llvm::zip(factors, family.next.ranks, scheduled.utilisation))
+       llvm::zip(factors, entry.next.ranks, scheduled.utilisation))
     if (rank.busySeconds > 0 && share > 0)
       factor *= std::clamp(share * scheduled.seconds() / rank.busySeconds,
                            1 / kMostChange, kMostChange);
-  family.isTimed = true;
+  entry.isTimed = true;
   measured.push_back(scheduled);
   if (best()->score(worthwhile) >= scheduled.score(worthwhile))
     timeFactor = meanOf(factors);
 }
 
-bool Refinement::tryNext(Family &family) {
+bool Refinement::tryNext(Entry &entry) {
   constexpr int kMostRounds = 6;
-  Candidate made = candidateOf(family);
+  Candidate made = candidateOf(entry);
   bool isKnown = finalists.trialsOf(made).knows(made);
   finalists.simulate(&made);
   ++trials;
-  // A family that proposes a known plan again has converged.
-  family.isDone =
-      (isKnown && family.rounds > 0) || ++family.rounds == kMostRounds;
+  // A recipe that proposes a known plan again has converged.
+  entry.isDone = (isKnown && entry.rounds > 0) || ++entry.rounds == kMostRounds;
   if (made.arenas.empty()) {
     // The options conflict with these splits, or the compiler has a bug.
     if (!refused && finalists.trialsOf(made).isRefused(made))
       refused = made;
-    for (Family &other : families)
-      other.isDone |= other.recipe.footprint == family.recipe.footprint;
+    for (Entry &other : entries)
+      other.isDone |= other.recipe.footprint == entry.recipe.footprint;
   } else if (made.fits && !made.scheduledSeconds) {
     lacksDevices = true;
     leanest = made;
-    families.clear();
+    entries.clear();
   } else {
-    learn(family, made);
+    learn(entry, made);
   }
   return !isKnown;
 }
 
-void Refinement::findOneThatFits() {
+void Refinement::findOneThatFits(ExtraSavings extra) {
+  if (!measured.empty())
+    return;
+  markNeeded(extra);
   // After so many trials of fast plans, the leanest ones get as many.
   constexpr int kMostTrials = 8;
   for (int left = kMostTrials; measured.empty() && left > 0;) {
-    Family *family =
-        pick([&](const Family &each) { return estimatedScoreOf(each); });
-    if (!family)
+    Entry *entry = pickFastest(extra);
+    if (!entry)
       break;
-    left -= tryNext(*family);
+    left -= tryNext(*entry);
   }
 
-  // The cost of state is exact, so a plan is hopeless if the state and a small
+  // The cost of state is exact, so a plan is hopeless if the state and this
   // share of its estimated temporaries are too much.
-  // The estimate does not know what row slices save.
-  constexpr double kLeastShare = 0.2, kSlicedShare = 0.05;
-  for (Family &family : families)
-    family.isAwake |= measured.empty();
+  constexpr double kLeastShare = 0.2;
+  for (Entry &entry : entries)
+    entry.isNeeded |= measured.empty() && entry.recipe.extra == extra;
   for (int left = kMostTrials; measured.empty() && left > 0;) {
-    Family *family =
-        pick([](const Family &each) { return each.next.fullness; });
-    if (!family)
+    Entry *entry =
+        pick(extra, [](const Entry &each) { return each.next.fullness; });
+    if (!entry)
       break;
-    const Allocated::Rank &rank = family->next.ranks[family->next.fullest];
-    double share = family->next.setup.rowSlice > 0 ? kSlicedShare : kLeastShare;
-    double least = rank.state.total() + share * rank.transient.total() -
+    const Allocated &next = entry->next;
+    const Allocated::Rank &rank = next.ranks[next.fullest];
+    double least = rank.state.total() + kLeastShare * rank.transient.total() -
                    rank.offloadable.total();
-    if (least * family->next.fullness <= rank.memory) {
-      left -= tryNext(*family);
+    if (least * next.fullness <= rank.memory) {
+      left -= tryNext(*entry);
       continue;
     }
-    family->isDone = true;
-    if (!leanest)
-      leanest = candidateOf(*family);
+    entry->isDone = true;
+    if (!leanest ||
+        (!(leanest->extra == extra) && next.fullness < leanest->fullness()))
+      leanest = candidateOf(*entry);
   }
 }
 
-void Refinement::improve(double limit, int64_t budget) {
-  // Computation is estimated closely once it has been corrected, whereas the
-  // schedule may hide much of the communication that the estimate exposes.
-  constexpr double kLuck = 0.95, kTimedLuck = 0.98, kHidden = 0.6;
+void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
+  // A step may take this share of its estimate, before and after a trial has
+  // corrected that. The schedule may also hide much of the communication that
+  // the estimate exposes.
+  constexpr double kLeastUntimed = 0.95, kLeastTimed = 0.98, kHidden = 0.6;
+  markNeeded(extra);
   while (budget > 0) {
-    Family *family =
-        pick([&](const Family &each) { return estimatedScoreOf(each); });
-    if (!family)
+    Entry *entry = pickFastest(extra);
+    if (!entry)
       return;
     if (const Candidate *plan = best())
       limit = std::min(limit, plan->score(worthwhile));
-    const Allocated &next = family->next;
+    const Allocated &next = entry->next;
     double least =
         std::max(next.seconds - kHidden * (next.exposed + next.reshards),
                  std::min(next.gradients, next.seconds));
-    if (scoreOf(*family, (family->isTimed ? kTimedLuck : kLuck) * least) >=
-        limit)
-      family->isDone = true;
+    least *= entry->isTimed ? kLeastTimed : kLeastUntimed;
+    // A plan that would offload nothing has had its turn without offloading.
+    bool isRepeated = extra.offloads && !next.usesHostMemory();
+    if (isRepeated || scoreOf(*entry, least) >= limit)
+      entry->isDone = true;
     else
-      budget -= tryNext(*family);
+      budget -= tryNext(*entry);
   }
 }
 

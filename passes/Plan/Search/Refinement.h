@@ -1,15 +1,12 @@
-//===- Refinement.h - Fitting recipes by their schedules --------*- C++ -*-===//
+//===- Refinement.h - Trials of the most promising recipes ------*- C++ -*-===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
-//===----------------------------------------------------------------------===//
-//
-// Estimates rank, and the schedule decides. The recipe with the best estimate
-// is lowered, and its arenas and times correct its next estimate, until that
-// promises nothing new. Estimates are kept optimistic, so a recipe is given up
-// because of its schedules or of a hopeless time, and not because of a guess at
-// its memory. The result then depends little on the order of the trials.
+// The recipe with the best estimate gets a trial, whose memory and time correct
+// its next estimate. That goes on until no recipe promises a better plan.
+// Estimates of memory err on the low side, so that it takes a trial to rule a
+// plan out, and the result depends little on the order of the trials.
 //
 //===----------------------------------------------------------------------===//
 
@@ -27,59 +24,74 @@ public:
   Refinement(StepPlanner &planner, Finalists &finalists, double worthwhile,
              double timeFactor, bool isThorough, std::vector<Candidate> known);
 
-  /// Lowers plans until one fits, at last the leanest of each recipe.
-  void findOneThatFits();
+  /// Tries plans with these extra savings until some plan is known to fit:
+  /// first the fastest ones, and then those that need least memory.
+  void findOneThatFits(ExtraSavings extra);
 
-  /// Lowers up to `budget` more plans that may score below `limit` and below
-  /// the best one so far.
-  void improve(double limit, int64_t budget);
+  /// Tries up to `budget` more plans with these extra savings that may score
+  /// below `limit` and below the best plan so far.
+  void improve(ExtraSavings extra, double limit, int64_t budget);
 
   /// Returns the measured plan with the least score, or null.
   const Candidate *best() const;
 
   /// The plans that have been simulated and fit.
   std::vector<Candidate> measured;
-  /// The least overfull of those that do not fit, and the first plan that the
-  /// user's options rule out.
-  std::optional<Candidate> leanest, refused;
-  /// Scheduled over estimated compute time of the best plan, and the same ratio
-  /// for the temporary memory of the leanest.
-  double timeFactor, memoryFactor = 1;
+  /// Among the plans that do not fit, the one that comes closest.
+  std::optional<Candidate> leanest;
+  /// The first plan that the user's options rule out.
+  std::optional<Candidate> refused;
+  /// The best plan's simulated compute time, divided by its estimate.
+  double timeFactor;
+  /// The leanest plan's scheduled temporary memory, divided by its estimate.
+  double memoryFactor = 1;
   bool hasOverflowed = false;
   /// True if `leanest` fits but has servers without devices, which a later pass
   /// reports.
   bool lacksDevices = false;
 
 private:
-  struct Family {
+  /// A recipe, with what trials have shown about it.
+  struct Entry {
     StepPlanner::Recipe recipe;
     Corrections corrections = {};
-    /// Its next plan, and the number of trials that this takes into account.
+    /// The plan that it would try next, and the number of trials that there had
+    /// been when this was estimated.
     Allocated next = {};
-    int64_t age = -1;
+    int64_t estimatedAt = -1;
+    /// True if more memory could change that plan.
+    bool isShortOfMemory = false;
     /// The least ratio of scheduled to estimated temporary memory, if any.
     double memoryRatio = HUGE_VAL;
     int rounds = 0;
-    /// Recomputation stays asleep until the plan without it is short of memory.
-    bool isAwake = false, isDone = false, isTimed = false;
+    /// A saving is needed once the recipe without it is short of memory.
+    bool isNeeded = false;
+    bool isDone = false;
+    /// True if one of its plans has been simulated.
+    bool isTimed = false;
   };
 
-  /// Updates the next plan of a family by all that trials have shown.
-  void estimate(Family &family);
-  /// Returns the open family whose next plan has the least `key`, or null if
-  /// all keys are infinite.
-  Family *pick(llvm::function_ref<double(const Family &)> key);
-  /// Lowers the next plan of a family. Returns false if it was known already.
-  bool tryNext(Family &family);
-  Candidate candidateOf(const Family &family) const;
-  void learn(Family &family, const Candidate &scheduled);
-  double scoreOf(const Family &family, double seconds) const;
-  double estimatedScoreOf(const Family &family) const;
+  /// Returns the entry that differs from `entry` only by having `extra`.
+  Entry &variantOf(const Entry &entry, ExtraSavings extra);
+  /// Decides which recipes need these extra savings, by how they fare without.
+  void markNeeded(ExtraSavings extra);
+  /// Updates the next plan of an entry by all that trials have shown.
+  void estimate(Entry &entry);
+  /// Returns the needed entry with these extra savings whose next plan has the
+  /// least `key`, or null if all keys are infinite.
+  Entry *pick(ExtraSavings extra,
+              llvm::function_ref<double(const Entry &)> key);
+  Entry *pickFastest(ExtraSavings extra);
+  /// Lowers the next plan of an entry. Returns false if it was known already.
+  bool tryNext(Entry &entry);
+  Candidate candidateOf(const Entry &entry) const;
+  void learn(Entry &entry, const Candidate &scheduled);
+  double scoreOf(const Entry &entry, double seconds) const;
 
   StepPlanner &planner;
   Finalists &finalists;
   double worthwhile;
-  std::vector<Family> families;
+  std::vector<Entry> entries;
   int64_t trials = 0;
 };
 

@@ -175,6 +175,10 @@ std::string StepPlanner::adviseOnState(const Corrections &corrections) const {
 
 std::string StepPlanner::whatIsMissing(const Candidate &closest,
                                        double memoryFactor) const {
+  // The search has tried the extra savings, so advice has to go beyond them.
+  if (ExtraSavings all = options.extraSavings.back(); !all.empty())
+    return StepPlanner(graph, machine, options.with(all))
+        .whatIsMissing(closest, memoryFactor);
   const GroupLoad &fullest = fullestOf(closest);
   std::string text = "no plan fits: the one with the least memory needs " +
                      describeOverflow(closest) + describeHost(closest) +

@@ -51,67 +51,15 @@ static bool oneRankNeedsSearch(ModuleOp trained, const SearchOptions &options) {
          !fitsLooseBound(trained, *options.machine);
 }
 
-/// True if a fallback may give a plan that fits, or a faster one than that of
-/// `result`.
-static bool mayHelp(const dist::PlanSettings &fallback,
-                    const PlanResult &result) {
-  const Candidate &plan = result.chosen;
-  if (!result.error.empty())
-    return fallback.rowSlice == 0 || !overflowsWithState(plan) ||
-           (result.withStages && !overflowsWithState(*result.withStages));
-  // Offloading can only save what a plan pays for memory by waiting or by
-  // computing twice.
-  constexpr double kBusy = 0.9;
-  return fallback.rowSlice == 0 && result.isShortOfMemory &&
-         (!plan.setup.recompute.empty() ||
-          busySecondsOf(plan) < kBusy * plan.seconds());
-}
-
-/// Searches without fallbacks, and again with each one that may help.
-static FailureOr<FoundPlan> searchWithFallbacks(ModuleOp trained,
-                                                const SearchOptions &options,
-                                                const Lowering &lowering) {
-  // Pinning a host's memory must be worth this factor.
-  constexpr double kLeastGain = 1.02;
-  FailureOr<FoundPlan> best = Selection(trained, options, lowering).search();
-  if (failed(best))
-    return failure();
-  for (const dist::PlanSettings &fallback : fallbacksOf(trained, options)) {
-    if (!mayHelp(fallback, best->result))
-      break;
-    const Candidate *rival =
-        best->result.error.empty() ? &best->result.chosen : nullptr;
-    OwningOpRef<ModuleOp> scheduled;
-    SearchOptions own = options;
-    own.scheduled = &scheduled;
-    FailureOr<FoundPlan> next =
-        Selection(trained, own, lowering).search(fallback, rival);
-    if (failed(next))
-      return failure();
-    next->result.isShortOfMemory = true;
-    const Candidate &plan = next->result.chosen;
-    if (!rival || (next->result.error.empty() && plan.host.bytes > 0 &&
-                   kLeastGain * plan.seconds() < rival->seconds())) {
-      std::swap(*best, *next);
-      if (options.scheduled)
-        *options.scheduled = std::move(scheduled);
-    }
-    best->simulated += next->simulated;
-    best->simulatedSeconds += next->simulatedSeconds;
-    best->searchSeconds += next->searchSeconds;
-  }
-  if (!best->result.error.empty())
-    return emitError(UnknownLoc::get(trained.getContext()), best->result.error);
-  return best;
-}
-
 static FailureOr<Resolution> search(ModuleOp trained,
                                     const SearchOptions &options,
                                     const Lowering &lowering) {
   MLIRContext *context = trained.getContext();
-  FailureOr<FoundPlan> found = searchWithFallbacks(trained, options, lowering);
+  FailureOr<FoundPlan> found = Selection(trained, options, lowering).search();
   if (failed(found))
     return failure();
+  if (!found->result.error.empty())
+    return emitError(UnknownLoc::get(context), found->result.error);
   FailureOr<plan::Plan> plan =
       options.constrain(found->result.chosen.plan(), context);
   if (failed(plan))
@@ -129,27 +77,7 @@ static FailureOr<Resolution> keepSplits(ModuleOp trained, SearchOptions options,
     return failure();
   given->isComplete = true;
   given->rewrites = simplify::rewritesOf(trained);
-  // A plan file has made these choices, unless the flag opens them again.
-  std::vector<dist::PlanSettings> ways(1);
-  if (!options.decisions &&
-      (options.planFile.empty() || options.offloadsAsNeeded()))
-    llvm::append_range(ways, fallbacksOf(trained, options));
-  if (given->recompute.empty() || given->recompute.back() == recompute::kOff)
-    llvm::erase_if(ways, [](const auto &way) { return way.rowSlice > 0; });
-  for (const dist::PlanSettings *way = ways.data();; ++way) {
-    given->overrideWith(*way);
-    bool hasFallback = way != &ways.back();
-    Selection selection(trained, options, lowering);
-    FailureOr<Resolution> resolved = selection.complete(*given, hasFallback);
-    if (failed(resolved))
-      return failure();
-    if (hasFallback && selection.overflows())
-      continue;
-    if (way != ways.data())
-      resolved->savings +=
-          (resolved->savings.empty() ? "" : ", ") + way->describeSavings();
-    return resolved;
-  }
+  return Selection(trained, options, lowering).complete(*given);
 }
 
 FailureOr<Resolution> resolvePlan(ModuleOp trained, SearchOptions options,

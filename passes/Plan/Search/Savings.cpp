@@ -119,39 +119,26 @@ bool mayOffload(const SearchOptions &options) {
              });
 }
 
-/// Returns the most rows that a sample has in a product with a matrix.
-static int64_t tokensOfSample(func::FuncOp step) {
-  int64_t rows = 0;
-  for (auto matmul : step.getOps<nn::MatmulOp>())
-    if (RankedTensorType result = nn::tensorType(matmul->getResult(0));
-        nn::isForward(matmul) &&
-        nn::tensorType(matmul->getOperand(1)).getRank() == 2)
-      rows = std::max(
-          rows, ShapedType::getNumElements(result.getShape().drop_back()));
-  return rows / std::max<int64_t>(nn::batchOf(step).value_or(1), 1);
-}
-
-std::vector<dist::PlanSettings> fallbacksOf(ModuleOp trained,
-                                            const SearchOptions &options) {
-  std::vector<dist::PlanSettings> list;
+std::vector<ExtraSavings> extraSavingsOf(ModuleOp trained,
+                                         const SearchOptions &options) {
+  std::vector<ExtraSavings> list(1);
   if (!options.machine || !stepOf(trained))
     return list;
-  dist::PlanSettings next;
-  if (mayOffload(options)) {
-    next.setOffload("auto");
-    list.push_back(next);
-  }
   // Shorter slices starve the matmuls, and each slice lengthens the program.
   constexpr int64_t kLeastTokens = 1024;
-  int64_t tokens = tokensOfSample(stepOf(trained));
-  if (tokens < 4 * kLeastTokens || options.merged().rowSlice != 0)
-    return list;
+  plan::Plan given = options.merged();
+  int64_t tokens = tokensOfSample(trained);
+  // Slices save memory only where the backward pass recomputes.
+  bool maySlice =
+      tokens >= 4 * kLeastTokens && given.rowSlice == 0 &&
+      (given.recompute.empty() || given.recompute.back() != recompute::kOff);
   for (int64_t slices : {8, 16})
-    if (next.rowSlice != kLeastTokens) {
-      next.rowSlice =
+    if (maySlice && list.back().rowSlice != kLeastTokens)
+      list.emplace_back().rowSlice =
           std::max(llvm::divideCeilSigned(tokens, slices), kLeastTokens);
-      list.push_back(next);
-    }
+  if (mayOffload(options))
+    for (ExtraSavings onDevice : std::vector(list))
+      list.push_back({/*offloads=*/true, onDevice.rowSlice});
   return list;
 }
 

@@ -20,10 +20,10 @@ mlir::FailureOr<Recomputing> recomputingOf(mlir::ModuleOp trained,
 
 Savings savingsOf(mlir::ModuleOp trained, const cost::DeviceKind &device);
 
-/// Returns the settings that a plan may fall back on where memory is short, the
-/// mildest first: offloading, and then ever shorter row slices as well.
-std::vector<dist::PlanSettings> fallbacksOf(mlir::ModuleOp trained,
-                                            const SearchOptions &options);
+/// Returns the extra savings that the options leave to the search: none, then
+/// ever shorter row slices, and then each of these with offloading.
+std::vector<ExtraSavings> extraSavingsOf(mlir::ModuleOp trained,
+                                         const SearchOptions &options);
 
 /// True if a loose upper bound of the arena fits the smallest device, so that
 /// no schedule is needed to know that the program fits. The module may be

@@ -5,8 +5,33 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The planner ranks plans by an estimate that takes microseconds. The best few
-// are then lowered, scheduled and simulated, and that step time decides.
+// The search knows a plan in two ways. Its *estimate* is a formula that takes
+// microseconds. A *trial* lowers, schedules and simulates it, which gives its
+// true memory and takes up to seconds. Estimates choose the plans that get a
+// trial, and trials choose the winner.
+//
+// `resolvePlan` is the entry. If the user has fixed the splits, GivenSplits.cpp
+// only adds the least memory savings that fit. Otherwise Selection does this:
+//
+//  1. Planner finds good splits of the layers for each grid of the ranks.
+//  2. StepPlanner combines these splits with memory savings into *recipes*. The
+//     savings are ZeRO, recomputation, and the *extra savings*, which are row
+//     slices and offloading. Allocator turns a recipe into a plan, by choosing
+//     batch shares and micro-batches.
+//  3. Finalists and Refinement give trials to the plans with the best
+//     estimates. Each trial corrects the estimates of similar plans.
+//  4. PipelinePlanner and PipelineSearch do steps 2 and 3 for plans with
+//     stages, as far as these may beat the best plan so far.
+//  5. DeviceChoice does steps 1 to 4 for subsets of unequal devices.
+//  6. GossipSearch adds gossip, if the user has asked for it or allows it.
+//
+// The plan with the least score wins. That is its simulated step, with about a
+// percent added for each feature, so that the plainer plan wins a near tie. If
+// no plan fits, Remedy.cpp words the advice.
+//
+// Trials are limited by count and not by time, so that all hosts find the same
+// plan. Each combination of extra savings has its own count, so that allowing
+// one never takes a trial from the plans without it.
 //
 //===----------------------------------------------------------------------===//
 

@@ -115,7 +115,8 @@ LogicalResult Selection::prepare(const plan::Plan &given,
   if (failed(cost::verifyRanks(context, *found.machine, ranks)))
     return failure();
   found.graph = std::make_shared<StepGraph>(readStep(trained, options.ties));
-  found.graph->offloads = given.offloads();
+  found.graph->offloads =
+      given.offloads() || problem.extraSavings.back().offloads;
   found.worthwhile = problem.worthwhile;
   problem.constraints = constraintsOf(given, trained, *found.graph);
   if (int64_t(given.devices.size()) != ranks + given.extraRanks())
@@ -133,9 +134,6 @@ LogicalResult Selection::prepare(const plan::Plan &given,
   finalists.emplace(*trials, options, found, [this] {
     return ShortTrials::create(trained, options, lowering, *found.machine);
   });
-  // A step with fewer blocks would offload less, or nothing.
-  if (given.offloads())
-    finalists->stopShortening();
   return success();
 }
 
@@ -190,7 +188,7 @@ FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
                     scoreOf(isSimulated() ? &*pipeline : nullptr));
   };
   FailureOr<PlanResult> result =
-      finalists->select(planner, limit, /*isFallback=*/rival != nullptr);
+      finalists->select(planner, limit, /*mustBeatRival=*/rival != nullptr);
   if (failed(result) || trials->foundBug())
     return failure();
   if (&devices == &problem)
@@ -208,19 +206,14 @@ FailureOr<PlanResult> Selection::searchOn(const PlannerOptions &devices,
   return result;
 }
 
-LogicalResult Selection::searchFreely(const plan::Plan &given,
-                                      const Candidate *rival) {
+LogicalResult Selection::searchFreely(const plan::Plan &given) {
   // Gossip is put on a pipeline only if the user asks for both.
   if (given.changesAlgorithm())
     problem.constraints.pipeline.stages = 1;
-  FailureOr<PlanResult> result = searchOn(problem, rival);
+  FailureOr<PlanResult> result = searchOn(problem, /*rival=*/nullptr);
   if (failed(result))
     return failure();
   found.result = std::move(*result);
-  if (rival && !found.result.chosen.fits) {
-    found.result.error = "no faster plan fits";
-    return success();
-  }
   if (given.changesAlgorithm() || !problem.knowsMemory ||
       countsRanks(problem, *found.graph))
     return success();
@@ -251,8 +244,7 @@ bool Selection::confirmWinner() {
   return true;
 }
 
-FailureOr<FoundPlan> Selection::search(const dist::PlanSettings &fallback,
-                                       const Candidate *rival) {
+FailureOr<FoundPlan> Selection::search() {
   auto fail = [&](const Twine &text) {
     return emitError(UnknownLoc::get(context), text);
   };
@@ -261,17 +253,13 @@ FailureOr<FoundPlan> Selection::search(const dist::PlanSettings &fallback,
   FailureOr<plan::Plan> given = options.merged(context);
   if (failed(given) || failed(given->verify(context)))
     return failure();
-  given->overrideWith(fallback);
+  problem.extraSavings = extraSavingsOf(trained, options);
   llvm::Expected<plan::GridText> grid = options.gridOver(*given);
   if (!grid)
     return fail(toString(grid.takeError()));
   if (failed(prepare(*given, *grid, ranksAskedFor(options))))
     return failure();
 
-  // Slices pay only between checkpoints, and are slow to lower.
-  if (fallback.rowSlice > 0 && !problem.recompute)
-    problem.recompute =
-        problem.findSavings().blocks ? savings->blocks : savings->everything;
   // A winner that turns out too large is known to the next round. After two of
   // them no step is extrapolated, and after a third no function is left out.
   constexpr int kMostExtrapolated = 2;
@@ -279,11 +267,12 @@ FailureOr<FoundPlan> Selection::search(const dist::PlanSettings &fallback,
     if (misses == kMostExtrapolated)
       finalists->stopShortening();
     if (failed(given->pipeline.hasStages() ? searchWithStages(*given)
-                                           : searchFreely(*given, rival)))
+                                           : searchFreely(*given)))
       return failure();
     if (!found.result.error.empty())
       return finish();
-    if (failed(GossipSearch(found, onAllDevices, options, *trials, *finalists)
+    if (failed(GossipSearch(found, onAllDevices, options, problem, *trials,
+                            *finalists)
                    .run(*given, context)))
       return failure();
     if (!problem.knowsMemory || confirmWinner() || trials->foundBug())

@@ -21,6 +21,19 @@
 
 namespace partita::planner {
 
+/// The savings that may be added to a plan whose splits are the user's.
+struct OpenSavings {
+  bool zero = false, recompute = false;
+  std::vector<ExtraSavings> extras = {ExtraSavings()};
+  /// True if the user has asked for gossip and nothing else about the plan. A
+  /// replica that does not fit then gets its savings from the search.
+  bool ofReplicas = false;
+
+  bool any() const {
+    return zero || recompute || extras.size() > 1 || ofReplicas;
+  }
+};
+
 class Selection {
 public:
   /// The module has been through the train phase, and stays as it is.
@@ -29,20 +42,14 @@ public:
       : trained(trained), context(trained.getContext()),
         options(std::move(options)), lowering(lowering) {}
 
-  /// Returns the fastest plan within the options. It also has the settings of
-  /// `fallback`. Plans that cannot beat `rival` may be left untried. If none
-  /// fits, the result's `error` is set. Fails after diagnostics.
-  mlir::FailureOr<FoundPlan> search(const dist::PlanSettings &fallback = {},
-                                    const Candidate *rival = nullptr);
+  /// Returns the fastest plan within the options. If none fits, the result's
+  /// `error` is set. Fails after diagnostics.
+  mlir::FailureOr<FoundPlan> search();
 
   /// Completes a plan whose splits are the user's, with the cuts of its stages
   /// and the least savings that fit. Faults of the plan are left to the passes
-  /// that apply it. With `hasFallback`, the last of these savings are tried out
-  /// too, so that `overflows` knows.
-  mlir::FailureOr<Resolution> complete(const plan::Plan &given,
-                                       bool hasFallback);
-  /// True if the plan of `complete` is known not to fit.
-  bool overflows() const { return isOverflowing; }
+  /// that apply it.
+  mlir::FailureOr<Resolution> complete(const plan::Plan &given);
 
 private:
   /// Reads the step and sets up `problem` for `ranks` ranks on `grid`, which
@@ -56,8 +63,7 @@ private:
   bool confirmWinner();
 
   mlir::LogicalResult searchWithStages(const plan::Plan &given);
-  mlir::LogicalResult searchFreely(const plan::Plan &given,
-                                   const Candidate *rival);
+  mlir::LogicalResult searchFreely(const plan::Plan &given);
   /// Returns the best plan on some devices, with or without stages. With a
   /// `rival`, only a faster one counts.
   mlir::FailureOr<PlanResult> searchOn(const PlannerOptions &devices,
@@ -67,16 +73,20 @@ private:
   mlir::FailureOr<plan::Plan> withStages(plan::Plan plan,
                                          int64_t mostSamples = INT64_MAX);
   /// Returns `plan` with its stages, and with the largest open micro-batch that
-  /// fits. `isLast` says that no further savings are left to try.
+  /// fits. `isOnly` says that there are no other savings to try.
   mlir::FailureOr<Candidate> tryGiven(StepPlanner &planner,
                                       const plan::Plan &plan,
                                       const Recomputing &recompute,
-                                      bool isLast);
+                                      ExtraSavings extra, bool isOnly);
+  /// Makes `found.result.chosen` the first plan with open savings that fits, or
+  /// else the last one that the options allow. Returns its savings.
+  mlir::FailureOr<dist::PlanSettings>
+  chooseLeastSavings(const plan::Plan &given, const OpenSavings &open);
   /// Constrains `problem` to the splits and sync methods of `applied`.
   void keepSplitsOf(const plan::Plan &applied);
   /// Returns the estimate of a plan whose splits `problem` keeps.
   Candidate describe(StepPlanner &planner, const plan::Plan &plan,
-                     const Recomputing &recompute);
+                     const Recomputing &recompute, ExtraSavings extra);
 
   mlir::ModuleOp trained;
   mlir::MLIRContext *context;
@@ -89,14 +99,10 @@ private:
   FoundPlan found;
   /// The result without stages on all devices, on which gossip is put.
   PlanResult onAllDevices;
-  bool isOverflowing = false;
   std::optional<Savings> savings;
   std::optional<Trials> trials;
   std::optional<Finalists> finalists;
 };
-
-/// True if the parameters, gradients and optimizer state alone are too large.
-bool overflowsWithState(const Candidate &plan);
 
 /// Returns the ranks of each pipeline rank of an arranged pipeline, of which
 /// the widest has `widest`.

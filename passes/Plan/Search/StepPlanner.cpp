@@ -140,6 +140,7 @@ Candidate StepPlanner::candidateOf(const Recipe &recipe,
   made.name = recipe.name;
   made.isDataParallel = recipe.name == "data parallel";
   made.isAllocated = true;
+  made.extra = recipe.extra;
   made.grid = recipe.footprint->grid;
   made.choice = recipe.footprint->choice;
   made.bucketBytes = options.constraints.bucketBytes;
@@ -150,10 +151,11 @@ Candidate StepPlanner::candidateOf(const Recipe &recipe,
   return made;
 }
 
-Candidate StepPlanner::asGiven(int zero, const Recomputing &recompute) {
+Candidate StepPlanner::asGiven(int zero, const Recomputing &recompute,
+                               ExtraSavings extra) {
   const Grid &grid = grids.front();
   search::Choice first(overSamples(*grid).size(), 0);
-  PlannerOptions narrowed = options;
+  PlannerOptions narrowed = options.with(extra);
   narrowed.constraints.zero = zero;
   narrowed.recompute = recompute;
   const Footprint &footprint = footprintOf(grid, first);

@@ -35,18 +35,20 @@ public:
   /// layers.
   Candidate quickPlan(const Corrections &corrections = {});
 
-  /// Plans with the same splits, ZeRO stage and recomputation, which differ in
-  /// shares and micro-batches. Their schedules err from the estimate alike.
+  /// A recipe fixes the splits and the memory savings of a plan, and leaves its
+  /// batch shares and micro-batches open. A trial of one of its plans therefore
+  /// tells how far the estimate is off for the others.
   struct Recipe {
     std::string name;
     const Footprint *footprint = nullptr;
     int zero = 0;
     Recomputing recompute = {};
+    ExtraSavings extra = {};
   };
-  /// Returns the recipes that the options allow, those without recomputation
-  /// first. They have the splits of `plan`, which must have been called. With
-  /// `isThorough` they also have those that people write by hand, and those
-  /// that save most memory.
+  /// Returns the recipes that the options allow, those with fewer savings
+  /// first. They have the splits of `plan`, which must have been called unless
+  /// they are for gossip. `isThorough` adds the splits that people write by
+  /// hand, those that need least memory, and all savings beyond ZeRO.
   std::vector<Recipe> recipes(bool isThorough);
   /// Returns the fastest setup of a recipe that fits, or else the leanest.
   Allocations follow(const Recipe &recipe,
@@ -55,7 +57,7 @@ public:
 
   /// Returns the plan in which every layer has the first option of the only
   /// grid, with equal shares and just these savings.
-  Candidate asGiven(int zero, const Recomputing &recompute);
+  Candidate asGiven(int zero, const Recomputing &recompute, ExtraSavings extra);
 
   /// Gives a balanced plan its groups. Returns whether they may fit.
   bool describeBalanced(Candidate &candidate);
@@ -72,6 +74,8 @@ private:
   /// The most grids whose best splits get an allocation.
   static constexpr size_t kMostGrids = 6;
 
+  /// Returns a recipe for each promising choice of splits and each ZeRO stage.
+  std::vector<Recipe> plainRecipes(bool isThorough);
   const Footprint &footprintOf(const Grid &grid, const search::Choice &choice,
                                bool followsSpeed = false);
   std::vector<Candidate> candidatesOf(const std::string &name, const Grid &grid,

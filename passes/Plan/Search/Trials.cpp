@@ -225,6 +225,7 @@ Lowered Trials::partition(const Candidate &candidate, ModuleOp from) const {
 Lowered Trials::schedule(const Candidate &candidate, Lowered made) const {
   ModuleOp module = *made.module;
   module->setAttr(dist::kMachineAttr, cost::machineAttr(context, machine));
+  cost::updateDeviceBudgets(module);
   if (candidate.bucketBytes > 0 && !candidate.given && options.bucketBytes == 0)
     module->setAttr(dist::kBucketBytesAttr,
                     Builder(context).getI64IntegerAttr(candidate.bucketBytes));

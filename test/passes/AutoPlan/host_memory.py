@@ -4,7 +4,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""Checks the fallbacks of the search. All times are simulated.
+"""Checks offloading and row slices in the search. All times are simulated.
 
 usage: host_memory.py CASE...   (in an empty directory)
 """
@@ -52,6 +52,48 @@ def only_where_needed() -> None:
     step = simulated(*small, "--plan", "p")
     assert abs(1e3 * float(step["step_seconds_simulated"]) - found.ms) < 1e-3
     assert 6e6 < float(step["memory_bytes_planned"]) <= 7e6, step
+
+
+def plan_keeps_its_budgets() -> None:
+    """A saved plan offloads as much without its machine file."""
+
+    def arenas(*options: object) -> list[str]:
+        text = refusal(*model(), "--plan", "saved.json", *options, code=0)
+        return re.findall(r"arena_bytes = (\d+)", text)
+
+    hosts = machine(desktop("4 MB"), desktop("5 MB"))
+    run(
+        "partita", "plan", *model(), *hosts, "--pipeline", 2, "-o", "saved.json"
+    )
+    plan = json.loads(Path("saved.json").read_text())
+    budgets = plan.pop("device_budgets")
+    assert sorted(budgets) == [4_000_000, 5_000_000], budgets
+    assert len(arenas()) == 2
+    for with_machine, without, most in zip(
+        arenas(*hosts), arenas(), budgets, strict=True
+    ):
+        assert 0.9 * int(with_machine) < int(without) <= most
+    for given, said, code in [
+        ({}, "so nothing is offloaded", 0),
+        ({"device_budgets": [1000]}, "expected at most the 1", 1),
+        ({"device_budgets": [1, 2, 3]}, "one for each of the 2 ranks", 1),
+    ]:
+        Path("saved.json").write_text(json.dumps(plan | given))
+        assert said in refusal(*model(), "--plan", "saved.json", code=code)
+
+
+def replicas_get_savings() -> None:
+    """Gossip rules out ZeRO, which the compiler must then not choose."""
+    for memory in "16 MB", "9 MB":
+        options = [*model(), *machine(desktop(memory), desktop(memory))]
+        for search in "auto", "on":
+            plan = planned(
+                *options, "--sync", "gossip", "--search", search
+            ).plan
+            assert "gossip" in plan and "zero" not in plan, plan
+    hosts = machine(device(10, "9 MB"), device(10, "9 MB"))
+    error = refusal(*model(), *hosts, "--sync", "gossip")
+    assert "expected at most" in error and "--zero" not in error, error
 
 
 def beats_a_tight_plan() -> None:
@@ -128,6 +170,14 @@ def long_rows() -> None:
     options += ["--init", "zeros", *machine(device(10, "45 MB"))]
     assert "no plan fits" in refusal(*options, "--row-slice", "off")
     assert searched(*options).plan["row_slice"] == 1024
+    # Offloading would fit without slices here, but they are faster.
+    options = [*options[:-2], "--recompute", "layers"]
+    whole = simulated(*options, *machine(device(10, "1 GB")))
+    memory = f"{int(0.995 * float(whole['memory_bytes_planned']))} B"
+    slow = machine(f"{desktop(memory)}, host_link: 100 KB/s")
+    assert "offload" in searched(*options, *slow, "--row-slice", "off").plan
+    plan = searched(*options, *slow).plan
+    assert plan["row_slice"] == 1024 and "offload" not in plan, plan
 
 
 def bad_input() -> None:

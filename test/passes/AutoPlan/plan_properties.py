@@ -6,9 +6,10 @@
 # ===----------------------------------------------------------------------===#
 """Checks the search on 1 to 8 unequal devices that are short of memory.
 
-If a plan by hand fits, the search finds one. More memory, a faster link or one
-more device never makes the step more than 2 % slower. Each seed draws a model
-and a machine; all steps are simulated. Files are written to the current folder.
+If a plan by hand fits, the search finds one. More memory on a device or a host,
+a faster link or slot, or one more device never makes the step more than 2 %
+slower. Each seed draws a model, a row length and a machine; all steps are
+simulated. Files are written to the current folder.
 """
 
 import argparse
@@ -31,10 +32,12 @@ TOLERANCE = 1.02
 MOST_DEVICES = 8
 GIGAFLOPS = (0.5, 1, 2, 5, 20)
 AMPLE = 10**11
+# From this seed on, a few small devices may offload, and rows may be long.
+FIRST_WITH_HOSTS = 36
 
 
 @functools.cache
-def language_model(kind: str) -> Path:
+def language_model(kind: str, tokens: int) -> Path:
     """Exports a decoder of three blocks as `partita-torch export` does."""
     sys.path.insert(0, str(TESTS.parent / "tools" / "python"))
     import transformers
@@ -50,15 +53,20 @@ def language_model(kind: str) -> Path:
         num_key_value_heads=2,
         head_dim=16,
     )
-    transformers.AutoModelForCausalLM.from_config(config).save_pretrained(kind)
-    export = f"export {kind} --pack-samples --sequence-length 64 -o {kind}.onnx"
-    assert cli.main(export.split()) == 0
-    return Path(f"{kind}.onnx").resolve()
+    name = f"{kind}-{tokens}"
+    config.max_position_embeddings = tokens
+    transformers.AutoModelForCausalLM.from_config(config).save_pretrained(name)
+    export = f"export {name} --pack-samples --sequence-length {tokens}"
+    assert cli.main([*export.split(), "-o", f"{name}.onnx"]) == 0
+    return Path(f"{name}.onnx").resolve()
 
 
 def draw_model(seed: int, dice: random.Random) -> str:
     """Returns a model with its options. Seeds take the kinds in turn."""
-    options = f"--batch {dice.choice([8, 12, 16])} --optimizer adamw"
+    batch, tokens = dice.choice([8, 12, 16]), 64
+    if seed >= FIRST_WITH_HOSTS and seed % 3 and seed % 2:
+        batch, tokens = dice.choice([1, 2]), dice.choice([4096, 8192])
+    options = f"--batch {batch} --optimizer adamw"
     if seed % 3 == 0:
         name = dice.choice(["lenet5", "resnet_tiny", "unet_tiny"])
         return f"{MODELS / name}.onnx {options} --loss mse"
@@ -67,7 +75,8 @@ def draw_model(seed: int, dice: random.Random) -> str:
         options += " --lora all-linear=4"
         options += dice.choice(["", " --frozen-type nf4"])
     options += dice.choice(["", " --precision bf16 --clip-norm 1"])
-    return f"{language_model('qwen3' if seed // 3 % 2 else 'llama')} {options}"
+    kind = "qwen3" if seed // 3 % 2 else "llama"
+    return f"{language_model(kind, tokens)} {options}"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -83,14 +92,21 @@ class Machine:
     # The links inside and between hosts, in Mbit/s.
     inside: int = 100_000
     between: int = 1000
+    # The bytes of each host, if it has any to spare, and its slots in MB/s.
+    host_memory: int = 0
+    slot: int = 1
 
     @property
     def devices(self) -> int:
         return sum(host.devices for host in self.hosts)
 
     def text(self) -> str:
+        host = (
+            f", host_memory: {self.host_memory} B, host_link: {self.slot} MB/s"
+        )
+        host *= self.host_memory > 0
         groups = "".join(
-            f"  - {{{device(x.gigaflops, f'{x.memory} B', x.devices)}}}\n"
+            f"  - {{{device(x.gigaflops, f'{x.memory} B', x.devices)}{host}}}\n"
             for x in self.hosts
         )
         return (
@@ -151,6 +167,24 @@ def draw_machine(dice: random.Random, needed: float) -> Machine:
     return Machine(hosts, between=dice.choice([100, 1000, 25_000]))
 
 
+def draw_desktops(dice: random.Random, needed: float) -> Machine:
+    """Returns one or two devices that need more than recomputation."""
+    hosts = tuple(
+        Host(1, dice.choice(GIGAFLOPS), int(needed * 2 ** dice.uniform(-3, -1)))
+        for _ in range(dice.randint(1, 2))
+    )
+    host_memory = int(needed * dice.choice([0, 0.2, 1]))
+    slot = dice.choice([1, 30, 1000])
+    return Machine(hosts, host_memory=host_memory, slot=slot)
+
+
+def better_hosts(machine: Machine) -> Iterator[tuple[str, Machine]]:
+    replace = dataclasses.replace
+    yield "larger hosts", replace(machine, host_memory=AMPLE)
+    if machine.host_memory:
+        yield "a faster slot", replace(machine, slot=4 * machine.slot)
+
+
 def plans_by_hand(model: str, devices: int) -> Iterator[str]:
     """Yields those that save most memory first."""
     # Micro-batches would change batch statistics, so the search adds none.
@@ -193,10 +227,14 @@ def violations(seed: int) -> Iterator[str]:
         f"{model} --search off", Machine((Host(1, 1, AMPLE),)), f"{seed}-ample"
     )
     assert not alone.error, str(alone)
-    machine = draw_machine(dice, alone.memory)
+    has_hosts = seed >= FIRST_WITH_HOSTS
+    machine = (draw_desktops if has_hosts else draw_machine)(dice, alone.memory)
+    others = list(better_machines(machine, dice))
+    if has_hosts:
+        others += better_hosts(machine)
     base = simulate(model, machine, str(seed))
     steps = [("the drawn machine", machine, base)]
-    for what, better in better_machines(machine, dice):
+    for what, better in others:
         step = simulate(model, better, f"{seed}-{what.split()[-1]}")
         steps.append((what, better, step))
         if step.seconds > TOLERANCE * base.seconds:
@@ -217,7 +255,7 @@ def violations(seed: int) -> Iterator[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seeds", default="0-35", metavar="A-B")
+    parser.add_argument("--seeds", default="0-53", metavar="A-B")
     bounds = re.fullmatch(r"(\d+)(?:-(\d+))?", parser.parse_args().seeds)
     if not bounds or int(bounds[1]) > int(bounds[2] or bounds[1]):
         parser.error("--seeds: expected A or A-B with A <= B, such as 0-9")
