@@ -1,0 +1,336 @@
+# ===- plans.py - random options and plans ---------------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""Draws the training options, the plan and the machine for a network."""
+
+import collections
+
+import torch
+from dice import Dice
+from network import Network
+
+OPTIMIZERS = {
+    "sgd --lr 0.05": lambda p: torch.optim.SGD(p, 0.05),
+    "sgd --lr 0.02 --momentum 0.8 --nesterov --weight-decay 0.01": lambda p: (
+        torch.optim.SGD(p, 0.02, 0.8, 0, 0.01, True)
+    ),
+    # A large eps keeps the size of a gradient in its update.
+    "adamw --lr 0.01 --eps 0.1 --weight-decay 0.01": lambda p: (
+        torch.optim.AdamW(p, 0.01, eps=0.1, weight_decay=0.01)
+    ),
+    "rmsprop --lr 0.003 --eps 0.1 --momentum 0.5": lambda p: (
+        torch.optim.RMSprop(p, 0.003, eps=0.1, momentum=0.5)
+    ),
+}
+
+# These options say what is trained. All others must leave the result as it is.
+TRAINING = (
+    "--optimizer",
+    "--clip-norm",
+    "--freeze",
+    "--lora",
+    "--precision",
+    "--state-type",
+    "--target",
+)
+
+
+def joined(items, between=","):
+    return between.join(map(str, items))
+
+
+class Case:
+    """A network, and the options of the compiler as a list of 'FLAG VALUE'."""
+
+    def __init__(self, seed, mode, large):
+        self.seed, self.dice = seed, Dice(f"{seed} plan")
+        dice = self.dice
+        self.kind = dice.weighted(
+            dict(search=35, data=10, grid=15, splits=22, pipeline=18)
+        )
+        micro = dice.chance(0.1 if self.kind == "search" else 0.35)
+        self.network = Network(
+            seed, whole_batch=not micro and self.kind != "pipeline", large=large
+        )
+        self.options, self.machine = [], None
+        self.cuda = (
+            dice.chance(0.5) and mode == "compile"
+        ) or mode == "emulated"
+        self.choose_training()
+        getattr(self, "choose_" + self.kind)()
+        self.add(micro, "--micro-batch", dice.randint(1, 3))
+        if self.kind != "search":
+            self.choose_memory_and_sync()
+        self.add(self.cuda, "--target", "cuda")
+        if mode == "compile":
+            self.choose_approximations()
+        else:
+            self.add(0.25 if self.cuda else 0.06, "--precision", "bf16")
+
+    def choose_approximations(self):
+        """The twin has none of these, so their programs are only proven."""
+        types = ["bf16", "bf16", "fp16"] if self.cuda else ["bf16"]
+        self.add(0.4, "--precision", self.dice.choice(types))
+        self.add(0.1, "--comm-precision", "bf16")
+        if (
+            self.machine
+            and not self.values("--zero")
+            and self.dice.chance(0.15)
+        ):
+            self.add(1, "--sync", "gossip")
+        elif not self.values("--servers"):
+            self.add(0.15, "--state-type", "bf16")
+            if self.dice.chance(0.5):
+                self.options[0] = self.options[0].replace("adamw", "adamw_8bit")
+
+    def add(self, probability, flag, value):
+        if self.dice.chance(probability):
+            self.options.append(f"{flag} {value}")
+
+    def values(self, flag):
+        return [
+            option.split(" ", 1)[1]
+            for option in self.options
+            if option.startswith(flag + " ")
+        ]
+
+    def flags(self, only=""):
+        words = [
+            word
+            for option in self.options
+            if option.startswith(only)
+            for word in option.split()
+        ]
+        return list(
+            map(
+                str,
+                [
+                    "--batch",
+                    self.network.batch,
+                    *self.network.loss_flags,
+                    *words,
+                ],
+            )
+        )
+
+    def choose_training(self):
+        dice, net = self.dice, self.network
+        self.add(1, "--optimizer", dice.pick(*OPTIMIZERS))
+        self.add(0.25, "--clip-norm", 0.2)
+        self.trained, form = (
+            net.parameters,
+            dice.weighted(dict(all=7, frozen=2, adapters=1.2)),
+        )
+        if form == "frozen":
+            frozen = dice.pick(
+                dice.some(net.parameters[:-1], 0.4),
+                net.parameters[: len(net.parameters) // 2],
+            )
+            self.options += [f"--freeze {name}" for name in frozen]
+            self.trained = [
+                name for name in net.parameters if name not in frozen
+            ]
+        if form == "adapters":
+            self.trained = []
+            for name in net.parameters:
+                self.add(
+                    0.6
+                    * (
+                        net.kinds[name] in ("linear", "matrix", "filter")
+                        and name not in net.tied
+                    ),
+                    "--lora",
+                    f"{name}={dice.randint(2, 4)}",
+                )
+
+    def choose_search(self):
+        """Devices are as slow and small as the network is, so that the search has reasons for every kind of plan."""
+        dice, net = self.dice, self.network
+        ranks = dice.randint(2, 6)
+        if dice.chance(0.1):
+            return self.add(1, "--ranks", ranks)
+        elements = sum(
+            net.examples[node.proto.name].numel() for node in net.nodes
+        ) + 4 * sum(map(torch.numel, net.stored.values()))
+        memory = dice.pick(
+            1e9, 6000 + 4 * elements * dice.uniform(0.5, 1.6) / ranks
+        )
+        speed, groups = 10 ** dice.uniform(6, 9), []
+        for count in dice.parts(ranks, min(ranks, dice.pick(1, 1, 2, 2, 3))):
+            devices, flops = (
+                dice.choice([n for n in range(1, 7) if count % n == 0]),
+                int(speed * dice.uniform(1, 4)),
+            )
+            groups.append(
+                dict(
+                    nodes=count // devices,
+                    devices=devices,
+                    kind=f"kind{len(groups)}" + " (sm_86)" * self.cuda,
+                    memory=f"{int(memory * dice.pick(1, 1, 2))} B",
+                    flops=f"{flops} FLOPS",
+                    bandwidth=f"{flops * dice.pick(1, 10, 100)} B/s",
+                )
+            )
+            if dice.chance(0.4) and self.cuda:
+                groups[-1]["host_memory"] = "1 GB"
+        links = {
+            where: dict(
+                bandwidth=f"{int(speed * 10 ** dice.uniform(least, 1.5))} B/s",
+                latency=f"{dice.pick(1, 5, 100)} us",
+            )
+            for where, least in (("inside", -1), ("between", -2))
+        }
+        self.machine = dict(groups=groups, links=links)
+        self.add(1, "--machine", "machine.yaml")
+        self.add(0.15, "--zero", dice.randint(1, 3))
+
+    def choose_data(self):
+        dice = self.dice
+        ranks = dice.randint(2, 6)
+        self.add(1, "--grid", f"d={ranks}")
+        shares = (
+            "=" + joined(dice.parts(self.network.batch, ranks), "/")
+            if ranks <= self.network.batch
+            else ""
+        )
+        self.add(1, "--split", "*=batch:d" + dice.pick(shares, shares, ""))
+        self.add(
+            0.3, "--state-shares", joined(dice.choices([1, 2, 5], k=ranks))
+        )
+
+    def choose_grid(self):
+        dice = self.dice
+        line = f"{dice.randint(2, 6)}:{dice.pick('model', 'domain')}"
+        plane = dice.pick("2x2", "2x3", "3x2") + dice.pick(
+            "", ":paper", ":domain+batch"
+        )
+        if dice.chance(0.1):
+            return self.add(
+                1, "--ranks", f"{dice.pick(4, 6)} --zero-group 2 --search off"
+            )
+        self.add(1, "--grid", dice.pick(line, plane))
+
+    def choose_splits(self, sizes=None):
+        dice = self.dice
+        axes = dict(
+            zip(
+                "ab",
+                sizes
+                or dice.pick(
+                    [2], [3], [4], [5], [2, 2], [2, 2], [2, 3], [3, 2]
+                ),
+                strict=False,
+            )
+        )
+        self.add(
+            1, "--grid", joined(f"{axis}={size}" for axis, size in axes.items())
+        )
+        for node in dice.some(
+            [node for node in self.network.nodes if node.roles],
+            dice.pick(0.4, 0.9),
+        ):
+            roles = collections.defaultdict(list)
+            for axis in dice.some(dice.sample(list(axes), len(axes)), 0.9):
+                roles[dice.choice(node.roles)].append(axis)
+            self.add(
+                bool(roles),
+                "--split",
+                node.proto.name
+                + "="
+                + joined(f"{r}:{joined(a, '+')}" for r, a in roles.items()),
+            )
+
+    def choose_pipeline(self):
+        dice = self.dice
+        stages, placement, holders = dice.pick(
+            (2, "linear", 2),
+            (2, "linear", 2),
+            (3, "linear", 3),
+            (4, "0,1,0,1", 2),
+            (4, "v", 2),
+            (3, "ends", 2),
+        )
+        self.add(1, "--pipeline", f"{stages} --pipeline-placement {placement}")
+        self.add(
+            0.7,
+            "--pipeline-schedule",
+            dice.pick("gpipe", "zero-bubble", "zero-bubble"),
+        )
+        self.add(
+            0.2 * ("gpipe" not in self.values("--pipeline-schedule")),
+            "--pipeline-warmup",
+            2,
+        )
+        form = dice.randrange(5)
+        if form == 0:
+            self.choose_splits([2])
+        self.add(form == 1, "--grid", "2:" + dice.pick("model", "domain"))
+        self.add(form > 1, "--ranks", dice.randint(holders, 6))
+
+    def choose_memory_and_sync(self):
+        dice, net = self.dice, self.network
+        self.add(0.5, "--zero", dice.randint(1, 3))
+        methods = [
+            "all_reduce:ring",
+            "all_reduce:tree",
+            "parameter_server",
+            "zero2",
+            "zero3",
+            "poseidon",
+        ]
+        form = dice.weighted(
+            dict(
+                none=6,
+                each=3,
+                factors=1.5 * net.whole_batch,
+                servers=0.7 * (self.kind != "pipeline"),
+            )
+        )
+        for name in self.trained:
+            self.add(
+                0.5 * (form == "each"),
+                "--sync",
+                f"{name}={dice.choice(methods)}",
+            )
+        self.add(form == "factors", "--sync", "factor_broadcast")
+        self.add(
+            form == "servers",
+            "--servers",
+            f"{dice.randint(1, 2)} --sync parameter_server",
+        )
+        self.add(0.35, "--recompute", dice.pick("*", "*", "layers.*"))
+        self.add(
+            0.4 * bool(self.values("--recompute")),
+            "--row-slice",
+            dice.pick(3, 4, 7, 16),
+        )
+        kinds = dice.some(
+            [
+                "optimizer",
+                "master",
+                "activations",
+                "frozen",
+                "gradients",
+                "weights",
+            ],
+            0.6,
+        )
+        self.add(
+            (0.4 if self.cuda else 0.15) * (bool(kinds) and form != "servers"),
+            "--offload",
+            joined(kinds),
+        )
+        self.add(0.4, "--bucket-size", dice.pick(64, 256, 2048))
+        self.add(
+            0.15,
+            dice.pick(
+                "--overlap",
+                "--overlap-steps",
+                "--overlap-halos",
+                "--fuse-layers",
+            ),
+            "off",
+        )
