@@ -166,13 +166,14 @@ def check_trace():
     assert calls and all(call["seconds_measured"] > 0 for call in calls), calls
 
 
-def expect_resumption(program, checkpoint, metrics):
-    """The released run wrote its checkpoint after the first of three steps."""
+def expect_resumption(program, checkpoint, metrics, done=1, tolerance=1e-4):
+    """The released run wrote its checkpoint after `done` of three steps."""
+    Path("rest").unlink(missing_ok=True)
     flags = ["--data", "data", "--epochs", "3", "--steps", "3"]
     said = run(program, *flags, "--resume", checkpoint, "--metrics", "rest")
     assert "the plan has changed" not in said, said
     np.testing.assert_allclose(
-        read_metrics("rest")[1], read_metrics(metrics)[1][1:], rtol=1e-4
+        read_metrics("rest")[1], read_metrics(metrics)[1][done:], rtol=tolerance
     )
 
 
@@ -198,6 +199,50 @@ def check_adapters():
         np.load("today.npy"), np.load("lora.npy"), atol=1e-5
     )
     run("partita", "export", MODEL.name, "--weights", "lora", "-o", "new.onnx")
+
+
+def expect_same_losses(found, released):
+    np.testing.assert_allclose(
+        read_metrics(found)[1], read_metrics(released)[1], rtol=1e-4
+    )
+
+
+def check_pipeline():
+    assert "proved" in run("partita", "check", "staged-certificate.json")
+    flags = "--lora fc1=2 --unfreeze conv* --frozen-type nf4".split()
+    program = compiled("--plan", "staged-plan.json", *flags)
+    expect_resumption(program, "staged-checkpoint", "staged.jsonl")
+
+
+def check_packed_chats():
+    flags = "--batch 2 --lora all-linear=2 --lr 0.1".split()
+    run("partita", "compile", "chat/model.onnx", *flags, "-o", "tuned")
+    run("./tuned", "--data", "chat/data", "--steps", "3", "--metrics", "chats")
+    expect_same_losses("chats", "chat/metrics.jsonl")
+
+
+def check_small_state():
+    assert "proved" in run("partita", "check", "small-certificate.json")
+    flags = "--optimizer adamw_8bit --precision bf16 --state-type bf16".split()
+    program = compiled("--plan", "small-plan.json", *flags)
+    # Processors differ in how they round products of bf16.
+    expect_resumption(program, "small-checkpoint", "small.jsonl", 2, 5e-3)
+
+
+def check_halos():
+    run("partita", "compile", "halos.mlir", "-o", "halos")
+    expect_released_metrics("./halos")
+
+
+def check_run_directory():
+    flags = "--config lenet5.run/config.yaml --steps 3 --cache-dir cache"
+    said = subprocess.check_output(
+        ["partita", "train", *flags.split()],
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+    assert "resumed" in said, said
+    expect_same_losses("lenet5.run/metrics.jsonl", "metrics.jsonl")
 
 
 if __name__ == "__main__":
