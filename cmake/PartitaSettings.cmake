@@ -19,6 +19,9 @@ if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "Build type" FORCE)
 endif()
 
+option(PARTITA_ALL_ARCHITECTURES
+  "Build kernels for all CPUs and GPUs; OFF for this CPU and the oldest GPU" ON)
+
 # A second build after a clean, or in another clone, costs little when ccache is
 # at hand. The sloppiness lets it keep objects that use a precompiled header; the
 # base folder makes paths relative, so that clones share what they compile.

@@ -81,8 +81,7 @@ foreach(suite IN LISTS suites)
         "${CMAKE_CURRENT_BINARY_DIR}/results/lit-${suite}.xml"
       "${CMAKE_CURRENT_BINARY_DIR}/${suite}")
   set_tests_properties(lit.${suite} PROPERTIES
-    LABELS lit TIMEOUT 14400 PROCESSORS 2
-    ENVIRONMENT "${PARTITA_TEST_ENVIRONMENT}")
+    LABELS lit TIMEOUT 14400 PROCESSORS 2)
 endforeach()
 
 # The whole sweep over operations and splits; its lit suite runs a sample.

@@ -27,6 +27,9 @@ for folder in [config.llvm_tools_dir,
     config.environment["PATH"] = os.pathsep.join(
         [folder, config.environment["PATH"]]
     )
+# lit may be started by hand, without the variables that ctest would give it.
+config.environment.update(
+    each.split("=", 1) for each in config.partita_environment.split(";"))
 for name in ["HOME", "CCACHE_DIR", "XDG_CACHE_HOME", "ASAN_OPTIONS",
              "UBSAN_OPTIONS", "TSAN_OPTIONS"]:
     if name in os.environ:
@@ -87,13 +90,8 @@ config.substitutions.append(
          "" if "full" in config.available_features else r"\1"))
 )
 
-haveMpi = shutil.which("mpirun") and shutil.which("mpicxx")
-if haveMpi:
+if shutil.which("mpirun") and shutil.which("mpicxx"):
     config.available_features.add("mpi")
-# For tests whose ranks are processes, too, where there is MPI.
-config.substitutions.append(
-    ("%if-mpi-mpirun", "mpirun --oversubscribe" if haveMpi else "")
-)
 
 if platform.machine() == "x86_64" and shutil.which("g++"):
     config.available_features.add("gcc-x86")
@@ -107,6 +105,8 @@ nvcc = shutil.which("nvcc") or shutil.which("nvcc", path="/usr/local/cuda/bin")
 if nvcc:
     config.available_features.add("cuda")
     config.substitutions.append(("%nvcc", nvcc))
+if lit.util.pythonize_bool(config.partita_all_architectures):
+    config.available_features.add("all-architectures")
 if os.path.exists("/dev/nvidia0"):
     config.available_features.add("gpu")
 

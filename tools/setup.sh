@@ -149,11 +149,13 @@ parallel_jobs() {
 
 # build_preset PRESET [TARGET...]: configures a preset and builds the targets.
 # Without any it builds everything, and the tools of all tests must be there.
+# With all_architectures=OFF, kernels are built for one CPU and one GPU.
 build_preset() {
   local preset=$1 before=$SECONDS
   shift
   run_logged "$logs/configure-$preset.log" cmake --preset "$preset" \
     -S "$root" -DPARTITA_BUILD_TESTS=ON \
+    -DPARTITA_ALL_ARCHITECTURES="${all_architectures:-ON}" \
     -DPARTITA_REQUIRE_TESTS=$(($# == 0)) || return 1
   run_logged "$logs/build-$preset.log" \
     cmake --build "$root/build/$preset" --parallel "$(parallel_jobs)" \

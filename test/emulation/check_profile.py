@@ -15,7 +15,6 @@ TRACE is a step that was simulated with the calibration.
 
 import json
 import re
-import shutil
 import sys
 
 
@@ -59,9 +58,7 @@ def check_launches(source, calibration, trace):
 
 def check_machine(calibration):
     levels = {call["level"] for call in calibration["calls"]}
-    expected = {"threads", "shared"}
-    if shutil.which("mpirun"):
-        expected.add("processes")
+    expected = {"threads", "shared", "processes"}
     check(levels == expected, "found the levels %s" % levels)
     check_times(calibration["calls"], 1)
     check_times(calibration["costs"].values(), 1)

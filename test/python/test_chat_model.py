@@ -60,7 +60,7 @@ def loss_of_first_batch(adapter):
         return model(**batch).loss.item()
 
 
-def test_tuned_and_continued_model_answers_and_stops():
+def tune_and_continue():
     chats = [{"messages": chat_about(country)} for country in CAPITALS]
     write_json_lines("chats.jsonl", chats)
     *preparing, training = commands("Chats")
@@ -70,6 +70,10 @@ def test_tuned_and_continued_model_answers_and_stops():
     run(training, *short, 3)
     (continuing,) = commands("Going on from an adapter")
     run(continuing, *short, 9)
+
+
+def test_answers_and_stops_in_transformers():
+    tune_and_continue()
     losses = metrics("loss", "second.run/metrics.jsonl")
     assert losses[0] == pytest.approx(
         loss_of_first_batch("model.run/adapter"), abs=1e-3
@@ -80,13 +84,14 @@ def test_tuned_and_continued_model_answers_and_stops():
     exec(code.replace("model.run", "second.run"), names)
     assert names["tokenizer"].decode(names["answer"]) == f"{EXPECTED}<|im_end|>"
 
-    # lit sets this where llama.cpp is installed.
-    if source := os.environ.get("LLAMA_CPP_SOURCE"):
-        Path("llama.cpp").symlink_to(source)
-        *converting, chatting = commands("Chat in llama.cpp")
-        for command in converting:
-            command = command.replace("python3", shlex.quote(sys.executable))
-            run(command.replace("model.run", "second.run"))
-        said = run(chatting, "--temp", 0, "--predict", 100, "--simple-io")
-        # The timings follow the answer as soon as the model stops.
-        assert re.search(rf"{EXPECTED}\s*\[ Prompt", said)
+
+def test_answers_and_stops_in_llama_cpp():
+    Path("llama.cpp").symlink_to(os.environ["LLAMA_CPP_SOURCE"])
+    tune_and_continue()
+    *converting, chatting = commands("Chat in llama.cpp")
+    for command in converting:
+        command = command.replace("python3", shlex.quote(sys.executable))
+        run(command.replace("model.run", "second.run"))
+    said = run(chatting, "--temp", 0, "--predict", 100, "--simple-io")
+    # The timings follow the answer as soon as the model stops.
+    assert re.search(rf"{EXPECTED}\s*\[ Prompt", said)

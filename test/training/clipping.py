@@ -89,7 +89,7 @@ def plans(h):
         dumped = np.concatenate([g.ravel() for g in h.gradients().values()])
         expect_close(np.linalg.norm(dumped), first, "dumped gradients")
         h.start("--steps 2 --debug-collectives")
-    if h.full and shutil.which("mpirun"):
+    if h.full:
         h.launcher = ["mpirun", "--oversubscribe", "-np", "6"]
         expect_clipped(h, model, loss_of, 0.5)
         h.launcher = []

@@ -9,7 +9,6 @@
 import json
 import math
 import re
-import shutil
 import sys
 from itertools import product
 from pathlib import Path
@@ -110,7 +109,7 @@ def check(h, task, flags, optimizer, shares, rounds, processes=0, **options):
     average = replicas.train(x, labels, STEPS).average().eval()
     outputs = average(x.double() if x.is_floating_point() else x)
     launchers = [[]]
-    if processes and h.target == "cpu" and shutil.which("mpirun"):
+    if processes and h.target == "cpu":
         launchers.append(mpirun(processes).split())
     for h.launcher in launchers:
         remove("state")

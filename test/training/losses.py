@@ -7,7 +7,6 @@
 """Built-in losses and a model's own, in training and evaluation."""
 
 import os
-import shutil
 
 import numpy as np
 import torch
@@ -58,7 +57,7 @@ def ignored_labels(h):
         said = h.expect_training(model, loss, 5, 4)
         assert said.count("all labels of step 3 are ignored") == 1, said
         h.expect_evaluation(loss(model, EVERY), hits)
-    if h.full and h.target == "cpu" and shutil.which("mpirun"):
+    if h.full and h.target == "cpu":
         h.launcher = ["mpirun", "--oversubscribe", "-np", "3"]
         h.expect_training(model, loss, 5, 4)
         h.launcher = []

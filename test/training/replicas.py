@@ -9,7 +9,6 @@
 import json
 import os
 import re
-import shutil
 import signal
 from itertools import permutations
 from pathlib import Path
@@ -52,7 +51,7 @@ REPLICAS = "replicas.safetensors"
 
 
 def has_mpi(h: Harness) -> bool:
-    return h.target == "cpu" and shutil.which("mpirun") is not None
+    return h.target == "cpu"
 
 
 def expect_same_replicas(found: str, expected: str) -> None:

@@ -79,7 +79,7 @@ def unequal_shares(h):
 
     expected = losses("")
     assert len(expected) == 20
-    if h.target == "cpu" and shutil.which("mpirun"):
+    if h.target == "cpu":
         h.launcher = mpirun(3).split()
     for stage in (0, 1, 2, 3):
         flags = f"--zero {stage} {UNEVEN} --micro-batch 1,3,2"

@@ -59,7 +59,8 @@ set(sources
 include(PartitaCpuLevel.cmake)
 partita_cpu_level(ownLevel "${CMAKE_CURRENT_SOURCE_DIR}/../../include")
 set(levels ${ownLevel})
-if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND NOT PARTITA_SANITIZE)
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64" AND PARTITA_ALL_ARCHITECTURES AND
+   NOT PARTITA_SANITIZE)
   set(levels baseline x86-64-v3 x86-64-v4)
 endif()
 set(PARTITA_CPU_LEVELS "${levels}" CACHE INTERNAL "")
