@@ -387,11 +387,14 @@ void FunctionMemory::bindTargets() {
       copies.push_back({arrivals.readyAt(gradient.getDefiningOp()), gradient,
                         addStorage(target)});
   };
+  // A bucket is reduced in place, so it cannot hold a view of a value that
+  // others read, as two biases in a row have.
   for (Operation &op : function.front())
     if (nn::isUpdate(&op) &&
         !temporaryGradients.contains(nn::updatedVariable(&op)))
       bindGradient(localGradient(&op),
-                   memory.gradient(nn::updatedVariable(&op)), true);
+                   memory.gradient(nn::updatedVariable(&op)),
+                   !bucketedReduce(&op) || hasOneReader(localGradient(&op)));
   // A temporary bucket is given up once it is sent, whoever else might read.
   for (const Bucket &bucket : memory.getBuckets())
     for (StringRef name : bucket.parameters)

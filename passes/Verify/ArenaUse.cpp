@@ -237,6 +237,9 @@ private:
   /// Adds an access after comparing it with those it may race with: accesses
   /// of another stream that this one has not waited for.
   void add(const Access &access) {
+    // The empty shard of a tensor may have any offset.
+    if (access.begin == access.end)
+      return;
     for (unsigned other = 0; other < kStreams; ++other)
       if (other != access.stream &&
           (hostBytes > 0 || !spmd::isCopyStream(spmd::Stream(other))))
@@ -263,8 +266,7 @@ private:
       failedAny = true;
       break;
     }
-    if (access.begin < access.end)
-      accesses[access.stream][other].push_back(access);
+    accesses[access.stream][other].push_back(access);
   }
 
   /// Bytes of the arena and the buffer through which they were last written.

@@ -91,6 +91,17 @@ def bias_before_a_cut(h):
     trains(h, model, {"x": normal(4, 8)}, plan)
 
 
+def biases_in_a_row(h):
+    """Both have one gradient, which each reduces for itself."""
+    model = Model(
+        lambda m, x: (m.a(x) + m.shift).square().mean(),
+        a=nn.Conv1d(4, 4, 3),
+        shift=nn.Parameter(torch.randn(1, 4, 1)),
+    )
+    plans = h.plans("--ranks 2 --zero 1", "--ranks 2", "--ranks 2 --micro-batch 2")
+    trains(h, model, {"x": normal(4, 8)}, *plans)
+
+
 def penalized():
     def loss(m, x):
         y = m.b(m.a(x).tanh().cumsum(1))
@@ -136,9 +147,10 @@ def several_means(h):
     )
     trains(h, Model(loss, **layers), inputs, *plans)
 
-    # The whole batch is no part of a checkpoint, which any plan resumes.
+    # The whole batch is no part of a plan file or of a checkpoint.
     h.start("--steps 1 --checkpoint state")
-    h.compile("--loss output:y")
+    Path("train.src/plan.json").rename("plan.json")
+    h.compile(f"--loss output:y --plan plan.json --micro-batch {BATCH}")
     expect_text(h.start("--steps 2 --resume state"), "resumed")
 
 
@@ -162,6 +174,7 @@ if __name__ == "__main__":
             reshape_without_divisor,
             attention_bias_by_sequence,
             bias_before_a_cut,
+            biases_in_a_row,
             penalty_in_bf16_pipeline,
             shares_of_any_layer,
             several_means,

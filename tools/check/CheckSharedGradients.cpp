@@ -148,10 +148,9 @@ private:
 
   GradientSum sumIn(int buffer) const {
     GradientSum sum;
-    if (const Bytes &bytes = step.buffers[buffer].bytes; bytes.size() > 0)
-      sums.forEach(bytes, [&](const Bytes &, const GradientSum &piece) {
-        sum.join(piece);
-      });
+    sums.forEach(
+        step.buffers[buffer].bytes,
+        [&](const Bytes &, const GradientSum &piece) { sum.join(piece); });
     return sum;
   }
 
@@ -195,6 +194,9 @@ private:
     GradientSum result;
     for (int buffer : launch.reads) {
       GradientSum sum = sumIn(buffer);
+      // A single number is a factor, such as a count that also divides the
+      // total loss. It makes no total of the tensor that it scales.
+      sum.isTotal &= step.buffers[buffer].count > 1 || output.count <= 1;
       bool isKept = sum.isTotal || step.buffers[buffer].count == output.count;
       for (const auto &[term, times] : sum.terms) {
         int &own =

@@ -88,6 +88,8 @@ public:
   /// written are left out.
   template <typename Visit>
   void forEach(const Bytes &bytes, Visit visit) const {
+    if (bytes.size() == 0)
+      return;
     auto it = pieces.upper_bound(bytes.begin);
     if (it != pieces.begin() && std::prev(it)->second.end > bytes.begin)
       --it;
