@@ -17,8 +17,9 @@ def PrepareAccumulation : Pass<"partita-prepare-accumulation",
   let summary = "make the backward pass independent of sums over the batch";
   let description = [{
     What: where the loss is divided by a count taken from the data, divides the
-    finished gradients by it instead of every sample's. Does nothing without
-    `dist.micro_batch`.
+    finished gradients by it instead of every sample's. Other counts, as those of
+    a sum of means, are taken from variables that hold an input's whole batch.
+    Does nothing without `dist.micro_batch`.
 
     Needs: `@step` after the train phase.
 

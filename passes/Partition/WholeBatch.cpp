@@ -20,8 +20,8 @@ class WholeBatchCounts {
 public:
   explicit WholeBatchCounts(func::FuncOp step)
       : step(step), symbols(step->getParentOp()), builder(step.getBody()),
-        // Rules for the layers that read the micro-batch must not match copies.
-        loc(NameLoc::get(builder.getStringAttr("counts of the whole batch"))) {}
+        // Without a name the copies are no layer, so no plan can refer to them.
+        loc(builder.getUnknownLoc()) {}
 
   void run() {
     for (BlockArgument input : step.getArguments())
