@@ -218,9 +218,11 @@ def processes():
 def environment() -> None:
     """The script that starts a rank on any host sets the libraries' variables."""
     os.mkdir("bin")
+    # The launcher starts mpirun in another directory.
+    started = Path("started").resolve()
     runs.write_script(
         "bin/mpirun",
-        f"""for word; do case $word in */start) cat "$word" > started;; esac; done
+        f"""for word; do case $word in */start) cat "$word" > "{started}";; esac; done
         exec {shutil.which("mpirun")} "$@" """,
     )
     names = "CUBLASLT_X", "CUDA_DEVICE_ORDER", "CUDNN_X", "FI_X", "UCX_X"
@@ -228,7 +230,7 @@ def environment() -> None:
     path = f"{Path.cwd()}/bin:{os.environ['PATH']}"
     with mock.patch.dict(os.environ, values, PATH=path):
         train("--hosts", "localhost:2", "--steps", 1, run="environment")
-    script = Path("started").read_text()
+    script = started.read_text()
     assert all(f"{name}=given" in script for name in names), script
     assert "CUDA_VISIBLE_DEVICES" not in script, script
 
