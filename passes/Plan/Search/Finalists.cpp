@@ -287,6 +287,10 @@ Finalists::select(StepPlanner &planner,
     refused = first;
   if (knowsMemory && !trials.foundBug()) {
     int64_t plans = affordable(first);
+    // What other devices have shown saves trials, but makes the plan of a
+    // subset depend on them. A small step can do without.
+    if (plans > options.finalists)
+      timeFactor = kFirstTimeFactor;
     Refinement refinement(planner, *this, found.worthwhile, timeFactor,
                           result.isShortOfMemory || plans > kLeastAmple,
                           std::move(measured));

@@ -68,6 +68,9 @@ public:
   ShortTrials *shortTrials() const { return shortened.get(); }
 
 private:
+  /// Before any trial, fusion is taken to leave this share of the estimate.
+  static constexpr double kFirstTimeFactor = 0.7;
+
   /// Whether short steps stand in for this plan's.
   bool isShortened(const Candidate &candidate);
   /// Returns how many plans like this one the operations of the budget allow,
@@ -89,7 +92,7 @@ private:
   std::unique_ptr<ShortTrials> shortened;
   bool isShortening = true;
   /// Simulated over estimated computation, as the last refinement has found it.
-  double timeFactor = 0.7;
+  double timeFactor = kFirstTimeFactor;
 };
 
 } // namespace partita::planner

@@ -62,6 +62,11 @@ std::vector<StepPlanner::Recipe> StepPlanner::plainRecipes(bool isThorough) {
           graph, selected, tensorParallelGrid(options.ranks, count), megatron);
       add("tensor parallel", grid, searchFastestSplits(*grid));
     }
+    // The solver prices equal shards, but positions divide more finely among
+    // unequal devices than samples or heads do.
+    if (areSplitsOpen && grids.front()->costs().devices().kinds.size() > 1)
+      add("searched", grids.front(),
+          grids.front()->uniform(std::vector<std::string>{"domain"}));
     for (const Candidate &other :
          llvm::ArrayRef(splits->result.others).take_front(kMostGrids))
       add("searched", other.grid, other.choice);
@@ -89,8 +94,7 @@ std::vector<StepPlanner::Recipe> StepPlanner::recipes(bool isThorough) {
   std::vector<Recipe> list;
   for (ExtraSavings extra : options.extraSavings)
     for (const Recomputing &recompute : recomputations) {
-      // With slices, both kinds of recomputation have about the same blocks.
-      if (extra.rowSlice > 0 && &recompute != &recomputations.back())
+      if (extra.rowSlice > 0 && recompute.patterns.empty())
         continue;
       for (const Recipe &recipe : plain)
         list.push_back(

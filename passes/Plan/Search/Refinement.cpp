@@ -16,6 +16,16 @@ static double meanOf(llvm::ArrayRef<double> values) {
          double(values.size());
 }
 
+/// The cost of state is exact, so a plan is hopeless only if the state and a
+/// small share of its estimated temporaries are too much.
+static bool mayFit(const Allocated &plan) {
+  constexpr double kLeastShare = 0.2;
+  const Allocated::Rank &rank = plan.ranks[plan.fullest];
+  double least = rank.state.total() + kLeastShare * rank.transient.total() -
+                 rank.offloadable.total();
+  return least * plan.fullness <= rank.memory;
+}
+
 Refinement::Refinement(StepPlanner &planner, Finalists &finalists,
                        double worthwhile, double timeFactor, bool isThorough,
                        std::vector<Candidate> known)
@@ -240,9 +250,6 @@ void Refinement::findOneThatFits(ExtraSavings extra) {
     left -= tryNext(*entry);
   }
 
-  // The cost of state is exact, so a plan is hopeless if the state and this
-  // share of its estimated temporaries are too much.
-  constexpr double kLeastShare = 0.2;
   for (Entry &entry : entries)
     entry.isNeeded |= measured.empty() && entry.recipe.extra == extra;
   for (int left = kMostTrials; measured.empty() && left > 0;) {
@@ -251,10 +258,7 @@ void Refinement::findOneThatFits(ExtraSavings extra) {
     if (!entry)
       break;
     const Allocated &next = entry->next;
-    const Allocated::Rank &rank = next.ranks[next.fullest];
-    double least = rank.state.total() + kLeastShare * rank.transient.total() -
-                   rank.offloadable.total();
-    if (least * next.fullness <= rank.memory) {
+    if (mayFit(next)) {
       left -= tryNext(*entry);
       continue;
     }
@@ -263,6 +267,36 @@ void Refinement::findOneThatFits(ExtraSavings extra) {
         (!(leanest->extra == extra) && next.fullness < leanest->fullness()))
       leanest = candidateOf(*entry);
   }
+}
+
+void Refinement::tryNearMisses(double limit) {
+  constexpr int kMostTrials = 2;
+  constexpr double kWorthwhile = 0.8;
+  std::optional<StepPlanner::Recipe> fitted;
+  for (int i = 0; i < kMostTrials && best(); ++i) {
+    limit = std::min(limit, best()->score(worthwhile));
+    Entry *entry = pick(ExtraSavings(), [&](const Entry &each) {
+      const Allocated &next = each.next;
+      bool isWorthTrying = each.rounds == 0 && !next.fits && mayFit(next) &&
+                           scoreOf(each, next.seconds) < kWorthwhile * limit;
+      return isWorthTrying ? next.fullness : HUGE_VAL;
+    });
+    if (!entry)
+      break;
+    size_t known = measured.size();
+    tryNext(*entry);
+    if (measured.size() > known)
+      fitted = entry->recipe;
+  }
+  if (!fitted)
+    return;
+  // The same recipe with less recomputation has been misjudged as much.
+  if (Entry *entry = pick(ExtraSavings(), [&](const Entry &each) {
+        bool isAlike = each.recipe.footprint == fitted->footprint &&
+                       each.recipe.zero == fitted->zero;
+        return isAlike && each.rounds == 0 ? each.next.fullness : HUGE_VAL;
+      }))
+    tryNext(*entry);
 }
 
 void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
@@ -274,7 +308,7 @@ void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
   while (budget > 0) {
     Entry *entry = pickFastest(extra);
     if (!entry)
-      return;
+      break;
     if (const Candidate *plan = best())
       limit = std::min(limit, plan->score(worthwhile));
     const Allocated &next = entry->next;
@@ -289,6 +323,8 @@ void Refinement::improve(ExtraSavings extra, double limit, int64_t budget) {
     else
       budget -= tryNext(*entry);
   }
+  if (extra.empty())
+    tryNearMisses(limit);
 }
 
 } // namespace partita::planner

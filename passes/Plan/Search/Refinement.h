@@ -82,6 +82,9 @@ private:
   Entry *pick(ExtraSavings extra,
               llvm::function_ref<double(const Entry &)> key);
   Entry *pickFastest(ExtraSavings extra);
+  /// Tries a few recipes that would be much faster than the best plan, and that
+  /// only the trials of other recipes have made look too large.
+  void tryNearMisses(double limit);
   /// Lowers the next plan of an entry. Returns false if it was known already.
   bool tryNext(Entry &entry);
   Candidate candidateOf(const Entry &entry) const;

@@ -374,7 +374,7 @@ def trains() -> None:
     ]:
         model = [*llama(*sizes.split(), "--seed", 1), "--batch", batch]
         right = losses()
-        found = losses(*machine(*groups))
+        found = losses(*machine(*groups), "--pipeline", "off")
         plan = Path("train.src/plan.json").read_text()
         assert key in json.loads(plan) and re.search(r"=\d+/\d", plan), plan
         assert len(found) == len(right) == 5
