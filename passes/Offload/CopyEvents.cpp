@@ -67,7 +67,10 @@ public:
   void run() {
     for (Operation *op : llvm::to_vector(llvm::make_pointer_range(body)))
       visit(op);
-    // The next scope only has to follow the compute stream.
+  }
+
+  /// Lets the work that `stream` has after the scope follow all that is staged.
+  void endBefore(Stream stream) {
     Block::iterator end = isa<func::FuncOp>(body.getParentOp())
                               ? std::prev(body.end())
                               : body.end();
@@ -75,7 +78,7 @@ public:
     for (auto [count, queue] : llvm::zip_equal(all, queues))
       if (!queue.empty() && queue.back().op)
         count = queue.size();
-    wait(unsigned(Stream::compute), all, end);
+    wait(unsigned(stream), all, end);
   }
 
 private:
@@ -184,12 +187,21 @@ void orderCopies(func::FuncOp function) {
                      return buffer && !spmd::isOnHost(buffer) &&
                             buffer.getOffset() >= lasting;
                    });
+  // Under ZeRO 3 the comm stream begins the next step by gathering into those
+  // temporaries, without waiting for the compute stream.
+  bool gathersWeights = llvm::any_of(
+      function.getOps<spmd::BufferOp>(), [](spmd::BufferOp buffer) {
+        return buffer.getPurpose() == spmd::Purpose::gathered;
+      });
   auto order = [&](Block &body, bool isUpdate) {
     ScopeOrder scope(body, nextEvent);
     scope.beginAfter(Stream::compute);
     if (isUpdate && sendsTemporaries)
       scope.beginAfter(Stream::comm);
     scope.run();
+    scope.endBefore(Stream::compute);
+    if (isUpdate && gathersWeights)
+      scope.endBefore(Stream::comm);
   };
   for (Block &body : function)
     order(body, /*isUpdate=*/false);
