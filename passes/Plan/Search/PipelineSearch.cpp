@@ -86,9 +86,9 @@ private:
           (!knowsMemory ||
            round >= finalists.budgetFor(*best) + (last->fits ? 2 : 3)))
         return;
-      double bound = best    ? std::min(kWorthwhile * best->seconds(), limit)
-                     : !last ? limit / kLuck
-                             : limit;
+      // Only a pipeline that fits is timed, and corrects the estimates of time.
+      double bound =
+          best ? std::min(kWorthwhile * best->seconds(), limit) : limit / kLuck;
       bound /= extra.surcharge();
       std::optional<Candidate> next = planner.next(bound);
       if (!next)
