@@ -199,9 +199,9 @@ void orderCopies(func::FuncOp function) {
     if (isUpdate && sendsTemporaries)
       scope.beginAfter(Stream::comm);
     scope.run();
-    scope.endBefore(Stream::compute);
     if (isUpdate && gathersWeights)
       scope.endBefore(Stream::comm);
+    scope.endBefore(Stream::compute);
   };
   for (Block &body : function)
     order(body, /*isUpdate=*/false);
