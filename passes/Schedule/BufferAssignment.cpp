@@ -389,12 +389,15 @@ void FunctionMemory::bindTargets() {
   };
   // A bucket is reduced in place, so it cannot hold a view of a value that
   // others read, as two biases in a row have.
-  for (Operation &op : function.front())
-    if (nn::isUpdate(&op) &&
-        !temporaryGradients.contains(nn::updatedVariable(&op)))
-      bindGradient(localGradient(&op),
-                   memory.gradient(nn::updatedVariable(&op)),
-                   !bucketedReduce(&op) || hasOneReader(localGradient(&op)));
+  for (Operation &op : function.front()) {
+    if (!nn::isUpdate(&op) ||
+        temporaryGradients.contains(nn::updatedVariable(&op)))
+      continue;
+    Value gradient = localGradient(&op);
+    bool isReducedInBucket = gradient != op.getOperand(0);
+    bindGradient(gradient, memory.gradient(nn::updatedVariable(&op)),
+                 !isReducedInBucket || hasOneReader(gradient));
+  }
   // A temporary bucket is given up once it is sent, whoever else might read.
   for (const Bucket &bucket : memory.getBuckets())
     for (StringRef name : bucket.parameters)
