@@ -70,7 +70,7 @@ static LogicalResult refuseMixing(Operation *op, StringRef how) {
   return error;
 }
 
-static bool isStatistic(Operation *op) {
+bool partita::isStatistic(Operation *op) {
   return isa<nn::VarianceOp>(op) || op->hasAttr("local") ||
          op->hasAttr(nn::kStatisticAttr) ||
          llvm::any_of(op->getUsers(), llvm::IsaPred<nn::VarianceOp>);

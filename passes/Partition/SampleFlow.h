@@ -21,6 +21,10 @@
 
 namespace partita {
 
+/// True if `op` reduces over the samples of one micro-batch by intent, as the
+/// statistics of batch norm do.
+bool isStatistic(mlir::Operation *op);
+
 /// Where a tensor has its samples: dimension `dim` is [outer, batch, inner]
 /// merged into one.
 struct SampleAxis {

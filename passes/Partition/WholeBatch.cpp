@@ -6,10 +6,10 @@
 //===----------------------------------------------------------------------===//
 
 #include "passes/Partition/WholeBatch.h"
-#include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pass.h"
 #include "mlir/IR/IRMapping.h"
+#include "passes/Partition/SampleFlow.h"
 
 using namespace mlir;
 
@@ -62,11 +62,8 @@ private:
           symbols.lookup<nn::VariableOp>(read.getVariable()).getRole();
       return nn::isConstant(role) || role == nn::Role::frozen;
     }
-    // Statistics are meant to be those of a micro-batch.
-    if (op->hasAttr(nn::kStatisticAttr) || op->hasAttr("local") ||
-        llvm::any_of(op->getUsers(), llvm::IsaPred<nn::VarianceOp>))
-      return false;
-    return isa<nn::PointwiseOpInterface, nn::ConstantOp, nn::IotaOp,
+    return !isStatistic(op) &&
+           isa<nn::PointwiseOpInterface, nn::ConstantOp, nn::IotaOp,
                nn::BroadcastOp, nn::ReshapeOp, nn::TransposeOp, nn::SliceOp,
                nn::PadOp, nn::ConcatOp, nn::GatherOp, nn::ReduceOp>(op);
   }

@@ -184,7 +184,6 @@ void StepRunner::load(std::int64_t batch) {
   takeOrZero([this](Loader &from) { takeInputs(from); });
 }
 
-//===----------------------------------------------------------------------===//
 void StepRunner::loadWholeBatch(const Variable &variable) {
   const Tensor &tensor = variable.tensor;
   if (readError || !hasTile(program, tensor, rank.index))
@@ -209,6 +208,7 @@ void StepRunner::loadWholeBatch(const Variable &variable) {
                      values.data(), values.size());
 }
 
+//===----------------------------------------------------------------------===//
 // Work
 //===----------------------------------------------------------------------===//
 

@@ -186,6 +186,9 @@ public:
   /// The choice in which every free decision has the option with the most of
   /// `roles` (one for each axis), as uniform grids do.
   search::Choice uniform(llvm::ArrayRef<std::string> roles) const;
+  search::Choice dataParallel() const {
+    return uniform(std::vector<std::string>(shape().sizes.size(), "batch"));
+  }
 
   /// Simulates a step: computation in order, gradients in buckets beside it,
   /// the next step's layers waiting for their parameters. `bucketBytes`: from

@@ -32,9 +32,7 @@ std::vector<StepPlanner::Recipe> StepPlanner::plainRecipes(bool isThorough) {
   // with.
   if (given.changesAlgorithm()) {
     const Grid &grid = grids.front();
-    add("data parallel", grid,
-        grid->uniform(
-            std::vector<std::string>(grid->shape().sizes.size(), "batch")));
+    add("data parallel", grid, grid->dataParallel());
     return plain;
   }
   for (const Candidate &baseline : splits->result.baselines)

@@ -20,11 +20,6 @@ bool isPreferred(const Candidate &a, const Candidate &b) {
                 : a.fullness() < b.fullness();
 }
 
-search::Choice overSamples(const GridProblem &grid) {
-  return grid.uniform(
-      std::vector<std::string>(grid.shape().sizes.size(), "batch"));
-}
-
 std::vector<GridShape> shapesOf(const StepGraph &graph,
                                 const cost::Machine &machine,
                                 const PlannerOptions &options) {
@@ -154,7 +149,7 @@ Candidate StepPlanner::candidateOf(const Recipe &recipe,
 Candidate StepPlanner::asGiven(int zero, const Recomputing &recompute,
                                ExtraSavings extra) {
   const Grid &grid = grids.front();
-  search::Choice first(overSamples(*grid).size(), 0);
+  search::Choice first(grid->dataParallel().size(), 0);
   PlannerOptions narrowed = options.with(extra);
   narrowed.constraints.zero = zero;
   narrowed.recompute = recompute;
@@ -199,7 +194,7 @@ StepPlanner::Grid StepPlanner::gridByNodes() {
 std::vector<Candidate>
 StepPlanner::dataParallelPlans(ShareRule rule, const Corrections &corrections) {
   auto plansOn = [&](const Grid &grid) {
-    return candidatesOf("data parallel", grid, overSamples(*grid), rule,
+    return candidatesOf("data parallel", grid, grid->dataParallel(), rule,
                         corrections);
   };
   std::vector<Candidate> list = plansOn(grids.front());
