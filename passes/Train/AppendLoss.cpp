@@ -70,20 +70,34 @@ FailureOr<unsigned> findTokens(func::FuncOp forward) {
          << "; name the tokens 'input_ids' and their mask 'attention_mask'";
 }
 
+/// True if `op` is a matmul with weights, and not with a table as in a resize.
+bool isLinearLayer(Operation *op) {
+  auto isTable = [](Value operand) {
+    auto read = operand.getDefiningOp<ReadOp>();
+    auto variable = read ? SymbolTable::lookupNearestSymbolFrom<VariableOp>(
+                               read, read.getVariableAttr())
+                         : VariableOp();
+    return operand.getDefiningOp<ConstantOp>() ||
+           (variable && variable.getRole() == Role::constant);
+  };
+  return isa_and_nonnull<MatmulOp>(op) &&
+         llvm::none_of(op->getOperands(), isTable);
+}
+
 /// Whether a linear layer or a softmax over the last dimension gives `value`.
 bool hasClassesLast(Value value) {
   Operation *op = simplify::withoutReshapes(value).getDefiningOp();
   if (isa_and_nonnull<AddOp>(op))
     return llvm::any_of(op->getOperands(),
                         [](Value term) {
-                          return simplify::withoutReshapes(term)
-                              .getDefiningOp<MatmulOp>();
+                          return isLinearLayer(
+                              simplify::withoutReshapes(term).getDefiningOp());
                         }) &&
            shapeOf(op->getResult(0)).back() == shapeOf(value).back();
   if (isa_and_nonnull<SoftmaxOp, LogSoftmaxOp>(op))
     return op->getAttrOfType<IntegerAttr>("axis").getInt() + 1 ==
            tensorType(value).getRank();
-  return isa_and_nonnull<MatmulOp>(op) &&
+  return isLinearLayer(op) &&
          shapeOf(op->getResult(0)).back() == shapeOf(value).back();
 }
 
@@ -599,7 +613,10 @@ private:
     // Numbers whose mean is the sum.
     auto bySample = [&](ReduceOp sum) -> Value {
       int64_t terms = tensorType(sum.getX()).getNumElements();
-      Value rows = reshaped(builder, loc, sum.getX(), {*batch, terms / *batch});
+      // Flattening an image would gather it from the ranks that share it.
+      Value rows = sum.getX();
+      if (shapeOf(rows).size() < 3 || shapeOf(rows)[0] != *batch)
+        rows = reshaped(builder, loc, rows, {*batch, terms / *batch});
       Value means = meanFrom(builder, loc, rows, 1);
       double scale = sum.getScale().convertToDouble() * terms;
       return builder.create<MulOp>(

@@ -80,7 +80,7 @@ std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
                                 : path + ":" + arrayOf(input)) +
                 "' is missing, expected " + describeSamples(input.tensor));
   }
-  auto source = makeArraySource(request, input, shards, data.notes, windows);
+  auto source = makeArraySource(request, input, shards, data, windows);
   if (counted.empty()) {
     counted = describeShards(shards);
     data.samples = source->samples();
@@ -166,8 +166,7 @@ std::unique_ptr<SampleSource> ArrayData::openInput(const Input &input) {
   if (masking && &input == masking->labels)
     return nullptr;
   if (windows && takesShiftedTokens(input))
-    return makeArraySource(request, input, flatTokens, data.notes,
-                           WindowRange{1, 0});
+    return makeArraySource(request, input, flatTokens, data, WindowRange{1, 0});
   if (windows && !has(input))
     if (auto constant = makeWindowConstant(input, data.samples))
       return constant;

@@ -42,6 +42,17 @@ template <typename T> void divideBy255(std::byte *bytes, std::int64_t count) {
     values[i] /= 255;
 }
 
+/// True if an array of uint8 begins with nothing but zeros and some ones.
+bool looksLikeMask(const ArrayView &array) {
+  constexpr std::size_t kMostBytes = 64 << 20;
+  if (array.type != DType::u8)
+    return false;
+  const std::byte *end = array.data + std::min(array.bytes, kMostBytes);
+  return std::all_of(array.data, end,
+                     [](std::byte each) { return each <= std::byte{1}; }) &&
+         std::find(array.data, end, std::byte{1}) != end;
+}
+
 class ArraySource final : public SampleSource {
 public:
   ArraySource(const DataRequest &request, const Input &input,
@@ -309,7 +320,7 @@ bool partita::scalesBytes(const Program &program, const Input &input) {
 
 std::unique_ptr<SampleSource>
 partita::makeArraySource(const DataRequest &request, const Input &input,
-                         const ArrayShards &shards, NameList &notes,
+                         const ArrayShards &shards, DataSet &data,
                          std::optional<WindowRange> windows) {
   auto source = std::make_unique<ArraySource>(request, input, windows);
   std::set<std::string> said;
@@ -318,8 +329,14 @@ partita::makeArraySource(const DataRequest &request, const Input &input,
     bytes += std::int64_t(shard.view.bytes);
     for (const std::string &remark : source->append(shard))
       if (said.insert(remark).second)
-        notes.push_back("'" + shard.name + "' " + remark);
+        data.notes.push_back("'" + shard.name + "' " + remark);
   }
+  if (scalesBytes(request.program, input) && !isBinaryTarget(input) &&
+      !shards.empty() && looksLikeMask(shards[0].view))
+    data.warnings.push_back(
+        "'" + shards[0].name +
+        "' holds only 0 and 1 as uint8, which is divided by 255 as pixels "
+        "are; save a mask as bool or float32");
   if (std::int64_t samples = source->samples(); samples > 0 && bytes > 0)
     checkSamples(*source, input.tensor,
                  request.options.checkedBytes / (bytes / samples));

@@ -25,7 +25,7 @@ bool scalesBytes(const Program &program, const Input &input);
 /// shapes and the first values, and throws `Error` if they do not fit.
 std::unique_ptr<SampleSource>
 makeArraySource(const DataRequest &request, const Input &input,
-                const ArrayShards &shards, NameList &notes,
+                const ArrayShards &shards, DataSet &data,
                 std::optional<WindowRange> windows = std::nullopt);
 
 } // namespace partita

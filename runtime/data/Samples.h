@@ -51,6 +51,8 @@ struct DataSet {
   std::string name;
   /// What the user should know about how the data is read.
   std::vector<std::string> notes;
+  /// What is read as documented, but probably not as the user means it.
+  std::vector<std::string> warnings;
   /// What a model that is trained on it must keep; see io/TrainingNotes.h.
   std::map<std::string, std::string> description;
 };

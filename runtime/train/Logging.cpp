@@ -100,6 +100,9 @@ void Logging::greet() const {
   for (const std::string &note : run.job.evaluation.notes)
     if (std::find(notes.begin(), notes.end(), note) == notes.end())
       std::printf("note: %s\n", note.c_str());
+  for (const DataSet *data : {&run.job.training, &run.job.evaluation})
+    for (const std::string &warning : data->warnings)
+      std::fprintf(stderr, "warning: %s\n", warning.c_str());
   if (const auto &resumed = run.job.checkpoints.resumed)
     std::printf("resumed '%s' after step %lld\n", resumed->path.c_str(),
                 static_cast<long long>(resumed->index.state.step));

@@ -219,7 +219,7 @@ def _save(model: ir.Model, path: Path) -> None:
 def _examples(
     module: torch.nn.Module, inputs: Any, dynamic_batch: bool
 ) -> tuple[tuple[torch.Tensor, ...], dict[str, torch.Tensor]]:
-    """Checks `inputs` and copies them into arguments of `forward`."""
+    """Checks `inputs` and makes like ones the arguments of `forward`."""
     sizes = set()
 
     def copy(name: object, value: object) -> torch.Tensor:
@@ -231,7 +231,8 @@ def _examples(
         sizes.add(len(value))
         # torch.export takes a dimension of size 1 for a constant.
         repeats = 2 if dynamic_batch and len(value) == 1 else 1
-        return torch.cat([value.detach()] * repeats)
+        # Nothing reads the values, so a large sample takes no memory.
+        return value.new_empty((repeats * len(value), *value.shape[1:]))
 
     args: tuple[torch.Tensor, ...] = ()
     kwargs = {}

@@ -10,10 +10,18 @@ from pathlib import Path
 from typing import Any
 
 import torch
+from torch._subclasses import FakeTensorMode
+from torch.utils._pytree import tree_map_only
 
 from .errors import InputError, summary
+from .module_state import keeping_attributes
 
 _LIBRARIES = Path(torch.__file__).parent, Path(__file__).parent
+# These errors say that a tensor has no values, which is no fault of the inputs.
+_NEEDS_VALUES = (
+    "DataDependent|DynamicOutputShape|UnsupportedOperator|[Ff]ake ?[Tt]ensor"
+    "|tensor subclass|meta tensor"
+)
 
 
 @contextlib.contextmanager
@@ -72,12 +80,19 @@ def _raised_at(error: BaseException) -> str:
 def _eager_failure(
     module: torch.nn.Module, args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> str | None:
-    """Runs the module without tracing, and without changing its buffers."""
-    buffers = {name: value.clone() for name, value in module.named_buffers()}
+    """Runs the module without tracing, on tensors that have only shapes.
+
+    The real sizes may be far more than this host can compute or hold.
+    """
+    mode = FakeTensorMode(allow_non_fake_inputs=True)
+    state = dict(module.named_parameters()) | dict(module.named_buffers())
+    fakes = tree_map_only(torch.Tensor, mode.from_tensor, (state, args, kwargs))
     try:
-        with torch.no_grad(), torch.random.fork_rng(devices=[]):
-            torch.func.functional_call(module, buffers, args, kwargs)
+        with keeping_attributes(module), torch.no_grad(), mode:
+            torch.func.functional_call(module, *fakes)
     except Exception as error:
+        if re.search(_NEEDS_VALUES, repr(_root(error))):
+            return None
         return (
             f"forward() fails on the example inputs{_raised_at(error)}: "
             f"{_sentence(error)}; check their shapes and types"
@@ -106,7 +121,7 @@ def _trace_failure(error: BaseException) -> str:
             "dynamic_batch=False (partita-torch export --batch N)"
         )
     return (
-        f"forward() runs, but torch.export cannot trace it{place}: "
+        f"torch.export cannot trace forward(){place}: "
         f"{_sentence(error)}; write this with PyTorch's tensor operations"
     )
 

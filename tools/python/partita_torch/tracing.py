@@ -15,6 +15,9 @@ from .autocast import annotating_autocast
 from .complex_parts import ComplexParts
 from .draws import respelled
 from .gradients import GradientStops, plain_checkpoints
+from .module_state import keeping_attributes
+from .selections import assume_equal_selections, mask_selections
+from .spatial import SPATIAL_SPELLINGS
 
 
 class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
@@ -33,7 +36,12 @@ class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         # torch.distributions checks its arguments with this.
         if function in (torch._is_all_true, torch.Tensor._is_all_true):
             return args[0].all()
+        if function in SPATIAL_SPELLINGS:
+            return SPATIAL_SPELLINGS[function](function, *args, **kwargs)
+        assume_equal_selections(function, args)
         result = respelled(function, args, kwargs)
+        if function is torch.arange and not kwargs:
+            _keep_numbers(result, args)
         if function is torch.nn.functional.scaled_dot_product_attention:
             mask = args[3] if len(args) > 3 else kwargs.get("attn_mask")
             # The result's strides depend on whether the mask needs a gradient,
@@ -42,6 +50,16 @@ class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             if mask is not None and mask.requires_grad:
                 return result.clone(memory_format=torch.contiguous_format)
         return result
+
+
+def _keep_numbers(tensor: Any, bounds: tuple[Any, ...]) -> None:
+    """Lets `torch.arange(...).tolist()` give numbers, as MONAI's losses need."""
+    if tensor.is_inference() or any(type(each) is not int for each in bounds):
+        return
+    version, traced = tensor._version, tensor.tolist
+    tensor.tolist = lambda: (
+        list(range(*bounds)) if tensor._version == version else traced()
+    )
 
 
 def trace(
@@ -57,6 +75,7 @@ def trace(
         shapes[tensor] = {0: torch.export.Dim.DYNAMIC} if dynamic_batch else {}
     # A failed trace prints its graph, which would bury the error.
     with (
+        keeping_attributes(module),
         _intercepting(module),
         contextlib.redirect_stderr(io.StringIO()) as said,
         warnings.catch_warnings(),
@@ -70,6 +89,8 @@ def trace(
         )
     sys.stderr.write(said.getvalue())
     _drop_assertions(program.graph_module)
+    if mask_selections(program.graph):
+        _drop_assertions(program.graph_module, of_sizes=True)
     return program
 
 
@@ -111,10 +132,16 @@ def _forgetting_caches(module: torch.nn.Module) -> Iterator[None]:
                 del vars(each)[name]
 
 
-def _drop_assertions(root: torch.fx.GraphModule) -> None:
+def _drop_assertions(root: torch.fx.GraphModule, *, of_sizes: bool = False) -> None:
     """Removes checks of values, which ONNX lacks, and what only they need."""
     aten = torch.ops.aten
-    checks = aten._assert_async.default, aten._assert_async.msg
+    checks = [aten._assert_async.default, aten._assert_async.msg]
+    if of_sizes:
+        checks += [
+            aten._assert_scalar.default,
+            aten._assert_tensor_metadata.default,
+            aten.sym_constrain_range_for_size.default,
+        ]
     for module in root.modules():
         for node in list(module.graph.nodes):
             if node.target in checks or (
