@@ -413,6 +413,12 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
        << ",\"over\":" << axesText(facts.mean->over) << "}";
   if (auto it = moveOf.find(launch); it != moveOf.end())
     os << ",\"move\":" << it->second;
+  if (spmd::ReshardAttr reshard = launch.getReshardAttr();
+      reshard && launch.isUnpack() && launch.getParams())
+    os << ",\"strip_of\":"
+       << dist::localType(grid, reshard.getTo(), reshard.getGlobal(),
+                          spmd::classOf(function).getRanks().front())
+              .getNumElements();
   if (auto axes = launch.getAxesAttr())
     os << ",\"axes\":" << axesText(axes);
   printParts(launch, os);

@@ -73,6 +73,14 @@ LogicalResult MoveObjects::check(spmd::CommunicatorOp op) const {
                            << "' does not take " << launch.getInputs().size()
                            << " inputs and " << launch.getOutputs().size()
                            << " outputs";
+  if (launch && launch.getParams()) {
+    auto starts = launch.getParamsAttr().getAs<DenseI64ArrayAttr>("starts");
+    if (!launch.isUnpack() || !starts ||
+        starts.size() !=
+            cast<ShapedType>(launch.getOutputs()[0].getType()).getRank())
+      return op->emitError() << "only the unpack of a strip has parameters: "
+                                "'starts', with one for each dimension";
+  }
   spmd::ReshardAttr reshard = op.getReshardAttr();
   bool sends = !launch || !launch.isSlice();
   if (!reshard || textOf(reshard).enumerator.empty() ||
@@ -112,7 +120,49 @@ FailureOr<int> MoveObjects::add(const Phase &phase, const Action &action,
       object.label = communicate.getLabel().str();
     object.staging = phase.buffer(communicate.getBuffer()).elements();
   }
-  return it->second;
+  auto launch = dyn_cast<spmd::LaunchOp>(op);
+  return launch && launch.getParams()
+             ? addStrip(it->second, phase, action, names)
+             : it->second;
+}
+
+int MoveObjects::addStrip(int exchange, const Phase &phase,
+                          const Action &action, Names &names) {
+  Launch launch(phase, action);
+  Object strip;
+  strip.exchange = exchange;
+  strip.sizes.assign(launch.output(0).shape.begin(),
+                     launch.output(0).shape.end());
+  strip.starts.resize(strip.sizes.size());
+  for (size_t c = 0; c < launch.numClasses(); ++c) {
+    auto starts =
+        launch.op(c).getParamsAttr().getAs<DenseI64ArrayAttr>("starts");
+    for (auto [number, start] : llvm::zip(strip.starts, starts.asArrayRef()))
+      number.push_back(start);
+  }
+  auto *known = llvm::find_if(ArrayRef(objects), [&](const Object &each) {
+    return each.exchange == exchange && each.starts == strip.starts &&
+           each.sizes == strip.sizes;
+  });
+  int place = int(known - objects.data());
+  if (size_t(place) == objects.size()) {
+    strip.name = names.make(objects[exchange].name + "Strip", "strip");
+    objects.push_back(std::move(strip));
+  }
+  return place;
+}
+
+void MoveObjects::printStrip(raw_ostream &os, const Object &strip,
+                             NumberTable &numbers) const {
+  SmallVector<std::string> starts, sizes;
+  for (auto [start, size] : llvm::zip_equal(strip.starts, strip.sizes)) {
+    starts.push_back(numbers.count(start, strip.name + "Start"));
+    sizes.push_back(numbers.size(size));
+  }
+  printList(os, "  HaloStrip " + strip.name + "{",
+            {objects[strip.exchange].name, "{" + llvm::join(starts, ", ") + "}",
+             "{" + llvm::join(sizes, ", ") + "}"},
+            "};", 6);
 }
 
 /// "[7 over row (4 + 3), 10]"
@@ -172,6 +222,10 @@ void MoveObjects::printMembers(
     raw_ostream &os, NumberTable &numbers,
     llvm::function_ref<std::string(ArrayAttr)> communicator) const {
   for (const Object &object : objects) {
+    if (object.exchange >= 0) {
+      printStrip(os, object, numbers);
+      continue;
+    }
     printComment(os, comment(object, numbers), 2);
     std::string axes;
     if (object.reshard.getAxes())

@@ -15,6 +15,8 @@
 //     ...
 //     conv1Halo.pack(compute, x, stagingOfConv1);
 //
+// An unpack with `starts` gets a `HaloStrip` of that object.
+//
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_CODEGEN_EMIT_MOVES_H
@@ -62,7 +64,15 @@ private:
     std::string label;
     /// Elements of the staging buffer; empty for a slice.
     Number staging;
+    /// Of a strip: the object of its exchange, and its box.
+    int exchange = -1;
+    llvm::SmallVector<Number, 5> starts, sizes;
   };
+
+  int addStrip(int exchange, const Phase &phase, const Action &action,
+               Names &names);
+  void printStrip(llvm::raw_ostream &os, const Object &strip,
+                  NumberTable &numbers) const;
 
   mlir::LogicalResult check(spmd::CommunicatorOp op) const;
   std::string describe(const Object &object, dist::LayoutAttr layout) const;

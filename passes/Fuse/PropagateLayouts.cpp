@@ -7,18 +7,21 @@
 //
 // Libraries convolve [n, spatial..., c] without reordering it. Each convolution
 // is put between two transposes, and the second one is moved on until it meets
-// the first one of the next layer.
+// the first one of the next layer. It passes through halo exchanges too, which
+// then send their rows with channels last.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/NN/Kernels/Kernel.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "mlir/Dialect/Utils/IndexingUtils.h"
 #include "passes/Fuse/Neighbours.h"
 #include "passes/Fuse/Passes.h"
 #include "passes/Simplify/Rewrites.h"
 #include "llvm/ADT/TypeSwitch.h"
+#include <deque>
 
 using namespace mlir;
 using namespace partita;
@@ -66,6 +69,24 @@ bool wantsChannelsLast(Operation *op) {
   return inputs + shapeOf(filter)[0] >= 2 * kFewestChannelsLast;
 }
 
+/// True if the result of a halo exchange or slice is better off channels last.
+/// Convolutions decide, so that no transpose comes between the two.
+bool reshardWantsChannelsLast(Operation *reshard) {
+  bool isConvolved = false;
+  for (OpOperand &use : reshard->getUses()) {
+    if (!filterOf(use.getOwner()))
+      continue;
+    if (use.getOperandNumber() >=
+        (isa<ConvFilterGradOp>(use.getOwner()) ? 2 : 1))
+      return false;
+    if (wantsChannelsLast(use.getOwner()))
+      return true;
+    isConvolved = true;
+  }
+  return !isConvolved && !reshard->use_empty() &&
+         wasChannelsLast(reshard->getOperand(0));
+}
+
 /// Moves the transposes behind convolutions past one operation.
 class LayoutChange {
 public:
@@ -74,6 +95,8 @@ public:
   void run() {
     if (wantsChannelsLast(op))
       return convertLayer();
+    if (isa<spmd::SliceOp>(op) && reshardWantsChannelsLast(op))
+      return convertReshard();
     if (llvm::none_of(op->getOperands(), wasChannelsLast) ||
         op->hasAttr(spmd::kStandsForAttr) || op->hasAttr("channels_last"))
       return;
@@ -111,6 +134,26 @@ public:
               transposed(each.getX(), each.getPermutation()));
         })
         .Case([&](ReshapeOp each) { convertReshape(each); });
+  }
+
+  void convertReshard() {
+    auto reshard = cast<spmd::ReshardOp>(op);
+    dist::GridAttr grid = dist::gridOf(op);
+    RankedTensorType global = reshard.getGlobalType();
+    rank = global.getRank();
+    if (!grid)
+      return;
+    auto permuted = [&](dist::LayoutAttr attr) {
+      dist::Layout layout = dist::toLayout(grid, attr);
+      std::rotate(layout.dims.begin() + 1, layout.dims.begin() + 2,
+                  layout.dims.end());
+      return dist::toAttr(op->getContext(), grid, layout);
+    };
+    op->setAttr("from", permuted(reshard.getFrom()));
+    op->setAttr("to", permuted(reshard.getTo()));
+    reshard.setGlobal(global.clone(
+        applyPermutation(global.getShape(), toChannelsLast(rank))));
+    convert(1);
   }
 
 private:
@@ -226,19 +269,49 @@ private:
   size_t rank = 0;
 };
 
+/// The classes that run `functions` exchange halos with each other, and must
+/// send them in one layout. So all are converted up to their next exchange.
+void propagateTogether(ArrayRef<func::FuncOp> functions) {
+  std::vector<std::deque<Operation *>> pending;
+  bool isWanted = false;
+  for (func::FuncOp function : functions) {
+    auto ops = llvm::make_pointer_range(function.front());
+    pending.emplace_back(ops.begin(), ops.end());
+    isWanted |= llvm::any_of(ops, wantsChannelsLast);
+  }
+  if (!isWanted)
+    return;
+  SmallVector<Operation *> exchanges;
+  do {
+    exchanges.clear();
+    for (std::deque<Operation *> &ops : pending)
+      while (!ops.empty()) {
+        Operation *op = ops.front();
+        ops.pop_front();
+        if (isa<spmd::HaloExchangeOp, spmd::ExchangeOp>(op)) {
+          exchanges.push_back(op);
+          break;
+        }
+        LayoutChange(op).run();
+      }
+    if (llvm::any_of(exchanges, reshardWantsChannelsLast))
+      for (Operation *exchange : exchanges)
+        LayoutChange(exchange).convertReshard();
+  } while (!exchanges.empty());
+  for (func::FuncOp function : functions)
+    eraseDeadOperations(function);
+}
+
 struct PropagateLayoutsPass
     : partita::impl::PropagateLayoutsBase<PropagateLayoutsPass> {
   void runOnOperation() override {
     if (failed(verifyFunctions(getOperation())))
       return signalPassFailure();
-    for (auto function : getOperation().getOps<func::FuncOp>()) {
-      auto ops = llvm::to_vector(llvm::make_pointer_range(function.front()));
-      if (llvm::none_of(ops, wantsChannelsLast))
-        continue;
-      for (Operation *op : ops)
-        LayoutChange(op).run();
-      eraseDeadOperations(function);
-    }
+    for (auto &[phase, functions] : spmd::functionsByPhase(getOperation()))
+      propagateTogether(functions);
+    for (auto function : getOperation().getOps<func::FuncOp>())
+      if (spmd::phaseNameOf(function).empty())
+        propagateTogether(function);
   }
 };
 

@@ -235,9 +235,6 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createAlignBatchNorms());
   if (options.overlap)
     manager.addPass(createGroupStatistics());
-  // While operations are still what they were cut from.
-  if (options.overlap && options.overlapHalos)
-    manager.addPass(createSplitHalos());
   // Before fusion, which then joins them with what stands around them.
   manager.addPass(createLowerNormalize());
   // On shards, so that plans need not know layouts.
@@ -262,6 +259,8 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   manager.addPass(createChunkInference());
   // When no pass divides the tokens any more.
   manager.addPass(createShareSorts());
+  // Last, so that a shard keeps the layouts, types and fusions of one device.
+  manager.addPass(createSplitHalos());
   ScheduleProgramOptions schedule;
   schedule.bucketBytes = options.exactBucketBytes();
   schedule.overlap = options.overlap;

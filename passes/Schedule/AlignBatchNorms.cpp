@@ -111,7 +111,7 @@ void alignStatistics(ArrayRef<func::FuncOp> functions) {
 struct AlignBatchNormsPass
     : partita::impl::AlignBatchNormsBase<AlignBatchNormsPass> {
   void runOnOperation() override {
-    for (auto &[phase, functions] : functionsByPhase(getOperation()))
+    for (auto &[phase, functions] : spmd::functionsByPhase(getOperation()))
       alignStatistics(functions);
   }
 };

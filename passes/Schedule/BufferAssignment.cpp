@@ -134,7 +134,8 @@ std::string FunctionMemory::sourceOf(spmd::ReshardOp move) const {
 int FunctionMemory::addTemporary(Value value, StringRef name) {
   Storage storage;
   storage.name = name.str();
-  if (!spmd::isHostResult(value.getDefiningOp()))
+  if (!spmd::isHostResult(value.getDefiningOp()) &&
+      !isUnpackedInStrips(value.getDefiningOp()))
     storage.bytes = nn::byteSize(nn::tensorType(value));
   return addStorage(storage);
 }
@@ -209,6 +210,10 @@ void FunctionMemory::assignStorages() {
       copies.push_back({i - 1, reduce.getX(), to});
       continue;
     }
+    if (auto insert = dyn_cast<nn::InsertSliceOp>(op)) {
+      assignInsert(insert);
+      continue;
+    }
     if (auto fused = dyn_cast<nn::FusedOp>(op);
         fused && !inPlaceSums.isAbsorbed(fused)) {
       assignFused(fused, i);
@@ -241,6 +246,14 @@ void FunctionMemory::assignSum(nn::AccumulateOp sum) {
     return put(sum, storageOf(term));
   put(sum, addTemporary(sum, nameOf(sum)));
   copies.push_back({indexOf(sum) - 1, term, storageOf(sum)});
+}
+
+void FunctionMemory::assignInsert(nn::InsertSliceOp insert) {
+  Value x = insert.getX();
+  if (hasOneReader(x) && storages[storageOf(x)].isFree())
+    return put(insert, storageOf(x));
+  put(insert, addTemporary(insert, nameOf(insert)));
+  copies.push_back({indexOf(insert) - 1, x, storageOf(insert)});
 }
 
 void FunctionMemory::assignFused(nn::FusedOp op, int64_t i) {
@@ -451,6 +464,10 @@ void FunctionMemory::computeLifetimes() {
     // What nobody uses is unpacked all the same.
     Storage &result = storages[storageOf(move->getResult(0))];
     result.last = std::max(result.last, arrivals.arrivalOf(move));
+    // All strips are written when the first one is needed.
+    if (isUnpackedInStrips(move))
+      for (Operation *strip : move->getUsers())
+        storages[storageOf(strip->getResult(0))].first = indexOf(move);
   }
   for (const CopyStep &copy : copies) {
     Storage &from = storages[storageOf(copy.from)];

@@ -274,6 +274,7 @@ private:
                  size_t fragment = 0) const;
   void assignStorages();
   void assignSum(nn::AccumulateOp sum);
+  void assignInsert(nn::InsertSliceOp insert);
   void assignFused(nn::FusedOp op, int64_t i);
   void joinCollectives();
   void bindTargets();

@@ -3,6 +3,7 @@ add_subdirectory(Order)
 partita_add_passes(Schedule
   AlignBatchNorms.cpp
   ArenaPlanner.cpp
+  Borders.cpp
   Bucket.cpp
   BucketSchedule.cpp
   ChooseAlgorithms.cpp

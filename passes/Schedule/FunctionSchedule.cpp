@@ -200,7 +200,7 @@ private:
     }
     if (isa<nn::ReadOp, nn::AssignOp, spmd::ReceiveOp>(op) ||
         spmd::isHostResult(op) || nn::isUpdate(op) || memory.isShardedSum(op) ||
-        memory.getInPlaceSums().isAbsorbed(op))
+        memory.getInPlaceSums().isAbsorbed(op) || isStrip(op))
       return;
     if (auto reduce = dyn_cast<spmd::AllReduceOp>(op)) {
       emitAllReduce(reduce);
@@ -240,10 +240,14 @@ private:
       inputs.push_back(bufferOf(operand));
     for (Value result : op->getResults())
       outputs.push_back(bufferOf(result));
+    // Buffer assignment has brought the operand to the result's place.
+    if (isa<nn::InsertSliceOp>(op))
+      inputs.front() = outputs.front();
     NamedAttrList params(op->getAttrDictionary());
     params.erase(nn::kRecomputedAttr);
     params.erase(nn::kPassAttr);
     Attribute split = params.erase(spmd::kSplitAttr);
+    Attribute windows = params.erase(spmd::kWindowsAttr);
     markSharedBias(op, params.erase(spmd::kWholeAttr), params);
     params.erase(spmd::kStandsForAttr);
     if (auto terms = memory.getInPlaceSums().termsOf(op); !terms.empty())
@@ -255,6 +259,8 @@ private:
       return;
     if (split)
       launched->setAttr(dist::kSplitAttr, split);
+    if (windows)
+      launched->setAttr(spmd::kWindowsAttr, windows);
     if (auto fused = dyn_cast<nn::FusedOp>(op))
       copyBody(fused, launched);
   }
@@ -317,8 +323,8 @@ private:
   }
 
   void launchReshard(spmd::ReshardOp move, StringRef kernel, ValueRange inputs,
-                     Value output) {
-    if (auto op = out.launch(move->getLoc(), kernel, inputs, output))
+                     Value output, DictionaryAttr params = {}) {
+    if (auto op = out.launch(move->getLoc(), kernel, inputs, output, params))
       op.setReshardAttr(move.getReshard());
   }
 
@@ -357,8 +363,19 @@ private:
     if (!entry.move)
       return;
     spmd::ReshardOp move = entry.move;
-    Value x = bufferOf(move.getX()), y = bufferOf(move.getY());
-    launchReshard(move, spmd::LaunchOp::kUnpack, {x, entry.staging}, y);
+    Value x = bufferOf(move.getX());
+    if (!isUnpackedInStrips(move))
+      return launchReshard(move, spmd::LaunchOp::kUnpack, {x, entry.staging},
+                           bufferOf(move.getY()));
+    SmallVector<Operation *> strips(move->getUsers());
+    llvm::sort(strips, std::mem_fn(&Operation::isBeforeInBlock));
+    for (Operation *strip : strips) {
+      NamedAttrList params;
+      params.append("starts", cast<nn::SliceOp>(strip).getStartsAttr());
+      launchReshard(move, spmd::LaunchOp::kUnpack, {x, entry.staging},
+                    bufferOf(strip->getResult(0)),
+                    params.getDictionary(move->getContext()));
+    }
   }
 
   /// Notes a collective whose result is waited for when it is used.

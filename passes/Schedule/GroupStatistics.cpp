@@ -315,7 +315,7 @@ struct GroupStatisticsPass
     // call.
     if (!grid || dist::PipelineAttr::of(module))
       return;
-    for (auto &[phase, functions] : functionsByPhase(module))
+    for (auto &[phase, functions] : spmd::functionsByPhase(module))
       visit(functions, grid);
   }
 

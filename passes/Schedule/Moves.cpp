@@ -113,6 +113,17 @@ private:
         failed(checkType(move, "the result", move.getY(), move.getTo(),
                          move.getGlobalType())))
       return failure();
+    auto isBox = [](Operation *user) {
+      auto slice = dyn_cast<nn::SliceOp>(user);
+      return slice && llvm::all_of(slice.getSteps(),
+                                   [](int64_t step) { return step == 1; });
+    };
+    if (isUnpackedInStrips(move) &&
+        (!isa<spmd::HaloExchangeOp, spmd::ExchangeOp>(move) ||
+         !llvm::all_of(move->getUsers(), isBox)))
+      return move->emitError() << "'" << spmd::kStripsAttr
+                               << "' needs a halo exchange that only slices "
+                                  "with steps of 1 read";
     if (isa<spmd::SliceOp>(move) || classOp.getRanks().empty())
       return success();
     auto [it, isNew] = sizes.try_emplace(move.getReshard(), 0);

@@ -13,7 +13,8 @@
 //                     ▲
 //                  staging
 //
-// A slice sends nothing and has none.
+// A slice sends nothing and has none. A halo exchange with `spmd.strips` has no
+// y: each of its users is one more unpack, which gives a box of y.
 //
 //===----------------------------------------------------------------------===//
 
@@ -28,6 +29,17 @@
 #include <vector>
 
 namespace partita {
+
+/// True if only strips of the result of `op` are unpacked.
+inline bool isUnpackedInStrips(mlir::Operation *op) {
+  return op && op->hasAttr(spmd::kStripsAttr);
+}
+
+/// True if `op` stands for such an unpack.
+inline bool isStrip(mlir::Operation *op) {
+  return op->getNumOperands() == 1 &&
+         isUnpackedInStrips(op->getOperand(0).getDefiningOp());
+}
 
 /// Elements of the staging buffers of a class's moves, by what is moved.
 using StagingSizes = llvm::DenseMap<spmd::ReshardAttr, int64_t>;

@@ -11,9 +11,9 @@
 
 #include "passes/Schedule/Overlap.h"
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Machine/RankDevices.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "dialects/SPMD/IR/HostResults.h"
-#include "dialects/SPMD/IR/PhaseName.h"
 #include "passes/Analysis/Simulator/StepSketch.h"
 #include "passes/Schedule/BufferAssignment.h"
 #include "passes/Schedule/Moves.h"
@@ -53,16 +53,15 @@ int64_t bytesOf(Operation *op) {
 
 } // namespace
 
-FunctionsByPhase partita::functionsByPhase(ModuleOp module) {
-  FunctionsByPhase phases;
-  for (auto function : module.getOps<func::FuncOp>())
-    if (StringRef phase = spmd::phaseNameOf(function);
-        !phase.empty() && function.getBody().hasOneBlock()) {
-      spmd::ClassOp rankClass = spmd::classOf(function);
-      phases[{phase, rankClass ? rankClass.getPipeRank() : 0}].push_back(
-          function);
-    }
-  return phases;
+Speeds partita::speedsOnMachine(ModuleOp module, int64_t rank) {
+  std::optional<cost::Machine> machine = cost::figuresOf(module);
+  if (!machine)
+    return {};
+  cost::DevicesInUse used(module, *machine);
+  int64_t device =
+      size_t(rank) < used.ofRanks.size() ? used.ofRanks[rank] : rank;
+  return {used.machine.groups[cost::placeOf(used.machine, device).group].kind,
+          used.machine.linkOf(cost::ranksOf(module)).cost};
 }
 
 Value partita::rootOf(Value value) {
@@ -109,7 +108,9 @@ int64_t Arrivals::lastUseOf(Value value) const {
     last = std::max(last, indexOf(user));
     if (isa<nn::ReshapeOp, spmd::AllReduceOp>(user))
       last = std::max(last, lastUseOf(user->getResult(0)));
-    if (spmd::isCollective(user))
+    // A rank that needs no strip has finished with its shard once it is packed.
+    if (spmd::isCollective(user) &&
+        !(isUnpackedInStrips(user) && user->use_empty()))
       last = std::max(last, arrivalOf(user));
   }
   return last;
@@ -285,8 +286,11 @@ void partita::orderForOverlap(func::FuncOp function, const Speeds &speeds) {
       left -= seconds;
     if (isWaitedFor(op)) {
       Value result = op->getResult(0);
-      onTheWay[result] =
-          speeds.link.message(double(nn::byteSize(nn::tensorType(result))));
+      int64_t bytes = nn::byteSize(nn::tensorType(result));
+      if (isUnpackedInStrips(op))
+        bytes =
+            std::abs(bytes - nn::byteSize(nn::tensorType(op->getOperand(0))));
+      onTheWay[result] = speeds.link.message(double(bytes));
     }
   }
 }

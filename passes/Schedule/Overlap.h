@@ -28,7 +28,7 @@
 
 #include "dialects/Dist/Machine/MachineAttribute.h"
 #include "dialects/NN/IR/NNOps.h"
-#include "dialects/SPMD/IR/SPMDDialect.h"
+#include "dialects/SPMD/IR/PhaseName.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Analysis/Cost/OpCost.h"
 #include "llvm/ADT/MapVector.h"
@@ -69,12 +69,6 @@ private:
   llvm::DenseMap<mlir::Operation *, int64_t> index;
 };
 
-/// The functions of all rank classes by phase and pipeline rank. Those of one
-/// entry must agree on the order of their collectives.
-using FunctionsByPhase = llvm::MapVector<std::pair<llvm::StringRef, int64_t>,
-                                         llvm::SmallVector<mlir::func::FuncOp>>;
-FunctionsByPhase functionsByPhase(mlir::ModuleOp module);
-
 /// What a value is another view of: what lies before reshapes.
 mlir::Value rootOf(mlir::Value value);
 
@@ -100,6 +94,9 @@ struct Speeds {
     return cost::opSeconds(op, device);
   }
 };
+
+/// Returns those that the module's machine gives a rank.
+Speeds speedsOnMachine(mlir::ModuleOp module, int64_t rank);
 
 /// Reorders the operations of a function: products of gathered factors come
 /// last, and between a collective and the first use of its result stands what

@@ -13,18 +13,20 @@
 include "mlir/Pass/PassBase.td"
 
 def SplitHalos : Pass<"partita-split-halos", "::mlir::ModuleOp"> {
-  let summary = "compute what needs no neighbour's elements on its own";
+  let summary = "compute a shard without its halo, then mend its borders";
   let description = [{
-    What: a convolution or pool that reads the result of an spmd.halo_exchange
-    becomes several: one for the part of the result whose windows lie in the
-    rank's own part, which needs no halo and reads the value before the
-    exchange, and one for each border; their results are joined. The exchange
-    can then take place while the first one runs.
+    What: a convolution, a pool or a gradient of one that reads the result of an
+    spmd.halo_exchange reads the rank's own shard instead, and takes the halo
+    for padding. Each border is computed again from a thin strip, and written
+    over the result by nn.insert_slice; a filter's gradient gets one more term
+    for it. The exchange runs during the first launch, and with `spmd.strips` its
+    result is never assembled. An operation stays as it is where that is faster
+    on the module's machine, as for a shard of few rows.
 
-    Needs: local tensors, as partita-partition-program leaves them.
+    Needs: local tensors, with point-wise operations fused.
 
-    Holds afterwards: nothing new; results are the same, bit for bit, as far as
-    kernels add up a window in the same order.
+    Holds afterwards: the launch on the shard has `spmd.windows`, by which
+    partita-verify-schedule checks its borders.
 
     Example:
 
@@ -41,15 +43,16 @@ def SplitHalos : Pass<"partita-split-halos", "::mlir::ModuleOp"> {
       }
     }
     ```
-    becomes a pool of the rank's rows that gives three rows, one of the last
-    three rows with the halo that gives the fourth, and an nn.concat.
+    becomes a pool of the rank's four rows, one of the last three rows with the
+    halo, and an nn.insert_slice that replaces the fourth row.
 
     Refuses: nothing.
   }];
   let statistics = [
     Statistic<"numSplit", "split-operations", "operations that were split">
   ];
-  let dependentDialects = ["::partita::nn::NNDialect"];
+  let dependentDialects = ["::partita::nn::NNDialect",
+                           "::mlir::arith::ArithDialect"];
 }
 
 def LocalizeReplicas : Pass<"partita-localize-replicas", "::mlir::ModuleOp"> {

@@ -136,24 +136,14 @@ private:
 
   /// Those of a rank on the module's machine, unless options say otherwise.
   Speeds speedsOf(ModuleOp module, int64_t rank) const {
-    Speeds made;
-    std::optional<cost::Machine> machine = cost::figuresOf(module);
-    int64_t device = rank;
-    if (machine) {
-      cost::DevicesInUse used(module, *machine);
-      machine = std::move(used.machine);
-      device = size_t(rank) < used.ofRanks.size() ? used.ofRanks[rank] : rank;
-    }
+    Speeds made = speedsOnMachine(module, rank);
     if (slowness > 0) {
+      made.device = Speeds().device;
       made.device.flops /= slowness;
       made.device.bandwidth /= slowness;
-    } else if (machine) {
-      made.device = machine->groups[cost::placeOf(*machine, device).group].kind;
     }
     if (linkBytesPerSecond > 0)
       made.link.beta = 1 / linkBytesPerSecond;
-    else if (machine)
-      made.link = machine->linkOf(cost::ranksOf(module)).cost;
     if (linkLatency >= 0)
       made.link.alpha = linkLatency;
     return made;

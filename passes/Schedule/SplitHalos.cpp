@@ -1,27 +1,31 @@
-//===- SplitHalos.cpp - The interior before the borders -------------------===//
+//===- SplitHalos.cpp - The shard first, then its borders -----------------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
 //
-// Splits the windowed operations of the forward pass that read a halo. One
-// dimension, windows of three rows, the rank's own rows 1 to 4:
+// A convolution or pool runs on the rank's own elements as if they were alone,
+// and thin strips then mend its borders. One dimension, windows of three rows,
+// the rank's own rows 1 to 4:
 //
 //     with halo   0 | 1 2 3 4 | 5          rows of x
 //     results       | a b c d |            b and c need own rows only
 //
-// becomes  bc = op(own rows),  a = op(0 1 2),  d = op(3 4 5),  concat a bc d.
-// With two cut dimensions the interior is split again along the second one.
+// becomes  y = op(1 2 3 4),  y[a] = op(0 1 2),  y[d] = op(3 4 5).  The gradient
+// by the input is mended in the same way. That by the filter is a sum over the
+// rows of x, and gets one more term for each part of the halo.
 //
-// In the backward pass the gradient of the filter, which needs no halo of the
-// gradient, runs while that travels; ordering sees to it (Overlap.h).
+// The shard with its halo is thus never assembled, and the exchange runs during
+// the first launch. Borders are computed twice, so where they are a large share
+// of a shard, it is cheaper to assemble that.
 //
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/Recomputed.h"
-#include "passes/Schedule/Moves.h"
+#include "mlir/Dialect/Arith/IR/Arith.h"
+#include "passes/Schedule/Borders.h"
 #include "passes/Schedule/Overlap.h"
 #include "passes/Schedule/Passes.h"
 
@@ -36,241 +40,405 @@ namespace partita {
 namespace {
 
 using dist::Box;
-using dist::Range;
 
-/// A window that slides over one dimension.
-struct Window {
-  int64_t kernel, stride, dilation, padBegin, padEnd;
-
-  int64_t extent() const { return (kernel - 1) * dilation + 1; }
-  /// Elements of x, padding included, that results [begin, end) read.
-  Range reads(Range results) const {
-    int64_t first = results.begin * stride - padBegin;
-    return {first, (results.end - 1) * stride - padBegin + extent()};
-  }
+/// The image or the windows of an operation.
+struct WindowedTensor {
+  /// The operand or result, with the halo.
+  Value value;
+  /// The rank's own elements, and their place in `value`.
+  Value own;
+  Box box;
 };
 
-/// The windows of `op` over its spatial dimensions, or nothing where it has
-/// none that can be split.
-std::optional<SmallVector<Window>> windowsOf(Operation *op) {
-  if (!isa<nn::ConvOp, nn::MaxPoolOp, nn::AvgPoolOp>(op))
-    return std::nullopt;
-  auto list = [&](StringRef name) {
-    return op->getAttrOfType<DenseI64ArrayAttr>(name).asArrayRef();
-  };
-  ArrayRef<int64_t> strides = list("strides"), dilations = list("dilations"),
-                    pads = list("pads");
-  ArrayRef<int64_t> kernel = isa<nn::ConvOp>(op)
-                                 ? nn::shapeOf(op->getOperand(1)).drop_front(2)
-                                 : list("kernel");
-  SmallVector<Window> windows;
-  for (size_t i = 0; i < strides.size(); ++i)
-    windows.push_back({kernel[i], strides[i], dilations[i], pads[i],
-                       pads[strides.size() + i]});
-  return windows;
-}
+/// The slices of each halo exchange that have been made, in their order.
+using Strips = llvm::MapVector<Operation *, SmallVector<Operation *>>;
 
 class HaloSplitter {
 public:
-  HaloSplitter(Operation *op, spmd::HaloExchangeOp exchange,
-               SmallVector<Window> windows, ArrayRef<int64_t> ranks,
-               dist::GridAttr grid)
-      : op(op), exchange(exchange), windows(std::move(windows)), ranks(ranks),
-        grid(grid), builder(op) {}
+  HaloSplitter(Operation *op, spmd::ClassOp classOp, const Speeds &speeds,
+               Strips &strips)
+      : op(op), classOp(classOp), speeds(speeds), strips(strips), builder(op),
+        firstSpatial(op->hasAttr("channels_last") ? 1 : 2) {}
 
-  /// False where nothing is to be gained.
+  /// Returns false if the operation stays as it is.
   bool run() {
-    Value y = op->getResult(0);
-    ArrayRef<int64_t> results = nn::shapeOf(y);
-    if (!findOwn() || nn::tensorType(y).getNumElements() == 0)
+    findTensors();
+    findWindows();
+    lookThroughReshards();
+    if (image.own == image.value && windows.own == windows.value)
       return false;
-    // The results that need own elements only.
-    interior.assign(results.size(), Range{0, 0});
-    for (auto [d, size] : llvm::enumerate(results)) {
-      interior[d] = {0, size};
-      if (d >= 2 && isCut[d])
-        interior[d] = interiorOf(d, size);
-      if (interior[d].begin >= interior[d].end)
-        return false;
-    }
-    for (size_t d = 2; d < results.size(); ++d)
-      if (isCut[d] && !padsCount(d, results[d]))
-        return false;
-    Box all;
-    for (int64_t size : results)
-      all.push_back({0, size});
-    // The interior stands first, so that it runs first.
-    Value inside = make(interior, exchange.getX(), own);
-    y.replaceAllUsesWith(wrap(inside, all, 2));
-    op->erase();
-    return true;
+    if (mendBorders())
+      return true;
+    // With all its windows, the gradient needs no rows of neighbours.
+    windows = whole(windows.value);
+    if (isa<nn::ConvInputGradOp>(op) && image.own != image.value &&
+        mendBorders())
+      return true;
+    // The padding of an assembled shard is verified too.
+    image = whole(image.value);
+    op->setAttr(spmd::kWindowsAttr, describe());
+    return false;
   }
 
 private:
-  /// Where the rank's own part lies in the exchanged one; false where ranks of
-  /// the class disagree.
-  bool findOwn() {
-    auto type = cast<RankedTensorType>(exchange.getGlobal());
-    isCut.assign(type.getRank(), false);
-    for (int64_t rank : ranks) {
-      Box before = dist::boxOf(grid, exchange.getFrom(), type, rank);
-      Box after = dist::boxOf(grid, exchange.getTo(), type, rank);
-      Box place;
-      for (auto [d, inner, outer] : llvm::enumerate(before, after)) {
-        place.push_back({inner.begin - outer.begin, inner.end - outer.begin});
-        bool isSame = inner.begin == outer.begin && inner.end == outer.end;
-        isCut[d] = isCut[d] || !isSame;
-        if (inner.begin < outer.begin || inner.end > outer.end ||
-            inner.begin >= inner.end || (d < 2 && !isSame))
-          return false;
+  //===--------------------------------------------------------------------===//
+  // Reading the operation
+  //===--------------------------------------------------------------------===//
+
+  template <typename T> ArrayRef<T> spatial(ArrayRef<T> all) const {
+    return all.slice(firstSpatial, all.size() - 2);
+  }
+
+  WindowedTensor whole(Value value) const {
+    Box box;
+    for (int64_t size : spatial(nn::shapeOf(value)))
+      box.push_back({0, size});
+    return {value, value, box};
+  }
+
+  void findTensors() {
+    Value first = op->getOperand(0), result = op->getResult(0);
+    shard.isPool =
+        !isa<nn::ConvOp, nn::ConvInputGradOp, nn::ConvFilterGradOp>(op);
+    if (isa<nn::ConvFilterGradOp, nn::MaxPoolGradOp>(op)) {
+      shard.pass =
+          shard.isPool ? WindowPass::inputGrad : WindowPass::filterGrad;
+      image = whole(first);
+      windows = whole(op->getOperand(1));
+    } else if (isa<nn::ConvInputGradOp, nn::AvgPoolGradOp>(op)) {
+      shard.pass = WindowPass::inputGrad;
+      image = whole(result);
+      windows = whole(first);
+    } else {
+      image = whole(first);
+      windows = whole(result);
+    }
+  }
+
+  ArrayRef<int64_t> filterShape() const {
+    return nn::shapeOf(shard.pass == WindowPass::filterGrad
+                           ? Value(op->getResult(0))
+                           : op->getOperand(1));
+  }
+
+  ArrayRef<int64_t> list(StringRef name) const {
+    return op->getAttrOfType<DenseI64ArrayAttr>(name).asArrayRef();
+  }
+
+  void findWindows() {
+    ArrayRef<int64_t> kernel =
+        shard.isPool ? list("kernel") : filterShape().drop_front(2);
+    for (size_t d = 0; d < kernel.size(); ++d)
+      shard.dims.push_back({kernel[d], list("strides")[d], list("dilations")[d],
+                            list("pads")[d], list("pads")[kernel.size() + d],
+                            image.box[d].end, windows.box[d].end});
+  }
+
+  /// Returns the place of a shard in layout `own` within that in layout
+  /// `other`, if only spatial dimensions differ, and alike on all ranks.
+  std::optional<Box> placeOf(dist::LayoutAttr own, dist::LayoutAttr other,
+                             RankedTensorType global) {
+    dist::GridAttr grid = dist::gridOf(op);
+    std::optional<Box> place;
+    for (int64_t rank : classOp.getRanks()) {
+      Box inner = dist::boxOf(grid, own, global, rank);
+      Box outer = dist::boxOf(grid, other, global, rank);
+      Box found;
+      for (auto [d, a, b] : llvm::enumerate(inner, outer)) {
+        if (d >= firstSpatial && found.size() < shard.dims.size())
+          found.push_back({a.begin - b.begin, a.end - b.begin});
+        else if (a != b)
+          return std::nullopt;
       }
-      if (rank == ranks.front())
-        own = place;
-      for (auto [a, b] : llvm::zip(own, place))
-        if (a.begin != b.begin || a.end != b.end)
-          return false;
+      if (place && found != *place)
+        return std::nullopt;
+      place = found;
     }
-    return llvm::is_contained(isCut, true);
+    return place;
   }
 
-  /// Whether padding means the same to a part as to the whole: windows of ceil
-  /// mode that hang over the padded edge do not, where padding is counted.
-  bool padsCount(size_t d, int64_t size) const {
-    const Window &window = windows[d - 2];
-    int64_t end = exchangedSize(d) + window.padEnd;
-    return window.reads({0, size}).end <= end || !isa<nn::AvgPoolOp>(op);
+  void lookThroughOperand(WindowedTensor &tensor) {
+    auto reshard = tensor.value.getDefiningOp<spmd::ReshardOp>();
+    if (!isa_and_nonnull<spmd::HaloExchangeOp, spmd::ExchangeOp, spmd::SliceOp>(
+            reshard.getOperation()))
+      return;
+    if (std::optional<Box> box = placeOf(reshard.getFrom(), reshard.getTo(),
+                                         reshard.getGlobalType()))
+      tensor = {tensor.value, reshard.getX(), *box};
   }
 
-  /// Elements along `d` with the halo.
-  int64_t exchangedSize(size_t d) const {
-    spmd::HaloExchangeOp op = exchange;
-    return nn::shapeOf(op.getY())[d];
+  /// A gradient is computed for all rows of its windows, and a slice then drops
+  /// those of the neighbours.
+  void lookThroughReshards() {
+    result = whole(op->getResult(0));
+    if (shard.pass != WindowPass::inputGrad)
+      return lookThroughOperand(image);
+    lookThroughOperand(windows);
+    if (result.value.hasOneUse())
+      if (auto slice = dyn_cast<spmd::SliceOp>(*result.value.user_begin()))
+        if (std::optional<Box> box =
+                placeOf(slice.getTo(), slice.getFrom(),
+                        cast<RankedTensorType>(slice.getGlobal())))
+          result = {result.value, slice.getY(), *box};
+    if (isa<nn::MaxPoolGradOp>(op))
+      lookThroughOperand(image);
+    else
+      image = result;
   }
 
-  Range interiorOf(size_t d, int64_t size) const {
-    const Window &window = windows[d - 2];
-    int64_t whole = exchangedSize(d);
-    Range range{0, 0};
-    bool open = false;
-    for (int64_t i = 0; i < size; ++i) {
-      Range reads = window.reads({i, i + 1});
-      // Padding at the border of the whole tensor is no halo.
-      bool inside = std::max<int64_t>(reads.begin, 0) >= own[d].begin &&
-                    std::min(reads.end, whole) <= own[d].end;
-      if (inside && !open)
-        range.begin = i;
-      if (inside)
-        range.end = i + 1;
-      if (!inside && open)
-        break;
-      open = inside;
+  //===--------------------------------------------------------------------===//
+  // Cost
+  //===--------------------------------------------------------------------===//
+
+  /// Returns the shape of a part of `tensor`.
+  SmallVector<int64_t> shapeOf(Value tensor, const Box &box) const {
+    SmallVector<int64_t> shape(nn::shapeOf(tensor));
+    for (auto [d, range] : llvm::enumerate(box))
+      shape[firstSpatial + d] = range.size();
+    return shape;
+  }
+
+  cost::TensorShape costShape(ArrayRef<int64_t> dims) const {
+    return {llvm::to_vector<4>(dims),
+            cost::tensorShapeOf(op->getOperand(0)).elementBytes};
+  }
+
+  double copySeconds(Value tensor, const Box &box) const {
+    cost::TensorShape shape = costShape(shapeOf(tensor, box));
+    return cost::launchSeconds(
+        cost::launchShape("copy", shape, shape, DictionaryAttr()),
+        speeds.device);
+  }
+
+  double forwardSeconds(const WindowPiece &piece) const {
+    SmallVector<cost::TensorShape, 2> inputs = {
+        costShape(shapeOf(image.value, piece.image))};
+    if (!shard.isPool)
+      inputs.push_back(costShape(filterShape()));
+    NamedAttrList params(op->getAttrDictionary());
+    params.erase("wide");
+    return cost::launchSeconds(
+        cost::launchShape(shard.isPool ? "nn.max_pool" : "nn.conv", inputs,
+                          costShape(shapeOf(windows.value, piece.windows)),
+                          params.getDictionary(op->getContext())),
+        speeds.device);
+  }
+
+  /// True if the borders take less time than assembling the shard and waiting
+  /// for its halo. A filter's gradient is priced as the forward pass, so that
+  /// the two agree, whichever of them an exchange was made for.
+  bool paysToMend(const WindowPiece &own) const {
+    ShardWindows priced = shard;
+    if (shard.pass == WindowPass::filterGrad)
+      priced.pass = WindowPass::forward;
+    std::optional<std::vector<WindowPiece>> borders = priced.borders(own);
+    if (!borders)
+      return false;
+    double mending = 0;
+    for (const WindowPiece &border : *borders)
+      mending += forwardSeconds(border) +
+                 copySeconds(image.value, border.image) +
+                 copySeconds(windows.value, border.windows);
+    const WindowedTensor &exchanged =
+        shard.pass == WindowPass::inputGrad ? windows : image;
+    Box all = whole(exchanged.value).box;
+    double haloBytes = 0;
+    for (const Box &halo : dist::subtract(all, exchanged.box))
+      haloBytes += costShape(shapeOf(exchanged.value, halo)).bytes();
+    return mending <=
+           copySeconds(exchanged.value, all) +
+               std::min(speeds.link.message(haloBytes), forwardSeconds(own));
+  }
+
+  //===--------------------------------------------------------------------===//
+  // Rewriting
+  //===--------------------------------------------------------------------===//
+
+  /// Returns where `box` begins in a tensor that holds `held`.
+  SmallVector<int64_t> startsOf(const Box &box, const Box &held) const {
+    SmallVector<int64_t> starts(box.size() + 2, 0);
+    for (size_t d = 0; d < box.size(); ++d)
+      starts[firstSpatial + d] = box[d].begin - held[d].begin;
+    return starts;
+  }
+
+  Value slice(Value tensor, const Box &held, const Box &box) {
+    if (box == held)
+      return tensor;
+    SmallVector<int64_t> starts = startsOf(box, held), steps(starts.size(), 1);
+    auto made = builder.create<nn::SliceOp>(op->getLoc(), tensor, starts,
+                                            shapeOf(tensor, box), steps);
+    nn::inheritRecomputed(op, made);
+    return made;
+  }
+
+  /// Returns a box of an operand. All strips of an exchange stand together,
+  /// since they are unpacked when it arrives.
+  Value take(const WindowedTensor &tensor, const Box &box) {
+    if (dist::intersect(box, tensor.box) == box)
+      return slice(tensor.own, tensor.box, box);
+    Value strip = slice(tensor.value, whole(tensor.value).box, box);
+    if (strip == tensor.value)
+      return strip;
+    Operation *made = strip.getDefiningOp();
+    SmallVector<Operation *> &earlier = strips[tensor.value.getDefiningOp()];
+    if (!earlier.empty()) {
+      made->moveAfter(earlier.back());
+      made->setDiscardableAttrs(earlier.back()->getDiscardableAttrDictionary());
     }
-    return range;
+    earlier.push_back(made);
+    return strip;
   }
 
-  /// The part `results` of the result, from `x`, which holds `held` of the
-  /// exchanged tensor.
-  Value make(const Box &results, Value x, const Box &held) {
-    SmallVector<int64_t> starts, sizes, steps;
-    SmallVector<int64_t> pads(
-        op->getAttrOfType<DenseI64ArrayAttr>("pads").asArrayRef());
-    SmallVector<int64_t> shape;
-    bool isWhole = true;
-    for (auto [d, range] : llvm::enumerate(results)) {
-      int64_t size = nn::shapeOf(x)[d], begin = 0, end = size;
-      shape.push_back(range.size());
-      if (d >= 2 && isCut[d]) {
-        Range reads = windows[d - 2].reads(range);
-        int64_t whole = exchangedSize(d);
-        pads[d - 2] = std::max<int64_t>(0, -reads.begin);
-        pads[windows.size() + d - 2] = std::max<int64_t>(0, reads.end - whole);
-        begin = std::max<int64_t>(reads.begin, 0) - held[d].begin;
-        end = std::min(reads.end, whole) - held[d].begin;
+  Value compute(const WindowPiece &piece) {
+    SmallVector<Value> operands(op->getOperands());
+    if (isa<BlockArgument>(image.value) || image.value.getDefiningOp() != op)
+      operands[0] = take(image, piece.image);
+    if (shard.pass != WindowPass::forward)
+      operands[isa<nn::ConvFilterGradOp, nn::MaxPoolGradOp>(op) ? 1 : 0] =
+          take(windows, piece.windows);
+    Operation *made = builder.clone(*op);
+    made->setOperands(operands);
+    made->setAttr("pads", builder.getDenseI64ArrayAttr(piece.pads));
+    Value value = made->getResult(0);
+    if (shard.pass != WindowPass::filterGrad)
+      value.setType(
+          nn::tensorType(value).clone(shapeOf(value, resultBoxOf(piece))));
+    return value;
+  }
+
+  const Box &resultBoxOf(const WindowPiece &piece) const {
+    return shard.pass == WindowPass::forward ? piece.windows : piece.image;
+  }
+
+  /// Point-wise operations have been fused already, so this builds the loop.
+  Value sum(ArrayRef<Value> terms) {
+    Location loc = op->getLoc();
+    auto loop = builder.create<nn::FusedOp>(
+        loc, TypeRange(terms.front().getType()), ValueRange(terms));
+    Block &body = loop.getBody().emplaceBlock();
+    auto inner = OpBuilder::atBlockEnd(&body);
+    Value total;
+    for (Value term : terms) {
+      Value element =
+          body.addArgument(nn::tensorType(term).getElementType(), loc);
+      total = total
+                  ? inner.create<arith::AddFOp>(loc, total, element).getResult()
+                  : element;
+    }
+    inner.create<nn::YieldOp>(loc, total);
+    return loop.getResult(0);
+  }
+
+  /// Returns what partita-verify-schedule compares the pieces with.
+  DictionaryAttr describe() {
+    NamedAttrList fields;
+    fields.append("pads", op->getAttr("pads"));
+    auto add = [&](StringRef name, const WindowedTensor &tensor) {
+      SmallVector<int64_t> bounds(2 * tensor.box.size());
+      for (auto [d, range] : llvm::enumerate(tensor.box)) {
+        bounds[d] = range.begin;
+        bounds[tensor.box.size() + d] = range.end;
       }
-      isWhole &= begin == 0 && end == size;
-      starts.push_back(begin);
-      sizes.push_back(end - begin);
-      steps.push_back(1);
-    }
-    if (!isWhole) {
-      x = builder.create<nn::SliceOp>(op->getLoc(), x, starts, sizes, steps);
-      nn::inheritRecomputed(op, x.getDefiningOp());
-    }
-    Operation *part = builder.clone(*op);
-    part->setOperand(0, x);
-    part->setAttr("pads", builder.getDenseI64ArrayAttr(pads));
-    part->getResult(0).setType(RankedTensorType::get(
-        shape, nn::tensorType(op->getResult(0)).getElementType()));
-    return part->getResult(0);
+      fields.append(name, builder.getDenseI64ArrayAttr(
+                              spatial(nn::shapeOf(tensor.value))));
+      fields.append("own_" + name.str(), builder.getDenseI64ArrayAttr(bounds));
+    };
+    add("image", image);
+    add("windows", windows);
+    return fields.getDictionary(op->getContext());
   }
 
-  /// Adds the borders along dimension `d` and those behind it to the interior
-  /// of `all`.
-  Value wrap(Value inside, Box all, size_t d) {
-    if (d == all.size())
-      return inside;
-    Box low = all, high = all;
-    low[d] = {0, interior[d].begin};
-    high[d] = {interior[d].end, all[d].end};
-    all[d] = interior[d];
-    SmallVector<Value> parts;
-    Box whole;
-    for (int64_t size : nn::shapeOf(exchange.getY()))
-      whole.push_back({0, size});
-    Value middle = wrap(inside, all, d + 1);
-    if (!low[d].empty())
-      parts.push_back(make(low, exchange.getY(), whole));
-    parts.push_back(middle);
-    if (!high[d].empty())
-      parts.push_back(make(high, exchange.getY(), whole));
-    if (parts.size() == 1)
-      return middle;
-    return builder.create<nn::ConcatOp>(op->getLoc(), parts, int64_t(d));
+  bool mendBorders() {
+    std::optional<WindowPiece> own = shard.piece(image.box, windows.box);
+    if (!own ||
+        (shard.pass == WindowPass::inputGrad && result.box != image.box))
+      return false;
+    std::optional<std::vector<WindowPiece>> borders = shard.borders(*own);
+    if (!borders || (!borders->empty() && !paysToMend(*own)))
+      return false;
+    Value value = compute(*own);
+    value.getDefiningOp()->setAttr(spmd::kWindowsAttr, describe());
+    SmallVector<Value> terms = {value};
+    for (const WindowPiece &border : *borders) {
+      Value part = compute(border);
+      if (shard.pass == WindowPass::filterGrad) {
+        terms.push_back(part);
+        continue;
+      }
+      part = slice(part, resultBoxOf(border), border.kept);
+      value = builder.create<nn::InsertSliceOp>(
+          op->getLoc(), value.getType(), value, part,
+          builder.getDenseI64ArrayAttr(
+              startsOf(border.kept, resultBoxOf(*own))));
+      nn::inheritRecomputed(op, value.getDefiningOp());
+    }
+    replaceBy(terms.size() > 1 ? sum(terms) : value);
+    return true;
+  }
+
+  void replaceBy(Value value) {
+    SmallVector<Operation *, 2> reshards;
+    for (const WindowedTensor *tensor : {&image, &windows})
+      if (tensor->own != tensor->value && tensor->value != result.value)
+        reshards.push_back(tensor->value.getDefiningOp());
+    result.own.replaceAllUsesWith(value);
+    if (result.own != result.value)
+      result.own.getDefiningOp()->erase();
+    op->erase();
+    for (Operation *reshard : reshards)
+      if (spmd::isCollective(reshard))
+        strips.insert({reshard, {}});
+      else if (reshard->use_empty())
+        reshard->erase();
   }
 
   Operation *op;
-  spmd::HaloExchangeOp exchange;
-  SmallVector<Window> windows;
-  ArrayRef<int64_t> ranks;
-  dist::GridAttr grid;
-  OpBuilder builder;
-  Box own, interior;
-  SmallVector<bool> isCut;
+  spmd::ClassOp classOp;
+  const Speeds &speeds;
+  Strips &strips;
+  nn::PassBuilder builder;
+  size_t firstSpatial;
+  ShardWindows shard;
+  WindowedTensor image, windows, result;
 };
+
+bool slidesWindows(Operation *op) {
+  auto isEmpty = [](Type type) {
+    return cast<ShapedType>(type).getNumElements() == 0;
+  };
+  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::ConvFilterGradOp,
+             nn::MaxPoolOp, nn::MaxPoolGradOp, nn::AvgPoolOp,
+             nn::AvgPoolGradOp>(op) &&
+         llvm::none_of(op->getOperandTypes(), isEmpty) &&
+         llvm::none_of(op->getResultTypes(), isEmpty);
+}
 
 struct SplitHalosPass : partita::impl::SplitHalosBase<SplitHalosPass> {
   void runOnOperation() override {
     ModuleOp module = getOperation();
-    auto grid = module->getAttrOfType<dist::GridAttr>(dist::kGridAttr);
-    for (auto function : module.getOps<func::FuncOp>()) {
-      auto symbol =
-          function->getAttrOfType<FlatSymbolRefAttr>(spmd::kClassAttr);
-      auto classOp = symbol
-                         ? module.lookupSymbol<spmd::ClassOp>(symbol.getValue())
-                         : spmd::ClassOp();
-      if (!grid || !classOp || !function.getBody().hasOneBlock())
-        continue;
-      for (Operation &op : llvm::make_early_inc_range(function.front())) {
-        std::optional<SmallVector<Window>> windows = windowsOf(&op);
-        auto exchange =
-            windows ? op.getOperand(0).getDefiningOp<spmd::HaloExchangeOp>()
-                    : spmd::HaloExchangeOp();
-        // Where several operations need the halo, the first hides it.
-        if (!exchange || !isFirstUser(exchange, &op))
-          continue;
-        if (HaloSplitter(&op, exchange, std::move(*windows), classOp.getRanks(),
-                         grid)
-                .run())
-          ++numSplit;
-      }
-    }
+    for (auto function : module.getOps<func::FuncOp>())
+      if (spmd::ClassOp classOp = spmd::classOf(function);
+          classOp && !classOp.getRanks().empty() && dist::gridOf(classOp) &&
+          function.getBody().hasOneBlock())
+        split(function, classOp);
   }
 
 private:
-  static bool isFirstUser(spmd::HaloExchangeOp exchange, Operation *op) {
-    return llvm::none_of(exchange.getY().getUsers(), [&](Operation *user) {
-      return user != op && user->isBeforeInBlock(op);
-    });
+  void split(func::FuncOp function, spmd::ClassOp classOp) {
+    auto ops = llvm::to_vector(llvm::make_filter_range(
+        llvm::make_pointer_range(function.front()), slidesWindows));
+    if (ops.empty())
+      return;
+    Speeds speeds = speedsOnMachine(getOperation(), classOp.getRanks().front());
+    Strips strips;
+    for (Operation *op : ops)
+      if (HaloSplitter(op, classOp, speeds, strips).run())
+        ++numSplit;
+    for (auto &[exchange, slices] : strips)
+      if (size_t(std::distance(exchange->use_begin(), exchange->use_end())) ==
+          slices.size())
+        exchange->setAttr(spmd::kStripsAttr, UnitAttr::get(&getContext()));
   }
 };
 

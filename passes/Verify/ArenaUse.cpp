@@ -394,19 +394,19 @@ private:
                                      "' was not packed for this move");
     move->isSent = true;
     // Where the result is empty there is nothing to unpack.
-    if (!isUnpackedLater(communicate))
+    if (!isUnpackedLater(communicate.getBuffer()))
       close(move);
   }
 
   /// Whether the next launch that uses what is sent unpacks it.
-  bool isUnpackedLater(spmd::CommunicateOp communicate) const {
+  bool isUnpackedLater(Value staging) const {
     size_t first = position + 1;
     for (const spmd::FragmentRun &later :
          ArrayRef(runs).drop_front(current - runs.data()))
       for (Operation *op :
            ArrayRef(later.actions).drop_front(std::exchange(first, 0)))
         if (later.slot == current->slot &&
-            llvm::is_contained(op->getOperands(), communicate.getBuffer())) {
+            llvm::is_contained(op->getOperands(), staging)) {
           auto launch = dyn_cast<spmd::LaunchOp>(op);
           return launch && launch.isUnpack();
         }
@@ -428,7 +428,9 @@ private:
     if (!move || !move->isSent || move->move != launch.getReshardAttr())
       return refuse(launch, "buffer '" + bufferName(staging) +
                                 "' holds nothing that this move has received");
-    close(move);
+    // Each strip of a halo has an unpack of its own.
+    if (!launch.getParams() || !isUnpackedLater(staging))
+      close(move);
   }
 
   static std::string bufferName(Value value) {

@@ -10,4 +10,5 @@ partita_add_passes(Verify
   VerifySchedule.cpp
   ArenaUse.cpp
   MatchCollectives.cpp
+  MendedBorders.cpp
   LINK PartitaNNKernels PartitaNN PartitaSPMD PartitaLayouts)

@@ -157,6 +157,8 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     communicator issue the same collectives, equally often and on as many
     values. Loops of the schedule are followed for two trips. With
     `partita.clip_norm`, each bucket is added to the norm once before any update.
+    Each border that partita-split-halos has made reads the strip that its
+    windows span and is written to its own place, and no border is missing.
 
     Needs: a module after partita-schedule-program.
 

@@ -25,6 +25,10 @@ inline mlir::InFlightDiagnostic emitScheduleError(mlir::Operation *op) {
 mlir::LogicalResult verifyArenaUse(mlir::func::FuncOp function,
                                    int64_t arenaBytes);
 
+/// Checks that the borders of shards are computed from the right strips, and
+/// written to the right places.
+mlir::LogicalResult verifyMendedBorders(mlir::func::FuncOp function);
+
 /// Checks that the members of each communicator issue the same collectives.
 /// `functions` are those of one phase.
 mlir::LogicalResult

@@ -89,6 +89,7 @@ struct VerifySchedulePass
         continue;
       }
       failedAny |= failed(verifyArenaUse(function, *classOp.getArenaBytes()));
+      failedAny |= failed(verifyMendedBorders(function));
       if (module->hasAttr(kClipNormAttr))
         failedAny |= failed(verifyClipping(function));
       functionsOfPhase[spmd::phaseNameOf(function)].push_back(function);

@@ -78,8 +78,9 @@ const char *nameOf(Reduction reduction) {
 
 bool Action::isMover() const {
   static const std::set<std::string> kernels = {
-      "copy",       "spmd.pack",    "spmd.unpack", "spmd.slice",
-      "nn.reshape", "nn.transpose", "nn.slice",    "nn.concat"};
+      "copy",       "spmd.pack",  "spmd.unpack",
+      "spmd.slice", "nn.reshape", "nn.transpose",
+      "nn.slice",   "nn.concat",  "nn.insert_slice"};
   return kernels.count(name) != 0;
 }
 

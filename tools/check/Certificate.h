@@ -303,6 +303,8 @@ struct Action {
   Reduction neutral = Reduction::none;
   /// Of pack and unpack: the call of their move, or -1. They share its `table`.
   int ofCall = -1;
+  /// If an unpack writes only a strip, the elements of the shard with its halo.
+  std::int64_t stripOf = 0;
   /// Terms of a mean that this launch weighs by `scale`; 0: none. `over`: the
   /// axes that divide the terms among ranks.
   std::int64_t terms = 0;

@@ -340,13 +340,14 @@ void ValueCheck::checkUnpacked(const Action &launch, const Buffer &buffer) {
                   "the number of its call", "compile again");
   if (launch.table < 0 || certificate.tables[launch.table].isParts)
     return;
-  if (!unpacked.insert({launch.table, buffer.count}).second)
+  std::int64_t needed = std::max(launch.stripOf, buffer.count);
+  if (!unpacked.insert({launch.table, needed}).second)
     return;
   for (const TableEntry &entry : certificate.tables[launch.table].entries) {
     std::int64_t sum = entry.own;
     for (const MessageRun &run : entry.receives)
       sum += run.count * run.elements;
-    if (sum == buffer.count)
+    if (sum == needed)
       continue;
     for (const RankRange &range : entry.ranks)
       for (std::int64_t r = range.first; r <= range.last; r += range.step)
@@ -356,7 +357,7 @@ void ValueCheck::checkUnpacked(const Action &launch, const Buffer &buffer) {
               std::to_string(sum) + " elements: " + std::to_string(entry.own) +
                   " of its own and " + std::to_string(sum - entry.own) +
                   " received",
-              std::to_string(buffer.count) + ", those of '" + buffer.name + "'",
+              std::to_string(needed) + ", those of '" + buffer.name + "'",
               "the pieces of a move cover the new part exactly "
               "once; a halo follows stride, dilation and padding",
               ", rank " + std::to_string(r));

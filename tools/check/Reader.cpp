@@ -595,6 +595,7 @@ private:
     if (action.neutral != Reduction::none && !action.reads.empty())
       refuse(members.take("neutral"), "a launch that fills reads nothing");
     action.ofCall = static_cast<int>(members.numberOr("move", -1));
+    action.stripOf = members.numberOr("strip_of", 0);
     if (const Json *mean = members.optional("mean")) {
       Members fields(*mean, "\"mean\" of an action");
       action.terms = fields.number("terms");

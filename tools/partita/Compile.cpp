@@ -24,6 +24,7 @@
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/PlanWriter.h"
+#include "passes/Verify/ScheduleChecks.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
 #include "tools/lib/Sweep/PlanReport.h"
@@ -202,6 +203,11 @@ bool Compilation::advanceTo(Phase done, Phase last) {
   auto passes = [&](Phase phase) {
     return phase <= done || phase > last || advance(phase);
   };
+  // The checker proves a stored schedule too, but knows no index ranges.
+  if (done == Phase::schedule)
+    for (auto function : module.getOps<func::FuncOp>())
+      if (failed(verifyMendedBorders(function)))
+        return false;
   if (!passes(Phase::train))
     return false;
   slowPaths.find(module, pipeline);

@@ -42,6 +42,23 @@ Box partita::dist::intersect(const Box &a, const Box &b) {
   return result;
 }
 
+std::vector<Box> partita::dist::subtract(const Box &box, const Box &hole) {
+  Box common = intersect(box, hole), rest = box;
+  if (isEmpty(common))
+    return isEmpty(box) ? std::vector<Box>() : std::vector<Box>{box};
+  std::vector<Box> parts;
+  for (size_t d = 0; d < box.size(); ++d) {
+    for (Range side : {Range{box[d].begin, common[d].begin},
+                       Range{common[d].end, box[d].end}}) {
+      rest[d] = side;
+      if (!side.empty())
+        parts.push_back(rest);
+    }
+    rest[d] = common[d];
+  }
+  return parts;
+}
+
 //===----------------------------------------------------------------------===//
 // Grid
 //===----------------------------------------------------------------------===//

@@ -79,6 +79,8 @@ using Box = std::vector<Range>;
 bool isEmpty(const Box &box);
 int64_t elementsOf(const Box &box);
 Box intersect(const Box &a, const Box &b);
+/// Returns disjoint boxes, none of them empty, that cover `box` but for `hole`.
+std::vector<Box> subtract(const Box &box, const Box &hole);
 
 /// A process grid: sizes of the axes. Ranks are numbered row-major.
 struct Grid {

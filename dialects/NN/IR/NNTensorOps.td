@@ -116,6 +116,27 @@ def NN_SliceOp : NN_TensorOp<"slice", [NN_InferType,
   let hasVerifier = 1;
 }
 
+def NN_InsertSliceOp : NN_TensorOp<"insert_slice", [AllTypesMatch<["x", "y"]>]> {
+  let summary = "x with the box at `starts` replaced by `update`";
+  let description = [{
+    Only the schedule phase makes it, to write a border into a shard. It runs in
+    place, so it costs the bytes of the update.
+
+        %y = nn.insert_slice %row into %x {starts = array<i64: 7, 0>}
+            : tensor<1x4xf32> into tensor<8x4xf32>
+
+    Constraints: (C1) x and the update have the same rank and element type, and
+    there is one start per dimension; (C2) the box lies inside x.
+  }];
+  let arguments = (ins NN_Tensor:$x, NN_Tensor:$update,
+                       DenseI64ArrayAttr:$starts);
+  let results = (outs NN_Tensor:$y);
+  let assemblyFormat = [{
+    $update `into` $x attr-dict `:` type($update) `into` type($x)
+  }];
+  let hasVerifier = 1;
+}
+
 def NN_PadOp : NN_TensorOp<"pad", [NN_InferType, PartitionableLocalizing,
                                    DifferentiableMethods]> {
   let summary = "constant elements before, between and after";

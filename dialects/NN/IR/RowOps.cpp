@@ -145,6 +145,6 @@ bool partita::nn::isScheduledForm(Operation *op) {
     return static_cast<bool>(norm.getBranch());
   if (auto matmul = dyn_cast<MatmulOp>(op))
     return static_cast<bool>(matmul.getAddend());
-  return isa<LinearCrossEntropyOp>(op) || op->hasAttr("channels_last") ||
-         op->hasAttr("views");
+  return isa<InsertSliceOp, LinearCrossEntropyOp>(op) ||
+         op->hasAttr("channels_last") || op->hasAttr("views");
 }

@@ -325,6 +325,24 @@ LogicalResult SliceOp::verify() {
   return success();
 }
 
+LogicalResult InsertSliceOp::verify() {
+  RankedTensorType x = tensorType(getX()), update = tensorType(getUpdate());
+  ArrayRef<int64_t> starts = getStarts();
+  // C1
+  if (update.getRank() != x.getRank() ||
+      int64_t(starts.size()) != x.getRank() ||
+      update.getElementType() != x.getElementType())
+    return emitOpError() << "needs an update of the rank and element type of "
+                         << x << ", and a start for each dimension";
+  // C2
+  for (auto [i, start] : llvm::enumerate(starts))
+    if (start < 0 || start > x.getDimSize(i) - update.getDimSize(i))
+      return emitOpError() << "dimension " << i << ": " << update.getDimSize(i)
+                           << " elements from " << start
+                           << " do not lie inside size " << x.getDimSize(i);
+  return success();
+}
+
 LogicalResult SoftmaxOp::verify() {
   return verifyAxis(*this, getAxis(), getX()); // C1
 }

@@ -99,6 +99,24 @@ static LaunchFeatures fusedFeatures(const LaunchShape &shape) {
            still > 0 ? 0.5 * log2Of(row) : 0.0}};
 }
 
+/// Shards of uneven sizes are lined up by a plain exchange.
+static bool exchangesRows(const LaunchShape &shape) {
+  return shape.number("kind.halo_exchange") || shape.number("kind.exchange");
+}
+
+/// Such an exchange reads only the rows that it sends, and writes them to one
+/// half of its staging buffer.
+static double packBytes(const LaunchShape &shape) {
+  return exchangesRows(shape) ? shape.operand(kResult).bytes()
+                              : operandBytes(shape);
+}
+
+/// A strip reads only its own elements, not all of the shard.
+static double unpackBytes(const LaunchShape &shape) {
+  return exchangesRows(shape) ? 2 * shape.operand(kResult).bytes()
+                              : operandBytes(shape);
+}
+
 template <typename... Ops> static SmallVector<StringRef> pointwiseNames() {
   SmallVector<StringRef> names = {
       (Ops::template hasTrait<PointwiseOpInterface::Trait>()
@@ -138,7 +156,9 @@ static llvm::StringMap<KernelDefinition> allKernels() {
        "nn.dropout", "nn.group_norm", "nn.update"},
       memoryBound());
   // The local copies of a reshard.
-  add({"spmd.pack", "spmd.slice", "spmd.unpack"}, memoryBound());
+  add({"spmd.slice"}, memoryBound());
+  add({"spmd.pack"}, {memoryBound().flops, memoryFeatures, packBytes});
+  add({"spmd.unpack"}, {memoryBound().flops, memoryFeatures, unpackBytes});
   // Declarations and views.
   auto zero = [](const LaunchShape &) { return 0.0; };
   add({"nn.read", "nn.reshape", "nn.stop_gradient", "nn.variable", "nn.yield"},

@@ -173,6 +173,42 @@ static void slice(CallBuilder &c) {
                inWords(c, c.integers("steps"), 1, "Step")});
 }
 
+/// A slice reads its own elements, and what shares cache lines with them.
+static double sliceBytes(const LaunchShape &shape) {
+  ArrayRef<int64_t> steps = shape.param("steps");
+  double kept = shape.operand(kResult).bytes();
+  double step = steps.empty() ? 1 : std::abs(double(steps.back()));
+  return std::min(shape.operand(0).bytes(), kept * step) + kept;
+}
+
+/// The result is in the buffer of the first input, so only the box is copied.
+static void insertSlice(CallBuilder &c) {
+  ArrayRef<int64_t> y = c.shape(kResult), update = c.shape(1),
+                    starts = c.integers("starts");
+  if (update.size() != y.size() || starts.size() != y.size())
+    return c.fail("an update needs a size and a start for each dimension");
+  SmallVector<int64_t> from, to;
+  int64_t first = 0;
+  for (auto [d, start] : llvm::enumerate(starts)) {
+    if (start < 0 || start > y[d] - update[d])
+      return c.fail("the update does not lie inside the tensor");
+    from.push_back(countOf(update.drop_front(d + 1)));
+    to.push_back(countOf(y.drop_front(d + 1)));
+    first += start * to.back();
+  }
+  Arg box = Arg::group("BoxToCopy{",
+                       {Arg::list(update), "0", Arg::list(from),
+                        Arg(Arg::Kind::count, "Border", first), Arg::list(to)});
+  c.construct("CopyBoxes", "Insert",
+              {"\"insert_slice\"", std::to_string(c.elementBytes(0)),
+               Arg::group("{", {box})});
+  c.arguments.erase(c.arguments.begin());
+}
+
+static double insertSliceBytes(const LaunchShape &shape) {
+  return 2 * shape.operand(1).bytes();
+}
+
 static void pad(CallBuilder &c) {
   c.construct("Pad", "Pad",
               {c.dims(0), c.list("low", "Low"), c.list("interior", "Interior"),
@@ -269,7 +305,17 @@ std::vector<KernelDefinition> tensorKernels() {
       lookUp("nn.scatter_reduce", "ScatterReduce", "Scatter", kResult, E::f32),
       {"nn.iota", floats(0), memory, iota},
       {"nn.transpose", unary(E::any), memory, transpose},
-      {"nn.slice", unary(E::wordsOrHalves), memory, slice, {"starts"}},
+      {"nn.slice",
+       unary(E::wordsOrHalves),
+       {memory.flops, memoryFeatures, sliceBytes},
+       slice,
+       {"starts"}},
+      {"nn.insert_slice",
+       {{E::any, E::any}, {E::any}, 2, 2, /*inPlace=*/true},
+       {[](const LaunchShape &shape) { return shape.operand(1).elements(); },
+        memoryFeatures, insertSliceBytes},
+       insertSlice,
+       {"starts"}},
       {"nn.pad", floats(1), memory, pad},
       {"nn.concat",
        {{E::wordsOrHalves}, {E::wordsOrHalves}, 1, SIZE_MAX},

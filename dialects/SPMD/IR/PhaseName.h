@@ -9,6 +9,7 @@
 #define PARTITA_DIALECTS_SPMD_IR_PHASENAME_H
 
 #include "dialects/SPMD/IR/SPMDDialect.h"
+#include "llvm/ADT/MapVector.h"
 
 namespace partita::spmd {
 
@@ -19,6 +20,23 @@ inline llvm::StringRef phaseNameOf(mlir::func::FuncOp function) {
     return stringifyEnum(phase.getValue());
   auto name = function->getAttrOfType<mlir::StringAttr>(kPhaseAttr);
   return name ? name.getValue() : "";
+}
+
+/// The functions of all rank classes by phase and pipeline rank. Those of one
+/// entry must agree on the order of their collectives.
+using FunctionsByPhase = llvm::MapVector<std::pair<llvm::StringRef, int64_t>,
+                                         llvm::SmallVector<mlir::func::FuncOp>>;
+
+inline FunctionsByPhase functionsByPhase(mlir::ModuleOp module) {
+  FunctionsByPhase phases;
+  for (auto function : module.getOps<mlir::func::FuncOp>())
+    if (llvm::StringRef phase = phaseNameOf(function);
+        !phase.empty() && function.getBody().hasOneBlock()) {
+      ClassOp rankClass = classOf(function);
+      phases[{phase, rankClass ? rankClass.getPipeRank() : 0}].push_back(
+          function);
+    }
+  return phases;
 }
 
 } // namespace partita::spmd

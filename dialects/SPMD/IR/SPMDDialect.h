@@ -52,6 +52,8 @@ constexpr auto kAloneAttr = SPMDDialect::AloneAttrHelper::getNameStr();
 constexpr auto kImmediateAttr = SPMDDialect::ImmediateAttrHelper::getNameStr();
 constexpr auto kLateAttr = SPMDDialect::LateAttrHelper::getNameStr();
 constexpr auto kAtOnceAttr = SPMDDialect::AtOnceAttrHelper::getNameStr();
+constexpr auto kStripsAttr = SPMDDialect::StripsAttrHelper::getNameStr();
+constexpr auto kWindowsAttr = SPMDDialect::WindowsAttrHelper::getNameStr();
 constexpr auto kTripsAttr = SPMDDialect::TripsAttrHelper::getNameStr();
 
 /// Returns the name of the 16-bit copy of a parameter, or "" if it has none.

@@ -50,6 +50,15 @@ def SPMD_Dialect : DialectWith<"spmd", [
       "not go before it.">,
   Discardable<"at_once", UnitKind, "reshard",
       "It is waited for where it stands.">,
+  Discardable<"strips", UnitKind, "halo exchange",
+      "Only nn.slice operations read its result. These are unpacked one by "
+      "one, and the result itself takes no memory.">,
+  Discardable<"windows", DictionaryKind, "convolution, pool",
+      "It computes a part of an operation on a shard with its halo. That one "
+      "has these `pads`, and tensors of the sizes `image` and `windows`, in "
+      "which the rank's own elements are the boxes `own_image` and "
+      "`own_windows`. All lists cover the spatial dimensions, and a box has "
+      "its begins, then its ends.">,
   Discardable<"trips", IntegerKind, "function",
       "In stored IR without a schedule, how often `@accumulate` runs.">
 ]> {

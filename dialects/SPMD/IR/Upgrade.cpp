@@ -56,7 +56,9 @@ Attribute upgradeAttribute(StringRef name, Attribute value) {
 
 void upgradeAttributes(NamedAttrList &attributes) {
   auto kernel = dyn_cast_or_null<StringAttr>(attributes.get("kernel"));
-  bool reshards = kernel && kernel.getValue().starts_with("spmd.");
+  // The parameters of a strip stand beside a `reshard`, and are no old form.
+  bool reshards = kernel && kernel.getValue().starts_with("spmd.") &&
+                  !attributes.get("reshard");
   if (Attribute move = attributes.erase(reshards ? "params" : "move"))
     attributes.set("reshard", move);
   for (NamedAttribute each : llvm::to_vector(attributes))

@@ -281,6 +281,14 @@ private:
   /// Follows which anchors each forward tensor comes from.
   void findAnchors() {
     std::vector<SmallVector<int, 2>> origins(graph.tensors.size());
+    auto sizeOf = [&](const Operation &operation) {
+      return graph.tensors[operation.results[0]].shape.elements();
+    };
+    llvm::StringMap<double> largest;
+    for (const Operation &operation : graph.operations)
+      if (operation.isForward && !operation.results.empty())
+        largest[operation.layer] =
+            std::max(largest[operation.layer], sizeOf(operation));
     for (auto [i, operation] : llvm::enumerate(graph.operations)) {
       if (!operation.isForward)
         continue;
@@ -289,8 +297,11 @@ private:
         for (int origin : origins[operand])
           if (!llvm::is_contained(from, origin))
             from.push_back(origin);
+      // A plan splits a whole layer as its anchor, so a norm's statistics must
+      // not be one.
       bool isJoin = from.size() > 1 && isBig(operation) &&
-                    graph.signatures[operation.signature].isPointwise;
+                    graph.signatures[operation.signature].isPointwise &&
+                    sizeOf(operation) >= largest.lookup(operation.layer);
       // What is made of constants is no layer that a plan could name.
       bool isGenerated = graph.tensors[operation.results[0]].isGenerated;
       if (operation.pin.forward >= 0) {

@@ -130,6 +130,7 @@ public:
   }
 
 private:
+  friend class HaloStrip;
   struct Plan;
 
   void checkElement(std::size_t bytes) const;
@@ -140,6 +141,34 @@ private:
   void doSlice(Stream &stream, const void *x, void *y) const;
 
   std::unique_ptr<Plan> plan;
+};
+
+/// A box of what a general move gives a rank. Where only such boxes are read,
+/// as at the borders of a shard, they are unpacked in place of all of y.
+class HaloStrip {
+public:
+  /// `starts` count from the begin of y. `exchange` must outlive the strip.
+  /// Throws `Error` unless the box lies inside y.
+  HaloStrip(const Redistribution &exchange, const Dims &starts,
+            const Dims &sizes);
+  HaloStrip(HaloStrip &&other) noexcept;
+  ~HaloStrip();
+
+  /// Fills `strip` as `Redistribution::unpack` fills its box of y.
+  template <typename T>
+  void unpack(Stream &stream, const T *x, const T *staging, T *strip) const {
+    exchange.checkElement(sizeof(T));
+    doUnpack(stream, x, staging, strip);
+  }
+
+private:
+  struct Copies;
+
+  void doUnpack(Stream &stream, const void *x, const void *staging,
+                void *strip) const;
+
+  const Redistribution &exchange;
+  std::unique_ptr<Copies> copies;
 };
 
 } // namespace partita

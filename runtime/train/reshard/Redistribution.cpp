@@ -161,11 +161,17 @@ struct Redistribution::Plan {
   /// From x to the staging buffer, from x to y, from the staging buffer to y.
   std::optional<CopyBoxes> packed, kept, unpacked;
 
+  /// Strips are laid out from these: the boxes of x and y and, in the general
+  /// move, each piece that arrives with its place in the staging buffer.
+  Device *device = nullptr;
+  Tile before, after;
+  std::vector<std::pair<Tile, std::int64_t>> arrivals;
+
   void checkSplits(const std::vector<GridAxis> &grid,
                    const std::vector<Split> &from,
                    const std::vector<Split> &to) const;
   void checkGroup(const MoveTables &tables) const;
-  void layOut(Device &device, const MoveTables &tables);
+  void layOut(const MoveTables &tables);
   void slice(const MoveTables &tables, Boxes &keep);
   void gather(const MoveTables &tables, Boxes &pack, Boxes &unpack);
   void reduce(const MoveTables &tables, Boxes &pack, Boxes &unpack);
@@ -297,6 +303,8 @@ void Redistribution::Plan::exchange(const MoveTables &tables, Boxes &pack,
       continue;
     Tile piece = commonTile(tables.before(member), needed);
     unpack.push_back(copyOf(piece, {piece, staging}, {needed}));
+    if (piece.elements() > 0)
+      arrivals.emplace_back(piece, staging);
     arriving[member] = piece.elements();
     staging += piece.elements();
     covered += piece.elements();
@@ -311,7 +319,9 @@ void Redistribution::Plan::exchange(const MoveTables &tables, Boxes &pack,
   received = Counts(std::move(arriving));
 }
 
-void Redistribution::Plan::layOut(Device &device, const MoveTables &tables) {
+void Redistribution::Plan::layOut(const MoveTables &tables) {
+  before = tables.mine();
+  after = tables.wanted();
   Boxes pack, keep, unpack;
   switch (kind) {
   case MoveKind::slice:
@@ -330,10 +340,10 @@ void Redistribution::Plan::layOut(Device &device, const MoveTables &tables) {
     break;
   }
   std::size_t bytes = sizeOf(type);
-  packed.emplace(device, "pack", bytes, pack);
-  kept.emplace(device, kind == MoveKind::slice ? "slice" : "unpack", bytes,
+  packed.emplace(*device, "pack", bytes, pack);
+  kept.emplace(*device, kind == MoveKind::slice ? "slice" : "unpack", bytes,
                keep);
-  unpacked.emplace(device, "unpack", bytes, unpack);
+  unpacked.emplace(*device, "unpack", bytes, unpack);
 }
 
 //===----------------------------------------------------------------------===//
@@ -351,7 +361,8 @@ Redistribution::Redistribution(Rank &rank, MoveKind kind, Communicator *group,
   MoveTables tables(rank, axes, dims, from, to);
   if (kind != MoveKind::slice)
     plan->checkGroup(tables);
-  plan->layOut(rank.device, tables);
+  plan->device = &rank.device;
+  plan->layOut(tables);
 }
 
 Redistribution::Redistribution(Redistribution &&other) noexcept = default;
@@ -413,4 +424,46 @@ void Redistribution::doSlice(Stream &stream, const void *x, void *y) const {
   if (plan->kind != MoveKind::slice)
     plan->fail("is no slice, expected pack, communicate and unpack");
   (*plan->kept)(stream, x, y);
+}
+
+//===----------------------------------------------------------------------===//
+// Strips
+//===----------------------------------------------------------------------===//
+
+/// From x to the strip, and from the staging buffer to it.
+struct HaloStrip::Copies {
+  std::optional<CopyBoxes> kept, unpacked;
+};
+
+HaloStrip::HaloStrip(const Redistribution &exchange, const Dims &starts,
+                     const Dims &sizes)
+    : exchange(exchange), copies(std::make_unique<Copies>()) {
+  const Redistribution::Plan &plan = *exchange.plan;
+  if (plan.received.size() == 0 || starts.size() != plan.dims.size() ||
+      sizes.size() != plan.dims.size())
+    plan.fail("has no such strip, expected a general move, and a start and a "
+              "size for each dimension");
+  Tile strip{starts, sizes};
+  for (std::size_t dim = 0; dim < starts.size(); ++dim)
+    strip.start[dim] += plan.after.start[dim];
+  if (!liesInside(strip, plan.after))
+    plan.fail("has the strip " + textOf(strip) + ", expected a part of " +
+              textOf(plan.after));
+  std::vector<BoxToCopy> keep = {
+      copyOf(commonTile(plan.before, strip), {plan.before}, {strip})};
+  std::vector<BoxToCopy> unpack;
+  unpack.reserve(plan.arrivals.size());
+  for (const auto &[piece, place] : plan.arrivals)
+    unpack.push_back(copyOf(commonTile(piece, strip), {piece, place}, {strip}));
+  copies->kept.emplace(*plan.device, "unpack", sizeOf(plan.type), keep);
+  copies->unpacked.emplace(*plan.device, "unpack", sizeOf(plan.type), unpack);
+}
+
+HaloStrip::HaloStrip(HaloStrip &&other) noexcept = default;
+HaloStrip::~HaloStrip() = default;
+
+void HaloStrip::doUnpack(Stream &stream, const void *x, const void *staging,
+                         void *strip) const {
+  (*copies->kept)(stream, x, strip);
+  (*copies->unpacked)(stream, staging, strip);
 }

@@ -1,11 +1,11 @@
-// RUN: partita-opt %s -split-input-file -partita-split-halos -cse | FileCheck %s
+// RUN: partita-opt %s -split-input-file -partita-split-halos | FileCheck %s
 
 // CHECK-LABEL: func.func @predict_c0(%arg0: tensor<1x1x4x6xf32>)
-// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: %[[IN:.*]] = nn.max_pool %arg0 {{.*}}pads = array<i64: 1, 1, 0, 1>{{.*}} : tensor<1x1x4x6xf32> -> tensor<1x1x3x6xf32>
-// CHECK-NEXT: %[[ROWS:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 3, 6>, starts = array<i64: 0, 0, 2, 0>, steps = array<i64: 1, 1, 1, 1>} : tensor<1x1x5x6xf32>
-// CHECK-NEXT: %[[LOW:.*]] = nn.max_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 1, 0, 1>{{.*}} : tensor<1x1x3x6xf32> -> tensor<1x1x1x6xf32>
-// CHECK-NEXT: %[[Y:.*]] = nn.concat %[[IN]], %[[LOW]] {axis = 2 : i64}
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0 {{.*}} {spmd.strips}
+// CHECK-NEXT: %[[OWN:.*]] = nn.max_pool %arg0 {{.*}}pads = array<i64: 1, 1, 1, 1>, spmd.windows = {image = array<i64: 5, 6>, own_image = array<i64: 0, 0, 4, 6>, own_windows = array<i64: 0, 0, 4, 6>, pads = array<i64: 1, 1, 0, 1>, windows = array<i64: 4, 6>}
+// CHECK-NEXT: %[[ROWS:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 3, 6>, starts = array<i64: 0, 0, 2, 0>
+// CHECK-NEXT: %[[LOW:.*]] = nn.max_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 1, 0, 1>{{.*}} -> tensor<1x1x1x6xf32>
+// CHECK-NEXT: %[[Y:.*]] = nn.insert_slice %[[LOW]] into %[[OWN]] {starts = array<i64: 0, 0, 3, 0>}
 // CHECK-NEXT: return %[[Y]]
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
@@ -21,16 +21,33 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 
 // -----
 
-// Unequal halos of a window of four rows: two from above, one from below. The
+// A window of four rows has unequal halos: two from above, one from below. The
 // bias goes to every part.
 // CHECK-LABEL: func.func @predict_c1
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: %[[IN:.*]] = nn.conv %arg0, %arg1 bias %arg2 {{.*}}pads = array<i64: 0, 0, 0, 0>{{.*}} : tensor<1x1x4x4xf32>, {{.*}}
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0
+// CHECK-NEXT: %[[OWN:.*]] = nn.conv %arg0, %arg1 bias %arg2 {{.*}}pads = array<i64: 2, 0, 1, 0>, spmd.windows
 // CHECK-NEXT: %[[A:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 5, 4>, starts = array<i64: 0, 0, 0, 0>
-// CHECK-NEXT: %[[TOP:.*]] = nn.conv %[[A]], %arg1 bias %arg2 {{.*}}pads = array<i64: 0, 0, 0, 0>{{.*}} : tensor<1x1x5x4xf32>, {{.*}}
-// CHECK-NEXT: %[[B:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 4, 4>, starts = array<i64: 0, 0, 3, 0>
+// CHECK-NEXT: %[[B:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 4, 4>, starts = array<i64: 0, 0, 39, 0>
+// CHECK-NEXT: %[[TOP:.*]] = nn.conv %[[A]], %arg1 bias %arg2 {{.*}}pads = array<i64: 0, 0, 0, 0>
+// CHECK-NEXT: %[[Y:.*]] = nn.insert_slice %[[TOP]] into %[[OWN]] {starts = array<i64: 0, 0, 0, 0>}
 // CHECK-NEXT: %[[END:.*]] = nn.conv %[[B]], %arg1 bias %arg2
-// CHECK-NEXT: nn.concat %[[TOP]], %[[IN]], %[[END]] {axis = 2 : i64} : tensor<1x1x2x4xf32>, tensor<1x1x1x4xf32>, tensor<1x1x1x4xf32>
+// CHECK-NEXT: nn.insert_slice %[[END]] into %[[Y]] {starts = array<i64: 0, 0, 39, 0>}
+module attributes {dist.grid = #dist.grid<row = 3>} {
+  spmd.class @c1 ranks [1]
+  func.func @predict_c1(%x: tensor<1x1x40x4xf32>, %w: tensor<1x1x4x1xf32>, %b: tensor<1xf32>) -> tensor<1x1x40x4xf32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
+    %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row], []]> to <[[], [], [row] at [0:41, 38:81, 78:120], []]> of tensor<1x1x120x4xf32> : tensor<1x1x40x4xf32> -> tensor<1x1x43x4xf32>
+    %y = nn.conv %h, %w bias %b {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<1x1x43x4xf32>, tensor<1x1x4x1xf32>, tensor<1xf32>
+    return %y : tensor<1x1x40x4xf32>
+  }
+}
+
+// -----
+
+// Three of four rows are borders here, so one copy of the shard is cheaper.
+// CHECK-LABEL: func.func @predict_c1
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0 {{.*}} of tensor<1x1x12x4xf32> :
+// CHECK-NEXT: nn.conv %[[H]]
+// CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<row = 3>} {
   spmd.class @c1 ranks [1]
   func.func @predict_c1(%x: tensor<1x1x4x4xf32>, %w: tensor<1x1x4x1xf32>, %b: tensor<1xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
@@ -42,17 +59,47 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 
 // -----
 
-// With stride 2 only rank 1 has a halo, of one row; it reads it once.
+// The gradient by the input is computed for the own rows alone. That by the
+// filter has a term for the row of the halo.
+// CHECK-LABEL: func.func @gradients_c0
+// CHECK-NEXT: %[[X:.*]] = spmd.halo_exchange %arg0 {{.*}} {spmd.strips}
+// CHECK-NEXT: %[[DY:.*]] = spmd.halo_exchange %arg1 {{.*}} {spmd.strips}
+// CHECK-NEXT: %[[OWN:.*]] = nn.conv_input_grad %arg1, %arg2 {{.*}}pads = array<i64: 1, 1>, {{.*}} -> tensor<1x1x40xf32>
+// CHECK-NEXT: %[[ROWS:.*]] = nn.slice %[[DY]] {sizes = array<i64: 1, 1, 3>, starts = array<i64: 0, 0, 38>
+// CHECK-NEXT: %[[END:.*]] = nn.conv_input_grad %[[ROWS]], %arg2 {{.*}}pads = array<i64: 2, 2>, {{.*}} -> tensor<1x1x1xf32>
+// CHECK-NEXT: %[[DX:.*]] = nn.insert_slice %[[END]] into %[[OWN]] {starts = array<i64: 0, 0, 39>}
+// CHECK-NEXT: %[[MAIN:.*]] = nn.conv_filter_grad %arg0, %arg1 {{.*}}pads = array<i64: 1, 1>, spmd.windows
+// CHECK-NEXT: %[[HALO:.*]] = nn.slice %[[X]] {sizes = array<i64: 1, 1, 1>, starts = array<i64: 0, 0, 40>
+// CHECK-NEXT: %[[LAST:.*]] = nn.slice %arg1 {sizes = array<i64: 1, 1, 1>, starts = array<i64: 0, 0, 39>
+// CHECK-NEXT: %[[TERM:.*]] = nn.conv_filter_grad %[[HALO]], %[[LAST]] {{.*}}pads = array<i64: 2, 0>
+// CHECK-NEXT: %[[DW:.*]] = nn.fused(%[[MAIN]], %[[TERM]]
+// CHECK: arith.addf
+// CHECK: return %[[DX]], %[[DW]]
+module attributes {dist.grid = #dist.grid<row = 2>} {
+  spmd.class @c0 ranks [0]
+  func.func @gradients_c0(%x: tensor<1x1x40xf32>, %dy: tensor<1x1x40xf32>, %w: tensor<1x1x3xf32>) -> (tensor<1x1x40xf32>, tensor<1x1x3xf32>) attributes {spmd.class = @c0, spmd.phase = "gradients"} {
+    %h = spmd.halo_exchange %x over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:41, 39:80]]> of tensor<1x1x80xf32> : tensor<1x1x40xf32> -> tensor<1x1x41xf32>
+    %g = spmd.halo_exchange %dy over ["row"] from <[[], [], [row]]> to <[[], [], [row] at [0:41, 39:80]]> of tensor<1x1x80xf32> : tensor<1x1x40xf32> -> tensor<1x1x41xf32>
+    %all = nn.conv_input_grad %g, %w {strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 1, 0>} : tensor<1x1x41xf32>, tensor<1x1x3xf32> -> tensor<1x1x42xf32>
+    %dx = spmd.slice %all over [] from <[[], [], [row] at [0:42, 38:80]]> to <[[], [], [row]]> of tensor<1x1x80xf32> : tensor<1x1x42xf32> -> tensor<1x1x40xf32>
+    %dw = nn.conv_filter_grad %h, %dy {strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 1, 0>} : tensor<1x1x41xf32>, tensor<1x1x40xf32> -> tensor<1x1x3xf32>
+    return %dx, %dw : tensor<1x1x40xf32>, tensor<1x1x3xf32>
+  }
+}
+
+// -----
+
+// With stride 2 only rank 1 has a halo. Rank 0 sends, and copies nothing.
 // CHECK-LABEL: func.func @predict_c0
-// CHECK: nn.max_pool
-// CHECK-NOT: nn.max_pool
+// CHECK-NEXT: spmd.halo_exchange %arg0 {{.*}} {spmd.strips}
+// CHECK-NEXT: nn.max_pool %arg0
+// CHECK-NEXT: return
 // CHECK-LABEL: func.func @predict_c1
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: %[[OWN:.*]] = nn.slice %arg0 {sizes = array<i64: 1, 1, 7>, starts = array<i64: 0, 0, 1>
-// CHECK-NEXT: %[[IN:.*]] = nn.max_pool %[[OWN]] {{.*}}pads = array<i64: 0, 0>{{.*}} : tensor<1x1x7xf32> -> tensor<1x1x3xf32>
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0
+// CHECK-NEXT: %[[OWN:.*]] = nn.max_pool %arg0 {{.*}}pads = array<i64: 1, 0>, spmd.windows
 // CHECK-NEXT: %[[ROWS:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 3>, starts = array<i64: 0, 0, 0>
-// CHECK-NEXT: %[[TOP:.*]] = nn.max_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 0>{{.*}} : tensor<1x1x3xf32> -> tensor<1x1x1xf32>
-// CHECK-NEXT: nn.concat %[[TOP]], %[[IN]] {axis = 2 : i64}
+// CHECK-NEXT: %[[TOP:.*]] = nn.max_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 0>{{.*}} -> tensor<1x1x1xf32>
+// CHECK-NEXT: nn.insert_slice %[[TOP]] into %[[OWN]] {starts = array<i64: 0, 0, 0>}
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
   spmd.class @c1 ranks [1]
@@ -72,11 +119,11 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 
 // With dilation 2 a window of three spans five rows, and the halo has two.
 // CHECK-LABEL: func.func @predict_c0
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: %[[IN:.*]] = nn.avg_pool %arg0 {{.*}}pads = array<i64: 2, 0>{{.*}} : tensor<1x1x8xf32> -> tensor<1x1x6xf32>
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0
+// CHECK-NEXT: %[[OWN:.*]] = nn.avg_pool %arg0 {{.*}}pads = array<i64: 2, 2>, spmd.windows
 // CHECK-NEXT: %[[ROWS:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 6>, starts = array<i64: 0, 0, 4>
-// CHECK-NEXT: %[[END:.*]] = nn.avg_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 0>{{.*}} : tensor<1x1x6xf32> -> tensor<1x1x2xf32>
-// CHECK-NEXT: nn.concat %[[IN]], %[[END]]
+// CHECK-NEXT: %[[END:.*]] = nn.avg_pool %[[ROWS]] {{.*}}pads = array<i64: 0, 0>{{.*}} -> tensor<1x1x2xf32>
+// CHECK-NEXT: nn.insert_slice %[[END]] into %[[OWN]] {starts = array<i64: 0, 0, 6>}
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<1x1x8xf32>) -> tensor<1x1x8xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
@@ -88,39 +135,35 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 
 // -----
 
-// Two cut dimensions: the rows that need no row from below are split again by
-// columns. Of the last row the corner is read as well.
+// Two dimensions are sharded. The last row reads the corner too, so the last
+// column leaves it out.
 // CHECK-LABEL: func.func @predict_c0
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: %[[IN:.*]] = nn.max_pool %arg0 {{.*}}pads = array<i64: 1, 1, 0, 0>{{.*}} : tensor<1x1x4x4xf32> -> tensor<1x1x3x3xf32>
-// CHECK-NEXT: %[[A:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 4, 3>, starts = array<i64: 0, 0, 0, 2>
-// CHECK-NEXT: %[[RIGHT:.*]] = nn.max_pool %[[A]] {{.*}}pads = array<i64: 1, 0, 0, 0>{{.*}} -> tensor<1x1x3x1xf32>
-// CHECK-NEXT: %[[UP:.*]] = nn.concat %[[IN]], %[[RIGHT]] {axis = 3 : i64}
-// CHECK-NEXT: %[[B:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 3, 5>, starts = array<i64: 0, 0, 2, 0>
-// CHECK-NEXT: %[[LOW:.*]] = nn.max_pool %[[B]] {{.*}}pads = array<i64: 0, 1, 0, 0>{{.*}} -> tensor<1x1x1x4xf32>
-// CHECK-NEXT: nn.concat %[[UP]], %[[LOW]] {axis = 2 : i64}
+// CHECK-NEXT: %[[H:.*]] = spmd.halo_exchange %arg0
+// CHECK-NEXT: %[[OWN:.*]] = nn.max_pool %arg0 {{.*}}pads = array<i64: 1, 1, 1, 1>, spmd.windows
+// CHECK-NEXT: %[[A:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 3, 41>, starts = array<i64: 0, 0, 38, 0>
+// CHECK-NEXT: %[[B:.*]] = nn.slice %[[H]] {sizes = array<i64: 1, 1, 40, 3>, starts = array<i64: 0, 0, 0, 38>
+// CHECK-NEXT: %[[LOW:.*]] = nn.max_pool %[[A]] {{.*}}pads = array<i64: 0, 1, 0, 0>{{.*}} -> tensor<1x1x1x40xf32>
+// CHECK-NEXT: %[[Y:.*]] = nn.insert_slice %[[LOW]] into %[[OWN]] {starts = array<i64: 0, 0, 39, 0>}
+// CHECK-NEXT: %[[RIGHT:.*]] = nn.max_pool %[[B]] {{.*}}pads = array<i64: 1, 0, 0, 0>{{.*}} -> tensor<1x1x39x1xf32>
+// CHECK-NEXT: nn.insert_slice %[[RIGHT]] into %[[Y]] {starts = array<i64: 0, 0, 0, 39>}
 module attributes {dist.grid = #dist.grid<row = 2, col = 2>} {
   spmd.class @c0 ranks [0]
-  func.func @predict_c0(%x: tensor<1x1x4x4xf32>) -> tensor<1x1x4x4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
-    %h = spmd.halo_exchange %x over ["row", "col"] from <[[], [], [row], [col]]> to <[[], [], [row] at [0:5, 3:8], [col] at [0:5, 3:8]]> of tensor<1x1x8x8xf32> : tensor<1x1x4x4xf32> -> tensor<1x1x5x5xf32>
-    %y = nn.max_pool %h {kernel = array<i64: 3, 3>, strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 0>} : tensor<1x1x5x5xf32> -> tensor<1x1x4x4xf32>
-    return %y : tensor<1x1x4x4xf32>
+  func.func @predict_c0(%x: tensor<1x1x40x40xf32>) -> tensor<1x1x40x40xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
+    %h = spmd.halo_exchange %x over ["row", "col"] from <[[], [], [row], [col]]> to <[[], [], [row] at [0:41, 39:80], [col] at [0:41, 39:80]]> of tensor<1x1x80x80xf32> : tensor<1x1x40x40xf32> -> tensor<1x1x41x41xf32>
+    %y = nn.max_pool %h {kernel = array<i64: 3, 3>, strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 1, 1, 0, 0>} : tensor<1x1x41x41xf32> -> tensor<1x1x40x40xf32>
+    return %y : tensor<1x1x40x40xf32>
   }
 }
 
 // -----
 
-// The last window hangs over the edge (ceil mode). A mean counts what is inside
-// the padded extent only, and padding would be counted: it is left alone. A
-// maximum is not: padding never wins.
+// The last window hangs over the edge (ceil mode). That is no padding, which a
+// mean would count.
 // CHECK-LABEL: func.func @predict_c1
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
-// CHECK-NEXT: nn.avg_pool %[[H]] {{.*}} : tensor<1x1x4xf32> -> tensor<1x1x2xf32>
-// CHECK-NEXT: %[[G:.*]] = spmd.halo_exchange %arg1
-// CHECK-NEXT: %[[OWN:.*]] = nn.slice %arg1 {sizes = array<i64: 1, 1, 2>, starts = array<i64: 0, 0, 1>
-// CHECK-NEXT: nn.max_pool %[[OWN]] {{.*}}pads = array<i64: 0, 1>{{.*}} : tensor<1x1x2xf32> -> tensor<1x1x1xf32>
-// CHECK: nn.max_pool {{.*}}pads = array<i64: 0, 0>{{.*}} : tensor<1x1x3xf32> -> tensor<1x1x1xf32>
-// CHECK: nn.concat
+// CHECK: nn.avg_pool %arg0 {{.*}}pads = array<i64: 1, 0>, spmd.windows
+// CHECK: nn.insert_slice
+// CHECK: nn.max_pool %arg1 {{.*}}pads = array<i64: 1, 0>, spmd.windows
+// CHECK: nn.insert_slice
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c1 ranks [1]
   func.func @predict_c1(%x: tensor<1x1x3xf32>, %z: tensor<1x1x3xf32>) -> (tensor<1x1x2xf32>, tensor<1x1x2xf32>) attributes {spmd.class = @c1, spmd.phase = #spmd.phase<predict>} {
@@ -165,12 +208,13 @@ module attributes {dist.grid = #dist.grid<row = 3>} {
 
 // -----
 
-// Of two that read the same halo the first hides it.
+// Two operations share one exchange.
 // CHECK-LABEL: func.func @predict_c0
-// CHECK: %[[H:.*]] = spmd.halo_exchange %arg0
+// CHECK-NEXT: spmd.halo_exchange %arg0 {{.*}} {spmd.strips}
 // CHECK-NEXT: nn.max_pool %arg0
-// CHECK: nn.concat
-// CHECK-NEXT: nn.avg_pool %[[H]] {{.*}} : tensor<1x1x5xf32> -> tensor<1x1x4xf32>
+// CHECK: nn.insert_slice
+// CHECK-NEXT: nn.avg_pool %arg0
+// CHECK: nn.insert_slice
 module attributes {dist.grid = #dist.grid<row = 2>} {
   spmd.class @c0 ranks [0]
   func.func @predict_c0(%x: tensor<1x1x4xf32>) -> (tensor<1x1x4xf32>, tensor<1x1x4xf32>) attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
@@ -183,10 +227,9 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
 
 // -----
 
-// What is no window keeps its exchange: gradients are hidden by what else there
-// is to compute.
+// Any other operation reads the assembled shard.
 // CHECK-LABEL: func.func @step_c0
-// CHECK: %[[H:.*]] = spmd.halo_exchange
+// CHECK: %[[H:.*]] = spmd.halo_exchange {{.*}} of tensor<1x1x8xf32> :
 // CHECK-NEXT: nn.relu %[[H]]
 // CHECK-NEXT: return
 module attributes {dist.grid = #dist.grid<row = 2>} {

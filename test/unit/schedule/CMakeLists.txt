@@ -1,5 +1,6 @@
 partita_add_unit_test(PartitaScheduleTests
   ArenaPlannerTest.cpp
+  BordersTest.cpp
   OverlapTest.cpp
   LINK PartitaSchedule)
 

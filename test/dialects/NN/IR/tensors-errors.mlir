@@ -146,6 +146,22 @@ func.func @slice_c2_backwards(%x: tensor<6xf32>) {
 
 // -----
 
+func.func @insert_slice_c1(%x: tensor<4x3xf32>, %row: tensor<3xf32>) {
+  // expected-error @+1 {{needs an update of the rank and element type of 'tensor<4x3xf32>', and a start for each dimension}}
+  %y = nn.insert_slice %row into %x {starts = array<i64: 0, 0>} : tensor<3xf32> into tensor<4x3xf32>
+  return
+}
+
+// -----
+
+func.func @insert_slice_c2(%x: tensor<4x3xf32>, %rows: tensor<2x3xf32>) {
+  // expected-error @+1 {{dimension 0: 2 elements from 3 do not lie inside size 4}}
+  %y = nn.insert_slice %rows into %x {starts = array<i64: 3, 0>} : tensor<2x3xf32> into tensor<4x3xf32>
+  return
+}
+
+// -----
+
 func.func @pad_c1_count(%x: tensor<2x3xf32>) {
   // expected-error @+1 {{'nn.pad' needs a low, interior and high for each of 2 dimensions}}
   %y = nn.pad %x {low = array<i64: 0>, interior = array<i64: 0, 0>, high = array<i64: 0, 0>} : tensor<2x3xf32>

@@ -210,6 +210,32 @@ private:
           staging[staging.size() - 1 - guard] != kMark)
         throw Error(textOf(move) + ", rank " + std::to_string(rank.index) +
                     ": written behind a buffer");
+    if (move.kind == MoveKind::haloExchange || move.kind == MoveKind::exchange)
+      checkStrips(move, redistribution, x.data(), staging.data());
+  }
+
+  /// Unpacks the first and the second half of each dimension on their own.
+  template <typename T>
+  void checkStrips(const Case &move, const Redistribution &redistribution,
+                   const T *x, const T *staging) {
+    Tile target = tileOf(rank.grid(), move.dims, move.to, rank.index);
+    for (std::size_t half = 0; half < 2 * move.dims.size(); ++half) {
+      std::size_t dim = half / 2;
+      Tile box = target;
+      Dims starts(move.dims.size(), 0);
+      starts[dim] = half % 2 ? target.size[dim] / 2 : 0;
+      box.start[dim] += starts[dim];
+      box.size[dim] = (target.size[dim] + 1) / 2;
+      std::vector<T> expected, found(std::size_t(box.elements()));
+      forPlaces(move.dims, box, [&](std::int64_t place) {
+        expected.push_back(expectedAt<T>(move, place));
+      });
+      HaloStrip strip(redistribution, starts, box.size);
+      strip.unpack(rank.compute, x, staging, found.data());
+      if (found != expected)
+        throw Error(textOf(move) + ", rank " + std::to_string(rank.index) +
+                    ": wrong strip at " + toString(starts));
+    }
   }
 
   Communicator *groups[4] = {};
