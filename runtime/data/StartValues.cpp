@@ -11,6 +11,7 @@
 #include "io/Encoding.h"
 
 #include <algorithm>
+#include <filesystem>
 
 using namespace partita;
 
