@@ -447,6 +447,9 @@ private:
 
   /// Several small values as one call.
   void emitJoint(ArrayRef<Operation *> members) {
+    // The operand of a later member may still be on its way from a collective.
+    for (Operation *member : members)
+      completeFor(member);
     auto first = cast<spmd::AllReduceOp>(members.front());
     auto last = cast<spmd::AllReduceOp>(members.back());
     int64_t begin = memory.offsetOf(memory.storageOf(first.getX()));
