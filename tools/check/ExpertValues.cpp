@@ -23,19 +23,28 @@ int ValueCheck::followOwnRows(const Action &action) {
   int found = -1;
   std::string name;
   bool isMixed = false;
+  // A part of a bucket may lie on the begin of a longer, older temporary.
+  auto isRemnant = [&](const Value &value) {
+    if (value.buffer < 0 ||
+        phase.buffers[value.buffer].purpose != Purpose::temporary)
+      return false;
+    std::vector<Values::Piece> pieces =
+        values.in(phase.buffers[value.buffer].bytes);
+    return !pieces.empty() && pieces.front().value->buffer != value.buffer;
+  };
   for (int index : isCall ? std::vector{action.buffer} : action.reads)
-    values.forEach(phase.buffers[index].bytes,
-                   [&](const Bytes &, const Value &value) {
-                     // Gaps of buckets may hold what an earlier buffer has left
-                     // there.
-                     if (value.ownRows < 0 ||
-                         (phase.buffers[index].purpose == Purpose::bucket &&
-                          isLeftInGap(phase.buffers[index], value)))
-                       return;
-                     isMixed |= found >= 0 && found != value.ownRows;
-                     found = value.ownRows;
-                     name = phase.buffers[index].name;
-                   });
+    values.forEach(
+        phase.buffers[index].bytes, [&](const Bytes &, const Value &value) {
+          // Gaps of buckets may hold what an earlier buffer has left
+          // there.
+          if (value.ownRows < 0 ||
+              (phase.buffers[index].purpose == Purpose::bucket &&
+               (isLeftInGap(phase.buffers[index], value) || isRemnant(value))))
+            return;
+          isMixed |= found >= 0 && found != value.ownRows;
+          found = value.ownRows;
+          name = phase.buffers[index].name;
+        });
   if (found < 0)
     return action.keepsOwnRows ? action.expertShards : -1;
 
