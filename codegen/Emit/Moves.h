@@ -64,7 +64,8 @@ private:
     std::string label;
     /// Elements of the staging buffer; empty for a slice.
     Number staging;
-    /// Of a strip: the object of its exchange, and its box.
+    /// If this is a strip, `exchange` is the index of the halo exchange that it
+    /// is unpacked from, and `starts` and `sizes` give its box in that result.
     int exchange = -1;
     llvm::SmallVector<Number, 5> starts, sizes;
   };

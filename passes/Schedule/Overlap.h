@@ -95,7 +95,7 @@ struct Speeds {
   }
 };
 
-/// Returns those that the module's machine gives a rank.
+/// Returns the device and the link that a rank has on the module's machine.
 Speeds speedsOnMachine(mlir::ModuleOp module, int64_t rank);
 
 /// Reorders the operations of a function: products of gathered factors come

@@ -42,7 +42,7 @@ std::string boxText(const Box &box) {
 /// may begin outside of the shard that its halo surrounds.
 using Origins = SmallVector<std::pair<Value, SmallVector<int64_t>>, 2>;
 
-/// What is known of the contents of a buffer.
+/// Records which buffers a buffer is a box of, and which launch computed it.
 struct Contents {
   Origins origins;
   /// The convolution or pool that has computed them, and the origins of its

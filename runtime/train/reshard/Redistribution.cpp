@@ -430,7 +430,7 @@ void Redistribution::doSlice(Stream &stream, const void *x, void *y) const {
 // Strips
 //===----------------------------------------------------------------------===//
 
-/// From x to the strip, and from the staging buffer to it.
+/// `kept` copies from x to the strip, and `unpacked` from the staging buffer.
 struct HaloStrip::Copies {
   std::optional<CopyBoxes> kept, unpacked;
 };
