@@ -102,7 +102,10 @@ endfunction()
 
 partita_find_cuda_library(CUDNN cudnn.h 9 0 cudnn_version.h)
 partita_find_cuda_library(NCCL nccl.h 2 18 nccl.h)
-if(PARTITA_CUDNN_FOUND AND PARTITA_NCCL_FOUND)
+if(NOT CUDA_cufft_LIBRARY)
+  message(STATUS "cuFFT not found: no programs for GPUs; install it beside the "
+    "toolkit, or set CUDA_cufft_LIBRARY")
+elseif(PARTITA_CUDNN_FOUND AND PARTITA_NCCL_FOUND)
   set(PARTITA_CUDA_FOUND ON)
 endif()
 

@@ -38,6 +38,9 @@ set(manual "${CMAKE_INSTALL_DATADIR}/doc/partita")
 install(DIRECTORY "${PROJECT_SOURCE_DIR}/docs" DESTINATION "${manual}")
 install(FILES "${PROJECT_SOURCE_DIR}/README.md" "${PROJECT_SOURCE_DIR}/LICENSE"
   "${PROJECT_SOURCE_DIR}/CONTRIBUTING.md" DESTINATION "${manual}")
+install(FILES
+  "${PROJECT_SOURCE_DIR}/runtime/kernels/cpu/third_party/pocketfft/LICENSE.md"
+  DESTINATION "${manual}/licenses/pocketfft")
 install(DIRECTORY "${PROJECT_SOURCE_DIR}/tools/python/partita_torch"
   DESTINATION "${CMAKE_INSTALL_DATADIR}/partita/python"
   PATTERN __pycache__ EXCLUDE)

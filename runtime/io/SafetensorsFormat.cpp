@@ -22,7 +22,7 @@ static std::int64_t widthOf(const std::string &type) {
   static constexpr std::pair<const char *, int> kWidths[] = {
       {"F64", 8}, {"I64", 8}, {"U64", 8},  {"F32", 4}, {"I32", 4},
       {"U32", 4}, {"F16", 2}, {"BF16", 2}, {"I16", 2}, {"U16", 2},
-      {"I8", 1},  {"U8", 1},  {"BOOL", 1}};
+      {"C64", 8}, {"I8", 1},  {"U8", 1},   {"BOOL", 1}};
   for (auto [name, width] : kWidths)
     if (type == name)
       return width;
@@ -62,6 +62,11 @@ static std::string readTensor(const Json &entry, std::string_view data,
            " bytes between its offsets, which its shape " + dumpJson(shape) +
            " of " + tensor.type + " contradicts";
   tensor.bytes = data.substr(begin, end - begin);
+  // A model holds a complex tensor as pairs of floats.
+  if (tensor.type == "C64") {
+    tensor.type = "F32";
+    tensor.shape.push_back(2);
+  }
   return "";
 }
 

@@ -9,6 +9,7 @@
 #define PARTITA_RUNTIME_KERNELS_PLANS_H
 
 #include "Sizes.h"
+#include "partita/fourier.h"
 
 #include <numeric>
 
@@ -28,6 +29,27 @@ struct ConcatPlan {
   }
   std::int64_t outer, total = 0;
   Dims parts;
+};
+
+struct DftPlan {
+  explicit DftPlan(const DftSizes &sizes)
+      : sizes(sizes), xWidth(sizes.length * sizes.parts),
+        yWidth(2 * sizes.bins()) {
+    checkShape("dft", {sizes.rows});
+    if (sizes.length < 1 || sizes.parts < 1 || sizes.parts > 2)
+      refuse("dft", "found signals of " +
+                        toString({sizes.length, sizes.parts}) +
+                        ", expected at least one number of 1 or 2 parts");
+    if (sizes.trimmed < 0 || sizes.bins() < 1 ||
+        (sizes.trimmed > 0 && sizes.parts == 2))
+      refuse("dft", "found " + std::to_string(sizes.trimmed) +
+                        " trimmed bins, expected fewer than a real signal has");
+    if (sizes.inverse)
+      std::swap(xWidth, yWidth);
+  }
+  DftSizes sizes;
+  /// The floats in a row of x and of y.
+  std::int64_t xWidth, yWidth;
 };
 
 struct CumSumPlan {

@@ -21,9 +21,12 @@ target_link_libraries(emulated-cudnn-judge PRIVATE PartitaEmulatedRuntime)
 set_target_properties(cudnn-judge emulated-cudnn-judge PROPERTIES
   RUNTIME_OUTPUT_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/../bin")
 
-add_executable(grouped-judge GroupedJudge.cpp)
-target_link_libraries(grouped-judge PRIVATE PartitaKernelsCuda)
-target_include_directories(grouped-judge SYSTEM PRIVATE
-  "${PARTITA_CUDNN_INCLUDE_DIR}")
-set_target_properties(grouped-judge PROPERTIES
-  RUNTIME_OUTPUT_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/../bin")
+foreach(name IN ITEMS Conv Grouped)
+  string(TOLOWER "${name}-judge" judge)
+  add_executable(${judge} ${name}Judge.cpp)
+  target_link_libraries(${judge} PRIVATE PartitaKernelsCuda)
+  target_include_directories(${judge} SYSTEM PRIVATE
+    "${PARTITA_CUDNN_INCLUDE_DIR}")
+  set_target_properties(${judge} PROPERTIES
+    RUNTIME_OUTPUT_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/../bin")
+endforeach()

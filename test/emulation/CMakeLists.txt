@@ -35,11 +35,13 @@ endfunction()
 add_library(PartitaEmulation STATIC
   library/Attention.cpp
   library/AttentionRules.cpp
+  library/Backend.cpp
   library/Blas.cpp
   library/Blocks.cpp
   library/Convolutions.cpp
   library/Crash.cpp
   library/Fault.cpp
+  library/Fft.cpp
   library/Fibers.cpp
   library/Graphs.cpp
   library/Grouped.cpp
@@ -150,8 +152,6 @@ if(PARTITA_CUDA_FOUND)
   target_include_directories(CudaConstants SYSTEM PRIVATE
     ${CUDAToolkit_INCLUDE_DIRS} "${PARTITA_CUDNN_INCLUDE_DIR}"
     "${PARTITA_NCCL_INCLUDE_DIR}")
-  # cuDNN calls the convolutions that we use deprecated.
-  target_compile_options(CudaConstants PRIVATE -Wno-deprecated-declarations)
   add_test(NAME emulation.constants
     COMMAND "${CMAKE_COMMAND}" -DEMULATED=$<TARGET_FILE:EmulatedConstants>
       -DREAL=$<TARGET_FILE:CudaConstants>
@@ -165,6 +165,7 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/AttentionTest.cpp"
   "${kernels}/ConvTest.cpp"
   "${kernels}/CopyBoxesTest.cpp"
+  "${kernels}/DftTest.cpp"
   "${kernels}/FusedTest.cpp"
   "${kernels}/GatherTest.cpp"
   "${kernels}/GroupNormTest.cpp"
@@ -174,6 +175,7 @@ partita_add_unit_test(EmulatedKernelTests
   "${kernels}/NormalizeTest.cpp"
   "${kernels}/PoolTest.cpp"
   "${kernels}/RecurrentTest.cpp"
+  "${kernels}/RemapTest.cpp"
   "${kernels}/RoutedTest.cpp"
   "${kernels}/SoftmaxTest.cpp"
   unit/CudnnAttentionTest.cpp

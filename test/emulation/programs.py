@@ -388,7 +388,7 @@ def self_check(setting):
     check(re.search(r"\d matmuls, \d convolutions and [1-9] attentions are right",
                     result.stdout), result.stdout + result.stderr)
     for work, text in (("cublasLtMatmul", "the matmul of "),
-                       ("cudnnConvolutionBackwardFilter", "the filter gradient"),
+                       ("conv_filter_grad", "the filter gradient"),
                        ("Graph::execute", "attention of ")):
         result = with_environment(setting, {"PARTITA_EMULATION_DROP": work},
                                   program, 2, ["--self-check"])
@@ -414,12 +414,10 @@ def library_program(setting):
 def library_failures(setting):
     """A library call fails on one rank, as kernels are made, run or captured."""
     program = library_program(setting)
-    running = """cublasLtMatmul cudnnConvolutionForward
-        cudnnConvolutionBackwardFilter Graph::execute"""
+    running = "cublasLtMatmul cudnnBackendExecute Graph::execute"
     making = """cublasLtCreate cublasLtMatmulAlgoGetHeuristic cudnnCreate
-        cudnnGetConvolutionForwardAlgorithm_v7 """
-    names = {"Graph::execute": "cuDNN's attention",
-             "cudnnGetConvolutionForwardAlgorithm_v7": "Algorithm_v7"}
+        cudnnBackendFinalize """
+    names = {"Graph::execute": "cuDNN's attention"}
     expect_named(setting, program, 2,
                  {"first": making + running, "capture": running}, names)
     result = with_environment(
@@ -427,7 +425,7 @@ def library_failures(setting):
         ["--synthetic", "--steps", "1"])
     check(result.returncode == 0, result.stderr)
     says(result, "note: the filter gradient of the convolution of [2, 3, ",
-         "runs as plain loops: cuDNN has no deterministic algorithm",
+         "runs as plain loops: cuDNN has no deterministic engine",
          "note: attention runs without cuDNN")
 
 

@@ -186,7 +186,12 @@ class Bundle:
         for name in dict.fromkeys(map(self.soname_of, bundled)):
             self.add_library(name, LIBRARIES)
             lines.append(f"library {relpath(LIBRARIES, 'lib')}/{name}")
-        lines += [f"find {name}" for name in dict.fromkeys(found)]
+        # Only programs with a Fourier transform load and ship cuFFT.
+        optional = [name for name in found if name.startswith("libcufft.")]
+        for name in dict.fromkeys(found):
+            lines += [f"find {name}"] * (name not in optional)
+        lines += ["link -Wl,--as-needed", *(f"find {name}" for name in optional)]
+        lines.append("link -Wl,--no-as-needed")
         lines += ["link -pthread", "link -ldl", "link -lrt"]
         link_file.write_text("\n".join(lines) + "\n")
 
@@ -214,8 +219,8 @@ class Bundle:
         frontend = next(self.cuda.glob("nvidia_cudnn_frontend-*/licenses"))
         shutil.copytree(frontend, folder / "cudnn-frontend")
         (folder / "README.txt").write_text(
-            "The wheel holds code of oneDNN, cudnn-frontend and these packages\n"
-            "of conda-forge, whose recipes name their sources.\n\n"
+            "The wheel holds code of oneDNN, cudnn-frontend, pocketfft and these\n"
+            "packages of conda-forge, whose recipes name their sources.\n\n"
             + "\n".join(listed)
             + "\n"
         )

@@ -25,6 +25,7 @@ set(sources
   CumSum.cpp
   Depthwise.cpp
   Dequantize.cpp
+  Dft.cpp
   DropoutMask.cpp
   Gather.cpp
   GroupNorm.cpp
@@ -44,6 +45,7 @@ set(sources
   Product.cpp
   Recurrent.cpp
   Reduce.cpp
+  Remap.cpp
   Rotary.cpp
   RoutedMatmul.cpp
   Slice.cpp
@@ -73,6 +75,7 @@ foreach(level IN LISTS levels)
     set_target_properties(${name} PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
   endif()
   target_link_libraries(${name} PRIVATE DNNL::dnnl)
+  target_include_directories(${name} SYSTEM PRIVATE third_party/pocketfft)
 
   # The loops are written for the vectoriser: -O3 whatever the build type, except
   # where someone wants to step through them.

@@ -18,16 +18,19 @@ partita_add_runtime_library(PartitaKernelsCuda
   AxisMap.cpp
   CausalConv.cu
   ConvDirect.cu
+  ConvTiles.cpp
   Convolution.cpp
   CopyBoxes.cu
   CudnnAttention.cpp
   CudnnConv.cpp
+  CudnnGraph.cpp
   CudnnInPlace.cu
   CudnnPass.cu
   CudnnRagged.cu
   CudnnTiled.cu
   CumSum.cu
   Dequantize.cu
+  Dft.cu
   DropoutMask.cu
   Gather.cu
   GroupNorm.cu
@@ -49,6 +52,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   Reduce.cu
   Reduction.cpp
   Relayout.cu
+  Remap.cu
   Rotary.cu
   RoutedMatmul.cpp
   RoutedRows.cu
@@ -63,6 +67,9 @@ target_include_directories(PartitaKernelsCuda SYSTEM PRIVATE
   "${PARTITA_CUDNN_INCLUDE_DIR}")
 target_link_libraries(PartitaKernelsCuda PRIVATE
   "${PARTITA_CUDNN_LIBRARY}" CUDA::cublas CUDA::cublasLt)
+# Only programs with a Fourier transform load cuFFT, and ship it to other hosts.
+target_link_libraries(PartitaKernelsCuda PRIVATE
+  "-Wl,--push-state,--as-needed,${CUDA_cufft_LIBRARY},--pop-state")
 if(PARTITA_CUDNN_FRONTEND_FOUND)
   set_source_files_properties(CudnnAttention.cpp PROPERTIES
     COMPILE_DEFINITIONS PARTITA_HAVE_CUDNN_FRONTEND

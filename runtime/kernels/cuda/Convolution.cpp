@@ -6,29 +6,24 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// cuDNN wants its three tensors of one type and layout, and pads both ends of
-// an axis alike. A tensor that the program holds otherwise goes through the
-// workspace; all others are used in place. Empty tensors and what cuDNN has no
-// deterministic algorithm for are computed directly, of floats with channels
-// first.
+// Runs the tiles of ConvTiles.h. Empty tensors and what cuDNN has no
+// deterministic engine for are computed by plain loops.
 //
 //===----------------------------------------------------------------------===//
 
 #include "../Fallback.h"
 #include "ConvDirect.h"
-#include "CudnnConv.h"
+#include "ConvTiles.h"
 #include "Fill.h"
 #include "KernelState.h"
-#include "Relayout.h"
 #include "partita/half.h"
+
+#include <array>
+#include <utility>
 
 using namespace partita;
 using namespace partita::kernels;
-using Direction = CudnnConv::Direction;
-
-/// Tensor cores read channels in groups of so many. With others cuDNN would pad
-/// them in each call.
-static constexpr std::int64_t kChannelsAtOnce = 8;
+using Direction = ConvPass;
 
 namespace {
 
@@ -37,103 +32,130 @@ struct Types {
   DType factors = DType::f32, result = DType::f32;
 };
 
-/// A factor or the result on its way from or to the program's buffer.
-struct Staged {
-  Relayout change;
-  /// Where it lies in the workspace.
-  std::size_t offset = 0;
-  bool isNeeded = false;
-};
-
 struct ConvState final : Kernel::State {
-  ConvState(const char *kernel, const ConvSizes &sizes, Direction direction,
-            Types types, bool hasBias)
-      : kernel(kernel), shape(kernel, sizes), direction(direction),
-        types(types), hasBias(hasBias), channelsLast(sizes.channelsLast) {}
+  ConvState(const char *kernel, Device &device, const ConvCall &call);
 
-  void chooseFormat(Device &device, const ConvSizes &sizes);
-  /// Lays out the workspace; `symmetric` is what cuDNN computes, if it does.
-  void stage(const ConvSizes &sizes, const Symmetric *symmetric);
   /// Queues the convolution of the two factors in the order of the call.
   void run(Stream &stream, const void *first, const void *second,
            const float *bias, void *to) const;
 
-  const char *kernel;
-  ConvShape shape;
-  Direction direction;
-  Types types;
-  bool hasBias, channelsLast;
-  /// Without it, the convolution is computed directly.
-  std::optional<CudnnConv> cudnn;
-  /// Of the tensors that are computed with.
-  ConvFormat format;
-  Staged factors[2], result;
-  /// In front of what cuDNN uses of the workspace.
-  std::size_t stagedBytes = 0;
-
 private:
-  void compute(Stream &stream, const void *first, const void *second,
-               void *space, void *to) const;
+  /// x, w and y, or their gradients.
+  using Tensors = std::array<const void *, 3>;
+
+  /// Returns which of the three is the result.
+  int resultIndex() const {
+    return call.pass == Direction::forward     ? 2
+           : call.pass == Direction::inputGrad ? 0
+                                               : 1;
+  }
+  /// Returns what a tile needs at the begin of the workspace, beside copies.
+  std::size_t scratchBytes(const ConvTile &tile) const {
+    if (tile.cudnn)
+      return aligned(tile.cudnn->plan.workspaceBytes());
+    return call.pass == Direction::filterGrad
+               ? aligned(convFilterGradWorkspace({kernel, tile.sizes}))
+               : 0;
+  }
+  void runTile(Stream &stream, const ConvTile &tile, Tensors given,
+               Store store) const;
+  void compute(Stream &stream, const ConvTile &tile, const Tensors &tensors,
+               void *space) const;
+
+  const char *kernel;
+  ConvCall call;
+  std::vector<ConvTile> tiles;
 };
 
 } // namespace
 
-/// The way back.
-static Relayout inverse(Relayout change) {
-  std::swap(change.from, change.to);
-  std::swap(change.fromCells, change.toCells);
-  std::swap(change.fromLast, change.toLast);
-  for (int &low : change.low)
-    low = -low;
-  return change;
-}
-
-void ConvState::stage(const ConvSizes &sizes, const Symmetric *symmetric) {
-  Dims none(sizes.in.size(), 0), out = sizes.out(), in = sizes.in, low = none;
-  if (symmetric) {
-    in = symmetric->sizes.in;
-    low.assign(symmetric->low.begin() + 2, symmetric->low.end());
+ConvState::ConvState(const char *kernel, Device &device, const ConvCall &call)
+    : kernel(kernel), call(call), tiles(planTiles({{}, &device}, call)) {
+  bool isSlow = false;
+  for (const ConvTile &tile : tiles) {
+    // A filter may lie anywhere in a bucket, so it always has room for a copy.
+    workspace = std::max(workspace, scratchBytes(tile) + tile.bytesOf(1) +
+                                        tile.stagedBytes());
+    // This refuses a tile with more elements than kernels can count.
+    (void)ConvShape(kernel, tile.sizes);
+    isSlow |= !tile.cudnn && !isEmptyConv(tile.sizes);
   }
-  bool last = format.channelsLast;
-  const Relayout x(sizes.batch, sizes.inChannels, sizes.in, in, low,
-                   channelsLast, last);
-  const Relayout y(sizes.batch, sizes.outChannels, out, out, none, channelsLast,
-                   last);
-  const Relayout w(sizes.outChannels, sizes.inChannels / sizes.groups,
-                   sizes.kernel, sizes.kernel, none, /*fromLast=*/false, last);
-  auto place = [&](Staged &staged, const Relayout &change, DType type) {
-    staged = {change, stagedBytes, !change.isNothing() || type != format.type};
-    if (staged.isNeeded)
-      stagedBytes += aligned(static_cast<std::size_t>(change.toCount()) *
-                             sizeOf(format.type));
-  };
-  place(factors[0], direction == Direction::inputGrad ? y : x, types.factors);
-  place(factors[1], direction == Direction::filterGrad ? y : w, types.factors);
-  place(result,
-        direction == Direction::forward     ? y
-        : direction == Direction::inputGrad ? x
-                                            : w,
-        types.result);
-  result.change = inverse(result.change);
+  if (isSlow)
+    noteFallback(describe(call) +
+                 " runs as plain loops: cuDNN has no deterministic engine "
+                 "for it within 512 MiB; try another --precision");
 }
 
-/// Channels last where the program has them so or tensor cores gain by it, and
-/// cuDNN has an algorithm for that.
-void ConvState::chooseFormat(Device &device, const ConvSizes &sizes) {
-  cudnnHandle_t handle = prepareCudnn(device);
-  bool suitsTensorCores =
-      types.factors != DType::f32 &&
-      sizes.inChannels / sizes.groups % kChannelsAtOnce == 0 &&
-      sizes.outChannels / sizes.groups % kChannelsAtOnce == 0;
-  for (bool last : {true, false}) {
-    if (last && !channelsLast && !suitsTensorCores)
-      continue;
-    cudnn = CudnnConv::make(handle, sizes, direction, {types.factors, last});
-    if (cudnn) {
-      format = {types.factors, last};
+void ConvState::run(Stream &stream, const void *first, const void *second,
+                    const float *bias, void *to) const {
+  const Tensors given =
+      call.pass == Direction::forward     ? Tensors{first, second, to}
+      : call.pass == Direction::inputGrad ? Tensors{to, second, first}
+                                          : Tensors{first, to, second};
+  stream.run(kernel, [&] {
+    for (const ConvTile &tile : tiles)
+      runTile(stream, tile, given,
+              call.pass == Direction::filterGrad && &tile != tiles.data()
+                  ? Store::add
+                  : Store::overwrite);
+    if (!call.hasBias)
       return;
-    }
+    const ConvSizes &sizes = call.sizes;
+    const std::int64_t cells = elementsOf(sizes.out());
+    addBias(stream, bias, /*relu=*/false, call.result, to,
+            sizes.batch * sizes.outChannels * cells, sizes.outChannels,
+            sizes.channelsLast ? 1 : cells);
+  });
+}
+
+void ConvState::runTile(Stream &stream, const ConvTile &tile, Tensors given,
+                        Store store) const {
+  const int result = resultIndex();
+  std::optional<std::size_t> places[3];
+  std::size_t bytes = scratchBytes(tile);
+  for (int i = 0; i < 3; ++i) {
+    const TileOperand &operand = tile.operands[i];
+    given[i] = static_cast<const std::byte *>(given[i]) +
+               operand.first * std::int64_t(sizeOf(operand.type));
+    bool isAligned =
+        reinterpret_cast<std::uintptr_t>(given[i]) % kCudnnAlignment == 0;
+    if (operand.isStaged || (tile.cudnn && !isAligned) ||
+        (i == result && store == Store::add))
+      places[i] = std::exchange(bytes, bytes + tile.bytesOf(i));
   }
+  auto *space = static_cast<std::byte *>(
+      kernels::workspace(stream, std::max(workspace, bytes)));
+  Tensors used = given;
+  for (int i = 0; i < 3; ++i) {
+    if (!places[i])
+      continue;
+    used[i] = space + *places[i];
+    if (i != result)
+      relayout(stream, tile.operands[i].change, tile.operands[i].type, given[i],
+               tile.type, space + *places[i]);
+  }
+  compute(stream, tile, used, space);
+  if (places[result])
+    relayout(stream, tile.operands[result].change.inverse(), tile.type,
+             used[result], call.result, const_cast<void *>(given[result]),
+             store);
+}
+
+void ConvState::compute(Stream &stream, const ConvTile &tile,
+                        const Tensors &tensors, void *space) const {
+  if (tile.cudnn)
+    return tile.cudnn->plan.run(stream, {tensors[0], tensors[1], tensors[2]},
+                                space);
+  const ConvShape shape(kernel, tile.sizes);
+  auto floats = [&](int i) {
+    return static_cast<float *>(const_cast<void *>(tensors[i]));
+  };
+  if (call.pass == Direction::forward)
+    convForward(stream, shape, floats(0), floats(1), floats(2));
+  else if (call.pass == Direction::inputGrad)
+    convInputGrad(stream, shape, floats(2), floats(1), floats(0));
+  else
+    convFilterGrad(stream, shape, floats(0), floats(2), floats(1));
 }
 
 static std::unique_ptr<Kernel::State>
@@ -142,74 +164,7 @@ prepare(const char *kernel, Device &device, const ConvSizes &sizes,
   checkConv(kernel, sizes);
   const ConvCall call{sizes, direction, bias, types.factors, types.result};
   libraryCalls().emplace_back(call);
-  auto state =
-      std::make_unique<ConvState>(kernel, sizes, direction, types, bias);
-  const ConvShape &shape = state->shape;
-  Symmetric symmetric(sizes);
-  bool isEmpty =
-      shape.xCount() == 0 || shape.wCount() == 0 || shape.yCount() == 0;
-  if (!isEmpty && symmetric.isPossible)
-    state->chooseFormat(device, symmetric.sizes);
-  if (!isEmpty && symmetric.isPossible && !state->cudnn)
-    noteFallback(
-        describe(call) +
-        " runs as plain loops: cuDNN has no deterministic algorithm for it "
-        "within 512 MiB; try a smaller --micro-batch or another --precision");
-  // The direct way has the workspace's begin.
-  if (!state->cudnn && direction == Direction::filterGrad)
-    state->stagedBytes = aligned(convFilterGradWorkspace(shape));
-  state->stage(sizes, state->cudnn ? &symmetric : nullptr);
-  state->workspace =
-      state->stagedBytes + (state->cudnn ? state->cudnn->workspaceBytes() : 0);
-  return reserved(device, std::move(state));
-}
-
-void ConvState::run(Stream &stream, const void *first, const void *second,
-                    const float *bias, void *to) const {
-  stream.run(kernel, [&] {
-    auto *space =
-        static_cast<std::byte *>(kernels::workspace(stream, workspace));
-    const void *given[] = {first, second};
-    for (int i = 0; i < 2; ++i) {
-      const Staged &factor = factors[i];
-      if (!factor.isNeeded)
-        continue;
-      relayout(stream, factor.change, types.factors, given[i], format.type,
-               space + factor.offset);
-      given[i] = space + factor.offset;
-    }
-    void *made = result.isNeeded ? space + result.offset : to;
-    compute(stream, given[0], given[1], space + stagedBytes, made);
-    if (result.isNeeded)
-      relayout(stream, result.change, format.type, made, types.result, to);
-    if (hasBias)
-      addBias(stream, bias, /*relu=*/false, types.result, to, shape.yCount(),
-              std::int64_t(shape.groups) * shape.outChannels,
-              channelsLast ? 1 : shape.outCells);
-  });
-}
-
-void ConvState::compute(Stream &stream, const void *first, const void *second,
-                        void *space, void *to) const {
-  if (!cudnn) {
-    auto *a = static_cast<const float *>(first);
-    auto *b = static_cast<const float *>(second);
-    auto *floats = static_cast<float *>(to);
-    return direction == Direction::forward
-               ? convForward(stream, shape, a, b, floats)
-           : direction == Direction::inputGrad
-               ? convInputGrad(stream, shape, a, b, floats)
-               : convFilterGrad(stream, shape, a, b, floats);
-  }
-  cuda::queue(stream, [&] {
-    cudnnHandle_t handle = cudnnOf(stream);
-    if (direction == Direction::forward)
-      cudnn->forward(handle, first, second, space, to);
-    else if (direction == Direction::inputGrad)
-      cudnn->inputGrad(handle, first, second, space, to);
-    else
-      cudnn->filterGrad(handle, first, second, space, to);
-  });
+  return reserved(device, std::make_unique<ConvState>(kernel, device, call));
 }
 
 //===----------------------------------------------------------------------===//

@@ -44,7 +44,7 @@ __device__ std::int64_t sourceOf(const Relayout &change, std::int64_t cell) {
                   : -1;
 }
 
-__global__ void relayoutKernel(Relayout change, Packs x, Packs y) {
+__global__ void relayoutKernel(Relayout change, Packs x, Packs y, bool adds) {
   // One column more than needed puts the elements of a column into different
   // banks.
   __shared__ float tile[kTile][kTile + 1];
@@ -57,8 +57,8 @@ __global__ void relayoutKernel(Relayout change, Packs x, Packs y) {
     std::int64_t image = i / (across * down), place = i % (across * down);
     std::int64_t firstChannel = place / across * kTile;
     std::int64_t firstCell = place % across * kTile;
-    std::int64_t from = image * change.channels * change.fromCells;
-    std::int64_t to = image * change.channels * change.toCells;
+    std::int64_t from = image * change.channels * change.fromPitch;
+    std::int64_t to = image * change.channels * change.toPitch;
     for (int row = firstRow; row < kTile; row += kRows) {
       int inTile = change.fromLast ? row : column;
       std::int64_t channel = firstChannel + (change.fromLast ? column : row);
@@ -66,7 +66,7 @@ __global__ void relayoutKernel(Relayout change, Packs x, Packs y) {
         continue;
       std::int64_t cell = sourceOf(change, firstCell + inTile);
       std::int64_t at = change.fromLast ? cell * change.channels + channel
-                                        : channel * change.fromCells + cell;
+                                        : channel * change.fromPitch + cell;
       tile[channel - firstChannel][inTile] =
           cell < 0 ? 0.0f : x.load<1>(from + at).at[0];
     }
@@ -75,10 +75,12 @@ __global__ void relayoutKernel(Relayout change, Packs x, Packs y) {
       int inTile = change.toLast ? row : column;
       std::int64_t channel = firstChannel + (change.toLast ? column : row);
       std::int64_t cell = firstCell + inTile;
-      if (channel < change.channels && cell < change.toCells)
-        y.store(to + (change.toLast ? cell * change.channels + channel
-                                    : channel * change.toCells + cell),
-                Pack<1>{{tile[channel - firstChannel][inTile]}});
+      if (channel >= change.channels || cell >= change.toCells)
+        continue;
+      std::int64_t at = to + (change.toLast ? cell * change.channels + channel
+                                            : channel * change.toPitch + cell);
+      float value = tile[channel - firstChannel][inTile];
+      y.store(at, Pack<1>{{adds ? y.load<1>(at).at[0] + value : value}});
     }
     __syncthreads();
   }
@@ -104,16 +106,30 @@ Relayout::Relayout(std::int64_t images, std::int64_t channels,
     toCells *= toDims[i];
     isPadded |= lows[i] != 0 || fromDims[i] != toDims[i];
   }
+  fromPitch = fromCells;
+  toPitch = toCells;
+}
+
+Relayout Relayout::inverse() const {
+  Relayout back = *this;
+  std::swap(back.from, back.to);
+  std::swap(back.fromCells, back.toCells);
+  std::swap(back.fromPitch, back.toPitch);
+  std::swap(back.fromLast, back.toLast);
+  for (int &each : back.low)
+    each = -each;
+  return back;
 }
 
 void kernels::relayout(Stream &stream, const Relayout &change, DType xType,
-                       const void *x, DType yType, void *y) {
-  if (change.isNothing())
+                       const void *x, DType yType, void *y, Store store) {
+  if (change.isNothing() && store != Store::add)
     return convert(stream, change.toCount(), xType, x, yType, y);
   std::int64_t tiles = change.images * ((change.toCells + kTile - 1) / kTile) *
                        ((change.channels + kTile - 1) / kTile);
   cuda::launch(relayoutKernel, cuda::blocksFor(tiles, 1), dim3(kTile, kRows), 0,
-               stream, change, Packs(x, xType), Packs(y, yType));
+               stream, change, Packs(x, xType), Packs(y, yType),
+               store == Store::add);
 }
 
 void kernels::convert(Stream &stream, std::int64_t count, DType xType,

@@ -16,7 +16,7 @@
 #define PARTITA_KERNELS_CUDA_RELAYOUT_H
 
 #include "partita/device.h"
-#include "partita/types.h"
+#include "partita/kernels.h"
 
 namespace partita::kernels {
 
@@ -31,20 +31,29 @@ struct Relayout {
 
   /// Whether every element stays in its place.
   bool isNothing() const {
-    return !isPadded && (fromLast == toLast || channels == 1 || toCells == 1);
+    bool isOneRun =
+        images <= 1 && (fromLast == toLast) && (fromLast || channels == 1);
+    return !isPadded && (fromPitch == toPitch || isOneRun) &&
+           (fromLast == toLast || channels == 1 || toCells == 1);
   }
+  /// Returns the way back.
+  Relayout inverse() const;
   std::int64_t toCount() const { return images * channels * toCells; }
 
   std::int64_t images = 0, channels = 0;
   /// Depth, height and width, and the cells of a channel.
   int from[3] = {1, 1, 1}, to[3] = {1, 1, 1}, low[3] = {0, 0, 0};
   std::int64_t fromCells = 1, toCells = 1;
+  /// The cells of a channel in memory. There are more if the images are some
+  /// rows of larger ones.
+  std::int64_t fromPitch = 1, toPitch = 1;
   bool isPadded = false, fromLast = false, toLast = false;
 };
 
 /// Queues y = relayout(x). The types, here and below, are f32, bf16 or f16.
 void relayout(Stream &stream, const Relayout &change, DType xType,
-              const void *x, DType yType, void *y);
+              const void *x, DType yType, void *y,
+              Store store = Store::overwrite);
 /// Queues y[0..count) = x.
 void convert(Stream &stream, std::int64_t count, DType xType, const void *x,
              DType yType, void *y);

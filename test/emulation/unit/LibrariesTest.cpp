@@ -13,7 +13,7 @@
 #include "Testing.h"
 
 #include "cublasLt.h"
-#include "cudnn.h"
+#include "cudnn_graph.h"
 
 #include <algorithm>
 #include <cmath>
@@ -341,7 +341,7 @@ TEST(BlasFault, handles) {
 // Convolutions
 //===----------------------------------------------------------------------===//
 
-using Sizes = std::vector<int>;
+using Sizes = std::vector<std::int64_t>;
 
 struct Shape {
   int batch, groups, inChannels, outChannels;
@@ -365,61 +365,132 @@ Sizes with(Sizes front, const Sizes &back) {
 
 std::size_t countOf(const Sizes &sizes) {
   std::size_t count = 1;
-  for (int size : sizes)
+  for (std::int64_t size : sizes)
     count *= static_cast<std::size_t>(size);
   return count;
 }
 
-/// Descriptors of a convolution, and calls with them.
+/// A convolution in cuDNN's graph API. A test may change its sizes, strides and
+/// mode before it runs it.
 class OwnConv {
 public:
   OwnConv(cudaStream_t stream, const Shape &shape)
       : xSizes(with({shape.batch, shape.inChannels}, shape.in)),
         wSizes(with({shape.outChannels, shape.inChannels / shape.groups},
                     shape.kernel)),
-        ySizes(with({shape.batch, shape.outChannels}, shape.out())) {
+        ySizes(with({shape.batch, shape.outChannels}, shape.out())),
+        shape(shape) {
     cudnnCreate(&handle);
     cudnnSetStream(handle, stream);
-    cudnnCreateTensorDescriptor(&x);
-    cudnnCreateTensorDescriptor(&y);
-    cudnnCreateFilterDescriptor(&w);
-    cudnnCreateConvolutionDescriptor(&conv);
-    setTensor(x, xSizes);
-    setTensor(y, ySizes);
-    cudnnSetFilterNdDescriptor(w, CUDNN_DATA_FLOAT, CUDNN_TENSOR_NCHW,
-                               static_cast<int>(wSizes.size()), wSizes.data());
-    cudnnSetConvolutionNdDescriptor(conv, static_cast<int>(shape.pad.size()),
-                                    shape.pad.data(), shape.stride.data(),
-                                    shape.dilation.data(),
-                                    CUDNN_CROSS_CORRELATION, CUDNN_DATA_FLOAT);
-    cudnnSetConvolutionGroupCount(conv, shape.groups);
-    cudnnSetConvolutionMathType(conv, CUDNN_FMA_MATH);
   }
   OwnConv(const OwnConv &) = delete;
   OwnConv &operator=(const OwnConv &) = delete;
   ~OwnConv() {
-    cudnnDestroyConvolutionDescriptor(conv);
-    cudnnDestroyFilterDescriptor(w);
-    cudnnDestroyTensorDescriptor(y);
-    cudnnDestroyTensorDescriptor(x);
+    for (void *each : made)
+      cudnnBackendDestroyDescriptor(each);
     cudnnDestroy(handle);
   }
 
-  static void setTensor(cudnnTensorDescriptor_t tensor, const Sizes &sizes) {
-    Sizes strides(sizes.size(), 1);
-    for (std::size_t i = sizes.size(); i-- > 1;)
-      strides[i - 1] = strides[i] * sizes[i];
-    cudnnSetTensorNdDescriptor(tensor, CUDNN_DATA_FLOAT,
-                               static_cast<int>(sizes.size()), sizes.data(),
-                               strides.data());
+  /// `roles` are the attributes of alpha, beta, the convolution, x, w and y.
+  /// The engine is the last of the list unless a test names another.
+  void run(cudnnBackendDescriptorType_t pass, const std::vector<int> &roles,
+           float alpha, float beta, const std::vector<void *> &tensors,
+           void *workspace, int engine = -1) {
+    void *operation = make(pass, {{roles[0], std::vector{alpha}},
+                                  {roles[1], std::vector{beta}},
+                                  {roles[2], std::vector{convolution()}},
+                                  {roles[3], std::vector{tensor(1, xSizes)}},
+                                  {roles[4], std::vector{tensor(2, wSizes)}},
+                                  {roles[5], std::vector{tensor(3, ySizes)}}});
+    void *graph =
+        make(CUDNN_BACKEND_OPERATIONGRAPH_DESCRIPTOR,
+             {{CUDNN_ATTR_OPERATIONGRAPH_OPS, std::vector{operation}}});
+    void *heuristic =
+        make(CUDNN_BACKEND_ENGINEHEUR_DESCRIPTOR,
+             {{CUDNN_ATTR_ENGINEHEUR_OPERATION_GRAPH, std::vector{graph}}});
+    std::vector<void *> engines(8);
+    for (void *&each : engines)
+      each = make(CUDNN_BACKEND_ENGINECFG_DESCRIPTOR, {});
+    std::int64_t count = 0;
+    cudnnBackendGetAttribute(heuristic, CUDNN_ATTR_ENGINEHEUR_RESULTS,
+                             CUDNN_TYPE_BACKEND_DESCRIPTOR, 8, &count,
+                             engines.data());
+    void *plan =
+        make(CUDNN_BACKEND_EXECUTION_PLAN_DESCRIPTOR,
+             {{CUDNN_ATTR_EXECUTION_PLAN_ENGINE_CONFIG,
+               std::vector{engines[engine < 0 ? count - 1 : engine]}}});
+    void *pack =
+        make(CUDNN_BACKEND_VARIANT_PACK_DESCRIPTOR,
+             {{CUDNN_ATTR_VARIANT_PACK_UNIQUE_IDS, Sizes{1, 2, 3}},
+              {CUDNN_ATTR_VARIANT_PACK_DATA_POINTERS, tensors},
+              {CUDNN_ATTR_VARIANT_PACK_WORKSPACE, std::vector{workspace}}});
+    EXPECT_EQ(CUDNN_STATUS_SUCCESS, cudnnBackendExecute(handle, plan, pack));
   }
 
   Sizes xSizes, wSizes, ySizes;
+  std::int64_t lastStride = 1;
+  cudnnConvolutionMode_t mode = CUDNN_CROSS_CORRELATION;
+
+private:
+  struct Attribute {
+    template <typename T>
+    Attribute(int name, const std::vector<T> &values)
+        : name(name), bytes(reinterpret_cast<const char *>(values.data()),
+                            values.size() * sizeof(T)) {}
+    int name;
+    std::string bytes;
+  };
+
+  void *make(cudnnBackendDescriptorType_t type,
+             const std::vector<Attribute> &attributes) {
+    cudnnBackendCreateDescriptor(type, &made.emplace_back());
+    for (const Attribute &each : attributes)
+      cudnnBackendSetAttribute(
+          made.back(), cudnnBackendAttributeName_t(each.name), CUDNN_TYPE_CHAR,
+          std::int64_t(each.bytes.size()), each.bytes.data());
+    cudnnBackendFinalize(made.back());
+    return made.back();
+  }
+
+  void *tensor(std::int64_t uid, const Sizes &sizes) {
+    Sizes strides(sizes.size(), lastStride);
+    for (std::size_t i = sizes.size(); i-- > 1;)
+      strides[i - 1] = strides[i] * sizes[i];
+    return make(CUDNN_BACKEND_TENSOR_DESCRIPTOR,
+                {{CUDNN_ATTR_TENSOR_UNIQUE_ID, Sizes{uid}},
+                 {CUDNN_ATTR_TENSOR_DATA_TYPE, std::vector{CUDNN_DATA_FLOAT}},
+                 {CUDNN_ATTR_TENSOR_DIMENSIONS, sizes},
+                 {CUDNN_ATTR_TENSOR_STRIDES, strides},
+                 {CUDNN_ATTR_TENSOR_BYTE_ALIGNMENT, Sizes{16}}});
+  }
+
+  void *convolution() {
+    return make(
+        CUDNN_BACKEND_CONVOLUTION_DESCRIPTOR,
+        {{CUDNN_ATTR_CONVOLUTION_COMP_TYPE, std::vector{CUDNN_DATA_FLOAT}},
+         {CUDNN_ATTR_CONVOLUTION_CONV_MODE, std::vector{mode}},
+         {CUDNN_ATTR_CONVOLUTION_SPATIAL_DIMS,
+          Sizes{std::int64_t(shape.in.size())}},
+         {CUDNN_ATTR_CONVOLUTION_PRE_PADDINGS, shape.pad},
+         {CUDNN_ATTR_CONVOLUTION_POST_PADDINGS, shape.pad},
+         {CUDNN_ATTR_CONVOLUTION_DILATIONS, shape.dilation},
+         {CUDNN_ATTR_CONVOLUTION_FILTER_STRIDES, shape.stride}});
+  }
+
+  Shape shape;
   cudnnHandle_t handle = nullptr;
-  cudnnTensorDescriptor_t x = nullptr, y = nullptr;
-  cudnnFilterDescriptor_t w = nullptr;
-  cudnnConvolutionDescriptor_t conv = nullptr;
+  std::vector<void *> made;
 };
+
+#define PARTITA_PASS(KIND, NAME, X, W, Y)                                      \
+  CUDNN_BACKEND_OPERATION_CONVOLUTION_##KIND##_DESCRIPTOR, {                   \
+    CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_ALPHA,                           \
+        CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_BETA,                        \
+        CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_CONV_DESC,                   \
+        CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_##X,                         \
+        CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_##W,                         \
+        CUDNN_ATTR_OPERATION_CONVOLUTION_##NAME##_##Y                          \
+  }
 
 /// Calls visit(place in x, place in w, place in y) for every product.
 template <typename Visit>
@@ -437,10 +508,11 @@ void forEachTerm(const Shape &shape, const Visit &visit) {
             std::size_t restCell = cell, restTap = tap, place = 0, stride = 1;
             bool inside = true;
             for (std::size_t i = out.size(); i-- > 0;) {
-              int at = static_cast<int>(restCell % out[i]) * shape.stride[i] -
-                       shape.pad[i] +
-                       static_cast<int>(restTap % shape.kernel[i]) *
-                           shape.dilation[i];
+              std::int64_t at =
+                  static_cast<int>(restCell % out[i]) * shape.stride[i] -
+                  shape.pad[i] +
+                  static_cast<int>(restTap % shape.kernel[i]) *
+                      shape.dilation[i];
               inside &= at >= 0 && at < shape.in[i];
               place += static_cast<std::size_t>(inside ? at : 0) * stride;
               stride *= static_cast<std::size_t>(shape.in[i]);
@@ -476,45 +548,15 @@ void checkConvolution(const Shape &shape, float alpha, float beta) {
   });
   Array<float> onX(x), onW(w), onY(y), toX(x), toW(w), toY(y);
 
-  std::size_t bytes = 0;
-  EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-            cudnnGetConvolutionForwardWorkspaceSize(
-                conv.handle, conv.x, conv.w, conv.conv, conv.y,
-                CUDNN_CONVOLUTION_FWD_ALGO_IMPLICIT_PRECOMP_GEMM, &bytes));
-  {
-    Array<char> space(bytes);
-    EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-              cudnnConvolutionForward(
-                  conv.handle, &alpha, conv.x, onX.data(), conv.w, onW.data(),
-                  conv.conv, CUDNN_CONVOLUTION_FWD_ALGO_IMPLICIT_PRECOMP_GEMM,
-                  space.data(), bytes, &beta, conv.y, toY.data()));
-  }
+  Array<char> space(1024);
+  conv.run(PARTITA_PASS(FORWARD, FORWARD, X, W, Y), alpha, beta,
+           {onX.data(), onW.data(), toY.data()}, space.data());
   expectClose(toY.get(stream), forward);
-  EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-            cudnnGetConvolutionBackwardDataWorkspaceSize(
-                conv.handle, conv.w, conv.y, conv.conv, conv.x,
-                CUDNN_CONVOLUTION_BWD_DATA_ALGO_1, &bytes));
-  {
-    Array<char> space(bytes);
-    EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-              cudnnConvolutionBackwardData(
-                  conv.handle, &alpha, conv.w, onW.data(), conv.y, onY.data(),
-                  conv.conv, CUDNN_CONVOLUTION_BWD_DATA_ALGO_1, space.data(),
-                  bytes, &beta, conv.x, toX.data()));
-  }
+  conv.run(PARTITA_PASS(BACKWARD_DATA, BWD_DATA, DX, W, DY), alpha, beta,
+           {toX.data(), onW.data(), onY.data()}, space.data());
   expectClose(toX.get(stream), inputGrad);
-  EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-            cudnnGetConvolutionBackwardFilterWorkspaceSize(
-                conv.handle, conv.x, conv.y, conv.conv, conv.w,
-                CUDNN_CONVOLUTION_BWD_FILTER_ALGO_1, &bytes));
-  {
-    Array<char> space(bytes);
-    EXPECT_EQ(CUDNN_STATUS_SUCCESS,
-              cudnnConvolutionBackwardFilter(
-                  conv.handle, &alpha, conv.x, onX.data(), conv.y, onY.data(),
-                  conv.conv, CUDNN_CONVOLUTION_BWD_FILTER_ALGO_1, space.data(),
-                  bytes, &beta, conv.w, toW.data()));
-  }
+  conv.run(PARTITA_PASS(BACKWARD_FILTER, BWD_FILTER, X, DW, DY), alpha, beta,
+           {onX.data(), toW.data(), onY.data()}, space.data());
   expectClose(toW.get(stream), filterGrad);
 }
 
@@ -532,119 +574,57 @@ TEST(Convolutions, all_three_directions) {
   }
 }
 
-TEST(Convolutions, lists_of_algorithms_name_what_is_deterministic) {
-  OwnStream stream;
-  OwnConv conv(stream, {1, 1, 2, 2, {5, 5}, {3, 3}, {1, 1}, {1, 1}, {1, 1}});
-  cudnnConvolutionBwdFilterAlgoPerf_t found[8];
-  int count = 0;
-  EXPECT_EQ(CUDNN_STATUS_SUCCESS, cudnnGetConvolutionBackwardFilterAlgorithm_v7(
-                                      conv.handle, conv.x, conv.y, conv.conv,
-                                      conv.w, 8, &count, found));
-  ASSERT_EQ(count, 3);
-  EXPECT_EQ(found[0].determinism, CUDNN_NON_DETERMINISTIC);
-  EXPECT_EQ(found[2].algo, CUDNN_CONVOLUTION_BWD_FILTER_ALGO_1);
-  EXPECT_EQ(found[2].determinism, CUDNN_DETERMINISTIC);
-  EXPECT_EQ(CUDNN_STATUS_SUCCESS, cudnnGetConvolutionBackwardFilterAlgorithm_v7(
-                                      conv.handle, conv.x, conv.y, conv.conv,
-                                      conv.w, 1, &count, found));
-  EXPECT_EQ(count, 1);
-}
-
-TEST(Convolutions, tensors_of_many_axes_are_not_supported) {
-  cudnnTensorDescriptor_t tensor;
-  cudnnCreateTensorDescriptor(&tensor);
-  Sizes sizes(6, 1);
-  EXPECT_EQ(CUDNN_STATUS_NOT_SUPPORTED,
-            cudnnSetTensorNdDescriptor(tensor, CUDNN_DATA_FLOAT, 6,
-                                       sizes.data(), sizes.data()));
-  cudnnDestroyTensorDescriptor(tensor);
-}
-
-const Shape kSmall = {1, 1, 2, 2, {5, 5}, {3, 3}, {1, 1}, {1, 1}, {0, 0}};
+struct ConvMistake {
+  int engine = -1;
+  std::size_t results = 36, workspace = 72, offset = 0;
+};
 
 /// A forward convolution after `change` of what it is given.
-void faultyConvolution(const std::function<void(OwnConv &)> &change,
-                       cudnnConvolutionFwdAlgo_t algorithm =
-                           CUDNN_CONVOLUTION_FWD_ALGO_IMPLICIT_GEMM,
-                       std::size_t count = 18) {
-  OwnStream stream;
-  OwnConv conv(stream, kSmall);
-  change(conv);
-  Array<float> x(50), w(36), y(count);
-  float one = 1, zero = 0;
-  cudnnConvolutionForward(conv.handle, &one, conv.x, x.data(), conv.w, w.data(),
-                          conv.conv, algorithm, nullptr, 0, &zero, conv.y,
-                          y.data());
+void expectConvFault(
+    const std::function<void(OwnConv &, ConvMistake &)> &change,
+    const char *message) {
+  expectFault(
+      [&] {
+        OwnStream stream;
+        OwnConv conv(stream,
+                     {1, 1, 2, 2, {5, 5}, {3, 3}, {1, 1}, {1, 1}, {0, 0}});
+        ConvMistake given;
+        change(conv, given);
+        Array<float> x(100), w(72), y(given.results);
+        Array<char> space(given.workspace);
+        conv.run(PARTITA_PASS(FORWARD, FORWARD, X, W, Y), 1, 0,
+                 {x.data() + given.offset, w.data(), y.data()}, space.data(),
+                 given.engine);
+      },
+      message);
 }
 
 TEST(ConvolutionFault, arguments) {
-  expectFault(
-      [] {
-        faultyConvolution([](OwnConv &conv) {
-          cudnnSetConvolutionMathType(conv.conv, CUDNN_DEFAULT_MATH);
-        });
-      },
-      "cudnnConvolutionForward: found the math type 0, expected "
-      "1, with which the algorithm was listed");
-  expectFault(
-      [] {
-        faultyConvolution(
-            [](OwnConv &conv) { OwnConv::setTensor(conv.y, {1, 2, 4, 3}); });
-      },
-      "cudnnConvolutionForward: found x \\[1, 2, 5, 5\\], w \\[2, 2, 3, "
-      "3\\] in 1 groups and y \\[1, 2, 4, 3\\], expected y \\[1, 2, 3, "
-      "3\\] and channels that fit");
-  expectFault(
-      [] {
-        faultyConvolution([](OwnConv &) {},
-                          CUDNN_CONVOLUTION_FWD_ALGO_WINOGRAD);
-      },
-      "cudnnConvolutionForward: found the algorithm 6, expected 0 or 1: "
-      "Winograd's rounding");
-  expectFault(
-      [] {
-        faultyConvolution([](OwnConv &) {},
-                          CUDNN_CONVOLUTION_FWD_ALGO_IMPLICIT_PRECOMP_GEMM);
-      },
-      "cudnnConvolutionForward: found a workspace of 0 bytes, expected at "
-      "least 72");
-  expectFault(
-      [] {
-        faultyConvolution([](OwnConv &) {},
-                          CUDNN_CONVOLUTION_FWD_ALGO_IMPLICIT_GEMM, 17);
-      },
-      "cudnnConvolutionForward: found y = 0x[0-9a-f]+ for 72 bytes, which "
-      "lies at byte 0 of the 68 bytes");
+  expectConvFault([](OwnConv &, ConvMistake &given) { given.engine = 0; },
+                  "found an engine with the numerical note 5: Winograd's");
+  expectConvFault([](OwnConv &, ConvMistake &given) { given.engine = 1; },
+                  "found an engine with the numerical note 4");
+  expectConvFault([](OwnConv &, ConvMistake &given) { given.workspace = 71; },
+                  "found workspace = 0x[0-9a-f]+ for 72 bytes");
+  expectConvFault([](OwnConv &, ConvMistake &given) { given.results = 17; },
+                  "found the result = 0x[0-9a-f]+ for 72 bytes, which lies at "
+                  "byte 0 of the 68 bytes");
+  expectConvFault([](OwnConv &, ConvMistake &given) { given.offset = 1; },
+                  "found .*, expected its stated alignment");
 }
 
 TEST(ConvolutionFault, descriptors) {
-  expectFault(
-      [] {
-        OwnStream stream;
-        OwnConv conv(stream, kSmall);
-        int sizes[] = {1, 2, 5, 5}, strides[] = {100, 50, 10, 2};
-        cudnnSetTensorNdDescriptor(conv.x, CUDNN_DATA_FLOAT, 4, sizes, strides);
-      },
-      "cudnnSetTensorNdDescriptor: found the strides \\[100, 50, 10, 2\\] "
-      "of sizes \\[1, 2, 5, 5\\], expected those of a dense tensor");
-  expectFault(
-      [] {
-        OwnStream stream;
-        OwnConv conv(stream, kSmall);
-        OwnConv::setTensor(conv.x, {0, 2, 5, 5});
-      },
-      "cudnnSetTensorNdDescriptor: found the sizes \\[0, 2, 5, 5\\], "
-      "expected none below 1");
-  expectFault(
-      [] {
-        OwnStream stream;
-        OwnConv conv(stream, kSmall);
-        int ones[] = {1, 1};
-        cudnnSetConvolutionNdDescriptor(conv.conv, 2, ones, ones, ones,
-                                        CUDNN_CONVOLUTION, CUDNN_DATA_FLOAT);
-      },
-      "cudnnSetConvolutionNdDescriptor: found the mode 0 and the type 0, "
-      "expected CUDNN_CROSS_CORRELATION");
+  expectConvFault(
+      [](OwnConv &conv, ConvMistake &) { conv.ySizes = {1, 2, 4, 3}; },
+      "found x \\[1, 2, 5, 5\\], w \\[2, 2, 3, 3\\] and y \\[1, 2, 4, 3\\], "
+      "expected y \\[1, 2, 3, 3\\] and channels that fit");
+  expectConvFault([](OwnConv &conv, ConvMistake &) { conv.lastStride = 2; },
+                  "found other tensors, expected dense ones of one type");
+  expectConvFault([](OwnConv &conv, ConvMistake &) { conv.xSizes = {2, 5, 5}; },
+                  "found x .*, expected two or three spatial axes");
+  expectConvFault(
+      [](OwnConv &conv, ConvMistake &) { conv.mode = CUDNN_CONVOLUTION; },
+      "found another mode or type, expected CUDNN_CROSS_CORRELATION");
 }
 
 } // namespace

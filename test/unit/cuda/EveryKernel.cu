@@ -13,9 +13,11 @@
 //===----------------------------------------------------------------------===//
 
 #include "partita/cuda.h"
+#include "partita/fourier.h"
 #include "partita/kernels.h"
 #include "partita/nf4.h"
 #include "partita/program.h"
+#include "partita/remap.h"
 
 using namespace partita;
 
@@ -66,6 +68,8 @@ public:
     scatterAdd(compute, x, labels, y);
     scatterMax(compute, x, labels, y);
     cumSum(compute, x, y);
+    remap(compute, {x}, reinterpret_cast<const std::int32_t *>(c), w, y);
+    dft(compute, x, y);
     dequantize(compute, reinterpret_cast<const std::int8_t *>(x), x, y);
     topK(compute, x, reinterpret_cast<std::int64_t *>(y));
     transpose(compute, x, y);
@@ -121,6 +125,8 @@ private:
   ScatterAdd scatterAdd{device, gatherOf};
   ScatterReduce scatterMax{device, gatherOf, ReduceKind::max};
   CumSum cumSum{device, kBatch, kClasses, 1, /*reverse=*/false};
+  Remap remap{device, RemapSizes{kBatch, kClasses, 1, 0, {0}, {kClasses}}};
+  Dft dft{device, DftSizes{kBatch, kClasses}};
   Dequantize dequantize{device, /*blocks=*/1, DType::f32, DType::f32};
   TopK topK{device, kBatch, kClasses, 1, /*k=*/2, /*smallest=*/false};
   Transpose transpose{device, {kBatch, kClasses}, {1, 0}};

@@ -9,6 +9,7 @@ partita_add_unit_test(PartitaKernelTests
   AttentionTest.cpp
   ConvTest.cpp
   CopyBoxesTest.cpp
+  DftTest.cpp
   FusedTest.cpp
   GatherTest.cpp
   GroupNormTest.cpp
@@ -18,6 +19,7 @@ partita_add_unit_test(PartitaKernelTests
   NormalizeTest.cpp
   PoolTest.cpp
   RecurrentTest.cpp
+  RemapTest.cpp
   RoutedTest.cpp
   SoftmaxTest.cpp
   ThreadsTest.cpp

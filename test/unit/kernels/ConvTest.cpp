@@ -13,6 +13,10 @@
 #include "Halves.h"
 #include "KernelTesting.h"
 
+#ifdef PARTITA_TEST_CUDA
+#include "kernels/cuda/ConvTiles.h"
+#endif
+
 using namespace partita;
 using namespace partita::testing;
 
@@ -209,6 +213,54 @@ TEST_F(Conv, negative_pads_crop) {
   check(convSizes({1, 4, 9, 9}, {4, 2, 3, 3}, {2, 1}, {1, 2}, {-1, 1, 1, 0},
                   /*groups=*/2));
 }
+
+#ifdef PARTITA_TEST_CUDA
+class TiledConv : public Conv {
+protected:
+  ~TiledConv() override { kernels::convLimits() = {}; }
+
+  std::vector<kernels::ConvTile> tilesOf(const ConvSizes &sizes, DType result) {
+    return kernels::planTiles({{}, &device}, {sizes, kernels::ConvPass::forward,
+                                              false, DType::bf16, result});
+  }
+};
+
+TEST_F(TiledConv, tiles_of_samples_and_rows_give_the_whole) {
+  for (std::int64_t elements : {1, 70, 400}) {
+    kernels::convLimits().elements = elements;
+    check(convSizes({3, 8, 7, 4}, {8, 8, 3, 3}, {1, 1}, {1, 1}, {1, 1, 1, 1}));
+    check(convSizes({2, 3, 11, 3}, {2, 3, 3, 2}, {2, 1}, {2, 1}, {3, 0, 0, 1}));
+    check(convSizes({1, 2, 13}, {3, 2, 2}, {3}, {1}, {0, 1}));
+    check(convSizes({1, 4, 9, 3, 2}, {4, 2, 2, 1, 2}, {1, 1, 1}, {1, 1, 1},
+                    {4, 0, 0, -2, 0, 1}, /*groups=*/2));
+    check(convSizes({1, 2, 9, 4}, {3, 2, 3, 3}, {2, 1}, {1, 1}, {-2, 1, 4, 1}));
+  }
+}
+
+TEST_F(TiledConv, copies_stay_within_their_limit) {
+  const ConvSizes volume = channelsLast(convSizes(
+      {1, 32, 512, 512, 512}, {32, 32, 3, 3, 3}, {}, {}, {1, 1, 1, 1, 1, 1}));
+  // Used in place, 2^32 elements only have to be cut below 2^31.
+  EXPECT_EQ(tilesOf(volume, DType::bf16).size(), 3u);
+  for (const kernels::ConvTile &tile : tilesOf(volume, DType::f32)) {
+    EXPECT_TRUE(tile.cudnn);
+    EXPECT_FALSE(tile.operands[0].isStaged);
+    EXPECT_LE(tile.bytesOf(2), kernels::convLimits().stagedBytes);
+  }
+}
+
+TEST_F(TiledConv, images_may_lie_anywhere) {
+  const ConvSizes sizes = convSizes({1, 2, 5, 4}, {3, 2, 3, 3});
+  const Reference reference(sizes);
+  const Floats x = randomFloats(1 + 40, 1), w = randomFloats(1 + 54, 2);
+  Floats y(1 + 18);
+  ConvForward(device, sizes, /*bias=*/false)(stream, x.data() + 1, w.data() + 1,
+                                             nullptr, y.data() + 1);
+  expectClose(
+      {y.begin() + 1, y.end()},
+      reference.forward({x.begin() + 1, x.end()}, {w.begin() + 1, w.end()}));
+}
+#endif
 
 TEST_F(Conv, groups) {
   check(convSizes({2, 4, 6, 5}, {6, 2, 3, 3}, {1, 1}, {1, 1}, {1, 1, 1, 1}, 2));

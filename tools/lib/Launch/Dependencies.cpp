@@ -67,6 +67,12 @@ void Dependencies::addLibrariesOf(const std::string &program) {
   if (auto cudnn = found.find("lib/libcudnn.so.9"); cudnn != found.end())
     resolve(addMatching("lib/", fs::path(cudnn->second.path).parent_path(),
                         "libcudnn_", ".so.9"));
+  // cuFFT opens the linker of its kernels when it makes a plan.
+  for (const char *name : {"lib/libcufft.so.11", "lib/libcufft.so.12"})
+    if (auto cufft = found.find(name); cufft != found.end())
+      for (const char *version : {".so.12", ".so.13"})
+        resolve(addMatching("lib/", fs::path(cufft->second.path).parent_path(),
+                            "libnvJitLink", version));
   hashNewFiles();
 }
 
