@@ -414,7 +414,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
   if (auto it = moveOf.find(launch); it != moveOf.end())
     os << ",\"move\":" << it->second;
   if (spmd::ReshardAttr reshard = launch.getReshardAttr();
-      reshard && launch.isUnpack() && launch.getParams())
+      reshard && launch.isStrip())
     os << ",\"strip_of\":"
        << dist::localType(grid, reshard.getTo(), reshard.getGlobal(),
                           spmd::classOf(function).getRanks().front())

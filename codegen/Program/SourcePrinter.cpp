@@ -158,6 +158,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     os << "#include \"partita/attention.h\"\n";
   if (launches({"nn.routed_matmul", "nn.sort_choices"}))
     os << "#include \"partita/experts.h\"\n";
+  if (launches({"nn.dft"}))
+    os << "#include \"partita/fourier.h\"\n";
   if (launches({"nn.layer_norm", "nn.group_mean", "nn.recurrent", "nn.rotary",
                 "nn.linear_cross_entropy"}))
     os << "#include \"partita/fused.h\"\n";
@@ -172,6 +174,8 @@ LogicalResult printSource(const Schedule &schedule, StringRef name,
     os << "#include \"partita/pipe.h\"\n";
   if (llvm::any_of(printers, [](const auto &each) { return each->hasMoves(); }))
     os << "#include \"partita/redistribution.h\"\n";
+  if (launches({"nn.remap"}))
+    os << "#include \"partita/remap.h\"\n";
   if (hasHalves)
     os << "#include \"partita/float16.h\"\n";
   if (sendsSmallTypes)

@@ -121,6 +121,10 @@ public:
           each.setAxis(moved(each.getAxis()));
           convert(op->getNumOperands());
         })
+        .Case([&](RemapOp each) {
+          each.setAxis(moved(each.getAxis()));
+          convert(each.getSources().size());
+        })
         .Case<SliceOp, PadOp>([&](auto) {
           for (NamedAttribute attr : op->getAttrDictionary())
             if (auto list = dyn_cast<DenseI64ArrayAttr>(attr.getValue()))

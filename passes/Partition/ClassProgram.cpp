@@ -384,6 +384,11 @@ LogicalResult ClassProgram::replaceEmpty(OpBuilder &builder, Operation *op,
   bool isNothing = llvm::all_of(types, isEmptyTensor);
   bool lacksOperand = llvm::any_of(
       operands, [](Value operand) { return isEmptyTensor(operand.getType()); });
+  // Most shards need nothing of a source that wraps around.
+  if (auto remap = dyn_cast<nn::RemapOp>(op))
+    lacksOperand = llvm::all_of(
+        ValueRange(operands).take_front(remap.getSources().size()).getTypes(),
+        isEmptyTensor);
   if (!isNothing && !lacksOperand)
     return failure();
   if (auto concat = dyn_cast<nn::ConcatOp>(op); concat && !isNothing) {

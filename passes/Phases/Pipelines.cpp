@@ -71,6 +71,12 @@ bool namesDimensions(const plan::SplitRule &rule) {
   });
 }
 
+bool namesRoles(const plan::SplitRule &rule) {
+  return llvm::all_of(rule.items, [](const plan::SplitItem &item) {
+    return plan::isRole(item.what);
+  });
+}
+
 /// Adds a rewrite if the plan file lists it, or without a file by default.
 void addRewrite(OpPassManager &manager, const std::optional<plan::Plan> &file,
                 std::unique_ptr<Pass> pass, bool byDefault) {
@@ -82,13 +88,8 @@ void addRewrite(OpPassManager &manager, const std::optional<plan::Plan> &file,
 /// No real model fits without this rewrite, so only a rule that names a loop of
 /// the exported graph prevents it.
 void addRouting(OpPassManager &manager, const PipelineOptions &options) {
-  auto hasRoles = [](const plan::SplitRule &rule) {
-    return llvm::all_of(rule.items, [](const plan::SplitItem &item) {
-      return plan::isRole(item.what);
-    });
-  };
   addRewrite(manager, options.givenPlan(), createRouteExperts(),
-             llvm::all_of(options.splits, hasRoles));
+             llvm::all_of(options.splits, namesRoles));
 }
 
 /// Faults of the options are left to the plan phase, which reports them.
@@ -111,6 +112,7 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
     addRewrite(manager, file, std::move(pass), byDefault);
   };
   add(createFoldTransposes(), mayRewrite);
+  add(createTrimSpectra(), true);
   add(createSplitProjections(), splits);
   add(createUnmergeBatch(), mayRewrite);
   // Before gradients are taken of what overflows.
@@ -128,6 +130,9 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       mayRewrite && options.fuseLayers);
   // A --split rule could name one of the nodes that this removes.
   add(createSinkHeadViews(), options.splits.empty());
+  // Last, since the patterns of layers are made of slices and concatenations.
+  if (remapsIndices(options))
+    manager.addPass(createRemapIndices());
 }
 
 void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
@@ -320,6 +325,12 @@ bool partita::fusesRecurrentLayers(const PipelineOptions &options) {
   if (std::optional<plan::Plan> file = options.givenPlan())
     return StringRef(file->rewrites).contains(nn::kRecurrentRewrite);
   return options.fuseLayers && llvm::none_of(options.splits, namesDimensions);
+}
+
+bool partita::remapsIndices(const PipelineOptions &options) {
+  if (std::optional<plan::Plan> file = options.givenPlan())
+    return StringRef(file->rewrites).contains(nn::kRemapRewrite);
+  return llvm::all_of(options.splits, namesRoles);
 }
 
 StringRef partita::phaseName(Phase phase) { return entryOf(phase).name; }

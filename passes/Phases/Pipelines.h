@@ -169,6 +169,9 @@ void registerAllPartitaPasses();
 /// the importer has fused.
 bool fusesRecurrentLayers(const PipelineOptions &options);
 
+/// Whether they are those of a graph in which nn.remap moves indices.
+bool remapsIndices(const PipelineOptions &options);
+
 } // namespace partita
 
 #endif // PARTITA_PASSES_PHASES_PIPELINES_H

@@ -6,6 +6,7 @@ partita_add_passes(Simplify
   FoldTransposes.cpp
   FuseLayers.cpp
   NormPattern.cpp
+  RemapIndices.cpp
   Rewrites.cpp
   RotaryPattern.cpp
   RouteExperts.cpp
@@ -14,5 +15,6 @@ partita_add_passes(Simplify
   StaticElements.cpp
   StaticValues.cpp
   TimeFirstPattern.cpp
+  TrimSpectra.cpp
   UnmergeBatch.cpp
   LINK PartitaNN PartitaSPMD)

@@ -176,6 +176,67 @@ def FoldTransposes : Pass<"partita-fold-transposes", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def RemapIndices : Pass<"partita-remap-indices", "::mlir::ModuleOp"> {
+  let summary = "express constant moves of indices as nn.remap";
+  let description = [{
+    What: a concatenation of slices of one activation, as padding modes and roll
+    are imported, becomes one `nn.remap`. So does a gather or a scattered sum by
+    constant indices, if neighbouring results read neighbouring rows. A shard of
+    the result then needs only the rows that it reads.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<2x8xf32> {nn.batch_dim = 0 : i64})
+        -> tensor<2x8xf32> {
+      %a = nn.slice %x {starts = array<i64: 0, 7>, sizes = array<i64: 2, 1>,
+                        steps = array<i64: 1, 1>} : tensor<2x8xf32>
+      %b = nn.slice %x {starts = array<i64: 0, 0>, sizes = array<i64: 2, 7>,
+                        steps = array<i64: 1, 1>} : tensor<2x8xf32>
+      %y = nn.concat %a, %b {axis = 1 : i64} : tensor<2x1xf32>, tensor<2x7xf32>
+      return %y : tensor<2x8xf32>
+    }
+    ```
+    becomes an `nn.remap` with two sources, one for the row that wraps around.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def TrimSpectra : Pass<"partita-trim-spectra", "::mlir::ModuleOp"> {
+  let summary = "drop the bins of a real signal that are unread or zero";
+  let description = [{
+    What: a Fourier layer keeps only the lowest modes. The transform of a real
+    signal then gives only these, and the one back to it takes only these. The
+    transforms along the other axes, and their all-to-alls, shrink with them.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<2x16x1xf32>) -> tensor<2x3x2xf32> {
+      %s = nn.dft %x : tensor<2x16x1xf32> -> tensor<2x9x2xf32>
+      %y = nn.slice %s {starts = array<i64: 0, 0, 0>,
+          sizes = array<i64: 2, 3, 2>, steps = array<i64: 1, 1, 1>}
+          : tensor<2x9x2xf32>
+      return %y : tensor<2x3x2xf32>
+    }
+    ```
+    becomes an `nn.dft` to three bins.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def DowncastDoubles : Pass<"partita-downcast-doubles", "::mlir::ModuleOp"> {
   let summary = "train a float64 model in float32";
   let description = [{

@@ -23,11 +23,7 @@ StringRef rewritesOf(ModuleOp module) {
 }
 
 void finishRewrite(ModuleOp module, StringRef name) {
-  StringRef earlier = rewritesOf(module);
-  module->setAttr(
-      kRewritesAttr,
-      StringAttr::get(module.getContext(),
-                      earlier + (earlier.empty() ? "" : ",") + name));
+  nn::noteRewrite(module, name);
   nn::eraseDeadOperations(module);
 }
 

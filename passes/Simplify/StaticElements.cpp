@@ -40,13 +40,17 @@ static ElementReader readerOf(FileAttr file, Type type) {
     return nullptr;
   auto slice = llvm::MemoryBuffer::getFileSlice(
       file.getPath(), file.getLength(), file.getOffset());
-  if (!slice || !(type.isF32() || type.isInteger(1) || type.isInteger(64)))
+  if (!slice || !(type.isF32() || type.isInteger(1) || type.isInteger(32) ||
+                  type.isInteger(64)))
     return nullptr;
   std::shared_ptr<llvm::MemoryBuffer> bytes = std::move(*slice);
-  return [bytes, width = type.getIntOrFloatBitWidth()](int64_t i) -> double {
+  return [bytes, width = type.getIntOrFloatBitWidth(),
+          isFloat = type.isF32()](int64_t i) -> double {
     const char *data = bytes->getBufferStart();
-    if (width == 32)
+    if (isFloat)
       return llvm::bit_cast<float>(endian::read32le(data + 4 * i));
+    if (width == 32)
+      return int32_t(endian::read32le(data + 4 * i));
     return width == 1 ? data[i] != 0
                       : double(int64_t(endian::read64le(data + 8 * i)));
   };
@@ -119,7 +123,6 @@ static std::optional<double> computeElement(Operation *op,
     return operands[i](index);
   };
   return TypeSwitch<Operation *, std::optional<double>>(op)
-      .Case([&](ReshapeOp) { return operands[0](int64_t(made.size())); })
       .Case([&](BroadcastOp) { return read(0); })
       .Case([&](SliceOp slice) {
         for (auto [place, start, step] :
@@ -160,7 +163,13 @@ static ElementReader elementsOf(Value value, const SymbolTable &symbols,
   }
   if (isa_and_nonnull<IotaOp>(op))
     return [](int64_t i) { return double(i); };
-  if (!op || --budget < 0 || type.getNumElements() > kMostComputed)
+  if (!op || --budget < 0)
+    return nullptr;
+  bool widens = isa<CastOp>(op) && type.getElementType().isInteger(64) &&
+                tensorType(op->getOperand(0)).getElementType().isInteger(32);
+  if (isa<ReshapeOp>(op) || widens)
+    return elementsOf(op->getOperand(0), symbols, budget);
+  if (type.getNumElements() > kMostComputed)
     return nullptr;
   SmallVector<ElementReader> operands;
   for (Value operand : op->getOperands())

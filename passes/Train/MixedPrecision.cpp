@@ -79,7 +79,13 @@ bool isF32(Value value) { return tensorType(value).getElementType().isF32(); }
 
 /// True if `op` is as accurate in 16 bits as in f32.
 bool isMovement(Operation *op) {
-  return isa<ReshapeOp, TransposeOp, SliceOp, ConcatOp, RotaryOp>(op);
+  return isa<ReshapeOp, TransposeOp, SliceOp, ConcatOp, RemapOp, RotaryOp>(op);
+}
+
+/// Returns the operands of a movement without its tables, which stay as they
+/// are.
+MutableArrayRef<OpOperand> movedOperands(Operation *op) {
+  return op->getOpOperands().drop_back(isa<RemapOp, RotaryOp>(op) ? 2 : 0);
 }
 
 /// True if `op` multiplies by its first operand in each time step. Its states
@@ -157,7 +163,7 @@ bool movesFeatures(Operation *op) {
                transpose.getType().getRank();
   if (auto concat = dyn_cast_or_null<ConcatOp>(op))
     return concat.getAxis() + 1 == shapeOf(concat).size();
-  return isa_and_nonnull<ReshapeOp, RotaryOp>(op);
+  return isa_and_nonnull<ReshapeOp, RemapOp, RotaryOp>(op);
 }
 
 /// Rewrites one step, and keeps the 16-bit copies of its values.
@@ -371,7 +377,7 @@ private:
 
   /// Lets `op` move 16-bit elements if all its operands were upcast from such.
   void downcastMovement(Operation *op) {
-    auto operands = op->getOpOperands().drop_back(isa<RotaryOp>(op) ? 2 : 0);
+    MutableArrayRef<OpOperand> operands = movedOperands(op);
     if (!llvm::all_of(operands, [&](OpOperand &each) {
           return beforeUpcast(each.get());
         }))
@@ -400,10 +406,15 @@ private:
   /// Gives `value` 16 bits and returns true, if it is moved for one reader.
   bool moveInHalves(Value value) {
     Operation *op = value.getDefiningOp();
-    if (!value.hasOneUse() || !movesFeatures(op) || staysF32(op))
+    // A remap may read its source several times.
+    Operation *reader = *value.user_begin();
+    if (llvm::count(value.getUsers(), reader) !=
+            std::distance(value.user_begin(), value.user_end()) ||
+        !movesFeatures(op) || staysF32(op))
       return false;
-    for (OpOperand &operand :
-         op->getOpOperands().drop_back(isa<RotaryOp>(op) ? 2 : 0))
+    if (!isF32(value))
+      return true;
+    for (OpOperand &operand : movedOperands(op))
       if (!moveInHalves(operand.get()))
         operand.set(copyOf(operand.get(), op));
     value.setType(tensorType(value).clone(type));

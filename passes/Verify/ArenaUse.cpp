@@ -429,7 +429,7 @@ private:
       return refuse(launch, "buffer '" + bufferName(staging) +
                                 "' holds nothing that this move has received");
     // Each strip of a halo has an unpack of its own.
-    if (!launch.getParams() || !isUnpackedLater(staging))
+    if (!launch.isStrip() || !isUnpackedLater(staging))
       close(move);
   }
 

@@ -11,4 +11,5 @@ partita_add_passes(Verify
   ArenaUse.cpp
   MatchCollectives.cpp
   MendedBorders.cpp
+  RemapSources.cpp
   LINK PartitaNNKernels PartitaNN PartitaSPMD PartitaLayouts)

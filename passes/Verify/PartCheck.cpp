@@ -98,6 +98,8 @@ Range neededRange(const nn::DimMap &map, Range part, int64_t size) {
     return {part.begin * map.block, part.end * map.block};
   if (part.empty())
     return {0, 0};
+  if (map.kind == nn::DimMap::banded)
+    return map.rangeOf(part, size);
   auto rowsOf = [&](int64_t first, int64_t last) {
     int64_t a = first * map.stride - map.pad, b = last * map.stride - map.pad;
     return clip(std::min(a, b), std::max(a, b) + map.extent);
@@ -460,6 +462,8 @@ private:
 
   /// The first window of the part must be the right one of the whole.
   bool checkWindows(int64_t rank, ArrayRef<Range> bounds) {
+    if (auto remap = dyn_cast<nn::RemapOp>(op))
+      return checkStarts(remap, rank, bounds);
     SmallVector<int64_t> origins;
     for (auto [i, operand] : llvm::enumerate(operands)) {
       unsigned at = present->operandOf(i);
@@ -502,6 +506,21 @@ private:
       }
     }
     return checkDivisors(rank, bounds);
+  }
+
+  /// A remap must know the first row of its result and of each source.
+  bool checkStarts(nn::RemapOp remap, int64_t rank, ArrayRef<Range> bounds) {
+    for (auto [i, start] : llvm::enumerate(remap.getStarts())) {
+      Range rows = i == 0 ? bounds[remap.getAxis()]
+                          : heldRange(operands[i - 1], remap.getAxis(), rank);
+      if (rows.empty() || rows.begin == start)
+        continue;
+      fault() << "takes " << (i == 0 ? "its result" : operandText(i - 1))
+              << " to begin at row " << start << " on rank " << rank
+              << ", expected row " << rows.begin;
+      return false;
+    }
+    return true;
   }
 
   /// Averages that count padding know where the padding ends.

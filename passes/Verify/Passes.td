@@ -159,6 +159,7 @@ def VerifySchedule : Pass<"partita-verify-schedule", "::mlir::ModuleOp"> {
     `partita.clip_norm`, each bucket is added to the norm once before any update.
     Each border that partita-split-halos has made reads the strip that its
     windows span and is written to its own place, and no border is missing.
+    The sources of a remap hold the rows that it reads.
 
     Needs: a module after partita-schedule-program.
 

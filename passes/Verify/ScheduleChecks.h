@@ -29,6 +29,9 @@ mlir::LogicalResult verifyArenaUse(mlir::func::FuncOp function,
 /// written to the right places.
 mlir::LogicalResult verifyMendedBorders(mlir::func::FuncOp function);
 
+/// Checks that the sources of each remap hold the rows that it reads.
+mlir::LogicalResult verifyRemapSources(mlir::func::FuncOp function);
+
 /// Checks that the members of each communicator issue the same collectives.
 /// `functions` are those of one phase.
 mlir::LogicalResult

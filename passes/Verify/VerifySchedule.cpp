@@ -90,6 +90,7 @@ struct VerifySchedulePass
       }
       failedAny |= failed(verifyArenaUse(function, *classOp.getArenaBytes()));
       failedAny |= failed(verifyMendedBorders(function));
+      failedAny |= failed(verifyRemapSources(function));
       if (module->hasAttr(kClipNormAttr))
         failedAny |= failed(verifyClipping(function));
       functionsOfPhase[spmd::phaseNameOf(function)].push_back(function);

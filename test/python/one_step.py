@@ -4,10 +4,12 @@
 
 import copy
 import os
+import re
 import sys
 from pathlib import Path
 
 import pytest
+import torch
 from harness import metrics, run, write_arrays
 from partita_torch import export
 from safetensors.torch import load_file
@@ -15,6 +17,40 @@ from torch import nn
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
 from exactness import Toolchain
+
+DOMAIN_PLANS = {
+    "rows": "--grid 2:domain",
+    "uneven": "--grid 3:domain",
+    "tiles": "--grid a=2,b=2 --split *conv*=domain.h:a,domain.w:b",
+}
+
+
+def sampled(*by_default, plans=tuple(DOMAIN_PLANS)):
+    """Returns each plan on CPUs, and the last on CUDA too.
+
+    Only --full runs those that are not named.
+    """
+    return [
+        pytest.param(
+            plan,
+            target,
+            marks=[] if f"{plan}-{target}" in by_default else pytest.mark.full,
+        )
+        for plan, target in [*((each, "cpu") for each in plans), (plans[-1], "cuda")]
+    ]
+
+
+class Between(nn.Module):
+    """A function between two convolutions of two channels."""
+
+    def __init__(self, function, dims=2):
+        super().__init__()
+        conv = getattr(nn, f"Conv{dims}d")
+        self.function = function
+        self.first, self.last = conv(2, 2, 3, padding=1), conv(2, 2, 1)
+
+    def forward(self, x):
+        return self.last(self.function(self.first(x)))
 
 
 class Scored(nn.Module):
@@ -37,6 +73,18 @@ def compile_model(batch, *flags):
     return run(command, batch, *flags)
 
 
+def schedule(batch, *flags):
+    compile_model(batch, *flags, "--emit", "schedule", "-o", "right.mlir")
+    return Path("right.mlir").read_text()
+
+
+def expect_small_messages(text, most):
+    """Checks the elements of every message of activations in a schedule."""
+    step = "".join(re.findall(r"func @step.*?return", text, re.S))
+    sizes = re.findall(r"communicate .*reshard = .*: memref<(\d+)x", step)
+    assert sizes and max(map(int, sizes)) <= most
+
+
 def take_step(batch, *flags, run_flags=()):
     """Returns what compiler and program say. CUDA runs on the emulation."""
     if "cuda" in flags:
@@ -51,21 +99,27 @@ def take_step(batch, *flags, run_flags=()):
     )
 
 
+def widened(tensor):
+    if tensor.is_complex():
+        return tensor.cdouble()
+    return tensor.double() if tensor.is_floating_point() else tensor
+
+
 def expect_step(module, x, labels, *flags, tolerance=2e-3, run_flags=()):
     """Checks the loss and the gradients against those in fp64."""
     export_scored(module, x, labels, dynamic_batch=False, dropout=False)
     write_arrays(x=x, labels=labels)
     take_step(len(x), *flags, run_flags=run_flags)
-    twin = copy.deepcopy(module).double()
-    loss = twin(
-        x.double(), labels.double() if labels.is_floating_point() else labels
-    )
+    twin = copy.deepcopy(module)._apply(widened)
+    loss = twin(x.double(), widened(labels))
     loss.backward()
     found_loss = metrics("loss", "log")[0]
     assert found_loss == pytest.approx(loss.item(), rel=tolerance / 20)
     found = load_file("step.safetensors")
     gradients = {
-        name: weight.grad
+        name: torch.view_as_real(weight.grad)
+        if weight.is_complex()
+        else weight.grad
         for name, weight in twin.named_parameters()
         if weight.grad is not None
     }
@@ -74,3 +128,11 @@ def expect_step(module, x, labels, *flags, tolerance=2e-3, run_flags=()):
     for name, expected in gradients.items():
         error = (found["grad:" + name] - expected).norm()
         assert error <= tolerance * expected.norm() + floor, name
+
+
+def expect_mse_step(net, shape, plan, target):
+    """Takes random data of `shape`, and a key of DOMAIN_PLANS."""
+    x = torch.randn(shape)
+    flags = *DOMAIN_PLANS[plan].split(), "--target", target
+    module = Scored(net, nn.functional.mse_loss)
+    expect_step(module, x, torch.randn_like(net(x)), *flags)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import torch
 from harness import run
-from one_step import Scored, compile_model, expect_step, export_scored
+from one_step import Scored, expect_step, export_scored, schedule
 from torch import nn
 from torch.nn import functional
 
@@ -37,11 +37,6 @@ def layers(dims, width):
 def problem(batch, width, *sizes):
     net, x = layers(len(sizes), width), torch.randn(batch, 2, *sizes)
     return Scored(net, functional.mse_loss), x, torch.randn_like(net(x))
-
-
-def schedule(batch, *flags):
-    compile_model(batch, *flags, "--emit", "schedule", "-o", "right.mlir")
-    return Path("right.mlir").read_text()
 
 
 ROWS = "--grid 2:domain"

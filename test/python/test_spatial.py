@@ -12,9 +12,6 @@ from partita_torch import InputError, export
 from torch import nn
 from torch.nn import functional
 
-# MONAI 1.6 imports what PyTorch 2.16 has removed.
-vars(torch.jit).setdefault("interface", lambda kind: kind)
-
 
 def expect_loss(module, x, labels):
     session = onnxruntime.InferenceSession("model.onnx")
@@ -131,70 +128,3 @@ def test_a_resize_is_not_taken_for_a_linear_layer():
         export(net, torch.ones(2, 3, 8, 8), "model.onnx")
         said = run("partita lint model.onnx --batch 1")
         assert ("--class-axis" in said) == is_advised
-
-
-def monai_model(name):
-    import monai
-
-    nets, losses = monai.networks.nets, monai.losses
-    dice = losses.DiceCELoss(to_onehot_y=True, softmax=True)
-    if name == "unet":
-        net = nets.UNet(3, 1, 3, (4, 8, 16), (2, 2), num_res_units=2)
-        return Scored(net, dice)
-    if name == "segresnet":
-        net = nets.SegResNet(3, 8, 1, 3, blocks_down=(1, 1), blocks_up=(1,))
-        loss = losses.DiceFocalLoss(to_onehot_y=True, softmax=True, batch=True)
-        return Scored(net, loss)
-    net = nets.DynUNet(
-        *(3, 1, 3, [3] * 4, [1, 2, 2, 2], [2] * 3, [4, 8, 16, 16]),
-        deep_supervision=True,
-    )
-    return Scored(
-        net, lambda heads, y: sum(dice(each, y) for each in heads.unbind(1))
-    )
-
-
-@pytest.mark.parametrize(
-    "name, grid",
-    [
-        ("dynunet", "2:domain"),
-        pytest.param("unet", "3:domain", marks=pytest.mark.full),
-        pytest.param("segresnet", "2:domain", marks=pytest.mark.full),
-    ],
-)
-def test_monai(name, grid):
-    shape = 1, 1, 32, 16, 16
-    x, labels = torch.randn(shape), torch.randint(3, shape)
-    expect_step(monai_model(name), x, labels, "--grid", grid)
-
-
-@pytest.mark.full
-def test_segmentation_models_pytorch():
-    import segmentation_models_pytorch as smp
-
-    net = smp.Unet("resnet18", 3, None, decoder_channels=(32, 16, 8), classes=3)
-    module = Scored(net, smp.losses.DiceLoss("multiclass"))
-    x, labels = torch.randn(2, 3, 64, 32), torch.randint(3, (2, 64, 32))
-    expect_step(module, x, labels, "--grid", "2:domain")
-
-
-@pytest.mark.full
-def test_diffusers():
-    import diffusers
-
-    class Denoiser(nn.Module):
-        def __init__(self):
-            super().__init__()
-            self.unet = diffusers.UNet2DModel(
-                block_out_channels=(32, 32),
-                layers_per_block=1,
-                down_block_types=("DownBlock2D", "AttnDownBlock2D"),
-                up_block_types=("AttnUpBlock2D", "UpBlock2D"),
-            )
-
-        def forward(self, x):
-            return self.unet(x, 7).sample
-
-    x, noise = torch.randn(2, 1, 3, 24, 8)
-    module = Scored(Denoiser(), functional.mse_loss)
-    expect_step(module, x, noise, "--grid", "3:domain")

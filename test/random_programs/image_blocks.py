@@ -8,6 +8,7 @@
 
 import math
 
+import torch
 import torch.nn.functional as F
 from blocks import MOST_ELEMENTS, Blocks, need
 
@@ -213,6 +214,56 @@ class ImageBlocks(Blocks):
             mode=mode,
         )
         return self.conv(y) if self.dice.chance(0.5) else y
+
+    def fold(self, x):
+        """Takes the channels for the places of windows, and adds these up."""
+        _, channels, *image = self.shape(x)
+        need(len(image) == 2)
+        kernel, strides, dilations = self.window(x, [1, 2], [1, 2], [1, 1, 2])
+        need(channels % math.prod(kernel) == 0)
+        whole = [
+            (n - 1) * s + (k - 1) * d + 1
+            for n, k, s, d in zip(image, kernel, strides, dilations, strict=True)
+        ]
+        return self.op(
+            "Col2Im",
+            [self.reshape(x, -1, channels, math.prod(image)), whole, kernel],
+            lambda x: F.fold(x, whole, kernel, dilations, 0, strides),
+            strides=strides,
+            dilations=dilations,
+        )
+
+    def neighbours(self, x):
+        """Gathers nearby rows by constant indices, as on a fixed mesh."""
+        axis = self.axis(x)
+        size, each = self.shape(x)[axis], self.dice.pick(1, 2)
+        rows = torch.arange(size).repeat_interleave(each)
+        steps = torch.tensor(self.dice.choices([-1, 0, 1], k=len(rows)))
+        rows = (rows + steps) % size
+        return self.op(
+            "Gather", [x, rows], lambda x: x.index_select(axis, rows), axis=axis
+        )
+
+    def fourier(self, x):
+        """Scales the spectrum along one axis, and transforms it back."""
+        axis, shape = self.axis(x), self.shape(x)
+        size = shape[axis]
+        need(size > 1)
+        spectrum = self.op(
+            "DFT",
+            [self.reshape(x, -1, *shape[1:], 1), "", axis],
+            lambda x: torch.view_as_real(torch.fft.fft(x[..., 0], dim=axis)),
+        )
+        gain = self.gain(size, *[1] * (len(shape) - axis - 1), 2)
+        signal = self.op(
+            "DFT",
+            [self.binary("Mul", spectrum, gain), "", axis],
+            lambda x: torch.view_as_real(
+                torch.fft.ifft(torch.complex(*x.unbind(-1)), dim=axis)
+            ),
+            inverse=1,
+        )
+        return self.reduce("ReduceSum", signal, [-1], keep=False)
 
     def shuffle(self, x):
         _, channels, *image = self.shape(x)

@@ -33,6 +33,8 @@ class Network(ImageBlocks, TokenBlocks):
         dropout=0.5,
         condition=0.7,
         peak=1.5,
+        neighbours=1,
+        fourier=1,
     )
 
     BLOCKS = dict(
@@ -43,6 +45,7 @@ class Network(ImageBlocks, TokenBlocks):
             pool=3,
             resize=2,
             pad=2,
+            fold=1,
             batch_norm=3,
             group_norm=2,
             shuffle=1,

@@ -206,7 +206,8 @@ bool Compilation::advanceTo(Phase done, Phase last) {
   // The checker proves a stored schedule too, but knows no index ranges.
   if (done == Phase::schedule)
     for (auto function : module.getOps<func::FuncOp>())
-      if (failed(verifyMendedBorders(function)))
+      if (failed(verifyMendedBorders(function)) ||
+          failed(verifyRemapSources(function)))
         return false;
   if (!passes(Phase::train))
     return false;
@@ -215,6 +216,9 @@ bool Compilation::advanceTo(Phase done, Phase last) {
       passes(Phase::plan) && passes(Phase::spmd) && passes(Phase::schedule);
   if (hasPassed && last >= Phase::schedule)
     slowRemarks = slowPaths.describe(module, typicalDevice());
+  if (hasPassed && last >= Phase::schedule && pipeline.forGpus)
+    if (std::string huge = describeHugeConvolution(module); !huge.empty())
+      say() << "partita: warning: " << huge << '\n';
   // An unfused layer may be why no plan fits.
   if (!hasPassed && pipeline.machine)
     slowRemarks = slowPaths.describeSaved(typicalDevice());

@@ -304,4 +304,26 @@ SlowPaths::describeSaved(const cost::DeviceKind &device) const {
   return sentences;
 }
 
+std::string describeHugeConvolution(ModuleOp module) {
+  spmd::LaunchOp largest;
+  int64_t most = INT32_MAX;
+  module.walk([&](spmd::LaunchOp launch) {
+    if (!launch.getKernel().starts_with("nn.conv"))
+      return;
+    for (Value buffer : launch->getOperands())
+      if (int64_t count = cast<ShapedType>(buffer.getType()).getNumElements();
+          count > most) {
+        most = count;
+        largest = launch;
+      }
+  });
+  if (!largest)
+    return "";
+  return llvm::formatv(
+      "the convolution '{0}' has {1:N} elements on one GPU, and is computed in "
+      "tiles of less than 2^31; a smaller --micro-batch or a domain split over "
+      "more GPUs avoids that",
+      spmd::locationName(largest.getLoc()), most);
+}
+
 } // namespace partita::driver

@@ -52,6 +52,10 @@ private:
   llvm::StringMap<size_t> pathOfNode;
 };
 
+/// Returns a sentence on the largest convolution of a scheduled module if a GPU
+/// has to cut it into tiles, or "".
+std::string describeHugeConvolution(mlir::ModuleOp module);
+
 } // namespace partita::driver
 
 #endif // PARTITA_TOOLS_PARTITA_SLOWPATHS_H

@@ -7,6 +7,7 @@
 
 #include "dialects/Dist/Interfaces/ShardingRules.h"
 #include "llvm/ADT/STLExtras.h"
+#include "llvm/Support/MathExtras.h"
 #include <optional>
 
 using llvm::ArrayRef;
@@ -42,6 +43,27 @@ static std::optional<DimCut> followCut(const nn::DimMap &map, const DimCut &cut,
   return result;
 }
 
+/// Gives `axes` to the parallel dimension that they shard most evenly, if that
+/// is better than gathering. The first dimension is left to the batch.
+static void moveSplit(const Grid &grid, const nn::IterationSpace &space,
+                      const std::vector<int> &axes, Cuts &cuts) {
+  int64_t shards = grid.partsOf(axes);
+  DimCut *best = nullptr;
+  double least = 1;
+  for (auto [cut, dim] : llvm::drop_begin(llvm::zip(cuts, space.dims))) {
+    if (dim.kind != nn::DimKind::parallel || !cut.axes.empty())
+      continue;
+    double share =
+        double(llvm::divideCeil(dim.size, shards)) / double(dim.size);
+    if (share < least) {
+      least = share;
+      best = &cut;
+    }
+  }
+  if (best)
+    best->axes = axes;
+}
+
 Cuts splitFollowing(const Grid &grid, const nn::IterationSpace &space,
                     llvm::MutableArrayRef<PlacedOperand> operands) {
   llvm::stable_sort(operands,
@@ -71,6 +93,11 @@ Cuts splitFollowing(const Grid &grid, const nn::IterationSpace &space,
         llvm::append_range(used, cut.axes);
       }
     }
+  if (space.movesSplits)
+    for (const PlacedOperand &operand : operands)
+      for (const DimCut &cut : operand.cuts)
+        if (!cut.axes.empty() && llvm::none_of(cut.axes, isUsed))
+          moveSplit(grid, space, cut.axes, cuts);
   return cuts;
 }
 

@@ -167,6 +167,10 @@ void StateDict::add(const onnx::TensorProto &tensor,
     if (mlir::ShapedType::getNumElements(stored->shape) ==
         entry.type.getNumElements())
       entry.type = entry.type.clone(stored->shape);
+  entry.isComplex = origin.isComplex && entry.type.getRank() > 0 &&
+                    entry.type.getShape().back() == 2;
+  if (entry.isComplex)
+    entry.writtenAs = mlir::Float32Type::get(reporter.getContext());
   entries[tensor.name()] = entry;
   for (const std::string &name : origin.ties)
     entries[name] = adapted(entry, name);
@@ -244,13 +248,18 @@ void StateEntry::write(raw_ostream &os) const {
 Error writeStateDict(const StateEntries &entries, StringRef path) {
   std::vector<StoredTensor> tensors;
   for (const auto &[name, entry] : entries)
-    tensors.push_back({name,
-                       safetensorsType(entry.writtenType().getElementType()),
-                       entry.type.getShape()});
+    tensors.push_back(
+        {name,
+         entry.isComplex
+             ? "C64"
+             : safetensorsType(entry.writtenType().getElementType()),
+         entry.type.getShape().drop_back(entry.isComplex)});
   // Widest first, so that every tensor is aligned.
   llvm::stable_sort(tensors, [&](const auto &a, const auto &b) {
-    return entries.at(a.name).writtenType().getElementTypeBitWidth() >
-           entries.at(b.name).writtenType().getElementTypeBitWidth();
+    auto widthOf = [&](const StateEntry &entry) {
+      return entry.writtenType().getElementTypeBitWidth() << entry.isComplex;
+    };
+    return widthOf(entries.at(a.name)) > widthOf(entries.at(b.name));
   });
   return writeComplete(path, [&](raw_ostream &os) {
     os << safetensors::header(tensors, {{"format", "pt"}});

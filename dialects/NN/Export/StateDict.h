@@ -24,6 +24,8 @@ struct StateEntry {
   mlir::Type writtenAs = {};
   /// If it is set, `bytes` has its codes.
   std::shared_ptr<const FourBitWeight> fourBit = nullptr;
+  /// True if it is written as complex numbers, which its last dimension holds.
+  bool isComplex = false;
 
   /// Writes the elements as `writtenType`.
   void write(llvm::raw_ostream &os) const;

@@ -18,6 +18,7 @@ partita_add_library(PartitaNN
   NNOps.cpp
   AttentionOps.cpp
   AxisOps.cpp
+  DftOp.cpp
   Encodings.cpp
   ExpertOps.cpp
   Factors.cpp
@@ -35,6 +36,8 @@ partita_add_library(PartitaNN
   PointwiseOps.cpp
   Recomputed.cpp
   RecurrentOps.cpp
+  RemapOp.cpp
+  RemapTable.cpp
   RowOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp

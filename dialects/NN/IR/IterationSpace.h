@@ -27,6 +27,7 @@
 //   covering   when the loop runs over the elements: the windows that touch
 //              [a, b), as the gradient of a convolution by its input does
 //   covered    the elements of those windows, and [a, b) itself
+//   banded     the elements that rows [a, b) of a sparse matrix read
 //
 // each cut off at the borders of the tensor. What lies outside its own part is
 // a rank's halo (Gholami et al., SPAA'18, section 3, for stride 1).
@@ -43,7 +44,7 @@
 #define PARTITA_DIALECTS_NN_IR_ITERATIONSPACE_H
 
 #include "dialects/Dist/IR/Layout.h"
-#include "llvm/ADT/SmallVector.h"
+#include "llvm/ADT/ArrayRef.h"
 #include "llvm/ADT/StringRef.h"
 #include <cstdint>
 #include <string>
@@ -84,7 +85,7 @@ struct IterationDim {
 
 /// How one dimension of a tensor is indexed.
 struct DimMap {
-  enum Kind { direct, window, covering, covered };
+  enum Kind { direct, window, covering, covered, banded };
 
   /// Iteration dimension, or -1 for a dimension that no loop indexes
   /// (a broadcast dimension of size 1, or one that is always read whole).
@@ -100,7 +101,10 @@ struct DimMap {
   int64_t pad = 0;
   int64_t extent = 1;
   /// For covering and covered: the number of windows.
+  /// For banded: the size of the loop.
   int64_t count = 0;
+  /// For banded: see #nn.reach, whose rise is `stride` and whose run `extent`.
+  llvm::ArrayRef<int64_t> bands = {};
 
   /// What part `part` of the iteration dimension touches of a tensor dimension
   /// of `size` elements; nothing for an empty part.
@@ -118,6 +122,9 @@ struct IterationSpace {
   /// What a part computes, where that is more than the results' maps say; the
   /// rest is thrown away. Empty: exactly the results.
   llvm::SmallVector<TensorMap, 2> computed;
+  /// Whether an operand that is sharded along a dimension which must be whole
+  /// is sharded along another one instead of being gathered.
+  bool movesSplits = false;
 
   /// Add a dimension and return its index.
   int addDim(llvm::StringRef name, int64_t size,

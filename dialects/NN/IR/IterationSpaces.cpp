@@ -48,6 +48,22 @@ dist::Range DimMap::rangeOf(dist::Range part, int64_t size) const {
     return clip(part.begin * block, part.end * block);
   if (part.empty())
     return clip(part.begin, part.begin);
+  if (kind == banded) {
+    dist::Range hull{size, 0};
+    for (size_t i = 0; i < bands.size(); i += 4) {
+      int64_t first = std::max(part.begin, bands[i]);
+      int64_t last = std::min(part.end, bands[i + 1]) - 1;
+      if (first > last)
+        continue;
+      hull.begin = std::min(
+          hull.begin,
+          llvm::divideCeilSigned(first * stride + bands[i + 2], extent));
+      hull.end = std::max(
+          hull.end,
+          llvm::divideFloorSigned(last * stride + bands[i + 3], extent) + 1);
+    }
+    return hull.empty() ? dist::Range{0, 0} : clip(hull.begin, hull.end);
+  }
   auto windows = [&](int64_t first, int64_t last) {
     if (stride < 0)
       std::swap(first, last);

@@ -236,6 +236,28 @@ def NN_RandomAttr : AttrDef<NN_Dialect, "Random"> {
   let genVerifyDecl = 1;
 }
 
+def NN_ReachAttr : AttrDef<NN_Dialect, "Reach"> {
+  let mnemonic = "reach";
+  let summary = "the rows of a source that the rows of an nn.remap read";
+  let description = [{
+    The entries of the matrix lie in bands of slope `rise / run`. A band is four
+    numbers `begin, end, low, high`: row o in [begin, end) may read the rows i
+    with low <= i * run - o * rise <= high. Rows outside all bands read nothing.
+
+        #nn.reach<1, 1, [3, 1024, -3, -3]>
+
+    Constraints: (C1) rise and run are positive; (C2) bands have four numbers
+    each, and neither of their ranges is empty; (C3) rise, run and the rows are
+    below 2^31, so that no product overflows.
+  }];
+  let parameters = (ins "int64_t":$rise, "int64_t":$run,
+                        ArrayRefParameter<"int64_t">:$bands);
+  let assemblyFormat = "`<` $rise `,` $run `,` `[` $bands `]` `>`";
+  let genVerifyDecl = 1;
+}
+
+def NN_ReachArray : TypedArrayAttrBase<NN_ReachAttr, "reaches">;
+
 //===----------------------------------------------------------------------===//
 // Tensors
 //===----------------------------------------------------------------------===//

@@ -38,6 +38,72 @@ def NN_ScatterReduceOp : NN_TensorOp<"scatter_reduce", [PartitionablePlaced,
   let hasVerifier = 1;
 }
 
+def NN_RemapOp : NN_TensorOp<"remap", [PartitionableLocalizing,
+                                       DifferentiableMethods]> {
+  let summary = "a constant sparse matrix applied along `axis`";
+  let description = [{
+    Row o of the result is a weighted sum of rows of x. Padding, roll, resize,
+    and gathers and scatters by constant indices are such maps. Sums are f32.
+
+        %y = nn.remap %x, %x by %table, %weights {axis = 0 : i64,
+            reach = [#nn.reach<1, 1, [1, 4, -1, -1]>,
+                     #nn.reach<1, 1, [0, 1, 3, 3]>],
+            starts = array<i64: 0, 0, 0>,
+            transposed_reach = [#nn.reach<1, 1, [0, 3, 1, 1]>,
+                                #nn.reach<1, 1, [3, 4, -3, -3]>]}
+            : (tensor<4x8xf32>, tensor<4x8xf32>, tensor<17xi32>, tensor<1xf32>)
+            -> tensor<4x8xf32>
+
+    `table` has the matrix and then its transpose as compressed sparse rows: row
+    r reads the rows table[table[r]] to table[table[r + 1] - 1] of x. `weights`
+    has one number for each of these entries, or one for all. The gradient is
+    the same operation with the other half of the table, which begins at
+    `first_row`, and with the two reaches swapped.
+
+    All sources are x. Each stands for one range of the rows that a shard needs,
+    as `reach` says, so a periodic border is a source of its own. `starts` has
+    the first row that the result holds, and then that of each source.
+
+    Constraints: (C1) there are one to five sources, which differ from the
+    result only along the axis; (C2) there is a reach for each, and a start for
+    each and for the result; (C3) the table has the rows of the result.
+  }];
+  let arguments = (ins Variadic<NN_FloatTensor>:$sources,
+    StaticShapeTensorOf<[I32]>:$table, StaticShapeTensorOf<[F32]>:$weights,
+    I64Attr:$axis, NN_ReachArray:$reach, NN_ReachArray:$transposed_reach,
+    DenseI64ArrayAttr:$starts, DefaultValuedAttr<I64Attr, "0">:$first_row);
+  let results = (outs NN_FloatTensor:$y);
+  let assemblyFormat = [{
+    $sources `by` $table `,` $weights attr-dict
+    `:` functional-type(operands, results)
+  }];
+  let hasVerifier = 1;
+}
+
+def NN_DftOp : NN_TensorOp<"dft", [PartitionableMethods,
+                                   DifferentiableMethods]> {
+  let summary = "discrete Fourier transform, without a scale";
+  let description = [{
+    The last dimension has a real number, or a real and an imaginary part. The
+    one before it is transformed: y[k] = sum x[j] * exp(-2 pi i j k / n), or
+    with `inverse` exp(2 pi i j k / n). The spectrum of n real numbers has only
+    its first n / 2 + 1 bins; the others are their conjugates. A *trimmed*
+    spectrum has even fewer, and the missing ones count as zeros.
+
+        %y = nn.dft %x : tensor<8x16x1xf32> -> tensor<8x9x2xf32>
+
+    A split of the transformed dimension moves to another one by all-to-all.
+
+    Constraints: (C1) x and y agree in all but their last two dimensions;
+    (C2) both are complex and equally long, or the signal is real and the other
+    is its spectrum, trimmed or not. The signal is x, or with `inverse` y.
+  }];
+  let arguments = (ins NN_FloatTensor:$x, UnitAttr:$inverse);
+  let results = (outs NN_FloatTensor:$y);
+  let assemblyFormat = "$x attr-dict `:` type($x) `->` type($y)";
+  let hasVerifier = 1;
+}
+
 def NN_CumSumOp : NN_TensorOp<"cumsum", [SameOperandsAndResultType,
     PartitionableMethods, DifferentiableMethods]> {
   let summary = "inclusive prefix sums along `axis`";

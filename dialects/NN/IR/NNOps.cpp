@@ -155,6 +155,17 @@ void partita::nn::eraseDeadOperations(Operation *root) {
   });
 }
 
+void partita::nn::noteRewrite(ModuleOp module, StringRef name) {
+  auto noted = module->getAttrOfType<StringAttr>(kRewritesAttr);
+  SmallVector<StringRef> names;
+  if (noted)
+    noted.getValue().split(names, ',', /*MaxSplit=*/-1, /*KeepEmpty=*/false);
+  if (!llvm::is_contained(names, name))
+    names.push_back(name);
+  module->setAttr(kRewritesAttr,
+                  StringAttr::get(module.getContext(), llvm::join(names, ",")));
+}
+
 RandomAttr partita::nn::randomValues(MLIRContext *context, StringRef rule,
                                      double scale, int64_t seed,
                                      StringRef name) {

@@ -203,6 +203,11 @@ void addSetting(mlir::ModuleOp module, llvm::StringRef name,
 /// does not list them fits the graph without them.
 inline constexpr llvm::StringLiteral kRecurrentRewrite = "recurrent-layers";
 inline constexpr llvm::StringLiteral kGroupNormRewrite = "group-norms";
+/// The importer's resizes belong to the pass of this name.
+inline constexpr llvm::StringLiteral kRemapRewrite = "partita-remap-indices";
+
+/// Adds `name` to the rewrites of `module`, unless they have it.
+void noteRewrite(mlir::ModuleOp module, llvm::StringRef name);
 
 /// The symbol of `variable`, followed by its `nn.onnx_names`.
 llvm::SmallVector<llvm::StringRef> namesOf(VariableOp variable);

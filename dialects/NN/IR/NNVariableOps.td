@@ -113,6 +113,7 @@ def NN_ConstantOp : NN_Op<"constant", [Pure, ConstantLike,
   let arguments = (ins ElementsAttr:$value);
   let results = (outs NN_Tensor:$y);
   let assemblyFormat = "$value attr-dict";
+  let extraClassDeclaration = "static constexpr int64_t kMostElements = 4096;";
   let hasFolder = 1;
   let hasVerifier = 1;
 }

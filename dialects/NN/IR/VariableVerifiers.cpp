@@ -19,8 +19,6 @@ using namespace partita::nn;
 
 namespace {
 
-constexpr int64_t kMaxLiteralElements = 4096;
-
 /// The variable that `symbol` names, or null after an error.
 VariableOp findVariable(Operation *op, FlatSymbolRefAttr symbol,
                         SymbolTableCollection &symbols) {
@@ -219,10 +217,9 @@ LogicalResult AccumulateOp::verify() {
 
 LogicalResult ConstantOp::verify() {
   // C1
-  if (getValue().getNumElements() > kMaxLiteralElements &&
-      !getValue().isSplat())
+  if (getValue().getNumElements() > kMostElements && !getValue().isSplat())
     return emitOpError() << "holds " << getValue().getNumElements()
-                         << " elements; more than " << kMaxLiteralElements
+                         << " elements; more than " << kMostElements
                          << " belong into an nn.variable";
   return success();
 }

@@ -151,6 +151,11 @@ llvm::LogicalResult buildLogCumSumExp(NodeContext &c);
 // Einsum.cpp.
 llvm::LogicalResult buildEinsum(NodeContext &c);
 
+// Fourier.cpp.
+llvm::LogicalResult buildDft(NodeContext &c);
+llvm::LogicalResult buildStft(NodeContext &c);
+llvm::LogicalResult buildCosineWindow(NodeContext &c);
+
 // GridSample.cpp.
 llvm::LogicalResult buildGridSample(NodeContext &c);
 llvm::LogicalResult buildAffineGrid(NodeContext &c);
@@ -163,6 +168,10 @@ llvm::LogicalResult buildScatterElements(NodeContext &c);
 llvm::LogicalResult buildTensorScatter(NodeContext &c);
 llvm::LogicalResult buildReverseSequence(NodeContext &c);
 llvm::LogicalResult buildOneHot(NodeContext &c);
+
+// Unpooling.cpp.
+llvm::LogicalResult buildMaxUnpool(NodeContext &c);
+llvm::LogicalResult buildCol2Im(NodeContext &c);
 
 // Padding.cpp.
 llvm::LogicalResult buildPad(NodeContext &c);

@@ -21,6 +21,7 @@ partita_add_library(PartitaNNImport
   ExternalData.cpp
   Fold.cpp
   FourBitTensors.cpp
+  Fourier.cpp
   Functions.cpp
   GateBlocks.cpp
   Graph.cpp
@@ -58,6 +59,8 @@ partita_add_library(PartitaNNImport
   TensorData.cpp
   TorchMetadata.cpp
   Unfold.cpp
+  Unpooling.cpp
+  Windows.cpp
   WireFormat.cpp
   LINK PartitaNN PartitaOnnxProto PartitaRuntimeIO
   DEPENDS PartitaNNIncGen)

@@ -68,6 +68,9 @@ struct ImportOptions {
   /// LSTM, GRU and RNN nodes become nn.recurrent where it can compute them.
   /// Otherwise they are unrolled.
   bool fuseRecurrent = true;
+  /// Resizes and unfolds are imported for nn.remap, and one-hot scatters as
+  /// selections. Otherwise they are matmuls, slices and scatters.
+  bool remapIndices = true;
 };
 
 /// What an import did.

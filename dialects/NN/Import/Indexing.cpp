@@ -177,8 +177,19 @@ LogicalResult buildScatterElements(NodeContext &c) {
     rests.push_back(x.narrow(d, size, x.dim(d) - size));
     x = x.narrow(d, 0, size);
   }
-  x = scatterInto(x, IndexMap::along(x.shape(), Expr::input(c, 1), *axis),
-                  reduction);
+  Expr index = Expr::input(c, 1);
+  if (reduction == "none" && index.dim(*axis) == 1 && c.options.remapIndices &&
+      x.dim(*axis) <= kVectorLimit) {
+    // A one-hot encoding is point-wise, and so keeps any split. The look-up
+    // counts negative indices from the end, and reports those out of range.
+    c.noteRewrite(kRemapRewrite);
+    int64_t size = x.dim(*axis);
+    Expr place = Expr::iota(c, size, x.rank() - 1 - *axis);
+    x = Expr::input(c, 2).where(place == Expr::iota(c, size).gather(index, 0),
+                                x);
+  } else {
+    x = scatterInto(x, IndexMap::along(x.shape(), index, *axis), reduction);
+  }
   for (int64_t d = x.rank() - 1; d >= 0; --d)
     x = Expr::concat({x, rests[d]}, d);
   return x.setResult();

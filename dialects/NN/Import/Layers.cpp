@@ -13,6 +13,7 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Importer.h"
+#include "dialects/NN/Import/Windows.h"
 
 #include "llvm/ADT/STLExtras.h"
 
@@ -21,135 +22,6 @@ using namespace mlir;
 
 namespace partita::nn::importer {
 namespace {
-
-/// Window parameters beyond this overflow nothing and make no sense.
-constexpr int64_t kWindowLimit = int64_t(1) << 30;
-
-/// Attributes of an operator with windows, one entry per spatial dimension.
-struct Window {
-  SmallVector<int64_t> kernel, strides, dilations, padBegin, padEnd;
-  bool ceilMode = false;
-  std::string autoPad;
-
-  bool isSame() const {
-    return autoPad == "SAME_UPPER" || autoPad == "SAME_LOWER";
-  }
-  /// ONNX's order: all begins, then all ends.
-  SmallVector<int64_t> pads() const {
-    SmallVector<int64_t> all = padBegin;
-    llvm::append_range(all, padEnd);
-    return all;
-  }
-  int64_t extent(size_t i) const { return (kernel[i] - 1) * dilations[i] + 1; }
-};
-
-/// The ints attribute `name`: `count` numbers in [least, kWindowLimit].
-std::optional<SmallVector<int64_t>> readNumbers(NodeContext &c, StringRef name,
-                                                size_t count, int64_t least,
-                                                int64_t absent) {
-  SmallVector<int64_t> values =
-      c.intsAttribute(name).value_or(SmallVector<int64_t>(count, absent));
-  if (values.size() != count) {
-    (void)c.error("attribute '" + name + "' has " + Twine(values.size()) +
-                  " numbers, expected " + Twine(count));
-    return std::nullopt;
-  }
-  for (int64_t value : values)
-    if (value < least || value > kWindowLimit) {
-      (void)c.error("attribute '" + name + "' holds " + Twine(value) +
-                    ", expected " + Twine(least) + " to " +
-                    Twine(kWindowLimit));
-      return std::nullopt;
-    }
-  return values;
-}
-
-/// Read the window attributes; `kernel` is what the weight says, or empty when
-/// the attribute must say it.
-std::optional<Window> readWindow(NodeContext &c, size_t spatial,
-                                 ArrayRef<int64_t> kernel) {
-  Window window;
-  if (kernel.empty() && !c.hasAttribute("kernel_shape")) {
-    (void)c.error("attribute 'kernel_shape' is missing");
-    return std::nullopt;
-  }
-  SmallVector<int64_t> stated(kernel);
-  if (c.hasAttribute("kernel_shape")) {
-    std::optional<SmallVector<int64_t>> shape =
-        readNumbers(c, "kernel_shape", spatial, /*least=*/1, /*absent=*/1);
-    if (!shape)
-      return std::nullopt;
-    if (!kernel.empty() && ArrayRef<int64_t>(*shape) != kernel) {
-      (void)c.error("attribute 'kernel_shape' is " + shapeText(*shape) +
-                    ", but the weight's kernel is " + shapeText(kernel));
-      return std::nullopt;
-    }
-    stated = *shape;
-  }
-  window.kernel = stated;
-  auto strides = readNumbers(c, "strides", spatial, /*least=*/1, /*absent=*/1);
-  auto dilations =
-      readNumbers(c, "dilations", spatial, /*least=*/1, /*absent=*/1);
-  auto pads = readNumbers(c, "pads", 2 * spatial, /*least=*/0, /*absent=*/0);
-  window.autoPad = c.stringAttribute("auto_pad", "NOTSET");
-  if (!strides || !dilations || !pads)
-    return std::nullopt;
-  window.strides = *strides;
-  window.dilations = *dilations;
-  for (size_t i = 0; i < spatial; ++i)
-    if (window.kernel[i] > kWindowLimit / window.dilations[i]) {
-      (void)c.error("the kernel is too large");
-      return std::nullopt;
-    }
-  if (window.autoPad.empty())
-    window.autoPad = "NOTSET";
-  if (window.autoPad != "NOTSET" && window.autoPad != "VALID" &&
-      !window.isSame()) {
-    (void)c.error("attribute 'auto_pad' is " + quote(window.autoPad) +
-                  ", expected NOTSET, VALID, SAME_UPPER or SAME_LOWER");
-    return std::nullopt;
-  }
-  bool explicitPads = window.autoPad == "NOTSET";
-  for (size_t i = 0; i < spatial; ++i) {
-    window.padBegin.push_back(explicitPads ? (*pads)[i] : 0);
-    window.padEnd.push_back(explicitPads ? (*pads)[spatial + i] : 0);
-  }
-  return window;
-}
-
-/// Fill in the padding of SAME_UPPER and SAME_LOWER: as many outputs as
-/// strides fit into the input, the odd element at the end or at the begin.
-void padSame(Window &window, ArrayRef<int64_t> sizes) {
-  for (auto [i, size] : llvm::enumerate(sizes)) {
-    int64_t outputs = llvm::divideCeil(size, window.strides[i]);
-    int64_t total = std::max<int64_t>(
-        (outputs - 1) * window.strides[i] + window.extent(i) - size, 0);
-    int64_t smaller = total / 2;
-    bool upper = window.autoPad == "SAME_UPPER";
-    window.padBegin[i] = upper ? smaller : total - smaller;
-    window.padEnd[i] = upper ? total - smaller : smaller;
-  }
-}
-
-/// Sizes of the outputs of a window over the spatial dimensions `sizes`.
-std::optional<SmallVector<int64_t>>
-outputSizes(NodeContext &c, const Window &window, ArrayRef<int64_t> sizes) {
-  SmallVector<int64_t> result;
-  for (auto [i, size] : llvm::enumerate(sizes)) {
-    int64_t outputs = windowOutputSize(
-        size, window.kernel[i], window.strides[i], window.dilations[i],
-        window.padBegin[i], window.padEnd[i], window.ceilMode);
-    if (size <= 0 || outputs <= 0) {
-      (void)c.error("the kernel covers " + Twine(window.extent(i)) +
-                    " elements of spatial dimension " + Twine(i) +
-                    ", but the padded input has " +
-                    Twine(size + window.padBegin[i] + window.padEnd[i]));
-      return std::nullopt;
-    }
-    result.push_back(outputs);
-  }
-  return result;
-}
 
 /// [n, c, sizes...] as a type.
 RankedTensorType spatialType(NodeContext &c, int64_t channels,
@@ -331,12 +203,7 @@ readPool(NodeContext &c) {
 }
 
 LogicalResult buildMaxPool(NodeContext &c) {
-  if (c.wants(1))
-    return c.error("the result Indices is not available; export the model "
-                   "without the indices of MaxPool (unpooling by index has no "
-                   "training form here)");
-  // Tells how indices count, which nobody asks for.
-  c.ignoreAttribute("storage_order");
+  bool isColumnMajor = c.intAttribute("storage_order", 0) != 0;
   auto pool = readPool(c);
   if (!pool)
     return failure();
@@ -346,7 +213,9 @@ LogicalResult buildMaxPool(NodeContext &c) {
     return failure();
   c.set(0, c.create<MaxPoolOp>(type, x, window.kernel, window.strides,
                                window.dilations, window.pads()));
-  return success();
+  if (!c.wants(1))
+    return success();
+  return setPoolIndices(c, window, type.getShape(), isColumnMajor);
 }
 
 LogicalResult buildAveragePool(NodeContext &c) {

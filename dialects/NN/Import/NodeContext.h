@@ -185,6 +185,12 @@ public:
   std::optional<OnnxValues> inlineGraph(llvm::StringRef attribute,
                                         const OnnxValues &arguments,
                                         size_t results);
+  /// Records in the module that the node is imported in this rewritten form.
+  void noteRewrite(llvm::StringRef name) {
+    nn::noteRewrite(
+        builder.getBlock()->getParent()->getParentOfType<mlir::ModuleOp>(),
+        name);
+  }
   /// A rank-0 constant.
   mlir::Value scalar(mlir::Type elementType, double value);
   mlir::Value literal(const Constant &constant);

@@ -60,7 +60,10 @@ constexpr Operator kOperators[] = {
     // Layers
     {"Conv", 1, kNow, 2, 3, 1, buildConv},
     {"ConvTranspose", 1, kNow, 2, 3, 1, buildConvTranspose},
-    {"MaxPool", 1, kNow, 1, 1, 2, buildMaxPool, "without the output Indices"},
+    {"MaxPool", 1, kNow, 1, 1, 2, buildMaxPool,
+     "Indices for windows of up to 512 elements"},
+    {"MaxUnpool", 9, kNow, 2, 3, 1, buildMaxUnpool},
+    {"Col2Im", 18, kNow, 3, 3, 1, buildCol2Im},
     {"AveragePool", 1, kNow, 1, 1, 1, buildAveragePool},
     {"GlobalAveragePool", 1, kNow, 1, 1, 1, buildGlobalAveragePool},
     {"GlobalMaxPool", 1, kNow, 1, 1, 1, buildGlobalMaxPool},
@@ -234,6 +237,16 @@ constexpr Operator kOperators[] = {
     {"CumSum", 11, kNow, 2, 2, 1, buildCumulative},
     {"CumProd", 26, kNow, 2, 2, 1, buildCumulative},
     {"LogCumSumExp", 29, kNow, 1, 1, 1, buildLogCumSumExp},
+
+    // Fourier transforms
+    {"DFT", 17, 19, 1, 2, 1, buildDft},
+    {"DFT", 20, kNow, 1, 3, 1, buildDft,
+     "length and axis known at compile time"},
+    {"STFT", 17, kNow, 2, 4, 1, buildStft,
+     "step and length of frames known at compile time"},
+    {"HannWindow", 17, kNow, 1, 1, 1, buildCosineWindow},
+    {"HammingWindow", 17, kNow, 1, 1, 1, buildCosineWindow},
+    {"BlackmanWindow", 17, kNow, 1, 1, 1, buildCosineWindow},
 
     // Control flow, sequences, optional values
     {"If", 1, kNow, 1, 1, kVariadic, buildIf,

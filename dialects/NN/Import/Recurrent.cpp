@@ -344,8 +344,7 @@ LogicalResult Recurrence::build() {
                    " time steps, expected at most " + Twine(kStepLimit) +
                    ", because they are unrolled; train on shorter sequences");
   if (fuses)
-    c.builder.getBlock()->getParent()->getParentOfType<ModuleOp>()->setAttr(
-        kRewritesAttr, c.builder.getStringAttr(kRecurrentRewrite));
+    c.noteRewrite(kRecurrentRewrite);
   Expr x = Expr::input(c, kX);
   if (!batchFirst)
     x = x.transpose({1, 0, 2});

@@ -8,11 +8,13 @@
 //
 // Every mode of Resize is linear along one dimension after the other: element
 // x of the result is a fixed combination of elements of the input. Repetitions
-// become broadcasts, regular picks become slices, and everything else a product
-// with a constant matrix, whose gradient is the product with its transpose.
+// become broadcasts, regular picks become slices, and everything else nn.remap.
+// Plans that were made before that existed need the product with a dense
+// matrix.
 //
 //===----------------------------------------------------------------------===//
 
+#include "dialects/NN/IR/RemapTable.h"
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/Importer.h"
 
@@ -155,27 +157,55 @@ Value pick(NodeContext &c, Value x, const AxisChange &change,
   return c.create<SliceOp>(x, starts, shape, steps);
 }
 
+/// Returns a table of the node, which is a variable if it is large.
+Value constantFor(NodeContext &c, StringRef name, const AxisChange &change,
+                  Constant elements) {
+  OnnxValue table;
+  table.name = (c.node.name + "/" + name + Twine(change.axis)).str();
+  table.type = elements.getType();
+  table.origin = c.node.describe();
+  table.constant = std::make_shared<const Constant>(std::move(elements));
+  return c.getImporter().materialize(table, Purpose::other, c.loc);
+}
+
+Value remap(NodeContext &c, Value x, const AxisChange &change,
+            ArrayRef<SmallVector<Term>> rows) {
+  std::vector<RemapEntry> entries;
+  for (auto [row, terms] : llvm::enumerate(rows))
+    for (const Term &term : terms)
+      entries.push_back(
+          {int32_t(row), int32_t(term.index), float(term.weight)});
+  RemapTable map(change.to, change.from, entries);
+  auto vectorOf = [](const auto &elements, Type type) {
+    return RankedTensorType::get(int64_t(elements.size()), type);
+  };
+  Value table = constantFor(
+      c, "table", change,
+      Constant::ofInts(vectorOf(map.getTable(), c.builder.getI32Type()),
+                       {map.getTable().begin(), map.getTable().end()}));
+  Value weights = constantFor(
+      c, "weights", change,
+      Constant::ofFloats(vectorOf(map.getWeights(), c.builder.getF32Type()),
+                         {map.getWeights().begin(), map.getWeights().end()}));
+  if (!table || !weights)
+    return Value();
+  c.noteRewrite(kRemapRewrite);
+  return map.apply(c.builder, c.loc, x, change.axis, table, weights);
+}
+
 /// x multiplied along `axis` by the matrix of the terms.
 Value multiply(NodeContext &c, Value x, const AxisChange &change,
                ArrayRef<SmallVector<Term>> rows) {
-  if (change.from > kMatrixLimit / change.to) {
-    (void)c.error("the irregular choice along dimension " + Twine(change.axis) +
-                  " needs more than " + Twine(kMatrixLimit) + " numbers");
-    return Value();
-  }
   std::vector<double> numbers(change.from * change.to, 0.0);
   for (auto [row, terms] : llvm::enumerate(rows))
     for (const Term &term : terms)
       numbers[static_cast<int64_t>(row) * change.from + term.index] +=
           term.weight;
-  OnnxValue table;
-  table.name = c.node.name + "/interpolation" + std::to_string(change.axis);
-  table.type =
-      RankedTensorType::get({change.to, change.from}, c.elementType(0));
-  table.origin = c.node.describe();
-  table.constant = std::make_shared<const Constant>(
-      Constant::ofFloats(table.type, std::move(numbers)));
-  Value matrix = c.getImporter().materialize(table, Purpose::other, c.loc);
+  Value matrix = constantFor(
+      c, "interpolation", change,
+      Constant::ofFloats(
+          RankedTensorType::get({change.to, change.from}, c.elementType(0)),
+          std::move(numbers)));
   if (!matrix)
     return Value();
   int64_t rank = tensorType(x).getRank();
@@ -214,12 +244,10 @@ LogicalResult build(NodeContext &c, const Method &method,
       return failure();
     if (change.from == change.to && change.scale == 1.0)
       continue;
-    if (change.to > kMatrixLimit ||
-        (method.mode != "nearest" && change.from > kMatrixLimit / change.to))
-      return c.error("the interpolation of dimension " + Twine(change.axis) +
-                     " from " + Twine(change.from) + " to " + Twine(change.to) +
-                     " elements needs more than " + Twine(kMatrixLimit) +
-                     " numbers");
+    if (std::max(change.from, change.to) > kMatrixLimit)
+      return c.error("dimension " + Twine(change.axis) + " is resized from " +
+                     Twine(change.from) + " to " + Twine(change.to) +
+                     " elements, expected at most " + Twine(kMatrixLimit));
     SmallVector<SmallVector<Term>> rows;
     SmallVector<int64_t> picks;
     for (int64_t x = 0; x < change.to; ++x) {
@@ -230,7 +258,11 @@ LogicalResult build(NodeContext &c, const Method &method,
     Value picked;
     if (picks.size() == rows.size())
       picked = pick(c, y, change, picks);
-    y = picked ? picked : multiply(c, y, change, rows);
+    bool isDense =
+        !c.options.remapIndices && change.from <= kMatrixLimit / change.to;
+    y = picked    ? picked
+        : isDense ? multiply(c, y, change, rows)
+                  : remap(c, y, change, rows);
   }
   if (!y)
     return failure();
@@ -244,7 +276,10 @@ LogicalResult build(NodeContext &c, const Method &method,
 /// A change of `axis` by a factor.
 std::optional<AxisChange> scaled(NodeContext &c, int64_t axis, double scale) {
   int64_t from = c.shape(0)[axis];
-  double to = std::floor(static_cast<double>(from) * scale);
+  // Scales are stored as floats, and 20 times the float of 0.7 is 14 only if
+  // the product is rounded to a float too, as onnxruntime does.
+  double to = double(from) * scale;
+  to = std::floor(llvm::isUInt<24>(from) && to < (1 << 24) ? float(to) : to);
   if (!(scale > 0) || !(to >= 1) || to > double(int64_t(1) << 30) || from < 1) {
     (void)c.error("dimension " + Twine(axis) + " of " + c.describe(0) +
                   " times the scale " + std::to_string(scale) +

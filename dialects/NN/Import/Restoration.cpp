@@ -40,6 +40,9 @@ static std::vector<std::string> stringsOf(const Json &list) {
 static void readPackageMetadata(const ModelProto &model, Restoration &result) {
   for (const std::string &name : stringsOf(listOf(model, "partita.frozen")))
     result.untrained.insert(name);
+  for (const std::string &name : stringsOf(listOf(model, "partita.complex")))
+    if (auto found = result.tensors.find(name); found != result.tensors.end())
+      found->second.isComplex = true;
   for (const Json &group : listOf(model, "partita.tied")) {
     if (!group.is_array())
       continue;

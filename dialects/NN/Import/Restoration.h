@@ -37,6 +37,8 @@ struct ModuleTensor {
   /// True for a buffer that may be read at run time even if it is a scalar or
   /// an integer: no constant was merged with it, and no shape depends on it.
   bool isLoadable = false;
+  /// True if the last dimension has the two parts of complex numbers.
+  bool isComplex = false;
   /// The state dict entry, where the file holds only some of its rows.
   std::string rowsOf;
   /// All state dict names of a tied tensor, that of named_parameters() first.

@@ -258,6 +258,12 @@ LogicalResult buildGather(NodeContext &c) {
   }
   if (rows.empty() || type.getNumElements() == 0)
     return c.error("the result has no elements");
+  // A matrix of indices is an unfold, whose windows nn.remap keeps sharded.
+  if (c.options.remapIndices && c.rank(1) == 2 && c.isFloat(0) &&
+      !c.inputValue(0)->tensor && !llvm::is_contained(c.shape(1), 1)) {
+    c.noteRewrite(kRemapRewrite);
+    return lookUp(c, *axis, result);
+  }
   std::optional<SmallVector<Part>> runs = runsOf(rows, c.shape(0), *axis);
   if (!runs)
     return lookUp(c, *axis, result);

@@ -53,6 +53,38 @@ static void topK(CallBuilder &c) {
   c.alongAxis("TopK", "TopK", {c.around(kResult)[1], c.flag("smallest")});
 }
 
+/// A fast transform of n complex numbers takes 5 n log2(n) operations.
+static double dftFlops(const LaunchShape &shape) {
+  const TensorShape &signal =
+      shape.operand(shape.number("inverse") ? kResult : 0);
+  return 2.5 * signal.elements() * log2Of(signal.dim(-2));
+}
+
+/// A whole spectrum is written and read once more on the way to a real signal,
+/// and written once more before it is trimmed.
+static double dftBytes(const LaunchShape &shape) {
+  bool isInverse = shape.number("inverse");
+  const TensorShape &signal = shape.operand(isInverse ? kResult : 0);
+  double spectrum = shape.operand(isInverse ? 0 : kResult).bytes();
+  if (signal.dim(-1) == 1 && isInverse)
+    return spectrum + 3 * signal.bytes();
+  return signal.bytes() + spectrum +
+         (spectrum < signal.bytes() ? signal.bytes() + spectrum : 0);
+}
+
+static void dft(CallBuilder &c) {
+  ArrayRef<int64_t> signal = c.shape(c.has("inverse") ? kResult : 0);
+  ArrayRef<int64_t> spectrum = c.shape(c.has("inverse") ? 0 : kResult);
+  if (signal.size() < 2 || spectrum.size() < 2)
+    return c.fail("a transform needs tensors of two dimensions at least");
+  int64_t length = signal.end()[-2];
+  int64_t bins = signal.back() == 1 ? length / 2 + 1 : length;
+  Arg sizes = Arg::group("DftSizes{",
+                         {countOf(signal.drop_back(2)), length, signal.back(),
+                          c.flag("inverse"), bins - spectrum.end()[-2]});
+  c.construct("Dft", "Dft", {sizes});
+}
+
 /// The total is read as well as written.
 static double accumulateBytes(const LaunchShape &shape) {
   const TensorShape &term = shape.operand(0);
@@ -118,6 +150,39 @@ static KernelDefinition lookUp(StringRef name, StringRef className,
   };
   KernelOperands operands{{elements, Elements::indices}, {elements}};
   return {name, operands, memoryBound(), call, {"limit", "start"}};
+}
+
+static void remap(CallBuilder &c) {
+  auto [outer, rows, inner] = c.around(kResult);
+  int sources = int(c.numInputs()) - 2;
+  ArrayRef<int64_t> starts = c.integers("starts");
+  if (starts.size() != size_t(sources) + 1)
+    return c.fail("a remap needs a start for its result and for each source");
+  SmallVector<int64_t> held;
+  for (int i = 0; i < sources; ++i)
+    held.push_back(c.around(i)[1]);
+  Arg sizes = Arg::group(
+      "RemapSizes{",
+      {outer, rows, inner,
+       Arg(Arg::Kind::count, "Row", c.integer("first_row", 0) + starts[0]),
+       Arg::list(starts.drop_front(), "Start"), Arg::list(held),
+       countOf(c.shape(sources + 1))});
+  c.construct("Remap", "Remap", {sizes, c.dtype(0).unless("DType::f32")});
+  std::vector<Arg> rest(c.arguments.begin() + sources, c.arguments.end());
+  c.arguments = {Arg::group("{", ArrayRef(c.arguments).take_front(sources))};
+  llvm::append_range(c.arguments, rest);
+}
+
+/// Of the table, a launch reads an offset and about one index for each row. A
+/// source that is not sharded is the same buffer as the others.
+static double remapBytes(const LaunchShape &shape) {
+  const TensorShape &y = shape.operand(kResult);
+  double read = 0;
+  for (const TensorShape &source :
+       ArrayRef(shape.inputs)
+           .drop_back(std::min<size_t>(2, shape.inputs.size())))
+    read = std::max(read, source.bytes());
+  return read + y.bytes() + 8 * y.dim(shape.number("axis"));
 }
 
 static void iota(CallBuilder &c) {
@@ -303,6 +368,12 @@ std::vector<KernelDefinition> tensorKernels() {
       lookUp("nn.gather", "Gather", "", 0, E::any),
       lookUp("nn.scatter_add", "ScatterAdd", "Grad", kResult, E::f32),
       lookUp("nn.scatter_reduce", "ScatterReduce", "Scatter", kResult, E::f32),
+      {"nn.remap",
+       {{E::any}, {E::real}, 3, 7},
+       {memory.flops, memoryFeatures, remapBytes},
+       remap,
+       {"starts", "first_row"}},
+      {"nn.dft", floats(1), {dftFlops, memoryFeatures, dftBytes}, dft},
       {"nn.iota", floats(0), memory, iota},
       {"nn.transpose", unary(E::any), memory, transpose},
       {"nn.slice",

@@ -50,7 +50,7 @@ def SPMD_Dialect : DialectWith<"spmd", [
       "not go before it.">,
   Discardable<"at_once", UnitKind, "reshard",
       "It is waited for where it stands.">,
-  Discardable<"strips", UnitKind, "halo exchange",
+  Discardable<"strips", UnitKind, "halo exchange, exchange",
       "Only nn.slice operations read its result. These are unpacked one by "
       "one, and the result itself takes no memory.">,
   Discardable<"windows", DictionaryKind, "convolution, pool",

@@ -131,6 +131,8 @@ def SPMD_LaunchOp : SPMD_Op<"launch", [AttrSizedOperandSegments,
         kUnpack = "spmd.unpack", kSlice = "spmd.slice";
     bool isPack() { return getKernel() == kPack; }
     bool isUnpack() { return getKernel() == kUnpack; }
+    /// True for an unpack that gives one box of its reshard's result.
+    bool isStrip() { return isUnpack() && getParamsAttr(); }
     bool isSlice() { return getKernel() == kSlice; }
   }];
   let regions = (region AnyRegion:$body);

@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/NamePatterns.h"
+#include "passes/Plan/Apply/DomainLoops.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Apply/TensorParallel.h"
 #include "passes/Plan/Request/LayerSplits.h"
@@ -65,7 +66,8 @@ SplitItems shorthandItems(GridStyle style, const GridText &grid, Operation *op,
   StringRef name = op->getName().stripDialect();
   bool hasWindow = name.starts_with("conv") || name.contains("pool");
   if (!hasWindow && name != "matmul" && name != "attention" &&
-      name != "gather" && name != "routed_matmul" && !hasModelLoop)
+      name != "gather" && name != "routed_matmul" && !hasModelLoop &&
+      !restoresSignal(op))
     return {};
   std::vector<std::string> all;
   for (const auto &[axis, size] : grid.axes)
@@ -103,6 +105,11 @@ public:
       for (auto function : module.getOps<func::FuncOp>())
         for (const auto &loop : findTensorParallelLoops(function))
           modelLoops.insert(loop);
+    if (llvm::is_contained({GridStyle::domain, GridStyle::domainAndBatch},
+                           this->grid.style))
+      for (auto function : module.getOps<func::FuncOp>())
+        for (const auto &loop : findDomainLoops(function))
+          domainLoops.insert(loop);
   }
 
   void addRule(const SplitRule &rule) {
@@ -293,8 +300,13 @@ private:
       });
       bool isBatch =
           choice.items.size() == 1 && choice.items[0].what == "batch";
-      if (!choice.exact && isRoles &&
-          (isBatch || layer.follows() || layer.name == "loss"))
+      // Rules for a resize or a gather hold after it has become a follower.
+      if (isRoles && llvm::any_of(layer.ops, [](const LayerOp &each) {
+            return isa<RemapOp>(each.op);
+          }))
+        choice.found.insert(unused.begin(), unused.end());
+      else if (!choice.exact && isRoles &&
+               (isBatch || layer.follows() || layer.name == "loss"))
         choice.followers.push_back(layer.name);
       else
         for (const SplitItem *item : unused)
@@ -490,6 +502,10 @@ private:
         if (!modelLoops.empty() && !adaptToTransformer(op, item))
           continue;
         int dim = findDim(op.space, item.what);
+        if (auto rows = domainLoops.find(op.op);
+            item.what == "domain" && rows != domainLoops.end() &&
+            (items.size() == 1 || rows->second != findDim(op.space, "batch")))
+          dim = rows->second;
         if (dim < 0 || !canSplit(op.space.dims[dim])) {
           // Layers without such a dimension are none of the shorthand's.
           dim = findWhole(op.space, item.what);
@@ -608,6 +624,7 @@ private:
   Layers layers;
   std::vector<std::string> names;
   ModelLoops modelLoops;
+  DomainLoops domainLoops;
   DenseSet<Operation *> firstRouted;
   std::vector<Choice> choices;
   /// By node name, in the order of the file.

@@ -4,6 +4,7 @@ partita_add_passes(PlanApply
   AssignSplits.cpp
   ChooseSync.cpp
   Copies.cpp
+  DomainLoops.cpp
   ExpandCoupled.cpp
   MicroBatches.cpp
   NamedStages.cpp

@@ -138,7 +138,7 @@ private:
       split = gradients.find(op);
     // Masks computed from a table of positions are made in shards, too.
     bool allOpen = llvm::all_of(op->getOperands(), [&](Value operand) {
-      return isOpen(operand) ||
+      return isOpen(operand) || isGenerated(operand) ||
              (operand.getDefiningOp<nn::ConstantOp>() &&
               nn::tensorType(op->getResult(0)).getElementType().isIntOrIndex());
     });
@@ -211,14 +211,24 @@ private:
     return llvm::all_of(op->getOperands(), isGenerated);
   }
 
+  /// True if a rank can broadcast its own shard of `value`, as for the gradient
+  /// of a sum, rather than slice it from the whole.
+  bool isSpreadFromWhole(Value value) const {
+    auto broadcast = value.getDefiningOp<nn::BroadcastOp>();
+    return broadcast && layouts.lookup(value).isReplicated() &&
+           nn::tensorType(broadcast.getX()).getNumElements() <
+               nn::tensorType(value).getNumElements();
+  }
+
   /// Makes operand `i` of `user` so that it lies as `want` says, if that is
   /// still open.
   void demand(Operation *user, unsigned i, LayoutAttr want) {
     Value value = user->getOperand(i);
     want = tilingOf(gridAttr, want, nn::tensorType(value));
     if (!isOpen(value)) {
-      if (!isGenerated(value) || sameLayout(gridAttr, layouts.lookup(value),
-                                            want, nn::tensorType(value)))
+      if (!(isGenerated(value) || isSpreadFromWhole(value)) ||
+          sameLayout(gridAttr, layouts.lookup(value), want,
+                     nn::tensorType(value)))
         return;
       value = copyOf(value, want);
       user->setOperand(i, value);
@@ -228,7 +238,7 @@ private:
     make(value, want);
   }
 
-  /// A copy of generated `value` for the layout `want`.
+  /// Returns a copy of `value` for the layout `want`.
   Value copyOf(Value value, LayoutAttr want) {
     Value &copy = copies[{value, want}];
     if (copy)

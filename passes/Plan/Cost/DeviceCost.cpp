@@ -22,7 +22,8 @@ localLaunch(const Signature &signature, unsigned fused,
     cost::TensorShape shape = whole;
     for (auto [size, dim] : llvm::zip(shape.dims, map))
       if (dim.dim >= 0)
-        size = std::min(size, indices(dim.dim, size) + haloRows(dim));
+        size = std::min(size, (isBorder(dim) ? 0 : indices(dim.dim, size)) +
+                                  haloRows(dim));
     return shape;
   };
   llvm::SmallVector<cost::TensorShape, 4> inputs;

@@ -134,10 +134,15 @@ std::vector<SplitOption> GridProblem::freeOptions(const Anchor &anchor,
          llvm::zip(space.results[0], graph.tensors[operation.results[0]].roles))
       if (dim.role == nn::DimRole::none && map.dim == int(i))
         role = inherited;
+    bool hasRows = int(i) == anchor.domainLoop &&
+                   (role != nn::DimRole::batch || graph.batch == 1);
+    if (hasRows)
+      role = nn::DimRole::domain;
     if (dim.kind == nn::DimKind::parallel || dim.kind == nn::DimKind::reduction)
       if (dim.size > 1)
-        // A tie between the experts and the features goes to the former.
-        uses.insert(dim.name == nn::kExpertDim ? uses.begin() : uses.end(),
+        // Experts win a tie with features, and rows with other positions.
+        uses.insert(dim.name == nn::kExpertDim || hasRows ? uses.begin()
+                                                          : uses.end(),
                     {int(i), roleName(role, dim.kind)});
   }
   struct Partial {
@@ -260,9 +265,13 @@ search::Choice GridProblem::uniform(llvm::ArrayRef<std::string> roles) const {
     int best = 0, most = -1;
     for (auto [i, option] : llvm::enumerate(list)) {
       int matches = 0;
-      for (auto [role, wanted] : llvm::zip(option.roles, roles))
-        // Where a layer has no such dimension, the samples are split.
-        matches += role == wanted ? 4 : role == "batch" ? 1 : 0;
+      for (auto [role, wanted] : llvm::zip(option.roles, roles)) {
+        // Where a layer has no such dimension, the samples are split. With
+        // fewer samples than ranks, data parallelism repeats the work.
+        bool repeats = wanted == "batch" && role == "-" &&
+                       graph.batch < shape().numRanks();
+        matches += role == wanted ? 4 : role == "batch" || repeats ? 1 : 0;
+      }
       if (matches > most) {
         most = matches;
         best = int(i);

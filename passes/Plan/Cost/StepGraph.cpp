@@ -16,6 +16,7 @@
 #include "dialects/NN/IR/Experts.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Plan/Apply/DomainLoops.h"
 #include "passes/Plan/Apply/TensorParallel.h"
 #include "passes/Plan/Request/LayerSplits.h"
 #include "passes/Simplify/Rewrites.h"
@@ -37,8 +38,21 @@ namespace {
 constexpr int kTieDistance = 3;
 
 bool isDecision(mlir::Operation *op) {
+  // What is enlarged this much may be too small to be sharded before.
+  constexpr int64_t kLargeScale = 8;
+  if (auto remap = dyn_cast<nn::RemapOp>(op))
+    return remap.getType().getNumElements() >=
+               kLargeScale *
+                   nn::tensorType(op->getOperand(0)).getNumElements() &&
+           llvm::none_of(op->getUsers(), llvm::IsaPred<nn::RemapOp>);
+  // A look-up in a short vector, as of class weights, follows its indices.
+  if (auto gather = dyn_cast<nn::GatherOp>(op);
+      gather && nn::shapeOf(gather.getTable()).size() == 1)
+    return nn::shapeOf(gather.getTable())[0] >=
+           gather.getType().getNumElements();
   // A transposed convolution is the gradient of one, going forward.
-  return isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
+  return plan::restoresSignal(op) ||
+         isa<nn::ConvOp, nn::ConvInputGradOp, nn::MatmulOp, nn::AttentionOp,
              nn::LinearAttentionOp, nn::GatherOp, nn::RoutedMatmulOp>(op);
 }
 
@@ -65,10 +79,14 @@ public:
     findFrozen();
     tie(ties);
     plan::ModelLoops loops = plan::findTensorParallelLoops(step);
-    for (Anchor &anchor : graph.anchors)
-      if (auto loop = loops.find(sources[anchor.operation]);
-          loop != loops.end())
+    plan::DomainLoops rows = plan::findDomainLoops(step);
+    for (Anchor &anchor : graph.anchors) {
+      mlir::Operation *op = sources[anchor.operation];
+      if (auto loop = loops.find(op); loop != loops.end())
         anchor.modelLoop = loop->second.dim;
+      if (auto loop = rows.find(op); loop != rows.end())
+        anchor.domainLoop = loop->second;
+    }
     graph.sources = std::move(sources);
     return std::move(graph);
   }
@@ -286,9 +304,11 @@ private:
     };
     llvm::StringMap<double> largest;
     for (const Operation &operation : graph.operations)
-      if (operation.isForward && !operation.results.empty())
-        largest[operation.layer] =
-            std::max(largest[operation.layer], sizeOf(operation));
+      if (operation.isForward)
+        for (int tensor :
+             llvm::concat<const int>(operation.operands, operation.results))
+          largest[operation.layer] = std::max(
+              largest[operation.layer], graph.tensors[tensor].shape.elements());
     for (auto [i, operation] : llvm::enumerate(graph.operations)) {
       if (!operation.isForward)
         continue;
@@ -297,8 +317,8 @@ private:
         for (int origin : origins[operand])
           if (!llvm::is_contained(from, origin))
             from.push_back(origin);
-      // A plan splits a whole layer as its anchor, so a norm's statistics must
-      // not be one.
+      // A plan splits a whole layer as its anchor, so a norm's statistics or
+      // the terms of a loss must not be one.
       bool isJoin = from.size() > 1 && isBig(operation) &&
                     graph.signatures[operation.signature].isPointwise &&
                     sizeOf(operation) >= largest.lookup(operation.layer);
@@ -465,6 +485,11 @@ private:
 
 } // namespace
 
+bool isBorder(const nn::DimMap &map) {
+  return map.kind == nn::DimMap::banded &&
+         2 * (map.bands.end()[-3] - map.bands.front()) < map.count;
+}
+
 int64_t haloRows(const nn::DimMap &map) {
   switch (map.kind) {
   case nn::DimMap::direct:
@@ -476,6 +501,17 @@ int64_t haloRows(const nn::DimMap &map) {
     return map.stride == 0
                ? 0
                : std::max<int64_t>(map.extent - 1, 0) / std::abs(map.stride);
+  case nn::DimMap::banded: {
+    int64_t widest = 0;
+    for (size_t i = 0; i < map.bands.size(); i += 4) {
+      // A short band, such as a periodic border, comes whole from a peer.
+      int64_t rows = map.bands[i + 1] - map.bands[i];
+      int64_t width = map.bands[i + 3] - map.bands[i + 2] +
+                      (isBorder(map) ? rows * map.stride : 0);
+      widest = std::max(widest, llvm::divideCeilSigned(width, map.extent));
+    }
+    return widest;
+  }
   }
   return 0;
 }

@@ -137,6 +137,8 @@ struct Anchor {
   int decision = 0;
   /// The loop that Megatron's tensor parallelism shards, or -1.
   int modelLoop = -1;
+  /// The loop over the rows of an image, or -1.
+  int domainLoop = -1;
 };
 
 struct StepGraph {
@@ -184,6 +186,9 @@ struct StepGraph {
     return signatures[operation.signature].space.get();
   }
 };
+
+/// True if `map` reads a source of a remap that only a few rows need.
+bool isBorder(const nn::DimMap &map);
 
 /// Rows beyond its own that a rank reads of a dimension that is cut.
 int64_t haloRows(const nn::DimMap &map);

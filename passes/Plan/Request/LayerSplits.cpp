@@ -68,7 +68,7 @@ StringRef familyOf(Operation *op) {
   StringRef layer = name.ends_with("_grad") ? name.drop_back(5) : name;
   if (layer.contains("pool") || layer == "softmax" || layer == "log_softmax" ||
       layer == "cross_entropy" || layer == "lrn" || layer == "matmul" ||
-      layer == "attention" || layer == "layer_norm")
+      layer == "attention" || layer == "layer_norm" || layer == "dft")
     return layer;
   return "";
 }
@@ -167,10 +167,18 @@ bool saysWhatIsThere(const Layer &layer, const SplitItems &items) {
 
 } // namespace
 
+bool partita::plan::restoresSignal(Operation *op) {
+  auto dft = dyn_cast<DftOp>(op);
+  return dft && dft.getInverse() &&
+         shapeOf(dft.getX()).end()[-2] <= shapeOf(dft.getY()).end()[-2] / 2;
+}
+
 bool partita::plan::followsOperands(Operation *op) {
+  if (restoresSignal(op))
+    return false;
   return isa<PointwiseOpInterface, DropoutOp, DropoutMaskOp, ConstantOp,
              BroadcastOp, ReshapeOp, TransposeOp, SliceOp, PadOp, ConcatOp,
-             RotaryOp, DequantizeOp, TopKOp>(op);
+             RemapOp, DftOp, RotaryOp, DequantizeOp, TopKOp>(op);
 }
 
 bool Layer::follows() const {

@@ -41,6 +41,10 @@ std::string layerName(mlir::Location loc);
 /// Operations that take the split of their operands or users as it is.
 bool followsOperands(mlir::Operation *op);
 
+/// True for the transform from a trimmed spectrum to its signal. It has a split
+/// of its own, since the few bins are cheaper to move than the result.
+bool restoresSignal(mlir::Operation *op);
+
 /// One forward operation of a layer.
 struct LayerOp {
   mlir::Operation *op = nullptr;

@@ -114,6 +114,35 @@ struct Subset {
   bool isDominated = false;
 };
 
+/// Ranks that share a sample may wait for each other more than they gain. Tries
+/// a half of them, a quarter, and so on, as long as their computation alone is
+/// faster than the chosen step.
+void compareWithFewerDevices(FoundPlan &found, PlannerOptions problem,
+                             Finalists &finalists) {
+  const StepGraph &graph = *found.graph;
+  const Candidate &chosen = found.result.chosen;
+  if (graph.batch >= problem.ranks || !chosen.fits || !chosen.scheduledSeconds)
+    return;
+  const double alone =
+      double(graph.batch) /
+      RankCosts(graph, *found.machine, /*ranks=*/1).of(0).samplesPerSecond;
+  // `alone` knows of no fusion, so a plan may be this much faster.
+  constexpr double kFusion = 1.25;
+  std::optional<Candidate> best;
+  while ((problem.ranks /= 2) > 0 &&
+         alone / double(problem.ranks) <= kFusion * chosen.estimate.seconds) {
+    Candidate plan = StepPlanner(graph, *found.machine, problem).plan().chosen;
+    // Fewer devices win a near tie.
+    if (plan.fits && (!best || plan.seconds() <= 1.01 * best->seconds()))
+      best = std::move(plan);
+  }
+  if (!best || best->seconds() > kSlack * chosen.estimate.seconds)
+    return;
+  finalists.simulate(&*best);
+  if (best->scheduledSeconds && best->seconds() <= chosen.seconds())
+    found.result.onFewerDevices = std::move(best);
+}
+
 } // namespace
 
 LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
@@ -122,8 +151,10 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
   const cost::Machine &machine = *found.machine;
   const StepGraph &graph = *found.graph;
   // Scripts start a program for equal devices on all of them.
-  if (machine.groups.size() == 1)
+  if (machine.groups.size() == 1) {
+    compareWithFewerDevices(found, problem, finalists);
     return success();
+  }
   Counts all;
   std::vector<double> speeds, memories;
   int64_t first = 0;
@@ -218,6 +249,12 @@ LogicalResult chooseDevices(FoundPlan &found, const PlannerOptions &problem,
 }
 
 std::string describeLeftOut(const PlanResult &result) {
+  if (const std::optional<Candidate> &fewer = result.onFewerDevices)
+    return llvm::formatv("gains nothing by its {0} devices: a simulated step "
+                         "takes {1:F3} ms, and {2:F3} ms with --ranks {3}",
+                         result.chosen.numRanks(),
+                         1e3 * result.chosen.seconds(), 1e3 * fewer->seconds(),
+                         fewer->numRanks());
   if (result.leftOut.empty())
     return "";
   SmallVector<std::string> groups;

@@ -196,6 +196,8 @@ struct PlanResult {
   /// pipeline if it has none. Either is missing if it was not searched for.
   std::optional<Candidate> withoutStages, withStages;
   std::vector<LeftOut> leftOut;
+  /// A plan for fewer of the equal devices that is no slower than the chosen.
+  std::optional<Candidate> onFewerDevices;
   /// Whether more memory could change the plan.
   bool isShortOfMemory = false;
   /// No plan on these devices has a shorter simulated step: the time of the

@@ -145,7 +145,7 @@ mlir::FailureOr<Resolution> resolvePlan(mlir::ModuleOp trained,
                                         SearchOptions options,
                                         const Lowering &lowering);
 
-/// Which devices the plan leaves out and why; "" if none.
+/// Which devices the plan leaves out and why, or could leave out; "" if none.
 std::string describeLeftOut(const PlanResult &result);
 
 /// partita-auto-plan with options that have no textual form.

@@ -9,5 +9,6 @@ partita_add_tool(partita-import-tool ImportTool.cpp
 partita_add_unit_test(PartitaImportTests
   EvaluateTest.cpp
   ModelWriterTest.cpp
+  RemapTableTest.cpp
   WireFormatTest.cpp
   LINK PartitaNN PartitaNNExport)

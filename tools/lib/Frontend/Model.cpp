@@ -69,6 +69,7 @@ static Model readFile(MLIRContext &context, StringRef path,
     options.import.trainedOutput =
         loss.consume_front("output:") ? loss.str() : options.pipeline.output;
     options.import.fuseRecurrent = fusesRecurrentLayers(options.pipeline);
+    options.import.remapIndices = remapsIndices(options.pipeline);
     model.module = nn::importOnnx(context, path, options.import, model.report);
     if (!model.module)
       return model;

@@ -13,6 +13,7 @@
 #include "tools/lib/Sweep/PlanTraffic.h"
 #include "tools/lib/Sweep/StageReport.h"
 #include "tools/lib/Sweep/StepReport.h"
+#include "llvm/ADT/SetVector.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
@@ -410,6 +411,51 @@ void printLayers(const Printer &out, const ChosenPlan &chosen) {
   printReasons(out, chosen, std::move(rows));
 }
 
+/// In a plan that shards the domain, names the layers for which tensors are
+/// gathered or move to another dimension.
+void printLostSplits(const Printer &out, const ChosenPlan &chosen,
+                     const Step &step) {
+  constexpr double kNotableShare = 1e-3;
+  if (step.classes.empty() ||
+      llvm::none_of(chosen.layers, [](const LayerEstimate &layer) {
+        return llvm::is_contained(layer.roles, "domain");
+      }))
+    return;
+  struct Loss {
+    llvm::SmallSetVector<StringRef, 2> collectives;
+    double bytes = 0, seconds = 0;
+  };
+  llvm::MapVector<StringRef, Loss> losses;
+  for (const cost::SimSpan &span : step.simulation.spans) {
+    const std::vector<cost::SimAction> &actions = step.classes[0].step;
+    if (span.inClass != 0 || span.lane != cost::SimSpan::Lane::comm ||
+        span.action >= actions.size())
+      continue;
+    const cost::SimAction &call = actions[span.action];
+    if (call.traffic != cost::SimTraffic::activations ||
+        !llvm::is_contained({"all_gather", "all_to_all", "reduce_scatter"},
+                            call.collective))
+      continue;
+    Loss &loss = losses[call.layer];
+    loss.collectives.insert(call.collective);
+    loss.bytes += double(span.times) * call.bytes;
+    loss.seconds += double(span.times) * call.seconds;
+  }
+  Table table;
+  table.columns = {
+      {"layer"}, {"collectives"}, numberColumn("sent MB"), numberColumn("ms")};
+  for (const auto &[layer, loss] : losses)
+    if (loss.seconds >= kNotableShare * step.simulation.stepSeconds)
+      table.add({layer.str(), llvm::join(loss.collectives, ", "),
+                 fixedCell(loss.bytes / 1e6, 2),
+                 millisecondsCell(loss.seconds)});
+  if (table.rows.empty())
+    return;
+  out.blankLine();
+  out.line("layers that lose the domain split, simulated");
+  printFitted(out, table, /*indent=*/0, {"layer"});
+}
+
 void printPlans(const Printer &out, const FoundPlan &found) {
   std::vector<Candidate> plans = plansOf(found);
   if (plans.size() == 1 && !out.isCsv())
@@ -527,6 +573,8 @@ void printPlan(const Printer &out, const FoundPlan &found,
     printAllLayers(out, chosen);
   else
     printLayers(out, chosen);
+  if (step && !out.isCsv())
+    printLostSplits(out, chosen, *step);
   printPlans(out, found);
   if (hasStageLoads(chosen.plan)) {
     out.blankLine();

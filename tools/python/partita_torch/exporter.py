@@ -342,7 +342,8 @@ def _add_unused(graph: ir.Graph, module: torch.nn.Module) -> None:
     taken = set(ir.convenience.create_value_mapping(graph))
     for tensor, names in _state(module).items():
         if taken.isdisjoint(names):
-            value = ir.tensor(tensor.detach(), name=names[0])
+            real = torch.view_as_real(tensor) if tensor.is_complex() else tensor
+            value = ir.tensor(real.detach(), name=names[0])
             graph.register_initializer(ir.val(names[0], const_value=value))
 
 
@@ -356,3 +357,10 @@ def _write_metadata(model: ir.Model, module: torch.nn.Module) -> None:
     tied = [names for names in _state(module).values() if len(names) > 1]
     model.metadata_props["partita.frozen"] = json.dumps(frozen)
     model.metadata_props["partita.tied"] = json.dumps(tied)
+    if pairs := [
+        name
+        for tensor, names in _state(module).items()
+        for name in names
+        if tensor.is_complex()
+    ]:
+        model.metadata_props["partita.complex"] = json.dumps(pairs)

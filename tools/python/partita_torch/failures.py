@@ -139,8 +139,8 @@ def _translation_failure(
         )
     if "complex-valued" in str(_root(error)):
         return (
-            "forward() computes with complex numbers, which ONNX does not "
-            "have; compute with their real and imaginary parts"
+            "forward() applies an operation to complex numbers that ONNX "
+            "lacks; compute it with their real and imaginary parts"
         )
     operator = missing[1]
     traces = (

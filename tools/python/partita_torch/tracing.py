@@ -18,6 +18,9 @@ from .gradients import GradientStops, plain_checkpoints
 from .module_state import keeping_attributes
 from .selections import assume_equal_selections, mask_selections
 from .spatial import SPATIAL_SPELLINGS
+from .spectra import SPECTRAL_SPELLINGS
+
+_SPELLINGS = SPATIAL_SPELLINGS | SPECTRAL_SPELLINGS
 
 
 class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
@@ -36,8 +39,8 @@ class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         # torch.distributions checks its arguments with this.
         if function in (torch._is_all_true, torch.Tensor._is_all_true):
             return args[0].all()
-        if function in SPATIAL_SPELLINGS:
-            return SPATIAL_SPELLINGS[function](function, *args, **kwargs)
+        if function in _SPELLINGS:
+            return _SPELLINGS[function](function, *args, **kwargs)
         assume_equal_selections(function, args)
         result = respelled(function, args, kwargs)
         if function is torch.arange and not kwargs:

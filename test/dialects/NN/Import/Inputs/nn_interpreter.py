@@ -109,6 +109,13 @@ class Parser:
                 return self.list_of(lambda: int(self.take()), ">")
             self.take(">")
             return []
+        if token == "[":
+            return self.list_of(self.attribute, "]")
+        if token == "#nn.reach":
+            # Only the partitioner needs its numbers.
+            while self.take() != ">":
+                pass
+            return None
         if token == "dense":
             return self.dense()
         if token == "#nn":
@@ -337,6 +344,16 @@ def scatter_reduce(updates, indices, a, shape):
                                         kind).reshape(shape)
 
 
+def remap(x, table, weights, a, result):
+    table, rows = table.tolist(), result.shape[a["axis"]]
+    matrix = x.new_zeros(rows, x.shape[a["axis"]])
+    for row in range(rows):
+        at = a.get("first_row", 0) + row
+        for entry in range(table[at], table[at + 1]):
+            matrix[row, table[entry]] += weights[(entry - table[0]) % len(weights)]
+    return (x.movedim(a["axis"], -1) @ matrix.T).movedim(-1, a["axis"])
+
+
 def gather(table, indices, axis, batch_dims):
     if batch_dims:
         return torch.stack([gather(t, i, axis - 1, batch_dims - 1)
@@ -471,6 +488,8 @@ def evaluate(name, operands, a, result):
     if name == "scatter_reduce":
         return scatter_reduce(*operands, a, result.shape)
     x = operands[0]
+    if name == "remap":
+        return remap(x, *operands[-2:], a, result)
     if name == "cumsum":
         flipped = [a["axis"]] if a.get("reverse") else []
         return x.flip(flipped).cumsum(a["axis"]).flip(flipped)
