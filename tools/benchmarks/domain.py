@@ -1,0 +1,226 @@
+# ===- domain - ranks that share one sample --------------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""Two ranks that share one sample, against one core and PyTorch on two.
+
+A step is AdamW in fp32 with a squared error. All sides get the same weights and
+sample, and must agree on the first loss. They take turns, and each counts its
+fastest step. PyTorch runs in the better of its two memory formats.
+
+Activations are the arena of the fullest rank less its weights, gradients and
+optimizer state. Peak memory is the resident size of the process, which holds
+both ranks. It needs two quiet cores.
+"""
+
+import argparse
+import contextlib
+import copy
+import json
+import math
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import network
+import numpy as np
+import torch
+from step import Failure, count, note, output_of
+from step_report import milliseconds, print_table
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
+import partita_torch
+
+STEPS = 4
+FLAGS = "--batch 1 --loss mse --optimizer adamw --lr 1e-4".split()
+# The program and the threads of each of its ranks.
+SIDES = {"one core": (1, 1), "two threads": (1, 2), "two ranks": (2, 1)}
+Model = tuple[torch.nn.Module, tuple[int, ...]]
+
+
+def monai_nets() -> Any:
+    # MONAI 1.6 imports what PyTorch 2.16 has removed.
+    vars(torch.jit).setdefault("interface", lambda kind: kind)
+    from monai.networks import nets
+
+    return nets
+
+
+def unet3d() -> Model:
+    widths = 16, 32, 64, 128, 256
+    net = monai_nets().UNet(3, 1, 3, widths, [2] * 4, num_res_units=2)
+    return net, (1, 96, 96, 96)
+
+
+def segresnet() -> Model:
+    return monai_nets().SegResNet(3, 16, 4, 3), (4, 48, 48, 48)
+
+
+def unet2d() -> Model:
+    import segmentation_models_pytorch as smp
+
+    return smp.Unet("resnet18", encoder_weights=None, classes=8), (3, 384, 384)
+
+
+def small() -> Model:
+    layers = [torch.nn.Conv2d(4, 4, 3, padding=1) for _ in range(2)]
+    return torch.nn.Sequential(*layers), (4, 64, 64)
+
+
+MODELS: dict[str, Callable[[], Model]] = {
+    each.__name__: each for each in (unet3d, segresnet, unet2d, small)
+}
+
+
+class Case:
+    """A model with its sample, and its programs for one and for two ranks."""
+
+    def __init__(self, name: str, arguments: argparse.Namespace) -> None:
+        note(f"{name}: exporting and compiling")
+        self.folder: Path = arguments.folder.resolve() / "domain" / name
+        (self.folder / "data").mkdir(parents=True, exist_ok=True)
+        torch.manual_seed(0)
+        self.net, shape = MODELS[name]()
+        self.x = torch.randn(1, *shape)
+        model = self.folder / "model.onnx"
+        partita_torch.export(
+            self.net, self.x, model, dynamic_batch=False, input_names=["x"]
+        )
+        with torch.no_grad():
+            y = self.net(self.x)
+        self.loss = y.square().mean().item()
+        np.save(self.folder / "data/x.npy", self.x)
+        np.save(self.folder / "data/labels.npy", torch.zeros_like(y))
+        partita = arguments.build / "bin" / "partita"
+        self.activations = {}
+        for ranks in 1, 2:
+            words = [model, *FLAGS, *["--grid", "2:domain"] * (ranks - 1)]
+            output_of(partita, "compile", *words, "-o", self.program(ranks))
+            plan = output_of(partita, "simulate", *words, *self.machine(ranks))
+            self.activations[ranks] = bytes_of(plan, "memory") - bytes_of(
+                plan, "state"
+            )
+
+    def program(self, ranks: int) -> Path:
+        return self.folder / f"train{ranks}"
+
+    def machine(self, ranks: int) -> list[object]:
+        """Returns a machine for `simulate`, of which only the sizes are read."""
+        path = self.folder / "machine.yaml"
+        group = {"nodes": ranks, "kind": "cpu-core"}
+        links = {"between": "1GbE"}
+        path.write_text(json.dumps({"groups": [group], "links": links}))
+        return ["--machine", path]
+
+    def partita_step(
+        self, ranks: int, threads: int, hosts: network.Cluster | None = None
+    ) -> tuple[float, int]:
+        """Returns the seconds of the fastest step, and the resident bytes."""
+        metrics = self.folder / "metrics.jsonl"
+        metrics.unlink(missing_ok=True)
+        command = [
+            *(self.program(ranks), "--data", self.folder / "data"),
+            *("--epochs", STEPS, "--threads", threads, "--metrics", metrics),
+        ]
+        if hosts is None:
+            output_of(*command)
+        else:
+            pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+            job = hosts.start_mpi(list(map(str, command)), **pipes)
+            said = job.communicate()[0]
+            if job.returncode:
+                raise Failure(f"the run on two hosts failed:\n{said.decode()}")
+        lines = [json.loads(line) for line in metrics.read_text().splitlines()]
+        steps = [line for line in lines if "step" in line and "loss" in line]
+        if not math.isclose(steps[0]["loss"], self.loss, rel_tol=1e-3):
+            raise Failure(f"the loss is {steps[0]['loss']}, not {self.loss}")
+        rate = max(line["samples_per_second"] for line in steps)
+        return 1 / rate, lines[-1]["resident_bytes"]
+
+    def torch_step(self) -> float:
+        is_image = self.x.dim() == 4
+        last = torch.channels_last if is_image else torch.channels_last_3d
+        seconds = []
+        for layout in torch.contiguous_format, last:
+            net = copy.deepcopy(self.net).to(memory_format=layout)
+            x = self.x.contiguous(memory_format=layout)
+            optimizer = torch.optim.AdamW(net.parameters(), 1e-4, fused=True)
+            for _ in range(STEPS - 1):
+                start = time.perf_counter()
+                optimizer.zero_grad()
+                net(x).square().mean().backward()
+                optimizer.step()
+                seconds.append(time.perf_counter() - start)
+        return min(seconds)
+
+
+def bytes_of(report: str, line: str) -> float:
+    """Adds up the sizes in a line of a report."""
+    text = re.findall(rf"^{line}  .*", report, re.M)[0]
+    sizes = re.findall(r"([\d.]+) ([KMG]?)B", text)
+    units = {"": 1, "K": 1e3, "M": 1e6, "G": 1e9}
+    return sum(float(size) * units[unit] for size, unit in sizes)
+
+
+def measure(
+    case: Case, rounds: int, hosts: network.Cluster | None
+) -> dict[str, str]:
+    sides: dict[str, Any] = dict(SIDES)
+    if hosts:
+        sides["two hosts"] = 2, 1, hosts
+    best = dict.fromkeys([*sides, "PyTorch"], math.inf)
+    peaks = {}
+    for _ in range(rounds):
+        for side, words in sides.items():
+            seconds, peaks[side] = case.partita_step(*words)
+            best[side] = min(best[side], seconds)
+        best["PyTorch"] = min(best["PyTorch"], case.torch_step())
+    share = case.activations[2] / case.activations[1]
+    return {
+        **{f"{side} ms": milliseconds(each) for side, each in best.items()},
+        "over one core": f"{best['one core'] / best['two ranks']:.2f}",
+        "over PyTorch": f"{best['PyTorch'] / best['two ranks']:.2f}",
+        "activations of a rank": f"{100 * share:.0f} %",
+        "peak MB, one core": f"{peaks['one core'] / 1e6:.0f}",
+        "peak MB, two ranks": f"{peaks['two ranks'] / 1e6:.0f}",
+    }
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--models", nargs="+", choices=MODELS, default=list(MODELS)[:3]
+    )
+    parser.add_argument("--rounds", type=count, default=3)
+    parser.add_argument(
+        "--rate",
+        help="also run the ranks on two test hosts with links of this rate, "
+        "such as 1gbit; needs root",
+    )
+
+
+def run(arguments: argparse.Namespace) -> None:
+    torch.set_num_threads(2)
+    try:
+        with contextlib.ExitStack() as stack:
+            hosts = None
+            if arguments.rate:
+                network.check_rights()
+                hosts = stack.enter_context(network.Cluster(2))
+                hosts.shape(arguments.rate)
+            rows = [
+                {"model": name}
+                | measure(Case(name, arguments), arguments.rounds, hosts)
+                for name in arguments.models
+            ]
+    except (Failure, network.NetworkError) as error:
+        sys.exit(f"bench: error: {error}")
+    cpus = Path("/proc/cpuinfo").read_text()
+    processor = [*re.findall(r"model name\s*: (.*)", cpus), "this processor"][0]
+    print(f"On {processor}, with PyTorch {torch.__version__}.")
+    print_table(rows)
