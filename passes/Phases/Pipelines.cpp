@@ -130,6 +130,14 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       mayRewrite && options.fuseLayers);
   // A --split rule could name one of the nodes that this removes.
   add(createSinkHeadViews(), options.splits.empty());
+  // Ranks share a sample if they are told to, or are more than the samples.
+  WindowsAsHeadsOptions windows;
+  if (!file && style != plan::GridStyle::domain &&
+      style != plan::GridStyle::domainAndBatch)
+    windows.ranks = options.grid.empty() && options.splits.empty()
+                        ? std::max<int64_t>(planner::ranksAskedFor(options), 1)
+                        : 1;
+  add(createWindowsAsHeads(windows), mayRewrite);
   // Last, since the patterns of layers are made of slices and concatenations.
   if (remapsIndices(options))
     manager.addPass(createRemapIndices());

@@ -17,4 +17,5 @@ partita_add_passes(Simplify
   TimeFirstPattern.cpp
   TrimSpectra.cpp
   UnmergeBatch.cpp
+  WindowsAsHeads.cpp
   LINK PartitaNN PartitaSPMD)

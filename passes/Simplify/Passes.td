@@ -208,6 +208,41 @@ def RemapIndices : Pass<"partita-remap-indices", "::mlir::ModuleOp"> {
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 
+def WindowsAsHeads : Pass<"partita-windows-as-heads", "::mlir::ModuleOp"> {
+  let summary = "count the windows of an attention among its heads";
+  let description = [{
+    What: an attention over [samples * windows, heads] becomes one over
+    [samples, windows * heads], so that ranks can share the windows of a sample.
+    Masks and biases are repeated for each window and head.
+
+    Needs: `@forward` after partita-fuse-layers.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<2x3x4x9x8xf32> {nn.batch_dim = 0 : i64})
+        -> tensor<6x4x9x8xf32> {
+      %q = nn.reshape %x : tensor<2x3x4x9x8xf32> -> tensor<6x4x9x8xf32>
+      %y, %s = nn.attention %q, %q, %q {scale = 1.0,
+          global_shape = array<i64: 6, 4, 9, 9>}
+          : (tensor<6x4x9x8xf32>, tensor<6x4x9x8xf32>, tensor<6x4x9x8xf32>)
+          -> (tensor<6x4x9x8xf32>, tensor<6x4x9x2xf32>)
+      return %y : tensor<6x4x9x8xf32>
+    }
+    ```
+    becomes an attention of 2 samples with 12 heads.
+
+    Refuses: nothing.
+  }];
+  let options = [
+    Option<"ranks", "ranks", "int64_t", "0",
+           "leave batches of so many samples or more; 0: none">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
 def TrimSpectra : Pass<"partita-trim-spectra", "::mlir::ModuleOp"> {
   let summary = "drop the bins of a real signal that are unread or zero";
   let description = [{

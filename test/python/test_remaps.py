@@ -128,8 +128,9 @@ class Mesh(nn.Module):
 
 
 @pytest.mark.parametrize("plan, target", sampled("uneven-cpu"))
-def test_shifted_windows(plan, target):
-    expect_mse_step(Swin(), (1, 2, 56, 16), plan, target)
+@pytest.mark.parametrize("batch", [pytest.param(1, marks=pytest.mark.full), 2])
+def test_shifted_windows(batch, plan, target):
+    expect_mse_step(Swin(), (batch, 2, 56, 16), plan, target)
 
 
 @pytest.mark.parametrize(
@@ -172,6 +173,14 @@ def test_a_mesh_sends_only_its_borders():
     export_scored(Scored(Mesh(512, 8), F.mse_loss), x, x, dynamic_batch=False)
     # A shard of the edges has 32,768 elements.
     expect_small_messages(schedule(1, "--grid", "4:domain"), 1024)
+
+
+@pytest.mark.parametrize("grid", ["4:domain", "4x2:domain+batch"])
+def test_windows_of_two_samples_stay_on_their_ranks(grid):
+    x = torch.zeros(2, 2, 512, 16)
+    export_scored(Scored(Swin(), F.mse_loss), x, x, dynamic_batch=False)
+    # A shard of one sample has 4,096 elements.
+    expect_small_messages(schedule(2, "--grid", grid), 1024)
 
 
 def test_wrong_rows_are_rejected():

@@ -109,6 +109,20 @@ private:
     return op->getNumResults() == 1;
   }
 
+  /// True if `op` repeats the bias of an attention for all its windows. Its
+  /// operand is much cheaper to move than its result.
+  static bool repeatsBias(Operation *op) {
+    auto isTerm = [](OpOperand &use) {
+      auto attention = dyn_cast<nn::AttentionOp>(use.getOwner());
+      return attention && attention.getBias() == use.get();
+    };
+    return isa<nn::BroadcastOp>(op) &&
+           llvm::any_of(op->getUsers(), [&](Operation *user) {
+             return isa<nn::ReshapeOp>(user) &&
+                    llvm::any_of(user->getUses(), isTerm);
+           });
+  }
+
   LayoutAttr replicated(Value value) const {
     return LayoutAttr::getReplicated(context, nn::tensorType(value).getRank());
   }
@@ -142,7 +156,7 @@ private:
              (operand.getDefiningOp<nn::ConstantOp>() &&
               nn::tensorType(op->getResult(0)).getElementType().isIntOrIndex());
     });
-    if (!split && allOpen && canStayOpen(op))
+    if (!split && (allOpen || repeatsBias(op)) && canStayOpen(op))
       return;
     nn::IterationSpace space = partitionable.getIterationSpace();
     if (!split)

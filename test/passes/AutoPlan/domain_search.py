@@ -101,7 +101,7 @@ def check(seed):
     write_machine(devices, dice.choice(["nvlink-3", "pcie-4"]))
     grids = [f"{devices}:{role}" for role in ("batch", "model", "domain")]
     if batch > 1 and devices > 3:
-        grids += [f"{devices // 2}x2{each}" for each in ("", ":domain")]
+        grids += [f"{devices // 2}x2{each}" for each in ("", ":domain+batch", ":paper")]
     found = milliseconds(batch)
     best, grid = min((milliseconds(batch, "--grid", g), g) for g in grids)
     print(f"seed {seed}: {found:.3f} ms; {best:.3f} ms with --grid {grid}")
