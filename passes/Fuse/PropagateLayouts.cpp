@@ -34,6 +34,9 @@ namespace partita {
 
 namespace {
 
+/// A volume has one more dimension while an upsampling repeats its voxels.
+constexpr size_t kMostDims = 6;
+
 /// The permutation from [n, c, spatial...] to [n, spatial..., c].
 SmallVector<int64_t> toChannelsLast(size_t rank) {
   auto order = llvm::to_vector(llvm::seq<int64_t>(rank));
@@ -49,7 +52,7 @@ SmallVector<int64_t> toChannelsFirst(size_t rank) {
 bool wasChannelsLast(Value value) {
   auto transpose = value.getDefiningOp<TransposeOp>();
   size_t rank = shapeOf(value).size();
-  return transpose && rank > 2 && rank < 6 &&
+  return transpose && rank > 2 && rank <= kMostDims &&
          transpose.getPermutation().equals(toChannelsFirst(rank));
 }
 
@@ -212,8 +215,8 @@ private:
     if (!givesImage)
       return;
     Value result = op->getResult(0);
-    result.setType(tensorType(result).clone(
-        applyPermutation(shapeOf(result), toChannelsLast(rank))));
+    result.setType(tensorType(result).clone(applyPermutation(
+        shapeOf(result), toChannelsLast(shapeOf(result).size()))));
     transposeBack(result, result);
   }
 
@@ -224,23 +227,26 @@ private:
             /*givesImage=*/!isa<ConvFilterGradOp>(op));
   }
 
-  /// Of one that leaves the other dimensions in their order.
+  /// Of one that leaves the other dimensions in their order, or gives an image
+  /// again, as the gradient of a nearest upsampling does.
   template <typename OpT> void convertReduction(OpT reduction) {
     auto axes = llvm::map_to_vector(reduction.getAxes(),
                                     [&](int64_t axis) { return moved(axis); });
     llvm::sort(axes);
-    if (!wasChannelsLast(reduction.getX()) ||
-        !llvm::is_sorted(withoutAxes(toChannelsLast(rank), axes)))
+    bool keepsOrder = llvm::is_sorted(withoutAxes(toChannelsLast(rank), axes));
+    bool givesImage =
+        !keepsOrder && isa<ReduceOp>(op) && !llvm::is_contained(axes, 0);
+    if (!wasChannelsLast(reduction.getX()) || !(keepsOrder || givesImage))
       return;
     reduction.setAxes(axes);
-    convert(1, /*givesImage=*/false);
+    convert(1, givesImage);
   }
 
   /// Of one that splits or merges spatial dimensions.
   void convertReshape(ReshapeOp reshape) {
     ArrayRef<int64_t> from = shapeOf(reshape.getX()), to = shapeOf(reshape);
     Value image = reshape.getX().getDefiningOp()->getOperand(0);
-    if (to.size() > 2 && to.size() < 6 &&
+    if (to.size() > 2 && to.size() <= kMostDims &&
         from.take_front(2) == to.take_front(2))
       transposeBack(reshape, builder.create<ReshapeOp>(
                                  op->getLoc(),

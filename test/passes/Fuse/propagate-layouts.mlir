@@ -52,3 +52,19 @@ func.func @few_channels(%x: tensor<2x3x5x4xf32>, %w: tensor<8x3x1x1xf32>) -> ten
   %y = nn.conv %x, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<2x3x5x4xf32>, tensor<8x3x1x1xf32>
   return %y : tensor<2x8x5x4xf32>
 }
+
+// -----
+
+// The gradient of a nearest upsampling sums voxels with their channels last.
+// CHECK-LABEL: func.func @upsampling_gradient(
+// CHECK: nn.conv
+// CHECK-NEXT: nn.reshape {{.*}} -> tensor<1x2x2x2x2x16xf32>
+// CHECK-NEXT: nn.reduce sum %{{.*}} {axes = array<i64: 4>}
+// CHECK-NEXT: nn.conv
+func.func @upsampling_gradient(%x: tensor<1x16x2x2x4xf32>, %w: tensor<16x16x1x1x1xf32>) -> tensor<1x16x2x2x2xf32> {
+  %a = nn.conv %x, %w {strides = array<i64: 1, 1, 1>, dilations = array<i64: 1, 1, 1>, pads = array<i64: 0, 0, 0, 0, 0, 0>} : tensor<1x16x2x2x4xf32>, tensor<16x16x1x1x1xf32>
+  %b = nn.reshape %a : tensor<1x16x2x2x4xf32> -> tensor<1x16x2x2x2x2xf32>
+  %c = nn.reduce sum %b {axes = array<i64: 5>} : tensor<1x16x2x2x2x2xf32>
+  %y = nn.conv %c, %w {strides = array<i64: 1, 1, 1>, dilations = array<i64: 1, 1, 1>, pads = array<i64: 0, 0, 0, 0, 0, 0>} : tensor<1x16x2x2x2xf32>, tensor<16x16x1x1x1xf32>
+  return %y : tensor<1x16x2x2x2xf32>
+}
