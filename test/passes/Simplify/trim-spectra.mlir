@@ -1,5 +1,16 @@
 // RUN: partita-opt %s -split-input-file --partita-trim-spectra | FileCheck %s
 
+// CHECK: nn.dft %arg0 : tensor<2x16x1xf32> -> tensor<2x3x2xf32>
+func.func @forward(%x: tensor<2x16x1xf32>) -> tensor<2x3x2xf32> {
+  %s = nn.dft %x : tensor<2x16x1xf32> -> tensor<2x9x2xf32>
+  %y = nn.slice %s {starts = array<i64: 0, 0, 0>,
+      sizes = array<i64: 2, 3, 2>, steps = array<i64: 1, 1, 1>}
+      : tensor<2x9x2xf32>
+  return %y : tensor<2x3x2xf32>
+}
+
+// -----
+
 // The transforms along the other axis see three bins of nine.
 // CHECK-LABEL: @forward(%arg0: tensor<4x16x1xf32>)
 // CHECK: nn.dft %arg0 : tensor<4x16x1xf32> -> tensor<4x3x2xf32>
