@@ -92,6 +92,21 @@ void addRouting(OpPassManager &manager, const PipelineOptions &options) {
              llvm::all_of(options.splits, namesRoles));
 }
 
+/// Ranks share a sample if the batch has fewer samples than this. It is 0 if
+/// the options ask for a domain split, so that they always do.
+int64_t ranksForSharing(const PipelineOptions &options, plan::GridStyle style) {
+  auto splitsDomain = [](const plan::SplitRule &rule) {
+    return llvm::any_of(rule.items, [](const plan::SplitItem &item) {
+      return StringRef(item.what).starts_with("domain");
+    });
+  };
+  if (style == plan::GridStyle::domain ||
+      style == plan::GridStyle::domainAndBatch ||
+      llvm::any_of(options.splits, splitsDomain))
+    return 0;
+  return planner::wantsSearch(options) ? planner::ranksAskedFor(options) : 1;
+}
+
 /// Faults of the options are left to the plan phase, which reports them.
 void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   plan::GridStyle style =
@@ -130,17 +145,13 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       mayRewrite && options.fuseLayers);
   // A --split rule could name one of the nodes that this removes.
   add(createSinkHeadViews(), options.splits.empty());
-  // Ranks share a sample if they are told to, or are more than the samples.
-  WindowsAsHeadsOptions windows;
-  if (!file && style != plan::GridStyle::domain &&
-      style != plan::GridStyle::domainAndBatch)
-    windows.ranks = options.grid.empty() && options.splits.empty()
-                        ? std::max<int64_t>(planner::ranksAskedFor(options), 1)
-                        : 1;
-  add(createWindowsAsHeads(windows), mayRewrite);
+  int64_t ranks = ranksForSharing(options, style);
+  add(createWindowsAsHeads({file ? 0 : ranks}), mayRewrite);
+  if (file)
+    ranks = StringRef(file->rewrites).contains(simplify::kIndexBuffers) ? 0 : 1;
   // Last, since the patterns of layers are made of slices and concatenations.
   if (remapsIndices(options))
-    manager.addPass(createRemapIndices());
+    manager.addPass(createRemapIndices({ranks}));
 }
 
 void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {

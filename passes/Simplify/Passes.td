@@ -205,6 +205,11 @@ def RemapIndices : Pass<"partita-remap-indices", "::mlir::ModuleOp"> {
 
     Refuses: nothing.
   }];
+  let options = [
+    Option<"ranks", "ranks", "int64_t", "0",
+           "leave the indices of buffers with batches of so many samples or "
+           "more; 0: with none">
+  ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }
 

@@ -83,9 +83,9 @@ Selection selectionOf(Value value, int64_t axis, int depth = 0) {
 
 class Remapper {
 public:
-  Remapper(func::FuncOp function, SymbolTable &symbols)
-      : function(function), symbols(symbols), batches(function),
-        builder(function.getContext()) {}
+  Remapper(func::FuncOp function, SymbolTable &symbols, bool foldsBuffers)
+      : function(function), symbols(symbols), foldsBuffers(foldsBuffers),
+        batches(function), builder(function.getContext()) {}
 
   /// Returns whether anything has changed.
   bool run() {
@@ -194,6 +194,12 @@ private:
         simplify::elementsOf(op.getIndices(), symbols);
     if (!read)
       return std::nullopt;
+    // Weights can no longer replace a folded buffer, so it has to pay.
+    constexpr int64_t kFewestRows = 64;
+    SmallVector<VariableOp> buffers =
+        simplify::buffersOf(op.getIndices(), symbols);
+    if (!buffers.empty() && (!foldsBuffers || limit < kFewestRows))
+      return std::nullopt;
     // An unfold has the places of its kernel first, and its windows second.
     bool isSwapped = shape.size() == 2 && shape[0] < shape[1] &&
                      read(shape[1]) - read(0) <= read(shape[1] - 1) - read(0);
@@ -209,6 +215,11 @@ private:
     RemapTable table = tableOf(rows, limit);
     if (!table.isBanded(builder.getContext()))
       return std::nullopt;
+    for (VariableOp buffer : buffers) {
+      buffer->setAttr(kFoldedAttr, builder.getUnitAttr());
+      noteRewrite(function->getParentOfType<ModuleOp>(),
+                  simplify::kIndexBuffers);
+    }
     return Indexing{std::move(table), isSwapped};
   }
 
@@ -251,6 +262,7 @@ private:
 
   func::FuncOp function;
   SymbolTable &symbols;
+  bool foldsBuffers;
   BatchFactors batches;
   OpBuilder builder;
   DenseMap<Attribute, VariableOp> variables;
@@ -267,6 +279,8 @@ DenseSet<StringRef> variablesRead(ModuleOp module) {
 }
 
 struct RemapIndicesPass : partita::impl::RemapIndicesBase<RemapIndicesPass> {
+  using RemapIndicesBase::RemapIndicesBase;
+
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(verifyFunctions(module)))
@@ -275,7 +289,10 @@ struct RemapIndicesPass : partita::impl::RemapIndicesBase<RemapIndicesPass> {
     DenseSet<StringRef> before = variablesRead(module);
     bool changed = false;
     for (auto function : llvm::to_vector(module.getOps<func::FuncOp>()))
-      changed |= Remapper(function, symbols).run();
+      changed |=
+          Remapper(function, symbols,
+                   ranks == 0 || batchOf(function).value_or(ranks) < ranks)
+              .run();
     if (!changed)
       return;
     simplify::finishRewrite(module, getArgument());

@@ -22,6 +22,9 @@ namespace partita::simplify {
 /// Is listed like a pass if attention was fused with the option of this name.
 constexpr llvm::StringLiteral kAttentionTerms = "attention-terms";
 
+/// Is listed like a pass if the indices of a buffer have become a remap.
+constexpr llvm::StringLiteral kIndexBuffers = "index-buffers";
+
 /// The names of the passes that have changed `module`, separated by commas.
 llvm::StringRef rewritesOf(mlir::ModuleOp module);
 

@@ -192,4 +192,21 @@ ElementReader elementsOf(Value value, const SymbolTable &symbols) {
   return elementsOf(value, symbols, operations);
 }
 
+SmallVector<VariableOp> buffersOf(Value value, const SymbolTable &symbols) {
+  SmallVector<VariableOp> buffers;
+  llvm::SetVector<Value> values;
+  values.insert(value);
+  for (size_t i = 0; i < values.size(); ++i) {
+    Operation *op = values[i].getDefiningOp();
+    if (auto read = dyn_cast_or_null<ReadOp>(op)) {
+      auto variable = symbols.lookup<VariableOp>(read.getVariable());
+      if (variable && variable.getRole() == Role::buffer)
+        buffers.push_back(variable);
+    } else if (op) {
+      values.insert(op->operand_begin(), op->operand_end());
+    }
+  }
+  return buffers;
+}
+
 } // namespace partita::simplify

@@ -19,6 +19,11 @@ using ElementReader = std::function<double(int64_t)>;
 /// those; null for any other value.
 ElementReader elementsOf(mlir::Value value, const mlir::SymbolTable &symbols);
 
+/// Returns the buffers from which such a value is computed. Weights may replace
+/// them, unless they are marked as folded.
+llvm::SmallVector<nn::VariableOp> buffersOf(mlir::Value value,
+                                            const mlir::SymbolTable &symbols);
+
 /// One element of a point-wise operation of the kinds that masks are made with.
 std::optional<double> evaluate(mlir::Operation *op, llvm::ArrayRef<double> x);
 

@@ -9,17 +9,20 @@ import onnx
 import pytest
 import torch
 import torchvision
-from harness import run
+from harness import metrics, run, write_arrays
 from one_step import (
     DOMAIN_PLANS,
     Between,
     Scored,
+    compile_model,
     expect_mse_step,
     expect_small_messages,
     export_scored,
     sampled,
     schedule,
+    take_step,
 )
+from safetensors.torch import save_file
 from torch import nn
 from torch.nn import functional as F
 
@@ -173,6 +176,21 @@ def test_a_mesh_sends_only_its_borders():
     export_scored(Scored(Mesh(512, 8), F.mse_loss), x, x, dynamic_batch=False)
     # A shard of the edges has 32,768 elements.
     expect_small_messages(schedule(1, "--grid", "4:domain"), 1024)
+
+
+def test_other_indices_are_loaded_or_refused():
+    module, x = Scored(Mesh(16, 4), F.mse_loss), torch.randn(2, 64, 2)
+    export_scored(module, x, x, dynamic_batch=False)
+    write_arrays(x=x, labels=x)
+    module.net.source.copy_(module.net.source.flip(0))
+    save_file(module.state_dict(), "other.safetensors")
+    take_step(2, run_flags=["--weights", "other.safetensors"])
+    assert metrics("loss", "log")[0] == pytest.approx(module(x, x).item(), rel=1e-5)
+    # A saved plan decides alone whether the buffer is folded.
+    compile_model(2, "--grid=2:domain", "--emit=plan-file", "-o", "plan.json")
+    compile_model(2, "--plan", "plan.json", "-o", "train")
+    said = run("./train --data data --weights other.safetensors", status=1)
+    assert "other values for the buffer 'net.source'" in said
 
 
 @pytest.mark.parametrize("grid", ["4:domain", "4x2:domain+batch"])
