@@ -227,8 +227,8 @@ private:
             /*givesImage=*/!isa<ConvFilterGradOp>(op));
   }
 
-  /// Of one that leaves the other dimensions in their order, or gives an image
-  /// again, as the gradient of a nearest upsampling does.
+  /// Converts a reduction if the dimensions that remain keep their order, or
+  /// form an image again, as in the gradient of a nearest upsampling.
   template <typename OpT> void convertReduction(OpT reduction) {
     auto axes = llvm::map_to_vector(reduction.getAxes(),
                                     [&](int64_t axis) { return moved(axis); });

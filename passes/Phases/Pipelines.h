@@ -169,7 +169,8 @@ void registerAllPartitaPasses();
 /// the importer has fused.
 bool fusesRecurrentLayers(const PipelineOptions &options);
 
-/// Whether they are those of a graph in which nn.remap moves indices.
+/// Returns false if the plan file or a --split rule refers to the graph as it
+/// is before paddings, resizes and gathers become nn.remap.
 bool remapsIndices(const PipelineOptions &options);
 
 } // namespace partita

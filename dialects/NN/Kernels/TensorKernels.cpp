@@ -173,8 +173,9 @@ static void remap(CallBuilder &c) {
   llvm::append_range(c.arguments, rest);
 }
 
-/// Of the table, a launch reads an offset and about one index for each row. A
-/// source that is not sharded is the same buffer as the others.
+/// Returns the bytes that a remap moves. Only its largest source counts, since
+/// the others are borders or the same buffer. Each row also reads an offset and
+/// about one index from the table.
 static double remapBytes(const LaunchShape &shape) {
   const TensorShape &y = shape.operand(kResult);
   double read = 0;

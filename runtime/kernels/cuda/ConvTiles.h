@@ -41,7 +41,7 @@ struct TileOperand {
 };
 
 struct ConvTile {
-  /// Of the tensors that it computes with.
+  /// These sizes and this type describe the tensors after they are staged.
   ConvSizes sizes;
   DType type = DType::f32;
   /// Without it, the tile is computed by plain loops.

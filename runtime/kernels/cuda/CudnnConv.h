@@ -23,8 +23,8 @@ struct CudnnConv {
   CudnnPlan plan;
 };
 
-/// What one convolution may use beside its tensors. Engines that want more gain
-/// little over the next.
+/// One convolution may use this many bytes of workspace. An engine that needs
+/// more is skipped for the next one in cuDNN's list.
 inline constexpr std::size_t kMostConvWorkspace = std::size_t(512) << 20;
 
 /// Returns null if cuDNN has no deterministic engine for it. Throws `Error`

@@ -87,7 +87,8 @@ private:
 BackendObject describeTensor(std::int64_t uid, DType type, const Dims &shape,
                              const Dims &strides);
 
-/// What an engine must be, apart from adding in fp32 and in a fixed order.
+/// These rules restrict the choice of a cuDNN engine. Every engine must also
+/// add in fp32 and in a fixed order.
 struct EngineRules {
   enum class TensorCores { allowed, forbidden, required };
   TensorCores tensorCores = TensorCores::allowed;

@@ -30,7 +30,8 @@ struct BackendDescriptor {
   std::map<Name, std::vector<char>> attributes;
   cudnnBackendDescriptorType_t type;
   bool isFinal = false;
-  /// Of a configuration or an engine: which of its operation's it is.
+  /// If this describes an engine or its configuration, this is that engine's
+  /// index in the list for its operation.
   std::size_t engine = 0;
 
   explicit BackendDescriptor(cudnnBackendDescriptorType_t type) : type(type) {}
@@ -78,7 +79,8 @@ struct BoundTensor {
   std::size_t bytes = 0;
 };
 
-/// What a call queues, and the name by which PARTITA_EMULATION_DROP knows it.
+/// Executing a plan queues this work. PARTITA_EMULATION_DROP selects it by its
+/// name.
 struct BackendWork {
   const char *name;
   std::function<void()> run;
