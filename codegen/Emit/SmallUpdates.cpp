@@ -58,7 +58,8 @@ LogicalResult useSmallState(GeneratedKernel &kernel, const Launch &launch,
       fits &= type.isF32();
       continue;
     }
-    fits &= scales > 0 && i >= kFirstState ? type.isInteger(8) : type == stored;
+    bool holdsCodes = i >= kFirstState && i < kFirstState + scales;
+    fits &= holdsCodes ? type.isInteger(8) : type == stored;
     operands[i].type = cType(type, halves);
   }
   if (!fits)

@@ -10,6 +10,7 @@
 #include "codegen/Program/RankPrinter.h"
 #include "codegen/Program/SyncTables.h"
 #include "dialects/NN/IR/Encodings.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "llvm/ADT/StringExtras.h"
 
 using namespace mlir;
@@ -27,6 +28,15 @@ static void printNames(raw_ostream &os, const Twine &member, Operation *op,
     if (auto text = dyn_cast<StringAttr>(each))
       literals.push_back(stringLiteral(text.getValue()));
   printList(os, ("  " + member + " = {").str(), literals, "};", 6);
+}
+
+/// Returns the parameter of which `state` is the moving average, or "".
+static StringRef averagedParameterOf(nn::VariableOp state) {
+  // Underscores are appended where the model uses the name already.
+  auto [parameter, kind] = state.getSymName().rtrim('_').rsplit('.');
+  return state.getRole() == nn::Role::optimizer && kind == nn::kAverage
+             ? parameter
+             : "";
 }
 
 static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
@@ -61,6 +71,9 @@ static void printStoredForms(raw_ostream &os, const ProgramVariable &row) {
               ");", 6);
   if (auto input = op->getAttrOfType<StringAttr>(nn::kBatchOfAttr))
     os << "  " << variable << ".batchOf = " << stringLiteral(input) << ";\n";
+  if (StringRef parameter = averagedParameterOf(op); !parameter.empty())
+    os << "  " << variable << ".averageOf =\n      " << stringLiteral(parameter)
+       << ";\n";
   if (op->hasAttr(nn::kFoldedAttr))
     os << "  " << variable << ".isFolded = true;\n";
   if (auto increment = op->getAttrOfType<IntegerAttr>(nn::kPerStepAttr))

@@ -468,10 +468,12 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
       printRow(os, "  p.predictions.push_back(", place);
     else if (StringRef member = evalMemberOf(op.getName()); !member.empty())
       printRow(os, ("  p." + member + " = ").str(), place);
+    else if (op.getName().contains(':'))
+      printRow(os, "  p.evalSums.push_back(", place);
     else
       return op.emitError() << "result '" << op.getName()
                             << "' of eval: expected losses, hits, weights, "
-                               "label_ranks or cross_entropy";
+                               "label_ranks or cross_entropy, or KIND:NAME";
     if (phase == "predict" && spmd::isHostResult(op))
       os << "  p.predictions.back().hostBuffer = "
          << spmd::numberOf(op, spmd::kHostBufferAttr) << ";\n";

@@ -15,6 +15,7 @@
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
 #include "passes/Partition/WholeBatch.h"
+#include "runtime/text/EvalSums.h"
 
 using namespace mlir;
 using namespace partita;
@@ -83,6 +84,44 @@ void deferDivisor(func::FuncOp step) {
   }
 }
 
+/// Keeps only the results of `function` that `keeps` takes, by their names.
+void keepResults(func::FuncOp function, function_ref<bool(StringRef)> keeps) {
+  llvm::BitVector erased(function.getNumResults());
+  for (unsigned i = 0; i < erased.size(); ++i)
+    if (auto name = function.getResultAttrOfType<StringAttr>(i, nn::kNameAttr))
+      erased[i] = !keeps(name);
+  function.front().getTerminator()->eraseOperands(erased);
+  function.eraseResults(erased);
+  nn::eraseDeadOperations(function);
+}
+
+/// A metric that needs the whole batch at once is no reason to refuse the run.
+void dropMetricsOfWholeBatch(func::FuncOp eval, int64_t batch) {
+  SmallVector<StringRef> metrics;
+  for (unsigned i = 0; i < eval.getNumResults(); ++i)
+    if (auto name = eval.getResultAttrOfType<StringAttr>(i, nn::kNameAttr))
+      if (StringRef metric = name; metric.consume_front(sums::kMetric))
+        metrics.push_back(metric);
+  for (StringRef metric : metrics) {
+    auto isItsTerm = [&](StringRef name) {
+      return (name.consume_front(sums::kMetric) ||
+              name.consume_front(sums::kDivisor)) &&
+             name == metric;
+    };
+    OwningOpRef<func::FuncOp> alone = eval.clone();
+    keepResults(*alone, isItsTerm);
+    if (ScopedDiagnosticHandler silent(eval.getContext(),
+                                       [](Diagnostic &) { return success(); });
+        succeeded(SampleFlow::compute(*alone, batch, /*layouts=*/nullptr)))
+      continue;
+    emitWarning(eval.getLoc())
+        << "output '" << metric
+        << "' is left out of the evaluation: it works across the samples of "
+           "the batch, which micro-batches divide";
+    keepResults(eval, std::not_fn(isItsTerm));
+  }
+}
+
 struct PrepareAccumulationPass
     : partita::impl::PrepareAccumulationBase<PrepareAccumulationPass> {
   void runOnOperation() override {
@@ -111,6 +150,8 @@ struct PrepareAccumulationPass
       if (grad.getScale().isZero())
         for (OpOperand &sum : grad->getOpOperands().take_back(2))
           sum.set(grad.getGamma());
+    if (auto eval = module.lookupSymbol<func::FuncOp>("eval"))
+      dropMetricsOfWholeBatch(eval, batch);
     for (auto function : module.getOps<func::FuncOp>()) {
       nn::eraseDeadOperations(function);
       if (failed(SampleFlow::compute(function, batch, /*layouts=*/nullptr)))

@@ -31,8 +31,10 @@ BucketFormat Bucket::formatOfState(size_t state) const {
   if (!isQuantized)
     return {};
   Builder builder(elementType.getContext());
-  if (state < states.front().size() / 2)
+  if (state < nn::kQuantizedStates)
     return {builder.getI8Type()};
+  if (state < states.front().size() - nn::kQuantizedStates)
+    return {};
   return {builder.getF32Type(), nn::kStateBlock};
 }
 

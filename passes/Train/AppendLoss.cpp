@@ -12,8 +12,10 @@
 #include "dialects/NN/IR/Factors.h"
 #include "dialects/NN/IR/LabelSmoothing.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "mlir/Analysis/SliceAnalysis.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Simplify/Rewrites.h"
+#include "passes/Train/EvalResults.h"
 #include "passes/Train/Passes.h"
 #include "passes/Train/RuleText.h"
 #include "llvm/ADT/BitVector.h"
@@ -101,23 +103,6 @@ bool hasClassesLast(Value value) {
          shapeOf(op->getResult(0)).back() == shapeOf(value).back();
 }
 
-Value reshaped(OpBuilder &builder, Location loc, Value x,
-               ArrayRef<int64_t> shape) {
-  return builder.createOrFold<ReshapeOp>(loc, tensorType(x).clone(shape), x);
-}
-
-/// The mean over the dimensions from `first` on.
-Value meanFrom(OpBuilder &builder, Location loc, Value x, int64_t first) {
-  ArrayRef<int64_t> shape = shapeOf(x);
-  if (first >= static_cast<int64_t>(shape.size()))
-    return x;
-  int64_t count = ShapedType::getNumElements(shape.drop_front(first));
-  SmallVector<int64_t> axes =
-      llvm::to_vector(llvm::seq<int64_t>(first, shape.size()));
-  return builder.create<ReduceOp>(loc, ReduceKind::sum, x, axes,
-                                  1.0 / std::max<int64_t>(count, 1));
-}
-
 struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
   using AppendLossBase::AppendLossBase;
 
@@ -139,13 +124,7 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
       return signalPassFailure();
     OpBuilder builder(forward);
     finishStep(clone(builder, forward, "step"));
-    func::FuncOp eval = clone(builder, forward, "eval");
-    if (perSample)
-      finishEval(eval);
-    else
-      finishBatchEval(eval);
-    if (StringRef(loss).starts_with("output:") && batch.value_or(0) > 0)
-      measureOwnLoss(eval);
+    buildEval(clone(builder, forward, "eval"), perSample);
     finishPredict(clone(builder, forward, "predict"));
     forward.erase();
     module->setAttr(kLossAttr, builder.getStringAttr(loss));
@@ -402,15 +381,6 @@ private:
     return function.getArgument(function.getNumArguments() - 1);
   }
 
-  static void addResult(func::FuncOp function, Value value, StringRef name) {
-    Builder builder(function.getContext());
-    unsigned index = function.getNumResults();
-    function.front().getTerminator()->insertOperands(index, value);
-    function.insertResult(index, value.getType(),
-                          builder.getDictionaryAttr(builder.getNamedAttr(
-                              kNameAttr, builder.getStringAttr(name))));
-  }
-
   /// Replaces what the function returns.
   static void setResults(func::FuncOp function, ValueRange values,
                          ArrayRef<StringRef> names) {
@@ -558,22 +528,26 @@ private:
       addResult(eval, positions.crossEntropy, "cross_entropy");
     if (positions.weights)
       addResult(eval, positions.weights, "weights");
+    if (loss != "causal_lm")
+      countClasses(eval, positions.logits, positions.labels,
+                   hasClassLabels() ? axis : 1);
   }
 
   /// Adds what top-k accuracy and perplexity need, where the model's own loss
   /// has one cross-entropy whose positions are ordered by sample.
   void measureOwnLoss(func::FuncOp eval) {
-    eraseDeadOperations(eval);
-    auto all = eval.getOps<CrossEntropyOp>();
+    Operation *exit = eval.front().getTerminator();
+    SetVector<Operation *> ofLoss;
+    getBackwardSlice(exit, &ofLoss);
+    auto all = llvm::make_filter_range(ofLoss, llvm::IsaPred<CrossEntropyOp>);
     if (!llvm::hasSingleElement(all))
       return;
-    CrossEntropyOp own = *all.begin();
+    auto own = cast<CrossEntropyOp>(*all.begin());
     std::optional<Factor> samples = BatchFactors(eval).of(own);
     int64_t positions = tensorType(own).getNumElements() / *batch;
     if (!samples || samples->dim != 0 || samples->outer != 1 ||
         samples->size != *batch || positions == 0)
       return;
-    Operation *exit = eval.front().getTerminator();
     OpBuilder builder(exit);
     // No layer: a split that is meant for the loss does not fit these shapes.
     Location loc = builder.getUnknownLoc();
@@ -592,58 +566,45 @@ private:
     addResult(eval, reshaped(builder, loc, own, shape), "cross_entropy");
   }
 
-  /// The sum that makes the one number `value` of rows for each sample, or
-  /// null.
-  ReduceOp sumOverSamples(Value value) const {
-    auto sum = simplify::withoutReshapes(value).getDefiningOp<ReduceOp>();
-    if (!sum || sum.getKind() != ReduceKind::sum ||
-        tensorType(value).getNumElements() != 1)
-      return {};
-    ArrayRef<int64_t> shape = shapeOf(sum.getX());
-    return !shape.empty() && *batch > 0 && shape[0] % *batch == 0 ? sum
-                                                                  : ReduceOp();
-  }
-
-  /// Evaluates a loss that the model reduces over the batch. Its terms are
-  /// returned by sample where they can be found, so that the mean over a data
-  /// set does not depend on how that falls into batches.
+  /// Evaluates a loss that the model reduces over the batch.
   void finishBatchEval(func::FuncOp eval) {
     OpBuilder builder(eval.front().getTerminator());
-    Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    // Numbers whose mean is the sum.
-    auto bySample = [&](ReduceOp sum) -> Value {
-      int64_t terms = tensorType(sum.getX()).getNumElements();
-      // Flattening an image would gather it from the ranks that share it.
-      Value rows = sum.getX();
-      if (shapeOf(rows).size() < 3 || shapeOf(rows)[0] != *batch)
-        rows = reshaped(builder, loc, rows, {*batch, terms / *batch});
-      Value means = meanFrom(builder, loc, rows, 1);
-      double scale = sum.getScale().convertToDouble() * terms;
-      return builder.create<MulOp>(
-          loc, means,
-          scalarConstant(builder, loc, tensorType(rows).getElementType(),
-                         scale));
-    };
-    Value value = simplify::withoutReshapes(chosenResult(eval));
-    if (ReduceOp sum = sumOverSamples(value))
-      return setResults(eval, bySample(sum), {"losses"});
-    if (auto mean = value.getDefiningOp<DivOp>()) {
-      Value divisor = mean.getB();
-      // The importer's guard against a batch without labels.
-      if (auto guard = divisor.getDefiningOp<SelectOp>();
-          guard && guard.getLoc() == mean.getLoc())
-        divisor = guard.getB();
-      ReduceOp losses = sumOverSamples(mean.getA());
-      ReduceOp weights = sumOverSamples(divisor);
-      if (losses && weights)
-        return setResults(eval, {bySample(losses), bySample(weights)},
-                          {"losses", "weights"});
+    SampleTerms terms =
+        takeApartBySample(builder, NameLoc::get(builder.getStringAttr("loss")),
+                          chosenResult(eval), *batch);
+    evaluatesBatches = terms.isOfBatch;
+    setResults(eval, terms.values, {"losses"});
+    if (terms.divisors)
+      addResult(eval, terms.divisors, "weights");
+  }
+
+  /// Returns true if a result beside the loss is one number for the batch.
+  bool isMetric(func::FuncOp function, unsigned i) const {
+    auto type = cast<RankedTensorType>(function.getResultTypes()[i]);
+    return i != resultIndex && !hasSamples(type) && *batch > 0 &&
+           type.getNumElements() == 1;
+  }
+
+  void buildEval(func::FuncOp eval, bool perSample) {
+    SmallVector<Value> outputs(eval.front().getTerminator()->getOperands());
+    SmallVector<std::pair<StringRef, Value>> metrics;
+    for (auto [i, output] : llvm::enumerate(outputs))
+      if (isMetric(eval, i))
+        metrics.emplace_back(resultName(eval, i), output);
+    if (perSample)
+      finishEval(eval);
+    else
+      finishBatchEval(eval);
+    bool isOwnLoss = StringRef(loss).starts_with("output:");
+    if (isOwnLoss && batch.value_or(0) > 0) {
+      measureOwnLoss(eval);
+      outputs.erase(outputs.begin() + resultIndex);
+      countClassesOfOwnLoss(eval, outputs);
     }
-    evaluatesBatches = true;
-    Value mean = meanFrom(builder, loc, value, 0);
-    Value each = builder.create<BroadcastOp>(
-        loc, tensorType(mean).clone(ArrayRef<int64_t>(*batch)), mean);
-    setResults(eval, each, {"losses"});
+    for (auto [name, value] : metrics)
+      addMetric(eval, name, value, *batch);
+    if (isOwnLoss)
+      eraseDeadOperations(eval);
   }
 
   /// Leaves out of @predict what has no row per sample: it would be another
@@ -655,6 +616,8 @@ private:
       if (hasSamples(type))
         continue;
       left.set(i);
+      if (isMetric(predict, i))
+        continue;
       // At the location, because the operation would print the function.
       InFlightDiagnostic warning =
           emitWarning(predict.getLoc())

@@ -5,6 +5,7 @@ partita_add_passes(Train
   BuildGradients.cpp
   ChooseStorage.cpp
   CompressWeights.cpp
+  EvalResults.cpp
   ExpandGroupNorms.cpp
   ExpandTraining.cpp
   FreezeParameters.cpp

@@ -308,9 +308,13 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
 
     The batch is the first argument's dimension `nn.batch_dim`. A result whose
     first dimension is not as long has no row per sample: `@predict` leaves it
-    out, with a warning. Where it is the loss (output:NAME), `@eval` returns
-    the terms of its final sum or mean, or else the batch's loss for each
-    sample.
+    out. Where it is the loss (output:NAME), `@eval` returns the terms of its
+    final sum or mean, or else the batch's loss for each sample. Any other
+    result of one element is a metric, which `@eval` returns in the same way as
+    `metric:NAME` and `divisor:NAME`. The rest get a warning.
+
+    For a segmentation `@eval` also counts, by sample and class, the positions
+    that are predicted, actual and both (`classes:...`).
 
     Needs: a module after import.
 

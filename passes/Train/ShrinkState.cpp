@@ -43,10 +43,11 @@ struct ShrinkStatePass : partita::impl::ShrinkStateBase<ShrinkStatePass> {
         return;
       if (bf16 && !isVector(parameter))
         parameter->setAttr(kStorageAttr, TypeAttr::get(builder.getBF16Type()));
-      if (quantizes && isa<AdamOp>(update) &&
+      if (quantizes && updateKernel(update) == AdamOp::getOperationName() &&
           parameter.getTensorType().getNumElements() >= kLeastQuantized)
-        for (auto [i, state] : llvm::enumerate(updatedStates(update)))
-          quantize(symbols.lookup<VariableOp>(state), hasSignedCodes(i));
+        for (size_t i = 0; i < kQuantizedStates; ++i)
+          quantize(symbols.lookup<VariableOp>(updatedStates(update)[i]),
+                   hasSignedCodes(i));
     });
     module->setAttr(kSmallStateAttr,
                     builder.getStringAttr(bf16 ? "--state-type bf16"

@@ -59,8 +59,9 @@ public:
          {program.evalLoss, program.evalCorrect, program.evalWeights})
       if (result)
         checkSamples(*result);
-    for (const Tensor &prediction : program.predictions)
-      checkSamples(prediction);
+    for (const auto *results : {&program.predictions, &program.evalSums})
+      for (const Tensor &result : *results)
+        checkSamples(result);
   }
 
 private:

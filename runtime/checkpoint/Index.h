@@ -84,6 +84,8 @@ struct RunIdentity {
   std::string modelWeights, startWeights;
   /// A digest of the training samples for each input.
   Texts data;
+  /// Begins the digest of large samples, of which released programs read all.
+  static constexpr const char *kOfCentres = "centres:";
   /// A digest of the data and the loss with which `bestEvalLoss` was measured.
   std::string evaluation;
 };

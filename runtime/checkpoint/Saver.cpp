@@ -7,6 +7,7 @@
 
 #include "checkpoint/Saver.h"
 
+#include "base/Averages.h"
 #include "base/Clock.h"
 #include "base/Replicas.h"
 #include "base/Signals.h"
@@ -252,7 +253,7 @@ FileChecksum Saver::writeFileOf(SafetensorsWriter writer,
 
 FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
                                  const HostState &host, const std::string &path,
-                                 bool isUrgent, bool syncs,
+                                 bool isUrgent, Purpose purpose,
                                  const std::optional<ReplicaFile> &written) {
   SafetensorsWriter writer = announceTensors(program, tensors, "", host);
   SharedWriter::File file{path,
@@ -261,9 +262,11 @@ FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
                           host,
                           state.value_or(RunState()).step,
                           isUrgent,
-                          syncs};
+                          /*syncs=*/purpose == Purpose::result && !isUrgent};
   for (const Tensor *tensor : tensors)
-    file.entries.push_back({tensor, countReplicas(program) > 1 ? kAverage : 0});
+    file.entries.push_back(
+        {purpose == Purpose::result ? &averageOf(program, *tensor) : tensor,
+         countReplicas(program) > 1 ? kAverage : 0});
   return writeFileOf(std::move(writer), file, written);
 }
 
@@ -299,15 +302,17 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
       of.files[kReplicasFile] = writeReplicas(path, isUrgent);
       replicas.emplace(program, path);
     }
-    of.files[kParametersFile] = writeTensors(
-        modelVariables(program, targets.host), targets.host,
-        joinPath(folder, kParametersFile), isUrgent, /*syncs=*/false, replicas);
+    of.files[kParametersFile] =
+        writeTensors(modelVariables(program, targets.host), targets.host,
+                     joinPath(folder, kParametersFile), isUrgent,
+                     Purpose::checkpoint, replicas);
     // There may be no time for the rest.
-    if (isUrgent && !targets.folder.empty())
+    if (isUrgent && !targets.folder.empty() && !hasAverages(program))
       linkParameters(folder, targets.folder);
-    of.files[kOptimizerFile] = writeTensors(
-        variablesOf(program, {Role::optimizer}), HostState(),
-        joinPath(folder, kOptimizerFile), isUrgent, /*syncs=*/false, replicas);
+    of.files[kOptimizerFile] =
+        writeTensors(variablesOf(program, {Role::optimizer}), HostState(),
+                     joinPath(folder, kOptimizerFile), isUrgent,
+                     Purpose::checkpoint, replicas);
   };
   try {
     targets.store->add(index, isUrgent, write);
@@ -337,8 +342,7 @@ std::string Saver::writeAll(bool isUrgent) {
       makeFolder(targets.folder);
       std::string path = joinPath(targets.folder, kParametersFile);
       writeTensors(modelVariables(program, targets.host), targets.host, path,
-                   isUrgent,
-                   /*syncs=*/!isUrgent);
+                   isUrgent, Purpose::result);
       if (isUrgent)
         syncFile(path);
     }

@@ -86,11 +86,14 @@ private:
   FileChecksum writeFileOf(SafetensorsWriter writer,
                            const SharedWriter::File &file,
                            const std::optional<ReplicaFile> &written);
+  /// A result has the moving averages in place of their parameters, and is on
+  /// the disk when it gets its name, unless it is urgent.
+  enum class Purpose { checkpoint, result };
   /// The same for the average of the replicas.
   FileChecksum
   writeTensors(const std::vector<const Tensor *> &tensors,
                const HostState &host, const std::string &path, bool isUrgent,
-               bool syncs,
+               Purpose purpose,
                const std::optional<ReplicaFile> &written = std::nullopt);
   FileChecksum writeReplicas(const std::string &path, bool isUrgent);
   /// These two return what went wrong, or "".

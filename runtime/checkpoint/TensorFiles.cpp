@@ -7,6 +7,7 @@
 
 #include "checkpoint/TensorFiles.h"
 
+#include "base/Averages.h"
 #include "io/Encoding.h"
 
 #include <algorithm>
@@ -102,6 +103,9 @@ CheckpointReader::CheckpointReader(const Program &program,
     bool isOptimizers = variable->role == Role::optimizer;
     std::optional<StoredValue> value =
         (isOptimizers ? optimizer : parameters)->find(*variable);
+    // An average that the run has not kept so far begins at its parameter.
+    if (!value && !variable->averageOf.empty())
+      value = parameters->find(averagedBy(program, *variable));
     // Only fp16 programs have the scalars of loss scaling, and released
     // programs saved no buffers.
     bool isOptional = (isOptimizers && tensor.dims.empty()) ||

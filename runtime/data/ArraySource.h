@@ -8,7 +8,7 @@
 #ifndef PARTITA_RUNTIME_DATA_ARRAYSOURCE_H
 #define PARTITA_RUNTIME_DATA_ARRAYSOURCE_H
 
-#include "data/ArrayFiles.h"
+#include "data/InputReader.h"
 
 namespace partita {
 
@@ -17,9 +17,6 @@ struct WindowRange {
   /// Elements left out before the first window, and at least after the last.
   std::int64_t before = 0, after = 0;
 };
-
-/// Whether uint8 is taken for pixels and divided by 255.
-bool scalesBytes(const Program &program, const Input &input);
 
 /// The rows of the shards, or their `windows`, as samples of `input`. Checks
 /// shapes and the first values, and throws `Error` if they do not fit.

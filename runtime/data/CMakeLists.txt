@@ -13,17 +13,39 @@ partita_add_runtime_library(PartitaRuntimeData
   DataOptions.cpp
   Description.cpp
   FileNames.cpp
+  Geometry.cpp
   ImageData.cpp
   ImageFolder.cpp
+  ImageSource.cpp
   ImageTransform.cpp
+  InputReader.cpp
   Labels.cpp
   Loader.cpp
   Masking.cpp
   OpenData.cpp
+  PythonDataset.cpp
+  SampleFileData.cpp
+  SampleFiles.cpp
   SampleOrder.cpp
+  SampleServer.cpp
   Samples.cpp
   Sequences.cpp
   StartValues.cpp
   SyntheticSamples.cpp
   Tokens.cpp
   LINK PartitaRuntimeDecode PartitaRuntimeTrace)
+
+# Programs carry the text of the Python modules that run a Dataset.
+set(workers
+  "${PARTITA_RUNTIME_SOURCE_DIR}/../tools/python/partita_torch/workers")
+set(sources "")
+foreach(module IN ITEMS fields guard loading pool probe processes seeding server
+    startup)
+  file(READ "${workers}/${module}.py" text)
+  string(APPEND sources "{\"${module}\", R\"python(${text})python\"},\n")
+  set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
+    "${workers}/${module}.py")
+endforeach()
+file(CONFIGURE OUTPUT ServerSources.inc CONTENT "@sources@" @ONLY)
+target_include_directories(PartitaRuntimeData PRIVATE
+  "${CMAKE_CURRENT_BINARY_DIR}")

@@ -61,6 +61,14 @@ std::string setResize(ImageOptions &images, const std::string &given) {
   return "N or HEIGHTxWIDTH, from 1 to " + std::to_string(kLongestSide);
 }
 
+std::string setFlipAxes(ImageOptions &images, const std::string &given) {
+  images.flip = true;
+  const Dims &axes = images.flipAxes = parseNumbers<std::int64_t>(given, ',');
+  return !axes.empty() && *std::min_element(axes.begin(), axes.end()) >= 0
+             ? ""
+             : "spatial dimensions from 0, such as 0,1,2";
+}
+
 std::string setNormalization(ImageOptions &images, std::string given) {
   if (lowerCase(given) == "imagenet")
     given = "0.485,0.456,0.406/0.229,0.224,0.225";
@@ -91,13 +99,31 @@ std::string setArrayName(DataOptions &options, const std::string &given) {
 
 } // namespace
 
+std::optional<DatasetName> DatasetName::parse(const std::string &path) {
+  std::size_t colon = path.rfind(':');
+  if (colon == std::string::npos ||
+      path.find('/', colon) != std::string::npos ||
+      !isOneOf(suffixOf(path.substr(0, colon)), {".py", ".pkl"}))
+    return std::nullopt;
+  return DatasetName{path.substr(0, colon), path.substr(colon + 1)};
+}
+
+NameList DataOptions::datasets() const {
+  NameList names;
+  if (DatasetName::parse(path))
+    names.push_back(path);
+  if (DatasetName::parse(evalPath) && evalPath != path)
+    names.push_back(evalPath);
+  return names;
+}
+
 void partita::addDataOptions(CommandLine &line, DataOptions &options) {
   line.heading("Data");
   line.text("--data", "DIR",
-            "directory of arrays or images, or a .npz, .safetensors or token "
-            "file",
+            "directory of arrays or images, a .npz, .safetensors or token "
+            "file, or FILE.py:NAME for a Dataset",
             options.path, CommandLine::Path::input)
-      .common("the training data: arrays, images or tokens");
+      .common("the training data: arrays, images, tokens or a Dataset");
   line.text("--eval-data", "DIR", "evaluate and predict on this data instead",
             options.evalPath, CommandLine::Path::input)
       .common("the data to evaluate on");
@@ -128,10 +154,15 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
       {{"quick", DataOptions::kQuickCheck}, {"all", INT64_MAX}, {"off", 0}});
   line.toggle("--allow-non-finite", "accept NaN and infinity in the data",
               options.allowsNonFinite);
+  line.integer(
+      "--workers", "N",
+      "processes per host that make the samples of a Dataset (default: "
+      "cores / 4, on GPUs cores / 2, from 1 to 8)",
+      options.workers, 0, 256);
 
   using Crop = ImageOptions::Crop;
   ImageOptions &images = options.images;
-  line.heading("Image files");
+  line.heading("Images and volumes");
   line.custom({"--resize", "SIZE",
                "scale the shorter side to N, or both to HxW (default: just "
                "cover the input)",
@@ -142,15 +173,24 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
             "the filter of resizing (default bilinear)", images.interpolation,
             {{"bilinear", ImageOptions::Interpolation::bilinear},
              {"bicubic", ImageOptions::Interpolation::bicubic}});
-  addChoice(line, "--crop",
-            "crop in training (default center, which evaluation always uses)",
-            images.crop,
-            {{"center", Crop::center},
-             {"random", Crop::random},
-             {"random-resized", Crop::randomResized}});
+  addChoice(
+      line, "--crop",
+      "crop in training; evaluation takes the center (default for image files: "
+      "center)",
+      images.crop,
+      {{"center", Crop::center},
+       {"random", Crop::random},
+       {"random-resized", Crop::randomResized}});
   line.integer("--pad", "N", "add a black border before --crop random",
                images.pad, 0, kLongestSide);
-  line.toggle("--flip", "mirror half of the images in training", images.flip);
+  line.toggle("--flip", "mirror half of the samples in training", images.flip);
+  line.custom({"--flip-axes", "N[,N...]",
+               "mirror along each of these spatial dimensions, from 0 (default "
+               "of --flip: the last)",
+               [&images](const std::string &given) {
+                 return setFlipAxes(images, given);
+               }})
+      .commaSeparated();
   line.custom({"--normalize", "MEAN/STD",
                "normalise pixels of 0 to 1: imagenet, 0.5/0.25 or R,G,B/R,G,B",
                [&images](const std::string &given) {

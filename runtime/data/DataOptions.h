@@ -16,7 +16,8 @@ namespace partita {
 
 class CommandLine;
 
-/// How an image becomes a sample. The steps apply in this order.
+/// How an image becomes a sample. The steps apply in this order. Crops and
+/// flips also apply to arrays.
 struct ImageOptions {
   enum class Crop { center, random, randomResized };
   enum class Interpolation { bilinear, bicubic };
@@ -25,16 +26,26 @@ struct ImageOptions {
   Dims resize;
   /// Absent: bilinear.
   std::optional<Interpolation> interpolation;
-  /// These three apply to training only.
+  /// Evaluation takes the centre in place of these.
   std::int64_t pad = 0;
-  Crop crop = Crop::center;
+  std::optional<Crop> crop;
   bool flip = false;
+  /// The spatial dimensions that are flipped, from 0. Empty: the last.
+  Dims flipAxes;
   /// One per channel, one for all, or none.
   std::vector<float> mean, deviation;
 };
 
+/// The two parts of FILE.py:NAME, which names a Dataset in Python.
+struct DatasetName {
+  std::string file, name;
+
+  /// Returns nothing for the path of a file or a directory.
+  static std::optional<DatasetName> parse(const std::string &path);
+};
+
 struct DataOptions {
-  /// --data and --eval-data: a directory, a file or empty.
+  /// --data and --eval-data: a directory, a file, a DatasetName or empty.
   std::string path, evalPath;
   bool synthetic = false;
   bool shuffle = true;
@@ -51,6 +62,11 @@ struct DataOptions {
   ImageOptions images;
   /// Threads of each rank that decode images; 0: by the number of cores.
   int threads = 0;
+  /// Processes of each host that run a Dataset; absent: by the number of cores.
+  std::optional<int> workers;
+
+  /// Returns those of the two paths that name a Dataset, each once.
+  std::vector<std::string> datasets() const;
 };
 
 /// Adds the options, under headings of their own.

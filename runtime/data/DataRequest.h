@@ -24,6 +24,17 @@ struct DataRequest {
     return isHeldOut() ? options.evalPath : options.path;
   }
 
+  /// Returns the image options, without the random ones unless this trains.
+  ImageOptions images() const {
+    ImageOptions own = options.images;
+    if (!trains) {
+      own.flip = false;
+      if (own.crop)
+        own.crop = ImageOptions::Crop::center;
+    }
+    return own;
+  }
+
   /// Whether an input is read if the data has it, and whether it must.
   bool wants(const Input &input) const { return withLabels || !input.isLabel; }
   bool needs(const Input &input) const {

@@ -44,6 +44,10 @@ std::string partita::suffixOf(const std::string &path) {
   return lowerCase(std::filesystem::path(path).extension());
 }
 
+bool partita::isImageName(const std::string &file) {
+  return isOneOf(suffixOf(file), {".jpg", ".jpeg", ".jpe", ".jfif", ".png"});
+}
+
 NameList partita::wordsOfName(const std::string &name) {
   enum Kind { separator, digit, letter } before = separator;
   NameList words;

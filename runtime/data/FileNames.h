@@ -29,6 +29,9 @@ std::string lowerCase(std::string text);
 /// In lower case, with its dot.
 std::string suffixOf(const std::string &path);
 
+/// Whether a file's name is that of a JPEG or PNG file.
+bool isImageName(const std::string &file);
+
 /// The runs of letters, in lower case, and of digits, without leading zeros.
 NameList wordsOfName(const std::string &name);
 

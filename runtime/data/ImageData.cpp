@@ -8,7 +8,8 @@
 #include "data/ImageData.h"
 
 #include "data/ImageFolder.h"
-#include "data/ImageTransform.h"
+#include "data/ImageSource.h"
+#include "decode/ImageFile.h"
 #include "io/ArrayView.h"
 #include "io/File.h"
 #include "io/Json.h"
@@ -17,99 +18,10 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <array>
-#include <future>
-#include <thread>
 
 using namespace partita;
 
 namespace {
-
-bool isChannelCount(std::int64_t size) { return size == 1 || size == 3; }
-
-class ImageSource final : public SampleSource {
-public:
-  ImageSource(const DataRequest &request, const Tensor &tensor,
-              std::shared_ptr<const ImageFolder> folder, NameList &notes)
-      : folder(std::move(folder)),
-        options(
-            withModelDefaults(request.program, request.options.images, notes)),
-        seed(request.seed), threads(request.options.threads), type(tensor.type),
-        dims(sampleDims(tensor.dims)), isPlanar(isChannelCount(dims[0])),
-        levels(dims[isPlanar ? 0 : 2]) {
-    if (threads == 0)
-      threads = std::clamp(std::thread::hardware_concurrency() / 4, 1u, 8u);
-    if (!request.trains) {
-      options.crop = ImageOptions::Crop::center;
-      options.flip = false;
-    }
-    if (!options.mean.empty() &&
-        (type == DType::u8 ||
-         std::max(options.mean.size(), options.deviation.size()) >
-             levels.size()))
-      throw Error("--normalize needs a floating-point input with a channel for "
-                  "each value; '" +
-                  tensor.name + "' is " + describeSamples(tensor));
-    for (std::size_t c = 0; c < levels.size(); ++c)
-      for (int level = 0; level < 256; ++level) {
-        float &value = levels[c][level];
-        value = type == DType::u8 ? float(level) : float(level) / 255;
-        if (!options.mean.empty())
-          value = (value - options.mean[c % options.mean.size()]) /
-                  options.deviation[c % options.deviation.size()];
-      }
-  }
-
-  std::int64_t samples() const override { return folder->size(); }
-
-  void read(const std::vector<std::int64_t> &ids, const Tile &tile,
-            std::byte *out) const override {
-    Tile shard = sampleTile(tile);
-    std::size_t bytes = shard.elements() * sizeOf(type);
-    auto work = [&](std::size_t first) {
-      std::vector<float> sample(elementsOf(dims));
-      for (std::size_t i = first; i < ids.size(); i += threads) {
-        make(ids[i], sample);
-        readTile(viewOf(sample), dims, shard, type, out + i * bytes);
-      }
-    };
-    std::vector<std::future<void>> others;
-    for (std::size_t first = 1; first < std::min(threads, ids.size()); ++first)
-      others.push_back(std::async(std::launch::async, work, first));
-    work(0);
-    for (std::future<void> &other : others)
-      other.get();
-  }
-
-  std::string fileOf(std::int64_t sample) const override {
-    return folder->pathOf(sample);
-  }
-
-private:
-  void make(std::int64_t id, std::vector<float> &sample) const {
-    Image image =
-        transformImage(readImage(folder->pathOf(id % samples()), levels.size()),
-                       dims[isPlanar], dims[isPlanar + 1], options, seed, id);
-    std::int64_t pixels = image.height * image.width;
-    for (std::int64_t c = 0; c < image.channels; ++c)
-      for (std::int64_t i = 0; i < pixels; ++i) {
-        std::int64_t interleaved = i * image.channels + c;
-        sample[isPlanar ? c * pixels + i : interleaved] =
-            levels[c][image.pixels[interleaved]];
-      }
-  }
-
-  std::shared_ptr<const ImageFolder> folder;
-  ImageOptions options;
-  std::uint64_t seed;
-  std::size_t threads;
-  DType type;
-  Dims dims;
-  /// Whether channels come first.
-  bool isPlanar;
-  /// What each byte becomes, per channel.
-  std::vector<std::array<float, 256>> levels;
-};
 
 class ClassSource final : public SampleSource {
 public:
@@ -192,17 +104,6 @@ void checkImages(const ImageFolder &folder, std::int64_t budget) {
 
 } // namespace
 
-const Input *partita::imageInputOf(const Program &program) {
-  for (const Input &input : program.inputs) {
-    const Tensor &tensor = input.tensor;
-    if (!isTarget(program, input) && tensor.dims.size() == 4 &&
-        (isChannelCount(tensor.dims[1]) || isChannelCount(tensor.dims[3])) &&
-        (isFloating(tensor.type) || tensor.type == DType::u8))
-      return &input;
-  }
-  return nullptr;
-}
-
 bool partita::openImages(const DataRequest &request, DataSet &data) {
   const Program &program = request.program;
   auto folder =
@@ -218,8 +119,13 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
     if (!request.needs(input))
       continue;
     if (&input == imageInputOf(program)) {
-      data.sources[i] =
-          std::make_unique<ImageSource>(request, tensor, folder, data.notes);
+      data.sources[i] = makeImageSource(
+          request, input, data,
+          {withModelDefaults(program, request.images(), data.notes),
+           request.seed,
+           /*resizes=*/true},
+          folder->size(),
+          [folder](std::int64_t sample) { return folder->pathOf(sample); });
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +
           (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
@@ -234,7 +140,8 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
           data.name +
           " holds images and their classes, but the model also needs '" +
           arrayNameOf(program, input) + "', " + describeSamples(tensor) +
-          "; save the data as arrays");
+          "; save the data as arrays, or in the directories 'images' and '" +
+          arrayNameOf(program, input) + "' with a file for each sample");
     }
   }
   checkImages(*folder, request.options.checkedBytes);

@@ -12,9 +12,6 @@
 
 namespace partita {
 
-/// The input that takes grey or RGB images, channels first or last, or null.
-const Input *imageInputOf(const Program &program);
-
 /// Fills `data` from an image tree; false if the directory has no images.
 /// Throws `Error` if they do not suit the program.
 bool openImages(const DataRequest &request, DataSet &data);

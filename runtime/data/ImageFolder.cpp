@@ -14,10 +14,6 @@
 
 using namespace partita;
 
-static bool isImageName(const std::string &file) {
-  return isOneOf(suffixOf(file), {".jpg", ".jpeg", ".jpe", ".jfif", ".png"});
-}
-
 static bool holdsOnlyClasses(const std::string &path) {
   FolderListing listing(path);
   return listing.folders.size() > 1 &&

@@ -12,85 +12,12 @@
 
 #include "data/ImageTransform.h"
 
-#include "data/Purposes.h"
-#include "partita/philox.h"
-
 #include <algorithm>
 #include <cmath>
 
 using namespace partita;
 
 namespace {
-
-/// The random numbers of one sample in one epoch.
-struct Draws {
-  std::uint64_t seed;
-  std::int64_t id;
-  std::uint64_t count = 0;
-
-  double uniform(double low, double high) {
-    return low +
-           (high - low) *
-               uniformOf(
-                   philox(seed, kPurposeOfAugmentation, count++, id).word[0]);
-  }
-  /// From `a` to `b`, both included.
-  std::int64_t between(std::int64_t a, std::int64_t b) {
-    return std::min(a, b) +
-           std::int64_t(uniform(0, double(std::abs(b - a) + 1)));
-  }
-};
-
-/// Along one axis, `length` pixels from `begin` on are scaled to `resized`. The
-/// result is `size` of these from `offset` on, and black outside them.
-struct ImageAxis {
-  std::int64_t length, size;
-  std::int64_t begin = 0, resized = size, offset = 0;
-};
-
-void chooseSize(ImageAxis &y, ImageAxis &x, const Dims &resize) {
-  if (!resize.empty()) {
-    y.resized = resize.front();
-    x.resized = resize.back();
-  }
-  if (resize.size() == 2)
-    return;
-  // One side grows to keep the aspect ratio.
-  if (y.resized * x.length >= x.resized * y.length)
-    x.resized = y.resized * x.length / y.length;
-  else
-    y.resized = x.resized * y.length / x.length;
-}
-
-void chooseOffset(ImageAxis &axis, const ImageOptions &options, Draws &draws) {
-  std::int64_t spare = axis.resized - axis.size;
-  if (options.crop == ImageOptions::Crop::random)
-    axis.offset = draws.between(-options.pad, spare + options.pad);
-  else // Halves round to even, as in Python.
-    axis.offset = spare < 0 ? spare / 2 : std::llrint(double(spare) / 2);
-}
-
-/// The crop of Szegedy et al., "Going deeper with convolutions".
-void chooseRegion(ImageAxis &y, ImageAxis &x, Draws &draws) {
-  constexpr double kLeastArea = 0.08, kWidest = 4.0 / 3;
-  constexpr int kAttempts = 10;
-  for (int attempt = 0; attempt < kAttempts; ++attempt) {
-    double area = double(y.length * x.length) * draws.uniform(kLeastArea, 1);
-    double ratio = std::pow(kWidest, draws.uniform(-1, 1));
-    std::int64_t height = std::llrint(std::sqrt(area / ratio)),
-                 width = std::llrint(std::sqrt(area * ratio));
-    if (height < 1 || width < 1 || height > y.length || width > x.length)
-      continue;
-    y = {height, y.size, draws.between(0, y.length - height)};
-    x = {width, x.size, draws.between(0, x.length - width)};
-    return;
-  }
-  ImageAxis &longer = y.length > x.length ? y : x;
-  std::int64_t length = std::min<std::int64_t>(
-      longer.length,
-      std::llrint(double(std::min(y.length, x.length)) * kWidest));
-  longer = {length, longer.size, (longer.length - length) / 2};
-}
 
 /// Weights are fixed-point numbers.
 constexpr int kWeightBits = 22;
@@ -111,7 +38,8 @@ double cubicFilter(double distance) {
   return x < 2 ? -0.5 * (((x - 5) * x + 8) * x - 4) : 0;
 }
 
-std::vector<Taps> filterOf(const ImageAxis &axis, const ImageOptions &options) {
+std::vector<Taps> filterOf(const AxisGeometry &axis,
+                           const ImageOptions &options) {
   bool isCubic = options.interpolation == ImageOptions::Interpolation::bicubic;
   double scale = double(axis.length) / double(axis.resized),
          stretch = std::max(scale, 1.0), radius = (isCubic ? 2 : 1) * stretch;
@@ -134,6 +62,8 @@ std::vector<Taps> filterOf(const ImageAxis &axis, const ImageOptions &options) {
       filter[i].weights.push_back(
           std::lround(weight(at) / sum * (1 << kWeightBits)));
   }
+  if (axis.isFlipped)
+    std::reverse(filter.begin(), filter.end());
   return filter;
 }
 
@@ -184,20 +114,11 @@ Image resample(const Image &image, const std::vector<Taps> &vertical,
 
 } // namespace
 
-Image partita::transformImage(const Image &image, std::int64_t height,
-                              std::int64_t width, const ImageOptions &options,
-                              std::uint64_t seed, std::int64_t id) {
-  Draws draws{seed, id};
-  ImageAxis y{image.height, height}, x{image.width, width};
-  if (options.crop == ImageOptions::Crop::randomResized) {
-    chooseRegion(y, x, draws);
-  } else {
-    chooseSize(y, x, options.resize);
-    chooseOffset(y, options, draws);
-    chooseOffset(x, options, draws);
-  }
-  std::vector<Taps> horizontal = filterOf(x, options);
-  if (options.flip && draws.between(0, 1))
-    std::reverse(horizontal.begin(), horizontal.end());
-  return resample(image, filterOf(y, options), horizontal);
+Image partita::transformImage(const Image &image, const Dims &size,
+                              const Augmentation &augmentation,
+                              std::int64_t id) {
+  std::vector<AxisGeometry> axes =
+      augmentation.choose({image.height, image.width}, size, id);
+  return resample(image, filterOf(axes[0], augmentation.options),
+                  filterOf(axes[1], augmentation.options));
 }

@@ -5,24 +5,22 @@
 //
 //===----------------------------------------------------------------------===//
 //
-// The geometry is that of torchvision's transforms, and the filters are
-// Pillow's antialiased ones, which pretrained models were trained with.
+// The filters are Pillow's antialiased ones, which pretrained models were
+// trained with.
 //
 //===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_RUNTIME_DATA_IMAGETRANSFORM_H
 #define PARTITA_RUNTIME_DATA_IMAGETRANSFORM_H
 
-#include "data/DataOptions.h"
+#include "data/Geometry.h"
 #include "decode/ImageFile.h"
 
 namespace partita {
 
-/// Makes an image of `height` x `width`. Random choices depend on `seed` and
-/// `id` only.
-Image transformImage(const Image &image, std::int64_t height,
-                     std::int64_t width, const ImageOptions &options,
-                     std::uint64_t seed, std::int64_t id);
+/// Makes the picture of the sample `id`, of the height and width `size`.
+Image transformImage(const Image &image, const Dims &size,
+                     const Augmentation &augmentation, std::int64_t id);
 
 } // namespace partita
 

@@ -200,7 +200,7 @@ bool partita::isSortedByLabel(const Program &program, const DataSet &data) {
                (input.tensor.type == DType::i64 || isBinaryTarget(input)) &&
                elementsOf(sampleDims(input.tensor.dims)) == 1;
       });
-  if (labels == program.inputs.end())
+  if (labels == program.inputs.end() || data.dataset)
     return false;
   const Tensor &tensor = labels->tensor;
   std::vector<std::int64_t> ids(std::min(data.samples, kProbes));
@@ -231,6 +231,25 @@ bool partita::isSortedByLabel(const Program &program, const DataSet &data) {
   return byChance >= kFewestChanges && changes < byChance / 3;
 }
 
+bool partita::countsLabelsPerStep(const Program &program, const DataSet &data) {
+  constexpr std::int64_t kMostScannedLabels = 1 << 18;
+  const Input *labels = ignorableLabels(program);
+  return labels && data.isOnDisk &&
+         (data.labelsVary ||
+          elementsOf(sampleDims(labels->tensor.dims)) > kMostScannedLabels);
+}
+
+double partita::weightOfLabels(const Program &program,
+                               const std::vector<std::int64_t> &labels) {
+  if (program.classWeights.empty())
+    return double(std::int64_t(labels.size()) -
+                  std::count(labels.begin(), labels.end(), kIgnored));
+  double weight = 0;
+  for (std::int64_t label : labels)
+    weight += label == kIgnored ? 0 : program.classWeights[label];
+  return weight;
+}
+
 int LabelCounts::scan(const Program &program, const DataSet &data,
                       std::int64_t places, const Order &order, World &world,
                       RankLog &log) {
@@ -246,12 +265,7 @@ int LabelCounts::scan(const Program &program, const DataSet &data,
     RankLog::Doing doing(log, Activity::data);
     source.read({order(place)}, sample,
                 reinterpret_cast<std::byte *>(row.data()));
-    double weight = 0;
-    for (std::int64_t label : row)
-      if (label != kIgnored)
-        weight +=
-            program.classWeights.empty() ? 1 : program.classWeights[label];
-    return weight;
+    return weightOfLabels(program, row);
   };
   firstWeight = weigh(0);
   weightOf.clear();

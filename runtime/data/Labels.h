@@ -8,7 +8,7 @@
 //
 // The labels of a causal language model, and the count of ignored labels.
 // Counting before the first step lets every rank know each batch's denominator
-// without a collective in the step.
+// without a collective. Where that is not possible, ranks count in every step.
 //
 //===----------------------------------------------------------------------===//
 
@@ -62,8 +62,21 @@ void prepareLabels(const Program &program, DataSet &data,
 /// chance. Looks at some thousands; false without one class label per sample.
 bool isSortedByLabel(const Program &program, const DataSet &data);
 
-/// What the labels of each sample weigh in the loss: 0 where ignored, else 1 or
-/// the weight of their class.
+/// Returns true if the labels are counted by each rank for its part of a step,
+/// because they differ between epochs or are too large to read ahead of the
+/// run.
+bool countsLabelsPerStep(const Program &program, const DataSet &data);
+
+/// A label weighs 0 in the loss if it is ignored, else 1 or its class's weight.
+double weightOfLabels(const Program &program,
+                      const std::vector<std::int64_t> &labels);
+
+/// What some labels weigh, and how many they are.
+struct LabelTally {
+  double weight = 0, labels = 0;
+};
+
+/// What the labels of each sample weigh in the loss.
 class LabelCounts {
 public:
   /// Gives the sample at a place.

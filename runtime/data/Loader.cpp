@@ -13,18 +13,48 @@
 #include "data/Loader.h"
 
 #include "base/Clock.h"
+#include "base/Replicas.h"
 #include "base/StepBatches.h"
+#include "data/PythonDataset.h"
 
 #include <algorithm>
 
 using namespace partita;
 
+/// Returns how many of `ranks` read each row of a batch that `rank` reads.
+static std::map<std::int64_t, int> countReaders(const Program &program,
+                                                const DataSet &data, int rank,
+                                                const std::vector<int> &ranks,
+                                                bool isLast) {
+  auto rowsOf = [&](int reader) {
+    std::set<std::int64_t> rows;
+    for (std::size_t i = 0; i < program.inputs.size(); ++i) {
+      const Tensor &tensor = program.inputs[i].tensor;
+      if (!data.sources[i] || !hasTile(program, tensor, reader))
+        continue;
+      Tile tile =
+          tileOf(program, isLast ? lastInput(program, i) : tensor, reader);
+      for (std::int64_t row = 0; row < tile.size[0]; ++row)
+        rows.insert(tile.start[0] + row);
+    }
+    return rows;
+  };
+  std::map<std::int64_t, int> readers;
+  std::set<std::int64_t> own = rowsOf(rank);
+  for (int reader : ranks)
+    for (std::int64_t row : rowsOf(reader))
+      if (own.count(row))
+        ++readers[row];
+  return readers;
+}
+
 Loader::Loader(const Program &program, const DataSet &data, int rank,
                std::int64_t batches,
                std::function<std::int64_t(std::int64_t, std::int64_t)> idOf,
                Prefetch *prefetch, Reading reading, BatchGrouping grouping)
-    : batches(batches), idOf(std::move(idOf)), prefetch(prefetch),
-      reading(prefetch ? Reading::ahead : reading), grouping(grouping) {
+    : program(program), batches(batches), idOf(std::move(idOf)),
+      prefetch(prefetch), reading(prefetch ? Reading::ahead : reading),
+      grouping(grouping) {
   for (std::size_t i = 0; i < program.inputs.size(); ++i) {
     tiles.push_back(tileOf(program, program.inputs[i].tensor, rank));
     lastTiles.push_back(tileOf(program, lastInput(program, i), rank));
@@ -39,6 +69,23 @@ Loader::Loader(const Program &program, const DataSet &data, int rank,
         slot.inputs[i].resize(tiles[i].elements() *
                               sizeOf(program.inputs[i].tensor.type));
   }
+  if (grouping.perStep > 0 && countsLabelsPerStep(program, data))
+    if (const Input *labels = ignorableLabels(program);
+        ownsTileOfReplica(program, labels->tensor, rank))
+      counted = labels - program.inputs.data();
+  if (const PythonDataset *dataset = data.dataset.get()) {
+    queue = std::make_unique<SampleQueue>(*dataset);
+    readers = countReaders(program, data, rank, dataset->localRanks,
+                           /*isLast=*/false);
+    lastReaders =
+        countReaders(program, data, rank, dataset->localRanks, /*isLast=*/true);
+    // Each worker has two samples to make. If labels are counted, a whole step
+    // must be there when it begins.
+    std::int64_t rows = std::max<std::int64_t>(std::int64_t(readers.size()), 1);
+    lookahead = std::max<std::int64_t>(
+        {2, (2 * dataset->server->workers + rows - 1) / rows,
+         counted ? grouping.perStep : 0});
+  }
   if (this->reading == Reading::ahead)
     thread = std::thread([this] { serve(); });
 }
@@ -49,6 +96,8 @@ Loader::~Loader() {
     closing = true;
   }
   changed.notify_all();
+  if (queue)
+    queue->interrupt();
   if (thread.joinable())
     thread.join();
 }
@@ -66,6 +115,18 @@ const Batch &Loader::next() {
   if (ready < taken)
     std::rethrow_exception(failure);
   return slots[slotOf(taken - 1)];
+}
+
+LabelTally Loader::tallyOfStep() {
+  if (!counted)
+    return {};
+  auto start = std::chrono::steady_clock::now();
+  std::unique_lock<std::mutex> lock(mutex);
+  ++talliesTaken;
+  changed.wait(lock,
+               [this] { return stepsCounted >= talliesTaken || failure; });
+  waited += secondsSince(start);
+  return stepsCounted == talliesTaken ? tally : LabelTally();
 }
 
 void Loader::takeTo(const std::vector<std::byte *> &places) {
@@ -100,6 +161,8 @@ bool Loader::await(const std::int64_t &count, std::int64_t least) {
 
 void Loader::serve() {
   std::int64_t perSlot = grouping.readsWholeSteps ? grouping.perStep : 1;
+  if (queue)
+    queue->serveThisThread();
   for (std::int64_t index = 0; index < batches / perSlot; ++index) {
     // The slot held number index - 2, and is free once number index - 1 has
     // been taken.
@@ -107,6 +170,8 @@ void Loader::serve() {
       return;
     std::exception_ptr caught;
     try {
+      if (counted && index * perSlot % grouping.perStep == 0)
+        countLabels(index * perSlot);
       int slot = slotOf(index);
       if (prefetch)
         prefetch->awaitSlot(slot);
@@ -141,23 +206,69 @@ std::vector<std::byte *> Loader::placesIn(int slot, std::int64_t batch) {
   return places;
 }
 
+Dims Loader::idsOf(std::int64_t index, const Tile &tile) const {
+  Dims ids(tile.size[0]);
+  for (std::int64_t row = 0; row < tile.size[0]; ++row)
+    ids[row] = idOf(index, tile.start[0] + row);
+  return ids;
+}
+
+void Loader::orderAhead() {
+  for (; ordered < std::min(batches, released + lookahead); ++ordered) {
+    Dims ids;
+    std::vector<int> counts;
+    for (auto [row, count] : endsStep(ordered) ? lastReaders : readers) {
+      ids.push_back(idOf(ordered, row));
+      counts.push_back(count);
+    }
+    queue->order(std::move(ids), counts);
+  }
+}
+
+void Loader::awaitSamples(std::int64_t end) {
+  for (; queue && received < end; ++received) {
+    orderAhead();
+    queue->receive();
+  }
+}
+
+void Loader::countLabels(std::int64_t first) {
+  LabelTally sum;
+  std::vector<std::int64_t> labels;
+  for (std::int64_t index = first; index < first + grouping.perStep; ++index) {
+    awaitSamples(index + 1);
+    const Tile &tile = tileIn(index, *counted);
+    labels.resize(tile.elements());
+    sources[*counted]->read(idsOf(index, tile), tile,
+                            reinterpret_cast<std::byte *>(labels.data()));
+    sum.weight += weightOfLabels(program, labels);
+    sum.labels += double(labels.size());
+  }
+  {
+    std::lock_guard<std::mutex> lock(mutex);
+    tally = sum;
+    ++stepsCounted;
+  }
+  changed.notify_all();
+}
+
 void Loader::read(std::int64_t index, const std::vector<std::byte *> &places) {
+  awaitSamples(index + 1);
   // Inputs that are cut alike have the same samples.
-  std::vector<std::int64_t> rows;
-  std::int64_t begin = -1, end = -1;
+  Dims ids;
+  std::int64_t first = -1;
   for (std::size_t i = 0; i < tiles.size(); ++i) {
     if (!sources[i])
       continue;
-    bool endsStep = grouping.perStep > 0 && (index + 1) % grouping.perStep == 0;
-    const Tile &tile = endsStep ? lastTiles[i] : tiles[i];
-    std::int64_t first = tile.start[0], last = first + tile.size[0];
-    if (first != begin || last != end) {
-      rows.clear();
-      for (std::int64_t place = first; place < last; ++place)
-        rows.push_back(idOf(index, place));
-      begin = first;
-      end = last;
-    }
-    sources[i]->read(rows, tile, places[i]);
+    const Tile &tile = tileIn(index, i);
+    if (std::exchange(first, tile.start[0]) != tile.start[0] ||
+        std::int64_t(ids.size()) != tile.size[0])
+      ids = idsOf(index, tile);
+    sources[i]->read(ids, tile, places[i]);
   }
+  if (!queue)
+    return;
+  queue->release();
+  ++released;
+  orderAhead();
 }

@@ -14,7 +14,7 @@
 #ifndef PARTITA_DATA_LOADER_H
 #define PARTITA_DATA_LOADER_H
 
-#include "data/Samples.h"
+#include "data/Labels.h"
 #include "partita/backend.h"
 
 #include <condition_variable>
@@ -24,6 +24,8 @@
 #include <thread>
 
 namespace partita {
+
+class SampleQueue;
 
 /// A rank's parts of one batch, one dense buffer per input; empty for inputs
 /// that were not asked for, and all of them where batches are prefetched.
@@ -78,6 +80,11 @@ public:
   /// StepPrefetch::deliverInStep takes them. Throws what reading them threw.
   void takeStep(StepPrefetch &from, Stream &compute);
 
+  /// Returns the tally of the labels that this rank owns in the step whose
+  /// first batch is taken next; see `countsLabelsPerStep`. If they cannot be
+  /// read it is empty, and taking that batch throws.
+  LabelTally tallyOfStep();
+
   /// Seconds spent in `next`, `takeTo` or `deliver` because the batch was not
   /// ready.
   double waitedSeconds() const { return waited; }
@@ -86,12 +93,24 @@ private:
   void serve();
   /// Waits until `count` has come to `least`; false when the loader ends.
   bool await(const std::int64_t &count, std::int64_t least);
+  bool endsStep(std::int64_t index) const {
+    return grouping.perStep > 0 && (index + 1) % grouping.perStep == 0;
+  }
+  const Tile &tileIn(std::int64_t index, std::size_t input) const {
+    return (endsStep(index) ? lastTiles : tiles)[input];
+  }
+  Dims idsOf(std::int64_t index, const Tile &tile) const;
+  void orderAhead();
+  /// Returns when workers have made the batches before `end`.
+  void awaitSamples(std::int64_t end);
+  void countLabels(std::int64_t first);
   void read(std::int64_t index, const std::vector<std::byte *> &places);
   std::vector<std::byte *> placesIn(int slot, std::int64_t batch);
   int slotOf(std::int64_t index) const {
     return static_cast<int>((grouping.firstSlot + index) % 2);
   }
 
+  const Program &program;
   /// Null for an input that was not asked for, or that other stages read.
   std::vector<const SampleSource *> sources;
   std::int64_t batches;
@@ -100,6 +119,16 @@ private:
   Reading reading;
   BatchGrouping grouping;
   std::vector<Tile> tiles, lastTiles;
+  /// This is the input of the labels if this rank counts them.
+  std::optional<std::size_t> counted;
+
+  /// This is null unless workers make the samples.
+  std::unique_ptr<SampleQueue> queue;
+  /// For each row that this rank reads of an ordinary and of a last batch, the
+  /// number of ranks on its host that do.
+  std::map<std::int64_t, int> readers, lastReaders;
+  /// These count batches.
+  std::int64_t lookahead = 0, ordered = 0, received = 0, released = 0;
 
   /// One batch is in use while the other is filled.
   Batch slots[2];
@@ -109,6 +138,9 @@ private:
   std::int64_t taken = 0;
   /// Of the batches taken, those that lie in the inputs of a device.
   std::int64_t delivered = 0;
+  /// The tally is that of the last step that was counted.
+  LabelTally tally;
+  std::int64_t stepsCounted = 0, talliesTaken = 0;
   bool closing = false;
   std::exception_ptr failure;
   double waited = 0;

@@ -10,60 +10,119 @@
 #include "data/ArrayData.h"
 #include "data/ArraySource.h"
 #include "data/ImageData.h"
+#include "data/PythonDataset.h"
+#include "data/SampleFileData.h"
 #include "data/Tokens.h"
 #include "io/File.h"
 
 using namespace partita;
 
-/// An option that would change the samples if they were images, or null.
-static const char *imageOptionOf(const DataRequest &request) {
-  const ImageOptions &images = request.options.images;
+/// Returns an option that changes the samples of pictures alone, or null.
+static const char *pictureOptionOf(const ImageOptions &images) {
   if (!images.mean.empty())
     return "--normalize";
   if (!images.resize.empty())
     return "--resize";
   if (images.interpolation)
     return "--interpolation";
-  if (request.trains && images.crop != ImageOptions::Crop::center)
-    return "--crop";
-  return request.trains && images.flip ? "--flip" : nullptr;
+  return images.crop == ImageOptions::Crop::randomResized
+             ? "--crop random-resized"
+             : nullptr;
 }
 
-static DataSet openData(const DataRequest &request) {
+static DataSet emptyDataSet(const DataRequest &request) {
+  DataSet data;
+  data.sources.resize(request.program.inputs.size());
+  data.isOnDisk = true;
+  data.name = "'" + request.path() + "'";
+  return data;
+}
+
+static void openDataset(const DataRequest &request,
+                        const std::shared_ptr<const SampleServer> &server,
+                        DataSet &data) {
+  ImageOptions images = request.images();
+  const char *option = images.flip   ? "--flip"
+                       : images.crop ? "--crop"
+                                     : pictureOptionOf(images);
+  // The options may be meant for the other data, which are files.
+  const DataOptions &options = request.options;
+  bool hasFiles = !options.evalPath.empty() && !options.path.empty() &&
+                  !DatasetName::parse(request.isHeldOut() ? options.path
+                                                          : options.evalPath);
+  if (option && (!hasFiles || (request.trains && images.flip)))
+    throw Error(option + (" applies to files, and " + data.name) +
+                " is a Dataset; put that among its transforms");
+  PythonDataset::open(request, server, data);
+}
+
+static void openFiles(const DataRequest &request, DataSet &data) {
+  auto refusePictureOptions = [&] {
+    if (const char *option = pictureOptionOf(request.images()))
+      throw Error(option +
+                  (" applies to JPEG and PNG files, and " + data.name) +
+                  " holds arrays");
+  };
+  std::vector<SampleFolder> folders = findSampleFolders(request);
+  FileShapes shapes = shapesOfFirstFiles(request, data, folders);
+  if (!shapes.areSamples || shapes.areShards) {
+    try {
+      ArrayData arrays(request, data);
+      const Input *pixels = imageInputOf(request.program);
+      if (pixels && !arrays.has(*pixels) && isFolder(request.path()) &&
+          openImages(request, data))
+        return;
+      refusePictureOptions();
+      return arrays.open();
+    } catch (const Error &) {
+      // Files with one row each may have names that no shards have.
+      if (!shapes.areSamples)
+        throw;
+      data = emptyDataSet(request);
+    }
+  }
+  if (!folders[0].holdsPictures)
+    refusePictureOptions();
+  openSampleFiles(request, std::move(folders), data);
+}
+
+static DataSet openData(const DataRequest &request,
+                        const std::shared_ptr<const SampleServer> &server) {
   if (request.path().empty())
     return makeSynthetic(request.program, request.seed);
   if (const ImageOptions &images = request.options.images;
       images.pad > 0 && images.crop != ImageOptions::Crop::random)
     throw Error("--pad needs --crop random");
-  DataSet data;
-  data.sources.resize(request.program.inputs.size());
-  data.isOnDisk = true;
-  data.name = "'" + request.path() + "'";
-  ArrayData arrays(request, data);
-  const Input *pixels = imageInputOf(request.program);
-  if (pixels && !arrays.has(*pixels) && isFolder(request.path()) &&
-      openImages(request, data))
+  DataSet data = emptyDataSet(request);
+  if (DatasetName::parse(request.path())) {
+    openDataset(request, server, data);
     return data;
-  arrays.open();
-  if (const char *option = imageOptionOf(request))
-    throw Error(option + (" applies to JPEG and PNG files, and " + data.name) +
-                " holds arrays");
+  }
+  checkGeometry(request);
+  openFiles(request, data);
+  if (const Input *labels = ignorableLabels(request.program))
+    data.labelsVary =
+        !spatialAxesOf(request.program, *labels).size.empty() &&
+        request.images().crop.value_or(ImageOptions::Crop::center) !=
+            ImageOptions::Crop::center;
   return data;
 }
 
-DataSet partita::openTrainingData(const Program &program,
-                                  const DataOptions &options,
-                                  std::uint64_t seed) {
+DataSet
+partita::openTrainingData(const Program &program, const DataOptions &options,
+                          std::uint64_t seed,
+                          const std::shared_ptr<const SampleServer> &server) {
   return openData({program, options, seed, /*trains=*/true, /*withLabels=*/true,
-                   /*predicts=*/false});
+                   /*predicts=*/false},
+                  server);
 }
 
-DataSet partita::openEvaluationData(const Program &program,
-                                    const DataOptions &options,
-                                    std::uint64_t seed, bool withLabels,
-                                    bool predicts) {
+DataSet
+partita::openEvaluationData(const Program &program, const DataOptions &options,
+                            std::uint64_t seed, bool withLabels, bool predicts,
+                            const std::shared_ptr<const SampleServer> &server) {
   return openData(
-      {program, options, seed, /*trains=*/false, withLabels, predicts});
+      {program, options, seed, /*trains=*/false, withLabels, predicts}, server);
 }
 
 std::string partita::dataHelp(const Program &program) {
@@ -98,5 +157,9 @@ std::string partita::dataHelp(const Program &program) {
   if (!program.imageOptions.empty())
     text +=
         "For these, the model's defaults are " + program.imageOptions + "\n";
+  text +=
+      "Or: a directory for each array, with a .npy or PNG file per sample.\n"
+      "Or: FILE.py:NAME, a Dataset whose samples are tuples or dicts of "
+      "these.\n";
   return text;
 }

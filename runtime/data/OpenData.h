@@ -18,13 +18,20 @@
 
 namespace partita {
 
-/// Inputs that only predictions read may be missing.
-DataSet openTrainingData(const Program &program, const DataOptions &options,
-                         std::uint64_t seed);
+class SampleServer;
+
+/// Inputs that only predictions read may be missing. Only a Dataset needs the
+/// `server`.
+DataSet
+openTrainingData(const Program &program, const DataOptions &options,
+                 std::uint64_t seed,
+                 const std::shared_ptr<const SampleServer> &server = nullptr);
 
 /// Opens --eval-data, or else the training data, without augmentation.
-DataSet openEvaluationData(const Program &program, const DataOptions &options,
-                           std::uint64_t seed, bool withLabels, bool predicts);
+DataSet
+openEvaluationData(const Program &program, const DataOptions &options,
+                   std::uint64_t seed, bool withLabels, bool predicts,
+                   const std::shared_ptr<const SampleServer> &server = nullptr);
 
 /// What --help says about the program's files.
 std::string dataHelp(const Program &program);

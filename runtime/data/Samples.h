@@ -7,7 +7,7 @@
 //===----------------------------------------------------------------------===//
 //
 // A source gives the samples of one model input or label: from arrays, from
-// images, or made up.
+// images, from a Dataset in Python, or made up.
 //
 //===----------------------------------------------------------------------===//
 
@@ -38,7 +38,13 @@ public:
   /// Returns the file of a sample if each has its own, which identifies it
   /// whatever the augmentation; else "".
   virtual std::string fileOf(std::int64_t /*sample*/) const { return ""; }
+
+  /// Returns the spatial sizes that a sample has before it is cropped, if
+  /// known.
+  virtual Dims extentsOf(std::int64_t /*sample*/) const { return {}; }
 };
+
+class PythonDataset;
 
 /// All inputs of a program from one place.
 struct DataSet {
@@ -47,6 +53,10 @@ struct DataSet {
   std::int64_t samples = 0;
   /// Whether reading samples may wait for a disk.
   bool isOnDisk = false;
+  /// True if a sample's labels may differ between epochs, as with random crops.
+  bool labelsVary = false;
+  /// This is set if workers make the samples, which are then ordered ahead.
+  std::shared_ptr<PythonDataset> dataset;
   /// What messages call it: the folder, or "synthetic data".
   std::string name;
   /// What the user should know about how the data is read.

@@ -7,6 +7,7 @@
 
 #include "data/StartValues.h"
 
+#include "base/Averages.h"
 #include "base/ProgramPath.h"
 #include "io/Encoding.h"
 
@@ -183,6 +184,8 @@ StartValues::ownValueOf(const Variable &variable) const {
 
 void StartValues::read(const Variable &variable, const Tile &tile, Range range,
                        std::byte *out) const {
+  if (!variable.averageOf.empty())
+    return read(averagedBy(program, variable), tile, range, out);
   const StoredValue &value = stored.at(&variable);
   if (!value.file && variable.fill == 0.0 && variable.source.empty()) {
     std::fill_n(out, range.size() * sizeOf(variable.tensor.type), std::byte());

@@ -14,6 +14,7 @@
 
 #include "io/File.h"
 
+#include <algorithm>
 #include <csetjmp>
 #include <cstdio>
 #include <jpeglib.h>
@@ -28,6 +29,10 @@ namespace {
 
 constexpr std::int64_t kMostPixels = std::int64_t(1) << 28;
 
+/// What a decoder gives: only the size, RGB or CMYK, or the stored numbers with
+/// two bytes of each channel if they have 16 bits.
+enum class Decoding { size, colours, numbers };
+
 void allocate(Image &image, std::int64_t height, std::int64_t width,
               std::int64_t channels) {
   if (height * width > kMostPixels)
@@ -41,8 +46,9 @@ class JpegDecoder {
 public:
   ~JpegDecoder() { jpeg_destroy_decompress(&info); }
 
-  /// To RGB or CMYK.
-  void decode(std::string_view file, Image &image) {
+  void decode(std::string_view file, Decoding decoding, Image &image) {
+    if (decoding == Decoding::numbers)
+      throw Error("JPEG blurs the numbers of a mask, expected PNG");
     info.err = jpeg_std_error(&errors);
     info.client_data = this;
     errors.error_exit = fail;
@@ -57,6 +63,8 @@ public:
     jpeg_mem_src(&info, reinterpret_cast<const unsigned char *>(file.data()),
                  file.size());
     jpeg_read_header(&info, TRUE);
+    if (decoding == Decoding::size)
+      return allocate(image, info.image_height, info.image_width, 0);
     allocate(image, info.image_height, info.image_width,
              info.num_components == 4 ? 4 : 3);
     info.out_color_space = image.channels == 4 ? JCS_CMYK : JCS_RGB;
@@ -85,8 +93,7 @@ class PngDecoder {
 public:
   ~PngDecoder() { png_destroy_read_struct(&png, &info, nullptr); }
 
-  /// To RGB.
-  void decode(std::string_view file, Image &image) {
+  void decode(std::string_view file, Decoding decoding, Image &image) {
     unread = file;
     png = png_create_read_struct(PNG_LIBPNG_VER_STRING, &message, fail,
                                  [](png_structp, const char *) {});
@@ -97,17 +104,26 @@ public:
       throw Error(message);
     png_set_read_fn(png, &unread, take);
     png_read_info(png, info);
-    allocate(image, png_get_image_height(png, info),
-             png_get_image_width(png, info), 3);
-    png_set_expand(png);
-    png_set_strip_16(png);
+    if (decoding == Decoding::size)
+      return allocate(image, png_get_image_height(png, info),
+                      png_get_image_width(png, info), 0);
+    if (decoding == Decoding::colours) {
+      png_set_expand(png);
+      png_set_strip_16(png);
+      png_set_gray_to_rgb(png);
+    } else {
+      png_set_packing(png);
+    }
     png_set_strip_alpha(png);
-    png_set_gray_to_rgb(png);
     int passes = png_set_interlace_handling(png);
     png_read_update_info(png, info);
+    allocate(image, png_get_image_height(png, info),
+             png_get_image_width(png, info),
+             png_get_channels(png, info) * png_get_bit_depth(png, info) / 8);
     for (int pass = 0; pass < passes; ++pass)
       for (std::int64_t y = 0; y < image.height; ++y)
-        png_read_row(png, &image.pixels[y * image.width * 3], nullptr);
+        png_read_row(png, &image.pixels[y * image.width * image.channels],
+                     nullptr);
   }
 
 private:
@@ -166,24 +182,53 @@ ImageFormat formatOf(const MappedFile &file) {
                     file.size() ? "it is neither JPEG nor PNG" : "it is empty");
 }
 
+Image decode(const std::string &path, Decoding decoding) {
+  MappedFile file(path);
+  ImageFormat format = formatOf(file);
+  Image image;
+  try {
+    if (format == ImageFormat::jpeg)
+      JpegDecoder().decode(file.text(), decoding, image);
+    else
+      PngDecoder().decode(file.text(), decoding, image);
+  } catch (const Error &error) {
+    throw undecodable(path, error.what());
+  }
+  return image;
+}
+
 } // namespace
+
+Dims partita::readImageSize(const std::string &path) {
+  Image image = decode(path, Decoding::size);
+  return {image.height, image.width};
+}
+
+Mask partita::readMask(const std::string &path) {
+  Image image = decode(path, Decoding::numbers);
+  std::int64_t width = image.channels % 2 == 0 ? 2 : 1;
+  Mask mask{image.height, image.width};
+  mask.values.resize(image.height * image.width);
+  const std::uint8_t *pixel = image.pixels.data();
+  for (std::uint16_t &value : mask.values) {
+    // Some programs save grey levels as three equal channels.
+    if (!std::equal(pixel + width, pixel + image.channels, pixel))
+      throw Error("'" + path +
+                  "' has colours, expected a mask whose grey levels or palette "
+                  "indices are the classes; map the colours to numbers, once "
+                  "or in a Dataset");
+    value = width == 1 ? pixel[0] : pixel[0] << 8 | pixel[1];
+    pixel += image.channels;
+  }
+  return mask;
+}
 
 void partita::checkImageSignature(const std::string &path) {
   formatOf(MappedFile(path));
 }
 
 Image partita::readImage(const std::string &path, std::int64_t channels) {
-  MappedFile file(path);
-  ImageFormat format = formatOf(file);
-  Image image;
-  try {
-    if (format == ImageFormat::jpeg)
-      JpegDecoder().decode(file.text(), image);
-    else
-      PngDecoder().decode(file.text(), image);
-  } catch (const Error &error) {
-    throw undecodable(path, error.what());
-  }
+  Image image = decode(path, Decoding::colours);
   if (image.channels == 4)
     cmykToRgb(image);
   if (channels == 1)

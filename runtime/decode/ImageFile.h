@@ -26,6 +26,19 @@ struct Image {
 /// alpha, gamma and orientation are ignored. Throws `Error` naming the file.
 Image readImage(const std::string &path, std::int64_t channels);
 
+/// Returns the height and the width, without decoding the pixels.
+Dims readImageSize(const std::string &path);
+
+/// A number for each pixel, row by row.
+struct Mask {
+  std::int64_t height = 0, width = 0;
+  std::vector<std::uint16_t> values = {};
+};
+
+/// Reads the palette indices or grey levels of a PNG file as they are stored.
+/// Throws `Error` for a file with colours, or in the lossy JPEG format.
+Mask readMask(const std::string &path);
+
 /// Throws what readImage would for a file that is no image at all.
 void checkImageSignature(const std::string &path);
 

@@ -30,6 +30,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Report.cpp
   Resumption.cpp
   RunProgram.cpp
+  Scores.cpp
   SelfCheck.cpp
   StepPlan.cpp
   StepRunner.cpp
@@ -40,4 +41,5 @@ partita_add_runtime_library(PartitaRuntimeTrain
   TrainingLoop.cpp
   Variables.cpp
   Vote.cpp
+  WeightAverage.cpp
   LINK PartitaRuntimeCheckpoint PartitaRuntimeData PartitaRuntimeTrace)

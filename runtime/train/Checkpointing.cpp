@@ -14,6 +14,7 @@
 //
 //===----------------------------------------------------------------------===//
 
+#include "base/Averages.h"
 #include "base/Clock.h"
 #include "checkpoint/ReplicaFile.h"
 #include "train/Callback.h"
@@ -261,14 +262,15 @@ std::string Checkpointing::save() {
         !faults.empty())
       return faults;
   } else if (!folder.empty()) {
-    run.sync->withModel([&] { run.saveParameters(folder); });
+    run.withModel([&] { run.saveParameters(folder); });
   }
   if (run.isLoggingRank() && run.job.checkpoints.store)
     std::printf("checkpoint          written to '%s'\n",
                 run.job.checkpoints.store->pathOf(state.step).c_str());
   if (run.isLoggingRank() && !folder.empty())
-    std::printf("parameters          written to '%s'\n",
-                joinPath(folder, kParametersFile).c_str());
+    std::printf("parameters          written to '%s'%s\n",
+                joinPath(folder, kParametersFile).c_str(),
+                hasAverages(program) ? ", as their moving average" : "");
   if (run.isLoggingRank() && saver && saver->writers() > 1)
     std::printf("shards              written by %d ranks\n", saver->writers());
   return "";

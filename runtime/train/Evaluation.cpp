@@ -32,28 +32,17 @@ public:
       return;
     run.steps->dropLoader();
     run.progress->finish();
-    onModel(&Evaluation::evaluate);
+    run.withModel([this] { evaluate(); });
   }
 
   void onRunEnd() override {
     if (options.evaluates() && !run.signal && evaluatedStep != state.step)
-      onModel(&Evaluation::evaluate);
+      run.withModel([this] { evaluate(); });
     if (!options.predict.empty() && !run.signal)
-      onModel(&Evaluation::predict);
+      run.withModel([this] { predict(); });
   }
 
 private:
-  /// Under gossip the model is the mean of the replicas, which takes the place
-  /// of the parameters for a while. Their 16-bit copies have to follow.
-  void onModel(void (Evaluation::*work)()) {
-    run.sync->withModel([&] {
-      if (program.gossip)
-        run.steps->refresh();
-      (this->*work)();
-    });
-    if (program.gossip)
-      run.steps->refresh();
-  }
   /// The most batches between two meetings of all ranks. The stages of a
   /// pipeline work on different batches only between meetings.
   std::int64_t batchesPerMeeting() const {
@@ -129,6 +118,7 @@ void Evaluation::evaluate() {
     count
   };
   double sums[count] = {};
+  ScoreSums scores(program);
   auto add = [&](std::int64_t counting) {
     // Each element once, without the samples that fill the last batch up.
     auto valuesOf = [&](const std::optional<Tensor> &tensor) {
@@ -155,6 +145,11 @@ void Evaluation::evaluate() {
       sums[ranked] += place > 0;
       sums[topKHits] += place > 0 && place <= float(options.topK);
     }
+    for (std::size_t i = 0; i < program.evalSums.size(); ++i)
+      if (std::vector<float> values = valuesOf(program.evalSums[i]);
+          !values.empty())
+        scores.add(i, tileOf(program, program.evalSums[i], run.world.rank),
+                   values);
   };
   forEachBatch("eval", &RankProgram::eval, batchesPerMeeting(), add);
   if (run.signal)
@@ -162,8 +157,9 @@ void Evaluation::evaluate() {
   RankLog::Doing doing(run.log, Activity::ranks);
   run.world.sum(sums, count);
   double weight =
-      program.evalWeights
-          ? sums[weights]
+      program.evalWeights ? sums[weights]
+      : program.evalLabelRank && ignorableLabels(program)
+          ? sums[ranked]
           : sums[positions] - double(run.evaluationLabels.ignored());
   double labels = program.evalLabelRank ? sums[ranked] : weight;
   if (weight == 0 && run.isFirst())
@@ -180,6 +176,7 @@ void Evaluation::evaluate() {
     result.perplexity = std::exp(sums[entropies] / labels);
   if (options.topK > 0)
     result.topKAccuracy = sums[topKHits] / labels;
+  result.scores = scores.finish(run.world, result.samples);
   if (run.isFirst())
     report(result);
 
@@ -194,6 +191,24 @@ void Evaluation::evaluate() {
                 joinPath(best, kParametersFile).c_str());
 }
 
+static void printByClass(const char *name, const std::vector<double> &scores) {
+  constexpr std::size_t kMostPrinted = 16;
+  if (scores.empty())
+    return;
+  std::printf("\n%-20s%.4f", name, Scores::meanOf(scores));
+  if (scores.size() == 1)
+    return;
+  std::printf(", without class 0 %.4f; by class",
+              Scores::meanOf(scores, /*first=*/1));
+  for (std::size_t c = 0; c < std::min(scores.size(), kMostPrinted); ++c)
+    if (std::isnan(scores[c]))
+      std::printf(" -");
+    else
+      std::printf(" %.4f", scores[c]);
+  if (scores.size() > kMostPrinted)
+    std::printf(" and %zu more in the metrics", scores.size() - kMostPrinted);
+}
+
 void Evaluation::report(const Metrics::Evaluation &result) {
   run.metrics->evaluation(result);
   if (!run.isLoggingRank())
@@ -204,12 +219,16 @@ void Evaluation::report(const Metrics::Evaluation &result) {
   if (result.topKAccuracy)
     std::printf(", top-%lld %.2f %%", static_cast<long long>(options.topK),
                 100 * *result.topKAccuracy);
+  for (const auto &[name, value] : result.scores.own)
+    std::printf(", %s %.6g", name.c_str(), value);
   std::printf(" on %lld samples of %s", static_cast<long long>(result.samples),
               run.job.evaluation.name.c_str());
   if (options.evalEvery > 0)
     std::printf(" after step %lld", static_cast<long long>(result.step));
-  // It is a figure of sequences; of one label per sample, people do not ask it.
-  if (result.perplexity && program.evalLoss &&
+  printByClass("Dice", result.scores.dice);
+  printByClass("IoU", result.scores.iou);
+  // It is a figure of sequences, which people do not ask of other labels.
+  if (result.perplexity && program.evalLoss && result.scores.dice.empty() &&
       program.evalLoss->dims.size() > 1)
     std::printf("\nperplexity          %.6g", *result.perplexity);
   std::printf("\n");

@@ -7,6 +7,7 @@
 
 #include "train/Identity.h"
 
+#include "data/PythonDataset.h"
 #include "io/Digest.h"
 
 #include <algorithm>
@@ -14,19 +15,18 @@
 
 using namespace partita;
 
-/// Adds `count` samples from `first` on.
+/// Adds the part `tile` of `count` samples from `first` on.
 static void addSamples(Digest &digest, const SampleSource &source,
-                       const Tensor &tensor, std::int64_t first,
+                       const Tile &tile, DType type, std::int64_t first,
                        std::int64_t count) {
   constexpr std::size_t kBytesOfFile = 64 << 10;
   std::vector<std::int64_t> ids(count);
   std::iota(ids.begin(), ids.end(), first);
   try {
     if (source.fileOf(first).empty()) {
-      std::vector<std::byte> bytes(count * elementsOf(sampleDims(tensor.dims)) *
-                                   sizeOf(tensor.type));
-      source.read(ids, {Dims(tensor.dims.size(), 0), tensor.dims},
-                  bytes.data());
+      std::vector<std::byte> bytes(count * sampleTile(tile).elements() *
+                                   sizeOf(type));
+      source.read(ids, tile, bytes.data());
       return digest.add(bytes.data(), bytes.size());
     }
     for (std::int64_t id : ids)
@@ -47,12 +47,19 @@ static std::string digestOfSamples(const SampleSource &source,
   std::int64_t length =
       std::clamp<std::int64_t>(kMostBytes / bytes, 1, kMostSamples);
   std::int64_t stride = std::max(length, (samples - 1) / kRuns + 1);
+  // Of a large sample, the box around its centre stands for all of it.
+  constexpr std::int64_t kLargeBytes = 16 << 20, kSide = 64;
+  Tile tile{Dims(tensor.dims.size(), 0), tensor.dims};
+  for (std::size_t d = 1; bytes > kLargeBytes && d < tile.size.size(); ++d) {
+    tile.size[d] = std::min(tile.size[d], kSide);
+    tile.start[d] = (tensor.dims[d] - tile.size[d]) / 2;
+  }
   Digest digest;
   digest.add(std::to_string(samples));
   for (std::int64_t first = 0; first < samples; first += stride)
-    addSamples(digest, source, tensor, first,
+    addSamples(digest, source, tile, tensor.type, first,
                std::min(length, samples - first));
-  return digest.str();
+  return (bytes > kLargeBytes ? RunIdentity::kOfCentres : "") + digest.str();
 }
 
 static RunIdentity::Texts digestsOfData(const Program &program,
@@ -62,7 +69,8 @@ static RunIdentity::Texts digestsOfData(const Program &program,
     if (const Input &input = program.inputs[i];
         data.sources[i] && !input.onlyPredicts)
       digests[input.tensor.name] =
-          data.isOnDisk
+          data.dataset ? data.dataset->digest
+          : data.isOnDisk
               ? digestOfSamples(*data.sources[i], input.tensor, data.samples)
               : "synthetic";
   return digests;

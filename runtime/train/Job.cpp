@@ -10,6 +10,7 @@
 #include "base/HostShare.h"
 #include "base/ServerGroups.h"
 #include "data/OpenData.h"
+#include "data/PythonDataset.h"
 #include "io/TrainingNotes.h"
 #include "train/HostMemory.h"
 #include "train/Identity.h"
@@ -25,7 +26,8 @@ bool Job::identifiesWeights() const {
          !options.keepBest.empty();
 }
 
-void Job::openInputs(const VariableFilter &needs) {
+void Job::openInputs(const std::string &serverName,
+                     const VariableFilter &needs) {
   if (checkpoints.resumed)
     continueOptions(options, checkpoints.resumed->index, program);
   threads = options.threads ? options.threads
@@ -37,15 +39,20 @@ void Job::openInputs(const VariableFilter &needs) {
   overlaps =
       options.commThread.value_or(ranksOnMachine != program.ranks() ||
                                   hasIdleCores || !program.placement.empty());
+  // Python starts while the weights are opened.
+  std::shared_ptr<const SampleServer> server;
+  if (!options.data.datasets().empty())
+    server = std::make_shared<SampleServer>(program, options.data, options.seed,
+                                            serverName);
   values.emplace(program, options.weights, needs);
   if (options.trains()) {
-    training = openTrainingData(program, options.data, options.seed);
+    training = openTrainingData(program, options.data, options.seed, server);
     plan.emplace(options, training, program.globalBatch, checkpoints.start());
   }
   if (options.evaluates() || !options.predict.empty()) {
     evaluation = openEvaluationData(program, options.data, options.seed,
                                     /*withLabels=*/options.evaluates(),
-                                    !options.predict.empty());
+                                    !options.predict.empty(), server);
     if (evaluation.samples == 0)
       throw Error(evaluation.name + " has no samples to evaluate");
   }
@@ -108,7 +115,11 @@ void Job::openForThreads() {
   checkRoomForOffloading(program, /*world=*/nullptr);
   checkOutputs(options, program);
   checkpoints = openCheckpoints(options, program);
-  openInputs();
+  openInputs(SampleServer::newName());
+  for (DataSet *data : {&training, &evaluation})
+    if (data->dataset)
+      data->dataset->compareHosts(program, data->dataset->introduction(),
+                                  *data);
   describe();
   beacons = makeThreadBeacons(program.ranks());
 }
@@ -193,12 +204,19 @@ void Job::openTogether(World &world, const Launch &launch,
       return !variable.tensor.offsets.empty() &&
              hasTile(program, variable.tensor, world.rank);
     };
-  std::string digests;
+  std::string digests, serverName = agreeOnText(world, SampleServer::newName());
   together([&] {
-    openInputs(needs);
+    openInputs(serverName, needs);
     if (hasStages && world.rank != 0 && identifiesWeights())
       digests = ModelValues(program, *values).digestsOfStages(world.rank);
   });
+  for (DataSet *data : {&training, &evaluation}) {
+    if (!data->dataset)
+      continue;
+    std::string all = agreeOnText(
+        world, concatenateTexts(world, data->dataset->introduction()));
+    together([&] { data->dataset->compareHosts(program, all, *data); });
+  }
   digests = concatenateTexts(world, digests);
   together([&] {
     if (world.rank == 0)

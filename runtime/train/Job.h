@@ -74,7 +74,9 @@ public:
 private:
   /// Returns true if the run compares or saves the model's weights.
   bool identifiesWeights() const;
-  void openInputs(const VariableFilter &needs = {});
+  /// `serverName` is the SampleServer's, for runs with a Dataset.
+  void openInputs(const std::string &serverName,
+                  const VariableFilter &needs = {});
   /// `digests` are results of ModelValues::digestsOfStages.
   void describe(const std::string &digests = "");
 

@@ -13,6 +13,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <set>
 
 using namespace partita;
 
@@ -100,9 +101,11 @@ void Logging::greet() const {
   for (const std::string &note : run.job.evaluation.notes)
     if (std::find(notes.begin(), notes.end(), note) == notes.end())
       std::printf("note: %s\n", note.c_str());
+  std::set<std::string> warned;
   for (const DataSet *data : {&run.job.training, &run.job.evaluation})
     for (const std::string &warning : data->warnings)
-      std::fprintf(stderr, "warning: %s\n", warning.c_str());
+      if (warned.insert(warning).second)
+        std::fprintf(stderr, "warning: %s\n", warning.c_str());
   if (const auto &resumed = run.job.checkpoints.resumed)
     std::printf("resumed '%s' after step %lld\n", resumed->path.c_str(),
                 static_cast<long long>(resumed->index.state.step));
@@ -195,7 +198,7 @@ void Logging::onTrainEnd() {
   Metrics::Closing &closing = run.closing;
   double seconds = closing.seconds;
   struct Figures {
-    double utilisation, peakRate, bytes;
+    double utilisation, peakRate, bytes, dataSeconds;
     std::int64_t plannedBytes, arenaBytes, residentBytes;
   };
   // getrusage would include the memory of this process's parent.
@@ -206,6 +209,7 @@ void Logging::onTrainEnd() {
                    : 0,
                run.parts.traffic.peakRate(),
                double(run.parts.traffic.totalBytes()),
+               run.steps->dataSeconds(),
                program.arenaBytes[run.rank.rankClass],
                static_cast<std::int64_t>(run.arena.size()),
                peakMemory};
@@ -217,10 +221,13 @@ void Logging::onTrainEnd() {
   closing.steps = state.step - plan->first;
   closing.samples = closing.steps * program.globalBatch;
   closing.lowestUtilisation = 2;
+  if (run.job.training.dataset)
+    closing.dataAdvice = "; try more --workers, or cache what all epochs share";
   for (int index = 0; index < run.world.size; ++index) {
     Figures figures;
     std::memcpy(&figures, all[index].data(), sizeof(figures));
     closing.bytesSent += figures.bytes;
+    closing.dataSeconds = std::max(closing.dataSeconds, figures.dataSeconds);
     closing.peakRate = std::max(closing.peakRate, figures.peakRate);
     closing.plannedBytes = std::max(closing.plannedBytes, figures.plannedBytes);
     closing.arenaBytes = std::max(closing.arenaBytes, figures.arenaBytes);

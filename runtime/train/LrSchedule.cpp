@@ -15,9 +15,10 @@
 using namespace partita;
 
 void LrSchedule::addOptions(CommandLine &line) {
-  line.choice("--lr-schedule",
-              {"constant", "linear", "cosine", "step", "inverse-sqrt"},
-              "how the learning rate decays (default constant)", kind);
+  line.choice(
+      "--lr-schedule",
+      {"constant", "linear", "cosine", "polynomial", "step", "inverse-sqrt"},
+      "how the learning rate decays (default constant)", kind);
   line.integer("--warmup", "N", "raise the learning rate from 0 over N steps",
                warmup, 0);
   line.integer("--schedule-steps", "N",
@@ -30,6 +31,8 @@ void LrSchedule::addOptions(CommandLine &line) {
       stepSize, 1);
   line.number("--lr-gamma", "X",
               "schedule step: decay by this factor (default 0.1)", gamma, 0, 1);
+  line.number("--lr-power", "X",
+              "schedule polynomial: the exponent (default 0.9)", power, 0);
 }
 
 double LrSchedule::rate(double peak, std::int64_t done,
@@ -43,6 +46,8 @@ double LrSchedule::rate(double peak, std::int64_t done,
     return minimum + (peak - minimum) * (1 - progress);
   if (kind == "cosine")
     return minimum + (peak - minimum) * (1 + std::cos(M_PI * progress)) / 2;
+  if (kind == "polynomial")
+    return minimum + (peak - minimum) * std::pow(1 - progress, power);
   if (kind == "step") {
     std::int64_t decays = done / stepSize.value_or((all - 1) / 3 + 1);
     return std::max(minimum, peak * std::pow(gamma, double(decays)));

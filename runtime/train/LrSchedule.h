@@ -29,6 +29,8 @@ struct LrSchedule {
   /// Of the kind "step"; absent: a third of the steps.
   std::optional<std::int64_t> stepSize;
   double gamma = 0.1;
+  /// The exponent of the kind "polynomial" is that of nnU-Net by default.
+  double power = 0.9;
 
   void addOptions(CommandLine &line);
   /// The rate after `done` of the run's `all` steps.

@@ -14,6 +14,7 @@
 
 #include "base/CommandLine.h"
 #include "base/ServerGroups.h"
+#include "data/FileNames.h"
 #include "data/OpenData.h"
 
 #include <cctype>
@@ -26,12 +27,25 @@ using Path = CommandLine::Path;
 
 /// Whether a checkpoint remembers an option.
 static bool isRecipe(const std::string &name) {
-  static const std::set<std::string> names = {
-      "--epochs",       "--steps",        "--seed",     "--no-shuffle",
-      "--lr",           "--lr-schedule",  "--warmup",   "--schedule-steps",
-      "--min-lr",       "--lr-step-size", "--lr-gamma", "--resize",
-      "--pad",          "--crop",         "--flip",     "--normalize",
-      "--interpolation"};
+  static const std::set<std::string> names = {"--epochs",
+                                              "--steps",
+                                              "--seed",
+                                              "--no-shuffle",
+                                              "--lr",
+                                              "--lr-schedule",
+                                              "--warmup",
+                                              "--schedule-steps",
+                                              "--min-lr",
+                                              "--lr-step-size",
+                                              "--lr-gamma",
+                                              "--resize",
+                                              "--pad",
+                                              "--crop",
+                                              "--flip",
+                                              "--normalize",
+                                              "--interpolation",
+                                              "--flip-axes",
+                                              "--lr-power"};
   return names.count(name) > 0;
 }
 
@@ -267,6 +281,15 @@ void partita::checkOptions(const Options &options) {
   if (!hasData && options.data.evalPath.empty())
     throw UsageError("no data, expected --data DIR, --eval-data DIR or "
                      "--synthetic");
+  for (const std::string &path : {options.data.path, options.data.evalPath})
+    if (suffixOf(path) == ".py")
+      throw UsageError(
+          "'" + path + "' is Python code, expected '" + path +
+          ":NAME' with the function or class that gives a Dataset");
+  if (options.data.workers > 0 && options.data.datasets().empty())
+    throw UsageError(
+        "--workers is for a Dataset, expected --data FILE.py:NAME; "
+        "image files are decoded by --data-threads");
   if (!options.data.evalPath.empty() && !options.evaluates() &&
       options.predict.empty())
     throw UsageError("--eval-data is given, and neither --eval nor --predict");

@@ -7,6 +7,7 @@
 
 #include "train/RankContext.h"
 
+#include "base/Averages.h"
 #include "base/Clock.h"
 #include "io/ArrayView.h"
 #include "train/HostMemory.h"
@@ -51,6 +52,8 @@ RankContext::RankContext(Job &job, World &world, int localRank, RankLog &log)
                 world.rank == 0 && !job.options.quiet);
   steps = std::make_unique<StepRunner>(program, rank, log, checks.get(),
                                        job.overlaps);
+  if (hasAverages(program))
+    average.emplace(program, rank, world, log);
 }
 
 void RankContext::stop() noexcept {
@@ -90,6 +93,26 @@ float RankContext::numberOf(const Tensor &tensor) const {
   float number = 0;
   rank.read(&number, tensor.offsets[rank.rankClass], sizeof(number));
   return number;
+}
+
+void RankContext::withModel(const std::function<void()> &work) {
+  if (!average && !program.gossip)
+    return work();
+  // The 16-bit copies have to follow the parameters, there and back.
+  auto onMean = [&] {
+    sync->withModel([&] {
+      steps->refresh();
+      work();
+    });
+  };
+  if (average) {
+    steps->emitted().gather();
+    steps->finishStreams();
+    average->inPlaceOfParameters(onMean);
+  } else {
+    onMean();
+  }
+  steps->refresh();
 }
 
 void RankContext::saveParameters(const std::string &directory) {

@@ -16,6 +16,7 @@
 #include "train/Report.h"
 #include "train/StepRunner.h"
 #include "train/SyncMethod.h"
+#include "train/WeightAverage.h"
 
 namespace partita {
 
@@ -45,6 +46,10 @@ struct RankContext {
   std::vector<float> valuesOf(const Tensor &tensor) const;
   /// Returns the one f32 that a tensor holds.
   float numberOf(const Tensor &tensor) const;
+  /// Calls `work` while the parameters are those of the model that is evaluated
+  /// and saved: their moving averages, and the mean of the replicas. All ranks
+  /// call this, while their streams are idle.
+  void withModel(const std::function<void()> &work);
   /// Writes what the arenas hold to a directory. All ranks call this.
   void saveParameters(const std::string &directory);
 
@@ -82,6 +87,7 @@ struct RankContext {
   std::int64_t snapshotBytes = 0, resumedBytes = 0;
 
 private:
+  std::optional<WeightAverage> average;
   double waited = 0;
 };
 

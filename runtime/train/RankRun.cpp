@@ -73,7 +73,7 @@ static void scanLabels(RankContext &run) {
         counts.scan(run.program, data, places, order, run.world, run.log);
   };
   auto inFileOrder = [](std::int64_t place) { return place; };
-  if (job.plan) {
+  if (job.plan && !countsLabelsPerStep(run.program, job.training)) {
     const StepPlan &plan = *job.plan;
     auto inStepOrder = [&](std::int64_t place) {
       return plan.sampleAfter(plan.first + place / plan.batch,
@@ -86,7 +86,10 @@ static void scanLabels(RankContext &run) {
     else
       scan(run.trainingLabels, job.training, plan.samples, inFileOrder);
   }
-  if (job.options.evaluates() && !run.signal)
+  // An evaluation that ranks its labels counts them itself.
+  if (job.options.evaluates() && !run.signal &&
+      !(run.program.evalLabelRank &&
+        countsLabelsPerStep(run.program, job.evaluation)))
     scan(run.evaluationLabels, job.evaluation, job.evaluation.samples,
          inFileOrder);
 }

@@ -60,7 +60,7 @@ void Metrics::rewind(std::int64_t done) {
   std::filesystem::resize_file(options.metrics, kept, ignored);
 }
 
-void Metrics::add(Json &figures, const char *key, const char *tag,
+void Metrics::add(Json &figures, const std::string &key, const std::string &tag,
                   std::int64_t step, std::optional<double> value) {
   if (!value)
     return;
@@ -98,6 +98,25 @@ void Metrics::step(const Step &step) {
   line(std::move(figures));
 }
 
+void Metrics::addByClass(Json &figures, const std::string &name,
+                         std::int64_t step, const std::vector<double> &scores) {
+  if (scores.empty())
+    return;
+  if (!figures.contains("eval_" + name))
+    add(figures, "eval_" + name, "eval/" + name, step, Scores::meanOf(scores));
+  if (scores.size() > 1)
+    add(figures, "eval_foreground_" + name, "eval/foreground_" + name, step,
+        Scores::meanOf(scores, /*first=*/1));
+  Json byClass = Json::array();
+  for (std::size_t c = 0; c < scores.size(); ++c) {
+    byClass.push_back(roundedJson(scores[c], 9));
+    if (board && !std::isnan(scores[c]))
+      board->scalar("eval_" + name + "/class_" + std::to_string(c), step,
+                    scores[c]);
+  }
+  figures["eval_" + name + "_by_class"] = byClass;
+}
+
 void Metrics::evaluation(const Evaluation &evaluation) {
   std::int64_t step = evaluation.step;
   Json figures = {{"eval_after_step", step}};
@@ -110,6 +129,14 @@ void Metrics::evaluation(const Evaluation &evaluation) {
     figures["eval_top_k"] = options.topK;
   add(figures, "eval_top_k_accuracy", "eval/top_k_accuracy", step,
       evaluation.topKAccuracy);
+  for (const auto &[given, value] : evaluation.scores.own) {
+    // Keys that scripts read keep their meaning.
+    std::string name =
+        figures.contains("eval_" + given) ? "output_" + given : given;
+    add(figures, "eval_" + name, "eval/" + name, step, value);
+  }
+  addByClass(figures, "dice", step, evaluation.scores.dice);
+  addByClass(figures, "iou", step, evaluation.scores.iou);
   line(std::move(figures));
 }
 
@@ -160,6 +187,7 @@ void Metrics::closing(const Closing &figures) {
         {"resident_bytes", figures.residentBytes},
         {"snapshots", figures.snapshots},
         {"snapshot_seconds", figures.snapshotSeconds},
+        {"data_wait_seconds", figures.dataSeconds},
         {"ranks", ranks}});
 }
 
@@ -282,5 +310,13 @@ void partita::printClosing(const Metrics::Closing &figures, bool sharedMemory) {
     std::printf("consensus distance  %.4g from a replica's parameters to the "
                 "average, root mean square\n",
                 *figures.consensusDistance);
+  // The first batch always takes a moment.
+  constexpr double kLeastSeconds = 0.25, kLeastShare = 0.05;
+  if (figures.dataSeconds >
+      std::max(kLeastSeconds, kLeastShare * figures.seconds))
+    std::printf(
+        "waited for data     %.3f s measured, %.0f %% of the training time%s\n",
+        figures.dataSeconds, 100 * figures.dataSeconds / figures.seconds,
+        figures.dataAdvice);
   std::fflush(stdout);
 }

@@ -15,6 +15,7 @@
 #define PARTITA_TRAIN_REPORT_H
 
 #include "io/Json.h"
+#include "train/Scores.h"
 #include "train/StepPlan.h"
 #include "train/TensorBoard.h"
 
@@ -59,6 +60,7 @@ public:
     std::int64_t step = 0, samples = 0;
     double loss = 0;
     std::optional<double> accuracy, perplexity, topKAccuracy;
+    Scores scores;
   };
   void evaluation(const Evaluation &evaluation);
 
@@ -78,8 +80,10 @@ private:
   void line(Json figures);
 
   /// Adds a figure that may be absent to a line, and to TensorBoard.
-  void add(Json &figures, const char *key, const char *tag, std::int64_t step,
-           std::optional<double> value);
+  void add(Json &figures, const std::string &key, const std::string &tag,
+           std::int64_t step, std::optional<double> value);
+  void addByClass(Json &figures, const std::string &name, std::int64_t step,
+                  const std::vector<double> &scores);
 
   const Options &options;
   std::unique_ptr<TensorBoardWriter> board;
@@ -93,6 +97,9 @@ struct Metrics::Closing {
   double seconds = 0;
   /// The reporting rank has waited for this much of that time.
   double waitedSeconds = 0;
+  /// The longest that a rank has waited for training data, and what may help.
+  double dataSeconds = 0;
+  const char *dataAdvice = "";
   /// The part of that time in which rank 0 took snapshots, and their number.
   double snapshotSeconds = 0;
   std::int64_t snapshots = 0;

@@ -30,6 +30,10 @@ bool areKnownToDiffer(const std::string &a, const std::string &b) {
   return !a.empty() && !b.empty() && a != b;
 }
 
+bool isOfCentres(const std::string &digest) {
+  return digest.rfind(RunIdentity::kOfCentres, 0) == 0;
+}
+
 class Comparison {
 public:
   Comparison(const Checkpoint &resumed, const CheckpointIndex &now,
@@ -71,7 +75,8 @@ private:
     std::string inputs;
     for (const auto &[name, digest] : now.identity.data)
       if (auto was = before.identity.data.find(name);
-          was != before.identity.data.end() && was->second != digest)
+          was != before.identity.data.end() && was->second != digest &&
+          isOfCentres(was->second) == isOfCentres(digest))
         inputs += (inputs.empty() ? "'" : ", '") + name + "'";
     if (!inputs.empty())
       result.notes.push_back(

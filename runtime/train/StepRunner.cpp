@@ -128,14 +128,12 @@ void StepRunner::trainOn(const DataSet &data, SampleLookup order,
 }
 
 void StepRunner::dropLoader() {
-  waited = waitedSeconds();
+  waitedForData = dataSeconds();
   loader.reset();
   readError.reset();
 }
 
-void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
-  if (!hasInputs || readError)
-    return;
+Loader &StepRunner::trainingLoader() {
   std::int64_t perStep = batches.count();
   if (!loader) {
     std::int64_t done = rank.stepIndex - 1;
@@ -150,8 +148,21 @@ void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
         *training, std::min(lastStep - done, INT64_MAX / perStep) * perStep,
         idOf, {perStep, loadsWholeSteps(), slot()});
   }
+  return *loader;
+}
+
+LabelTally StepRunner::tallyLabels() {
+  RankLog::Doing doing(log, Activity::data);
+  return hasInputs && !readError ? trainingLoader().tallyOfStep()
+                                 : LabelTally();
+}
+
+void StepRunner::takeOrZero(const std::function<void(Loader &)> &take) {
+  if (!hasInputs || readError)
+    return;
+  std::int64_t perStep = batches.count();
   try {
-    take(*loader);
+    take(trainingLoader());
   } catch (const JobEnded &) {
     throw;
   } catch (const Error &error) {
@@ -285,6 +296,6 @@ void StepRunner::finishStreams() {
   waited += secondsSince(start);
 }
 
-double StepRunner::waitedSeconds() const {
-  return waited + (loader ? loader->waitedSeconds() : 0);
+double StepRunner::dataSeconds() const {
+  return waitedForData + (loader ? loader->waitedSeconds() : 0);
 }

@@ -50,6 +50,8 @@ public:
 
   /// Names the samples of the steps up to `lastStep`.
   void trainOn(const DataSet &data, SampleLookup order, std::int64_t lastStep);
+  /// Returns Loader::tallyOfStep for step Rank::stepIndex, before it is issued.
+  LabelTally tallyLabels();
   /// Issues step Rank::stepIndex, which follows the one issued last unless the
   /// loader was dropped in between. Returns the error if its samples could not
   /// be read. The rank then takes part on zeros, because the others wait for
@@ -76,7 +78,9 @@ public:
   void finishStreams();
   /// The seconds that the host has waited for training data and for the comm
   /// stream.
-  double waitedSeconds() const;
+  double waitedSeconds() const { return waited + dataSeconds(); }
+  /// The part of that for training data.
+  double dataSeconds() const;
 
 private:
   friend class Rank;
@@ -84,6 +88,7 @@ private:
   void load(std::int64_t batch);
   /// Fills a variable that holds an input's samples of the whole step.
   void loadWholeBatch(const Variable &variable);
+  Loader &trainingLoader();
   /// Calls `take` with the training loader, and falls back to zeros.
   void takeOrZero(const std::function<void(Loader &)> &take);
   void finishCompute();
@@ -112,7 +117,7 @@ private:
   /// The number of graphs that steps take in turn, or 0.
   std::int64_t graphs = 0;
   bool hasIssuedStep = false;
-  double waited = 0;
+  double waited = 0, waitedForData = 0;
 
   const DataSet *training = nullptr;
   SampleLookup sampleAfter;

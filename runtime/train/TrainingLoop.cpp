@@ -8,7 +8,9 @@
 #include "train/TrainingLoop.h"
 
 #include "base/Clock.h"
+#include "base/Replicas.h"
 #include "base/Signals.h"
+#include "device/stream/AtOnceStream.h"
 
 #include <algorithm>
 #include <cmath>
@@ -34,6 +36,8 @@ private:
   StepResult step(bool issuesAhead);
   void issueStep();
   void awaitStep(StepResult &result);
+  /// Returns the mean weight of the labels of the step that is issued next.
+  double meanLabelWeight();
   void weighLabels();
   /// Gives the callbacks the figures that have become known.
   void logFigures();
@@ -59,6 +63,9 @@ private:
   };
   /// These are the figures that this rank has. Program::unscale is the last.
   std::vector<Number> numbers;
+  /// These are the workers of this rank's replica, if they count their labels
+  /// in every step.
+  std::unique_ptr<Communicator> counters;
   /// This many steps have been issued and are not done.
   int openSteps = 0;
   bool warnedOfIgnoredBatch = false;
@@ -134,6 +141,15 @@ TrainingLoop::TrainingLoop(RankContext &run, const Callbacks &callbacks)
         return order->sampleAfter(done, place);
       },
       plan.last);
+  if (countsLabelsPerStep(program, run.job.training)) {
+    std::vector<int> members;
+    for (int other = 0; other < program.workers(); ++other)
+      if (rank.index < program.workers() &&
+          replicaOf(program, other) == replicaOf(program, rank.index))
+        members.push_back(other);
+    counters = run.world.communicator(members.empty() ? std::vector{rank.index}
+                                                      : members);
+  }
   if (hasTile(program, program.loss, rank.index)) {
     numbers.push_back({program.loss, &StepResult::loss});
     if (program.gradientNorm)
@@ -220,11 +236,27 @@ void TrainingLoop::awaitStep(StepResult &result) {
   noteGradient(run.guard.first());
 }
 
+double TrainingLoop::meanLabelWeight() {
+  if (!counters)
+    return run.trainingLabels.countedShare(plan.batch, [&](std::int64_t place) {
+      return plan.sampleAfter(rank.stepIndex - 1, place) % plan.samples;
+    });
+  // Without a thread of its own, or an MPI for several, the comm stream cannot
+  // work beside this.
+  if (counters->size() > 1 &&
+      (!run.job.overlaps || !run.job.beacons[rank.index]))
+    run.steps->finishStreams();
+  LabelTally own = run.steps->tallyLabels();
+  double sums[] = {own.weight, own.labels};
+  run.waitFor(Activity::ranks, [&] {
+    AtOnceStream stream(rank.device);
+    counters->allReduce(stream, sums, std::size(sums), Reduction::sum);
+  });
+  return sums[1] > 0 ? sums[0] / sums[1] : 1;
+}
+
 void TrainingLoop::weighLabels() {
-  double share =
-      run.trainingLabels.countedShare(plan.batch, [&](std::int64_t place) {
-        return plan.sampleAfter(rank.stepIndex - 1, place) % plan.samples;
-      });
+  double share = meanLabelWeight();
   rank.labelWeight = share > 0 ? static_cast<float>(1 / share) : 1.0f;
   if (share > 0 || !run.isFirst() || std::exchange(warnedOfIgnoredBatch, true))
     return;

@@ -44,6 +44,7 @@ OPTIONS = {
         f"--optimizer accum_adam {ADAPTIVE} --accum-window 3",
         f"--optimizer accum_adamw {ADAPTIVE} --accum-window 2",
     ],
+    "average": ["", "--ema 0.6"],
     "clipping": ["", "--clip-norm 0.1"],
     "groups": ["", "--group *:lr_scale=0.5 --group blocks.*:weight_decay=0.3"],
     "freezing": ["", "--freeze stem", "--freeze * --unfreeze out"],
@@ -139,7 +140,11 @@ OPTIONS = {
         "--priorities off --overlap-halos off",
     ],
     "target": ["", "--target cuda"],
+    "samples": ["", "--data own.py:samples --workers 2", "--data files"],
 }
+
+# These groups are options of the program, which the compiler does not get.
+OF_THE_PROGRAM = ["samples"]
 
 # What a plan file holds. With --plan, these groups are given to the command that
 # writes the file, and not to the one that reads it.

@@ -35,6 +35,7 @@ from options import (
     FIXED_ROWS,
     IRRELEVANT,
     MACHINE,
+    OF_THE_PROGRAM,
     OPTIONS,
     PLANNED,
     REFUSALS,
@@ -53,7 +54,7 @@ def check_flags():
     """Returns the flags and choices of the compiler that nobody has listed."""
     text = run("partita", "compile", "--help")
     known = dict(re.findall(r"^ {1,4}(--[\w-]+)(?: (\S+))?", text, re.M))
-    used = " ".join(flags for _, flags in ALL) + " "
+    used = "".join(f"{x} " for group, x in ALL if group not in OF_THE_PROGRAM)
     listed = {*re.findall(r"--[\w-]+", used), *IRRELEVANT}
     problems = [
         f"{flag} is not both in partita compile --help and in options.py"
@@ -83,10 +84,10 @@ class Subject:
         Path("unequal.yaml").write_text(MACHINE)
 
     def flags(self, row, without=()):
-        return flags_of(row, self.model, without)
+        return flags_of(row, self.model, [*without, *OF_THE_PROGRAM])
 
     def describe(self, row):
-        return f"{self.name}: {' '.join(self.flags(row))}"
+        return f"{self.name}: {' '.join(flags_of(row, self.model))}"
 
     def compile(self, row, keeps_ir=False):
         """Writes train.src. Returns the errors, "" if the program is proven."""
@@ -216,7 +217,12 @@ def check_model(name, arguments, toolchains):
             yield f"{subject.describe(subject.minimize(row, errors))}\n  {errors}"
         elif row in trained:
             try:
-                round_trip(subject.model, subject.flags(row), toolchains)
+                round_trip(
+                    subject.model,
+                    subject.flags(row),
+                    row["samples"],
+                    toolchains,
+                )
             except (AssertionError, RuntimeError) as error:
                 yield f"{subject.describe(row)}\n  {error}"
     print(
@@ -249,6 +255,7 @@ def main():
     links = {t: os.path.abspath(getattr(arguments, t)) for t in ("cpu", "cuda")}
     shutil.rmtree(workdir, ignore_errors=True)
     os.environ["PARTITA_EMULATION_DEVICES"] = "8"
+    os.environ["PARTITA_PYTHON"] = sys.executable
     warnings.simplefilter("ignore")
 
     @functools.cache

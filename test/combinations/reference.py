@@ -40,6 +40,7 @@ def parse(flags):
         "--eps": 1e-8,
         "--alpha": 0.99,
         "--accum-window": 4,
+        "--ema": 0.0,
         "--clip-norm": float("inf"),
         "--lora-alpha": 8.0,
         "--lora-dropout": 0.0,
@@ -217,6 +218,7 @@ class Reference:
             (tensors[name], make_optimizer(options, name, tensors[name]))
             for tensors, name in product(self.replicas, self.trained)
         ]
+        self.averages = {}
         self.first_state = self.state()
         self.storage_errors = {
             name: self.stored(name, weight.detach()) - weight.detach()
@@ -260,13 +262,15 @@ class Reference:
 
     @torch.no_grad()
     def state(self):
-        """The average of the replicas, with adapters merged."""
-        return self.merged(
-            {
-                name: sum(r[name] for r in self.replicas) / len(self.replicas)
-                for name in self.replicas[0]
-            }
-        )
+        """The mean of the replicas' moving averages, with adapters merged."""
+        return self.merged(self.means(self.replicas[0]) | self.averages)
+
+    @torch.no_grad()
+    def means(self, names):
+        return {
+            name: sum(r[name] for r in self.replicas) / len(self.replicas)
+            for name in names
+        }
 
     def loss(self, outputs, labels, rows):
         """The term of the samples `rows` in the loss of the batch."""
@@ -375,4 +379,8 @@ class Reference:
             # PyTorch does not decay a parameter that the loss does not use.
             if tensor.grad is not None:
                 update()
+        self.averages = {
+            name: mean.lerp(self.averages.get(name, mean), self.options.ema)
+            for name, mean in self.means(self.trained).items()
+        }
         return total

@@ -55,15 +55,17 @@ def train(flags):
     return metric("loss")
 
 
-def train_and_resume(target):
+def train_and_resume(target, samples):
     """Returns the losses. Neither a pause nor CUDA graphs may change a bit."""
     on, off = ("--graphs on", "--graphs off") if target == "cuda" else ("", "")
     remove("unbroken", "resumed", "state")
-    losses = train(f"--steps {STEPS} --save unbroken --check-replicas {on}")
-    train(f"--steps {PAUSE} --checkpoint state {off}")
+    losses = train(
+        f"--steps {STEPS} --save unbroken --check-replicas {on} {samples}"
+    )
+    train(f"--steps {PAUSE} --checkpoint state {off} {samples}")
     again = train(
         f"--steps {STEPS} --checkpoint state --resume state --save resumed "
-        f"--eval --predict predicted --eval-data first {off}"
+        f"--eval --predict predicted --eval-data first {off} {samples}"
     )
     assert again == losses, f"losses {again} after a resume, else {losses}"
     unbroken = load_file("unbroken/parameters.safetensors")
@@ -111,8 +113,25 @@ def reload(model, inputs):
     return reloaded, outputs
 
 
-def round_trip(model, flags, toolchains):
-    """The current folder has model.onnx, train.src and the IR in temps."""
+def write_other_forms(arrays):
+    """Writes the samples again, as a Dataset and with a file for each."""
+    Path("own.py").write_text(
+        "import numpy\n"
+        f"arrays = {{x: numpy.load(f'data/{{x}}.npy') for x in {list(arrays)}}}\n"
+        "rows = zip(*arrays.values())\n"
+        "samples = [dict(zip(arrays, row)) for row in rows]\n"
+    )
+    for name, array in arrays.items():
+        Path("files", name).mkdir(parents=True)
+        for i, sample in enumerate(array):
+            np.save(f"files/{name}/case {i}.npy", sample)
+
+
+def round_trip(model, flags, samples, toolchains):
+    """The current folder has model.onnx, train.src and the IR in temps.
+
+    `samples` are the program's options for another form of the data.
+    """
     options = parse(flags)
     batch = options.batch
     toolchains(options.target).build("train.src", "train")
@@ -124,10 +143,11 @@ def round_trip(model, flags, toolchains):
     files = dict(inputs)
     if not options.loss.startswith(("causal_lm", "output:")):
         files["labels"] = labels
-    remove("data", "first", "predicted", "start")
+    remove("data", "files", "first", "predicted", "start")
     write_data(**{name: x[:batch] for name, x in files.items()})
     Path("data").rename("first")
     write_data(**files)
+    write_other_forms(files)
 
     start = {}
     if options.lora:
@@ -143,7 +163,7 @@ def round_trip(model, flags, toolchains):
     ]
     types = {options.precision, options.comm_precision, options.state_type}
     tolerance = EXACT if types == {"fp32"} else ROUNDED
-    losses = train_and_resume(options.target)
+    losses = train_and_resume(options.target, samples)
     expect_near(losses, expected, tolerance / 10, f"{losses} for {expected}")
 
     first = {name: x[:batch] for name, x in inputs.items()}

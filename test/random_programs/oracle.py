@@ -50,6 +50,7 @@ def train_twin(case, start, dtype, rounds=False):
         if name not in case.values("--freeze")
     ]
     optimizer, losses = OPTIMIZERS[case.values("--optimizer")[0]](trained), []
+    averages, decay = trained, float((case.values("--ema") or [0])[0])
     net.training = True
     for step in range(STEPS):
         values, labels = forward(step)
@@ -59,6 +60,12 @@ def train_twin(case, start, dtype, rounds=False):
         for limit in case.values("--clip-norm"):
             torch.nn.utils.clip_grad_norm_(trained, float(limit))
         optimizer.step()
+        averages = [
+            each.detach().lerp(average.detach(), decay if step else 0)
+            for each, average in zip(trained, averages, strict=True)
+        ]
+    for each, average in zip(trained, averages, strict=True):
+        each.data.copy_(average)
     net.training = False
     results = {"losses": torch.stack(losses)} | {
         f"update of {name}": state[name] - start[name] for name in start

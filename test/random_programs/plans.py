@@ -30,6 +30,7 @@ OPTIMIZERS = {
 TRAINING = (
     "--optimizer",
     "--clip-norm",
+    "--ema",
     "--freeze",
     "--lora",
     "--precision",
@@ -120,6 +121,7 @@ class Case:
         dice, net = self.dice, self.network
         self.add(1, "--optimizer", dice.pick(*OPTIMIZERS))
         self.add(0.25, "--clip-norm", 0.2)
+        self.add(0.2, "--ema", 0.6)
         self.trained, form = (
             net.parameters,
             dice.weighted(dict(all=7, frozen=2, adapters=1.2)),

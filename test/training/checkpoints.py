@@ -257,6 +257,10 @@ def check_schedules():
         "inverse-sqrt --warmup 4": lambda o: peer.get_scheduler(
             "inverse_sqrt", o, 4
         ),
+        "polynomial": lambda o: torch.optim.lr_scheduler.PolynomialLR(o, 20, 0.9),
+        "polynomial --lr-power 2 --warmup 4 --min-lr 0.001": lambda o: (
+            peer.get_polynomial_decay_schedule_with_warmup(o, 4, 20, 0.001, 2)
+        ),
         "inverse-sqrt": lambda o: peer.get_scheduler("inverse_sqrt", o, 0),
         "step --lr-step-size 6 --lr-gamma 0.5": lambda o: (
             torch.optim.lr_scheduler.StepLR(o, 6, 0.5)

@@ -8,7 +8,8 @@
 
 All runs have one core, so prefetching hides nothing. Decoding is timed as the
 step of a model that only averages its input, with the ImageNet augmentation, on
-generated JPEG files of ImageNet's usual size. Runs take turns.
+generated JPEG files of ImageNet's usual size. Runs take turns. Datasets are
+measured first, on all cores, beside PyTorch's DataLoader.
 """
 
 import argparse
@@ -16,9 +17,11 @@ import json
 import os
 import statistics
 import subprocess
+import sys
 import warnings
 from pathlib import Path
 
+import data_loader
 import numpy as np
 import torch
 from anonymous_memory import memory_by_format
@@ -49,13 +52,13 @@ def write_jpegs(folder: Path, count: int) -> float:
 
 
 def build(
-    arguments: argparse.Namespace, name: str, model: nn.Module, side: int
+    arguments: argparse.Namespace, name: str, model: nn.Module, *shape: int
 ) -> Path:
     program: Path = arguments.folder.resolve() / "data" / name
     with warnings.catch_warnings(action="ignore"):
         torch.onnx.export(
             model,
-            (torch.zeros(arguments.batch, 3, side, side),),
+            (torch.zeros(arguments.batch, *shape),),
             f"{program}.onnx",
             input_names=["x"],
             dynamo=False,
@@ -88,9 +91,22 @@ def run(arguments: argparse.Namespace) -> None:
     average = nn.Sequential(
         nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(3, 2)
     )
-    resnet = build(arguments, "resnet18", resnet18(), 224)
-    decoder = build(arguments, "average224", average, 224)
-    reader = build(arguments, "average32", average, 32)
+    resnet = build(arguments, "resnet18", resnet18(), 3, 224, 224)
+    decoder = build(arguments, "average224", average, 3, 224, 224)
+    reader = build(arguments, "average32", average, 3, 32, 32)
+    voxels = nn.Conv3d(1, 2, 1)
+    os.environ |= {"JPEG_TREE": str(tree), "PARTITA_PYTHON": sys.executable}
+    print("samples per second of a Dataset; the ratio's median (range)")
+    print(f"{'':<10}{'workers':>8}{'Partita':>10}{'DataLoader':>12}")
+    for name, model, program in (
+        ("photos", average, decoder),
+        ("Patches", voxels, build(arguments, "voxels", voxels, 1, 64, 64, 64)),
+        ("tensors", average, reader),
+    ):
+        data_loader.compare(
+            name, model, program, arguments.batch, arguments.rounds
+        )
+    print()
     os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     cases = {
         "ResNet-18, synthetic": (resnet, arguments.steps, ["--synthetic"]),
@@ -114,7 +130,9 @@ def run(arguments: argparse.Namespace) -> None:
             f" ({share.min():.1%} to {share.max():.1%})"
         )
     samples = arguments.samples
-    print(f"\nanonymous memory in kB at {samples} and {10 * samples} samples")
+    print(
+        f"\nanonymous and shared memory in kB at {samples} and {10 * samples} samples"
+    )
     print(f"{'':<22}{'1x':>10}{'10x':>10}   bytes per added sample")
     for name, small, large in memory_by_format(reader, samples):
         added = (large - small) / (9 * samples)

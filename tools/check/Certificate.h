@@ -502,8 +502,8 @@ struct ParameterUse {
   std::int64_t group = 0;
   Bytes value, gradient;
   std::vector<Bytes> states;
-  /// If the states have one byte per element, their scales: an f32 for each
-  /// kScaleBlock elements.
+  /// The first states may have one byte per element. These are their scales: an
+  /// f32 for each kScaleBlock elements.
   std::vector<Bytes> scales;
   static constexpr std::int64_t kScaleBlock = 256, kScaleBytes = 4;
   /// The 16-bit copy that layers read; it has no bytes if there is none.

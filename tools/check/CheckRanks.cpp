@@ -141,10 +141,10 @@ private:
       for (const Bytes &state : use.states)
         pieces.push_back({state, "a state of " + parameter.name});
       std::int64_t elements = use.value.size() / widthOf(parameter.type);
-      for (const Bytes &state : use.states)
-        isGood &= checkSize(in, parameter, state,
-                            use.scales.empty() ? use.value : Bytes{0, elements},
-                            "state");
+      for (std::size_t i = 0; i < use.states.size(); ++i)
+        isGood &= checkSize(
+            in, parameter, use.states[i],
+            i < use.scales.size() ? Bytes{0, elements} : use.value, "state");
       std::int64_t blocks = (elements + ParameterUse::kScaleBlock - 1) /
                             ParameterUse::kScaleBlock;
       for (const Bytes &scales : use.scales) {

@@ -366,8 +366,8 @@ private:
       use.states.push_back(read(state, "a state", Role::state));
     for (const Json &scales : members.listOr("scales"))
       use.scales.push_back(read(scales, "scales", Role::state));
-    if (!use.scales.empty() && use.scales.size() != use.states.size())
-      refuse(value, "all states of a parameter have scales, or none");
+    if (use.scales.size() > use.states.size())
+      refuse(value, "a parameter has no more scales than states");
     if (const Json *copy = members.optional("copy")) {
       Members fields(*copy, "the copy of a parameter");
       use.copyName = fields.string("name");

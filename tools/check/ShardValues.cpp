@@ -233,8 +233,8 @@ void ValueCheck::checkStates(const Action &launch, const ParameterUse &use,
                   "element " + std::to_string(element) + " of its bucket",
                   "a multiple of " + std::to_string(ParameterUse::kScaleBlock),
                   "compile again", ", parameter " + nameOf(use));
-  for (const Bytes &codes : use.states)
-    check(codes, element);
+  for (std::size_t i = 0; i < use.states.size(); ++i)
+    check(use.states[i], i < use.scales.size() ? element : valueAt);
   for (const Bytes &scales : use.scales)
     check(scales,
           element / ParameterUse::kScaleBlock * ParameterUse::kScaleBytes);

@@ -25,6 +25,9 @@ inline constexpr int64_t kStateBlock = 256;
 /// Smaller tensors keep their moments unquantized, as in bitsandbytes.
 inline constexpr int64_t kLeastQuantized = 4096;
 
+/// The two moments of Adam are quantized, and no state that follows them.
+inline constexpr size_t kQuantizedStates = 2;
+
 /// Ends the name of a moment's scales.
 inline constexpr llvm::StringLiteral kScalesSuffix = ".absmax";
 

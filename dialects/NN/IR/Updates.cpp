@@ -29,7 +29,7 @@ Operation *buildUpdate(OpBuilder &builder, Location loc, StringRef optimizer,
     stateAttributes = {"state"};
   else if (kernel == AdamOp::getOperationName())
     stateAttributes = {"first_moment", "second_moment"};
-  else
+  if (stateAttributes.empty() || hyperparameters.contains(kAverage))
     return builder.create<UpdateOp>(
         loc, builder.getStringAttr(StringRef(kernel).split('.').second),
         hyperparameters, variable, builder.getArrayAttr(states), grad, unscale);

@@ -12,7 +12,7 @@
 #include "dialects/NN/IR/Encodings.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "dialects/NN/IR/Pretrained.h"
-#include "dialects/NN/Optimizers/Optimizer.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 
 using namespace mlir;
 using namespace partita::nn;
@@ -67,13 +67,16 @@ LogicalResult verifyUpdate(Operation *op, SymbolTableCollection &symbols) {
            << "needs the state variables [" << names
            << "] with these hyperparameters, found " << states.size();
   Type wanted = stored;
-  for (StringRef name : states) {
+  for (auto [name, kind] : llvm::zip_equal(states, names)) {
     auto state = FlatSymbolRefAttr::get(op->getContext(), name);
     VariableOp moment = findVariable(op, state, symbols);
     if (!moment)
       return failure();
-    if (Type element = moment.getTensorType().getElementType();
-        isa<AdamOp>(op) && name == states.front() && element.isInteger(8))
+    Type element = moment.getTensorType().getElementType();
+    if (kind == kAverage)
+      wanted = stored;
+    else if (updateKernel(op) == AdamOp::getOperationName() &&
+             name == states.front() && element.isInteger(8))
       wanted = stored.clone(element);
     if (moment.getType() != wanted)
       return op->emitOpError()

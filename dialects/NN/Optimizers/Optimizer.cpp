@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Optimizers/Optimizer.h"
+#include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/IR/Builders.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/Format.h"
@@ -103,6 +104,8 @@ DictionaryAttr Optimizer::toAttributes(MLIRContext *context,
   for (const Hyperparameter &each :
        takenBy(*this, values[kLrScale.name.str()] != 1)) {
     double value = values[each.name.str()];
+    if (each.name == kAverage && value == 0)
+      continue;
     if (each.range != Hyperparameter::boolean)
       attributes.set(each.name, builder.getF64FloatAttr(value));
     else if (value != 0)
@@ -177,7 +180,9 @@ static HyperparameterFlag flagFor(const Hyperparameter &each) {
   bool isBoolean = each.range == Hyperparameter::boolean;
   SmallVector<std::string> uses;
   for (const auto &[value, names] : ownersOf(each.name))
-    uses.push_back(llvm::join(names, ", ") +
+    uses.push_back((names.size() == optimizers().size()
+                        ? "all optimizers"
+                        : llvm::join(names, ", ")) +
                    (isBoolean ? "" : ": default " + numberText(value)));
   return {each.name.str(), each.flag(), isBoolean,
           each.help.str() + " (" + llvm::join(uses, "; ") + ")"};

@@ -132,15 +132,18 @@ llvm::ArrayRef<Optimizer> optimizers() {
   constexpr H centered{"centered", 0, H::boolean, "normalize by the variance"};
   constexpr H window{"accum_window", 4, H::count,
                      "steps whose mean gradient advances the moments"};
-  static const std::vector<H> adam{beta1, beta2, eps, decay};
-  static const std::vector<H> accum{beta1, beta2, eps, decay, window};
+  constexpr H ema{kAverage, 0, H::fraction,
+                  "decay of a moving average of the weights, which evaluation "
+                  "and the result use"};
+  static const std::vector<H> adam{beta1, beta2, eps, decay, ema};
+  static const std::vector<H> accum{beta1, beta2, eps, decay, window, ema};
   static const Optimizer all[] = {
-      {"sgd", {momentum, nesterov, decay}, sgd},
+      {"sgd", {momentum, nesterov, decay, ema}, sgd},
       {"adam", adam, coupled<adamStep>},
       {"adamw", adam, decoupled<adamStep>, "adam", "decoupled"},
       {"adamw_8bit", adam, decoupled<adamStep>, "adam", "decoupled",
        /*quantizesMoments=*/true},
-      {"rmsprop", {alpha, eps, momentum, centered, decay}, rmsprop},
+      {"rmsprop", {alpha, eps, momentum, centered, decay, ema}, rmsprop},
       {"accum_adam", accum, coupled<accumAdamStep>},
       {"accum_adamw", accum, decoupled<accumAdamStep>, "accum_adam",
        "decoupled"},

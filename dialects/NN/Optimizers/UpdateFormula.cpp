@@ -18,11 +18,21 @@ static void scaleVariable(Term &term, StringRef name, double scale) {
     term = scale * term;
 }
 
+/// As in PyTorch's AveragedModel, the first update copies the parameter.
+static void addAverage(UpdateFormula &f, double decay) {
+  Term average = f.state(kAverage, "e");
+  Term updated = f.store(f.w, f.let("updated", f.results.front().value));
+  Term weight = f.perStep("averageWeight", 1 - decay * ceil(1 - 1 / f.t));
+  f.store(average, average + weight * (updated - average));
+}
+
 UpdateFormula::UpdateFormula(const Optimizer &optimizer,
                              const Hyperparameters &given, bool hasRoundedState)
     : hasRoundedState(hasRoundedState), results{{w.name, w}},
       values(optimizer.withDefaults(given)) {
   optimizer.define(*this);
+  if (double decay = (*this)[kAverage]; decay != 0)
+    addAverage(*this, decay);
   if (double scale = (*this)[kLrScale.name]; scale != 1)
     for (Definition &each : llvm::concat<Definition>(scalars, locals, results))
       scaleVariable(each.value, lr.name, scale);

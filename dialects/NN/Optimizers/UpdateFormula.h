@@ -60,6 +60,11 @@ struct Term {
   }
 };
 
+/// Names the decay of a moving average of the parameter, which every optimizer
+/// can keep, and that average, which is then its last state. The IR leaves the
+/// decay out where it is 0.
+inline constexpr llvm::StringLiteral kAverage = "ema";
+
 class UpdateFormula {
 public:
   UpdateFormula(const Optimizer &optimizer, const Hyperparameters &given,

@@ -110,10 +110,16 @@ static StepGraph withSmallerState(StepGraph graph, bool inBf16,
       continue;
     cost::TensorShape &shape = graph.tensors[parameter.value].shape;
     // Only quantized state is no multiple of its parameter.
+    bool wasQuantized =
+        parameter.stateFactor != std::floor(parameter.stateFactor);
     bool isQuantized =
-        parameter.stateFactor != std::floor(parameter.stateFactor) ||
-        (inEightBits && parameter.stateFactor == 2 &&
-         shape.elements() >= kLeastQuantized);
+        wasQuantized || (inEightBits && parameter.stateFactor >= 2 &&
+                         shape.elements() >= kLeastQuantized);
+    // What Adam keeps beside its two moments has the parameter's type.
+    double otherStates = std::round(
+        parameter.stateFactor -
+        (wasQuantized ? 2 * kQuantizedStateBytes / double(shape.elementBytes)
+                      : 2));
     if (inBf16 &&
         llvm::count_if(shape.dims, [](int64_t size) { return size > 1; }) > 1) {
       shape.elementBytes = 2;
@@ -121,7 +127,7 @@ static StepGraph withSmallerState(StepGraph graph, bool inBf16,
     }
     if (isQuantized)
       parameter.stateFactor =
-          2 * kQuantizedStateBytes / double(shape.elementBytes);
+          otherStates + 2 * kQuantizedStateBytes / double(shape.elementBytes);
   }
   return graph;
 }

@@ -199,6 +199,9 @@ struct Variable {
   /// If set, the name of an input. Before each step the variable gets that
   /// input's samples of the whole batch, which no micro-batch has.
   std::string batchOf = {};
+  /// If set, the name of the parameter of which this is the moving average.
+  /// Evaluation and the saved model take it in place of that parameter.
+  std::string averageOf = {};
 };
 
 /// A variable that servers own.
@@ -385,6 +388,9 @@ struct Program {
   std::vector<double> work;
   /// Bytes of the host arena, per rank class; empty without offloading.
   std::vector<std::int64_t> hostArenaBytes;
+  /// Further results of `eval()`, whose rows are summed over the samples: the
+  /// model's own metrics, and the counts of a segmentation by class.
+  std::vector<Tensor> evalSums;
 
   /// Samples that the inputs hold, over all ranks.
   std::int64_t inputBatch() const {

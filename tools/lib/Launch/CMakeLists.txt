@@ -1,6 +1,7 @@
 partita_add_library(PartitaLaunch EXCEPTIONS
   Cluster.cpp
   Connection.cpp
+  Datasets.cpp
   Dependencies.cpp
   DetectedMachine.cpp
   Flags.cpp

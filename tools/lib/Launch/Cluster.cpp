@@ -8,6 +8,7 @@
 #include "tools/lib/Launch/Cluster.h"
 #include "runtime/base/Clock.h"
 #include "runtime/io/File.h"
+#include "tools/lib/Launch/Datasets.h"
 #include "tools/lib/Launch/Launcher.h"
 #include "tools/lib/Launch/Shipping.h"
 #include "llvm/ADT/StringExtras.h"
@@ -46,16 +47,20 @@ constexpr const char *kForwarded[] = {"CUBLAS",
                                       "NCCL_",
                                       "OMP_",
                                       "PARTITA_",
+                                      "PYTHONPATH=",
                                       "UCX_"};
 
 Cluster::Cluster(HostList given, const RemoteOptions &options,
                  const RunDirectory &run, bool asksGpus, bool measuresLinks,
-                 std::function<void()> meanwhile)
+                 std::function<void()> meanwhile, Flags flags)
     : hosts(std::move(given)), options(options), run(run), asksGpus(asksGpus),
-      meanwhile(std::move(meanwhile)), absences(hosts.size()),
+      meanwhile(std::move(meanwhile)), flags(std::move(flags)),
+      absences(hosts.size()),
       launcher(HostFacts::ofThisHost(/*asksGpus=*/false)) {
   for (const HostSlots &host : hosts)
     members.push_back(logIn(host));
+  for (Member &member : members)
+    provide(member);
   probed =
       probe(llvm::to_vector(llvm::make_pointer_range(members)), measuresLinks);
   for (const HostSlots &host : hosts)
@@ -105,11 +110,13 @@ Member Cluster::logIn(const HostSlots &host) {
   // The program and its source need this much, before any data or weights.
   constexpr double kLeastBytes = 64e6;
   connection.requireRoom(kLeastBytes, "the program");
-  provide(member);
+  tryDatasets(connection, flags);
   return member;
 }
 
 void Cluster::provide(Member &member) {
+  if (member.connection->isLocal)
+    return;
   if (!dependencies)
     dependencies.emplace(mpi);
   if (member.providedFiles == dependencies->files().size())
@@ -292,6 +299,7 @@ Words Cluster::dropLostHosts() {
 bool Cluster::tryToReturn(const HostSlots &host) {
   try {
     Member member = logIn(host);
+    provide(member);
     member.connection->killRanks();
     std::vector<Member *> all = {&member};
     for (const HostSlots &other : remaining())

@@ -16,10 +16,12 @@ namespace partita::launch {
 class Cluster {
 public:
   /// Logs in to all hosts, ships Open MPI, and tries it and the network.
-  /// `meanwhile` is called during every wait. Throws an `Error` that names the
-  /// host at fault.
+  /// `meanwhile` is called during every wait. Other hosts than this one first
+  /// try the Datasets among `flags`. Throws an `Error` that names the host at
+  /// fault.
   Cluster(HostList hosts, const RemoteOptions &options, const RunDirectory &run,
-          bool asksGpus, bool measuresLinks, std::function<void()> meanwhile);
+          bool asksGpus, bool measuresLinks, std::function<void()> meanwhile,
+          Flags flags = {});
 
   /// The hosts that are not lost, in the order of --hosts.
   HostList remaining() const;
@@ -76,6 +78,7 @@ private:
   const RunDirectory &run;
   bool asksGpus;
   std::function<void()> meanwhile;
+  Flags flags;
   /// These two are in the order of `hosts`.
   std::vector<Member> members;
   std::vector<Absence> absences;

@@ -12,6 +12,15 @@
 
 namespace partita::launch {
 
+bool Flag::isDataset() const {
+  return (name == "--data" || name == "--eval-data") &&
+         DatasetName::parse(value);
+}
+
+std::string Flag::file() const {
+  return isDataset() ? value.substr(0, value.rfind(':')) : value;
+}
+
 std::optional<std::string> Flags::find(const std::string &name) const {
   for (const Flag &flag : llvm::reverse(*this))
     if (flag.name == name)

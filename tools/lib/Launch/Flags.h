@@ -24,6 +24,10 @@ struct Flag {
 
   std::string word() const { return value.empty() ? name : name + "=" + value; }
   bool isInput() const { return path == CommandLine::Path::input; }
+  /// True for FILE.py:NAME, whose `file` is the first part. That of any other
+  /// flag is its value.
+  bool isDataset() const;
+  std::string file() const;
   bool isOutput() const {
     return path == CommandLine::Path::outputFile ||
            path == CommandLine::Path::outputDirectory;

@@ -95,9 +95,10 @@ private:
 
 MpiLauncher::MpiLauncher(const Training &training, const RunDirectory &run)
     : training(training), directory(run),
-      cluster(training.hosts, training.remote, run, training.pipeline.forGpus,
-              /*measuresLinks=*/!training.pipeline.machine,
-              [this] { meanwhile(); }),
+      cluster(
+          training.hosts, training.remote, run, training.pipeline.forGpus,
+          /*measuresLinks=*/!training.pipeline.machine, [this] { meanwhile(); },
+          training.programFlags),
       staging(training, run, withAbsolutePaths(training.programFlags)) {
   // What a launcher that was killed has left.
   for (const HostSlots &host : training.hosts) {

@@ -48,7 +48,7 @@ static bool readsWeights(const HostSlots &host, const fs::path &link) {
 
 void Staging::checkInputs(Connection &host) const {
   for (const Flag &flag : flags)
-    if (flag.isInput() && !fileExists(flag.value) && !host.has(flag.value))
+    if (flag.isInput() && !fileExists(flag.file()) && !host.has(flag.value))
       throw Error(flag.name + ": '" + flag.value +
                   "' exists neither here nor on host " + host.name);
 }
@@ -66,7 +66,7 @@ void Staging::copyInputs(Connection &host) {
   if (host.hasInputs)
     return;
   for (const Flag &flag : flags)
-    if (flag.isInput())
+    if (flag.isInput() && !flag.isDataset())
       copyInput(host, flag);
   host.hasInputs = true;
 }

@@ -87,7 +87,7 @@ private:
 std::unique_ptr<Launcher> makeThreadLauncher(const Training &training,
                                              const RunDirectory &run) {
   for (const Flag &flag : training.programFlags)
-    if (flag.isInput() && !fileExists(flag.value))
+    if (flag.isInput() && !fileExists(flag.file()))
       throw Error(flag.name + ": '" + flag.value + "' does not exist");
   return std::make_unique<ThreadLauncher>(training, run);
 }

@@ -12,6 +12,7 @@
 #include "runtime/io/Json.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/train/Outputs.h"
+#include "tools/lib/Launch/Datasets.h"
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
 #include "tools/lib/Launch/RunMachine.h"
@@ -125,6 +126,7 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
                 : absolutePath(training.cacheDirectory)) {
   inputs.add(model);
   inputs.add(training.compileFlags);
+  prepareDatasets(flags);
   prepareOutputs(flags);
   checkOutput("-o", training.trainedModel, /*isDirectory=*/false);
   checkOutput("--html", training.report, /*isDirectory=*/false);

@@ -7,6 +7,7 @@
 
 #include "tools/lib/Report/TrainingReport.h"
 #include "runtime/io/Json.h"
+#include "llvm/ADT/StringSet.h"
 #include "llvm/Support/FormatVariadic.h"
 #include <cmath>
 #include <cstring>
@@ -95,7 +96,7 @@ private:
 };
 
 struct Metric {
-  const char *key, *chart, *series;
+  std::string key, chart, series;
   History history = {};
 };
 
@@ -103,6 +104,8 @@ struct RunMetrics {
   /// False unless it is a line that a program writes.
   bool addLine(llvm::StringRef line);
   Lines chart(llvm::StringRef title) const;
+  /// Adds a metric for each figure of an evaluation that is not known yet.
+  void learnMetrics(const Json &evaluation);
 
   std::vector<Metric> metrics = {
       {"loss", "Loss", "training loss"},
@@ -113,9 +116,42 @@ struct RunMetrics {
       {"consensus_distance", "Consensus distance", "consensus distance"},
       {"eval_accuracy", "Accuracy", "accuracy"},
       {"eval_top_k_accuracy", "Accuracy", "top-k accuracy"},
-      {"eval_perplexity", "Perplexity", "perplexity"}};
+      {"eval_perplexity", "Perplexity", "perplexity"},
+      {"eval_dice", "Dice", "Dice"},
+      {"eval_foreground_dice", "Dice", "Dice without class 0"},
+      {"eval_iou", "IoU", "IoU"},
+      {"eval_foreground_iou", "IoU", "IoU without class 0"}};
   int64_t lastStep = 0;
 };
+
+/// Makes a list of the scores of classes one member for each.
+void spreadClasses(Json &object, const std::string &name) {
+  Json scores = memberOf(object, "eval_" + name + "_by_class");
+  for (size_t c = 0;
+       scores.is_array() && scores.size() > 1 && c < scores.size(); ++c)
+    if (scores[c].is_number())
+      object["eval_" + name + " of class " + std::to_string(c)] = scores[c];
+}
+
+void RunMetrics::learnMetrics(const Json &evaluation) {
+  constexpr size_t kMostMetrics = 100;
+  for (const auto &[key, value] : evaluation.items()) {
+    llvm::StringRef name = key;
+    if (!name.consume_front("eval_") || !value.is_number() ||
+        llvm::is_contained({"after_step", "samples", "top_k"}, name) ||
+        metrics.size() == kMostMetrics ||
+        llvm::any_of(metrics, [&, &key = key](const Metric &each) {
+          return each.key == key;
+        }))
+      continue;
+    auto [kind, number] = name.split(" of class ");
+    metrics.push_back({key,
+                       number.empty()   ? name.str()
+                       : kind == "dice" ? "Dice by class"
+                                        : "IoU by class",
+                       name.str()});
+  }
+}
 
 bool RunMetrics::addLine(llvm::StringRef line) {
   // Beyond these, sums and axes would overflow.
@@ -133,6 +169,9 @@ bool RunMetrics::addLine(llvm::StringRef line) {
   if (*step < 0 || double(*step) > kMostSteps)
     return false;
   lastStep = *step;
+  spreadClasses(object, "dice");
+  spreadClasses(object, "iou");
+  learnMetrics(object);
   for (Metric &metric : metrics)
     if (auto value = object.find(std::string_view(metric.key));
         value != object.end()) {
@@ -174,14 +213,14 @@ llvm::Expected<Report> trainingReport(const std::string &name,
   std::ifstream file(metricsPath);
   RunMetrics run;
   int64_t good = 0, skipped = 0;
-  // The limit on a line also limits the parser's recursion.
-  char line[4096];
+  // A line has room for the scores of a thousand classes.
+  std::vector<char> line(64 << 10);
   while (file.peek() != EOF) {
-    if (!file.getline(line, sizeof(line))) {
+    if (!file.getline(line.data(), std::streamsize(line.size()))) {
       file.clear();
       file.ignore(std::numeric_limits<std::streamsize>::max(), '\n');
       ++skipped;
-    } else if (llvm::StringRef text = llvm::StringRef(line).trim();
+    } else if (llvm::StringRef text = llvm::StringRef(line.data()).trim();
                !text.empty()) {
       ++(run.addLine(text) ? good : skipped);
     }
@@ -197,7 +236,7 @@ llvm::Expected<Report> trainingReport(const std::string &name,
   Facts facts;
   facts.add("steps", std::to_string(run.lastStep));
   Section curves{"Curves"};
-  llvm::StringRef chart;
+  llvm::StringSet<> charts;
   for (const Metric &metric : run.metrics) {
     if (metric.history.empty())
       continue;
@@ -207,8 +246,8 @@ llvm::Expected<Report> trainingReport(const std::string &name,
                             formatValue(metric.history.latest), all.last,
                             formatValue(all.low), formatValue(all.high)),
               Origin::measured);
-    if (std::exchange(chart, metric.chart) != metric.chart)
-      curves.parts.emplace_back(run.chart(chart));
+    if (charts.insert(metric.chart).second)
+      curves.parts.emplace_back(run.chart(metric.chart));
   }
   if (skipped)
     facts.add("unreadable lines", std::to_string(skipped));

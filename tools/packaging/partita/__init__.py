@@ -26,6 +26,9 @@ def start(program: Path) -> None:
         os.environ["PARTITA_LIBRARY_PATH"] = ":".join([given, *folders])
     for nvcc in installed("nvidia/cu13/bin/nvcc"):
         os.environ.setdefault("CUDACXX", nvcc)
+    # A Dataset runs in this environment, unless that holds only Partita.
+    if installed("torch"):
+        os.environ.setdefault("PARTITA_PYTHON", sys.executable)
     # Python ignores these two, and the program would inherit that.
     for number in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(number, signal.SIG_DFL)

@@ -1,0 +1,111 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""usage: datasets.py tools/benchmarks CASE...
+
+Each host runs the workers of a Dataset for its own ranks; see hosts.py.
+"""
+
+import contextlib
+import os
+import shutil
+import signal
+import sys
+from pathlib import Path
+
+import runs
+from hosts import Hosts
+from runs import DATA, RUN, checkpoint, metric, train
+
+SAMPLES = """
+import os, socket, time
+import numpy as np
+rows = np.load("rows.npy")
+class samples:
+    def __len__(self): return len(rows)
+    def __getitem__(self, i):
+        x = rows[i] + np.random.normal(0, 0.1, 16)
+        {}
+        return x, x[:4].argmax()
+"""
+SHARED = "--grid", "2:model"
+
+
+def dataset(hosts, line="", having=(1, 2)):
+    """Only this machine has the code, and some hosts have its file."""
+    shutil.copy(f"{DATA}/x.npy", "rows.npy")
+    for host in having:
+        shutil.copy("rows.npy", hosts.disk(host))
+    Path("own 'data'.py").write_text(SAMPLES.format(line))
+    return "--data", "own 'data'.py:samples"
+
+
+def survives_a_kill():
+    with Hosts() as hosts:
+        data = dataset(
+            hosts, "while os.path.exists('hold') and i > 400: time.sleep(0.1)"
+        )
+        flags = *data, "--steps", 60, "--no-shuffle"
+        (hosts.disk(2) / "hold").touch()
+        with hosts.job(*flags, *SHARED, hosts=(1, 2)) as job:
+            job.until(lambda: checkpoint() >= 20)
+            # Its workers must end by themselves.
+            for process in hosts.pids(2):
+                with contextlib.suppress(OSError):
+                    if (
+                        "./train\0"
+                        in Path(f"/proc/{process}/cmdline").read_text()
+                    ):
+                        os.kill(process, signal.SIGKILL)
+            (hosts.disk(2) / "hold").unlink()
+            job.ends(0, "restart 1")
+        hosts.await_idle(1, 2)
+    train(*flags, run="unbroken")
+    runs.expect_same_training(RUN, "unbroken", 1e-5)
+
+
+def names_what_a_host_lacks():
+    with Hosts() as hosts:
+        for line, having, message in (
+            ("", (1,), "rows.npy"),
+            (
+                "if socket.gethostname() == 'host2': import absent",
+                (1, 2),
+                "No module named 'absent'",
+            ),
+        ):
+            with hosts.job(*dataset(hosts, line, having), hosts=(1, 2)) as job:
+                said = job.ends(
+                    1, f"host {hosts.address(2)} cannot run the Dataset"
+                )
+            assert message in said and "compiling" not in said, said
+        assert not list(hosts.folder.rglob("shipped"))
+        pythons = {
+            os.path.realpath(x) for x in (sys.executable, "/usr/bin/python3")
+        }
+        (hosts.disk(2) / "hidden").write_text("\n".join(pythons))
+        with hosts.job(*dataset(hosts), hosts=(1, 2)) as job:
+            job.ends(1, "a Dataset needs python3")
+
+
+def refuses_samples_that_differ():
+    with Hosts() as hosts:
+        for line, message in (
+            ("x += np.random.default_rng().random()", "is not repeatable"),
+            (
+                "x += socket.gethostname() == 'host2'",
+                "gives another sample 0 on the host of rank 1",
+            ),
+        ):
+            flags = *dataset(hosts, line), "--steps", 2
+            with hosts.job(*flags, *SHARED, hosts=(1, 2)) as job:
+                assert message in job.ends(
+                    1, "Hosts share samples in this plan"
+                )
+        with hosts.job(*flags, "--search", "off", hosts=(1, 2)) as job:
+            assert message in job.ends(0, "warning: ")
+        assert metric("step") == [1, 2]
+
+
+if __name__ == "__main__":
+    os.environ["PARTITA_PYTHON"] = sys.executable
+    runs.main(globals(), sys.argv[2:])

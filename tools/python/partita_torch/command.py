@@ -1,0 +1,150 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Runs the partita command, with options from Python."""
+
+import difflib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import sysconfig
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from .errors import InputError
+
+
+def _partita() -> str:
+    # A notebook's kernel often lacks its own environment on the PATH.
+    folders = [sysconfig.get_path("scripts"), os.environ.get("PATH", "")]
+    found = shutil.which("partita", path=os.pathsep.join(folders))
+    if not found:
+        raise InputError("the command partita is not on the PATH; install it")
+    return found
+
+
+def _command(words: list[Any], options: Mapping[str, Any]) -> list[str]:
+    """The options go to the command's input, as a config file."""
+    own = ["--config", options["config"]] if "config" in options else []
+    words = [_partita(), *words, *own, "--config", "/dev/stdin"]
+    return [str(word) for word in words]
+
+
+def _config(options: Mapping[str, Any]) -> str:
+    def plain(value: Any) -> Any:
+        return value.tolist() if hasattr(value, "tolist") else str(value)
+
+    values = {key: each for key, each in options.items() if key != "config"}
+    return json.dumps(values, default=plain, ensure_ascii=False, indent=1)
+
+
+def _error_in(output: str) -> str:
+    """Returns a message without the command's name, its usage and its config."""
+    text = output.partition("error: ")[2] or output.removeprefix("partita: ")
+    return re.sub(
+        r"(?s)^/dev/stdin[\d:]* |\nusage: partita .*", "", text
+    ).strip()
+
+
+def check_options(options: Mapping[str, Any]) -> None:
+    """Raises what `partita train` would object to before it reads a model."""
+    listing = subprocess.check_output(
+        [_partita(), "train", "--list-options"], text=True
+    )
+    known = [
+        line.split("\t")[0].lstrip("-").replace("-", "_")
+        for line in listing.splitlines()
+    ]
+    for key in options:
+        if key not in known:
+            close = difflib.get_close_matches(key, known, n=1)
+            raise TypeError(
+                f"train() has no option '{key}'; "
+                + (
+                    f"did you mean '{close[0]}'?"
+                    if close
+                    else "see partita train --help"
+                )
+            )
+    missing = "/dev/null/model.onnx"
+    result = subprocess.run(
+        _command(["train", missing, "--data", "data.py:train"], options),
+        input=_config(options),
+        capture_output=True,
+        encoding="utf-8",
+        check=False,
+    )
+    if missing not in result.stderr:
+        raise InputError(_error_in(result.stderr))
+
+
+def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
+    """Shows the output of `partita train`, and passes an interruption on to it.
+
+    Raises:
+        KeyboardInterrupt: The run has stopped, and has saved what it could.
+        RuntimeError: The run has failed.
+    """
+    # Workers have to find the modules that the pickled data set comes from.
+    libraries = (sys.prefix, sys.base_prefix)
+    own = [os.path.abspath(x) for x in sys.path if not x.startswith(libraries)]
+    variables = {
+        "PARTITA_PYTHON": sys.executable,
+        "PYTHONPATH": os.pathsep.join(own),
+    }
+    # Only this process gets a terminal's Ctrl-C, so that it counts once.
+    with subprocess.Popen(
+        _command(["train", *words], options),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        encoding="utf-8",
+        errors="replace",
+        env=variables | os.environ | {"PYTHONPATH": variables["PYTHONPATH"]},
+        start_new_session=True,
+    ) as process:
+        assert process.stdin and process.stdout
+        process.stdin.write(_config(options))
+        process.stdin.close()
+        errors = ""
+        while process.returncode is None:
+            try:
+                for line in process.stdout:
+                    print(line, end="", flush=True)
+                    errors += line if errors or "error: " in line else ""
+                process.wait()
+            except KeyboardInterrupt:
+                process.send_signal(signal.SIGINT)
+    if process.returncode == 128 + signal.SIGINT:
+        raise KeyboardInterrupt
+    if process.returncode:
+        raise RuntimeError(
+            _error_in(errors)
+            or f"partita train ended with {process.returncode}"
+        )
+
+
+def export_state(model: Path, weights: Path, state: Path) -> None:
+    """Writes trained weights as a state dict, with adapters merged."""
+    words = [
+        "export",
+        model,
+        "--weights",
+        weights,
+        "--format",
+        "torch",
+        "-o",
+        state,
+    ]
+    result = subprocess.run(
+        [_partita(), *map(str, words)],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if result.returncode:
+        raise RuntimeError(_error_in(result.stderr))

@@ -1,0 +1,125 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Learns from a Dataset's first sample what it holds, and whether it repeats."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import numpy as np
+
+from . import fields
+from .fields import DatasetError
+from .loading import Samples, explain
+from .processes import in_child
+
+# A transform may draw in only a few epochs, so several are tried.
+_MOST_EPOCHS = 32
+_SECONDS = 0.5
+
+
+def _moments(array: np.ndarray) -> list[float]:
+    """Returns numbers that two hosts share, up to their rounding."""
+    values = array.ravel()[:: array.size // 99991 + 1].astype(np.float64)
+    values = np.append(values[np.isfinite(values)], 0)
+    waves = np.cos(np.arange(len(values)))
+    return [float(np.sum(x)) for x in (abs(values), values, values * waves)]
+
+
+def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
+    notes = []
+    if samples.patches > 1:
+        notes.append(
+            f"gives lists of {samples.patches} patches, each of which is a sample"
+        )
+    chosen = {each.name for each in samples.inputs if each.key}
+    if (
+        0 in arrays
+        and len(arrays) > len(samples.keys)
+        and set(samples.keys) - chosen
+    ):
+        places = (
+            f"'{name}' is element {key}" for name, key in samples.keys.items()
+        )
+        notes.append(
+            f"gives more than the model reads, so {', '.join(places)}; "
+            "--array INPUT=N takes another"
+        )
+    for each in samples.inputs:
+        key = samples.keys.get(each.name)
+        if isinstance(key, str) and key not in (each.name, each.key):
+            notes.append(f"gives '{each.name}' as {key!r}")
+        is_pixels = each.dtype.startswith("float") and not each.is_target
+        if key is not None and is_pixels and arrays[key].dtype == np.uint8:
+            notes.append(f"gives '{each.name}' in uint8, which is not scaled")
+    return notes
+
+
+def _digests(
+    samples: Samples, epochs: Iterable[int], least: int
+) -> dict[int, str]:
+    digests: dict[int, str] = {}
+    start = time.monotonic()
+    for epoch in epochs:
+        if len(digests) >= least and time.monotonic() - start > _SECONDS:
+            break
+        try:
+            sample = fields.fields_of(samples.get(epoch * len(samples)))
+        except Exception:
+            # The step that needs this sample reports it, after a checkpoint.
+            break
+        digest = hashlib.blake2s()
+        for key in samples.keys.values():
+            if (array := fields.as_array(sample.get(key))) is not None:
+                digest.update(np.ascontiguousarray(array).data)
+        digests[epoch] = digest.hexdigest()
+    return digests
+
+
+def _inspect(samples: Samples) -> dict[str, Any]:
+    try:
+        sample = samples.get(0)
+        samples.patches = fields.count_patches(sample)
+        if samples.patches:
+            sample = sample[0]
+        samples.keys = fields.match(sample, samples.inputs)
+        arrays = fields.arrays_of(sample)
+        for each in samples.inputs:
+            if each.name in samples.keys:
+                out = np.empty(each.shape, each.dtype)
+                fields.store(arrays, samples.keys[each.name], out)
+    except BaseException as error:
+        return {"error": explain(error)}
+    return {
+        "patches": samples.patches,
+        "keys": samples.keys,
+        "holds": fields.describe(arrays) or "no numbers",
+        "notes": _notes(samples, arrays),
+        "moments": [_moments(arrays[key]) for key in samples.keys.values()],
+        "digests": _digests(samples, range(_MOST_EPOCHS), least=1),
+    }
+
+
+def probe(samples: Samples) -> dict[str, Any]:
+    """Completes `samples`, and returns what the program has to know of them.
+
+    Samples are made in children, since threads and open files that they leave
+    behind would not survive the fork of a worker.
+    """
+    found: dict[str, Any] = in_child(lambda: _inspect(samples))
+    if "error" in found:
+        raise DatasetError(f"fails at its start: sample 0 {found['error']}")
+    samples.patches, samples.keys = found.pop("patches"), found.pop("keys")
+    first = found.pop("digests")
+    # Another process makes them again in another order.
+    again = in_child(lambda: _digests(samples, reversed(first), least=1))
+    repeats = again.items() <= first.items()
+    return found | {
+        "samples": len(samples),
+        "inputs": list(samples.keys),
+        "repeats": repeats,
+        "digest": f"{len(samples)}:{first.get(0, '')[:16] if repeats else ''}",
+    }

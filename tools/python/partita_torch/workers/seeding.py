@@ -1,0 +1,174 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Makes a sample's random draws depend on the seed, its epoch and its index."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import hashlib
+import itertools
+import random
+import struct
+import sys
+import sysconfig
+import types
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+import numpy as np
+
+Seeder = Callable[[int], object]
+
+_LIBRARIES = tuple({sysconfig.get_path(name) for name in ("stdlib", "purelib")})
+_LEAVES = (str, bytes, int, float, type(None), np.ndarray, np.generic)
+
+
+def _global_seeders() -> list[Seeder]:
+    torch = sys.modules.get("torch")
+    own = [torch.default_generator.manual_seed] if torch else []
+    return [random.seed, np.random.seed, *own]
+
+
+def seed_globals(seed: int) -> None:
+    """Seeds the generators of torch, NumPy and `random`."""
+    _seed(_global_seeders(), _number(seed, -1, -1))
+
+
+@contextlib.contextmanager
+def keeping_globals() -> Iterator[None]:
+    """Gives these generators their states back at the end of the block."""
+    with contextlib.ExitStack() as undo:
+        undo.callback(random.setstate, random.getstate())
+        undo.callback(np.random.set_state, np.random.get_state())
+        if torch := sys.modules.get("torch"):
+            undo.callback(torch.set_rng_state, torch.get_rng_state())
+        yield
+
+
+def _number(seed: int, epoch: int, index: int) -> int:
+    key = struct.pack("<Qqq", seed, epoch, index)
+    return int.from_bytes(hashlib.blake2s(key).digest()[:4], "little")
+
+
+def _seed(seeders: Iterable[Seeder], number: int) -> None:
+    # Several generators share an algorithm, and would draw the same numbers.
+    for seeder in seeders:
+        number = (number + 0x9E3779B9) & 0xFFFFFFFF
+        seeder(number)
+
+
+def _seed_bits(bits: np.random.BitGenerator, number: int) -> None:
+    bits.state = type(bits)(number).state
+
+
+def _seeder_of(thing: object) -> Seeder | None:
+    torch = sys.modules.get("torch")
+    if isinstance(thing, (random.Random, np.random.RandomState)):
+        return thing.seed
+    if isinstance(thing, np.random.Generator):
+        return functools.partial(_seed_bits, thing.bit_generator)
+    if torch and isinstance(thing, torch.Generator):
+        return thing.manual_seed  # type: ignore[no-any-return]
+    return None
+
+
+def _names_in(code: types.CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, types.CodeType):
+            yield from _names_in(constant)
+
+
+def _is_users(file: str | None) -> bool:
+    return (
+        file is not None
+        and not file.startswith(_LIBRARIES)
+        and "-packages/" not in file
+    )
+
+
+def _parts_of_function(function: types.FunctionType) -> Iterator[object]:
+    yield function.__defaults__
+    yield from function.__closure__ or ()
+    if _is_users(function.__code__.co_filename):
+        yield from map(function.__globals__.get, _names_in(function.__code__))
+
+
+def _parts(thing: Any) -> Iterable[object]:
+    """Returns what `thing` refers to, in an order that all hosts share."""
+    kind = type(thing)
+    if kind in (list, tuple):
+        return thing  # type: ignore[no-any-return]
+    if kind is dict:
+        return thing.values()  # type: ignore[no-any-return]
+    if kind is types.FunctionType:
+        return _parts_of_function(thing)
+    if kind is types.CellType:
+        return [thing.cell_contents] if thing != types.CellType() else []
+    if kind in (types.MethodType, types.BuiltinMethodType):
+        return [thing.__self__, getattr(thing, "__func__", None)]
+    if isinstance(thing, types.ModuleType):
+        members = vars(thing)
+        return members.values() if _is_users(members.get("__file__")) else []
+    if isinstance(thing, type):
+        return [*vars(thing).values(), *thing.__bases__]
+    parts: list[object] = [kind]
+    if isinstance(thing, functools.partial):
+        parts += [thing.func, thing.args, thing.keywords]
+    elif isinstance(thing, (staticmethod, classmethod)):
+        parts.append(thing.__func__)
+    elif isinstance(thing, dict):
+        parts += dict.values(thing)
+    elif isinstance(thing, (list, tuple)):
+        parts += thing
+    if kind.__dictoffset__:
+        parts += object.__getattribute__(thing, "__dict__").values()
+    return parts
+
+
+def _own_seeders(dataset: object) -> list[Seeder]:
+    """Finds the generators that a data set, its transforms or its code own."""
+    seeders = []
+    # The values keep the objects alive, whose addresses could else be reused.
+    seen: dict[int, object] = {}
+    pending: list[Iterator[object]] = [iter([dataset])]
+    while pending:
+        for thing in pending[-1]:
+            if isinstance(thing, _LEAVES) or id(thing) in seen:
+                continue
+            seen[id(thing)] = thing
+            if seeder := _seeder_of(thing):
+                seeders.append(seeder)
+                continue
+            pending.append(iter(list(_parts(thing))))
+            break
+        else:
+            pending.pop()
+    return seeders
+
+
+class SeededDataset:
+    """A data set with the random draws that it has in a run of Partita.
+
+    Wrap a Dataset in this to see the samples of a run, or to compare the run
+    with a loop in PyTorch. Reading a sample reseeds the global generators.
+    """
+
+    def __init__(self, dataset: Any, seed: int = 0) -> None:
+        self.dataset = dataset
+        self.seed = seed
+        self.epoch = 0
+        self._seeders = _own_seeders(dataset)
+
+    def set_epoch(self, epoch: int) -> None:
+        """Selects the draws of an epoch, which counts from 0."""
+        self.epoch = epoch
+
+    def __len__(self) -> int:
+        return len(self.dataset)
+
+    def __getitem__(self, index: int) -> Any:
+        seeders = itertools.chain(self._seeders, _global_seeders())
+        _seed(seeders, _number(self.seed, self.epoch, index))
+        return self.dataset[index]

@@ -1,0 +1,61 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Loads the data sets of a run, to serve them or to try a host."""
+
+from __future__ import annotations
+
+import os
+import socket
+import uuid
+from pathlib import Path
+from typing import Any
+
+from .fields import Input
+from .loading import Samples, explain, load
+from .probe import probe
+from .server import Server
+
+# The program passes these descriptors.
+_LISTENER, _MEMORY = 3, 4
+
+
+def _enter_launch_directory() -> Path | None:
+    """Returns where partita train has put the files that this host may lack."""
+    directory = os.environ.get("PARTITA_LAUNCH_DIR")
+    if directory is None:
+        return None
+    copies = Path("datasets").absolute()
+    if os.path.isdir(directory):
+        os.chdir(directory)
+    return copies
+
+
+def open_server(request: dict[str, Any]) -> Server:
+    copies, seed = _enter_launch_directory(), request["seed"]
+    inputs = [Input(**each) for each in request["inputs"]]
+    datasets, descriptions = [], []
+    host = uuid.uuid4().hex
+    for file, name in request["datasets"]:
+        try:
+            datasets.append(
+                Samples(load(file, name, copies, seed), seed, inputs)
+            )
+            descriptions.append(probe(datasets[-1]) | {"host": host})
+        except BaseException as error:
+            descriptions.append({"error": explain(error)})
+    listener = socket.socket(fileno=_LISTENER)
+    return Server(
+        listener, _MEMORY, request["slot_bytes"], datasets, descriptions
+    )
+
+
+def try_host(request: dict[str, Any]) -> str:
+    """Returns why this host cannot make the first sample, or ""."""
+    copies, seed = _enter_launch_directory(), request["seed"]
+    for file, name in request["datasets"]:
+        try:
+            dataset = load(file, name, copies, seed)
+            Samples(dataset, seed, []).get(0)
+        except BaseException as error:
+            return f"'{file}:{name}' {explain(error)}"
+    return ""
