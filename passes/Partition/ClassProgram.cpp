@@ -245,8 +245,9 @@ Value ClassProgram::moved(OpBuilder &builder, Value value, LayoutAttr want,
   for (const Move &move : path) {
     LayoutAttr to = toAttr(builder.getContext(), grid, move.to);
     Value &known = moves[{value, to}];
-    if (!known) {
+    if (!known || mayComeLater(known)) {
       known = makeMove(builder, value, x, move, at, to, user);
+      fragments[known] = fragment;
       // A halo is too small to pay for casting the whole shard, and the factors
       // of a gradient and results stay exact.
       if (sentInBf16.contains(value) && !eager.count(value) &&
@@ -257,6 +258,17 @@ Value ClassProgram::moved(OpBuilder &builder, Value value, LayoutAttr want,
     at = to;
   }
   return x;
+}
+
+/// The weight gradients of a stage wait only for its own backward pass, and so
+/// may run before the backward pass and the weight gradients of other stages.
+bool ClassProgram::mayComeLater(Value reshard) {
+  spmd::BeginOp madeIn = fragments.lookup(reshard);
+  if (!fragment || fragment.getKind() != spmd::FragmentKind::weights || !madeIn)
+    return false;
+  if (madeIn.getKind() == spmd::FragmentKind::backward)
+    return madeIn.getStage() < fragment.getStage();
+  return madeIn.getKind() == spmd::FragmentKind::weights && madeIn != fragment;
 }
 
 /// A checkpoint is resharded again, so that it is not kept in two layouts. A
@@ -321,6 +333,8 @@ void ClassProgram::copyOp(OpBuilder &builder, Operation *op) {
   if (nn::isUpdate(op))
     if (nn::VariableOp variable = layouts.variable(nn::updatedVariable(op)))
       sync = variable->getAttrOfType<SyncAttr>(kSyncAttr);
+  if (auto begin = dyn_cast<spmd::BeginOp>(op))
+    fragment = begin;
   if (nn::isRecomputed(op))
     forgetReshards(op);
   for (auto [operand, want] : llvm::zip(op->getOperands(), needed.operands))

@@ -21,6 +21,7 @@
 #include "dialects/Dist/IR/Redistribution.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/SPMD/IR/SPMDDialect.h"
 #include "mlir/IR/IRMapping.h"
 #include <map>
 
@@ -70,6 +71,7 @@ private:
   mlir::RankedTensorType local(mlir::Value value, dist::LayoutAttr layout);
   mlir::Value moved(mlir::OpBuilder &builder, mlir::Value value,
                     dist::LayoutAttr want, mlir::Location user);
+  bool mayComeLater(mlir::Value reshard);
   void forgetReshards(mlir::Operation *recomputed);
   mlir::Value makeMove(mlir::OpBuilder &builder, mlir::Value global,
                        mlir::Value x, const dist::Move &move,
@@ -94,6 +96,9 @@ private:
   /// Constants and broadcasts that stand for parts without elements.
   int64_t standIns = 0;
   llvm::DenseMap<std::pair<mlir::Value, mlir::Attribute>, mlir::Value> moves;
+  /// The fragment of a pipeline that is being copied, and that of each move.
+  spmd::BeginOp fragment;
+  llvm::DenseMap<mlir::Value, spmd::BeginOp> fragments;
   /// The layouts in which recomputed operations have read values.
   llvm::DenseSet<std::pair<mlir::Value, mlir::Attribute>> reread;
   /// Layouts in which values are needed far behind where they are made: factors

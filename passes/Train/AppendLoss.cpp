@@ -585,12 +585,46 @@ private:
            type.getNumElements() == 1;
   }
 
+  /// Returns the metrics with their names. A metric must not make the data need
+  /// another input, as the unused loss of a model would with its labels.
+  SmallVector<std::pair<StringRef, Value>> metricsOf(func::FuncOp eval) const {
+    ValueRange outputs = eval.front().getTerminator()->getOperands();
+    SetVector<Value> needed;
+    for (auto [i, output] : llvm::enumerate(outputs))
+      if (!isMetric(eval, i))
+        needed.set_union(inputsOf(output));
+    SmallVector<std::pair<StringRef, Value>> metrics;
+    for (auto [i, output] : llvm::enumerate(outputs)) {
+      if (!isMetric(eval, i))
+        continue;
+      SetVector<Value> further = inputsOf(output);
+      further.set_subtract(needed);
+      if (further.empty())
+        metrics.emplace_back(resultName(eval, i), output);
+      else
+        emitWarning(eval.getLoc())
+            << "output '" << resultName(eval, i)
+            << "' is left out of the evaluation: it needs the input '"
+            << nameOfInput(cast<BlockArgument>(further.front()))
+            << "', which neither the loss nor a prediction reads";
+    }
+    return metrics;
+  }
+
+  /// Returns the inputs of the model from which `output` is computed.
+  static SetVector<Value> inputsOf(Value output) {
+    SetVector<Value> values;
+    values.insert(output);
+    for (size_t i = 0; i < values.size(); ++i)
+      if (Operation *op = values[i].getDefiningOp())
+        values.insert(op->operand_begin(), op->operand_end());
+    values.remove_if([](Value value) { return !isa<BlockArgument>(value); });
+    return values;
+  }
+
   void buildEval(func::FuncOp eval, bool perSample) {
     SmallVector<Value> outputs(eval.front().getTerminator()->getOperands());
-    SmallVector<std::pair<StringRef, Value>> metrics;
-    for (auto [i, output] : llvm::enumerate(outputs))
-      if (isMetric(eval, i))
-        metrics.emplace_back(resultName(eval, i), output);
+    SmallVector<std::pair<StringRef, Value>> metrics = metricsOf(eval);
     if (perSample)
       finishEval(eval);
     else
@@ -616,7 +650,8 @@ private:
       if (hasSamples(type))
         continue;
       left.set(i);
-      if (isMetric(predict, i))
+      // Evaluation reports the metrics and the loss, so nobody misses them.
+      if (isMetric(predict, i) || (i == resultIndex && !evaluatesBatches))
         continue;
       // At the location, because the operation would print the function.
       InFlightDiagnostic warning =
@@ -625,7 +660,7 @@ private:
           << " is left out of predictions: its first dimension is not the "
              "batch of "
           << *batch << " samples";
-      if (i == resultIndex && evaluatesBatches)
+      if (i == resultIndex)
         warning.attachNote()
             << "it is no plain sum or mean over samples, so --eval averages "
                "the losses of whole batches and fills the last one with "

@@ -19,6 +19,7 @@
 #include "Values.h"
 
 #include <algorithm>
+#include <optional>
 #include <tuple>
 #include <utility>
 
@@ -74,22 +75,36 @@ struct GradientSum {
   }
 };
 
+/// A collective by its pipeline rank, its communicator and its number there.
+using Collective = std::tuple<int, Communicator, int>;
+
 /// What the classes have put into messages and collectives so far.
 struct SentSums {
   std::map<const Mailbox *, GradientSum> messages;
-  /// By pipeline rank, communicator and number of the collective, and by class.
-  std::map<std::tuple<int, Communicator, int>,
-           std::map<std::size_t, GradientSum>>
-      collectives;
+  /// By collective and by class.
+  std::map<Collective, std::map<std::size_t, GradientSum>> collectives;
   /// The pairs of a parameter and a holder whose terms some update has, in this
   /// round and in the one before.
   std::set<std::pair<int, int>> contributors, knownContributors;
   /// The elements of values that are computed or received, but never read.
   std::set<std::int64_t> lostSizes;
+  /// The same for results of collectives, of which one member's use is enough.
+  std::map<Collective, std::int64_t> lostResults;
+  std::set<Collective> readResults;
+
+  bool isLost(std::int64_t elements) const {
+    return lostSizes.count(elements) ||
+           std::any_of(lostResults.begin(), lostResults.end(),
+                       [&](const auto &result) {
+                         return result.second == elements &&
+                                !readResults.count(result.first);
+                       });
+  }
 
   bool operator==(const SentSums &other) const {
     return messages == other.messages && collectives == other.collectives &&
-           contributors == other.contributors && lostSizes == other.lostSizes;
+           contributors == other.contributors && lostSizes == other.lostSizes &&
+           lostResults == other.lostResults && readResults == other.readResults;
   }
 };
 
@@ -122,18 +137,31 @@ public:
       else if (action.kind == ActionKind::transfer)
         visitTransfer(action);
     }
-    for (auto [begin, count] : unread)
-      sent.lostSizes.insert(count);
+    for (const auto &[begin, value] : unread)
+      settle(value, /*isLost=*/true);
   }
 
 private:
+  struct UnreadValue {
+    std::int64_t elements = 0;
+    std::optional<Collective> resultOf;
+  };
+
+  void settle(const UnreadValue &value, bool isLost) {
+    if (value.resultOf && isLost)
+      sent.lostResults[*value.resultOf] = value.elements;
+    else if (value.resultOf)
+      sent.readResults.insert(*value.resultOf);
+    else if (isLost)
+      sent.lostSizes.insert(value.elements);
+  }
+
   void noteUnread(const Action &action) {
     auto take = [&](int buffer, bool isLost) {
       const Bytes &bytes = step.buffers[buffer].bytes;
       for (auto it = unread.lower_bound(bytes.begin);
            it != unread.end() && it->first < bytes.end; it = unread.erase(it))
-        if (isLost)
-          sent.lostSizes.insert(it->second);
+        settle(it->second, isLost);
     };
     for (int buffer : action.reads)
       take(buffer, /*isLost=*/false);
@@ -142,7 +170,7 @@ private:
       take(action.writes[w], /*isLost=*/!action.addsTo(w));
       if (buffer.count > 0 && !action.isLoad() &&
           (buffer.isOfOneMicroBatch() || action.addsTo(w)))
-        unread[buffer.bytes.begin] = buffer.count;
+        unread[buffer.bytes.begin] = {buffer.count, std::nullopt};
     }
   }
 
@@ -211,7 +239,11 @@ private:
   /// A rank that has received no part of a message may get it in a reshard.
   void visitCall(const Action &call) {
     Communicator members = communicatorOf(certificate, call);
-    auto &all = sent.collectives[{in.pipeRank, members, numCalls[members]++}];
+    Collective collective(in.pipeRank, members, numCalls[members]++);
+    auto &all = sent.collectives[collective];
+    if (auto result = unread.find(step.buffers[call.buffer].bytes.begin);
+        result != unread.end())
+      result->second.resultOf = collective;
     if (step.buffers[call.buffer].purpose == Purpose::bucket)
       return;
     const GradientSum &own = all[rankClass] = sumIn(call.buffer);
@@ -255,8 +287,7 @@ private:
     if (use.gradient.size() == 0)
       return;
     const Parameter &parameter = certificate.parameters[use.parameter];
-    bool isAnyLost =
-        sent.lostSizes.count(use.gradient.size() / widthOf(parameter.type));
+    bool isAnyLost = sent.isLost(use.gradient.size() / widthOf(parameter.type));
     for (const auto &piece : sums.in(use.gradient))
       for (int holder : parameter.holders) {
         int times = piece.value->timesOf(holder);
@@ -295,8 +326,8 @@ private:
   int at = 0;
   ByteMap<GradientSum> sums;
   std::map<Communicator, int> numCalls;
-  /// The elements of the values that nothing has read yet, by first byte.
-  std::map<std::int64_t, std::int64_t> unread;
+  /// The values that nothing has read yet, by first byte.
+  std::map<std::int64_t, UnreadValue> unread;
 };
 
 } // namespace

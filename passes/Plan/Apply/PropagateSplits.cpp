@@ -53,6 +53,7 @@ public:
     for (Operation &op :
          llvm::make_early_inc_range(function.front().without_terminator()))
       visit(&op);
+    divideUnreadInputs();
     // What nobody needed in parts is whole.
     for (Value argument : function.getArguments())
       settle(argument);
@@ -80,6 +81,26 @@ private:
     Layout layout = Layout::replicated(nn::shapeOf(argument).size());
     layout.dims[*dim].axes.assign(batchAxes.begin(), batchAxes.end());
     fix(argument, toAttr(context, gridAttr, layout));
+  }
+
+  /// Evaluation or prediction may read an input that training does not. Its
+  /// samples must lie on the ranks that have those of the other inputs.
+  void divideUnreadInputs() {
+    auto inputs = llvm::make_filter_range(
+        function.getArguments(),
+        [](BlockArgument input) { return nn::batchDimOf(input).has_value(); });
+    auto read = llvm::find_if(
+        inputs, [&](BlockArgument input) { return !isOpen(input); });
+    if (read == inputs.end())
+      return;
+    Layout ofRead = toLayout(gridAttr, layouts.lookup(*read));
+    for (BlockArgument input : inputs) {
+      if (!isOpen(input) || !input.use_empty())
+        continue;
+      Layout layout = Layout::replicated(nn::shapeOf(input).size());
+      layout.dims[*nn::batchDimOf(input)] = ofRead.dims[*nn::batchDimOf(*read)];
+      fix(input, toAttr(context, gridAttr, layout));
+    }
   }
 
   /// Gives an argument or a variable's value its layout, for all functions.

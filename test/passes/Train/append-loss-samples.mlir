@@ -5,14 +5,14 @@
 // RUN: partita-opt %t/loss.mlir -split-input-file -verify-diagnostics -partita-append-loss=loss=output:cost | FileCheck %t/loss.mlir
 
 //--- predict.mlir
-// Those that stay keep their order, names and attributes.
+// Those that stay keep their order, names and attributes. One number is a metric.
 // CHECK-LABEL: func.func @step(
 // CHECK-LABEL: func.func @eval(
+// CHECK-SAME: tensor<4xf32> {nn.name = "metric:all"})
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: -> (tensor<4x3xf32> {nn.name = "y"}, tensor<4x1xf32> {nn.name = "z", test.kept})
 // CHECK: return %{{.*}}, %{{.*}} : tensor<4x3xf32>, tensor<4x1xf32>
-// expected-warning @+2 {{output 'mean' with type 'tensor<1x3xf32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
-// expected-warning @+1 {{output 'all' with type 'tensor<f32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
+// expected-warning @+1 {{output 'mean' with type 'tensor<1x3xf32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<1x3xf32> {nn.name = "mean"}, tensor<f32> {nn.name = "all"}, tensor<4x1xf32> {nn.name = "z", test.kept}) {
   %y = nn.relu %x : tensor<4x3xf32>
   %s = nn.reduce sum %x {axes = array<i64: 0>} : tensor<4x3xf32>
@@ -21,6 +21,18 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) 
   %r = nn.reduce sum %x {axes = array<i64: 1>} : tensor<4x3xf32>
   %z = nn.reshape %r : tensor<4xf32> -> tensor<4x1xf32>
   return %y, %m, %a, %z : tensor<4x3xf32>, tensor<1x3xf32>, tensor<f32>, tensor<4x1xf32>
+}
+
+// -----
+
+// A metric does not make the data need another input.
+// CHECK-LABEL: func.func @eval(
+// CHECK-NOT: metric:
+// CHECK-LABEL: func.func @predict(
+// expected-warning @+1 {{output 'total' is left out of the evaluation: it needs the input 'extra', which neither the loss nor a prediction reads}}
+func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}, %e: tensor<4xf32> {nn.name = "extra", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<f32> {nn.name = "total"}) {
+  %t = nn.reduce sum %e {axes = array<i64: 0>} : tensor<4xf32>
+  return %x, %t : tensor<4x3xf32>, tensor<f32>
 }
 
 // -----
@@ -53,7 +65,6 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x"}, %w: tensor<3xf32> {nn.na
 // CHECK: nn.constant dense<1.200000e+01>
 // CHECK-LABEL: func.func @predict(
 // CHECK-SAME: -> (tensor<4x3xf32> {nn.name = "y"})
-// expected-warning @+1 {{output 'cost' with type 'tensor<f32>' is left out of predictions: its first dimension is not the batch of 4 samples}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<4x3xf32> {nn.name = "y"}, tensor<f32> {nn.name = "cost"}) {
   %y = nn.relu %x : tensor<4x3xf32>
   %c = nn.reduce sum %y {axes = array<i64: 0, 1>} : tensor<4x3xf32>

@@ -6,12 +6,16 @@ Each host runs the workers of a Dataset for its own ranks; see hosts.py.
 """
 
 import contextlib
+import io
 import os
 import shutil
 import signal
 import sys
+import threading
+import time
 from pathlib import Path
 
+import numpy
 import runs
 from hosts import Hosts
 from runs import DATA, RUN, checkpoint, metric, train
@@ -39,6 +43,56 @@ def dataset(hosts, line="", having=(1, 2)):
     return "--data", "own 'data'.py:samples"
 
 
+def kill_ranks(hosts, host):
+    """Their workers must end by themselves."""
+    for process in hosts.pids(host):
+        with contextlib.suppress(OSError):
+            if "./train\0" in Path(f"/proc/{process}/cmdline").read_text():
+                os.kill(process, signal.SIGKILL)
+
+
+def trains_the_guides_job():
+    import partita_torch
+    import test_volumes_guide as guide
+
+    def on_hosts(*arguments, **options):
+        for host in 1, 2:
+            for folder in "train", "val":
+                shutil.copytree(folder, hosts.disk(host) / folder)
+            shutil.copy("scans.py", hosts.disk(host))
+        return partita_torch.train(*arguments, **options)
+
+    def kill_midway():
+        while checkpoint("run") < 8:
+            time.sleep(0.02)
+        kill_ranks(hosts, 2)
+
+    with Hosts() as hosts, contextlib.redirect_stdout(io.StringIO()) as said:
+        # On slow links the run cannot end before the kill.
+        hosts.shape("20mbit")
+        os.mkdir("bin")
+        runs.write_script(
+            "bin/partita",
+            f'exec ip netns exec {hosts.name(0)} {shutil.which("partita")} "$@"',
+        )
+        os.environ["PATH"] = f"{os.path.abspath('bin')}:{os.environ['PATH']}"
+        threading.Thread(target=kill_midway, daemon=True).start()
+        variables, start = guide.run_guide(
+            on_hosts,
+            epochs=5,
+            grid="2:domain",
+            hosts=[hosts.address(1), hosts.address(2)],
+            ssh=hosts.ssh,
+            checkpoint_every=4,
+            run_dir="run",
+        )
+    assert "restart 1" in said.getvalue(), said.getvalue()
+    losses, _ = guide.train_in_monai(variables, start, epochs=5)
+    numpy.testing.assert_allclose(
+        guide.losses_of(variables["result"]), losses, rtol=1e-3
+    )
+
+
 def survives_a_kill():
     with Hosts() as hosts:
         data = dataset(
@@ -48,14 +102,7 @@ def survives_a_kill():
         (hosts.disk(2) / "hold").touch()
         with hosts.job(*flags, *SHARED, hosts=(1, 2)) as job:
             job.until(lambda: checkpoint() >= 20)
-            # Its workers must end by themselves.
-            for process in hosts.pids(2):
-                with contextlib.suppress(OSError):
-                    if (
-                        "./train\0"
-                        in Path(f"/proc/{process}/cmdline").read_text()
-                    ):
-                        os.kill(process, signal.SIGKILL)
+            kill_ranks(hosts, 2)
             (hosts.disk(2) / "hold").unlink()
             job.ends(0, "restart 1")
         hosts.await_idle(1, 2)
