@@ -16,6 +16,7 @@
 #include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/Kernels/Kernel.h"
 #include "dialects/NN/Kernels/Terms.h"
+#include "dialects/Partita/Losses.h"
 #include "dialects/SPMD/IR/LayerNames.h"
 #include "dialects/SPMD/IR/Offload.h"
 #include "dialects/SPMD/IR/PhaseName.h"
@@ -363,7 +364,7 @@ void PhaseText::printLaunch(spmd::LaunchOp launch,
   };
   auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
   bool isMeanStep = spmd::phaseOf(function) == spmd::Phase::step && loss &&
-                    !loss.getValue().starts_with("output:");
+                    isMeanOfAllTerms(loss.getValue());
   LaunchFacts facts = certificate::factsOf(launch, grid, isMeanStep);
   os << "{\"launch\":" << quoted(launch.getKernel()) << layerText(launch)
      << ",\"stream\":\"" << stringifyStream(launch.getStream()) << "\"";

@@ -43,33 +43,83 @@ public:
   void rewrite() {
     // The gradients become results of the forward pass.
     PassBuilder builder(loss);
-    Location loc = builder.getFusedLoc({linear.getLoc(), loss.getLoc()});
     if (factor && !isReadyAt(factor, loss))
       factor = builder.clone(*factor.getDefiningOp())->getResult(0);
+    LinearCrossEntropyOp head = build(builder, factor, /*hasSums=*/!rowWeights);
+    head->setDiscardableAttrs(loss->getDiscardableAttrDictionary());
+    loss.replaceAllUsesWith(head.getLosses());
+    if (!rowWeights)
+      replaceGradients(builder, head);
+    else if (dw || dbias)
+      repeatWithRowWeights();
+    else
+      weighInputGradient(head);
+  }
+
+private:
+  /// With `hasSums`, it has the gradients of the weight and the bias too.
+  LinearCrossEntropyOp build(OpBuilder &builder, Value factors, bool hasSums) {
+    Location loc = builder.getFusedLoc({linear.getLoc(), loss.getLoc()});
     SmallVector<int64_t> rows(shapeOf(loss.getLabels()));
     rows.push_back(shapeOf(linear.getA()).back());
-    auto typeOf = [](Value value) { return value ? value.getType() : Type(); };
+    auto typeOf = [&](Value value) {
+      return value && hasSums ? value.getType() : Type();
+    };
     auto unless = [&](double number, float neutral) {
       return float(number) == neutral ? FloatAttr()
                                       : builder.getF64FloatAttr(number);
     };
-    auto head = builder.create<LinearCrossEntropyOp>(
+    return builder.create<LinearCrossEntropyOp>(
         loc, loss.getType(), tensorType(dx).clone(rows), typeOf(dw),
         typeOf(dbias), simplify::reshaped(builder, loc, linear.getA(), rows),
-        linear.getB(), linear.getBias(), loss.getLabels(), factor,
+        linear.getB(), linear.getBias(), loss.getLabels(), factors,
         linear.getTransposeB(), grad.getScale(), loss.getReweighted(),
         linear.getTf32(), unless(scale, 1), unless(softcap, 0));
-    head->setDiscardableAttrs(loss->getDiscardableAttrDictionary());
-    loss.replaceAllUsesWith(head.getLosses());
+  }
+
+  void replaceGradients(OpBuilder &builder, LinearCrossEntropyOp head) {
     dx.replaceAllUsesWith(
-        simplify::reshaped(builder, loc, head.getDx(), shapeOf(dx)));
+        simplify::reshaped(builder, head.getLoc(), head.getDx(), shapeOf(dx)));
     if (dw)
       dw.replaceAllUsesWith(head.getDw());
     if (dbias)
       dbias.replaceAllUsesWith(head.getDbias());
   }
 
-private:
+  /// A row of dx depends on that row's loss alone, so it can be weighed later.
+  void weighInputGradient(LinearCrossEntropyOp head) {
+    PassBuilder builder(dx.getDefiningOp());
+    Location loc = dx.getLoc();
+    SmallVector<int64_t> column(shapeOf(dx));
+    column.back() = 1;
+    Value unweighted =
+        simplify::reshaped(builder, loc, head.getDx(), shapeOf(dx));
+    auto castTo = [&](Value x, Type element) {
+      return builder.createOrFold<CastOp>(loc, tensorType(x).clone(element), x);
+    };
+    Value product = builder.create<MulOp>(
+        loc, castTo(unweighted, builder.getF32Type()),
+        simplify::reshaped(builder, loc, rowWeights, column));
+    dx.replaceAllUsesWith(castTo(product, tensorType(dx).getElementType()));
+  }
+
+  /// Sums over the rows need the weights first, so the backward pass computes
+  /// the logits again.
+  void repeatWithRowWeights() {
+    Operation *first = dx.getDefiningOp();
+    for (Value gradient : {dw, dbias})
+      if (gradient && gradient.getDefiningOp()->isBeforeInBlock(first))
+        first = gradient.getDefiningOp();
+    PassBuilder builder(first);
+    Value factors =
+        simplify::reshaped(builder, loss.getLoc(), rowWeights, shapeOf(loss));
+    if (factor)
+      factors = builder.create<MulOp>(loss.getLoc(), factors, factor);
+    LinearCrossEntropyOp head = build(builder, factors, /*hasSums=*/true);
+    head->setDiscardableAttrs(grad->getDiscardableAttrDictionary());
+    replaceGradients(builder, head);
+  }
+
   static bool isPlain(MatmulOp matmul) {
     return !matmul.getRelu() && !matmul.getAddend() &&
            matmul.getAlpha().isExactlyValue(1);

@@ -23,8 +23,8 @@ namespace {
 /// A coefficient times a product of symbols.
 struct Monomial {
   /// These are the matmul's result, the tanh, 1 - tanh^2, the gradient of the
-  /// logits and the loss scale.
-  enum Symbol { z, tanh, slope, dlogits, factor };
+  /// logits, the loss scale and the weights of the rows.
+  enum Symbol { z, tanh, slope, dlogits, factor, rowWeights };
 
   std::multiset<Symbol> symbols;
   double coefficient = 1;
@@ -64,6 +64,8 @@ public:
       gradient.symbols.insert(Monomial::slope);
     if (chain.factor)
       gradient.symbols.insert(Monomial::factor);
+    if (chain.rowWeights)
+      gradient.symbols.insert(Monomial::rowWeights);
     for (auto &[value, monomial] : known)
       for (OpOperand &use : value.getUses()) {
         Operation *user = use.getOwner();
@@ -119,6 +121,15 @@ private:
     return std::nullopt;
   }
 
+  /// True if `value` has a number for each row of logits, and is no scalar.
+  bool isColumn(Value value) {
+    RankedTensorType type = tensorType(value);
+    return !shapeOf(simplify::withoutReshapes(value)).empty() &&
+           type.getRank() > 1 && type.getShape().back() == 1 &&
+           type.getElementType().isF32() &&
+           type.getNumElements() == loss.getType().getNumElements();
+  }
+
   std::optional<Monomial> monomialOf(Value value) {
     if (known.contains(value))
       return known[value];
@@ -126,6 +137,10 @@ private:
     Value scalar = simplify::withoutReshapes(value);
     if (std::optional<double> number = splatValue(scalar))
       return Monomial{{}, *number};
+    if (!chain.rowWeights && isColumn(value)) {
+      chain.rowWeights = value;
+      return Monomial{{Monomial::rowWeights}};
+    }
     if (chain.factor || !shapeOf(scalar).empty() ||
         !(isReadyAt(scalar, loss) || scalar.getDefiningOp<ReadOp>()))
       return std::nullopt;

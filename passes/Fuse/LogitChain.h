@@ -32,6 +32,9 @@ struct LogitChain {
   double scale = 1, softcap = 0;
   /// A scalar that multiplies the gradient, such as a loss scale; may be null.
   mlir::Value factor;
+  /// Multiplies the gradient of each row, where the loss is no plain sum of the
+  /// rows' losses; may be null. It is known only in the backward pass.
+  mlir::Value rowWeights;
   /// The uses of the gradient of the matmul's result.
   llvm::SmallVector<mlir::OpOperand *> gradientUses;
 };

@@ -174,6 +174,10 @@ def FuseLoss : Pass<"partita-fuse-loss", "::mlir::ModuleOp"> {
     their gradient are stored. The logits may be multiplied and divided by
     constants, before and after one tanh.
 
+    Where the gradient has a weight for each row, as under DPO, the backward pass
+    multiplies the rows of dx by it. For the gradient of the layer's weight or
+    bias it runs the operation again, with these weights as its `factor`.
+
     Needs: nn operations on tensors.
 
     Holds afterwards: the same values.

@@ -191,6 +191,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   loss.labelSmoothing = options.labelSmoothing;
   loss.classWeights = options.classWeights;
   loss.huberDelta = options.huberDelta.value_or(loss.huberDelta);
+  loss.dpoBeta = options.dpoBeta.value_or(loss.dpoBeta);
   manager.addPass(createAppendLoss(loss));
   manager.addPass(createBalanceExperts({options.balancingLoss}));
   // Training statistics and masks before gradients are taken of them.
@@ -213,7 +214,9 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   if (options.precision != Precision::fp32) {
     MixedPrecisionOptions mixed;
     mixed.type = spellingOf(options.precision).str();
-    mixed.evaluation = options.evalPrecision == options.precision;
+    // The reference of DPO is measured by @eval, and must round as @step does.
+    mixed.evaluation =
+        options.evalPrecision == options.precision || options.loss == "dpo";
     mixed.fastAttention = options.attention == AttentionMode::fast;
     manager.addPass(createMixedPrecision(mixed));
   }

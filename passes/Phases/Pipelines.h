@@ -61,7 +61,7 @@ constexpr llvm::StringLiteral choicesOf(StateType) { return "fp32|bf16"; }
 
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
-  /// cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME.
+  /// cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME.
   std::string loss = "cross_entropy";
   /// The model result the loss is taken of; empty: the first.
   std::string output;
@@ -76,6 +76,8 @@ struct PipelineOptions : planner::SearchOptions {
   double balancingLoss = 0;
   /// Where the Huber loss turns linear; none: 1.
   std::optional<double> huberDelta;
+  /// The factor of DPO's rewards; none: 0.1.
+  std::optional<double> dpoBeta;
   /// The rules of --freeze, --unfreeze, --lora, --group and --dropout.
   std::vector<std::string> freeze, unfreeze, lora, groups, dropout;
   /// Adapters are scaled by alpha / rank; none: 8, as in PEFT.

@@ -50,7 +50,8 @@ static void bindLoss(CommandLine &line, PipelineOptions &options) {
               "partita-torch has "
               "exported the model for another task), causal_lm (labels are the "
               "next "
-              "tokens of the input), bce (binary cross-entropy), mse, l1, "
+              "tokens of the input), dpo (preferences between two answers), "
+              "bce (binary cross-entropy), mse, l1, "
               "huber, or "
               "output:NAME for an output that is the loss",
               [&](StringRef given) {
@@ -59,7 +60,7 @@ static void bindLoss(CommandLine &line, PipelineOptions &options) {
                            ? ""
                            : kLossNames.data();
               })
-      .common("cross_entropy, causal_lm, bce, mse, l1 or huber")
+      .common("cross_entropy, causal_lm, dpo, bce, mse, l1 or huber")
       .recorded(textOf(options.loss));
   line.text("--output", "NAME",
             "the model output that feeds the loss (default: the first)",
@@ -104,6 +105,11 @@ static void bindLoss(CommandLine &line, PipelineOptions &options) {
                "the error from which --loss huber is linear (default 1)",
                options.huberDelta)
       .recorded(numberOf(options.huberDelta, 1));
+  bindPositive(
+      line, "--dpo-beta",
+      "how closely --loss dpo keeps to the start weights (default 0.1)",
+      options.dpoBeta)
+      .recorded(numberOf(options.dpoBeta, 0.1));
 }
 
 /// Returns the value of a hyperparameter if the optimizer has it, and has

@@ -351,6 +351,13 @@ private:
     auto weights =
         llvm::map_to_vector(hiddenLinearWeights(getOperation(), parameters),
                             [](LinearWeight each) { return each.variable; });
+    auto settings =
+        getOperation()->getAttrOfType<DictionaryAttr>(kSettingsAttr);
+    if (auto type = settings ? settings.getAs<StringAttr>(kModelTypeSetting)
+                             : StringAttr())
+      llvm::erase_if(weights, [&](VariableOp weight) {
+        return isBeyondPeft(type, weight.getSymName());
+      });
     if (weights.empty())
       emitRuleError(&getContext(), "--lora", pattern)
           << "the model has no linear layer but its output heads; name the "

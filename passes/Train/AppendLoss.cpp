@@ -17,6 +17,7 @@
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Train/EvalResults.h"
 #include "passes/Train/Passes.h"
+#include "passes/Train/PreferenceLoss.h"
 #include "passes/Train/RuleText.h"
 #include "llvm/ADT/BitVector.h"
 
@@ -142,7 +143,13 @@ private:
   /// The class weights, or null.
   VariableOp weightTable;
 
-  bool hasClassLabels() const { return takesClassLabels(loss); }
+  bool comparesPairs() const { return loss == "dpo"; }
+  bool hasClassLabels() const {
+    return takesClassLabels(loss) || comparesPairs();
+  }
+  bool predictsNextTokens() const {
+    return loss == "causal_lm" || comparesPairs();
+  }
 
   Value chosenResult(func::FuncOp function) const {
     return function.front().getTerminator()->getOperand(resultIndex);
@@ -230,7 +237,15 @@ private:
           "label-smoothing: expected a number from 0 to 1");
     if (!(huberDelta > 0))
       return forward.emitError("huber-delta: expected a positive number");
-    if (!hasClassLabels() && (labelSmoothing > 0 || !classWeights.empty()))
+    if (!(dpoBeta > 0))
+      return forward.emitError("dpo-beta: expected a positive number");
+    if (comparesPairs() && !findArgument(forward, "sample_lengths"))
+      return forward.emitError(
+          "dpo keeps the two answers of a pair in one row, and so needs a "
+          "causal language model for packed rows; pass --pack-samples to "
+          "partita-torch export");
+    if (!takesClassLabels(loss) &&
+        (labelSmoothing > 0 || !classWeights.empty()))
       return forward.emitError()
              << loss << " takes neither label smoothing nor class weights";
     return success();
@@ -272,7 +287,7 @@ private:
       return success();
     if (failed(findClassAxis(forward)) || failed(addClassWeights(forward)))
       return failure();
-    if (loss == "causal_lm")
+    if (predictsNextTokens())
       return chooseTokens(forward);
     adviseOnClasses(forward);
     return success();
@@ -282,7 +297,7 @@ private:
     auto type = tensorType(chosenResult(function));
     int64_t wanted = classAxis;
     if (wanted == kDefaultClassAxis)
-      wanted = loss == "causal_lm" ? -1 : 1;
+      wanted = predictsNextTokens() ? -1 : 1;
     axis = wanted < 0 ? wanted + type.getRank() : wanted;
     if (axis >= 1 && axis < type.getRank())
       return success();
@@ -461,7 +476,8 @@ private:
                                              builder.getI64Type());
       Value labels = addLabels(function, labelType, type.getDimSize(axis));
       return buildClassLosses(builder, loc, logits, labels,
-                              /*trains=*/function.getName() == "step");
+                              /*trains=*/function.getName() == "step" &&
+                                  !comparesPairs());
     }
     Value value = chosenResult(function);
     if (loss == "bce") {
@@ -488,7 +504,10 @@ private:
     Value losses = buildLosses(step).losses;
     OpBuilder builder(step.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
-    setResults(step, meanFrom(builder, loc, losses, 0), {"loss"});
+    setResults(step,
+               comparesPairs() ? PreferenceLoss(step, losses, dpoBeta).mean()
+                               : meanFrom(builder, loc, losses, 0),
+               {"loss"});
   }
 
   Value buildHits(OpBuilder &builder, Location loc,
@@ -511,6 +530,10 @@ private:
 
   void finishEval(func::FuncOp eval) {
     Positions positions = buildLosses(eval);
+    if (comparesPairs()) {
+      setResults(eval, {}, {});
+      return PreferenceLoss(eval, positions.losses, dpoBeta).addEvalResults();
+    }
     OpBuilder builder(eval.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
     // One number per sample: the mean over what belongs to it.

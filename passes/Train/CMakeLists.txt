@@ -6,6 +6,7 @@ partita_add_passes(Train
   ChooseStorage.cpp
   CompressWeights.cpp
   EvalResults.cpp
+  PreferenceLoss.cpp
   ExpandGroupNorms.cpp
   ExpandTraining.cpp
   FreezeParameters.cpp

@@ -313,6 +313,9 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     result of one element is a metric, which `@eval` returns in the same way as
     `metric:NAME` and `divisor:NAME`. The rest get a warning.
 
+    For dpo, the arguments `pairs` and `reference_log_ratios` follow the labels,
+    and the loss is a mean over the pairs of answers in the packed rows.
+
     For a segmentation `@eval` also counts, by sample and class, the positions
     that are predicted, actual and both (`classes:...`).
 
@@ -347,7 +350,7 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
   }];
   let options = [
     Option<"loss", "loss", "std::string", "\"cross_entropy\"",
-           "cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME">,
+           "cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME">,
     Option<"output", "output", "std::string", "\"\"",
            "the result the loss is taken of; default: the first">,
     Option<"classAxis", "class-axis", "int64_t", "::partita::kDefaultClassAxis",
@@ -359,7 +362,9 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     ListOption<"classWeights", "class-weights", "double",
                "their weight of each class">,
     Option<"huberDelta", "huber-delta", "double", "1.0",
-           "the error from which huber is linear">
+           "the error from which huber is linear">,
+    Option<"dpoBeta", "dpo-beta", "double", "0.1",
+           "the factor of the rewards of dpo">
   ];
   let dependentDialects = ["::partita::nn::NNDialect"];
 }

@@ -52,7 +52,8 @@ std::string DropoutRule::parse(StringRef text) {
 
 bool isLossName(StringRef loss) {
   return takesClassLabels(loss) ||
-         llvm::is_contained<StringRef>({"bce", "mse", "l1", "huber"}, loss) ||
+         llvm::is_contained<StringRef>({"dpo", "bce", "mse", "l1", "huber"},
+                                       loss) ||
          loss.starts_with("output:");
 }
 

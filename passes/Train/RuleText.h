@@ -47,7 +47,7 @@ struct DropoutRule {
 
 /// The built-in losses, and output:NAME.
 inline constexpr llvm::StringLiteral kLossNames =
-    "cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME";
+    "cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME";
 bool isLossName(llvm::StringRef loss);
 bool takesClassLabels(llvm::StringRef loss);
 

@@ -11,6 +11,7 @@
 
 #include "passes/Verify/Placement.h"
 #include "dialects/Dist/Interfaces/ValueLayouts.h"
+#include "dialects/Partita/Losses.h"
 #include <cmath>
 
 using namespace mlir;
@@ -233,7 +234,7 @@ void PlacementCheck::visitReturn(Operation *op) {
 /// mean over all samples.
 bool PlacementCheck::isMeanLossStep() {
   auto loss = module->getAttrOfType<StringAttr>(kLossAttr);
-  return loss && !loss.getValue().starts_with("output:") &&
+  return loss && isMeanOfAllTerms(loss.getValue()) &&
          (spmd::phaseOf(function) == spmd::Phase::step ||
           spmd::phaseOf(function) == spmd::Phase::accumulate);
 }

@@ -199,7 +199,58 @@ std::string CommandLine::unknown(const std::string &word) const {
          (meant.empty() ? "" : "; did you mean " + meant + "?");
 }
 
+/// Returns the option that does what an argument of transformers' Trainer, of
+/// TRL or of PEFT does, or "".
+static std::string counterpartOf(std::string word) {
+  static const std::map<std::string, std::string> counterparts = {
+      {"--adam-beta1", "--beta1"},
+      {"--adam-beta2", "--beta2"},
+      {"--adam-epsilon", "--eps"},
+      {"--beta", "--dpo-beta"},
+      {"--bf16", "--precision"},
+      {"--dataloader-num-workers", "--workers"},
+      {"--early-stopping-patience", "--early-stopping"},
+      {"--eval-steps", "--eval-every"},
+      {"--eval-strategy", "--eval-every"},
+      {"--evaluation-strategy", "--eval-every"},
+      {"--fp16", "--precision"},
+      {"--gradient-accumulation-steps", "--micro-batch"},
+      {"--gradient-checkpointing", "--recompute"},
+      {"--greater-is-better", "--best-metric"},
+      {"--label-smoothing-factor", "--label-smoothing"},
+      {"--learning-rate", "--lr"},
+      {"--load-best-model-at-end", "--keep-best"},
+      {"--load-in-4bit", "--frozen-type"},
+      {"--logging-dir", "--tensorboard"},
+      {"--lora-r", "--lora"},
+      {"--lr-scheduler-type", "--lr-schedule"},
+      {"--max-grad-norm", "--clip-norm"},
+      {"--max-steps", "--steps"},
+      {"--metric-for-best-model", "--best-metric"},
+      {"--num-train-epochs", "--epochs"},
+      {"--optim", "--optimizer"},
+      {"--output-dir", "--run-dir"},
+      {"--overwrite-output-dir", "--restart"},
+      {"--per-device-train-batch-size", "--micro-batch"},
+      {"--report-to", "--tensorboard"},
+      {"--resume-from-checkpoint", "--resume"},
+      {"--save-steps", "--checkpoint-every"},
+      {"--save-strategy", "--checkpoint-every"},
+      {"--save-total-limit", "--keep"},
+      {"--target-modules", "--lora"},
+      {"--warmup-ratio", "--warmup"},
+      {"--warmup-steps", "--warmup"}};
+  std::replace(word.begin(), word.end(), '_', '-');
+  auto found = counterparts.find(word);
+  return found == counterparts.end() ? "" : found->second;
+}
+
 std::string CommandLine::suggest(const std::string &word) const {
+  if (std::string known = counterpartOf(word);
+      std::any_of(options.begin(), options.end(), [&](const Option &option) {
+        return option.set && option.name == known;
+      }))
+    return known;
   // A lower rank is better. Other tools' names, such as --learning-rate,
   // --warmup-steps and --num-epochs, rank between two and three typing errors.
   constexpr std::size_t kPerEdit = 4, kDescribed = 9, kLeading = 10,

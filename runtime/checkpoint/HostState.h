@@ -20,6 +20,10 @@ public:
   /// Saves a variable as `value`, which it has after `step` steps.
   void add(const Program &program, const Variable &variable, StoredValue value,
            std::int64_t step);
+  /// Saves an array that is no variable. It must outlive this object.
+  void add(const std::string &name, const ArrayView &array) {
+    entries[name] = {{name, array.type, array.dims}, {array, nullptr}};
+  }
   /// Saves only the digest of a variable.
   void omit(const Variable &variable, const std::string &digest) {
     digests[nameInFiles(variable)] = digest;

@@ -82,8 +82,11 @@ std::string partita::dumpCheckpointIndex(const CheckpointIndex &index) {
                {"sample", state.position.sample},
                {"seconds", state.seconds},
                {"options", index.options}};
-  if (state.bestEvalLoss)
-    root["best_eval_loss"] = *state.bestEvalLoss;
+  if (state.bestValue)
+    root["best_eval_loss"] = *state.bestValue;
+  if (state.bestStep > 0 || state.staleEvaluations > 0)
+    root["best"] = {{"step", state.bestStep},
+                    {"evaluations_since", state.staleEvaluations}};
   const RunIdentity &identity = index.identity;
   if (identity.lr)
     root["identity"] = {{"lr", *identity.lr},
@@ -158,7 +161,11 @@ CheckpointIndex partita::parseCheckpointIndex(std::string_view text,
     throw lacks("epoch", "at most 2^53 / samples");
   index.state.seconds = number(root, "seconds");
   if (root.contains("best_eval_loss"))
-    index.state.bestEvalLoss = number(root, "best_eval_loss");
+    index.state.bestValue = number(root, "best_eval_loss");
+  if (root.contains("best")) {
+    index.state.bestStep = count(root["best"], "step");
+    index.state.staleEvaluations = count(root["best"], "evaluations_since");
+  }
   index.options = strings(memberOf(root, "options"));
   if (root.contains("identity")) {
     const Json &identity = memberOf(root, "identity");

@@ -45,7 +45,11 @@ struct RunState {
   DataPosition position;
   /// Training time since the start of the whole run.
   double seconds = 0;
-  std::optional<double> bestEvalLoss;
+  /// The best value of --best-metric, and its step, which is 0 if not known.
+  std::optional<double> bestValue;
+  std::int64_t bestStep = 0;
+  /// The evaluations of --eval-every since that step.
+  std::int64_t staleEvaluations = 0;
   /// Under gossip, `updates` of each replica at the last snapshot.
   std::vector<std::int64_t> updatesOfReplicas;
 };
@@ -86,7 +90,7 @@ struct RunIdentity {
   Texts data;
   /// Begins the digest of large samples, of which released programs read all.
   static constexpr const char *kOfCentres = "centres:";
-  /// A digest of the data and the loss with which `bestEvalLoss` was measured.
+  /// A digest of the data and the metric with which `bestValue` was measured.
   std::string evaluation;
 };
 

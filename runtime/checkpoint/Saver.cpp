@@ -12,6 +12,7 @@
 #include "base/Replicas.h"
 #include "base/Signals.h"
 #include "checkpoint/TensorFiles.h"
+#include "io/TrainingNotes.h"
 
 #include <csignal>
 #include <filesystem>
@@ -255,12 +256,14 @@ FileChecksum Saver::writeTensors(const std::vector<const Tensor *> &tensors,
                                  const HostState &host, const std::string &path,
                                  bool isUrgent, Purpose purpose,
                                  const std::optional<ReplicaFile> &written) {
+  std::int64_t step = state.value_or(RunState()).step;
   SafetensorsWriter writer = announceTensors(program, tensors, "", host);
+  writer.note(kStepNote, std::to_string(step));
   SharedWriter::File file{path,
                           writer.header(),
                           {},
                           host,
-                          state.value_or(RunState()).step,
+                          step,
                           isUrgent,
                           /*syncs=*/purpose == Purpose::result && !isUrgent};
   for (const Tensor *tensor : tensors)
@@ -309,8 +312,10 @@ std::string Saver::writeCheckpoint(bool isUrgent) {
     // There may be no time for the rest.
     if (isUrgent && !targets.folder.empty() && !hasAverages(program))
       linkParameters(folder, targets.folder);
+    const HostState nothing,
+        &host = targets.withOptimizer ? *targets.withOptimizer : nothing;
     of.files[kOptimizerFile] =
-        writeTensors(variablesOf(program, {Role::optimizer}), HostState(),
+        writeTensors(optimizerVariables(program, host), host,
                      joinPath(folder, kOptimizerFile), isUrgent,
                      Purpose::checkpoint, replicas);
   };

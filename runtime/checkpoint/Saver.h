@@ -38,6 +38,8 @@ public:
     const HostState &host;
     /// False if no other rank is to try to write to the files.
     bool sharesFiles;
+    /// Checkpoints keep this beside the optimizer's state. It may be null.
+    const HostState *withOptimizer = nullptr;
   };
 
   Saver(const Program &program, Snapshot snapshot, World &world, Beacon &beacon,

@@ -53,13 +53,21 @@ partita::variablesOf(const Program &program,
   return widestFirst(std::move(tensors));
 }
 
-std::vector<const Tensor *> partita::modelVariables(const Program &program,
-                                                    const HostState &host) {
-  std::vector<const Tensor *> tensors =
-      variablesOf(program, {Role::parameter, Role::state});
+static std::vector<const Tensor *> withHost(std::vector<const Tensor *> tensors,
+                                            const HostState &host) {
   for (const Tensor *tensor : host.tensors())
     tensors.push_back(tensor);
   return widestFirst(std::move(tensors));
+}
+
+std::vector<const Tensor *> partita::modelVariables(const Program &program,
+                                                    const HostState &host) {
+  return withHost(variablesOf(program, {Role::parameter, Role::state}), host);
+}
+
+std::vector<const Tensor *> partita::optimizerVariables(const Program &program,
+                                                        const HostState &host) {
+  return withHost(variablesOf(program, {Role::optimizer}), host);
 }
 
 SafetensorsWriter

@@ -28,6 +28,10 @@ std::vector<const Tensor *> variablesOf(const Program &program,
 std::vector<const Tensor *> modelVariables(const Program &program,
                                            const HostState &host);
 
+/// Returns what kOptimizerFile holds, in its order.
+std::vector<const Tensor *> optimizerVariables(const Program &program,
+                                               const HostState &host);
+
 /// Returns a writer for a file of `tensors`, whose names get `prefix`.
 SafetensorsWriter announceTensors(const Program &program,
                                   const std::vector<const Tensor *> &tensors,

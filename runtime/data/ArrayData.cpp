@@ -10,6 +10,7 @@
 #include "data/Description.h"
 #include "data/Tokens.h"
 #include "io/File.h"
+#include "text/PreferenceNames.h"
 
 #include <algorithm>
 
@@ -47,8 +48,9 @@ NameList ArrayData::arrayNames(bool onlyRequired) const {
       names.push_back(arrayOf(input));
   if (!onlyRequired && !program.tokenInput.empty())
     names.push_back(kAttentionMask);
-  if (!onlyRequired && !std::count(names.begin(), names.end(), kSampleLengths))
-    names.push_back(kSampleLengths);
+  for (const char *name : {kSampleLengths, dpo::kPairs})
+    if (!onlyRequired && !std::count(names.begin(), names.end(), name))
+      names.push_back(name);
   return names;
 }
 
@@ -84,6 +86,7 @@ std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
   if (counted.empty()) {
     counted = describeShards(shards);
     data.samples = source->samples();
+    checkTokenizer(request, shards[0].name);
     if (request.trains)
       readDescription(request, shards[0].name, data);
   } else if (source->samples() != data.samples) {
@@ -209,8 +212,27 @@ void ArrayData::checkPacking() const {
                 "or tokenize without it");
 }
 
+/// Throws `Error` unless both or neither of the loss and the data are about
+/// preferences.
+void ArrayData::checkPreferences() const {
+  if (!request.withLabels || program.tokenInput.empty())
+    return;
+  if (referenceInputOf(program) && !files.has(dpo::kPairs))
+    throw Error(
+        "--loss dpo needs pairs of a chosen and a rejected answer, and '" +
+        request.path() + "' has no array '" + dpo::kPairs +
+        "'; make it with partita-torch tokenize --preferences");
+  if (!referenceInputOf(program) && files.has(dpo::kPairs) &&
+      files.has(kSampleLengths))
+    throw Error("'" + request.path() + "' holds preferences, as its array '" +
+                dpo::kPairs +
+                "' tells, and this loss would also teach the rejected answers; "
+                "use --loss dpo");
+}
+
 void ArrayData::open() {
   checkPacking();
+  checkPreferences();
   // The tokens decide how the others are read.
   std::vector<const Input *> inputs;
   for (const Input &input : program.inputs)

@@ -38,6 +38,7 @@ private:
   std::unique_ptr<SampleSource> openInput(const Input &input);
   std::unique_ptr<SampleSource> openExtraMask();
   void checkPacking() const;
+  void checkPreferences() const;
 
   const DataRequest &request;
   const Program &program;

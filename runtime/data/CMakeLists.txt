@@ -23,6 +23,7 @@ partita_add_runtime_library(PartitaRuntimeData
   Loader.cpp
   Masking.cpp
   OpenData.cpp
+  Preferences.cpp
   PythonDataset.cpp
   SampleFileData.cpp
   SampleFiles.cpp
@@ -33,6 +34,7 @@ partita_add_runtime_library(PartitaRuntimeData
   StartValues.cpp
   SyntheticSamples.cpp
   Tokens.cpp
+  ValidationSplit.cpp
   LINK PartitaRuntimeDecode PartitaRuntimeTrace)
 
 # Programs carry the text of the Python modules that run a Dataset.

@@ -127,6 +127,9 @@ void partita::addDataOptions(CommandLine &line, DataOptions &options) {
   line.text("--eval-data", "DIR", "evaluate and predict on this data instead",
             options.evalPath, CommandLine::Path::input)
       .common("the data to evaluate on");
+  line.number("--validation-split", "X",
+              "hold out this share of --data, such as 0.1, and evaluate on it",
+              options.validationSplit, 0, 1);
   line.toggle("--synthetic", "random samples that depend on the seed only",
               options.synthetic);
   line.toggle("--no-shuffle", "train on the samples in file order",

@@ -47,6 +47,8 @@ struct DatasetName {
 struct DataOptions {
   /// --data and --eval-data: a directory, a file, a DatasetName or empty.
   std::string path, evalPath;
+  /// This share of --data is evaluated, and not trained on.
+  double validationSplit = 0;
   bool synthetic = false;
   bool shuffle = true;
   /// The array of each input that is not named after it.

@@ -10,6 +10,7 @@
 
 #include "data/DataOptions.h"
 #include "data/Labels.h"
+#include "data/Preferences.h"
 
 namespace partita {
 
@@ -36,7 +37,10 @@ struct DataRequest {
   }
 
   /// Whether an input is read if the data has it, and whether it must.
-  bool wants(const Input &input) const { return withLabels || !input.isLabel; }
+  bool wants(const Input &input) const {
+    return (withLabels || !input.isLabel) &&
+           &input != referenceInputOf(program);
+  }
   bool needs(const Input &input) const {
     return wants(input) && !isNextTokens(program, input) &&
            (predicts || !input.onlyPredicts);

@@ -28,19 +28,47 @@ static bool describesChats(const Json &json) {
   return !memberOf(json, "chat_template").is_null();
 }
 
-void partita::readDescription(const DataRequest &request,
-                              const std::string &arrayFile, DataSet &data) {
+/// Returns the path of `file` beside the arrays or else in the data's
+/// directory, or "".
+static std::string findBeside(const DataRequest &request,
+                              const std::string &arrayFile, const char *file) {
+  std::string path = std::filesystem::path(arrayFile).replace_filename(file);
+  if (!fileExists(path))
+    path = joinPath(request.path(), file);
+  return fileExists(path) ? path : "";
+}
+
+static bool readSmallJson(const std::string &path, Json &json) {
   // A file of the same name may be the user's raw data, of any size.
   JsonLimits limits;
   limits.bytes = 4 << 20;
+  return !parseJson(MappedFile(path).text(), json, limits);
+}
+
+void partita::checkTokenizer(const DataRequest &request,
+                             const std::string &arrayFile) {
+  std::string path = findBeside(request, arrayFile, "tokenized.json");
+  Json json;
+  if (path.empty() || !readSmallJson(path, json))
+    return;
+  std::string found = stringOrEmpty(memberOf(json, "fingerprint"));
+  for (const auto &[name, expected] : request.program.settings)
+    if (name == "tokenizer" && !found.empty() && found != expected)
+      throw Error("'" + request.path() + "' was made with the tokenizer of '" +
+                  stringOrEmpty(memberOf(json, "model")) +
+                  "', whose vocabulary is not this model's; run partita-torch "
+                  "tokenize with the model that was exported, or remove '" +
+                  path + "' to train on these tokens all the same");
+}
+
+void partita::readDescription(const DataRequest &request,
+                              const std::string &arrayFile, DataSet &data) {
   auto read = [&](const char *key, const char *file, bool fits(const Json &)) {
-    std::string path = std::filesystem::path(arrayFile).replace_filename(file);
-    if (!fileExists(path))
-      path = joinPath(request.path(), file);
-    if (!fileExists(path))
+    std::string path = findBeside(request, arrayFile, file);
+    if (path.empty())
       return;
     Json json;
-    if (parseJson(MappedFile(path).text(), json, limits) || !fits(json))
+    if (!readSmallJson(path, json) || !fits(json))
       data.notes.push_back("'" + path +
                            "' is not read, since it is not in the form that "
                            "partita-torch tokenize writes");

@@ -17,6 +17,10 @@ namespace partita {
 void readDescription(const DataRequest &request, const std::string &arrayFile,
                      DataSet &data);
 
+/// Throws `Error` if the data and the model both name their tokenizers, and
+/// these have different vocabularies.
+void checkTokenizer(const DataRequest &request, const std::string &arrayFile);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_DATA_DESCRIPTION_H

@@ -37,7 +37,7 @@ const Input *ignorableLabels(const Program &program);
 /// Whether an input is the labels of a causal language model. They are computed
 /// from their array, which is optional, or else from Program::tokenInput.
 inline bool isNextTokens(const Program &program, const Input &input) {
-  return input.isLabel && !program.tokenInput.empty();
+  return input.isLabel && input.ignoreIndex && !program.tokenInput.empty();
 }
 
 /// Whether an input holds the targets of binary cross-entropy.

@@ -10,9 +10,11 @@
 #include "data/ArrayData.h"
 #include "data/ArraySource.h"
 #include "data/ImageData.h"
+#include "data/Preferences.h"
 #include "data/PythonDataset.h"
 #include "data/SampleFileData.h"
 #include "data/Tokens.h"
+#include "data/ValidationSplit.h"
 #include "io/File.h"
 
 using namespace partita;
@@ -86,8 +88,8 @@ static void openFiles(const DataRequest &request, DataSet &data) {
   openSampleFiles(request, std::move(folders), data);
 }
 
-static DataSet openData(const DataRequest &request,
-                        const std::shared_ptr<const SampleServer> &server) {
+static DataSet openSamples(const DataRequest &request,
+                           const std::shared_ptr<const SampleServer> &server) {
   if (request.path().empty())
     return makeSynthetic(request.program, request.seed);
   if (const ImageOptions &images = request.options.images;
@@ -105,6 +107,17 @@ static DataSet openData(const DataRequest &request,
         !spatialAxesOf(request.program, *labels).size.empty() &&
         request.images().crop.value_or(ImageOptions::Crop::center) !=
             ImageOptions::Crop::center;
+  return data;
+}
+
+static DataSet openData(const DataRequest &request,
+                        const std::shared_ptr<const SampleServer> &server) {
+  if (referenceInputOf(request.program) && DatasetName::parse(request.path()))
+    throw Error("--loss dpo measures each pair once, and a Dataset may change "
+                "its samples; make the data with partita-torch tokenize");
+  DataSet data = openSamples(request, server);
+  splitOff(request, data);
+  addReference(request.program, data);
   return data;
 }
 
@@ -128,7 +141,7 @@ partita::openEvaluationData(const Program &program, const DataOptions &options,
 std::string partita::dataHelp(const Program &program) {
   std::string text = "Files in DIR, one row per sample:\n";
   for (const Input &input : program.inputs) {
-    if (isNextTokens(program, input))
+    if (isNextTokens(program, input) || &input == referenceInputOf(program))
       continue;
     text += "  " + arrayNameOf(program, input) + ".npy  " +
             describeSamples(input.tensor);

@@ -57,6 +57,9 @@ struct DataSet {
   bool labelsVary = false;
   /// This is set if workers make the samples, which are then ordered ahead.
   std::shared_ptr<PythonDataset> dataset;
+  /// Under --loss dpo, this has the reference model's log-ratios of each row.
+  /// The run fills it before its first step.
+  std::shared_ptr<std::vector<float>> reference;
   /// What messages call it: the folder, or "synthetic data".
   std::string name;
   /// What the user should know about how the data is read.

@@ -6,6 +6,7 @@
 #===----------------------------------------------------------------------===#
 
 partita_add_runtime_library(PartitaRuntimeIO
+  AdapterWeights.cpp
   ArrayView.cpp
   CheckpointKeys.cpp
   Digest.cpp

@@ -77,6 +77,28 @@ public:
   }
 
   PeftTensors read() {
+    readAdapters();
+    checkSavedModules();
+    requireVariables();
+    for (const auto &[name, adapter] : adapters)
+      place(name, adapter);
+    noteDropout();
+    return std::move(result);
+  }
+
+  PeftTensors readAsSaved() {
+    readAdapters();
+    checkSavedModules();
+    for (const auto &[name, adapter] : adapters)
+      if (!repeatsAdapter(name, adapter))
+        store(name, adapter,
+              name + (isTransposed(name, adapter) ? ".lora_scale_transposed"
+                                                  : ".lora_scale"));
+    return std::move(result);
+  }
+
+private:
+  void readAdapters() {
     readConfig();
     std::string path = joinPath(folder, kAdapterWeightsFile);
     if (!fileExists(path))
@@ -95,15 +117,8 @@ public:
     // Of the nested wrappers around experts, the innermost comes first.
     for (auto each = factors.rbegin(); each != factors.rend(); ++each)
       convert(each->first, each->second);
-    checkSavedModules();
-    requireVariables();
-    for (const auto &[name, adapter] : adapters)
-      place(name, adapter);
-    noteDropout();
-    return std::move(result);
   }
 
-private:
   [[noreturn]] void refuse(const std::string &why) const {
     throw Error("the adapter '" + folder + "' " + why);
   }
@@ -112,8 +127,18 @@ private:
                   "with PEFT's merge_and_unload() and export the result");
   }
   [[noreturn]] void refuseAsForeign(const std::string &name) const {
+    // The text model of a model with towers has its layers one level deeper.
+    std::string tail = name.substr(std::min(name.find('.'), name.size()));
+    bool isNested =
+        !tail.empty() &&
+        std::any_of(variables.begin(), variables.end(), [&](auto &each) {
+          return each.first.find(tail) != std::string::npos;
+        });
     refuse("has '" + name + "', which the model lacks; it was made for '" +
-           stringOrEmpty(memberOf(config, "base_model_name_or_path")) + "'");
+           stringOrEmpty(memberOf(config, "base_model_name_or_path")) + "'" +
+           (isNested ? ", perhaps loaded as another class: for "
+                       "AutoModelForCausalLM, export with --task causal-lm"
+                     : ""));
   }
 
   /// Only the first note of each kind is kept.
@@ -378,15 +403,33 @@ private:
            flags);
   }
 
+  void store(const std::string &name, const Adapter &adapter,
+             const std::string &scaleName) {
+    result.arrays[name + ".lora_A"] = adapter.a;
+    result.arrays[name + ".lora_B"] = adapter.b;
+    result.arrays[scaleName] = keep({float(adapter.scale)}, {});
+  }
+
+  /// True if the inputs are the rows of a weight, or of each expert's matrix.
+  bool isTransposed(const std::string &name, const Adapter &adapter) const {
+    const Dims &dims = find(name)->tensor.dims;
+    if (dims.size() == 3 && targetOf(name) == name)
+      return dims[1] == dims[2] ? keys.transposedForPeft.count(name) > 0
+                                : dims[1] != adapter.b.dims[1];
+    if (dims.size() != 2)
+      return false;
+    return dims[0] == dims[1] ? adapter.isEmbedding ||
+                                    memberOf(config, "fan_in_fan_out") == true
+                              : dims[0] != adapter.b.dims[0];
+  }
+
   void place(const std::string &name, const Adapter &adapter) {
     const Variable *scale = find(name + ".lora_scale");
     if (!scale)
       scale = find(name + ".lora_scale_transposed");
     if (!scale)
       return;
-    result.arrays[name + ".lora_A"] = adapter.a;
-    result.arrays[name + ".lora_B"] = adapter.b;
-    result.arrays[scale->tensor.name] = keep({float(adapter.scale)}, {});
+    store(name, adapter, scale->tensor.name);
     if (scale->fill && float(*scale->fill) != float(adapter.scale))
       note("scale", "keeps its own alpha, such as " +
                         formatShortest(adapter.scale * double(adapter.rank)) +
@@ -426,4 +469,10 @@ PeftTensors partita::readPeftAdapter(const Program &program,
                                      const std::string &folder,
                                      const CheckpointKeys &keys) {
   return Reader(program, folder, keys).read();
+}
+
+PeftTensors partita::readPeftAdapterAsSaved(const Program &model,
+                                            const std::string &folder,
+                                            const CheckpointKeys &keys) {
+  return Reader(model, folder, keys).readAsSaved();
 }

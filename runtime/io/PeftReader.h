@@ -35,6 +35,12 @@ struct PeftTensors {
 PeftTensors readPeftAdapter(const Program &program, const std::string &folder,
                             const CheckpointKeys &keys);
 
+/// Reads the adapter as the tensors that --save would have written for it.
+/// `model` has the pretrained tensors as its variables, and no adapters.
+PeftTensors readPeftAdapterAsSaved(const Program &model,
+                                   const std::string &folder,
+                                   const CheckpointKeys &keys);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_IO_PEFTREADER_H

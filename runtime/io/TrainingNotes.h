@@ -19,6 +19,8 @@ namespace partita {
 inline constexpr char kClassesNote[] = "classes";
 /// The data folder's chat.json, with the chat template and the stop tokens.
 inline constexpr char kChatNote[] = "chat";
+/// The number of steps after which the weights were saved.
+inline constexpr char kStepNote[] = "step";
 /// The rate of --lora-dropout.
 inline constexpr char kLoraDropoutNote[] = "lora_dropout";
 

@@ -7,11 +7,13 @@
 
 partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
+  BestMetric.cpp
   BucketMembers.cpp
   Checkpointing.cpp
   CheckpointLoading.cpp
   Evaluation.cpp
   ExpertLoad.cpp
+  ForwardBatches.cpp
   GradientGuard.cpp
   GradientInspection.cpp
   HostMemory.cpp
@@ -25,6 +27,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Rank.cpp
   RankContext.cpp
   RankRun.cpp
+  Reference.cpp
   ReleasedProgram.cpp
   ReplicaChecks.cpp
   Report.cpp

@@ -79,8 +79,10 @@ void Checkpointing::onRunBegin() {
   RankLog::Doing doing(run.log, Activity::files);
   bool keepsBest = job.resumption.keepsBest;
   run.world.broadcast(&keepsBest, sizeof(keepsBest), /*root=*/0);
-  if (!keepsBest)
-    state.bestEvalLoss.reset();
+  if (!keepsBest) {
+    state.bestValue.reset();
+    state.bestStep = state.staleEvaluations = 0;
+  }
   loadCheckpoint(run);
 }
 
@@ -153,7 +155,7 @@ void Checkpointing::onTrainBegin() {
       program, std::move(snapshot), run.world, *beacon,
       Saver::Targets{run.job.checkpoints.store.get(), run.job.index,
                      options.save, !run.job.oneProcess, run.job.hostState,
-                     options.sharedFiles != "off"});
+                     options.sharedFiles != "off", &run.job.referenceState});
   if (rescues())
     run.job.setSaver(saver.get());
   takeSnapshot();
@@ -209,9 +211,9 @@ void Checkpointing::onSettled(double seconds) {
 }
 
 void Checkpointing::onPause(const StepControl &due) {
-  // An evaluation may have changed the best loss since the snapshot.
+  // An evaluation may have changed the best value since the snapshot.
   snapshotState = state;
-  if (!due.saves || run.signal)
+  if (!due.saves || run.signal || run.stopsEarly())
     return;
   Clock::time_point before = Clock::now();
   run.waitFor(Activity::files, [this] { saver->startCheckpoint(state); });

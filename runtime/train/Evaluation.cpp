@@ -7,6 +7,7 @@
 
 #include "io/NpyFile.h"
 #include "train/Callback.h"
+#include "train/ForwardBatches.h"
 #include "train/Variables.h"
 
 #include <algorithm>
@@ -23,8 +24,8 @@ public:
 
   void control(std::int64_t step, StepControl &due) const override {
     // The last checkpoint has to know whether its parameters are the best.
-    due.evaluates = isDue(step, options.evalEvery) ||
-                    (step == plan->last && !options.keepBest.empty());
+    due.evaluates =
+        isRegular(step) || (step == plan->last && !options.keepBest.empty());
   }
 
   void onPause(const StepControl &due) override {
@@ -35,6 +36,16 @@ public:
     run.withModel([this] { evaluate(); });
   }
 
+  void onTrainEnd() override {
+    if (run.stopsEarly() && run.isLoggingRank())
+      std::printf("stopped early       after step %lld: no better %s in %lld "
+                  "evaluation(s) since step %lld\n",
+                  static_cast<long long>(state.step),
+                  options.bestMetric.name.c_str(),
+                  static_cast<long long>(state.staleEvaluations),
+                  static_cast<long long>(state.bestStep));
+  }
+
   void onRunEnd() override {
     if (options.evaluates() && !run.signal && evaluatedStep != state.step)
       run.withModel([this] { evaluate(); });
@@ -43,68 +54,26 @@ public:
   }
 
 private:
-  /// The most batches between two meetings of all ranks. The stages of a
-  /// pipeline work on different batches only between meetings.
-  std::int64_t batchesPerMeeting() const {
-    constexpr std::int64_t kBatchesPerStage = 8;
-    return std::max<std::int64_t>(
-        1, kBatchesPerStage * std::int64_t(program.placement.size()));
+  /// True if --eval-every asks for an evaluation after a step.
+  bool isRegular(std::int64_t step) const {
+    if (!options.evalsEachEpoch)
+      return isDue(step, options.evalEvery);
+    return plan && step > plan->first &&
+           plan->positionAfter(step).epoch !=
+               plan->positionAfter(step - 1).epoch;
   }
 
-  /// Runs `work` on each batch of the evaluation data, and then gives `visit`
-  /// the number of its samples that count. After `perMeeting` batches and after
-  /// the last, all ranks call `meet`. Ends early after a signal.
-  void forEachBatch(const char *phase, void (RankProgram::*work)(),
-                    std::int64_t perMeeting,
-                    const std::function<void(std::int64_t)> &visit,
-                    const std::function<void()> &meet = {});
-
-  /// Also saves the parameters if they are the best so far.
   void evaluate();
-  void report(const Metrics::Evaluation &result);
+  /// Saves the parameters if they are the best so far, and otherwise counts
+  /// towards early stopping.
+  void compareWithBest(const EvaluationResult &result);
+  void report(const EvaluationResult &result);
   void predict();
 
   std::int64_t evaluatedStep = -1;
 };
 
 } // namespace
-
-void Evaluation::forEachBatch(const char *phase, void (RankProgram::*work)(),
-                              std::int64_t perMeeting,
-                              const std::function<void(std::int64_t)> &visit,
-                              const std::function<void()> &meet) {
-  Rank &rank = run.rank;
-  std::int64_t samples = run.job.evaluation.samples,
-               batch = program.inputBatch();
-  std::int64_t batches = (samples + batch - 1) / batch;
-  // The last batch is filled up with samples from the beginning.
-  auto idOf = [=](std::int64_t index, std::int64_t place) {
-    return (index * batch + place) % samples;
-  };
-  std::unique_ptr<Loader> loader =
-      run.steps->makeLoader(run.job.evaluation, batches, idOf);
-  for (std::int64_t index = 0; index < batches && !run.signal; ++index) {
-    if (loader)
-      run.steps->takeInputs(*loader);
-    // Random numbers depend on the place in the data only: each global batch
-    // is a step of its own, of a number that training does not use.
-    std::int64_t sample = index * batch;
-    std::int64_t period =
-        program.globalBatch % batch == 0 ? program.globalBatch : batch;
-    std::int64_t step = std::exchange(rank.stepIndex, -1 - sample / period);
-    rank.firstSample = sample % period;
-    run.steps->issue(phase, index + 1, work);
-    rank.stepIndex = step;
-    rank.firstSample = 0;
-    run.steps->finishStreams();
-    visit(std::min(batch, samples - index * batch));
-    if ((index + 1) % perMeeting != 0 && index + 1 < batches)
-      continue;
-    if (meet)
-      meet();
-    run.agree();
-  }
-}
 
 void Evaluation::evaluate() {
   enum Sum {
@@ -120,16 +89,9 @@ void Evaluation::evaluate() {
   double sums[count] = {};
   ScoreSums scores(program);
   auto add = [&](std::int64_t counting) {
-    // Each element once, without the samples that fill the last batch up.
     auto valuesOf = [&](const std::optional<Tensor> &tensor) {
-      if (!tensor || !ownsTile(program, *tensor, run.world.rank))
-        return std::vector<float>();
-      std::vector<float> values = run.valuesOf(*tensor);
-      Tile tile = tileOf(program, *tensor, run.world.rank);
-      tile.size[0] =
-          std::clamp<std::int64_t>(counting - tile.start[0], 0, tile.size[0]);
-      values.resize(tile.elements());
-      return values;
+      return tensor ? countedValuesOf(run, *tensor, counting)
+                    : std::vector<float>();
     };
     for (float loss : valuesOf(program.evalLoss)) {
       sums[losses] += loss;
@@ -151,7 +113,8 @@ void Evaluation::evaluate() {
         scores.add(i, tileOf(program, program.evalSums[i], run.world.rank),
                    values);
   };
-  forEachBatch("eval", &RankProgram::eval, batchesPerMeeting(), add);
+  forEachBatch(run, run.job.evaluation, "eval", &RankProgram::eval,
+               batchesPerMeeting(program), add);
   if (run.signal)
     return;
   RankLog::Doing doing(run.log, Activity::ranks);
@@ -166,7 +129,7 @@ void Evaluation::evaluate() {
     std::fprintf(stderr,
                  "warning: all labels of %s are ignored; it has no mean loss\n",
                  run.job.evaluation.name.c_str());
-  Metrics::Evaluation result;
+  EvaluationResult result;
   result.step = evaluatedStep = state.step;
   result.samples = run.job.evaluation.samples;
   result.loss = sums[losses] / weight;
@@ -179,16 +142,29 @@ void Evaluation::evaluate() {
   result.scores = scores.finish(run.world, result.samples);
   if (run.isFirst())
     report(result);
+  if (options.tracksBest())
+    compareWithBest(result);
+}
 
-  const std::string &best = options.keepBest;
-  if (best.empty() || !(result.loss < state.bestEvalLoss.value_or(INFINITY)))
+void Evaluation::compareWithBest(const EvaluationResult &result) {
+  const BestMetric &metric = options.bestMetric;
+  double value = metric.valueIn(result);
+  if (!metric.improves(value, state.bestValue)) {
+    // A run that is continued must stop where an unbroken one would.
+    state.staleEvaluations +=
+        plan && state.step > plan->first && isRegular(state.step);
     return;
-  run.saveParameters(best);
-  state.bestEvalLoss = result.loss;
+  }
+  state.bestValue = value;
+  state.bestStep = state.step;
+  state.staleEvaluations = 0;
+  if (options.keepBest.empty())
+    return;
+  run.saveParameters(options.keepBest);
   if (run.isLoggingRank())
     std::printf("best so far         step %lld, written to '%s'\n",
                 static_cast<long long>(state.step),
-                joinPath(best, kParametersFile).c_str());
+                joinPath(options.keepBest, kParametersFile).c_str());
 }
 
 static void printByClass(const char *name, const std::vector<double> &scores) {
@@ -209,7 +185,7 @@ static void printByClass(const char *name, const std::vector<double> &scores) {
     std::printf(" and %zu more in the metrics", scores.size() - kMostPrinted);
 }
 
-void Evaluation::report(const Metrics::Evaluation &result) {
+void Evaluation::report(const EvaluationResult &result) {
   run.metrics->evaluation(result);
   if (!run.isLoggingRank())
     return;
@@ -223,7 +199,7 @@ void Evaluation::report(const Metrics::Evaluation &result) {
     std::printf(", %s %.6g", name.c_str(), value);
   std::printf(" on %lld samples of %s", static_cast<long long>(result.samples),
               run.job.evaluation.name.c_str());
-  if (options.evalEvery > 0)
+  if (options.evaluatesRegularly())
     std::printf(" after step %lld", static_cast<long long>(result.step));
   printByClass("Dice", result.scores.dice);
   printByClass("IoU", result.scores.iou);
@@ -282,10 +258,10 @@ void Evaluation::predict() {
   std::int64_t bytes = 1;
   for (const Tensor &tensor : program.predictions)
     bytes += elementsOf(tensor.dims) * std::int64_t(sizeOf(tensor.type));
-  forEachBatch(
-      "predict", &RankProgram::predict,
-      std::clamp<std::int64_t>(kMostKeptBytes / bytes, 1, batchesPerMeeting()),
-      keep, write);
+  forEachBatch(run, run.job.evaluation, "predict", &RankProgram::predict,
+               std::clamp<std::int64_t>(kMostKeptBytes / bytes, 1,
+                                        batchesPerMeeting(program)),
+               keep, write);
   if (run.signal || !run.isFirst())
     return;
   for (auto &writer : writers)

@@ -7,6 +7,7 @@
 
 #include "train/Identity.h"
 
+#include "data/Preferences.h"
 #include "data/PythonDataset.h"
 #include "io/Digest.h"
 
@@ -67,7 +68,8 @@ static RunIdentity::Texts digestsOfData(const Program &program,
   RunIdentity::Texts digests;
   for (std::size_t i = 0; i < data.sources.size(); ++i)
     if (const Input &input = program.inputs[i];
-        data.sources[i] && !input.onlyPredicts)
+        data.sources[i] && !input.onlyPredicts &&
+        &input != referenceInputOf(program))
       digests[input.tensor.name] =
           data.dataset ? data.dataset->digest
           : data.isOnDisk
@@ -76,15 +78,27 @@ static RunIdentity::Texts digestsOfData(const Program &program,
   return digests;
 }
 
-static std::string digestOfEvaluation(const Program &program,
-                                      const DataSet &data,
-                                      const RunIdentity::Texts &settings) {
+static Digest digestOfInputs(const Program &program, const DataSet &data) {
   Digest digest;
   for (const auto &each : digestsOfData(program, data))
     digest.add(each.second);
+  return digest;
+}
+
+std::string partita::digestOfData(const Program &program, const DataSet &data) {
+  return digestOfInputs(program, data).str();
+}
+
+static std::string digestOfEvaluation(const Program &program,
+                                      const DataSet &data,
+                                      const RunIdentity::Texts &settings,
+                                      const BestMetric &metric) {
+  Digest digest = digestOfInputs(program, data);
+  if (metric.name != "loss" || metric.isMaximized)
+    digest.add(metric.name + (metric.isMaximized ? ":max" : ":min"));
   for (const char *flag :
        {"--loss", "--output", "--class-axis", "--ignore-index",
-        "--label-smoothing", "--class-weights", "--huber-delta"})
+        "--label-smoothing", "--class-weights", "--huber-delta", "--dpo-beta"})
     if (auto found = settings.find(flag); found != settings.end())
       digest.add(found->first + found->second);
   return digest.str();
@@ -99,8 +113,8 @@ RunIdentity partita::identifyRun(const Program &program, const Options &options,
   identity.startWeights = model.startDigest();
   identity.modelWeights = model.ownDigest();
   identity.data = digestsOfData(program, training);
-  if (!options.keepBest.empty())
-    identity.evaluation =
-        digestOfEvaluation(program, evaluation, identity.settings);
+  if (options.tracksBest())
+    identity.evaluation = digestOfEvaluation(
+        program, evaluation, identity.settings, options.bestMetric);
   return identity;
 }

@@ -22,6 +22,10 @@ RunIdentity identifyRun(const Program &program, const Options &options,
                         ModelValues &model, const DataSet &training,
                         const DataSet &evaluation);
 
+/// Returns a digest of evenly spread samples, which are all of a small data
+/// set.
+std::string digestOfData(const Program &program, const DataSet &data);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_TRAIN_IDENTITY_H

@@ -50,11 +50,22 @@ void Job::openInputs(const std::string &serverName,
     plan.emplace(options, training, program.globalBatch, checkpoints.start());
   }
   if (options.evaluates() || !options.predict.empty()) {
-    evaluation = openEvaluationData(program, options.data, options.seed,
+    // The best step is told by the subset val of --data, if it has one.
+    DataOptions &source = evaluationOptions = options.data;
+    bool choosesBlindly = options.tracksBest() && source.evalPath.empty() &&
+                          source.validationSplit == 0;
+    if (choosesBlindly && options.predict.empty() && !server)
+      source.evalPath = source.path;
+    evaluation = openEvaluationData(program, source, options.seed,
                                     /*withLabels=*/options.evaluates(),
                                     !options.predict.empty(), server);
     if (evaluation.samples == 0)
       throw Error(evaluation.name + " has no samples to evaluate");
+    if (choosesBlindly && evaluation.samples == training.samples)
+      evaluation.notes.emplace_back(
+          "the best step is chosen on --data; unless that has a subset val, "
+          "this is the training data, so give --eval-data or "
+          "--validation-split");
   }
   if (options.debugCollectives) {
     std::string certificate =
@@ -77,6 +88,12 @@ static safetensors::Metadata trainingNotesOf(const Program &program,
     if (flag == "--lora-dropout")
       notes[kLoraDropoutNote] = value;
   return notes;
+}
+
+bool Job::isFinished() const {
+  bool hasStopped = options.patience > 0 && resumption.keepsBest &&
+                    checkpoints.start().staleEvaluations >= options.patience;
+  return plan && plan->first > 0 && (plan->first == plan->last || hasStopped);
 }
 
 void Job::describe(const std::string &digests) {
@@ -104,8 +121,13 @@ void Job::describe(const std::string &digests) {
   describeReplicas(program, index);
   if (resumed || checkpoints.store)
     index.identity = identifyRun(program, options, model, training, evaluation);
-  if (resumed)
-    resumption = compareRuns(*resumed, index, options);
+  if (!resumed)
+    return;
+  hasStartWeights =
+      index.identity.startWeights == resumed->index.identity.startWeights;
+  resumption = compareRuns(*resumed, index, options);
+  if (isFinished())
+    refuseChanges(*resumed, resumption, options);
   for (const std::string &warning : resumption.warnings)
     std::fprintf(stderr, "warning: %s\n", warning.c_str());
 }

@@ -68,18 +68,27 @@ public:
   CheckpointIndex index;
   Resumption resumption;
   HostState hostState;
+  /// Checkpoints keep DataSet::reference here. Rank 0 fills it.
+  HostState referenceState;
+  /// Rank 0 knows whether the arenas begin with the weights of the run's first
+  /// step, which a command that resumes need not give.
+  bool hasStartWeights = true;
   /// Rank 0 adds keys to the file of --status here.
   std::map<std::string, std::string> findings;
 
 private:
   /// Returns true if the run compares or saves the model's weights.
   bool identifiesWeights() const;
+  /// Returns true if the resumed run has no step left.
+  bool isFinished() const;
   /// `serverName` is the SampleServer's, for runs with a Dataset.
   void openInputs(const std::string &serverName,
                   const VariableFilter &needs = {});
   /// `digests` are results of ModelValues::digestsOfStages.
   void describe(const std::string &digests = "");
 
+  /// The sources of `evaluation` refer to these.
+  DataOptions evaluationOptions;
   std::mutex saverMutex;
   Saver *saver = nullptr;
 };

@@ -24,8 +24,6 @@ public:
   using Callback::Callback;
 
   void onRunBegin() override {
-    if (run.isFirst())
-      run.metrics.emplace(options, state.step);
     if (run.isLoggingRank())
       greet();
   }
@@ -134,6 +132,14 @@ void Logging::onTrainBegin() {
   if (run.isLoggingRank() && plan->first > 0 && plan->first == plan->last)
     std::printf("note: no step is left; --steps and --epochs count from the "
                 "start of the whole run\n");
+  if (run.isFirst() && options.lr > 0 && plan->first > 0 &&
+      plan->first < plan->last &&
+      options.schedule.rate(options.lr, plan->first, plan->last) == 0)
+    std::fprintf(
+        stderr,
+        "warning: the schedule has reached the rate 0, so further steps "
+        "learn nothing; raise --schedule-steps, or give --lr-schedule "
+        "constant\n");
 }
 
 void Logging::onStepEnd(StepResult &result) {

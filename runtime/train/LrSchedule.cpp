@@ -8,19 +8,45 @@
 #include "train/LrSchedule.h"
 
 #include "base/CommandLine.h"
+#include "text/Quantity.h"
 
 #include <algorithm>
 #include <cmath>
+#include <sstream>
 
 using namespace partita;
+
+bool LrSchedule::setWarmup(const std::string &text) {
+  std::string hint;
+  std::optional<std::int64_t> count = parseWholeNumber(text, hint);
+  warmup = count.value_or(0);
+  warmupShare = 0;
+  if (count)
+    return warmup >= 0;
+  std::istringstream words(text);
+  std::string unit;
+  if (!(words >> warmupShare))
+    return false;
+  std::getline(words >> std::ws, unit);
+  if (unit == "%")
+    warmupShare /= 100;
+  return (unit.empty() || unit == "%") && warmupShare >= 0 && warmupShare < 1;
+}
 
 void LrSchedule::addOptions(CommandLine &line) {
   line.choice(
       "--lr-schedule",
       {"constant", "linear", "cosine", "polynomial", "step", "inverse-sqrt"},
       "how the learning rate decays (default constant)", kind);
-  line.integer("--warmup", "N", "raise the learning rate from 0 over N steps",
-               warmup, 0);
+  line.option(
+      "--warmup", "N",
+      "raise the learning rate from 0 over N steps, or over a share of "
+      "the schedule such as 0.05 or 5%",
+      [this](const std::string &given) {
+        return setWarmup(given)
+                   ? ""
+                   : "a number of steps, or a share below 1 such as 0.05 or 5%";
+      });
   line.integer("--schedule-steps", "N",
                "end the decay after N steps (default: the length of the run)",
                steps, 1);
@@ -37,11 +63,13 @@ void LrSchedule::addOptions(CommandLine &line) {
 
 double LrSchedule::rate(double peak, std::int64_t done,
                         std::int64_t all) const {
-  if (done < warmup)
-    return peak * double(done) / double(warmup);
   all = steps.value_or(all);
-  double progress = std::min(1.0, double(done - warmup) /
-                                      std::max(1.0, double(all - warmup)));
+  // A share is rounded up, as in transformers.
+  auto rising = warmup + std::int64_t(std::ceil(warmupShare * double(all)));
+  if (done < rising)
+    return peak * double(done) / double(rising);
+  double progress = std::min(1.0, double(done - rising) /
+                                      std::max(1.0, double(all - rising)));
   if (kind == "linear")
     return minimum + (peak - minimum) * (1 - progress);
   if (kind == "cosine")
@@ -53,9 +81,9 @@ double LrSchedule::rate(double peak, std::int64_t done,
     return std::max(minimum, peak * std::pow(gamma, double(decays)));
   }
   if (kind == "inverse-sqrt") {
-    double timescale = warmup > 0 ? double(warmup) : 10000;
+    double timescale = rising > 0 ? double(rising) : 10000;
     return std::max(minimum,
-                    peak / std::sqrt(1 + double(done - warmup) / timescale));
+                    peak / std::sqrt(1 + double(done - rising) / timescale));
   }
   return peak;
 }

@@ -22,7 +22,9 @@ class CommandLine;
 
 struct LrSchedule {
   std::string kind = "constant";
+  /// The warm-up is given in steps, or else as a share of the schedule.
   std::int64_t warmup = 0;
+  double warmupShare = 0;
   /// Where the decay ends; absent: at the end of the run.
   std::optional<std::int64_t> steps;
   double minimum = 0;
@@ -32,6 +34,8 @@ struct LrSchedule {
   /// The exponent of the kind "polynomial" is that of nnU-Net by default.
   double power = 0.9;
 
+  /// Returns false unless `text` is a number of steps or a share.
+  bool setWarmup(const std::string &text);
   void addOptions(CommandLine &line);
   /// The rate after `done` of the run's `all` steps.
   double rate(double peak, std::int64_t done, std::int64_t all) const;

@@ -16,7 +16,10 @@
 #include "base/ServerGroups.h"
 #include "data/FileNames.h"
 #include "data/OpenData.h"
+#include "text/Quantity.h"
+#include "text/Spelling.h"
 
+#include <algorithm>
 #include <cctype>
 #include <set>
 #include <sstream>
@@ -45,7 +48,8 @@ static bool isRecipe(const std::string &name) {
                                               "--normalize",
                                               "--interpolation",
                                               "--flip-axes",
-                                              "--lr-power"};
+                                              "--lr-power",
+                                              "--validation-split"};
   return names.count(name) > 0;
 }
 
@@ -130,6 +134,10 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
       .naming(Path::input,
               [](const std::string &given) { return given == "auto"; })
       .common("continue from the newest checkpoint in DIR");
+  line.choice("--if-finished", {"note", "refuse"},
+              "what to do if a resumed run has no step left, but other data or "
+              "options of training (default note; for partita train, refuse)",
+              o.ifFinished);
   line.choice(
       "--snapshots", {"auto", "shared", "first", "off"},
       "shared: ranks with the same state each keep a shard of it for "
@@ -176,12 +184,33 @@ void partita::addProgramOptions(CommandLine &line, Options &o,
   line.heading("Evaluation and results");
   line.toggle("--eval", "print loss and accuracy on --data", o.eval)
       .common("print loss and accuracy");
-  line.integer("--eval-every", "N", "evaluate every N steps and at the end",
-               o.evalEvery, 1);
+  line.option("--eval-every", "N|epoch",
+              "evaluate every N steps or after each epoch, and at the end",
+              [&o](const std::string &given) {
+                std::string hint;
+                o.evalsEachEpoch = isKeyword(given, "epoch");
+                o.evalEvery = parseWholeNumber(given, hint).value_or(0);
+                return o.evaluatesRegularly()
+                           ? ""
+                           : "a positive number of steps, or epoch";
+              });
   line.integer("--top-k", "K", "also report top-K accuracy", o.topK, 1);
   line.text("--keep-best", "DIR",
-            "write the parameters with the lowest evaluation loss to DIR",
-            o.keepBest, Path::outputDirectory);
+            "write the parameters of the best evaluation to DIR", o.keepBest,
+            Path::outputDirectory);
+  line.option(
+      "--best-metric", "NAME[:min|max]",
+      "the figure that tells the best evaluation, such as accuracy or "
+      "dice (default loss); losses and errors are minimised, and others "
+      "maximised",
+      [&o](const std::string &given) {
+        std::optional<BestMetric> metric = BestMetric::parse(given);
+        o.bestMetric = metric.value_or(o.bestMetric);
+        return metric ? "" : "a name, perhaps with :min or :max";
+      });
+  line.integer("--early-stopping", "N",
+               "end the run after N evaluations in a row that are not the best",
+               o.patience, 1);
   line.text(
       "--predict", "OUT",
       "write the model's outputs: OUT.npy, or a directory with one file each",
@@ -290,6 +319,19 @@ void partita::checkOptions(const Options &options) {
     throw UsageError(
         "--workers is for a Dataset, expected --data FILE.py:NAME; "
         "image files are decoded by --data-threads");
+  if (options.data.validationSplit > 0 && !options.data.evalPath.empty())
+    throw UsageError("--validation-split and --eval-data exclude each other");
+  if (options.data.validationSplit > 0 && !options.data.datasets().empty())
+    throw UsageError(
+        "--validation-split applies to files; split a Dataset with "
+        "torch.utils.data.random_split, and give --eval-data");
+  if (options.patience > 0 && !options.evaluatesRegularly())
+    throw UsageError(
+        "--early-stopping needs evaluations, expected --eval-every N "
+        "or --eval-every epoch");
+  if (options.bestMetric.name != "loss" && !options.tracksBest())
+    throw UsageError("--best-metric is for --keep-best or --early-stopping, "
+                     "expected one of them");
   if (!options.data.evalPath.empty() && !options.evaluates() &&
       options.predict.empty())
     throw UsageError("--eval-data is given, and neither --eval nor --predict");
@@ -325,6 +367,10 @@ static void checkAgainstProgram(const Options &options,
   if (options.topK > 0 && !program.evalLabelRank)
     throw UsageError("--top-k: this program has no class scores, expected one "
                      "with a cross-entropy loss");
+  if (NameList names = BestMetric::namesOf(program, options.topK);
+      !std::count(names.begin(), names.end(), options.bestMetric.name))
+    throw UsageError("--best-metric: found '" + options.bestMetric.name +
+                     "', expected one of " + quoteNames(names));
   if (options.channel == "nccl" && program.target != "cuda")
     throw UsageError("--channel: found 'nccl', expected mpi or threads; this "
                      "program was compiled for CPUs");
@@ -405,6 +451,7 @@ void partita::adoptRecipe(Options &options,
     if (!value.empty())
       words.back().append("=").append(value);
   }
+  options.adopted = words;
   CommandLine line("", "", "");
   addProgramOptions(line, options, program);
   if (std::string error = line.parseSilently(words).error; !error.empty())

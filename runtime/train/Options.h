@@ -16,6 +16,7 @@
 
 #include "data/DataOptions.h"
 #include "partita/program.h"
+#include "train/BestMetric.h"
 #include "train/LrSchedule.h"
 
 #include <optional>
@@ -55,8 +56,12 @@ struct Options {
   LrSchedule schedule;
   /// The options that a checkpoint remembers, as they were given.
   std::map<std::string, std::string> recipe;
+  /// These words of the recipe come from the checkpoint, and were not given.
+  std::vector<std::string> adopted;
 
   std::string checkpoint, resume;
+  /// "note" or "refuse": what becomes of changes to a run without steps left.
+  std::string ifFinished = "note";
   /// Steps between checkpoints; 0: the seconds count.
   std::int64_t checkpointSteps = 0;
   /// If the time is not given, it follows from what a checkpoint costs.
@@ -68,7 +73,12 @@ struct Options {
   std::int64_t evalEvery = 0, topK = 0;
   /// Steps between two lines on the load of experts; 0 for none.
   std::int64_t expertLoadEvery = 10;
+  bool evalsEachEpoch = false;
   std::string keepBest;
+  BestMetric bestMetric;
+  /// --early-stopping ends the run after this many evaluations without a better
+  /// value; 0 for never.
+  std::int64_t patience = 0;
   /// A .npy file or a folder, or empty.
   std::string predict;
 
@@ -112,7 +122,7 @@ struct Options {
   /// Training is what a program does unless it is asked only to evaluate or to
   /// predict.
   bool trains() const {
-    return epochs || steps || evalEvery > 0 ||
+    return epochs || steps || evaluatesRegularly() ||
            (!eval && predict.empty() && !selfCheck);
   }
   /// Returns the seconds between checkpoints of which each takes `cost`
@@ -121,7 +131,12 @@ struct Options {
   bool takesSnapshots() const {
     return trains() && !(save.empty() && checkpoint.empty());
   }
-  bool evaluates() const { return eval || evalEvery > 0; }
+  bool evaluatesRegularly() const { return evalEvery > 0 || evalsEachEpoch; }
+  bool evaluates() const {
+    return eval || evaluatesRegularly() ||
+           (data.validationSplit > 0 && trains());
+  }
+  bool tracksBest() const { return !keepBest.empty() || patience > 0; }
   bool predictsToFile() const {
     return predict.size() > 4 && predict.substr(predict.size() - 4) == ".npy";
   }

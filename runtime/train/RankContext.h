@@ -35,6 +35,12 @@ struct RankContext {
   bool isFirst() const { return world.rank == 0; }
   bool isLoggingRank() const { return isFirst() && !job.options.quiet; }
 
+  /// True once --early-stopping has lost its patience.
+  bool stopsEarly() const {
+    return job.options.patience > 0 &&
+           state.staleEvaluations >= job.options.patience;
+  }
+
   /// Calls `work` and counts its time as waiting.
   void waitFor(Activity activity, const std::function<void()> &work);
   /// Makes `fault` and `signal` those of all ranks. The streams are idle.

@@ -19,9 +19,9 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   // Logging reports what those before it have measured, and a checkpoint
   // records the result of the evaluation at the same step.
   Callbacks callbacks;
-  for (auto make :
-       {makeGradientInspection, makeBalance, makeTraceFile, makeReplicaChecks,
-        makeExpertLoad, makeEvaluation, makeLogging, makeCheckpointing})
+  for (auto make : {makeGradientInspection, makeBalance, makeTraceFile,
+                    makeReplicaChecks, makeExpertLoad, makeEvaluation,
+                    makeLogging, makeReference, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;
 }
@@ -109,11 +109,14 @@ void partita::runRank(RankContext &run, const Callbacks &callbacks,
   if (job.options.selfCheck)
     return runSelfCheck(run, checks);
   scanLabels(run);
-  if (job.plan) {
+  if (job.plan)
     run.sync->check(job.training, job.options.data.shuffle,
                     /*hasThreads=*/job.beacons[run.world.rank] != nullptr);
+  // A start that is refused must leave the metrics of the run as they are.
+  if (run.isFirst())
+    run.metrics.emplace(job.options, run.state.step);
+  if (job.plan)
     runTrainingLoop(run, callbacks);
-  }
   notify(callbacks, &Callback::onSave);
   notify(callbacks, &Callback::onRunEnd);
 }

@@ -117,7 +117,7 @@ void Metrics::addByClass(Json &figures, const std::string &name,
   figures["eval_" + name + "_by_class"] = byClass;
 }
 
-void Metrics::evaluation(const Evaluation &evaluation) {
+void Metrics::evaluation(const EvaluationResult &evaluation) {
   std::int64_t step = evaluation.step;
   Json figures = {{"eval_after_step", step}};
   add(figures, "eval_loss", "eval/loss", step, evaluation.loss);

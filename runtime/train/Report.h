@@ -56,13 +56,7 @@ public:
   };
   void step(const Step &step);
 
-  struct Evaluation {
-    std::int64_t step = 0, samples = 0;
-    double loss = 0;
-    std::optional<double> accuracy, perplexity, topKAccuracy;
-    Scores scores;
-  };
-  void evaluation(const Evaluation &evaluation);
+  void evaluation(const EvaluationResult &evaluation);
 
   void consensus(std::int64_t step, double distance);
 

@@ -43,16 +43,19 @@ public:
   Resumption run() {
     if (std::string note = noteOnReplicas(before, now); !note.empty())
       result.notes.push_back(note);
-    compare("the model", before.model, now.model);
+    compare("the model", before.model, now.model, /*changesTraining=*/false);
     compare("the batch size", std::to_string(before.batch),
             std::to_string(now.batch));
     compareData();
     for (const auto &each : now.options)
       if (each.first != "--lr" || !before.identity.lr)
         compare(each.first, valueOf(before.options, each.first),
-                valueOf(now.options, each.first));
-    if (options.trains())
+                valueOf(now.options, each.first),
+                each.first != "--steps" && each.first != "--epochs");
+    if (options.trains()) {
       compareRates();
+      noteAdopted();
+    }
     compareSettings();
     compareWeights();
     compareBest();
@@ -61,10 +64,21 @@ public:
 
 private:
   void compare(const std::string &what, const std::string &was,
-               const std::string &is) {
-    if (was != is)
-      result.notes.push_back(what + " was " + was +
-                             " in the checkpoint and is " + is + " now");
+               const std::string &is, bool changesTraining = true) {
+    if (was == is)
+      return;
+    result.notes.push_back(what + " was " + was + " in the checkpoint and is " +
+                           is + " now");
+    if (changesTraining)
+      result.changes.push_back(result.notes.back());
+  }
+
+  void noteAdopted() {
+    std::string flags;
+    for (const std::string &word : options.adopted)
+      flags += " " + word;
+    if (!flags.empty())
+      result.notes.push_back("the run keeps" + flags + " from its checkpoint");
   }
 
   void compareData() {
@@ -78,12 +92,14 @@ private:
           was != before.identity.data.end() && was->second != digest &&
           isOfCentres(was->second) == isOfCentres(digest))
         inputs += (inputs.empty() ? "'" : ", '") + name + "'";
-    if (!inputs.empty())
-      result.notes.push_back(
-          "the training data differs from the checkpoint's in " + inputs +
-          "; the run goes on at sample " +
-          std::to_string(before.state.position.sample) + " of epoch " +
-          std::to_string(before.state.position.epoch + 1));
+    if (inputs.empty())
+      return;
+    result.changes.push_back(
+        "the training data differs from the checkpoint's in " + inputs);
+    result.notes.push_back(
+        result.changes.back() + "; the run goes on at sample " +
+        std::to_string(before.state.position.sample) + " of epoch " +
+        std::to_string(before.state.position.epoch + 1));
   }
 
   void compareRates() {
@@ -114,12 +130,14 @@ private:
       for (const auto &each : *texts)
         names.insert(each.first);
     names.erase("--lr");
-    if (names.erase("graph") > 0 &&
-        valueOf(was, "graph") != valueOf(is, "graph"))
-      result.notes.emplace_back("the operators or constants of the model "
-                                "differ from those of the checkpoint's");
+    if (valueOf(was, "graph") != valueOf(is, "graph"))
+      result.changes.push_back(
+          result.notes.emplace_back("the operators or constants of the model "
+                                    "differ from those of the checkpoint's"));
+    // The other names describe the model, for which its graph stands.
     for (const std::string &name : names)
-      compare(name, valueOf(was, name), valueOf(is, name));
+      if (name.rfind("--", 0) == 0)
+        compare(name, valueOf(was, name), valueOf(is, name));
   }
 
   void compareWeights() {
@@ -130,27 +148,32 @@ private:
                     !areKnownToDiffer(was.modelWeights, is.modelWeights)
               : !areKnownToDiffer(was.startWeights, is.startWeights))
       return;
-    result.warnings.push_back(
+    result.changes.push_back(
         (isOwn ? "the model's initial weights"
                : "the weights of '" + options.weights + "'") +
-        " are not those that the run of '" + path +
-        "' started from, and are not used: the run goes on with the "
+        " are not those that the run of '" + path + "' started from");
+    result.warnings.push_back(
+        result.changes.back() +
+        ", and are not used: the run goes on with the "
         "checkpoint's. To train them, start a new run with another "
         "--checkpoint "
         "(partita train: --run-dir)");
   }
 
   void compareBest() {
-    if (options.keepBest.empty() || !before.state.bestEvalLoss)
+    if (!options.tracksBest() || !before.state.bestValue)
       return;
     std::string reason;
     if (areKnownToDiffer(before.identity.evaluation, now.identity.evaluation))
       reason = "the evaluation data or the loss has changed";
-    else if (!fileExists(joinPath(options.keepBest, kParametersFile)))
+    else if (!options.keepBest.empty() &&
+             !fileExists(joinPath(options.keepBest, kParametersFile)))
       reason = "'" + options.keepBest + "' does not have the best parameters";
     result.keepsBest = reason.empty();
     if (!result.keepsBest)
-      result.notes.push_back("--keep-best starts afresh, because " + reason);
+      result.notes.push_back(
+          (options.keepBest.empty() ? "--early-stopping" : "--keep-best") +
+          (" starts afresh, because " + reason));
   }
 
   const std::string &path;
@@ -167,8 +190,11 @@ void partita::continueOptions(Options &options, const CheckpointIndex &before,
   Texts settings(program.settings.begin(), program.settings.end());
   // A program without settings does not tell whether its rate was chosen.
   if (options.recipe.count("--lr") == 0 && !settings.empty() &&
-      settings.count("--lr") == 0)
-    options.lr = before.identity.lr.value_or(options.lr);
+      settings.count("--lr") == 0 && before.identity.lr &&
+      *before.identity.lr != options.lr) {
+    options.lr = *before.identity.lr;
+    options.adopted.push_back("--lr=" + formatShortest(options.lr));
+  }
 }
 
 Resumption partita::compareRuns(const Checkpoint &resumed, CheckpointIndex &now,
@@ -178,7 +204,25 @@ Resumption partita::compareRuns(const Checkpoint &resumed, CheckpointIndex &now,
   now.identity.startWeights = before.startWeights;
   if (before.lr)
     now.identity.modelWeights = before.modelWeights;
-  if (options.keepBest.empty())
+  if (!options.tracksBest())
     now.identity.evaluation = before.evaluation;
   return result;
+}
+
+void partita::refuseChanges(const Checkpoint &finished,
+                            const Resumption &resumption,
+                            const Options &options) {
+  bool onlyUsesModel =
+      options.epochs == 0 || options.steps == 0 || !options.predict.empty();
+  if (options.ifFinished != "refuse" || onlyUsesModel ||
+      resumption.changes.empty())
+    return;
+  std::string changes;
+  for (const std::string &change : resumption.changes)
+    changes += change + "; ";
+  throw Error("the run has finished after step " +
+              std::to_string(finished.index.state.step) +
+              ", so no step would use what has changed: " + changes +
+              "start anew with --restart or another --run-dir, go on with more "
+              "--epochs or --steps, or only evaluate with --epochs 0");
 }

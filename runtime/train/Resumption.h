@@ -19,7 +19,9 @@ struct Resumption {
   std::vector<std::string> notes;
   /// What the user has given, but the resumed run does not use.
   std::vector<std::string> warnings;
-  /// False if the checkpoint's best evaluation loss is no measure for this run.
+  /// Those of both that would change what further steps compute.
+  std::vector<std::string> changes;
+  /// False if the checkpoint's best evaluation is no measure for this run.
   bool keepsBest = true;
 };
 
@@ -32,6 +34,11 @@ void continueOptions(Options &options, const CheckpointIndex &before,
 /// inherits from that: its start weights, and whatever it does not measure.
 Resumption compareRuns(const Checkpoint &resumed, CheckpointIndex &now,
                        const Options &options);
+
+/// Throws `Error` if --if-finished refuses the changes to a run that has no
+/// step left.
+void refuseChanges(const Checkpoint &finished, const Resumption &resumption,
+                   const Options &options);
 
 } // namespace partita
 

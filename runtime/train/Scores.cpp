@@ -48,6 +48,10 @@ std::vector<double> ScoreSums::find(const std::string &name) const {
 Scores ScoreSums::finish(World &world, std::int64_t samples) {
   for (std::vector<double> &sum : columns)
     world.sum(sum.data(), int(sum.size()));
+  return scores(samples);
+}
+
+Scores ScoreSums::scores(std::int64_t samples) const {
   Scores scores;
   for (std::size_t i = 0; i < columns.size(); ++i) {
     const std::string &result = program.evalSums[i].name;

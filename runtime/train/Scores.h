@@ -26,6 +26,13 @@ struct Scores {
                        std::size_t first = 0);
 };
 
+struct EvaluationResult {
+  std::int64_t step = 0, samples = 0;
+  double loss = 0;
+  std::optional<double> accuracy, perplexity, topKAccuracy;
+  Scores scores;
+};
+
 /// Adds up Program::evalSums over the samples of an evaluation.
 class ScoreSums {
 public:
@@ -36,6 +43,8 @@ public:
            const std::vector<float> &values);
   /// All ranks call this after the last of `samples`.
   Scores finish(World &world, std::int64_t samples);
+  /// Returns the scores of the sums as they are.
+  Scores scores(std::int64_t samples) const;
 
 private:
   /// Returns the columns of a sum, or none if the program lacks it.

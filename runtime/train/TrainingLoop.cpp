@@ -87,7 +87,7 @@ void TrainingLoop::train() {
   run.closing = {};
   double waitedBefore = run.waitedSeconds();
   start = Clock::now();
-  while (state.step < plan.last && !run.signal) {
+  while (state.step < plan.last && !run.signal && !run.stopsEarly()) {
     run.log.beginStep(state.step + 1);
     StepResult result = step(mayIssueAhead());
     StopRequest agreed =

@@ -16,6 +16,7 @@
 #include "base/Parallel.h"
 #include "base/Replicas.h"
 #include "io/ArrayView.h"
+#include "io/TrainingNotes.h"
 
 #include <algorithm>
 #include <cstdio>
@@ -190,6 +191,7 @@ void partita::saveModel(const Program &program, const HostState &host,
                         World &world, const Rank &rank) {
   std::vector<const Tensor *> tensors = modelVariables(program, host);
   SafetensorsWriter writer = announceTensors(program, tensors, "", host);
+  writer.note(kStepNote, std::to_string(step));
   if (world.rank == 0)
     writer.begin(path);
   for (const Tensor *tensor : tensors) {

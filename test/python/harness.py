@@ -13,6 +13,7 @@ import json
 import re
 import shlex
 import subprocess
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -63,6 +64,12 @@ def partita_torch(*command, status=0):
     print("$ partita-torch", shlex.join(words), f"\n{said}", end="", flush=True)
     assert found == status, said
     return said
+
+
+def tune(*flags, status=0):
+    """Runs partita-torch train in a process of its own, which it hands over."""
+    own = "--run-dir model.run --threads 1 --cache-dir cache".split()
+    return run(Path(sys.executable), "-m", "partita_torch", "train", *own, *flags, status=status)
 
 
 def export(*flags, model="hub", length=12, status=0):

@@ -94,13 +94,15 @@ def run(arguments: argparse.Namespace) -> None:
     resnet = build(arguments, "resnet18", resnet18(), 3, 224, 224)
     decoder = build(arguments, "average224", average, 3, 224, 224)
     reader = build(arguments, "average32", average, 3, 32, 32)
-    voxels = nn.Conv3d(1, 2, 1)
+    voxels = nn.Sequential(
+        nn.AdaptiveAvgPool3d(1), nn.Flatten(), nn.Linear(2, 2)
+    )
     os.environ |= {"JPEG_TREE": str(tree), "PARTITA_PYTHON": sys.executable}
     print("samples per second of a Dataset; the ratio's median (range)")
     print(f"{'':<10}{'workers':>8}{'Partita':>10}{'DataLoader':>12}")
     for name, model, program in (
         ("photos", average, decoder),
-        ("Patches", voxels, build(arguments, "voxels", voxels, 1, 64, 64, 64)),
+        ("Patches", voxels, build(arguments, "voxels", voxels, 2, 64, 64, 64)),
         ("tensors", average, reader),
     ):
         data_loader.compare(

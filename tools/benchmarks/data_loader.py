@@ -18,7 +18,7 @@ import numpy as np
 import torch
 from torch import nn
 
-SECONDS = 3
+SECONDS, LEAST_STEPS = 3, 16
 
 
 def rate_of_data_loader(
@@ -33,7 +33,8 @@ def rate_of_data_loader(
     optimizer = torch.optim.SGD(model.parameters(), 0)
     ends: list[float] = []
     for x, y in itertools.takewhile(
-        lambda _: not ends or ends[-1] < ends[0] + SECONDS, batches
+        lambda _: len(ends) < LEAST_STEPS or ends[-1] < ends[0] + SECONDS,
+        batches,
     ):
         nn.functional.cross_entropy(model(x), y).backward()
         optimizer.step()
@@ -70,7 +71,7 @@ def compare(
         rates = []
         for _ in range(rounds):
             theirs = rate_of_data_loader(name, model, batch, workers)
-            steps = int(SECONDS * theirs / batch)
+            steps = max(LEAST_STEPS, int(SECONDS * theirs / batch))
             rates.append(
                 (rate_of_program(name, program, batch, workers, steps), theirs)
             )

@@ -26,11 +26,10 @@ class Repeated:
 
 
 class Patches:
-    """Random crops and flips of a cached volume and its mask."""
+    """Random crops and flips of a cached volume with two channels."""
 
     def __init__(self) -> None:
-        self.volume = torch.randn(1, 128, 128, 128)
-        self.mask = (self.volume[0] > 0).long()
+        self.volume = torch.randn(2, 128, 128, 128)
 
     def __len__(self) -> int:
         return SAMPLES
@@ -38,7 +37,7 @@ class Patches:
     def __getitem__(self, i: int) -> Any:
         box = (..., *(slice(at, at + 64) for at in torch.randint(64, (3,))))
         volume = self.volume[box].flip(-1) * (1 + torch.rand(1))
-        return volume, self.mask[box].flip(-1)
+        return volume, i % 2
 
 
 def photos() -> Repeated:

@@ -17,6 +17,7 @@ partita_add_tool(partita
   Profile.cpp
   Report.cpp
   Reproduce.cpp
+  Results.cpp
   Simulate.cpp
   SlowPaths.cpp
   Train.cpp

@@ -52,6 +52,8 @@ struct Command : CommandLine {
   Words configFiles;
   /// The name and value of each option that took effect, from words or files.
   std::vector<std::pair<std::string, std::string>> givenOptions;
+  /// The options that a file with training data gives to all commands alike.
+  Words optionsForTraining;
   /// The model of a config file is added if there are this many operands.
   size_t operandsBeforeModel = 0;
   Words operands;

@@ -10,6 +10,7 @@
 #include "runtime/text/Quantity.h"
 #include "runtime/text/Spelling.h"
 #include "runtime/text/TextFile.h"
+#include "tools/lib/Launch/RunDirectory.h"
 #include "llvm/ADT/MapVector.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/ADT/StringSet.h"
@@ -36,6 +37,9 @@ using Path = CommandLine::Path;
 using Shape = ConfigEntry::Shape;
 
 constexpr char kModel[] = "--model";
+constexpr llvm::StringLiteral kFirstLine = launch::run_files::kConfigHeading;
+/// A run's config names the directory that it was written in after this.
+constexpr llvm::StringLiteral kOriginLine = "# The run was in ";
 
 /// The commands that take a config file.
 constexpr std::pair<llvm::StringLiteral, int (*)(const Words &)> kCommands[] = {
@@ -119,7 +123,8 @@ StringRef choiceOf(const Option &option, StringRef text) {
 }
 
 bool takesInteger(const Option &option) {
-  return option.value == "N" || option.value == "K";
+  return option.value == "N" || option.value == "K" ||
+         option.value == "N|epoch";
 }
 
 bool mayLackValue(const Option &option) {
@@ -168,6 +173,35 @@ std::string resolve(StringRef path, StringRef configFile) {
   return resolved.empty() ? "." : resolved.str().str();
 }
 
+/// Returns where a path of a run's config is, if it has moved along with the
+/// run.
+std::string followMove(const std::string &path, Path kind,
+                       StringRef configFile) {
+  namespace fs = std::filesystem;
+  auto exists = [&](const fs::path &candidate) {
+    // An output may be missing, and a Dataset's name follows that of its file.
+    std::string file =
+        kind == Path::input
+            ? StringRef(candidate.native()).rsplit(':').first.str()
+            : candidate.parent_path().string();
+    return llvm::sys::fs::exists(candidate.native()) ||
+           llvm::sys::fs::exists(file);
+  };
+  constexpr size_t kHeadingBytes = 8192;
+  std::string heading;
+  if (!fs::path(path).is_absolute() || exists(path) ||
+      !llvm::sys::fs::is_regular_file(configFile) ||
+      readUpTo(configFile.str(), kHeadingBytes, heading))
+    return path;
+  fs::path origin =
+      StringRef(heading).split(kOriginLine).second.split('\n').first.str();
+  std::error_code ignored;
+  fs::path moved = (fs::canonical(configFile.str(), ignored).parent_path() /
+                    fs::path(path).lexically_relative(origin))
+                       .lexically_normal();
+  return !origin.empty() && exists(moved) ? moved.string() : path;
+}
+
 /// Returns the occurrences of an option that an entry stands for.
 llvm::Expected<std::vector<ConfigValue>>
 occurrencesOf(const Option &option, const ConfigEntry &entry, StringRef file) {
@@ -208,8 +242,8 @@ occurrencesOf(const Option &option, const ConfigEntry &entry, StringRef file) {
     values.resize(1);
   }
   for (ConfigValue &value : values)
-    if (option.pathOf(value.text) != Path::none)
-      value.text = resolve(value.text, file);
+    if (Path kind = option.pathOf(value.text); kind != Path::none)
+      value.text = followMove(resolve(value.text, file), kind, file);
   return values;
 }
 
@@ -257,9 +291,26 @@ struct Setting {
   std::string file;
   /// True if the key names its command, as "train.html" does.
   bool isScoped = false;
+  /// True if its file names training data.
+  bool isBesideData = false;
 };
 using Settings =
     llvm::MapVector<std::string, Setting, std::map<std::string, unsigned>>;
+
+/// Returns the option that also gives the length of a run, or "". Whichever of
+/// the two is given later replaces the other.
+std::string otherLengthOf(StringRef option) {
+  return option == "--steps"    ? "--epochs"
+         : option == "--epochs" ? "--steps"
+                                : "";
+}
+
+/// True for a key that partita-torch train has read from the same file.
+bool isCallersKey(StringRef key) {
+  return llvm::any_of(
+      llvm::split(std::getenv("PARTITA_CALLER_KEYS"), ","),
+      [&](StringRef own) { return !own.empty() && isKeyword(key, own); });
+}
 
 /// Adds what a file says about this command, in place of what earlier ones did.
 llvm::Error readSettings(Command &command, const std::string &file,
@@ -270,7 +321,12 @@ llvm::Error readSettings(Command &command, const std::string &file,
   std::vector<Option> options = command.allOptions();
   options.push_back(modelOption(command));
   llvm::StringSet<> seen;
+  bool hasData = llvm::any_of(entries, [](const ConfigEntry &entry) {
+    return isKeyword(entry.key, "data") || isKeyword(entry.key, "synthetic");
+  });
   for (const ConfigEntry &entry : entries) {
+    if (isCallersKey(entry.key))
+      continue;
     if (!seen.insert(foldKeyword(entry.key)).second)
       return faultAt(entry.place, "'" + entry.key +
                                       "' stands here twice; an option that may "
@@ -284,9 +340,12 @@ llvm::Error readSettings(Command &command, const std::string &file,
       return each.set && each.name != "--config" && isKeyword(key, each.name);
     });
     if (isForThis && option != options.end()) {
+      if (auto other = settings.find(otherLengthOf(option->name));
+          other != settings.end() && other->second.file != file)
+        settings.erase(other);
       Setting &setting = settings[option->name];
       if (!setting.isScoped || setting.file != file)
-        setting = {*option, entry, file, !scope.empty()};
+        setting = {*option, entry, file, !scope.empty(), hasData};
     } else if (scope.empty() ? !isKeyOfAnother(command.subcommandName, key)
                              : !hasKey(scope, key)) {
       return unknownKey(command, entry, scope, key);
@@ -298,10 +357,6 @@ llvm::Error readSettings(Command &command, const std::string &file,
 //===----------------------------------------------------------------------===//
 // Writing
 //===----------------------------------------------------------------------===//
-
-/// A file that begins otherwise is the user's.
-constexpr llvm::StringLiteral kFirstLine =
-    "# Written by partita train, which replaces this file at every start.\n";
 
 /// Quotes all but numbers and keywords, so that every YAML library reads a
 /// pattern such as 0.10 or no as text.
@@ -350,8 +405,10 @@ llvm::Error applyConfigFiles(Command &command) {
   for (const std::string &file : command.configFiles)
     if (llvm::Error error = readSettings(command, file, settings))
       return error;
-  for (const auto &given : command.givenOptions)
+  for (const auto &given : command.givenOptions) {
     settings.erase(given.first);
+    settings.erase(otherLengthOf(given.first));
+  }
   for (const auto &[name, setting] : settings) {
     std::vector<ConfigValue> values;
     if (llvm::Error error =
@@ -362,6 +419,8 @@ llvm::Error applyConfigFiles(Command &command) {
       if (std::string fault = setting.option.apply(value.text); !fault.empty())
         return faultAt(value.place, setting.entry.key + ": " + fault);
       command.givenOptions.emplace_back(name, value.text);
+      if (setting.isBesideData && !setting.isScoped)
+        command.optionsForTraining.push_back(name);
     }
   }
   return llvm::Error::success();
@@ -369,7 +428,7 @@ llvm::Error applyConfigFiles(Command &command) {
 
 llvm::Error writeRunConfig(Command &train, CommandLine &shared,
                            const std::string &runDirectory) {
-  std::string file = runDirectory + "/config.yaml", start;
+  std::string file = runDirectory + "/" + launch::run_files::kConfig, start;
   if (!readUpTo(file, kFirstLine.size(), start) &&
       !StringRef(start).starts_with(kFirstLine)) {
     if (llvm::any_of(train.configFiles, [&](const std::string &given) {
@@ -383,6 +442,10 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
   std::string text = kFirstLine.str() +
                      "# partita train --config FILE resumes the run; paths are "
                      "relative to this file.\n";
+  if (llvm::json::isUTF8(runDirectory) &&
+      llvm::none_of(runDirectory,
+                    [](unsigned char c) { return std::iscntrl(c); }))
+    text += kOriginLine.str() + runDirectory + '\n';
   auto write = [&](const Option &option, const std::string &key,
                    const Words &values) {
     text += key + ":";
@@ -408,7 +471,7 @@ llvm::Error writeRunConfig(Command &train, CommandLine &shared,
       values.push_back(value);
     }
     if (values.empty() || option.name == "--config" ||
-        option.name == "--run-dir")
+        option.name == "--run-dir" || option.name == "--restart")
       continue;
     // Otherwise partita compile would write its program over the file of -o.
     bool isAmbiguous = !shared.find(option.name) &&

@@ -5,30 +5,63 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "Command.h"
+#include "Config.h"
+#include "Results.h"
 #include "dialects/NN/Export/ExportHub.h"
 #include "runtime/text/Quantity.h"
 #include "tools/lib/Frontend/Model.h"
+#include "llvm/Support/FileSystem.h"
+#include "llvm/Support/Path.h"
 
 using namespace mlir;
 
 namespace partita::driver {
 
+/// Returns the weights that a command means, or nothing after an error.
+static std::optional<launch::SavedWeights>
+chooseWeights(const Command &line, const std::string &weights,
+              const std::string &run) {
+  // In a file that also trains, the key "weights" says where training starts.
+  bool areStartWeights =
+      llvm::is_contained(line.optionsForTraining, "--weights");
+  if (weights.empty() || areStartWeights)
+    if (std::optional<launch::SavedWeights> result = launch::findResult(run))
+      return result;
+  if (areStartWeights)
+    llvm::errs()
+        << "partita: note: the run '" << run
+        << "' has saved no weights, so its start weights are exported\n";
+  std::optional<launch::SavedWeights> found =
+      weights.empty() ? std::nullopt : launch::findWeights(weights);
+  if (!found)
+    fail("the run '" + (weights.empty() ? run : weights) +
+         "' has saved no weights yet");
+  return found;
+}
+
 int runExport(const Words &words) {
-  std::string weights;
+  std::string weights, run;
   std::string output;
   std::string format = "onnx";
   std::string base;
   Command line(
-      "export", "MODEL.onnx --weights DIR -o TRAINED.onnx",
+      "export",
+      "MODEL.onnx --weights DIR -o TRAINED.onnx\n       partita export RUN [-o "
+      "OUTPUT]",
       "Writes the model with trained weights, in the form for inference: "
       "BatchNormalization uses its running statistics, Dropout passes "
-      "through. LoRA adapters are merged into their weights, except for PEFT.");
+      "through. LoRA adapters are merged into their weights, except for PEFT. "
+      "A run directory stands for its model and its result; without -o, it "
+      "gets what a finished run has.");
   line.text("--weights", "DIR",
-            "what a training program wrote with --save: the directory, or "
-            "the .safetensors file",
+            "what a training program wrote with --save, a run directory, a "
+            "directory of checkpoints, or an adapter of PEFT",
             weights, CommandLine::Path::input)
-      .common("what a training program wrote with --save");
+      .common("saved weights, a run directory, checkpoints or an adapter");
+  line.text("--run-dir", "DIR",
+            "without --weights, take the result of this run (default with "
+            "--config: MODEL.run)",
+            run, CommandLine::Path::input);
   line.text("-o", "TRAINED.onnx",
             "the model to write; a folder for peft and hf", output,
             CommandLine::Path::outputFile)
@@ -59,19 +92,47 @@ int runExport(const Words &words) {
   line.addConfigOption();
   if (std::optional<int> code = line.parse(words))
     return *code;
+  bool namesRun = line.operands.size() == 1 &&
+                  llvm::sys::fs::is_directory(line.operands[0]);
+  if (namesRun) {
+    run = line.operands.front();
+    line.configFiles = {run + "/" + launch::run_files::kConfig};
+    line.operands.clear();
+    line.givenOptions.emplace_back("--run-dir", run);
+    if (llvm::Error fault = applyConfigFiles(line))
+      return fail("expected a model or a run directory: " +
+                  toString(std::move(fault)));
+  }
   if (line.operands.size() != 1)
     return line.usageError("expected one model");
-  if (weights.empty())
+  if (std::string usual =
+          (llvm::sys::path::stem(line.operands[0]) + ".run").str();
+      run.empty() && !line.configFiles.empty() &&
+      (launch::isRunDirectory(usual) || !weights.empty()))
+    run = usual;
+  if (weights.empty() && run.empty())
     return line.usageError("which weights? give what --save wrote with "
                            "--weights");
-  if (output.empty())
+  bool renewsRun =
+      namesRun && output.empty() && weights.empty() && format == "onnx";
+  if (output.empty() && !renewsRun)
     return line.usageError("where to? give the new model's name with -o");
   bool isTorch = format == "torch";
   if (!base.empty() && !isTorch)
     return line.usageError("--base belongs to --format torch");
   if (shardBytes && format != "hf")
     return line.usageError("--shard-size belongs to --format hf");
+  std::optional<launch::SavedWeights> chosen =
+      chooseWeights(line, weights, run);
+  if (!chosen)
+    return kFailure;
   frontend::Context context;
+  if (renewsRun)
+    return exitCode(
+        RunResults{line.operands[0], run, run + "/" + launch::run_files::kOnnx,
+                   /*isOnnxOptional=*/true, /*isLarge=*/true, llvm::errs()}
+            .write(context, *chosen));
+  bool wasFound = std::exchange(weights, chosen->path) != chosen->path;
   nn::HubReport report;
   StringRef model = line.operands[0];
   auto write = [&] {
@@ -88,6 +149,9 @@ int runExport(const Words &words) {
     return kFailure;
   for (const std::string &finding : report.findings)
     llvm::errs() << "partita: note: " << finding << '\n';
+  if (wasFound && chosen->step)
+    llvm::errs() << "result    " << chosen->describe() << ", from " << weights
+                 << '\n';
   llvm::errs() << "exported  " << output << ": " << report.replaced
                << " tensors with trained values";
   if (format == "onnx")

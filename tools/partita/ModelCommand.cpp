@@ -30,6 +30,8 @@ std::string checkTraining(const PipelineOptions &pipeline) {
              pipeline.loss;
   if (pipeline.huberDelta && pipeline.loss != "huber")
     return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
+  if (pipeline.dpoBeta && pipeline.loss != "dpo")
+    return "--dpo-beta belongs to --loss dpo, not to " + pipeline.loss;
   if (pipeline.evalPrecision != Precision::fp32 &&
       pipeline.evalPrecision != pipeline.precision)
     return ("--eval-precision " + spellingOf(pipeline.evalPrecision) +

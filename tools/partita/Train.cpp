@@ -8,10 +8,8 @@
 #include "Compile.h"
 #include "Config.h"
 #include "HostOptions.h"
-#include "dialects/NN/Export/ExportHub.h"
-#include "tools/lib/Launch/Process.h"
+#include "Results.h"
 #include "tools/lib/Launch/Training.h"
-#include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/FormatVariadic.h"
 
@@ -21,25 +19,18 @@ namespace {
 
 constexpr char kTrainDefaults[] = R"(defaults, in the run directory:
   --checkpoint checkpoints --resume auto --save weights --save-frozen auto
-  --metrics metrics.jsonl --status status.json
+  --metrics metrics.jsonl --status status.json --if-finished refuse
+and with --best-metric or --early-stopping:
+  --keep-best best --eval-every epoch
 
 A model of partita-torch export also goes back as it came: to the folder adapter
 for PEFT after --lora, and otherwise to the folder model for from_pretrained.
+With --keep-best, these results are those of the best step.
 
 SIGTERM or Ctrl-C saves a checkpoint and exits with 128 + the signal's number.
 The same command then resumes, as does partita train --config RUN/config.yaml.
-To start over, remove the run directory.
+partita export RUN writes the result so far, and --restart starts over.
 )";
-
-/// Joins words for a shell, and quotes only those that need it.
-std::string commandOf(Words words) {
-  for (std::string &word : words)
-    if (!llvm::all_of(word, [](char c) {
-          return llvm::isAlnum(c) || llvm::StringRef("-_./").contains(c);
-        }))
-      word = launch::shellQuote(word);
-  return llvm::join(words, " ");
-}
 
 class DriverTraining : public launch::Training {
 public:
@@ -61,38 +52,20 @@ public:
     return isCompiled;
   }
 
-  void writeConfig(const std::string &directory) const override {
+  void writeConfig(const std::string &directory,
+                   const launch::Flags &inputs) const override {
+    for (auto &[name, value] : line.givenOptions)
+      value = inputs.find(name).value_or(value);
     if (llvm::Error fault = writeRunConfig(line, compiler, directory))
       warn("the run's options are not saved: " + toString(std::move(fault)));
   }
 
-  bool exportModel(const std::string &weights) const override {
-    mlir::MLIRContext &context = *model->module.get().getContext();
-    auto tell = [&](const nn::ExportReport &report, const std::string &path) {
-      for (const std::string &finding : report.findings)
-        compiler.say() << "partita: note: " << finding << '\n';
-      if (!path.empty())
-        say("exported", path);
-    };
-    nn::HubReport forHub;
-    nn::HubTargets targets{runDirectory + "/adapter", runDirectory + "/model"};
-    if (failed(nn::exportForHub(context, compiler.operands[0], weights, targets,
-                                forHub)))
-      return false;
-    tell(forHub, forHub.written);
-    if (forHub.written == targets.adapter)
-      say("merge",
-          "with " +
-              commandOf({"partita", "export", compiler.operands[0], "--weights",
-                         weights, "--format", "hf", "-o", targets.model}));
-    if (!wantsOnnx && !forHub.written.empty() && (isLarge || !forHub.fitsOnnx))
-      return true;
-    nn::ExportReport exported;
-    if (failed(nn::exportTrained(context, compiler.operands[0], weights,
-                                 trainedModel, exported)))
-      return false;
-    tell(exported, trainedModel);
-    return true;
+  bool exportModel(const launch::SavedWeights &weights) const override {
+    return results().write(*model->module.get().getContext(), weights);
+  }
+
+  void offerResult(const launch::SavedWeights &weights) const override {
+    results().offer(weights);
   }
 
   bool writeReport(const std::string &metrics) const override {
@@ -111,12 +84,14 @@ public:
   void error(const std::string &text) const override { fail(text); }
 
   const frontend::Model *model = nullptr;
-
-  /// An ONNX file holds all weights in fp32, so a large pretrained model gets
-  /// one only on request.
   bool wantsOnnx = false, isLarge = false;
 
 private:
+  RunResults results() const {
+    return {compiler.operands[0], runDirectory, trainedModel,
+            !wantsOnnx,           isLarge,      compiler.say()};
+  }
+
   Command &line;
   Compilation &compiler;
 };
@@ -129,6 +104,10 @@ void addRunOptions(Command &line, launch::Training &training) {
             "working directory)",
             training.runDirectory, Path::outputDirectory)
       .common("where the outputs go (default: MODEL.run)");
+  line.toggle("--restart",
+              "begin anew, and keep what the run directory holds in its "
+              "directory earlier",
+              training.beginsAnew);
   line.text("-o", "TRAINED.onnx",
             "the trained model (default: trained.onnx in the run directory, "
             "unless it is a pretrained model of more than 500 million "

@@ -183,8 +183,8 @@ void prepareWeights(StateEntries &state, const TrainedModel &model,
   }
 }
 
-Error writeShards(const StateEntries &state, int64_t shardBytes,
-                  const StagedFolder &folder) {
+Error writeShards(const StateEntries &state, const TrainedModel &model,
+                  int64_t shardBytes, const StagedFolder &folder) {
   std::vector<StateEntries> shards(1);
   int64_t total = 0, filled = 0;
   for (const auto &[name, entry] : state) {
@@ -198,12 +198,12 @@ Error writeShards(const StateEntries &state, int64_t shardBytes,
     total += bytes;
   }
   if (shards.size() == 1)
-    return writeStateDict(state, folder.pathOf("model.safetensors"));
+    return writeStateDict(state, model, folder.pathOf("model.safetensors"));
   Json index = {{"metadata", {{"total_size", total}}}};
   for (auto [number, shard] : enumerate(shards)) {
     std::string file = formatv("model-{0,0+5}-of-{1,0+5}.safetensors",
                                number + 1, shards.size());
-    if (Error error = writeStateDict(shard, folder.pathOf(file)))
+    if (Error error = writeStateDict(shard, model, folder.pathOf(file)))
       return error;
     for (const auto &entry : shard)
       index["weight_map"][entry.first] = file;
@@ -231,13 +231,14 @@ Error writeWholeModel(StateEntries state, const TrainedModel &model,
   }
   completeConfig(config, model);
   prepareWeights(state, model, source);
-  if (Error error = writeShards(state, shardBytes, folder))
+  if (Error error = writeShards(state, model, shardBytes, folder))
     return error;
   return folder.writeText("config.json", dumpJson(config, 2) + "\n");
 }
 
-Error writeAdapter(const PeftAdapter &adapter, const StagedFolder &folder) {
-  if (Error error = writeStateDict(adapter.tensors,
+Error writeAdapter(const PeftAdapter &adapter, const TrainedModel &model,
+                   const StagedFolder &folder) {
+  if (Error error = writeStateDict(adapter.tensors, model,
                                    folder.pathOf("adapter_model.safetensors")))
     return error;
   return folder.writeText("adapter_config.json", adapter.config);
@@ -297,7 +298,7 @@ Error writeForHub(TrainedModel &model, const HubTargets &targets,
       return error;
   if (adapter) {
     report.replaced = static_cast<int64_t>(adapter->tensors.size());
-    if (Error error = writeAdapter(*adapter, folder))
+    if (Error error = writeAdapter(*adapter, model, folder))
       return error;
   } else if (source) {
     noteMerge(model, reporter);

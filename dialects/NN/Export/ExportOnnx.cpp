@@ -21,6 +21,7 @@
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TensorData.h"
+#include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSet.h"
 
@@ -382,14 +383,22 @@ void Exporter::collectPayloads() {
 }
 
 void Exporter::run(StringRef outPath) {
+  static constexpr char kStepKey[] = "partita.step";
   // The graph computes in f32, whatever type the Hub's files have.
   for (TensorProto &tensor : *graph.mutable_initializer())
     if (file.getHubExtent(tensor)) {
       tensor.set_data_type(TensorProto::FLOAT);
       tensor.clear_metadata_props();
     }
-  erase_if(*model.mutable_metadata_props(),
-           [](const auto &entry) { return entry.key() == kHubWeightsKey; });
+  erase_if(*model.mutable_metadata_props(), [](const auto &entry) {
+    return entry.key() == kHubWeightsKey || entry.key() == kStepKey;
+  });
+  if (auto step = weights.metadata.find(kStepNote);
+      step != weights.metadata.end()) {
+    onnx::StringStringEntryProto *entry = model.add_metadata_props();
+    entry->set_key(kStepKey);
+    entry->set_value(step->second);
+  }
   separateStatistics();
   replaceInitializers();
   replaceConstantNodes();

@@ -18,6 +18,7 @@
 #include "dialects/NN/Import/FourBitTensors.h"
 #include "dialects/NN/Import/GraphEditor.h"
 #include "dialects/NN/Import/RestorePasses.h"
+#include "runtime/io/TrainingNotes.h"
 
 using namespace llvm;
 
@@ -245,7 +246,8 @@ void StateEntry::write(raw_ostream &os) const {
     os << convertFloats(elements, type.getElementType(), writtenAs);
 }
 
-Error writeStateDict(const StateEntries &entries, StringRef path) {
+Error writeStateDict(const StateEntries &entries, const TrainedModel &model,
+                     StringRef path) {
   std::vector<StoredTensor> tensors;
   for (const auto &[name, entry] : entries)
     tensors.push_back(
@@ -261,8 +263,11 @@ Error writeStateDict(const StateEntries &entries, StringRef path) {
     };
     return widthOf(entries.at(a.name)) > widthOf(entries.at(b.name));
   });
+  safetensors::Metadata notes = {{"format", "pt"}};
+  if (std::string step = model.step(); !step.empty())
+    notes[kStepNote] = step;
   return writeComplete(path, [&](raw_ostream &os) {
-    os << safetensors::header(tensors, {{"format", "pt"}});
+    os << safetensors::header(tensors, notes);
     for (const StoredTensor &tensor : tensors)
       entries.at(tensor.name).write(os);
   });
@@ -290,7 +295,7 @@ LogicalResult exportStateDict(mlir::MLIRContext &context, StringRef modelPath,
           << quote(head)
           << " has an adapter that its tied table lacks; load the state dict "
              "into a module that does not tie them (tie_word_embeddings=False)";
-    return writeStateDict(entries, outPath);
+    return writeStateDict(entries, model, outPath);
   };
   return withTrainedModel(context, modelPath, weightsPath, report.findings,
                           write);

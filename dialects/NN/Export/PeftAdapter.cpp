@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/NN/Export/PeftAdapter.h"
+#include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/CheckpointKeys.h"
@@ -74,9 +75,14 @@ public:
               {"target_modules", Json::array()},
               {"rank_pattern", Json::object()},
               {"alpha_pattern", Json::object()}};
-    for (const auto &[name, adapter] : model.adapters)
+    std::string modelType = source ? source->modelType() : "";
+    for (const auto &[name, adapter] : model.adapters) {
+      if (isBeyondPeft(modelType, name))
+        return refuse("PEFT does not adapt " + quote(ownerOf(name)) +
+                      " in a model of the type " + modelType);
       if (Error error = add(name, adapter))
         return error;
+    }
     addDropout();
     std::set<std::string> changed = changedTensors();
     if (source) {

@@ -43,8 +43,10 @@ using StateEntries = std::map<std::string, StateEntry>;
 StateEntries collectStateDict(TrainedModel &model, const SafetensorsFile *base,
                               Reporter &reporter, ExportReport &report);
 
-/// Writes a safetensors file, completely or not at all.
-llvm::Error writeStateDict(const StateEntries &entries, llvm::StringRef path);
+/// Writes a safetensors file, completely or not at all. It says after which
+/// step the weights of `model` were saved.
+llvm::Error writeStateDict(const StateEntries &entries,
+                           const TrainedModel &model, llvm::StringRef path);
 
 } // namespace partita::nn::importer
 

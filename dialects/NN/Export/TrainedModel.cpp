@@ -14,8 +14,11 @@
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/FourBitTensors.h"
+#include "dialects/NN/Import/TorchMetadata.h"
+#include "runtime/io/AdapterWeights.h"
 #include "runtime/io/Digest.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/TrainingNotes.h"
 #include "llvm/Support/FileSystem.h"
 #include "llvm/Support/Path.h"
 #include <nlohmann/json.hpp>
@@ -110,6 +113,28 @@ static void addOmitted(TrainedModel &model, Reporter &reporter) {
   }
 }
 
+/// Fills the weights with those of the model, and of a PEFT adapter for it.
+static void readAdapterAsWeights(TrainedModel &model, const std::string &folder,
+                                 Reporter &reporter) {
+  const onnx::ModelProto &proto = model.file->getModel();
+  std::vector<PretrainedTensor> pretrained;
+  for (const onnx::TensorProto &tensor : proto.graph().initializer()) {
+    const ModuleTensor *origin = model.file->restoration.find(tensor.name());
+    std::optional<StoredTensor> value =
+        origin ? model.initialValue(tensor, reporter) : std::nullopt;
+    if (!value)
+      continue;
+    pretrained.push_back({tensor.name(), value->shape, origin->ties});
+    model.weights->tensors[tensor.name()] = *value;
+  }
+  if (std::string fault = addAdapter(
+          folder, pretrained, metadataOf(proto, "partita.checkpoint_keys"),
+          *model.weights, model.owned);
+      !fault.empty())
+    return reporter.error(fault);
+  model.weights->metadata["names"] = "module";
+}
+
 LogicalResult
 withTrainedModel(mlir::MLIRContext &context, StringRef modelPath,
                  StringRef weightsPath, std::vector<std::string> &findings,
@@ -123,15 +148,25 @@ withTrainedModel(mlir::MLIRContext &context, StringRef modelPath,
   TrainedModel model;
   if (Error error = ModelFile::open(modelPath, &context).moveInto(model.file))
     return report(std::move(error));
-  model.weights = openWeights(&context, weightsPath, "parameters.safetensors");
+  bool isAdapter = isAdapterFolder(weightsPath.str());
+  model.weights =
+      isAdapter ? std::make_unique<SafetensorsFile>()
+                : openWeights(&context, weightsPath, "parameters.safetensors");
   if (!model.weights)
     return failure();
   context.loadDialect<NNDialect>();
   restoreModule(*model.file);
+  if (isAdapter)
+    readAdapterAsWeights(model, weightsPath.str(), reporter);
   addOmitted(model, reporter);
   if (!reporter.failed())
     takeAdapters(model, reporter);
   return reporter.failed() ? failure() : report(write(model, reporter));
+}
+
+std::string TrainedModel::step() const {
+  auto found = weights->metadata.find(kStepNote);
+  return found == weights->metadata.end() ? "" : found->second;
 }
 
 std::string TrainedModel::untiedHead() const {

@@ -73,6 +73,9 @@ struct TrainedModel {
   /// it is tied to a table, or "". Merging that adapter unties the two.
   std::string untiedHead() const;
 
+  /// Returns the step after which the weights were saved, or "".
+  std::string step() const;
+
   std::unique_ptr<ModelFile> file;
   std::unique_ptr<SafetensorsFile> weights;
   /// By the state dict name of what they adapt.
@@ -81,9 +84,9 @@ struct TrainedModel {
   std::list<std::string> owned;
 };
 
-/// Opens both files, restores the model and calls `write`. The weights get what
-/// their file has left to the model, and lose their adapters. Fails if an error
-/// was reported.
+/// Opens both files, restores the model and calls `write`. `weightsPath` may
+/// also be the folder of a PEFT adapter. The weights get what their file has
+/// left to the model, and lose their adapters. Fails if an error was reported.
 llvm::LogicalResult withTrainedModel(
     mlir::MLIRContext &context, llvm::StringRef modelPath,
     llvm::StringRef weightsPath, std::vector<std::string> &findings,

@@ -16,6 +16,7 @@
 #define PARTITA_DIALECTS_NN_IR_ADAPTERS_H
 
 #include "mlir/IR/Operation.h"
+#include "llvm/ADT/STLExtras.h"
 
 namespace partita::nn {
 
@@ -40,6 +41,19 @@ inline bool isOfAdapter(mlir::Operation *op) {
   auto node = llvm::dyn_cast<mlir::NameLoc>(op->getLoc());
   return isUpProjection(op) ||
          (node && node.getName().getValue().ends_with(kDownProjection));
+}
+
+/// This setting of a module has the model_type of a pretrained model.
+inline constexpr llvm::StringLiteral kModelTypeSetting = "model-type";
+
+/// True if PEFT refuses an adapter for a weight, because the fused kernels of
+/// Mamba read it without calling its layer.
+inline bool isBeyondPeft(llvm::StringRef modelType, llvm::StringRef weight) {
+  return llvm::is_contained<llvm::StringRef>(
+             {"falcon_h1", "falcon_mamba", "mamba", "mamba2", "nemotron_h"},
+             modelType) &&
+         (weight.ends_with(".out_proj.weight") ||
+          weight.ends_with(".conv1d.weight"));
 }
 
 } // namespace partita::nn

@@ -227,8 +227,9 @@ def NN_LinearCrossEntropyOp : NN_TensorOp<"linear_cross_entropy", [
   let summary = "a linear layer, its cross-entropy and their gradients";
   let description = [{
     What scheduling makes of the logits x op(w) + bias where only their
-    nn.cross_entropy and nn.cross_entropy_grad, times the scalar `factor`, are
-    needed. The kernel holds the logits of a few rows at a time. Attributes are
+    nn.cross_entropy and nn.cross_entropy_grad, times `factor`, are needed.
+    That is a scalar, or has the shape of the labels. The kernel holds the logits
+    of a few rows at a time. Attributes are
     those of nn.matmul and nn.cross_entropy_grad. The logits are multiplied by
     `logit_scale`, and then z becomes softcap * tanh(z / softcap).
 

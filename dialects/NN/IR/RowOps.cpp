@@ -102,6 +102,10 @@ LogicalResult LayerNormOp::buildVjp(OpBuilder &b, ValueRange dy,
 // The output projection
 //===----------------------------------------------------------------------===//
 
+static bool hasRowFactors(LinearCrossEntropyOp op) {
+  return op.getFactor() && !shapeOf(op.getFactor()).empty();
+}
+
 LogicalResult LinearCrossEntropyOp::verify() {
   ArrayRef<int64_t> x = shapeOf(getX()), w = shapeOf(getW());
   // C1
@@ -116,7 +120,9 @@ LogicalResult LinearCrossEntropyOp::verify() {
       failed(verifyShapes(*this, {getLabels(), getLosses()}, x.drop_back())) ||
       failed(verifyShapes(*this, {getDx()}, x)) ||
       failed(verifyShapes(*this, {getDw()}, w)) ||
-      failed(verifyShapes(*this, {getFactor()}, {})) ||
+      failed(verifyShapes(*this, {getFactor()},
+                          hasRowFactors(*this) ? x.drop_back()
+                                               : ArrayRef<int64_t>())) ||
       failed(
           verifyShapes(*this, {getBias(), getDbias()}, w[!getTransposeB()])));
 }
@@ -133,7 +139,8 @@ IterationSpace LinearCrossEntropyOp::getIterationSpace() {
   space.operands = {rows, matrix};
   addMaps(space.operands, {getBias()}, {wholeDim()});
   space.operands.push_back(positions);
-  addMaps(space.operands, {getFactor()}, {});
+  addMaps(space.operands, {getFactor()},
+          hasRowFactors(*this) ? positions : TensorMap());
   space.results = {positions, rows};
   addMaps(space.results, {getDw()}, matrix);
   addMaps(space.results, {getDbias()}, {wholeDim()});

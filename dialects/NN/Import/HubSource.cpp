@@ -21,6 +21,13 @@ using namespace llvm;
 
 namespace partita::nn::importer {
 
+std::string HubSource::modelType() const {
+  Json parsed;
+  return parseJson(config, parsed)
+             ? ""
+             : stringOrEmpty(memberOf(parsed, "model_type"));
+}
+
 std::optional<HubSource> HubSource::of(const ModelFile &file) {
   Json json;
   if (parseJson(metadataOf(file.getModel(), "partita.source"), json) ||

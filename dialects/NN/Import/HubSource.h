@@ -25,6 +25,9 @@ struct HubSource {
   /// Returns nothing unless `partita-torch export` has written the model.
   static std::optional<HubSource> of(const ModelFile &file);
 
+  /// Returns the model_type of the configuration, or "".
+  std::string modelType() const;
+
   /// The name on the Hub, or the folder as it was at the export.
   std::string name;
   /// Where the configuration, the tokenizer and the weights are now.

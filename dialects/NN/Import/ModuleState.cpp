@@ -13,6 +13,7 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/Adapters.h"
 #include "dialects/NN/IR/Pretrained.h"
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TorchMetadata.h"
@@ -129,6 +130,12 @@ void Importer::recordSettings() {
   report.task = metadataOf(file.getModel(), "partita.task");
   report.readsHubWeights = !metadataOf(file.getModel(), kHubWeightsKey).empty();
   addSetting(*module, "graph", digestOfGraph(file));
+  if (StringRef tokenizer = metadataOf(file.getModel(), "partita.tokenizer");
+      !tokenizer.empty())
+    addSetting(*module, "tokenizer", tokenizer);
+  if (std::optional<HubSource> source = HubSource::of(file);
+      source && !source->modelType().empty())
+    addSetting(*module, kModelTypeSetting, source->modelType());
   if (options.batchNorm)
     addSetting(*module, "--batch-norm", stringifyEnum(*options.batchNorm));
   if (options.dropout != DropoutMode::asFile)

@@ -311,6 +311,9 @@ static void linearCrossEntropy(CallBuilder &c) {
                          c.real("logit_scale", 1), c.real("softcap", 0)});
   if (c.elementBytes(0) == 2)
     sizes = Arg::group("roundingLogits(", {sizes});
+  if (std::optional<int> factor = operands[4];
+      factor && !c.shape(*factor).empty())
+    sizes = Arg::group("withRowFactors(", {sizes});
   c.construct("LinearCrossEntropy", "", {c.inTf32(sizes)});
   c.arguments.push_back(c.has("reweighted") ? Arg::runTime("rank.labelWeight")
                                             : Arg("1.0f").unless("1.0f"));

@@ -201,7 +201,15 @@ struct LinearCrossEntropySizes {
   /// Whether x w may be stored in the type of the factors, as under PyTorch's
   /// autocast. A GPU does so, and a CPU does not.
   bool mayRoundLogits = false;
+  /// Whether `factor` has a number for each row, and not one for all.
+  bool hasRowFactors = false;
 };
+
+/// The same sizes with `hasRowFactors` set.
+inline LinearCrossEntropySizes withRowFactors(LinearCrossEntropySizes sizes) {
+  sizes.hasRowFactors = true;
+  return sizes;
+}
 
 /// The same sizes with `mayRoundLogits` set.
 inline LinearCrossEntropySizes roundingLogits(LinearCrossEntropySizes sizes) {

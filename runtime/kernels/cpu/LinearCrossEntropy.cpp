@@ -155,15 +155,18 @@ void LinearCrossEntropy::operator()(Stream &stream, const void *x,
   const Elements dlogits(base + loss.dlogits, loss.sizes.factors);
   auto differentiate = [&](std::int64_t first, std::int64_t rows) {
     stream.run("linear_cross_entropy", [=, &loss] {
-      float scale = loss.sizes.scale * loss.sizes.logitScale * weight *
-                    (factor ? *factor : 1.0f);
+      auto scaleOf = [&](std::int64_t row) {
+        return loss.sizes.scale * loss.sizes.logitScale * weight *
+               (factor ? factor[loss.sizes.hasRowFactors ? row : 0] : 1.0f);
+      };
       parallelFor(
           rows, 8 * classes, [&](std::int64_t begin, std::int64_t end, int) {
             for (std::int64_t r = begin; r < end; ++r)
               losses[first + r] =
                   weight * differentiateRow(logits + r * classes, bias,
                                             loss.sizes, labels[first + r],
-                                            scale, dlogits, r * classes);
+                                            scaleOf(first + r), dlogits,
+                                            r * classes);
           });
       if (dbias)
         sumColumns(dlogits, 0, rows, classes, classes,

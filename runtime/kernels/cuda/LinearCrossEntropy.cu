@@ -125,13 +125,16 @@ __device__ Spread combineWarp(Spread spread) {
 template <int kCount>
 __global__ void __launch_bounds__(kMostThreads)
     lossKernel(Logits logits, const std::int64_t *labels, const float *factor,
-               float scale, float weight, float *losses, Gradient dlogits) {
+               std::int64_t factorStride, float commonScale, float weight,
+               float *losses, Gradient dlogits) {
   __shared__ Spread spreads[kWarp];
   const std::int64_t first = std::int64_t(threadIdx.x) * kCount;
   const std::int64_t step = std::int64_t(blockDim.x) * kCount;
   const unsigned lane = threadIdx.x % kWarp;
-  scale *= logits.scale * weight * (factor ? *factor : 1.0f);
   for (std::int64_t row = blockIdx.x; row < logits.rows; row += gridDim.x) {
+    const float scale =
+        commonScale *
+        (logits.scale * weight * (factor ? factor[row * factorStride] : 1.0f));
     std::int64_t label = labels[row];
     bool counts = label >= 0 && label < logits.classes;
     float own = 0.0f;
@@ -327,6 +330,7 @@ struct LossCall {
                          : plan.padded >= 512 ? cuda::kThreads
                                               : kWarp;
       std::int64_t width = plan.pieces.front().width;
+      std::int64_t factorStride = factor && sizes.hasRowFactors ? 1 : 0;
       cuda::launch(plan.padded % 4 == 0 ? lossKernel<4> : lossKernel<1>,
                    cuda::blocksFor(some, 1), threads, 0, stream,
                    Logits{{some, plan.padded, width},
@@ -336,7 +340,8 @@ struct LossCall {
                           sizes.logitScale,
                           sizes.softcap,
                           sizes.softcap > 0.0f ? 1.0f / sizes.softcap : 0.0f},
-                   labels + first, factor, sizes.scale, weight, losses + first,
+                   labels + first, factor + first * factorStride, factorStride,
+                   sizes.scale, weight, losses + first,
                    Gradient{{rows, plan.padded, width},
                             begin,
                             Packs(base + loss.dlogits, sizes.factors)});

@@ -87,3 +87,42 @@ func.func @gradient_skips_the_cap(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>,
   %dx = nn.matmul %dp, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
   return %l, %dx : tensor<512xf32>, tensor<512x8xf32>
 }
+
+// -----
+
+// The weights of the rows follow from their losses.
+// CHECK-LABEL: func.func @row_weights(
+// CHECK: %[[L:.*]], %[[DX:.*]] = nn.linear_cross_entropy
+// CHECK: %[[W:.*]] = nn.reshape
+// CHECK-NEXT: %[[R:.*]] = nn.mul %[[DX]], %[[W]]
+// CHECK-NEXT: return %[[R]]
+func.func @row_weights(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>, %t: tensor<512xi64>) -> tensor<512x8xf32> {
+  %z = nn.matmul %x, %w : tensor<512x8xf32>, tensor<8x8192xf32>
+  %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<512x8192xf32>, tensor<512xi64>
+  %s = nn.sigmoid %l : tensor<512xf32>
+  %c = nn.reshape %s : tensor<512xf32> -> tensor<512x1xf32>
+  %g = nn.cross_entropy_grad %z, %t {axis = 1 : i64, scale = 1.0 : f64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dz = nn.mul %g, %c : tensor<512x8192xf32>, tensor<512x1xf32>
+  %dx = nn.matmul %dz, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
+  return %dx : tensor<512x8xf32>
+}
+
+// -----
+
+// CHECK-LABEL: func.func @row_weights_of_a_trained_head(
+// CHECK: nn.linear_cross_entropy
+// CHECK-NOT: dw
+// CHECK: nn.sigmoid
+// CHECK: nn.linear_cross_entropy {{.*}} factor {{.*}}tensor<512xf32>) -> {{.*}} dw
+// CHECK-NOT: 512x8192
+func.func @row_weights_of_a_trained_head(%x: tensor<512x8xf32>, %w: tensor<8x8192xf32>, %t: tensor<512xi64>) -> (tensor<512x8xf32>, tensor<8x8192xf32>) {
+  %z = nn.matmul %x, %w : tensor<512x8xf32>, tensor<8x8192xf32>
+  %l = nn.cross_entropy %z, %t {axis = 1 : i64} : tensor<512x8192xf32>, tensor<512xi64>
+  %s = nn.sigmoid %l : tensor<512xf32>
+  %c = nn.reshape %s : tensor<512xf32> -> tensor<512x1xf32>
+  %g = nn.cross_entropy_grad %z, %t {axis = 1 : i64, scale = 1.0 : f64} : tensor<512x8192xf32>, tensor<512xi64>
+  %dz = nn.mul %g, %c : tensor<512x8192xf32>, tensor<512x1xf32>
+  %dx = nn.matmul %dz, %w {transpose_b} : tensor<512x8192xf32>, tensor<8x8192xf32>
+  %dw = nn.matmul %x, %dz {transpose_a} : tensor<512x8xf32>, tensor<512x8192xf32>
+  return %dx, %dw : tensor<512x8xf32>, tensor<8x8192xf32>
+}

@@ -386,12 +386,15 @@ void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
     labels.push_back((classes + 7 * r) % (classes + 2) - 1);
   Tensor losses(rows, DType::f32), dx(rows * depth, sizes.inputGrad);
   Tensor dw(depth * classes, DType::f32), dbias(classes, DType::f32);
-  const float factor = optional ? 4.0f : 1.0f, weight = 0.75f;
+  const float weight = 0.75f;
+  const Floats factors = sizes.hasRowFactors
+                             ? randomFloats(rows, 5)
+                             : Floats(rows + 1, optional ? 4.0f : 1.0f);
   LinearCrossEntropy kernel(device, sizes);
   // The second call must not add to the first.
   for (bool withDw : {optional, true})
     kernel(stream, x.data(), w.data(), optional ? bias.floats() : nullptr,
-           labels.data(), optional ? &factor : nullptr, losses.floats(),
+           labels.data(), optional ? factors.data() : nullptr, losses.floats(),
            dx.data(), withDw ? dw.floats() : nullptr,
            optional ? dbias.floats() : nullptr, weight);
 
@@ -421,7 +424,7 @@ void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
     }
     loss[r] = weight * (std::log(sum) - logits[labels[r]]);
     for (std::int64_t c = 0; c < classes; ++c) {
-      double g = weight * sizes.scale * factor * slopes[c] *
+      double g = weight * sizes.scale * factors[r] * slopes[c] *
                  (std::exp(logits[c]) / sum - (c == labels[r] ? 1.0 : 0.0));
       byBias[c] += g;
       for (std::int64_t d = 0; d < depth; ++d) {
@@ -440,7 +443,7 @@ void Fused::checkLoss(const LinearCrossEntropySizes &sizes, bool optional) {
   // A further micro-batch adds to the gradient that is asked to.
   bool addsToDw = sizes.inputGrad == DType::f32;
   kernel(stream, x.data(), w.data(), optional ? bias.floats() : nullptr,
-         labels.data(), optional ? &factor : nullptr, losses.floats(),
+         labels.data(), optional ? factors.data() : nullptr, losses.floats(),
          dx.data(), dw.floats(), optional ? dbias.floats() : nullptr, weight,
          addsToDw ? Store::add : Store::overwrite,
          addsToDw ? Store::overwrite : Store::add);
@@ -473,6 +476,8 @@ TEST_F(Fused, linear_cross_entropy_of_scaled_and_capped_logits) {
         sizes.logitScale = scale;
         sizes.softcap = cap;
         checkLoss(sizes, /*optional=*/classes == 13);
+        sizes.chunk = 8;
+        checkLoss(withRowFactors(sizes), /*optional=*/true);
       }
 }
 

@@ -16,6 +16,8 @@ partita_add_library(PartitaLaunch EXCEPTIONS
   ProgramCache.cpp
   RunDirectory.cpp
   RunMachine.cpp
+  RunResult.cpp
+  RunStart.cpp
   Shipping.cpp
   Staging.cpp
   Survey.cpp

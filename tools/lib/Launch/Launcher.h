@@ -47,6 +47,9 @@ public:
                      Flags flags) = 0;
   /// Removes what a finished run has left on hosts.
   virtual void cleanUp() {}
+
+  /// `run` calls this often while the job runs.
+  std::function<void()> whileRunning = [] {};
 };
 
 /// Both make sure that every rank will find its input files.

@@ -180,6 +180,7 @@ int MpiLauncher::supervise(const HostList &placement,
         !SignalWatch::pending())
       returnedHost = cluster.takeBackLostHost().value_or("");
     meanwhile();
+    whileRunning();
     try {
       if (mirror)
         mirror->update();
@@ -205,7 +206,7 @@ Ending MpiLauncher::run(const HostList &placement, llvm::ArrayRef<int64_t>,
   try {
     tryProgram(placement);
     for (const HostSlots &host : placement) {
-      staging.copyInputs(connectionTo(host));
+      staging.copyInputs(connectionTo(host), flags);
       staging.copyWeights(connectionTo(host), host);
     }
     staging.useCopies(flags);

@@ -4,6 +4,21 @@
 // SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 //
 //===----------------------------------------------------------------------===//
+//
+// A run directory follows these rules:
+//
+// 1. One launcher uses it at a time (RunDirectory).
+// 2. A start that the compiler or the program refuses leaves it as it was
+//    (RunStart).
+// 3. A run that begins anew first moves what an earlier one has made to
+//    earlier/N, and no run replaces another's best weights (RunStart).
+// 4. Its result is the best step under --keep-best, and else the newest
+//    (findResult). What is exported from that names its step.
+//
+// The program adds that a finished run refuses changes, and that a resumed one
+// names the options that it keeps; see runtime/train/Resumption.h.
+//
+//===----------------------------------------------------------------------===//
 
 #ifndef PARTITA_TOOLS_LIB_LAUNCH_RUNDIRECTORY_H
 #define PARTITA_TOOLS_LIB_LAUNCH_RUNDIRECTORY_H
@@ -13,6 +28,21 @@
 
 namespace partita::launch {
 
+/// These are the names of what a run directory has by default.
+namespace run_files {
+inline constexpr char kConfig[] = "config.yaml", kMachine[] = "machine.yaml",
+                      kProgram[] = "program", kCheckpoints[] = "checkpoints",
+                      kWeights[] = "weights", kBest[] = "best",
+                      kMetrics[] = "metrics.jsonl", kStatus[] = "status.json",
+                      kReport[] = "report.html", kOnnx[] = "trained.onnx",
+                      kAdapter[] = "adapter", kModel[] = "model",
+                      kEarlier[] = "earlier", kInputs[] = "inputs",
+                      kPrivate[] = ".partita";
+/// A kConfig that begins otherwise is the user's.
+inline constexpr char kConfigHeading[] =
+    "# Written by partita train, which replaces this file at every start.\n";
+} // namespace run_files
+
 /// The directory of a run, locked for as long as its launcher or job lives.
 class RunDirectory {
 public:
@@ -21,6 +51,13 @@ public:
 
   /// Absolute.
   const std::string &path() const { return root; }
+  std::string pathOf(const std::string &name) const {
+    return root + "/" + name;
+  }
+  /// True if an absolute path lies below the directory.
+  bool contains(const std::string &path) const {
+    return path.rfind(root + "/", 0) == 0;
+  }
   std::string program() const { return root + "/program/train"; }
   /// The working directory of MPI ranks on this host.
   std::string localRanks() const { return root + "/.partita/ranks"; }

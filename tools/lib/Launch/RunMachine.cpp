@@ -42,7 +42,7 @@ RunMachine::RunMachine(const Training &training, Launcher &launcher,
   llvm::to_integer(training.programFlags.find("--threads").value_or(""),
                    threads);
   DetectedMachine detected(hosts, launcher.network(), options.forGpus, threads);
-  options.machine = detected.store(run.path() + "/machine.yaml");
+  options.machine = detected.store(run.pathOf(run_files::kMachine));
   int64_t first = 0;
   for (const DetectedHost &host : hosts) {
     auto devices = llvm::seq(first, first + host.ranks);

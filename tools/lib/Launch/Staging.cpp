@@ -62,10 +62,10 @@ void Staging::copyProgram(Connection &host) const {
               {"--checksum", "--exclude=weights*.safetensors"});
 }
 
-void Staging::copyInputs(Connection &host) {
+void Staging::copyInputs(Connection &host, const Flags &current) {
   if (host.hasInputs)
     return;
-  for (const Flag &flag : flags)
+  for (const Flag &flag : current)
     if (flag.isInput() && !flag.isDataset())
       copyInput(host, flag);
   host.hasInputs = true;

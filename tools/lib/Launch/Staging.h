@@ -23,7 +23,7 @@ public:
   /// Refuses an input that is neither here nor on the host.
   void checkInputs(Connection &host) const;
   void copyProgram(Connection &host) const;
-  void copyInputs(Connection &host);
+  void copyInputs(Connection &host, const Flags &current);
   void copyWeights(Connection &host, const HostSlots &slots) const;
   /// Points the inputs among `given` to their copies, where a host has one.
   void useCopies(Flags &given) const;

@@ -53,6 +53,7 @@ public:
     Process job(command, {/*captures=*/false, SIGINT, directory.lock()});
     int forwarded = 0;
     Ending ending{job.wait([&] {
+      whileRunning();
       if (int pending = SignalWatch::pending(); pending != forwarded)
         job.signal(forwarded = pending);
     })};

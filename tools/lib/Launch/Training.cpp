@@ -16,6 +16,7 @@
 #include "tools/lib/Launch/Process.h"
 #include "tools/lib/Launch/ProgramCache.h"
 #include "tools/lib/Launch/RunMachine.h"
+#include "tools/lib/Launch/RunStart.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/FormatVariadic.h"
 #include "llvm/Support/Path.h"
@@ -92,6 +93,10 @@ private:
   std::string pathOf(const char *flag) const {
     return flags.find(flag).value_or("");
   }
+  /// Makes room for the run, and points its inputs to where they are then.
+  void prepareStart();
+  void recordOptions();
+  void acceptStart();
   void provideProgram(const Placement &placement);
   /// Runs the installed program on `devices`, with the checks that are due.
   Ending launch(const Placement &placement, const plan::Plan &compiled);
@@ -106,6 +111,11 @@ private:
   Flags flags;
   codegen::BuildOptions build;
   RunDirectory directory;
+  RunStart start;
+  /// These are the flags that `prepareStart` has changed.
+  Flags movedInputs;
+  CommandLine::Words startNotes;
+  bool hasRecordedOptions = false;
   ProgramCache cache;
   CacheKey inputs;
   std::unique_ptr<Launcher> launcher;
@@ -120,7 +130,7 @@ private:
 
 Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
     : training(training), flags(training.programFlags), build(training.build),
-      directory(training.runDirectory),
+      directory(training.runDirectory), start(directory, flags),
       cache(training.cacheDirectory.empty()
                 ? defaultCache(directory)
                 : absolutePath(training.cacheDirectory)) {
@@ -132,6 +142,10 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
   checkOutput("--html", training.report, /*isDirectory=*/false);
   launcher = training.hosts.empty() ? makeThreadLauncher(training, directory)
                                     : makeMpiLauncher(training, directory);
+  launcher->whileRunning = [this] {
+    if (!start.isAccepted() && start.hasBegun())
+      acceptStart();
+  };
   machine = std::make_unique<RunMachine>(training, *launcher, directory);
   if (!machine->architectures.empty() && !training.compileFlags.find("--arch"))
     build.archs = machine->architectures;
@@ -144,10 +158,49 @@ Supervisor::Supervisor(const Training &training, mlir::ModuleOp model)
   }
 }
 
+void Supervisor::prepareStart() {
+  std::optional<SavedWeights> weights;
+  if (std::optional<std::string> given = flags.find("--weights")) {
+    if (weights = findWeights(*given); !weights)
+      throw Error("--weights: the run '" + *given +
+                  "' has saved no weights yet");
+    if (weights->path != *given)
+      training.say("weights", weights->path + ", " + weights->describe());
+  }
+  startNotes = start.makeRoom(training.beginsAnew);
+  for (Flag &flag : flags) {
+    if (!flag.isInput() ||
+        (flag.name != "--weights" && flag.name != "--resume"))
+      continue;
+    std::string place = start.placeOf(
+        flag.name == "--weights" && weights ? weights->path : flag.value);
+    if (std::exchange(flag.value, place) != place)
+      movedInputs.push_back(flag);
+  }
+  start.setAsideProgram();
+}
+
+void Supervisor::recordOptions() {
+  if (std::exchange(hasRecordedOptions, true))
+    return;
+  training.writeConfig(directory.path(), movedInputs);
+  recordResultPlaces(directory, flags);
+}
+
+void Supervisor::acceptStart() {
+  if (start.isAccepted())
+    return;
+  start.accept();
+  recordOptions();
+  for (const std::string &note : startNotes)
+    training.say("note", note);
+}
+
 void Supervisor::provideProgram(const Placement &placement) {
   CacheKey key = inputs;
   key.add(placement);
   key.add(build);
+  bool isFirst = installed.str() == CacheKey().str();
   if (std::exchange(installed, key).str() == key.str())
     return;
   if (!placement.dropped.empty())
@@ -162,7 +215,7 @@ void Supervisor::provideProgram(const Placement &placement) {
   else
     cache.add(key, [&](const std::string &program) {
       training.say("compiling", "program " + key.str());
-      auto start = std::chrono::steady_clock::now();
+      auto before = std::chrono::steady_clock::now();
       Process compiler([&] {
         return training.compile(placement.options, build, program) ? kSuccess
                                                                    : kFailure;
@@ -170,8 +223,11 @@ void Supervisor::provideProgram(const Placement &placement) {
       if (int code = compiler.wait(throwIfInterrupted))
         throw Error("the compiler failed with exit code " +
                     std::to_string(code));
-      compileSeconds = secondsSince(start);
+      compileSeconds = secondsSince(before);
     });
+  // Compiling takes long, and a kill meanwhile must find nothing moved.
+  if (isFirst)
+    prepareStart();
   cache.install(key, directory.program());
 }
 
@@ -221,13 +277,19 @@ std::string Supervisor::adapt(const Placement &placement,
 }
 
 int Supervisor::runWithRestarts() {
-  Words initialCheckpoints = listCheckpoints(pathOf("--checkpoint"));
+  Words initialCheckpoints;
   int64_t restarts = 0;
   for (bool isFirst = true;; isFirst = false) {
     Placement placement = machine->place(launcher->hosts());
     provideProgram(placement);
-    if (isFirst)
-      training.writeConfig(directory.path());
+    if (isFirst) {
+      initialCheckpoints = listCheckpoints(pathOf("--checkpoint"));
+      // With no config to lose, even a launcher that is killed at once leaves
+      // one.
+      if (!fileExists(directory.pathOf(run_files::kConfig)) &&
+          startNotes.empty())
+        recordOptions();
+    }
     throwIfInterrupted();
     plan::Plan compiled =
         plan::readPlanFile(directory.program() + ".src/plan.json",
@@ -235,6 +297,8 @@ int Supervisor::runWithRestarts() {
             .value_or(plan::Plan());
     Ending ending = launch(placement, compiled);
     Status status(pathOf("--status"));
+    if (status.outcome == "finished" || start.hasBegun())
+      acceptStart();
     if (status.hasRightKernels)
       cache.markChecked(installed, machine->gpuKinds);
     if (status.outcome == "finished")
@@ -280,7 +344,12 @@ void Supervisor::compareWithPrediction(const std::string &metrics) const {
 
 int Supervisor::run() {
   int code = runWithRestarts();
-  bool isComplete = code == kSuccess && training.exportModel(pathOf("--save"));
+  if (!start.isAccepted())
+    return code;
+  std::optional<SavedWeights> result = findResult(training.runDirectory);
+  bool isComplete =
+      code == kSuccess &&
+      training.exportModel(result.value_or(SavedWeights{pathOf("--save")}));
   std::string metrics = pathOf("--metrics");
   if (fs::is_regular_file(metrics) && !fs::is_empty(metrics) &&
       !isDevice(metrics)) {
@@ -288,11 +357,16 @@ int Supervisor::run() {
     isComplete &= training.writeReport(metrics);
   }
   if (code > 128)
-    training.say("stopped", training.programFlags.find("--resume") == "auto"
+    training.say("stopped", training.beginsAnew
+                                ? "to resume, leave out --restart"
+                            : training.programFlags.find("--resume") == "auto"
                                 ? "the same command resumes the run"
                                 : "to resume, leave out --resume");
-  if (code != kSuccess)
+  if (code != kSuccess) {
+    if (result)
+      training.offerResult(*result);
     return code;
+  }
   launcher->cleanUp();
   return isComplete ? kSuccess : kFailure;
 }
@@ -314,20 +388,21 @@ std::string Training::complete(const std::string &modelName) {
   };
   orElse(runDirectory, modelName + ".run");
   auto inRun = [&](const char *name) { return joinPath(runDirectory, name); };
-  orElse(trainedModel, inRun("trained.onnx"));
-  orElse(report, inRun("report.html"));
+  orElse(trainedModel, inRun(run_files::kOnnx));
+  orElse(report, inRun(run_files::kReport));
   remote.complete();
   remote.say = [this](llvm::StringRef verb, const std::string &text) {
     say(verb, text);
   };
 
   Flags defaults = {
-      {{"--checkpoint", inRun("checkpoints"), Path::outputDirectory},
+      {{"--checkpoint", inRun(run_files::kCheckpoints), Path::outputDirectory},
        {"--resume", "auto"},
-       {"--save", inRun("weights"), Path::outputDirectory},
+       {"--if-finished", "refuse"},
+       {"--save", inRun(run_files::kWeights), Path::outputDirectory},
        {"--save-frozen", "auto"},
-       {"--metrics", inRun("metrics.jsonl"), Path::outputFile},
-       {"--status", inRun("status.json"), Path::outputFile}}};
+       {"--metrics", inRun(run_files::kMetrics), Path::outputFile},
+       {"--status", inRun(run_files::kStatus), Path::outputFile}}};
   // With --eval or --predict alone, the program would not train.
   if (!programFlags.find("--steps") &&
       (programFlags.find("--eval") || programFlags.find("--eval-data") ||
@@ -335,6 +410,12 @@ std::string Training::complete(const std::string &modelName) {
     defaults.push_back({"--epochs", "1"});
   if (programFlags.find("--eval-data") && !programFlags.find("--predict"))
     defaults.push_back({"--eval", ""});
+  if (programFlags.find("--early-stopping") ||
+      programFlags.find("--best-metric")) {
+    defaults.push_back(
+        {"--keep-best", inRun(run_files::kBest), Path::outputDirectory});
+    defaults.push_back({"--eval-every", "epoch"});
+  }
   for (const Flag &flag : defaults)
     if (!programFlags.find(flag.name))
       programFlags.push_back(flag);

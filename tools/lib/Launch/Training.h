@@ -17,6 +17,7 @@
 #include "passes/Analysis/Calibration/MeasuredMachine.h"
 #include "tools/lib/Launch/Flags.h"
 #include "tools/lib/Launch/Placement.h"
+#include "tools/lib/Launch/RunResult.h"
 
 namespace partita::launch {
 
@@ -55,9 +56,13 @@ public:
   virtual bool compile(const PipelineOptions &options,
                        const codegen::BuildOptions &target,
                        const std::string &program) const = 0;
-  /// Saves the options in the run directory, once they have compiled.
-  virtual void writeConfig(const std::string &directory) const = 0;
-  virtual bool exportModel(const std::string &weights) const = 0;
+  /// Saves the options in the run directory. `inputs` have other values than
+  /// they were given.
+  virtual void writeConfig(const std::string &directory,
+                           const Flags &inputs) const = 0;
+  virtual bool exportModel(const SavedWeights &weights) const = 0;
+  /// Tells how to get the result of a run that has not finished.
+  virtual void offerResult(const SavedWeights &weights) const = 0;
   virtual bool writeReport(const std::string &metrics) const = 0;
   virtual void say(llvm::StringRef verb, const std::string &text) const = 0;
   virtual void warn(const std::string &text) const = 0;
@@ -71,6 +76,8 @@ public:
   HostList hosts;
   RemoteOptions remote;
   int64_t maxRestarts = 3;
+  /// True if the run begins anew, whatever its directory holds.
+  bool beginsAnew = false;
   /// Whether lost hosts may return, and changed speeds lead to a new plan.
   bool adapts = true;
   /// --speeds gives these times of an earlier run's ranks.

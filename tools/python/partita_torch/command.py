@@ -13,7 +13,7 @@ import sys
 import sysconfig
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from .errors import InputError
 
@@ -50,15 +50,35 @@ def _error_in(output: str) -> str:
     ).strip()
 
 
-def check_options(options: Mapping[str, Any]) -> None:
-    """Raises what `partita train` would object to before it reads a model."""
+def list_options() -> dict[str, str]:
+    """The flags of `partita train`, each with the name of its value or ""."""
     listing = subprocess.check_output(
         [_partita(), "train", "--list-options"], text=True
     )
-    known = [
-        line.split("\t")[0].lstrip("-").replace("-", "_")
-        for line in listing.splitlines()
-    ]
+    rows = (line.split("\t") for line in listing.splitlines())
+    return {row[0]: row[1] for row in rows}
+
+
+def detect_gpus(options: Mapping[str, Any]) -> list[int]:
+    """The compute capability of each GPU that a run with these options finds."""
+    words = [_partita(), "machines", "--detect"]
+    for key in ("hosts", "ssh", "remote_dir", "host_timeout"):
+        if value := options.get(key):
+            text = ",".join(value) if isinstance(value, list) else value
+            words.append(f"--{key.replace('_', '-')}={text}")
+    result = subprocess.run(words, capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise InputError(_error_in(result.stderr))
+    found = re.findall(r"(?m)^# (.*?): .*, sm_(\d+), ", result.stdout)
+    hosts = set(re.findall(r"(?m)^# (.*?): \d+ cores", result.stdout))
+    # One program runs on all hosts.
+    is_everywhere = hosts == {host for host, _ in found}
+    return [int(number) for _, number in found if is_everywhere]
+
+
+def check_options(options: Mapping[str, Any], evaluates: bool) -> None:
+    """Raises what `partita train` would object to before it reads a model."""
+    known = [name.lstrip("-").replace("-", "_") for name in list_options()]
     for key in options:
         if key not in known:
             close = difflib.get_close_matches(key, known, n=1)
@@ -70,9 +90,15 @@ def check_options(options: Mapping[str, Any]) -> None:
                     else "see partita train --help"
                 )
             )
+    held_out = ["--eval-data", "data.py:val"] if evaluates else []
+    check_words(["--data", "data.py:train", *held_out], options)
+
+
+def check_words(words: list[Any], options: Mapping[str, Any]) -> None:
+    """Does the same for words of the command line, which win over `options`."""
     missing = "/dev/null/model.onnx"
     result = subprocess.run(
-        _command(["train", missing, "--data", "data.py:train"], options),
+        _command(["train", missing, *words], options),
         input=_config(options),
         capture_output=True,
         encoding="utf-8",
@@ -126,6 +152,19 @@ def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
             _error_in(errors)
             or f"partita train ended with {process.returncode}"
         )
+
+
+def become_training(words: list[Any], options: Mapping[str, Any]) -> NoReturn:
+    """Replaces this process by `partita train`, which so gets the terminal, the
+    signals and the memory that PyTorch has taken."""
+    reader, writer = os.pipe()
+    os.write(writer, _config(options).encode())
+    os.close(writer)
+    os.set_inheritable(reader, True)
+    *line, _ = _command(["train", *words], options)
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os.execv(line[0], [*line, f"/dev/fd/{reader}"])
 
 
 def export_state(model: Path, weights: Path, state: Path) -> None:

@@ -17,20 +17,24 @@ from .findings import Findings
 from .formats import read_records
 from .labels import IGNORE_INDEX, Labels
 from .packed_rows import PADDING, packed_rows, require_packable
+from .preferences import PAIRS, Preferences, sides_of
 from .preview import spell_sample
 from .records import (
     Instruction,
     Layout,
     Pair,
+    Preference,
     Record,
     expected_columns,
     fitting_layouts,
 )
 from .rows import ArrayFile, Row, joined_rows, separate_rows
 from .samples import Encoder, Encoding, Sample
+from .splits import split_stream
 from .staging import staged
 from .tokenization import (
     VocabularyCheck,
+    fingerprint,
     is_model_token,
     load_tokenizer,
     pad_id,
@@ -46,6 +50,10 @@ _PAIRS = (Pair(("prompt", "completion")), Pair(("source", "target")))
 _INSTRUCTIONS = [
     Instruction(("instruction", a)) for a in ("output", "response")
 ]
+_PREFERENCES = (
+    Preference(("prompt", "chosen", "rejected")),
+    Preference(("chosen", "rejected")),
+)
 _WORDS = ("tokens", "words")
 _TAGS = ("ner_tags", "tags", "labels")
 # These would describe other samples if a later run left them in the folder.
@@ -55,9 +63,13 @@ _OPTIONAL_FILES = (
     "classes.json",
     "decoder_input_ids.npy",
     "masking.json",
+    f"{PAIRS}.npy",
     "position_ids.npy",
     "sample_lengths.npy",
 )
+# This file names the tokenizer, and the subsets if there are any.
+_ORIGIN = "tokenized.json"
+_SUBSETS = ("train", "val")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -84,6 +96,8 @@ class Request:
     truncate: str | None = None
     pack: bool = False
     pack_samples: bool = False
+    preferences: bool = False
+    validation_split: float | None = None
     show: int = 0
 
 
@@ -100,7 +114,9 @@ class Summary:
     dropped: int = 0
     longest: int = 0
     labelled: int = 0  # The tokens that have a label.
+    # The second has the arrays of --validation-split.
     arrays: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
+    held_out: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
     class_count: int = 0
     classes: list[str] = dataclasses.field(default_factory=list)
     notes: list[str] = dataclasses.field(default_factory=list)
@@ -124,7 +140,7 @@ def write_data_folder(request: Request) -> Summary:
             f"{expected_columns(layouts)}"
         )
     summary = Summary(fitting[0])
-    if len(fitting) > 1:
+    if len(fitting) > 1 and not isinstance(fitting[0], Preference):
         summary.notes.append(
             f"the columns {list(fitting[0])} are read, not {list(fitting[1])}; "
             "the flags that end in -column choose others"
@@ -132,7 +148,8 @@ def write_data_folder(request: Request) -> Summary:
     encoding = _load_encoding(request, summary)
     encoder = _choose_encoder(request, encoding, first, summary)
     has_chat_flags = request.chat_template or request.chat_template_kwargs
-    if has_chat_flags and not isinstance(encoder, samples.Chats):
+    sides = encoder.sides if isinstance(encoder, Preferences) else encoder
+    if has_chat_flags and not isinstance(sides, samples.Chats):
         summary.notes.append(
             f"the chat template is not used for {summary.kind}"
         )
@@ -140,40 +157,62 @@ def write_data_folder(request: Request) -> Summary:
     encoded = _encode(encoder, encoding, itertools.chain([first], records))
     shown = list(itertools.islice(encoded, request.show))
     stream = _count(itertools.chain(shown, encoded), summary)
-    if request.pack:
-        rows = joined_rows(stream, request.sequence_length)
-    elif request.pack_samples:
+    if request.pack_samples:
         require_packable(summary.task or encoding.task)
-        rows = packed_rows(
-            stream,
-            request.sequence_length,
-            request.output,
-            is_causal=summary.task == "causal-lm",
-        )
-    else:
-        rows = separate_rows(stream)
     with staged(request.output) as scratch, contextlib.ExitStack() as files:
-        for row in rows:
-            if not summary.arrays:
-                _open_arrays(request, encoding, row, scratch, summary, files)
-            for name, values in row.items():
-                summary.arrays[name].append(values)
-        if not summary.arrays:
-            raise InputError(f"{first.where}: the samples have no tokens")
+        subsets = {"": stream}
+        if share := request.validation_split:
+            parts = split_stream(stream, share, scratch)
+            subsets = dict(zip(_SUBSETS, parts, strict=True))
+        for (subset, part), arrays in zip(
+            subsets.items(), (summary.arrays, summary.held_out), strict=False
+        ):
+            (scratch / subset).mkdir(exist_ok=True)
+            for row in _rows(request, part, summary.task):
+                if not arrays:
+                    _refuse_old_labels(request.output / subset, row)
+                    arrays |= _open_arrays(
+                        request, encoding, row, scratch / subset, files
+                    )
+                for name, values in row.items():
+                    arrays[name].append(values)
+            if not arrays:
+                raise InputError(
+                    f"{first.where}: {_why_empty(request, summary)}"
+                )
         names: list[str] = []
-        if isinstance(encoder, samples.Texts | samples.Words):
-            names = _number_classes(encoding.labels, scratch, summary)
-        if isinstance(encoder, samples.Chats):
-            chat = json.dumps(encoder.finish(), indent=2)
-            (scratch / "chat.json").write_text(chat + "\n")
+        descriptions: dict[str, object] = {
+            _ORIGIN: {
+                "model": request.model,
+                "fingerprint": fingerprint(encoding.tokenizer),
+                "subsets": [name for name in subsets if name],
+            }
+        }
+        if (
+            isinstance(encoder, samples.Texts | samples.Words)
+            and "labels" in summary.arrays
+        ):
+            names = _number_classes(encoding.labels, summary)
+            descriptions["classes.json"] = encoding.labels.classes
+        if isinstance(sides, samples.Chats):
+            descriptions["chat.json"] = sides.finish()
         if masking:
-            (scratch / "masking.json").write_text(json.dumps(masking) + "\n")
-        written = {file.name for file in scratch.iterdir()}
-    for name in set(_OPTIONAL_FILES) - written:
-        (request.output / name).unlink(missing_ok=True)
+            descriptions["masking.json"] = masking
+        # A subset can also be given by itself.
+        for subset, (name, content) in itertools.product(
+            {"", *subsets}, descriptions.items()
+        ):
+            text = json.dumps(
+                content, indent=2 if name == "chat.json" else None
+            )
+            (scratch / subset / name).write_text(text + "\n")
+        stale = _stale_files(request.output, scratch)
+    for file in stale:
+        file.unlink()
     summary.shown = [
-        (where, spell_sample(encoding.tokenizer, sample, summary.task, names))
+        (where, spell_sample(encoding.tokenizer, side, summary.task, names))
         for where, sample in shown
+        for side in sides_of(sample)
     ]
     prefers_left = encoding.tokenizer.truncation_side == "left"
     if summary.truncated and prefers_left and not request.truncate:
@@ -184,10 +223,58 @@ def write_data_folder(request: Request) -> Summary:
     return summary
 
 
+def _rows(
+    request: Request, stream: Iterable[Sample], task: str
+) -> Iterator[Row]:
+    if request.pack:
+        return joined_rows(stream, request.sequence_length)
+    if request.pack_samples:
+        return packed_rows(
+            stream,
+            request.sequence_length,
+            request.output,
+            is_causal=task == "causal-lm",
+        )
+    return separate_rows(stream)
+
+
+def _why_empty(request: Request, summary: Summary) -> str:
+    if summary.tokens > summary.dropped:
+        return (
+            f"--validation-split {request.validation_split} leaves "
+            f"{'validation' if summary.arrays else 'training'} none of the "
+            f"{summary.samples} samples; change the share, or add samples"
+        )
+    if summary.dropped:
+        return "no pair fits a row; raise --sequence-length, or pass --truncate left"
+    return "the samples have no tokens"
+
+
+def _stale_files(folder: Path, scratch: Path) -> list[Path]:
+    """The files of an earlier run that the new ones in `scratch` do not replace."""
+    subsets = {"", *(each.name for each in scratch.iterdir() if each.is_dir())}
+    with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
+        if json.loads((folder / _ORIGIN).read_bytes())["subsets"]:
+            subsets.update(_SUBSETS)
+    names = (*_OPTIONAL_FILES, _ORIGIN, "input_ids.npy", "labels.npy")
+    return [
+        folder / subset / name
+        for subset, name in itertools.product(subsets, names)
+        if (folder / subset / name).exists()
+        and not (scratch / subset / name).exists()
+    ]
+
+
 def _layouts(request: Request) -> list[Layout]:
     """The columns to look for, the preferred ones first."""
     text, label = request.text_column, request.label_column
     prompt, completion = request.prompt_column, request.completion_column
+    if request.preferences:
+        return (
+            [Preference((prompt, "chosen", "rejected"))]
+            if prompt
+            else [*_PREFERENCES]
+        )
     if prompt or completion:
         pairs = (Pair((prompt or a, completion or b)) for a, b in _PAIRS)
         return list(dict.fromkeys(pairs))
@@ -203,6 +290,7 @@ def _layouts(request: Request) -> list[Layout]:
         *_PAIRS,
         *itertools.product(_WORDS, _TAGS),
         *_INSTRUCTIONS,
+        *_PREFERENCES,
     ]
 
 
@@ -231,6 +319,8 @@ def _kind_of(
     request: Request, layout: Layout, first: Record, task: str | None
 ) -> str:
     """Tells "chats", "pairs", "words" and "texts" apart by the first record."""
+    if isinstance(layout, Preference):
+        return "preferences"
     if isinstance(layout, Instruction):
         return "pairs" if task == "seq2seq-lm" else "chats"
     if isinstance(layout, Pair):
@@ -276,7 +366,7 @@ def _choose_encoder(
         summary.kind, summary.task = "sources and targets", task
         refuse(request.pack, "--pack cannot join")
         return samples.Translations(encoding, layout)
-    summary.kind = kind if kind == "chats" else "prompts and completions"
+    summary.kind = "prompts and completions" if kind == "pairs" else kind
     summary.task = "causal-lm"
     refuse(
         task not in (None, summary.task),
@@ -287,6 +377,12 @@ def _choose_encoder(
         return samples.Completions(encoding, layout)
     refuse(request.label_column, "take no --label-column")
     refuse(request.prefix, "take no --prefix")
+    if kind == "preferences":
+        refuse(
+            not request.pack_samples,
+            "need --pack-samples, here and in the export",
+        )
+        return Preferences(encoding, layout, first)
     return samples.Chats(encoding, layout)
 
 
@@ -405,19 +501,22 @@ def _count(
         summary.notes.append(message)
 
 
+def _refuse_old_labels(folder: Path, row: Row) -> None:
+    if "labels" not in row and (folder / "labels.npy").exists():
+        raise InputError(
+            f"{folder} holds the labels.npy of other samples; pass "
+            "--label-column, or choose another folder"
+        )
+
+
 def _open_arrays(
     request: Request,
     encoding: Encoding,
     row: Row,
-    scratch: Path,
-    summary: Summary,
+    folder: Path,
     files: contextlib.ExitStack,
-) -> None:
-    if "labels" not in row and (request.output / "labels.npy").exists():
-        raise InputError(
-            f"{request.output} holds the labels.npy of other samples; pass "
-            "--label-column, or choose another folder"
-        )
+) -> dict[str, ArrayFile]:
+    arrays = {}
     pad = pad_id(encoding.config, encoding.tokenizer)
     for name, values in row.items():
         length: int | None = request.sequence_length
@@ -428,21 +527,23 @@ def _open_arrays(
             "labels",
         ):
             length = encoding.target_length
-        paddings = {"labels": IGNORE_INDEX, "attention_mask": 0, **PADDING}
+        paddings = {
+            "labels": IGNORE_INDEX,
+            "attention_mask": 0,
+            PAIRS: 0,
+            **PADDING,
+        }
         padding = paddings.get(name, pad)
-        array = ArrayFile(scratch / f"{name}.npy", length, padding)
-        summary.arrays[name] = files.enter_context(contextlib.closing(array))
+        array = ArrayFile(folder / f"{name}.npy", length, padding)
+        arrays[name] = files.enter_context(contextlib.closing(array))
+    return arrays
 
 
-def _number_classes(
-    labels: Labels, scratch: Path, summary: Summary
-) -> list[str]:
+def _number_classes(labels: Labels, summary: Summary) -> list[str]:
     """Returns the name of each code's class."""
-    if "labels" not in summary.arrays:
-        return []
     numbers = labels.finish()
-    summary.arrays["labels"].renumber(numbers)
+    for arrays in filter(None, (summary.arrays, summary.held_out)):
+        arrays["labels"].renumber(numbers)
     summary.classes = labels.classes
     summary.class_count = len(labels.classes) or max([0, *numbers]) + 1
-    (scratch / "classes.json").write_text(json.dumps(labels.classes) + "\n")
     return [labels.classes[n] if labels.classes else str(n) for n in numbers]

@@ -13,6 +13,7 @@ import numpy.typing as npt
 
 from .errors import InputError
 from .labels import IGNORE_INDEX
+from .preferences import PAIRS, sides_of
 from .rows import Row
 from .samples import Sample
 
@@ -20,6 +21,8 @@ from .samples import Sample
 PADDING = {"position_ids": 0, "sample_lengths": 1}
 
 _TASKS = ("causal-lm", "masked-lm", "token-classification")
+# A program has a slot for each pair of a row; see PreferenceLoss.cpp.
+_MOST_PAIRS, _SHORTEST_PAIR = 64, 4
 _Integers = npt.NDArray[np.int64]
 
 
@@ -74,24 +77,32 @@ def packed_rows(
                 offsets.append(offsets[-1] + count)
         lengths = np.diff(offsets)
         token_bytes = 8 * len(names)
-        for members in _members(best_fit(lengths, length)):
+        least = max(_SHORTEST_PAIR, -(-length // _MOST_PAIRS))
+        rooms = np.maximum(lengths, least) if PAIRS in names else lengths
+        for members in _members(best_fit(np.minimum(rooms, length), length)):
             row: dict[str, list[int]] = {n: [] for n in (*names, *PADDING)}
-            for member in members:
-                count = int(lengths[member])
+            for slot, member in enumerate(members):
                 spool.seek(offsets[member] * token_bytes)
                 stored = np.frombuffer(
-                    spool.read(count * token_bytes), np.int64
-                )
-                for name, values in zip(
-                    names, stored.reshape(-1, count), strict=True
-                ):
-                    row[name] += values.tolist()
-                # The last token of one sample must not predict the next one.
-                if is_causal and "labels" in row:
-                    row["labels"][-count] = IGNORE_INDEX
-                row["position_ids"] += range(count)
-                row["sample_lengths"] += [count] * count
+                    spool.read(lengths[member] * token_bytes), np.int64
+                ).reshape(len(names), -1)
+                sample = Sample(dict(zip(names, stored.tolist(), strict=True)))
+                for side in sides_of(sample):
+                    _append(row, side, slot, is_causal)
             yield row
+
+
+def _append(
+    row: dict[str, list[int]], sample: Sample, slot: int, is_causal: bool
+) -> None:
+    count = len(sample.sequences["input_ids"])
+    for name, values in sample.sequences.items():
+        row[name] += [x + 2 * slot for x in values] if name == PAIRS else values
+    # The last token of one sample must not predict the next one.
+    if is_causal and "labels" in row:
+        row["labels"][-count] = IGNORE_INDEX
+    row["position_ids"] += range(count)
+    row["sample_lengths"] += [count] * count
 
 
 def _members(row_of: _Integers) -> Iterator[_Integers]:

@@ -32,6 +32,10 @@ class Pair(Layout):
     """A layout whose second column continues the text of the first."""
 
 
+class Preference(Layout):
+    """A layout that ends with the columns of a chosen and a rejected answer."""
+
+
 class Instruction(Layout):
     """Alpaca's layout, whose instruction may have an input and a history."""
 

@@ -8,6 +8,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 
+def _move_into(scratch: Path, folder: Path) -> None:
+    for file in list(scratch.iterdir()):
+        if file.is_dir() and (folder / file.name).is_dir():
+            _move_into(file, folder / file.name)
+        else:
+            file.replace(folder / file.name)
+
+
 @contextlib.contextmanager
 def staged(folder: Path) -> Iterator[Path]:
     """Yields a scratch folder whose files move into `folder` on success."""
@@ -18,8 +26,7 @@ def staged(folder: Path) -> Iterator[Path]:
             dir=folder, prefix=".partita-"
         ) as name:
             yield Path(name)
-            for file in list(Path(name).iterdir()):
-                file.replace(folder / file.name)
+            _move_into(Path(name), folder)
     except BaseException:
         with contextlib.suppress(OSError):
             for each in missing:

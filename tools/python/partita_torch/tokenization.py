@@ -2,6 +2,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Loads a model's tokenizer, and adds its special tokens exactly once."""
 
+import hashlib
+import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -25,6 +27,20 @@ def load_tokenizer(name: str) -> Any:
     if len(tokenizer) <= len(tokenizer.all_special_tokens):
         raise InputError(f"'{name}' has no vocabulary; add its tokenizer files")
     return tokenizer
+
+
+def fingerprint(tokenizer: Any) -> str:
+    """Identifies which number each ordinary token has.
+
+    Variants of a model add or rename special tokens, and can share their data.
+    """
+    added = tokenizer.added_tokens_decoder
+    tokens = sorted(
+        (number, str(token))
+        for token, number in tokenizer.get_vocab().items()
+        if number not in added
+    )
+    return hashlib.sha256(json.dumps(tokens).encode()).hexdigest()[:16]
 
 
 def is_model_token(config: Any, token: object) -> bool:

@@ -13,10 +13,12 @@ from typing import Any
 import cloudpickle  # type: ignore[import-untyped]
 import safetensors.torch
 import torch
+from torch.utils.data import Subset
 
 from . import command, runs
 from .errors import InputError
 from .objective import Loss, export_objective, signature_of
+from .splits import held_out_marks
 from .workers import fields
 from .workers.loading import check_map_style
 from .workers.seeding import SeededDataset, keeping_globals
@@ -33,6 +35,8 @@ def train(
     **options: Any,
 ) -> dict[str, Any]:
     """Trains `module` with `partita train`, and loads the result into it.
+
+    With `keep_best`, `best_metric` or `early_stopping`, that is the best step.
 
     After an interruption the module has the weights so far, and the same call
     resumes the run. After a finished run, a call starts a new one from the
@@ -59,10 +63,16 @@ def train(
     datasets = {"data": dataset, "eval_data": eval_data}
     datasets = {key: each for key, each in datasets.items() if each is not None}
     options = {key: each for key, each in options.items() if each is not None}
+    if share := options.pop("validation_split", None):
+        if eval_data is not None:
+            raise InputError(
+                "validation_split and eval_data exclude each other"
+            )
+        datasets = _split(dataset, float(share))
     options["loss"] = loss if isinstance(loss, str) else "output:loss"
     if "config" not in options:
         options.setdefault("batch", 1)
-    command.check_options(options)
+    command.check_options(options, evaluates="eval_data" in datasets)
     sample = _first_sample(datasets)
     signature = signature_of(module, sample, loss)
     keys = {"labels": signature.target} | signature.inputs
@@ -82,7 +92,7 @@ def train(
         export_objective(module, sample, signature, loss, batch, model)
         _pickle(datasets, scratch / "datasets.pkl")
         graph = runs.digest_of_graph(model, module)
-        call = _digest_of_call(graph, sample, len(dataset), options)
+        call = _digest_of_call(graph, sample, len(datasets["data"]), options)
         directory = options.pop("run_dir", None)
         run = (
             runs.Run(Path(directory))
@@ -112,16 +122,30 @@ def train(
             f"--{key.replace('_', '-')}",
             f"{run.inputs}/datasets.pkl:{key}",
         ]
-    result = Path(options.get("save", run.directory / "weights"))
+    saved = Path(options.get("save", run.directory / "weights"))
     try:
         command.run_training(words, options)
     except KeyboardInterrupt:
-        if (result / "parameters.safetensors").exists():
-            _load(module, model, result, run)
+        if (saved / "parameters.safetensors").exists():
+            _load(module, model, run)
         raise
-    _load(module, model, result, run)
+    _load(module, model, run)
     metrics = Path(options.get("metrics", run.directory / "metrics.jsonl"))
     return runs.read_metrics(metrics) | {"run_dir": os.fspath(run.directory)}
+
+
+def _split(dataset: Any, share: float) -> dict[str, Any]:
+    _first_sample({"data": dataset})
+    marks = held_out_marks(share) if 0 < share < 1 else iter(())
+    indices: dict[str, list[int]] = {"data": [], "eval_data": []}
+    for index, is_held_out in zip(range(len(dataset)), marks, strict=False):
+        indices["eval_data" if is_held_out else "data"].append(index)
+    if not all(indices.values()):
+        raise InputError(
+            f"validation_split={share} does not divide the {len(dataset)} "
+            "samples; give a share between 0 and 1 that leaves both parts some"
+        )
+    return {key: Subset(dataset, each) for key, each in indices.items()}
 
 
 def _first_sample(datasets: Mapping[str, Any]) -> Any:
@@ -169,12 +193,10 @@ def _digest_of_call(
     return runs.digest_of([graph, repr(chosen), str(samples), *arrays])
 
 
-def _load(
-    module: torch.nn.Module, model: Path, weights: Path, run: runs.Run
-) -> None:
+def _load(module: torch.nn.Module, model: Path, run: runs.Run) -> None:
     with tempfile.TemporaryDirectory(dir=run.directory) as folder:
         state = Path(folder, "state.safetensors")
-        command.export_state(model, weights, state)
+        command.export_state(model, run.directory, state)
         # A module's extra state, which is no tensor, stays as it is.
         module.load_state_dict(
             module.state_dict() | safetensors.torch.load_file(state)

@@ -1,0 +1,23 @@
+//===- Losses.h - What the name of a loss tells -----------------*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_DIALECTS_PARTITA_LOSSES_H
+#define PARTITA_DIALECTS_PARTITA_LOSSES_H
+
+#include "llvm/ADT/StringRef.h"
+
+namespace partita {
+
+/// True if a loss divides by the number of its terms, and not by a count that
+/// the step computes.
+inline bool isMeanOfAllTerms(llvm::StringRef loss) {
+  return !loss.starts_with("output:") && loss != "dpo";
+}
+
+} // namespace partita
+
+#endif // PARTITA_DIALECTS_PARTITA_LOSSES_H

@@ -1,0 +1,69 @@
+//===- ForwardBatches.cpp - A pass over data without training -------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "train/ForwardBatches.h"
+
+#include <algorithm>
+#include <utility>
+
+using namespace partita;
+
+std::int64_t partita::batchesPerMeeting(const Program &program) {
+  constexpr std::int64_t kBatchesPerStage = 8;
+  return std::max<std::int64_t>(1, kBatchesPerStage *
+                                       std::int64_t(program.placement.size()));
+}
+
+void partita::forEachBatch(RankContext &run, const DataSet &data,
+                           const char *phase, void (RankProgram::*work)(),
+                           std::int64_t perMeeting,
+                           const std::function<void(std::int64_t)> &visit,
+                           const std::function<void()> &meet) {
+  const Program &program = run.program;
+  Rank &rank = run.rank;
+  std::int64_t samples = data.samples, batch = program.inputBatch();
+  std::int64_t batches = (samples + batch - 1) / batch;
+  // The last batch is filled up with samples from the beginning.
+  auto idOf = [=](std::int64_t index, std::int64_t place) {
+    return (index * batch + place) % samples;
+  };
+  std::unique_ptr<Loader> loader = run.steps->makeLoader(data, batches, idOf);
+  for (std::int64_t index = 0; index < batches && !run.signal; ++index) {
+    if (loader)
+      run.steps->takeInputs(*loader);
+    // Random numbers depend on the place in the data only: each global batch
+    // is a step of its own, of a number that training does not use.
+    std::int64_t sample = index * batch;
+    std::int64_t period =
+        program.globalBatch % batch == 0 ? program.globalBatch : batch;
+    std::int64_t step = std::exchange(rank.stepIndex, -1 - sample / period);
+    rank.firstSample = sample % period;
+    run.steps->issue(phase, index + 1, work);
+    rank.stepIndex = step;
+    rank.firstSample = 0;
+    run.steps->finishStreams();
+    visit(std::min(batch, samples - index * batch));
+    if ((index + 1) % perMeeting != 0 && index + 1 < batches)
+      continue;
+    if (meet)
+      meet();
+    run.agree();
+  }
+}
+
+std::vector<float> partita::countedValuesOf(const RankContext &run,
+                                            const Tensor &tensor,
+                                            std::int64_t counting) {
+  if (!ownsTile(run.program, tensor, run.world.rank))
+    return {};
+  std::vector<float> values = run.valuesOf(tensor);
+  Tile tile = tileOf(run.program, tensor, run.world.rank);
+  tile.size[0] =
+      std::clamp<std::int64_t>(counting - tile.start[0], 0, tile.size[0]);
+  values.resize(tile.elements());
+  return values;
+}

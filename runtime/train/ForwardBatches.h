@@ -1,0 +1,34 @@
+//===- ForwardBatches.h - A pass over data without training -----*- C++ -*-===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#ifndef PARTITA_RUNTIME_TRAIN_FORWARDBATCHES_H
+#define PARTITA_RUNTIME_TRAIN_FORWARDBATCHES_H
+
+#include "train/RankContext.h"
+
+namespace partita {
+
+/// Returns the most batches between two meetings of all ranks. The stages of a
+/// pipeline work on different batches only between meetings.
+std::int64_t batchesPerMeeting(const Program &program);
+
+/// Runs `work` on each batch of `data`, and then gives `visit` the number of
+/// its samples that count. After `perMeeting` batches and after the last, all
+/// ranks call `meet`. Ends early after a signal.
+void forEachBatch(RankContext &run, const DataSet &data, const char *phase,
+                  void (RankProgram::*work)(), std::int64_t perMeeting,
+                  const std::function<void(std::int64_t)> &visit,
+                  const std::function<void()> &meet = {});
+
+/// Returns this rank's shard of a result, for the first `counting` samples of
+/// the batch. Of several ranks with the same shard, only one gets it.
+std::vector<float> countedValuesOf(const RankContext &run, const Tensor &tensor,
+                                   std::int64_t counting);
+
+} // namespace partita
+
+#endif // PARTITA_RUNTIME_TRAIN_FORWARDBATCHES_H

@@ -1,0 +1,215 @@
+//===- RunStart.cpp - A start that can be taken back ----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Launch/RunStart.h"
+#include "runtime/checkpoint/Store.h"
+#include "runtime/io/AdapterWeights.h"
+#include "runtime/io/File.h"
+#include "tools/lib/Launch/RunResult.h"
+#include "llvm/ADT/STLExtras.h"
+#include "llvm/ADT/StringExtras.h"
+#include <fstream>
+#include <map>
+#include <random>
+
+namespace partita::launch {
+
+namespace fs = std::filesystem;
+
+/// Returns `prefix` with the first number from 1 that names no file.
+static fs::path firstFree(const std::string &prefix) {
+  for (int number = 1;; ++number)
+    if (fs::path path = prefix + std::to_string(number); !fs::exists(path))
+      return path;
+}
+
+static std::string textOf(const fs::path &file) {
+  return fs::is_regular_file(file) ? std::string(MappedFile(file).text()) : "";
+}
+
+/// Returns a path as the user would type it here.
+static std::string quoted(const fs::path &path) {
+  std::string near = path.lexically_proximate(fs::current_path());
+  return "'" +
+         (llvm::StringRef(near).starts_with("..") ? path.string() : near) + "'";
+}
+
+RunStart::RunStart(const RunDirectory &run, const Flags &flags)
+    : run(run), flags(flags),
+      hasEarlierStart(fileExists(run.pathOf(run_files::kConfig))) {
+  fs::remove_all(scratch());
+  // The launcher reads this file before it replaces it, so it stays.
+  if (Path machine = run.pathOf(run_files::kMachine);
+      fs::is_regular_file(machine))
+    restored.emplace_back(machine, textOf(machine));
+}
+
+RunStart::~RunStart() {
+  if (accepted)
+    return;
+  for (const auto &[file, text] : restored)
+    std::ofstream(file) << text;
+  std::error_code ignored;
+  fs::remove(discarded, ignored);
+  for (const auto &[from, to] : llvm::reverse(moves)) {
+    fs::remove_all(from, ignored);
+    fs::rename(to, from, ignored);
+    // Only directories that were made for the move are empty now.
+    for (Path above = to.parent_path(); fs::remove(above, ignored);)
+      above = above.parent_path();
+  }
+  fs::remove_all(scratch(), ignored);
+}
+
+void RunStart::accept() {
+  accepted = true;
+  // The configs of earlier runs name what partita-torch has put there.
+  std::error_code ignored;
+  for (const auto &[from, to] : moves)
+    if (from == run.pathOf(run_files::kConfig) &&
+        isFolder(run.pathOf(run_files::kInputs)))
+      fs::create_directory_symlink(Path("../..") / run_files::kInputs,
+                                   to.parent_path() / run_files::kInputs,
+                                   ignored);
+  fs::remove_all(scratch(), ignored);
+}
+
+fs::path RunStart::pathOf(const char *flag) const {
+  std::optional<std::string> given = flags.find(flag);
+  return given && !isDevice(*given) ? absolutePath(*given) : "";
+}
+
+std::string RunStart::progress() const {
+  std::error_code missing;
+  return std::to_string(fs::file_size(pathOf("--metrics"), missing)) +
+         llvm::join(listCheckpoints(pathOf("--checkpoint")), "\n");
+}
+
+void RunStart::move(const Path &from, const Path &to) {
+  if (!fs::exists(from))
+    return;
+  fs::create_directories(to.parent_path());
+  fs::rename(from, to);
+  moves.emplace_back(from, to);
+}
+
+/// Directories of the options may also hold files of the user, so only what a
+/// run writes there is listed.
+std::vector<fs::path> RunStart::listWork() const {
+  std::vector<Path> work = {pathOf("--metrics")};
+  llvm::append_range(work, listCheckpoints(pathOf("--checkpoint")));
+  for (const Path &directory : {pathOf("--save"), pathOf("--keep-best"),
+                                Path(run.pathOf(run_files::kBest))})
+    if (!directory.empty())
+      work.push_back(directory / kParametersFile);
+  llvm::append_values(
+      work, run.pathOf(run_files::kStatus), run.pathOf(run_files::kReport),
+      run.pathOf(run_files::kOnnx), run.pathOf(run_files::kOnnx) + ".data");
+  if (Path events = pathOf("--tensorboard"); isFolder(events))
+    for (const auto &file : fs::directory_iterator(events))
+      if (llvm::StringRef(file.path().filename().string())
+              .starts_with("events.out."))
+        work.push_back(file.path());
+  if (Path adapter = run.pathOf(run_files::kAdapter); isAdapterFolder(adapter))
+    work.push_back(adapter);
+  if (Path model = run.pathOf(run_files::kModel); stepOfWeights(model))
+    work.push_back(model);
+  if (Path config = run.pathOf(run_files::kConfig);
+      llvm::StringRef(textOf(config)).starts_with(run_files::kConfigHeading))
+    work.push_back(config);
+  return work;
+}
+
+std::string RunStart::archive(bool takesOutside) {
+  Path earlier = firstFree(run.pathOf(run_files::kEarlier) + "/");
+  std::map<Path, Path> beside;
+  for (const Path &path : listWork()) {
+    if (run.contains(path)) {
+      move(path, earlier / path.lexically_relative(run.path()));
+    } else if (takesOutside && fs::exists(path)) {
+      // It stays on its own file system, which may be the only one with room.
+      Path above = path.parent_path();
+      move(path, beside.try_emplace(above, firstFree(above / "earlier-"))
+                         .first->second /
+                     path.filename());
+    }
+  }
+  CommandLine::Words places;
+  if (fs::exists(earlier))
+    places.push_back(quoted(earlier));
+  for (const Path &place : llvm::make_second_range(beside))
+    places.push_back(quoted(place));
+  return places.empty()
+             ? ""
+             : "the earlier run is kept in " + llvm::join(places, ", ");
+}
+
+std::string RunStart::claimBest() {
+  Path best = pathOf("--keep-best");
+  if (best.empty() || run.contains(best))
+    return "";
+  Path idFile = Path(run.path()) / run_files::kPrivate / "id",
+       mark = best / ".run";
+  if (!fs::exists(idFile)) {
+    std::random_device entropy;
+    writeFile(idFile,
+              llvm::utohexstr(entropy()) + llvm::utohexstr(entropy()) + '\n');
+  }
+  std::string id = textOf(idFile), owner = textOf(mark), note;
+  if (owner == id)
+    return "";
+  // Earlier releases left no mark.
+  bool isOwn =
+      owner.empty() && !listCheckpoints(pathOf("--checkpoint")).empty();
+  if (!isOwn && fs::exists(best / kParametersFile)) {
+    Path earlier = firstFree(best / "earlier-");
+    move(best / kParametersFile, earlier / kParametersFile);
+    note = "the best weights of another run are kept in " + quoted(earlier);
+  }
+  // An empty mark is as good as none, should the start be taken back.
+  restored.emplace_back(mark, owner);
+  writeFile(mark, id);
+  return note;
+}
+
+CommandLine::Words RunStart::makeRoom(bool restarts) {
+  Path saved = pathOf("--save") / kParametersFile;
+  bool hasOrphanedResult = run.contains(saved) && fs::exists(saved) &&
+                           listCheckpoints(pathOf("--checkpoint")).empty();
+  CommandLine::Words notes;
+  if (restarts || hasOrphanedResult)
+    notes.push_back(archive(/*takesOutside=*/restarts));
+  notes.push_back(claimBest());
+  llvm::erase(notes, "");
+  progressBefore = progress();
+  return notes;
+}
+
+std::string RunStart::placeOf(const std::string &input) const {
+  Path path = absolutePath(input);
+  for (const auto &[from, to] : moves) {
+    if (llvm::StringRef(to.string()).starts_with(scratch().string()))
+      continue;
+    if (Path below = path.lexically_relative(from); *below.begin() != "..")
+      return below == "." ? to : to / below;
+    if (path == from.parent_path() && path != run.path())
+      return to.parent_path();
+  }
+  return input;
+}
+
+void RunStart::setAsideProgram() {
+  move(run.pathOf(run_files::kProgram), scratch() / run_files::kProgram);
+  if (Path status = pathOf("--status"); run.contains(status)) {
+    move(status, scratch() / run_files::kStatus);
+    // A run that was killed has none, and must not get that of a refused start.
+    if (hasEarlierStart)
+      discarded = status;
+  }
+}
+
+} // namespace partita::launch
