@@ -94,8 +94,10 @@ private:
     column.back() = 1;
     Value unweighted =
         simplify::reshaped(builder, loc, head.getDx(), shapeOf(dx));
-    auto castTo = [&](Value x, Type element) {
-      return builder.createOrFold<CastOp>(loc, tensorType(x).clone(element), x);
+    auto castTo = [&](Value x, Type element) -> Value {
+      if (tensorType(x).getElementType() == element)
+        return x;
+      return builder.create<CastOp>(loc, tensorType(x).clone(element), x);
     };
     Value product = builder.create<MulOp>(
         loc, castTo(unweighted, builder.getF32Type()),

@@ -13,6 +13,7 @@
 
 #include "train/TensorBoard.h"
 
+#include "base/HostShare.h"
 #include "io/File.h"
 
 #include <algorithm>
@@ -79,7 +80,9 @@ std::string nextName(const std::string &folder) {
     if (std::string name = entry.path().filename(); name.rfind(prefix, 0) == 0)
       time =
           std::max(time, std::strtoull(&name[prefix.size()], nullptr, 10) + 1);
-  return prefix + std::to_string(time) + ".partita";
+  // Weights & Biases follows only the files that name its host.
+  return prefix + std::to_string(time) + "." + fileNameOf(hostName()) +
+         ".partita";
 }
 
 } // namespace tfevents

@@ -83,6 +83,20 @@ class Transformer(nn.Module):
         return {"input_ids": torch.randint(CLASSES, (samples, LENGTH))}
 
 
+class Packed(Transformer):
+    """It is only compiled; test/python/test_preferences.py trains with this loss."""
+
+    usual_loss, has_reference = "--loss dpo --dpo-beta 0.3", False
+
+    def forward(self, input_ids, sample_lengths):
+        return super().forward(torch.where(sample_lengths > 1, input_ids, 0))
+
+    @staticmethod
+    def inputs(samples):
+        lengths = torch.full((samples, LENGTH), LENGTH // 2)
+        return Transformer.inputs(samples) | {"sample_lengths": lengths}
+
+
 class OwnLoss(nn.Module):
     """Tags sequences, and embeds pairs of them with one encoder."""
 
@@ -175,6 +189,7 @@ class Experts(nn.Module):
 MODELS = {
     "cnn": Cnn,
     "transformer": Transformer,
+    "packed": Packed,
     "own": OwnLoss,
     "experts": Experts,
 }

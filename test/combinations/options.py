@@ -203,12 +203,12 @@ OWN_STATISTICS = "model: cnn", GOSSIP, "batch norm: (?!.*frozen)"
 # a regular expression for "GROUP: FLAGS" or "model: NAME". Rows avoid these
 # combinations, so that they hide no other pair; they are compiled on their own.
 REFUSALS = [
-    ("has no output", "model: (cnn|transformer|experts)", "--loss output:"),
+    ("has no output", "model: (?!own)", "--loss output:"),
     ("no layer of experts", "model: (?!experts)", "--balancing-loss"),
     ("no node matches", "model: (?!experts)", "=expert"),
     ("along which the replicas lie", "model: experts", "=expert", GOSSIP),
     ("belongs to --loss", "--loss (?!cross)", CLASS_OPTIONS),
-    ("belongs to --loss", "model: own", "usual_loss", CLASS_OPTIONS),
+    ("belongs to --loss", "model: (own|packed)", "usual_loss", CLASS_OPTIONS),
     ("--target cuda", "tf32|fp16", "target: $"),
     ("cannot accumulate", CONTRASTIVE, "--micro-batch"),
     ("values of other replicas", CONTRASTIVE, GOSSIP),
@@ -228,7 +228,13 @@ REFUSALS = [
     ("can be combined so", "factor_b", CONTRASTIVE, "--freeze [d*]|--lora"),
     ("can be combined so", "factor_b", "symmetric"),
     ("can be combined so", "factor_b", "output:means", "--unfreeze|--lora"),
-    ("divides by a count", "model: own", "usual_loss", "--servers", "--micro"),
+    (
+        "divides by a count",
+        "model: (own|packed)",
+        "usual_loss",
+        "--servers",
+        "--micro",
+    ),
     ("--offload cannot be combined", "--offload", "--servers"),
     ("averages weights and moments", GOSSIP, "--state-type|8bit"),
     ("keep their state in fp32", "--servers", "--state-type|8bit"),
@@ -248,7 +254,7 @@ REFUSALS = [
     ("equal width", "--pipeline-widths", "--ranks|2x2", "{sizes}"),
     (
         "belong to a shared parameter",
-        "model: transformer",
+        "model: (transformer|packed)",
         "--pipeline-widths",
         "2:model|2x2",
     ),

@@ -55,6 +55,7 @@ def check_flags():
     text = run("partita", "compile", "--help")
     known = dict(re.findall(r"^ {1,4}(--[\w-]+)(?: (\S+))?", text, re.M))
     used = "".join(f"{x} " for group, x in ALL if group not in OF_THE_PROGRAM)
+    used += " ".join(model.usual_loss for model in MODELS.values())
     listed = {*re.findall(r"--[\w-]+", used), *IRRELEVANT}
     problems = [
         f"{flag} is not both in partita compile --help and in options.py"
@@ -206,6 +207,8 @@ def check_model(name, arguments, toolchains):
     trained = fixed_rows(name) + random.Random(arguments.seed).sample(
         covering.rows, min(arguments.train, len(covering.rows))
     )
+    if not getattr(subject.model, "has_reference", True):
+        trained = []
     compared = random.Random(arguments.seed).sample(
         rows, min(arguments.compare, len(rows))
     )

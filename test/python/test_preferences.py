@@ -68,7 +68,7 @@ def dpo(*flags, steps=STEPS, **others):
     )
 
 
-def trainer_of(model, rows, **settings):
+def trainer_of(model, rows, reference=None, tokenizer=None, **settings):
     config = dict(
         per_device_train_batch_size=len(rows),
         per_device_eval_batch_size=len(rows),
@@ -87,11 +87,11 @@ def trainer_of(model, rows, **settings):
     data = datasets.Dataset.from_list(rows)
     return trl.DPOTrainer(
         model,
-        load_model(),
+        reference or load_model(),
         trl.DPOConfig("trl", **config | settings),
         train_dataset=data,
         eval_dataset=data,
-        processing_class=load_tokenizer(),
+        processing_class=tokenizer or load_tokenizer(),
     )
 
 

@@ -133,7 +133,7 @@ def bad_values(r, x, y):
         )
     r.refuses(pair(x.astype(complex), y), "'<c16'")
     r.refuses(pair(x, y.astype(object)), "Python objects")
-    r.refuses(pair(x, y), "--flip applies to JPEG", flags="--flip")
+    r.refuses(pair(x, y), "--resize applies to JPEG", flags="--resize 4")
 
 
 def archives(r, x, y):

@@ -451,7 +451,7 @@ def refusals(h):
         ("--lora rnn=2", 1, "takes no adapter"),
         ("--lora *=2", 0, "leaves 2 weight(s) frozen"),
         ("--group *:lr_scale=-1", 1, "not below 0"),
-        ("--group *:lr=1", 2, "sgd has lr_scale, momentum"),
+        ("--group *:lr=1", 2, "sgd has ema, lr_scale, momentum"),
         ("--lora head", 2, "PATTERN=RANK"),
         ("--lora-alpha 2", 2, "needs --lora"),
         ("--unfreeze head", 2, "needs --freeze"),

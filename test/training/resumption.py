@@ -53,7 +53,8 @@ def rate(h):
     build(h, "--ranks 2")
     for steps in 2, 3:
         said = h.start(f"--steps {steps} --checkpoint run --resume auto")
-        assert metric("lr")[-1] == 2e-5 and "--lr" not in said, said
+        assert metric("lr")[-1] == 2e-5 and "--lr was" not in said, said
+        assert "the run keeps --lr=2e-05" in said, said
     said = h.start("--steps 4 --checkpoint run --resume auto --lr 0.5")
     expect_text(said, "--lr was 2e-05 in the checkpoint and is 0.5 now")
     # A rate that is named counts, even if it is the default.

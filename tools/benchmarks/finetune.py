@@ -11,6 +11,9 @@ and labels, train the same adapters in fp32 with AdamW and clipping and without
 recomputation, and must agree on the loss before training. Trainer takes as many
 chats in a step as the packed rows hold on average.
 
+With --loss dpo each chat gets a second answer, and the peer is TRL's DPOTrainer,
+which pads. Both sides measure the reference before the steps that are timed.
+
 A round is one epoch of each side in turn, of which the first step warms up.
 Only tokens of chats count, not padding. The table gives the median of the
 rounds. Memory is the peak resident size of each side's process.
@@ -38,6 +41,7 @@ SIDES = {
     "partita": "Partita, packed",
     "trainer": "Trainer + PEFT, dynamic padding",
     "trl": "TRL, packed",
+    "dpo": "TRL's DPOTrainer, dynamic padding",
 }
 ADAPTED = [
     f"{name}_proj" for name in ("q", "k", "v", "o", "gate", "up", "down")
@@ -53,7 +57,7 @@ class Job:
         self.folder.mkdir(parents=True, exist_ok=True)
         self.settings: dict[str, Any] = {
             name: getattr(arguments, name)
-            for name in ("model", "chats", "length", "rows", "rank")
+            for name in ("model", "chats", "length", "rows", "rank", "loss")
         } | {"folder": str(self.folder), "adapted": ADAPTED, "rate": 2e-4}
 
     def python(self, *words: object, path: Path | None = None) -> None:
@@ -68,7 +72,7 @@ class Job:
     def ask(self, side: str, **settings: object) -> Any:
         job, answer = self.folder / "job.json", self.folder / f"{side}.json"
         job.write_text(json.dumps(self.settings | settings))
-        path = self.folder / "packages" if side == "trl" else None
+        path = self.folder / "packages" if side in ("trl", "dpo") else None
         self.python(HERE / "finetune_torch.py", side, job, answer, path=path)
         return json.loads(answer.read_text())
 
@@ -90,7 +94,7 @@ class Job:
 
     def prepare(self) -> None:
         """Does what the folder does not hold yet for these settings."""
-        if "trl" in self.arguments.peers:
+        if self.arguments.peers != ["trainer"]:
             self.install_trl()
         build = self.arguments.build
         parts = [build / "bin" / "partita", *build.glob("lib/libPartita*")]
@@ -115,6 +119,9 @@ class Job:
         note("making up chats")
         self.ask("chats")
         for name, flags in ("packed", ["--pack-samples"]), ("unpacked", []):
+            shutil.rmtree(self.folder / name, ignore_errors=True)
+            if self.arguments.loss == "dpo" and not flags:
+                continue
             self.partita_torch(
                 *("tokenize", self.folder / "chats.json"),
                 *("-o", self.folder / name, *flags),
@@ -126,7 +133,7 @@ class Job:
         self.partita_torch("export", "--pack-samples", "-o", model)
         output_of(
             *(self.arguments.build / "bin" / "partita", "compile", model),
-            *("--loss", "causal_lm", "--batch", self.arguments.rows),
+            *("--loss", self.arguments.loss, "--batch", self.arguments.rows),
             *("--optimizer", "adamw", "--lr", self.settings["rate"]),
             *("--clip-norm", 1, "-o", self.folder / "train"),
             *(f"--lora={name}={self.arguments.rank}" for name in ADAPTED),
@@ -255,6 +262,8 @@ def run(arguments: argparse.Namespace) -> None:
             f"bench: error: {arguments.build}/bin/partita is missing; build it "
             "with tools/quickstart, or name a build with --build"
         )
+    if arguments.loss == "dpo":
+        arguments.peers = ["dpo"]
     job = Job(arguments)
     try:
         job.prepare()
@@ -289,7 +298,13 @@ def add_options(parser: argparse.ArgumentParser) -> None:
             default=default,
             help=f"{text} (default {default})",
         )
-    peers = list(SIDES)[1:]
+    add(
+        "--loss",
+        choices=["causal_lm", "dpo"],
+        default="causal_lm",
+        help="default: %(default)s",
+    )
+    peers = ["trainer", "trl"]
     add(
         "--peers", nargs="+", choices=peers, default=peers, help="default: both"
     )

@@ -6,7 +6,7 @@
 # ===----------------------------------------------------------------------===#
 """Runs in a process of its own, so that its peak memory is its own.
 
-usage: finetune_torch.py chats|trainer|trl JOB.json ANSWER.json
+usage: finetune_torch.py chats|trainer|trl|dpo JOB.json ANSWER.json
 
 `chats` makes up the data. The others train on it for one epoch, and answer with
 the tokens and the end time of each step.
@@ -52,9 +52,20 @@ def make_chats(job: Job) -> list[Any]:
         count = int(random.lognormal(np.log(MEDIAN_WORDS), SPREAD))
         asked = int(count * random.uniform(0.1, 0.5))
         chat = [turn("user", asked), turn("assistant", count - asked)]
-        tokens = tokenizer.apply_chat_template(chat, return_dict=False)
-        if len(tokens) <= job["length"]:
-            chats.append({"messages": chat})
+        record, sides = {"messages": chat}, [chat]
+        if job["loss"] == "dpo":
+            other = turn(
+                "assistant", int((count - asked) * random.uniform(0.5, 1.5))
+            )
+            record = {
+                "prompt": chat[:1],
+                "chosen": chat[1:],
+                "rejected": [other],
+            }
+            sides.append([chat[0], other])
+        tokens = tokenizer.apply_chat_template(sides, return_dict=False)
+        if sum(map(len, tokens)) <= job["length"]:
+            chats.append(record)
         if len(chats) == job["chats"]:
             return chats
     sys.exit(f"too few chats fit into {job['length']} tokens; raise --length")
@@ -81,7 +92,6 @@ def make_trainer(side: str, job: Job) -> Any:
     adapters = peft.LoraConfig(
         r=job["rank"], target_modules=job["adapted"], task_type="CAUSAL_LM"
     )
-    samples = read_samples(Path(job["folder"], "unpacked"))
     settings: dict[str, Any] = {
         "output_dir": str(Path(job["folder"], side)),
         "learning_rate": job["rate"],
@@ -95,6 +105,9 @@ def make_trainer(side: str, job: Job) -> Any:
         "report_to": "none",
         "disable_tqdm": True,
     }
+    if side == "dpo":
+        return make_dpo_trainer(model, tokenizer, adapters, job, settings)
+    samples = read_samples(Path(job["folder"], "unpacked"))
     if side == "trainer":
         return transformers.Trainer(
             peft.get_peft_model(model, adapters),
@@ -121,13 +134,42 @@ def make_trainer(side: str, job: Job) -> Any:
     )
 
 
+def make_dpo_trainer(
+    model: Any, tokenizer: Any, adapters: Any, job: Job, settings: Job
+) -> Any:
+    import datasets
+    import trl
+
+    pairs = json.loads(Path(job["folder"], "chats.json").read_text())
+    return trl.DPOTrainer(
+        model,
+        args=trl.DPOConfig(
+            per_device_train_batch_size=job["chats_per_step"],
+            precompute_ref_log_probs=True,
+            **settings,
+        ),
+        train_dataset=datasets.Dataset.from_list(pairs),
+        processing_class=tokenizer,
+        peft_config=adapters,
+    )
+
+
+def count_tokens(sample: Job) -> int:
+    if "input_ids" in sample:
+        return len(sample["input_ids"])
+    parts = "prompt", "chosen", "prompt", "rejected"
+    return sum(len(sample[f"{part}_ids"]) for part in parts)
+
+
 def initial_loss(trainer: Any) -> float:
-    """Returns the mean loss of all labels, in the trainer's own batches."""
+    """Returns the mean loss of all labels or pairs, in the trainer's own batches."""
     total = count = 0.0
     trainer.model.eval()
     for sample in trainer.train_dataset:
         batch = trainer.data_collator([sample])
-        labels = int((batch["labels"][:, 1:] >= 0).sum())
+        labels = (
+            int((batch["labels"][:, 1:] >= 0).sum()) if "labels" in batch else 1
+        )
         with torch.no_grad():
             total += labels * float(trainer.compute_loss(trainer.model, batch))
         count += labels
@@ -142,7 +184,7 @@ def train(side: str, job: Job) -> dict[str, Any]:
     collate = trainer.data_collator
 
     def counting(samples: list[Any]) -> Any:
-        answer["tokens"].append(sum(len(s["input_ids"]) for s in samples))
+        answer["tokens"].append(sum(map(count_tokens, samples)))
         return collate(samples)
 
     class Clock(transformers.TrainerCallback):  # type: ignore[misc]

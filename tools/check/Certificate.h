@@ -438,6 +438,7 @@ struct Run {
   /// The number of runs that it stands for.
   std::int64_t times = 1;
   bool isInLoop = false;
+  bool isForward = false;
 };
 
 /// The reader gives a phase its actions as they are stated, with `fragments`

@@ -11,7 +11,7 @@
 //
 // A holder may only read the parameter and have no terms. That is accepted if
 // no holder's gradient has any of them, and no value of that size is left
-// unread.
+// unread after the forward pass.
 //
 //===----------------------------------------------------------------------===//
 
@@ -168,7 +168,9 @@ private:
     for (std::size_t w = 0; w < action.writes.size(); ++w) {
       const Buffer &buffer = step.buffers[action.writes[w]];
       take(action.writes[w], /*isLost=*/!action.addsTo(w));
-      if (buffer.count > 0 && !action.isLoad() &&
+      // A forward pass makes no gradient terms, but it may leave statistics
+      // that a recomputation makes again.
+      if (buffer.count > 0 && !action.isLoad() && !step.runOf(at).isForward &&
           (buffer.isOfOneMicroBatch() || action.addsTo(w)))
         unread[buffer.bytes.begin] = {buffer.count, std::nullopt};
     }

@@ -179,7 +179,8 @@ private:
 
   void addRun(const FragmentCall &call, const Run &run) {
     isCopy = !issued.insert(call.fragment).second;
-    phase.runs.push_back(run);
+    phase.runs.emplace_back(run).isForward =
+        phase.fragments[call.fragment].kind == FragmentKind::forward;
     for (InputShare share : phase.fragments[call.fragment].inputs) {
       copiedBytes += sizeof(InputShare) + share.name.size();
       share.samples = saturatedProduct(share.samples, run.times);

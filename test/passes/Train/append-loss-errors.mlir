@@ -48,7 +48,7 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x"}) -> (tensor<4x3xf32> {nn.
 }
 
 //--- loss.mlir
-// expected-error @+1 {{unknown loss 'hinge'; use cross_entropy, causal_lm, bce, mse, l1, huber or output:NAME}}
+// expected-error @+1 {{unknown loss 'hinge'; use cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME}}
 func.func @forward(%x: tensor<4x3xf32> {nn.name = "x"}) -> (tensor<4x3xf32> {nn.name = "y"}) {
   return %x : tensor<4x3xf32>
 }

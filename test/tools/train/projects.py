@@ -5,6 +5,7 @@
 Whole projects, with validation and second tries, on the classifier of runs.py.
 """
 
+import contextlib
 import json
 import os
 import random
@@ -12,6 +13,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -51,10 +53,9 @@ def contents(folder):
     return {
         str(path): path.read_bytes()
         for path in Path(folder).rglob("*")
-        # What a killed writer has left is removed by whoever comes next.
+        # What a killed process has left is removed by whoever comes next.
         if path.is_file()
-        and path.name != "lock"
-        and ".incomplete" not in path.parts
+        and not {"lock", ".incomplete", "before"} & {*path.parts}
     }
 
 
@@ -259,9 +260,17 @@ def random_sequences():
                     *FOREVER, "--lr", rate, "--checkpoint-every", 20, run=run
                 ) as job:
                     job.until(lambda: checkpoint(run) > step)  # noqa: B023
-                    for process in runs.ranks() if action == "kill" else ():
-                        job.process.kill()
-                        os.kill(process, signal.SIGKILL)
+                    # All stop first, so that none outlives another.
+                    victims = (
+                        [job.process.pid, *runs.ranks()]
+                        if action == "kill"
+                        else []
+                    )
+                    for number, victim in product(
+                        (signal.SIGSTOP, signal.SIGKILL), victims
+                    ):
+                        with contextlib.suppress(ProcessLookupError):
+                            os.kill(victim, number)
                     job.process.terminate()
                     job.process.wait()
                 while runs.ranks():

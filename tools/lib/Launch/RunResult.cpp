@@ -27,9 +27,11 @@ void recordResultPlaces(const RunDirectory &run, const Flags &flags) {
   for (const char *flag : {"--keep-best", "--save", "--checkpoint"})
     if (std::optional<std::string> given = flags.find(flag)) {
       std::string path = absolutePath(*given);
-      // A relative path still holds when the project has moved.
-      places[flag] = {fs::path(path).lexically_relative(run.path()).string(),
-                      path};
+      // As in config.yaml, a relative path holds when the project has moved.
+      if (!run.contains(path))
+        places[flag].push_back(path);
+      places[flag].push_back(
+          fs::path(path).lexically_relative(run.path()).string());
     }
   writeFile(placesFileOf(run.path()), dumpJson(places) + '\n');
 }
@@ -97,7 +99,7 @@ static std::optional<SavedWeights> resultOf(const fs::path &run) {
   auto placeOf = [&](const char *flag) -> std::string {
     for (const Json &spelling : memberOf(places, flag))
       if (fs::path path = run / stringOrEmpty(spelling); isFolder(path))
-        return fs::is_symlink(run) ? path : path.lexically_normal();
+        return path;
     return "";
   };
   if (std::optional<SavedWeights> best = savedIn(placeOf("--keep-best"))) {

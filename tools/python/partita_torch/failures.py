@@ -133,9 +133,13 @@ def _translation_failure(
         r"No ONNX function found for <\w+\(op='([\w.]+)'", str(_root(error))
     )
     if not missing:
+        remedy = "spell that operation in another way"
+        # PyTorch calls a dynamic size s0, s1 and so on.
+        if re.search(r"\bs\d+\b", _sentence(error)):
+            remedy = f"fix the batch size with dynamic_batch=False, or {remedy}"
         return (
             f"forward() was traced, but its translation to ONNX fails: "
-            f"{_sentence(error)}; spell that operation in another way"
+            f"{_sentence(error)}; {remedy}"
         )
     if "complex-valued" in str(_root(error)):
         return (
