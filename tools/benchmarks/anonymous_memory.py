@@ -7,8 +7,10 @@
 """Counts the memory of a program that no file backs."""
 
 import contextlib
+import os
 import re
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -70,7 +72,8 @@ def peak_bytes(program: Path, form: str, samples: int) -> int:
         metrics.touch()
         flags = "--quiet --threads 1 --data-threads 1 --lr 0 --epochs 1000000"
         with subprocess.Popen(
-            [program, "--data", data, "--metrics", metrics, *flags.split()]
+            [program, "--data", data, "--metrics", metrics, *flags.split()],
+            env=os.environ | {"PARTITA_PYTHON": sys.executable},
         ) as job:
             try:
                 peak, is_over = 0, False

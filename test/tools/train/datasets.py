@@ -54,6 +54,9 @@ def kill_ranks(hosts, host):
 def trains_the_guides_job():
     import partita_torch
     import test_volumes_guide as guide
+    import torch
+
+    torch.manual_seed(0)
 
     def on_hosts(*arguments, **options):
         for host in 1, 2:

@@ -77,7 +77,7 @@ static std::optional<SavedWeights> savedIn(const std::string &directory) {
 static std::optional<SavedWeights> checkpointIn(const std::string &directory,
                                                 int64_t after) {
   // Checking a large checkpoint takes long, so its name is looked at first.
-  Words all = listCheckpoints(directory);
+  CommandLine::Words all = listCheckpoints(directory);
   int64_t newest = 0;
   if (all.empty() ||
       !llvm::to_integer(llvm::StringRef(all.front()).rsplit('-').second, newest,
