@@ -17,6 +17,11 @@ std::atomic<bool> &kernels::trustsLibraryAttention() {
   return trusts;
 }
 
+std::int64_t &kernels::keysOfCheckedAttention() {
+  thread_local std::int64_t keys = 0;
+  return keys;
+}
+
 std::vector<LibraryCall> &kernels::libraryCalls() {
   thread_local std::vector<LibraryCall> calls;
   return calls;

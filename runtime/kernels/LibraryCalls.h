@@ -55,6 +55,11 @@ std::vector<LibraryCall> &libraryCalls();
 /// wrong. It must not change once training has begun.
 std::atomic<bool> &trustsLibraryAttention();
 
+/// While the calling thread checks a shortened copy of an attention, this is
+/// the number of keys of the original, whose route the copy takes. Else it is
+/// 0.
+std::int64_t &keysOfCheckedAttention();
+
 /// For example "the input gradient of the convolution of [8, 3, 32, 32] with
 /// [16, 3, 3, 3] in bf16". Calls that need different kernels have different
 /// descriptions.

@@ -74,7 +74,7 @@ static void judge(const CudnnGpu &gpu, const AttentionPlan &plan,
   if (obstacle.empty()) {
     made = CudnnPass::make(gpu, plan, pass, objection);
   } else {
-    choice = support::chooseForm(problemOf(plan), gpu.platform);
+    choice = support::chooseForm(problemOf(plan), pass, gpu.platform);
     choice.batch = choice.keyHeads = 1;
     made = CudnnPass::built(gpu, plan, pass, choice, objection);
   }

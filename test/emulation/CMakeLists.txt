@@ -42,6 +42,7 @@ add_library(PartitaEmulation STATIC
   library/Crash.cpp
   library/Fault.cpp
   library/Fft.cpp
+  library/Fragments.cpp
   library/Fibers.cpp
   library/Graphs.cpp
   library/Grouped.cpp

@@ -20,6 +20,10 @@ namespace partita::cost {
 /// The rate of Partita's own attention kernels, over that of fp32 matmuls.
 static constexpr double kBlockedShare = 0.5;
 
+/// The assumed rate of the block-sparse matmuls, over that of cuBLAS. Their
+/// blocks of 64 by 64 load twice as much for an operation as its usual tiles.
+static constexpr double kBlockSparseShare = 0.5;
+
 /// The sizes of an attention launch that decide its time.
 struct GpuCost::AttentionWork {
   AttentionWork(const LaunchShape &shape, int capability)
@@ -92,7 +96,8 @@ double GpuCost::blockedAttentionSeconds(const AttentionWork &work) const {
 }
 
 /// Prices the calls of runtime/kernels/cuda/AttentionMatmuls.cu at their mean
-/// sizes. No scratch tensor is assumed to stay in a cache.
+/// sizes, as if packing hid no block. No scratch tensor is assumed to stay in a
+/// cache.
 double GpuCost::matmulAttentionSeconds(const AttentionWork &work) const {
   const kernels::AttentionProblem &problem = work.problem;
   const kernels::MatmulTiling tiling =
@@ -109,8 +114,12 @@ double GpuCost::matmulAttentionSeconds(const AttentionWork &work) const {
   const double d = roundUp(work.depth, kernels::kMatmulStep);
   const double e = roundUp(work.valueDepth, kernels::kMatmulStep);
 
+  ProductCurve curve = matmulCurve(work.shape);
+  const bool isSparse = kernels::skipsHiddenBlocks(problem);
+  if (isSparse)
+    curve.rate *= kBlockSparseShare;
+  const double rowLaunches = (isSparse ? 2 : 1) * kLaunch;
   // `adding` is the share of the matmuls that also read their result.
-  const ProductCurve curve = matmulCurve(work.shape);
   auto matmul = [&](double m, double n, double k, double adding) {
     return productSeconds(
         {batch, m, n, k, batch * (2 * k * (m + n) + 4 * (1 + adding) * m * n)},
@@ -125,7 +134,7 @@ double GpuCost::matmulAttentionSeconds(const AttentionWork &work) const {
       (problem.mask == kernels::AttentionProblem::Mask::dense ? 4 : 0);
   if (work.isForward) {
     // The softmax reads its scores twice, and rescales earlier results.
-    double tile = matmul(rows, keys, d, 0) + kLaunch +
+    double tile = matmul(rows, keys, d, 0) + rowLaunches +
                   rowSeconds(scores * (2 * (4 + termBytes) + 2) +
                              later * 8 * batch * rows * e) +
                   matmul(rows, e, keys, later);
@@ -134,8 +143,8 @@ double GpuCost::matmulAttentionSeconds(const AttentionWork &work) const {
             blocks * (copies(2, rows * (4 * d + 6 * e)) + tiles * tile));
   }
   // Its gradient reads two tensors in fp32, and writes two in 16 bits.
-  double tile = matmul(rows, keys, d, 0) + matmul(rows, keys, e, 0) + kLaunch +
-                rowSeconds(scores * (12 + termBytes)) +
+  double tile = matmul(rows, keys, d, 0) + matmul(rows, keys, e, 0) +
+                rowLaunches + rowSeconds(scores * (12 + termBytes)) +
                 matmul(rows, d, keys, later) + matmul(keys, d, rows, 1) +
                 matmul(keys, e, rows, 1);
   if (problem.trainsBias)
@@ -161,7 +170,8 @@ double GpuCost::secondsAroundTiles(const AttentionWork &work) const {
              (work.depth + work.valueDepth);
   if (work.route.form == kernels::MaskForm::bias) {
     launches += 2 * calls;
-    bytes += 2 * calls * side * side * double(work.route.biasBytes);
+    bytes += 2 * calls * side * side *
+             double(work.route.batch * work.route.biasBytes);
   }
   return launches * kLaunch + streamSeconds(bytes);
 }

@@ -11,12 +11,13 @@
 //
 // The matmuls read padded copies, in which the query heads that share a key
 // head are one matrix. The host leaves out the keys that the band hides from a
-// block of queries. It does not know the margins, so the scores that these hide
-// are multiplied, but never read.
+// block of queries. It does not know the margins, so packed rows take
+// block-sparse matmuls, which look at them on the GPU.
 //
 //===----------------------------------------------------------------------===//
 
 #include "AttentionRows.h"
+#include "BlockSparseMatmul.h"
 #include "Fill.h"
 #include "Lanes.h"
 #include "Libraries.h"
@@ -37,6 +38,16 @@ struct ScoreTile {
   KeySpan keys;
   /// Whether no tile of these queries came before it.
   bool isFirst;
+  /// It has no spans if the matmuls are dense.
+  VisibleBlocks blocks;
+
+  /// Returns the keys whose scores the matmuls compute for row i.
+  __device__ KeySpan computedKeysOf(std::int64_t i) const {
+    if (!blocks.spans)
+      return keys;
+    const KeySpan columns = blocks.columnsOf(i / blocks.rows, i % blocks.rows);
+    return {keys.begin + columns.begin, keys.begin + columns.end};
+  }
 };
 
 /// A query's row of a tile, which a warp walks with four keys in each lane.
@@ -47,7 +58,8 @@ struct ScoreRow {
                       const ScoreTile &tile, std::int64_t i)
       : query(tile.queries[i]),
         seen(plan.keysOf(in.mask, query.sample, query.row)),
-        firstKey(tile.keys.begin + 4 * laneIndex<kWarp>()),
+        computed(tile.computedKeysOf(i)),
+        firstKey(computed.begin + 4 * laneIndex<kWarp>()),
         origin(i * tile.keys.size() - tile.keys.begin),
         maskRow(plan.maskRowOf(query.sample, query.head, query.row)),
         biasRow(rowAt(plan.bias, query)), drawRow(rowAt(plan.draws, query)) {}
@@ -84,7 +96,7 @@ struct ScoreRow {
   }
 
   RowIndex query;
-  KeySpan seen;
+  KeySpan seen, computed;
   /// The lane's first key, and where key 0 would lie in each tensor.
   std::int64_t firstKey, origin, maskRow, biasRow, drawRow;
 };
@@ -102,7 +114,7 @@ __global__ void tileSoftmaxKernel(AttentionPlan plan, AttentionInputs in,
     const float before = tile.isFirst ? -INFINITY : two[0];
     float maximum = before, sum = 0.0f;
     Pack<4> slopes;
-    for (std::int64_t key = row.firstKey; key < tile.keys.end;
+    for (std::int64_t key = row.firstKey; key < row.computed.end;
          key += ScoreRow::kStep)
       if (row.seesAnyFrom(key)) {
         const Pack<4> s = row.scoresFrom(key, plan, in, dots, slopes);
@@ -112,7 +124,7 @@ __global__ void tileSoftmaxKernel(AttentionPlan plan, AttentionInputs in,
     maximum = combineLanes<kWarp>(maximum,
                                   [](float a, float b) { return fmaxf(a, b); });
     const float shift = maximum == -INFINITY ? 0.0f : maximum;
-    for (std::int64_t key = row.firstKey; key < tile.keys.end;
+    for (std::int64_t key = row.firstKey; key < row.computed.end;
          key += ScoreRow::kStep) {
       Pack<4> p = {};
       if (row.seesAnyFrom(key)) {
@@ -163,7 +175,7 @@ __global__ void tileSoftmaxGradKernel(AttentionPlan plan, AttentionInputs in,
     const bool hasBias = !plan.maskReplacesBias || maximum > kMaskShows;
     if (laneIndex<kWarp>() == 0)
       logSums[position] = isLeft ? kSilentLogSum : 0.0f;
-    for (std::int64_t key = row.firstKey; key < tile.keys.end;
+    for (std::int64_t key = row.firstKey; key < row.computed.end;
          key += ScoreRow::kStep) {
       Pack<4> p = {}, ds = {}, dbias = {};
       if (!isLeft && row.seesAnyFrom(key)) {
@@ -206,24 +218,15 @@ __global__ void tileBiasGradKernel(AttentionPlan plan, ScoreTile tile,
   }
 }
 
-/// Row-major matrices, one for each key head of a call.
-struct HeadMatrices {
-  void *data;
-  std::int64_t rows, columns, stride;
-  bool isTransposed = false;
-
-  HeadMatrices transposed() const {
-    return {data, rows, columns, stride, true};
-  }
-};
-
 class MatmulPass final : public TensorCorePass {
 public:
   MatmulPass(const AttentionPlan &plan, AttentionPass pass,
              const MatmulTiling &tiling)
       : TensorCorePass(plan, pass), tiling(tiling),
         keys(paddedForMatmul(plan.keys)), depth(paddedForMatmul(plan.depth)),
-        valueDepth(paddedForMatmul(plan.valueDepth)) {
+        valueDepth(paddedForMatmul(plan.valueDepth)),
+        isSparse(skipsHiddenBlocks(problemOf(plan)) &&
+                 hasBlockSparseMatmul(plan.type)) {
     const bool isBackward = pass == AttentionPass::backward;
     const std::int64_t keyRows = tiling.batch * tiling.keyHeads * keys;
     const std::int64_t rows =
@@ -247,7 +250,11 @@ public:
       dk = part(DType::f32, keyRows, depth);
       dv = part(DType::f32, keyRows, valueDepth);
     }
-    libraryAt = reserve(kLibraryBytes);
+    const VisibleBlocks most = {nullptr, tiling.batch, tiling.keyHeads,
+                                plan.group * tiling.queries};
+    libraryAt =
+        reserve(isSparse ? most.samples * most.rowBlocks() * sizeof(KeySpan)
+                         : kLibraryBytes);
   }
 
   bool leavesQueries() const override { return plan.mayLeaveBand(); }
@@ -257,12 +264,12 @@ public:
                char *workspace) const override {
     forEachCall(stream, in, workspace, [&](const Call &c) {
       forEachBlock(c, in, [&](const RowBlock &queries) {
-        forEachTile(c, queries, [&](const ScoreTile &tile) {
+        forEachTile(c, in, queries, [&](const ScoreTile &tile) {
           cuda::launch(
               tileSoftmaxKernel, cuda::blocksFor(queries.count() * kWarp),
               cuda::kThreads, 0, stream, plan, in, tile, c.packs(dots),
               c.packs(weights), statistics, c.floats(sums), valueDepth);
-          multiply(c, ofScores(c, weights, tile), ofKeys(c, v, tile),
+          multiply(c, tile, ofScores(c, weights, tile), ofKeys(c, v, tile),
                    ofQueries(c, sums, tile), !tile.isFirst);
         });
         finishSoftmax(stream, plan, queries, c.rows(sums, queries), y,
@@ -285,7 +292,7 @@ public:
       forEachBlock(c, in, [&](const RowBlock &queries) {
         copyRows(stream, queries, plan.valueDepth,
                  {call.dy, plan.type, strides.y}, c.rows(dy, queries));
-        forEachTile(c, queries, [&](const ScoreTile &tile) {
+        forEachTile(c, in, queries, [&](const ScoreTile &tile) {
           differentiate(c, tile, in, call, logSums);
         });
         copyRows(stream, queries, plan.depth, c.rows(sums, queries),
@@ -377,8 +384,8 @@ private:
 
   /// Visits each tile that the band touches, with its dots computed.
   template <typename Visit>
-  void forEachTile(const Call &c, const RowBlock &queries,
-                   const Visit &visit) const {
+  void forEachTile(const Call &c, const AttentionInputs &in,
+                   const RowBlock &queries, const Visit &visit) const {
     KeySpan band = {
         plan.bandOf(queries.first.row).begin / kMatmulStep * kMatmulStep,
         paddedForMatmul(plan.keysSeenBy(queries.first.row + queries.rows - 1))};
@@ -386,9 +393,16 @@ private:
     if (band.size() <= 0)
       band = {0, kMatmulStep};
     for (std::int64_t j = band.begin; j < band.end; j += tiling.keys) {
-      const ScoreTile tile = {queries, band.within({j, j + tiling.keys}),
-                              j == band.begin};
-      multiply(c, ofQueries(c, q, tile), ofKeys(c, k, tile).transposed(),
+      auto *spans = reinterpret_cast<KeySpan *>(c.workspace + libraryAt);
+      const ScoreTile tile = {queries,
+                              band.within({j, j + tiling.keys}),
+                              j == band.begin,
+                              {isSparse ? spans : nullptr, c.keys.samples,
+                               c.keys.heads, plan.group * queries.rows}};
+      if (isSparse)
+        findVisibleBlocks(c.stream, plan, in.mask, queries, tile.keys,
+                          tile.blocks);
+      multiply(c, tile, ofQueries(c, q, tile), ofKeys(c, k, tile).transposed(),
                ofScores(c, dots, tile), /*adds=*/false);
       visit(tile);
     }
@@ -397,7 +411,7 @@ private:
   void differentiate(const Call &c, const ScoreTile &tile,
                      const AttentionInputs &in, const AttentionGradients &call,
                      float *logSums) const {
-    multiply(c, ofQueries(c, dy, tile), ofKeys(c, v, tile).transposed(),
+    multiply(c, tile, ofQueries(c, dy, tile), ofKeys(c, v, tile).transposed(),
              ofScores(c, byWeights, tile), /*adds=*/false);
     const TileGradients scratch = {c.packs(dots), c.packs(byWeights),
                                    c.packs(weights), c.packs(byDots)};
@@ -406,12 +420,13 @@ private:
                  0, c.stream, plan, in, tile, scratch, call.statistics,
                  c.floats(means), logSums);
     const HeadMatrices ds = ofScores(c, byDots, tile);
-    multiply(c, ds, ofKeys(c, k, tile), ofQueries(c, sums, tile),
+    multiply(c, tile, ds, ofKeys(c, k, tile), ofQueries(c, sums, tile),
              !tile.isFirst);
-    multiply(c, ds.transposed(), ofQueries(c, q, tile), ofKeys(c, dk, tile),
+    multiply(c, tile, ds.transposed(), ofQueries(c, q, tile),
+             ofKeys(c, dk, tile),
              /*adds=*/true);
-    multiply(c, ofScores(c, weights, tile).transposed(), ofQueries(c, dy, tile),
-             ofKeys(c, dv, tile), /*adds=*/true);
+    multiply(c, tile, ofScores(c, weights, tile).transposed(),
+             ofQueries(c, dy, tile), ofKeys(c, dv, tile), /*adds=*/true);
     if (!plan.trainsBias)
       return;
     RowBlock rows = tile.queries;
@@ -440,8 +455,10 @@ private:
   }
 
   /// Queues y = a b, or y += a b, with a result in fp32.
-  void multiply(const Call &c, const HeadMatrices &a, const HeadMatrices &b,
-                const HeadMatrices &y, bool adds) const {
+  void multiply(const Call &c, const ScoreTile &tile, const HeadMatrices &a,
+                const HeadMatrices &b, const HeadMatrices &y, bool adds) const {
+    if (isSparse)
+      return multiplyVisible(c.stream, plan.type, tile.blocks, a, b, y, adds);
     auto operation = [](const HeadMatrices &each) {
       return each.isTransposed ? CUBLAS_OP_T : CUBLAS_OP_N;
     };
@@ -463,8 +480,10 @@ private:
   MatmulTiling tiling;
   /// These sizes are padded.
   std::int64_t keys, depth, valueDepth;
+  bool isSparse;
   /// `sums` holds y or dq of a block of queries.
   Part q, k, v, dy, sums, dots, weights, byWeights, byDots, means, dk, dv;
+  /// The last part is cuBLAS's workspace, or holds the visible blocks.
   std::size_t copiesEnd = 0, libraryAt = 0;
 };
 

@@ -65,11 +65,12 @@ private:
 };
 
 __global__ void moveHeadRowsKernel(RowBlock block, RowMover mover, float factor,
-                                   bool adds, const std::int32_t *length) {
+                                   bool adds, const std::int32_t *lengths) {
   for (std::int64_t i = firstPosition<kWarp>(); i < block.count();
        i += positionStride<kWarp>())
     if (const RowIndex at = block[i];
-        !length || at.row - block.first.row < *length)
+        !lengths ||
+        at.row - block.first.row < lengths[at.sample - block.first.sample])
       mover.move(at, factor, adds);
 }
 
@@ -121,10 +122,10 @@ void kernels::copyRows(Stream &stream, const RowBlock &block,
 
 void kernels::addRows(Stream &stream, const RowBlock &block,
                       std::int64_t features, const HeadRows &from,
-                      const HeadRows &to, const std::int32_t *length) {
+                      const HeadRows &to, const std::int32_t *lengths) {
   cuda::launch(moveHeadRowsKernel, cuda::blocksFor(block.count() * kWarp),
                cuda::kThreads, 0, stream, block, RowMover(from, to, features),
-               1.0f, true, length);
+               1.0f, true, lengths);
 }
 
 void kernels::finishSoftmax(Stream &stream, const AttentionPlan &plan,

@@ -71,11 +71,11 @@ struct HeadRows {
 void copyRows(Stream &stream, const RowBlock &block, std::int64_t features,
               const HeadRows &from, const HeadRows &to, float factor = 1.0f);
 
-/// Queues to += from. Unless it is null, `length` lies on the device and limits
-/// the rows of each head.
+/// Queues to += from. Unless it is null, `lengths` lies on the device and
+/// limits the rows of each sample of the block.
 void addRows(Stream &stream, const RowBlock &block, std::int64_t features,
              const HeadRows &from, const HeadRows &to,
-             const std::int32_t *length);
+             const std::int32_t *lengths);
 
 /// Divides the weighted `sums` of values by the sum of the weights, and gives
 /// the statistics their final form. Unless it is null, `logSums` is far for the

@@ -46,6 +46,13 @@ constexpr std::int64_t kMostCallBytes = std::int64_t(512) << 20;
 /// most this factor.
 constexpr std::int64_t kLengthRatio = 8;
 
+/// From this length on, a packed row gains more by skipping its hidden scores
+/// than the copies and sums around cuDNN's calls cost.
+constexpr std::int64_t kShortestSkippingRow = 2048;
+
+/// Calls take tiles with a side between these two.
+constexpr std::int64_t kSmallestSide = 128, kLargestSide = 8192;
+
 /// What the choice depends on. No size is 0.
 struct AttentionProblem {
   enum class Mask {
@@ -73,6 +80,8 @@ struct AttentionProblem {
   bool drops = false, isCapped = false;
   /// Whether the program was compiled with --attention fast.
   bool fast = false;
+  /// Unless it is 0, this is a shortened copy of a problem with so many keys.
+  std::int64_t originalKeys = 0;
 
   std::int64_t group() const { return heads / keyHeads; }
   bool isCausal() const { return diagonal < keys - 1; }
@@ -186,7 +195,15 @@ inline std::string depthObstacle(const AttentionProblem &problem,
          " features, expected multiples of 8 up to " + to_string(most);
 }
 
+/// Whether a row is packed and long, and no window bounds its work already.
+inline bool isLongPackedRow(const AttentionProblem &problem) {
+  return problem.mask == AttentionProblem::Mask::packing &&
+         std::max(problem.keys, problem.originalKeys) >= kShortestSkippingRow &&
+         !problem.hasWindow();
+}
+
 inline CudnnChoice chooseForm(const AttentionProblem &problem,
+                              AttentionPass pass,
                               const CudnnPlatform &platform) {
   using Mask = AttentionProblem::Mask;
   const bool isDeterministic =
@@ -206,10 +223,13 @@ inline CudnnChoice chooseForm(const AttentionProblem &problem,
       choice.skipsHidden && !problem.biased && !problem.isCapped;
   // A deterministic backward pass of ragged tensors is refused on compute
   // capabilities 8 and 12. Elsewhere it stores the scores of a whole row for
-  // each sample that the row might hold.
-  const bool mayBeRagged = !isDeterministic &&
-                           problem.queries == problem.keys &&
-                           (problem.diagonal == 0 || !problem.isCausal());
+  // each sample that the row might hold. A forward pass is always
+  // deterministic.
+  const bool mayBeRagged =
+      (!isDeterministic ||
+       (pass == AttentionPass::forward && isLongPackedRow(problem))) &&
+      problem.queries == problem.keys &&
+      (problem.diagonal == 0 || !problem.isCausal());
   if (problem.mask == Mask::none && choice.skipsHidden && !problem.biased)
     return choice;
   if (isPlain && (problem.mask == Mask::padding || problem.mask == Mask::span))
@@ -368,12 +388,26 @@ inline bool takesTiles(const AttentionProblem &problem,
   return true;
 }
 
-/// Removes the obstacle of a row that is too long, if calls can take its tiles.
+/// Returns the side of tiles that are small enough for packing to hide some.
+/// Hidden tiles still cost their launches, so there are at most four in a row,
+/// and a call has enough queries to occupy a GPU.
+inline std::int64_t sideOfPackedTiles(const AttentionProblem &problem) {
+  constexpr std::int64_t kMostTiles = 4, kFewestQueries = 8192;
+  if (problem.originalKeys > 0)
+    return kSmallestSide;
+  std::int64_t side = kShortestSkippingRow / kMostTiles;
+  while (side * kMostTiles < problem.keys ||
+         side * problem.batch * problem.heads < kFewestQueries)
+    side *= 2;
+  return side;
+}
+
+/// Makes calls take tiles of at most `side` queries and keys if they can, which
+/// removes the obstacle of a row that is too long.
 inline void cutIntoTiles(const AttentionProblem &problem, bool isBackward,
                          const CudnnPlatform &platform, std::int64_t mostBytes,
-                         CudnnChoice &choice) {
+                         std::int64_t side, CudnnChoice &choice) {
   using Mask = AttentionProblem::Mask;
-  constexpr std::int64_t kLargestSide = 8192, kSmallestSide = 128;
   if ((problem.mask != Mask::none && problem.mask != Mask::packing) ||
       problem.biased || problem.drops || problem.isCapped ||
       problem.hasWindow())
@@ -384,14 +418,17 @@ inline void cutIntoTiles(const AttentionProblem &problem, bool isBackward,
       4 * problem.keys * (problem.depth + problem.valueDepth);
   const std::int64_t keyHeads =
       largestDivisor(problem.keyHeads, mostBytes / 2 / sums);
-  std::int64_t side = kLargestSide;
-  while (2 * keyHeads * problem.group() * side * side > mostBytes)
+  auto scores = [&] { return 2 * keyHeads * problem.group() * side * side; };
+  while (scores() > mostBytes)
     side /= 2;
   if (side < kSmallestSide ||
       !takesTiles(problem, choice, isBackward, platform, side))
     return;
   choice.obstacle.clear();
-  choice.batch = 1;
+  const std::int64_t samples =
+      mostBytes / std::max(scores(), 2 * keyHeads * sums);
+  choice.batch =
+      largestDivisor(problem.batch, keyHeads < problem.keyHeads ? 1 : samples);
   choice.keyHeads = keyHeads;
   choice.tileSide = side;
 }
@@ -400,7 +437,7 @@ inline CudnnChoice choosePass(const AttentionProblem &problem,
                               AttentionPass pass, const CudnnPlatform &platform,
                               std::int64_t mostBytes) {
   const bool isBackward = pass == AttentionPass::backward;
-  CudnnChoice choice = chooseForm(problem, platform);
+  CudnnChoice choice = chooseForm(problem, pass, platform);
   for (const std::string &obstacle :
        {platformObstacle(platform), optionObstacle(problem),
         depthObstacle(problem, pass, platform),
@@ -409,8 +446,13 @@ inline CudnnChoice choosePass(const AttentionProblem &problem,
     if (!obstacle.empty())
       return {obstacle};
   cutIntoCalls(problem, isBackward, platform, mostBytes, choice);
-  if (!choice.obstacle.empty())
-    cutIntoTiles(problem, isBackward, platform, mostBytes, choice);
+  const bool mayHideTiles =
+      choice.form == MaskForm::bias && isLongPackedRow(problem);
+  const std::int64_t side =
+      mayHideTiles ? std::min(sideOfPackedTiles(problem), kLargestSide)
+                   : kLargestSide;
+  if (!choice.obstacle.empty() || (mayHideTiles && side < problem.keys))
+    cutIntoTiles(problem, isBackward, platform, mostBytes, side, choice);
   return choice;
 }
 

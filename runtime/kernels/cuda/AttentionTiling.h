@@ -30,6 +30,15 @@ constexpr std::int64_t paddedForMatmul(std::int64_t size) {
   return (size + kMatmulStep - 1) / kMatmulStep * kMatmulStep;
 }
 
+/// Packed rows skip their hidden scores in square blocks of this side.
+constexpr int kScoreBlock = 64;
+
+/// Whether the matmuls are block-sparse. The gradient of a bias is summed over
+/// whole tiles.
+inline bool skipsHiddenBlocks(const AttentionProblem &problem) {
+  return problem.mask == AttentionProblem::Mask::packing && !problem.trainsBias;
+}
+
 /// The most that one batched matmul takes. Only a single sample is cut by
 /// heads.
 struct MatmulTiling {

@@ -16,6 +16,7 @@ partita_add_runtime_library(PartitaKernelsCuda
   AttentionRows.cu
   AvgPool.cu
   AxisMap.cpp
+  BlockSparseMatmul.cu
   CausalConv.cu
   ConvDirect.cu
   ConvTiles.cpp

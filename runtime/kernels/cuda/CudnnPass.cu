@@ -8,6 +8,7 @@
 #include "CudnnPass.h"
 
 #include "KernelState.h"
+#include "kernels/LibraryCalls.h"
 
 #include <map>
 #include <mutex>
@@ -73,6 +74,7 @@ AttentionProblem kernels::problemOf(const AttentionPlan &plan) {
   problem.drops = plan.ratio > 0.0f;
   problem.isCapped = plan.softcap > 0.0f;
   problem.fast = plan.fast;
+  problem.originalKeys = keysOfCheckedAttention();
   return problem;
 }
 

@@ -1,4 +1,4 @@
-//===- CudnnTiled.cu - cuDNN over the tiles of long rows ------------------===//
+//===- CudnnTiled.cu - cuDNN over the tiles of long or packed rows --------===//
 //
 // Part of the Partita project, under the Apache License v2.0 with LLVM
 // Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
@@ -33,30 +33,34 @@ using namespace partita::kernels;
 
 namespace {
 
-/// Some heads of one sample.
+/// Some heads of some samples.
 struct CudnnTile {
   RowBlock queries;
   KeySpan keys;
   bool isCausal;
 
-  /// Returns the keys of the tile that a query sees.
+  /// Returns the keys of the tile that a query sees. Both indices count from
+  /// the tile's first.
   __device__ KeySpan keysOf(const AttentionPlan &plan, const float *margins,
-                            std::int64_t query) const {
-    return plan.keysOf(margins, queries.first.sample, query).within(keys);
+                            std::int64_t sample, std::int64_t query) const {
+    return plan
+        .keysOf(margins, queries.first.sample + sample,
+                queries.first.row + query)
+        .within(keys);
   }
   /// Tiles of one kind share a graph.
   using Kind = std::tuple<std::int64_t, std::int64_t, bool>;
   Kind kind() const { return {queries.rows, keys.size(), isCausal}; }
 };
 
-/// One warp runs this. cuDNN takes no length of 0.
+/// A block of one warp takes each sample. cuDNN takes no length of 0.
 __global__ void tileLengthsKernel(AttentionPlan plan, const float *margins,
-                                  CudnnTile tile, std::int32_t *queryLength,
-                                  std::int32_t *keyLength) {
+                                  CudnnTile tile, std::int32_t *queryLengths,
+                                  std::int32_t *keyLengths) {
   auto larger = [](int a, int b) { return a > b ? a : b; };
   int queries = 1, keys = 1;
   for (int i = laneIndex<kWarp>(); i < tile.queries.rows; i += kWarp) {
-    const KeySpan seen = tile.keysOf(plan, margins, tile.queries.first.row + i);
+    const KeySpan seen = tile.keysOf(plan, margins, blockIdx.x, i);
     if (seen.size() <= 0)
       continue;
     queries = i + 1;
@@ -65,16 +69,17 @@ __global__ void tileLengthsKernel(AttentionPlan plan, const float *margins,
   queries = combineLanes<kWarp>(queries, larger);
   keys = combineLanes<kWarp>(keys, larger);
   if (laneIndex<kWarp>() == 0) {
-    *queryLength = queries;
-    *keyLength = keys;
+    queryLengths[blockIdx.x] = queries;
+    keyLengths[blockIdx.x] = keys;
   }
 }
 
 __global__ void tileBiasKernel(AttentionPlan plan, const float *margins,
                                CudnnTile tile, Packs bias) {
-  for (std::int64_t i = firstPosition<kWarp>(); i < tile.queries.rows;
+  const std::int64_t rows = tile.queries.rows;
+  for (std::int64_t i = firstPosition<kWarp>(); i < tile.queries.samples * rows;
        i += positionStride<kWarp>()) {
-    const KeySpan seen = tile.keysOf(plan, margins, tile.queries.first.row + i);
+    const KeySpan seen = tile.keysOf(plan, margins, i / rows, i % rows);
     for (std::int64_t j = laneIndex<kWarp>(); j < tile.keys.size(); j += kWarp)
       bias.store<1>(i * tile.keys.size() + j,
                     {{seen.holds(tile.keys.begin + j) ? 0.0f : -kLargestBias}});
@@ -93,7 +98,8 @@ __global__ void mergeTileKernel(AttentionPlan plan, const float *margins,
     const RowIndex query = tile.queries[i];
     float *two = statistics + 2 * positionOf(plan, query);
     float maximum = isFirst ? -INFINITY : two[0], sum = isFirst ? 0.0f : two[1];
-    if (tile.keysOf(plan, margins, query.row).size() > 0) {
+    if (plan.keysOf(margins, query.sample, query.row).within(tile.keys).size() >
+        0) {
       const float before = maximum;
       maximum = fmaxf(before, logSums[i]);
       const float fading = expf(before - maximum),
@@ -200,7 +206,8 @@ private:
         libraryBytes = std::max(libraryBytes, graph->workspaceBytes());
       }
     const std::int64_t side = choice.tileSide,
-                       heads = choice.keyHeads * plan.group;
+                       keyHeads = choice.batch * choice.keyHeads,
+                       heads = keyHeads * plan.group;
     auto reserveResult = [&](int i, std::int64_t rows, std::int64_t features) {
       termsAt[i] = reserve(side * features * sizeOf(plan.type));
       sumsAt[i] = reserve(rows * features * sizeof(float));
@@ -209,13 +216,13 @@ private:
       reserveResult(0, side, heads * plan.valueDepth);
     } else {
       reserveResult(0, side, heads * plan.depth);
-      reserveResult(1, plan.keys, choice.keyHeads * plan.depth);
-      reserveResult(2, plan.keys, choice.keyHeads * plan.valueDepth);
+      reserveResult(1, plan.keys, keyHeads * plan.depth);
+      reserveResult(2, plan.keys, keyHeads * plan.valueDepth);
     }
     logSumsAt = reserve(heads * side * sizeof(float));
-    biasAt = reserve(side * side * choice.biasBytes);
+    biasAt = reserve(choice.batch * side * side * choice.biasBytes);
     for (std::size_t &at : lengthsAt)
-      at = reserve(sizeof(std::int32_t));
+      at = reserve(choice.batch * sizeof(std::int32_t));
     libraryAt = reserve(libraryBytes);
     return "";
   }
@@ -232,16 +239,16 @@ private:
     call.gradients.v = keyBlockOf(tile).stridesOfCopy(plan.valueDepth);
     call.hasLengths = plan.hasMargins;
     if (plan.hasMargins)
-      call.bias = {1, 1, call.queries, call.keys};
+      call.bias = {choice.batch, 1, call.queries, call.keys};
     return call;
   }
 
   /// Returns all keys of the heads that each call takes.
   std::vector<RowBlock> calls() const {
     std::vector<RowBlock> all;
-    for (std::int64_t b = 0; b < plan.batch; ++b)
+    for (std::int64_t b = 0; b < plan.batch; b += choice.batch)
       for (std::int64_t g = 0; g < plan.keyHeads; g += choice.keyHeads)
-        all.push_back({{b, g, 0}, 1, choice.keyHeads, plan.keys});
+        all.push_back({{b, g, 0}, choice.batch, choice.keyHeads, plan.keys});
     return all;
   }
 
@@ -249,7 +256,7 @@ private:
     std::vector<RowBlock> all;
     for (std::int64_t i = 0; i < plan.queries; i += choice.tileSide)
       all.push_back({{keys.first.sample, keys.first.head * plan.group, i},
-                     1,
+                     keys.samples,
                      keys.heads * plan.group,
                      std::min(choice.tileSide, plan.queries - i)});
     return all;
@@ -272,7 +279,7 @@ private:
   RowBlock keyBlockOf(const CudnnTile &tile) const {
     const RowIndex &query = tile.queries.first;
     return {{query.sample, query.head / plan.group, tile.keys.begin},
-            1,
+            choice.batch,
             choice.keyHeads,
             tile.keys.size()};
   }
@@ -298,9 +305,10 @@ private:
     operands.queryLengths = queries;
     operands.keyLengths = keys;
     operands.bias = workspace + biasAt;
-    cuda::launch(tileLengthsKernel, 1, kWarp, 0, stream, plan, in.mask, tile,
-                 queries, keys);
-    cuda::launch(tileBiasKernel, cuda::blocksFor(tile.queries.rows * kWarp),
+    cuda::launch(tileLengthsKernel, unsigned(choice.batch), kWarp, 0, stream,
+                 plan, in.mask, tile, queries, keys);
+    cuda::launch(tileBiasKernel,
+                 cuda::blocksFor(choice.batch * tile.queries.rows * kWarp),
                  cuda::kThreads, 0, stream, plan, in.mask, tile,
                  Packs(operands.bias, plan.type));
     return operands;
@@ -313,10 +321,10 @@ private:
   }
 
   void addTerms(Stream &stream, const RowBlock &block, const void *terms,
-                const HeadRows &sums, const std::int32_t *length) const {
+                const HeadRows &sums, const std::int32_t *lengths) const {
     const std::int64_t features = sums.strides.row;
     addRows(stream, block, features,
-            {terms, plan.type, block.stridesOfCopy(features)}, sums, length);
+            {terms, plan.type, block.stridesOfCopy(features)}, sums, lengths);
   }
 
   std::map<CudnnTile::Kind, std::unique_ptr<CudnnAttention>> graphs;

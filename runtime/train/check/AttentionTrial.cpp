@@ -293,8 +293,10 @@ static AttentionSizes withShortSequences(AttentionSizes s) {
   std::int64_t group = std::min<std::int64_t>(s.heads / s.keyHeads, 2);
   s.keyHeads = std::min<std::int64_t>(s.keyHeads, 2);
   s.heads = group * s.keyHeads;
-  s.queries = shrunk(s.queries, 128);
-  s.keys = shrunk(s.keys, 128);
+  // A packed row keeps two of the smallest tiles.
+  const std::int64_t most = hasMargins(s) && s.mask[1] > 1 ? 256 : 128;
+  s.queries = shrunk(s.queries, most);
+  s.keys = shrunk(s.keys, most);
   s.diagonal = std::clamp<std::int64_t>(s.diagonal, 0, s.keys / 2);
   s.windowStart = std::clamp<std::int64_t>(s.windowStart, -s.keys / 2, 0);
   s.outside = -INFINITY;
@@ -354,6 +356,12 @@ void check::run(Trial &trial, const AttentionCall &call) {
     trial.expect(found, tolerance,
                  [&](std::int64_t at) { return expected[at]; });
   };
+  struct OriginalRoute {
+    explicit OriginalRoute(std::int64_t keys) {
+      keysOfCheckedAttention() = keys;
+    }
+    ~OriginalRoute() { keysOfCheckedAttention() = 0; }
+  } const route(given.keys);
   c.run(trial, call.isGradient);
   if (!call.isGradient)
     return expect(c.y, exact.y);

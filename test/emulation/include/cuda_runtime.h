@@ -300,6 +300,17 @@ cudaError_t launch(Launch launch, cudaStream_t stream);
 
 } // namespace emulation
 
+struct cudaFuncAttributes {
+  int ptxVersion;
+};
+
+/// Emulated kernels have all that Ampere's have.
+template <typename Kernel>
+cudaError_t cudaFuncGetAttributes(cudaFuncAttributes *attributes, Kernel *) {
+  attributes->ptxVersion = 80;
+  return cudaSuccess;
+}
+
 template <typename... Parameters>
 cudaError_t cudaLaunchKernel(void (*kernel)(Parameters...), dim3 grid,
                              dim3 block, void **arguments,

@@ -39,9 +39,9 @@ const Row kRows[] = {
      [](auto &p) { p.biased = p.trainsBias = p.variesByHead = true; }},
     {"dropout", [](auto &p) { p.drops = true; }},
     {"16,384 tokens", [](auto &p) { p.queries = p.keys = 16384; }},
-    {"32,768 packed tokens",
+    {"1,024 packed tokens",
      [](auto &p) {
-       p.queries = p.keys = 32768;
+       p.queries = p.keys = 1024;
        p.mask = Mask::packing;
      }},
     {"192 tokens and padding",
@@ -69,7 +69,9 @@ std::string routeOf(const AttentionProblem &problem, int architecture) {
   if (!backward.obstacle.empty())
     return "matmuls backward";
   if (backward.tileSide > 0)
-    return forward.tileSide > 0 ? "tiles" : "tiles backward";
+    return forward.tileSide > 0               ? "tiles"
+           : forward.form == MaskForm::ragged ? "ragged forward, tiles backward"
+                                              : "tiles backward";
   const char *forms[] = {"cuDNN", "lengths", "bias", "ragged"};
   return forms[int(backward.form)];
 }

@@ -94,13 +94,22 @@ TEST_F(CudnnSupport, options) {
   EXPECT_EQ(forward(), "found elements of f32, expected bf16 or f16");
 }
 
-TEST_F(CudnnSupport, margins_are_a_mask_unless_attention_is_fast) {
-  sizes.queries = sizes.keys = 8192;
-  sizes.mask = {16, 8192, 2};
+TEST_F(CudnnSupport, packed_rows_are_ragged_or_tiled_unless_they_are_short) {
+  sizes.mask = {16, 1024, 2};
   EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::bias);
-  EXPECT_EQ(slice(AttentionPass::forward), Dims({4, 12}));
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 0);
+  sizes.queries = sizes.keys = sizes.mask[1] = 2048;
+  EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::ragged);
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 512);
+  EXPECT_EQ(slice(), Dims({16, 12}));
+  sizes.queries = sizes.keys = sizes.mask[1] = 8192;
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 2048);
+  EXPECT_EQ(slice(), Dims({4, 12}));
+  // A shard of the queries cannot be ragged.
+  sizes.queries = sizes.mask[1] = 4096;
+  EXPECT_EQ(choice(AttentionPass::forward).tileSide, 2048);
   sizes.queries = sizes.keys = sizes.mask[1] = 32768;
-  EXPECT_EQ(choice(AttentionPass::forward).tileSide, 4096);
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 4096);
   sizes.windowed = true;
   sizes.windowStart = -1023;
   EXPECT_EQ(forward(), "cuDNN would need a mask of 2048 MiB for one row, "

@@ -10,9 +10,12 @@
 //===----------------------------------------------------------------------===//
 
 #include "TensorCoreTesting.h"
+#include "kernels/LibraryCalls.h"
 #include "kernels/cuda/CudnnPass.h"
+#include "train/check/KernelChecks.h"
 
 #include "cudnn_frontend.h"
+#include "mma.h"
 
 using namespace partita;
 using namespace partita::testing;
@@ -27,9 +30,10 @@ protected:
     sizes.valueDepth = 5;
   }
 
-  void checkTiles(const AttentionCase &given) {
-    for (kernels::MatmulTiling tiling :
-         {kernels::MatmulTiling{2, 3, 8, 16}, {1, 2, 5, 8}}) {
+  void checkTiles(const AttentionCase &given,
+                  const std::vector<kernels::MatmulTiling> &tilings = {
+                      {2, 3, 8, 16}, {1, 2, 5, 8}}) {
+    for (kernels::MatmulTiling tiling : tilings) {
       AttentionCase c = given;
       for (auto pass : {AttentionPass::forward, AttentionPass::backward})
         runTensorCorePass(
@@ -86,6 +90,40 @@ TEST_F(MatmulTiles, packed_samples_with_a_cap_and_dropout) {
   c.dropout = {0.25f, 3, {5, 6, 21, 27}, {1, 0, 2, 0}};
   c.draw = {7, 2, 1023};
   checkTiles(c);
+}
+
+TEST_F(MatmulTiles, packed_rows_of_several_uneven_blocks) {
+  sizes = halfSizes(2, 4, 90, 150, 72);
+  sizes.keyHeads = 2;
+  sizes.valueDepth = 5;
+  sizes.mask = {2, 90, 2};
+  AttentionCase anyMargins(sizes);
+  // Some of these margins leave no key.
+  anyMargins.mask = randomFloats(countOf(sizes.mask), 9, -3.0f, 110.0f);
+  checkTiles(anyMargins, {{2, 1, 70, 80}});
+  sizes.type = DType::f16;
+  sizes.causal = true;
+  sizes.diagonal = 30;
+  AttentionCase c(sizes);
+  c.pack(35);
+  checkTiles(c, {{2, 2, 90, 152}});
+}
+
+TEST_F(MatmulTiles, packed_rows_multiply_only_the_blocks_of_their_samples) {
+  sizes = halfSizes(1, 1, 512, 512, 8);
+  sizes.causal = true;
+  sizes.mask = {1, 512, 2};
+  auto blocksWithSamplesOf = [&](std::int64_t tokens) {
+    AttentionCase c(sizes);
+    c.pack(tokens);
+    const std::int64_t before = emulation::fragmentProducts();
+    checkTiles(c, {{1, 1, 256, 512}});
+    // A block takes 64 products of fragments in each of seven matmuls.
+    return (emulation::fragmentProducts() - before) / (64 * 7);
+  };
+  EXPECT_EQ(blocksWithSamplesOf(512), 8 * 9 / 2);
+  EXPECT_EQ(blocksWithSamplesOf(128), 4 * 3);
+  EXPECT_EQ(blocksWithSamplesOf(32), 8);
 }
 
 TEST_F(MatmulTiles, trained_biases_and_queries_that_are_masked_throughout) {
@@ -183,6 +221,50 @@ TEST_F(CudnnTiles, packed_samples_shrink_the_tiles_between_them) {
   // Two samples reach across the edge of a tile, and one tile is hidden.
   EXPECT_EQ((emulation::attentionQueries() - before) / sizes.heads,
             270 + 22 + 14 + 1);
+}
+
+TEST_F(CudnnTiles, a_call_takes_several_packed_rows) {
+  sizes.batch = 4;
+  sizes.causal = true;
+  sizes.mask = {4, 270, 2};
+  const kernels::CudnnGpu gpu = kernels::cudnnGpuOf(device);
+  for (bool isForwardRagged : {false, true}) {
+    AttentionCase c(sizes);
+    c.pack(70);
+    for (auto pass : {AttentionPass::forward, AttentionPass::backward}) {
+      const kernels::AttentionPlan plan = planOf(c, pass);
+      kernels::CudnnChoice choice =
+          kernels::chooseCudnn(kernels::problemOf(plan), pass, gpu.platform);
+      choice.batch = 2;
+      if (isForwardRagged && pass == AttentionPass::forward)
+        choice.form = kernels::MaskForm::ragged;
+      else
+        choice.tileSide = 128;
+      std::string obstacle;
+      auto cudnn = kernels::CudnnPass::built(gpu, plan, pass, choice, obstacle);
+      ASSERT_EQ(obstacle, "");
+      runTensorCorePass(stream, *cudnn, c, pass);
+    }
+    compareWithDefinition(c, keptOf(c));
+  }
+}
+
+TEST_F(CudnnTiles, the_check_of_kernels_takes_the_route_of_long_packed_rows) {
+  auto callsOfCheck = [&](std::int64_t tokens) {
+    sizes = halfSizes(1, 8, tokens, tokens, 8);
+    sizes.causal = true;
+    sizes.mask = {1, tokens, 2};
+    const HeadStrides rows = {0, 64 * tokens, 8, 64};
+    const AttentionStrides strides = {rows, rows, rows, rows};
+    kernels::libraryCalls().clear();
+    const AttentionGrad kernel(device, sizes, strides, strides, {});
+    const std::int64_t before = emulation::attentionCalls();
+    checkKernels(stream);
+    return emulation::attentionCalls() - before;
+  };
+  EXPECT_EQ(callsOfCheck(1024), 1 + 1);
+  // The forward pass is one ragged call, and the backward pass has three tiles.
+  EXPECT_EQ(callsOfCheck(2048), 1 + 3);
 }
 
 } // namespace
