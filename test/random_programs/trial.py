@@ -133,6 +133,9 @@ class Trial:
             "--metrics",
             "metrics",
             "--check-replicas",
+            # An evaluation between two steps must leave no trace in the next.
+            *["--eval-data", "data", "--eval-every", 1]
+            * (self.case.seed % 3 == 0),
             *["--predict", "out"] * bool(outputs),
         )
         rows = map(json.loads, metrics.read_text().splitlines())
