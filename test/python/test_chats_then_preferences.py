@@ -37,15 +37,11 @@ def test_ten_steps_have_the_losses_of_trl():
     ]
     write_json_lines("pairs.jsonl", pairs)
 
-    def load(**options):
-        return peft.AutoPeftModelForCausalLM.from_pretrained(
-            "sft/adapter", dtype="float32", **options
-        )
-
     trainer = trainer_of(
-        load(is_trainable=True),
+        peft.AutoPeftModelForCausalLM.from_pretrained(
+            "sft/adapter", dtype="float32", is_trainable=True
+        ),
         pairs,
-        reference=load(),
         tokenizer=transformers.AutoTokenizer.from_pretrained("sft/adapter"),
         max_steps=STEPS,
         learning_rate=RATE,

@@ -3,8 +3,10 @@
 """--loss dpo trains as TRL's DPOTrainer does, under any exact plan."""
 
 import math
+import os
 import shlex
 import shutil
+import sys
 from pathlib import Path
 
 import datasets
@@ -17,6 +19,7 @@ from harness import (
     load_model,
     load_tokenizer,
     metrics,
+    run,
     save_model,
     save_tokenizer,
     tokenize,
@@ -68,7 +71,7 @@ def dpo(*flags, steps=STEPS, **others):
     )
 
 
-def trainer_of(model, rows, reference=None, tokenizer=None, **settings):
+def trainer_of(model, rows, tokenizer=None, **settings):
     config = dict(
         per_device_train_batch_size=len(rows),
         per_device_eval_batch_size=len(rows),
@@ -87,7 +90,8 @@ def trainer_of(model, rows, reference=None, tokenizer=None, **settings):
     data = datasets.Dataset.from_list(rows)
     return trl.DPOTrainer(
         model,
-        reference or load_model(),
+        # TRL itself copies the adapters of a PEFT model for the reference.
+        None if hasattr(model, "peft_config") else load_model(),
         trl.DPOConfig("trl", **config | settings),
         train_dataset=data,
         eval_dataset=data,
@@ -127,6 +131,19 @@ def test_tokens_are_those_of_trl(form):
     keys = "prompt_ids", "chosen_ids", "rejected_ids"
     prepared = trainer_of(load_model(), rows).train_dataset
     assert found == {tuple(tuple(row[key]) for key in keys) for row in prepared}
+
+
+def test_the_order_of_keys_does_not_end_the_shared_prompt():
+    save_tokenizer()
+    save_model()
+    rows = list(pairs("implicit chats"))
+    tokenize(rows, "--pack-samples", length=LENGTH)
+    expected = array("labels")
+    for row in rows:
+        row["rejected"] = [dict(reversed(x.items())) for x in row["rejected"]]
+    shutil.rmtree("data")
+    tokenize(rows, "--pack-samples", length=LENGTH)
+    assert np.array_equal(array("labels"), expected)
 
 
 def test_losses_and_rewards_are_those_of_trl():
@@ -204,6 +221,45 @@ def test_the_head_stays_fused(flags, heads):
     trainer = trainer_of(model, list(pairs("chats")))
     trainer.train()
     assert metrics("loss") == pytest.approx(losses_of(trainer), abs=1e-4)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    "flags, start, tolerance",
+    [
+        ("--target cuda --ranks 2 --micro-batch 1", "", 1e-4),
+        ("--target cuda --precision fp16 --loss-scale 64", "", 1e-3),
+        ("--precision bf16", "", 4e-3),
+        (
+            "--ranks 2 --zero 2",
+            "mpirun --oversubscribe --bind-to none -np 2",
+            1e-4,
+        ),
+    ],
+)
+def test_emulated_gpus_16_bits_and_processes(flags, start, tolerance):
+    sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
+    from exactness import Toolchain
+
+    prepare()
+    command = (
+        f"partita compile model.onnx --loss dpo --dpo-beta {BETA} --search off "
+        f"--batch {len(array('input_ids'))} {flags}"
+    )
+    if "cuda" in flags:
+        run(command, "--emit=source", "-o", "train.src")
+        tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+        tools.build("train.src", "train")
+    else:
+        run(command, "-o", "train")
+    run(
+        f"{start} ./train --data data --threads 1 --steps {STEPS} --lr {RATE} --metrics log"
+    )
+    # The reference is rounded as the policy is, so the two start alike.
+    assert metrics("loss", "log")[0] == pytest.approx(math.log(2), abs=1e-4)
+    assert metrics("loss", "log") == pytest.approx(
+        losses_of(trl_trainer("chats")), abs=tolerance
+    )
 
 
 def test_what_does_not_fit_is_refused():

@@ -51,8 +51,7 @@ class Preferences:
         answers: list[Any]
         if record.holds_messages(chosen):
             answers = [record.items(chosen), record.items(rejected)]
-            shared = len(os.path.commonprefix(_comparable(answers)))
-            shared = min(shared, *(len(each) - 1 for each in answers))
+            shared = _count_shared_messages(*answers)
             prompt, answers = answers[0][:shared], [x[shared:] for x in answers]
             if given and not prompt:
                 prompt = record.value(given[0])
@@ -67,7 +66,7 @@ class Preferences:
         if not prompt:
             raise InputError(
                 f"{record.where}: '{chosen}' and '{rejected}' have no prompt; "
-                "add the column 'prompt', or begin both with it"
+                "add the column 'prompt', or begin both with the same text or messages"
             )
         others = {
             name: value
@@ -119,9 +118,14 @@ class Preferences:
         return Sample(joined, sum(lengths) - len(joined[PAIRS]))
 
 
-def _comparable(chats: Sequence[list[Any]]) -> list[Any]:
-    """Messages are dicts, which commonprefix cannot order."""
-    return [[repr(message) for message in chat] for chat in chats]
+def _count_shared_messages(chosen: list[Any], rejected: list[Any]) -> int:
+    """The last message is never shared, since each chat needs an answer."""
+    count = 0
+    for one, other in zip(chosen[:-1], rejected[:-1], strict=False):
+        if one != other:
+            break
+        count += 1
+    return count
 
 
 def sides_of(sample: Sample) -> list[Sample]:
