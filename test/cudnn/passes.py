@@ -81,7 +81,7 @@ LAYERS = {
     "a trained bias": llama()._replace(bias=(1, 32, 4096, 4096), trains_bias=1),
     "dropout": llama()._replace(ratio=0.1),
     "16,384 tokens": llama(16384),
-    "1,024 packed tokens": llama(1024, packed=True),
+    "2,048 packed tokens": llama(2048, packed=True),
     "192 tokens and padding": llama(192)._replace(mask=(2, 1, 1, 192)),
     "heads of 256 features": llama(depth=256),
     "heads of 512 features": llama(depth=512),
@@ -100,7 +100,7 @@ LAYERS = {
     ),
     "DeepSeek": llama(packed=True)._replace(depth=192, key_heads=32),
     "32,768 packed tokens": llama(32768, packed=True),
-    "SmolLM2": Layer(8, 9, 3, 2048, 2048, 64, 64, mask=(8, 2048, 2), causal=1),
+    "SmolLM2": Layer(8, 9, 3, 4096, 4096, 64, 64, mask=(8, 4096, 2), causal=1),
     "uneven tiles": llama(20001, packed=True),
     "a shard of a long row": llama(50000)._replace(
         queries=12500, diagonal=25000

@@ -9,13 +9,13 @@ from pathlib import Path
 import numpy as np
 from harness import export, metrics, run, save_model, save_tokenizer, tokenize
 
-LENGTH = 2048
-FLAGS = "--loss causal_lm --batch 2 --search off --lr 1"
+LENGTH = 4096
+FLAGS = "--loss causal_lm --batch 1 --search off --lr 1"
 
 
 def losses_of_program():
     Path("log").unlink(missing_ok=True)
-    run("./train --data data --threads 1 --steps 3 --metrics log")
+    run("./train --data data --threads 1 --steps 2 --metrics log")
     return metrics("loss", "log")
 
 
@@ -31,7 +31,7 @@ def test_emulated_gpus(monkeypatch):
     tokenize(texts, "--pack-samples", length=LENGTH)
     run(f"partita compile model.onnx {FLAGS} -o train")
     expected = losses_of_program()
-    assert expected[2] < expected[0] - 0.5
+    assert expected[1] < expected[0] - 0.5
 
     run(
         f"partita compile model.onnx {FLAGS} --target cuda --precision fp16 "

@@ -48,7 +48,7 @@ constexpr std::int64_t kLengthRatio = 8;
 
 /// From this length on, a packed row gains more by skipping its hidden scores
 /// than the copies and sums around cuDNN's calls cost.
-constexpr std::int64_t kShortestSkippingRow = 2048;
+constexpr std::int64_t kShortestSkippingRow = 4096;
 
 /// Calls take tiles with a side between these two.
 constexpr std::int64_t kSmallestSide = 128, kLargestSide = 8192;

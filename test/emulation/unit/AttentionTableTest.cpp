@@ -39,9 +39,9 @@ const Row kRows[] = {
      [](auto &p) { p.biased = p.trainsBias = p.variesByHead = true; }},
     {"dropout", [](auto &p) { p.drops = true; }},
     {"16,384 tokens", [](auto &p) { p.queries = p.keys = 16384; }},
-    {"1,024 packed tokens",
+    {"2,048 packed tokens",
      [](auto &p) {
-       p.queries = p.keys = 1024;
+       p.queries = p.keys = 2048;
        p.mask = Mask::packing;
      }},
     {"192 tokens and padding",

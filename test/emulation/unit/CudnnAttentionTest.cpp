@@ -98,10 +98,10 @@ TEST_F(CudnnSupport, packed_rows_are_ragged_or_tiled_unless_they_are_short) {
   sizes.mask = {16, 1024, 2};
   EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::bias);
   EXPECT_EQ(choice(AttentionPass::backward).tileSide, 0);
-  sizes.queries = sizes.keys = sizes.mask[1] = 2048;
+  sizes.queries = sizes.keys = sizes.mask[1] = 4096;
   EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::ragged);
-  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 512);
-  EXPECT_EQ(slice(), Dims({16, 12}));
+  EXPECT_EQ(choice(AttentionPass::backward).tileSide, 1024);
+  EXPECT_EQ(slice(), Dims({8, 12}));
   sizes.queries = sizes.keys = sizes.mask[1] = 8192;
   EXPECT_EQ(choice(AttentionPass::backward).tileSide, 2048);
   EXPECT_EQ(slice(), Dims({4, 12}));

@@ -262,9 +262,9 @@ TEST_F(CudnnTiles, the_check_of_kernels_takes_the_route_of_long_packed_rows) {
     checkKernels(stream);
     return emulation::attentionCalls() - before;
   };
-  EXPECT_EQ(callsOfCheck(1024), 1 + 1);
+  EXPECT_EQ(callsOfCheck(2048), 1 + 1);
   // The forward pass is one ragged call, and the backward pass has three tiles.
-  EXPECT_EQ(callsOfCheck(2048), 1 + 3);
+  EXPECT_EQ(callsOfCheck(4096), 1 + 3);
 }
 
 } // namespace
