@@ -24,7 +24,9 @@ def test_emulated_gpus(monkeypatch):
     from exactness import Toolchain
 
     save_tokenizer()
-    save_model(num_attention_heads=4, head_dim=8)
+    save_model(
+        num_attention_heads=4, head_dim=8, max_position_embeddings=LENGTH
+    )
     export("--pack-samples", length=LENGTH)
     sizes = 1300, 500, 200, 30, 700, 700, 300, 90, 5
     texts = [{"text": ("rye and oats " * 100)[:size]} for size in sizes]
