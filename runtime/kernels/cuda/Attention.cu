@@ -30,7 +30,6 @@ void explainBlocks(const std::string &obstacle) {
 }
 
 bool hasTensorCores(Device &device, DType type) {
-  constexpr int kFirstWithBf16 = 80;
   return static_cast<CudaDevice &>(device).architecture() >=
          (type == DType::bf16 ? kFirstWithBf16 : kFirstTensorCores);
 }

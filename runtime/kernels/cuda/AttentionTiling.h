@@ -20,8 +20,8 @@
 
 namespace partita::kernels {
 
-/// The first compute capability with tensor cores.
-constexpr int kFirstTensorCores = 70;
+/// These are the first compute capabilities with tensor cores, and with bf16.
+constexpr int kFirstTensorCores = 70, kFirstWithBf16 = 80;
 
 /// Tensor cores want rows of a multiple of this many 16-bit elements.
 constexpr std::int64_t kMatmulStep = 8;

@@ -28,7 +28,6 @@ namespace {
 constexpr int kBlock = kScoreBlock, kFragment = 16, kBlockThreads = 4 * kWarp;
 /// Rows in shared memory are padded against bank conflicts.
 constexpr int kOperandPitch = kBlock + 8, kSumPitch = kBlock + 4;
-constexpr int kFirstWithBf16 = 80;
 
 /// The dimension of a product along which the keys lie.
 enum class KeyAxis { columns, inner, rows };

@@ -39,14 +39,10 @@ struct CudnnTile {
   KeySpan keys;
   bool isCausal;
 
-  /// Returns the keys of the tile that a query sees. Both indices count from
-  /// the tile's first.
+  /// Returns the keys of the tile that a query sees.
   __device__ KeySpan keysOf(const AttentionPlan &plan, const float *margins,
                             std::int64_t sample, std::int64_t query) const {
-    return plan
-        .keysOf(margins, queries.first.sample + sample,
-                queries.first.row + query)
-        .within(keys);
+    return plan.keysOf(margins, sample, query).within(keys);
   }
   /// Tiles of one kind share a graph.
   using Kind = std::tuple<std::int64_t, std::int64_t, bool>;
@@ -58,9 +54,11 @@ __global__ void tileLengthsKernel(AttentionPlan plan, const float *margins,
                                   CudnnTile tile, std::int32_t *queryLengths,
                                   std::int32_t *keyLengths) {
   auto larger = [](int a, int b) { return a > b ? a : b; };
+  const RowIndex &first = tile.queries.first;
   int queries = 1, keys = 1;
   for (int i = laneIndex<kWarp>(); i < tile.queries.rows; i += kWarp) {
-    const KeySpan seen = tile.keysOf(plan, margins, blockIdx.x, i);
+    const KeySpan seen =
+        tile.keysOf(plan, margins, first.sample + blockIdx.x, first.row + i);
     if (seen.size() <= 0)
       continue;
     queries = i + 1;
@@ -76,10 +74,12 @@ __global__ void tileLengthsKernel(AttentionPlan plan, const float *margins,
 
 __global__ void tileBiasKernel(AttentionPlan plan, const float *margins,
                                CudnnTile tile, Packs bias) {
+  const RowIndex &first = tile.queries.first;
   const std::int64_t rows = tile.queries.rows;
   for (std::int64_t i = firstPosition<kWarp>(); i < tile.queries.samples * rows;
        i += positionStride<kWarp>()) {
-    const KeySpan seen = tile.keysOf(plan, margins, i / rows, i % rows);
+    const KeySpan seen = tile.keysOf(plan, margins, first.sample + i / rows,
+                                     first.row + i % rows);
     for (std::int64_t j = laneIndex<kWarp>(); j < tile.keys.size(); j += kWarp)
       bias.store<1>(i * tile.keys.size() + j,
                     {{seen.holds(tile.keys.begin + j) ? 0.0f : -kLargestBias}});
@@ -98,8 +98,7 @@ __global__ void mergeTileKernel(AttentionPlan plan, const float *margins,
     const RowIndex query = tile.queries[i];
     float *two = statistics + 2 * positionOf(plan, query);
     float maximum = isFirst ? -INFINITY : two[0], sum = isFirst ? 0.0f : two[1];
-    if (plan.keysOf(margins, query.sample, query.row).within(tile.keys).size() >
-        0) {
+    if (tile.keysOf(plan, margins, query.sample, query.row).size() > 0) {
       const float before = maximum;
       maximum = fmaxf(before, logSums[i]);
       const float fading = expf(before - maximum),

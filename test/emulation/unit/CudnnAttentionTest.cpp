@@ -120,6 +120,15 @@ TEST_F(CudnnSupport, packed_rows_are_ragged_or_tiled_unless_they_are_short) {
   EXPECT_EQ(choice(AttentionPass::backward).form, kernels::MaskForm::ragged);
 }
 
+TEST_F(CudnnSupport, the_bias_of_packed_rows_with_a_window_limits_a_call) {
+  sizes.queries = sizes.keys = 8192;
+  sizes.mask = {16, 8192, 2};
+  sizes.windowed = true;
+  sizes.windowStart = -1023;
+  EXPECT_EQ(choice(AttentionPass::forward).form, kernels::MaskForm::bias);
+  EXPECT_EQ(slice(AttentionPass::forward), Dims({4, 12}));
+}
+
 TEST_F(CudnnSupport, both_passes_choose_alike_with_dropout) {
   sizes.fast = true;
   sizes.queries = sizes.keys = 65536;
