@@ -267,7 +267,7 @@ void BucketSchedule::update(size_t number, Stream stream) {
     return;
   // A stage that shares a weight renews its 16-bit copy even if only another
   // stage reads that.
-  const Bucket &copies = buckets[*bucket.copy];
+  const Bucket &copies = memory.getAllBuckets()[*bucket.copy];
   for (auto [member, name] : llvm::zip_equal(bucket.updates, copies.parameters))
     if (!out.isDeclared(memory.variable(name)))
       out.declare(

@@ -244,7 +244,8 @@ void QueryBlock::draw(const KeyRange &range, Tile factors) const {
     bool skipsAny = anyLane(skips);
     for (std::int64_t j = 0; j < range.count + (skipsAny ? 3 : 0); j += 4) {
       float words[4][kLanes];
-#pragma omp simd
+      // Compilers vectorize this loop unasked. With `omp simd` and sanitizers,
+      // Clang 19 lets all lanes share one `random`.
       for (std::int64_t l = 0; l < kLanes; ++l) {
         Random4 random = philox(seed, id, blocks[l] + j / 4, step);
         for (int w = 0; w < 4; ++w)

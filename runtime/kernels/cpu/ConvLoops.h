@@ -44,13 +44,15 @@ private:
   /// of outputs along the last axis that meet x.
   template <typename Visit> void forEachRun(const Visit &visit) const;
 
-  /// Where a channel of a sample begins.
+  /// Where a channel of a sample begins. An empty tensor may lie at null, so
+  /// its channels have no offset.
   std::int64_t xPlane(std::int64_t n, std::int64_t c) const {
-    return n * inPerGroup * groups * inCells + (channelsLast ? c : c * inCells);
+    return n * inPerGroup * groups * inCells +
+           (channelsLast && inCells > 0 ? c : c * inCells);
   }
   std::int64_t yPlane(std::int64_t n, std::int64_t c) const {
     return n * outPerGroup * groups * outCells +
-           (channelsLast ? c : c * outCells);
+           (channelsLast && outCells > 0 ? c : c * outCells);
   }
 
   std::int64_t batch, inPerGroup, outPerGroup, groups;
