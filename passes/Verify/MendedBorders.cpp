@@ -286,11 +286,12 @@ private:
     std::optional<SmallVector<int64_t>> starts =
         beginIn(operandOf(launch, index), part, origins);
     // A later fragment reads a copy of an input whose strips it has saved.
-    if (!starts && !origins.empty() && isFilterGrad &&
-        origins.back().first.getType() == operandOf(launch, index).getType())
-      if (auto origin = origins.back().first.getDefiningOp<spmd::BufferOp>();
-          origin && origin.getPurpose() != spmd::Purpose::temporary)
-        starts = origins.back().second;
+    for (const auto &[whole, begins] : origins)
+      if (auto origin = whole.getDefiningOp<spmd::BufferOp>();
+          !starts && isFilterGrad && origin &&
+          origin.getPurpose() != spmd::Purpose::temporary &&
+          whole.getType() == operandOf(launch, index).getType())
+        starts = begins;
     return starts && place(part, *starts, own, box);
   }
 
