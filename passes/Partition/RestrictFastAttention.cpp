@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "dialects/Dist/IR/DistDialect.h"
+#include "dialects/Dist/Interfaces/Layouts.h"
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Partition/Passes.h"
@@ -23,19 +24,6 @@ namespace {
 
 dist::SplitAttr splitOfAttention(Operation *op) {
   return op->getAttrOfType<dist::SplitAttr>(dist::kSplitAttr);
-}
-
-/// Whether several ranks compute the same part of `op`.
-bool isRepeatedByRanks(Operation *op, dist::GridAttr grid) {
-  dist::SplitAttr split = splitOfAttention(op);
-  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes())) {
-    auto hasAxis = [name = axis](ArrayAttr axes) {
-      return llvm::is_contained(axes, name);
-    };
-    if (size > 1 && (!split || llvm::none_of(split.getAxes(), hasAxis)))
-      return true;
-  }
-  return false;
 }
 
 struct RestrictFastAttentionPass
@@ -56,7 +44,7 @@ struct RestrictFastAttentionPass
     Operation *first = nullptr;
     for (const auto &[key, ops] : layers) {
       if (llvm::all_equal(llvm::map_range(ops, splitOfAttention)) &&
-          !isRepeatedByRanks(ops.front(), grid))
+          !dist::isRepeatedByRanks(grid, splitOfAttention(ops.front())))
         continue;
       first = first ? first : ops.front();
       for (Operation *op : ops)

@@ -53,6 +53,19 @@ struct WindowedTensor {
 /// The slices of each halo exchange that have been made, in their order.
 using Strips = llvm::MapVector<Operation *, SmallVector<Operation *>>;
 
+/// True if ranks that get the same result from `reshard` begin with different
+/// shards. They would cut the same sum at different places, and round it apart.
+bool mergesShards(spmd::ReshardOp reshard) {
+  auto isKept = [&](Attribute axis) {
+    return llvm::any_of(reshard.getTo().getDims(), [&](ArrayAttr axes) {
+      return llvm::is_contained(axes, axis);
+    });
+  };
+  return !llvm::all_of(reshard.getFrom().getDims(), [&](ArrayAttr axes) {
+    return llvm::all_of(axes, isKept);
+  });
+}
+
 class HaloSplitter {
 public:
   HaloSplitter(Operation *op, spmd::ClassOp classOp, const Speeds &speeds,
@@ -160,7 +173,8 @@ private:
   void lookThroughOperand(WindowedTensor &tensor) {
     auto reshard = tensor.value.getDefiningOp<spmd::ReshardOp>();
     if (!isa_and_nonnull<spmd::HaloExchangeOp, spmd::ExchangeOp, spmd::SliceOp>(
-            reshard.getOperation()))
+            reshard.getOperation()) ||
+        mergesShards(reshard))
       return;
     if (std::optional<Box> box = placeOf(reshard.getFrom(), reshard.getTo(),
                                          reshard.getGlobalType()))
@@ -430,11 +444,17 @@ private:
         llvm::make_pointer_range(function.front()), slidesWindows));
     if (ops.empty())
       return;
-    Speeds speeds = speedsOnMachine(getOperation(), classOp.getRanks().front());
+    Speeds own = speedsOnMachine(getOperation(), classOp.getRanks().front());
+    // Ranks that repeat an operation must decide alike, whatever their devices.
+    Speeds common = speedsOnMachine(getOperation(), 0);
     Strips strips;
-    for (Operation *op : ops)
-      if (HaloSplitter(op, classOp, speeds, strips).run())
+    for (Operation *op : ops) {
+      bool isRepeated = dist::isRepeatedByRanks(
+          dist::gridOf(op),
+          op->getAttrOfType<dist::SplitAttr>(spmd::kSplitAttr));
+      if (HaloSplitter(op, classOp, isRepeated ? common : own, strips).run())
         ++numSplit;
+    }
     for (auto &[exchange, slices] : strips)
       if (size_t(std::distance(exchange->use_begin(), exchange->use_end())) ==
           slices.size())

@@ -62,6 +62,18 @@ RankedTensorType typeOf(Value value) {
 
 } // namespace
 
+bool partita::dist::isRepeatedByRanks(GridAttr grid, SplitAttr split) {
+  for (auto [axis, size] : llvm::zip(grid.getAxes(), grid.getSizes())) {
+    auto hasAxis = [name = axis](ArrayAttr axes) {
+      return llvm::is_contained(axes, name);
+    };
+    if (size > 1 && axis != PipelineAttr::kAxis &&
+        (!split || llvm::none_of(split.getAxes(), hasAxis)))
+      return true;
+  }
+  return false;
+}
+
 DimCut partita::dist::cutOf(GridAttr grid, SplitAttr split, StringRef dim) {
   int index = split ? split.find(dim) : -1;
   if (index < 0)

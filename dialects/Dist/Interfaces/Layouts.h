@@ -60,6 +60,10 @@ llvm::SmallVector<Range, 6> boundsOf(GridAttr grid,
                                      const nn::IterationSpace &space,
                                      SplitAttr split, int64_t rank);
 
+/// Whether several ranks of one stage compute the same part under `split`. They
+/// must get the same bits, or their copies of the parameters would drift apart.
+bool isRepeatedByRanks(GridAttr grid, SplitAttr split);
+
 /// The split whose cut of iteration dimension i is cuts[i]; null when all are
 /// whole.
 SplitAttr makeSplit(mlir::MLIRContext *context, GridAttr grid,

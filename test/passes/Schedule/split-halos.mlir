@@ -240,3 +240,20 @@ module attributes {dist.grid = #dist.grid<row = 2>} {
     return %y : tensor<1x1x5xf32>
   }
 }
+
+// -----
+
+// Ranks 0 and 2 compute the same rows from different shards. Mended borders
+// would let them round differently.
+// CHECK-LABEL: func.func @predict_c0
+// CHECK-NEXT: %[[H:.*]] = spmd.exchange %arg0
+// CHECK-NEXT: nn.conv %[[H]]
+// CHECK-NEXT: return
+module attributes {dist.grid = #dist.grid<a = 2, b = 2>} {
+  spmd.class @c0 ranks [0]
+  func.func @predict_c0(%x: tensor<1x1x40x4xf32>, %w: tensor<1x1x3x1xf32>) -> tensor<1x1x39x4xf32> attributes {spmd.class = @c0, spmd.phase = #spmd.phase<predict>} {
+    %h = spmd.exchange %x over ["a"] from <[[], [], [a], []]> to <[[], [], [b] at [0:41, 39:80], []]> of tensor<1x1x80x4xf32> : tensor<1x1x40x4xf32> -> tensor<1x1x41x4xf32>
+    %y = nn.conv %h, %w {strides = array<i64: 1, 1>, dilations = array<i64: 1, 1>, pads = array<i64: 0, 0, 0, 0>} : tensor<1x1x41x4xf32>, tensor<1x1x3x1xf32>
+    return %y : tensor<1x1x39x4xf32>
+  }
+}
