@@ -279,8 +279,17 @@ def table_of_another_move(cert, rng):
         lambda c: c["kind"] in ("all_to_all", "halo_exchange", "exchange"))
     if cert is None:
         return None
+    rank = next(ranks_of(c)[0] for c in cert["classes"]
+                if any(p is phase for p in c["phases"]))
+
+    def messages_in(table):
+        return [(e["send"], e["receive"]) for e in table["messages"]
+                if rank in ranks_of(e)]
+
+    # A table that gives this rank the same messages leaves the call right.
+    own = messages_in(cert["tables"][call["table"]])
     others = [t for t, table in enumerate(cert["tables"])
-              if "messages" in table and table != cert["tables"][call["table"]]]
+              if "messages" in table and messages_in(table) != own]
     other = choose(rng, others)
     if other is None:
         return None
