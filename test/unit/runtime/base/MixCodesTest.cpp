@@ -5,7 +5,7 @@
 //
 //===----------------------------------------------------------------------===//
 
-#include "runtime/base/MixCodes.h"
+#include "base/MixCodes.h"
 
 #include <gtest/gtest.h>
 
