@@ -286,12 +286,13 @@ private:
     std::optional<SmallVector<int64_t>> starts =
         beginIn(operandOf(launch, index), part, origins);
     // A later fragment reads a copy of an input whose strips it has saved.
-    for (const auto &[whole, begins] : origins)
-      if (auto origin = whole.getDefiningOp<spmd::BufferOp>();
-          !starts && isFilterGrad && origin &&
-          origin.getPurpose() != spmd::Purpose::temporary &&
-          whole.getType() == operandOf(launch, index).getType())
-        starts = begins;
+    if (!starts && isFilterGrad)
+      for (const auto &[whole, begins] : origins) {
+        auto origin = whole.getDefiningOp<spmd::BufferOp>();
+        if (origin && origin.getPurpose() != spmd::Purpose::temporary &&
+            whole.getType() == operandOf(launch, index).getType())
+          return place(part, begins, own, box);
+      }
     return starts && place(part, *starts, own, box);
   }
 

@@ -27,3 +27,14 @@ module attributes {dist.grid = #dist.grid<data = 2>} {
     return
   }
 }
+
+// -----
+
+// The ranks of the other stages do not repeat a layer.
+// CHECK: nn.attention {{.*}}, fast,
+module attributes {dist.grid = #dist.grid<pipe = 2, data = 2>} {
+  func.func @step(%x: tensor<2x1x4x8xbf16>) {
+    %y, %s = nn.attention %x, %x, %x {dist.split = #dist.split<b = [data]>, fast, global_shape = array<i64: 2, 1, 4, 4>, scale = 1.0 : f64} : (tensor<2x1x4x8xbf16>, tensor<2x1x4x8xbf16>, tensor<2x1x4x8xbf16>) -> (tensor<2x1x4x8xbf16>, tensor<2x1x4x2xf32>)
+    return
+  }
+}
