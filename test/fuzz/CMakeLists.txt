@@ -41,7 +41,7 @@ endfunction()
 
 partita_add_fuzzed(Text runtime/text Quantity.cpp Spelling.cpp TextFile.cpp)
 partita_add_fuzzed(Io runtime/io
-  ArrayView.cpp File.cpp FourBitWeight.cpp Json.cpp NpyFile.cpp
+  ArrayView.cpp Digest.cpp File.cpp FourBitWeight.cpp Json.cpp NpyFile.cpp
   Safetensors.cpp SafetensorsFormat.cpp
   BUILT RuntimeBase LINK Text)
 partita_add_fuzzed(Npz runtime/decode NpzFile.cpp LINK Io zip)
@@ -50,11 +50,12 @@ partita_add_fuzzed(Checkpoint runtime/checkpoint Index.cpp LINK Io)
 set(compiler Io PartitaCompilerFlags PartitaMLIR)
 set(dialects SPMD NNKernels NN Optimizers Dist Dialect)
 partita_add_fuzzed(Onnx dialects/NN/Import
-  Constant.cpp ExternalData.cpp TensorData.cpp WireFormat.cpp
+  Constant.cpp ExternalData.cpp FourBitTensors.cpp HubSource.cpp TensorData.cpp
+  WireFormat.cpp
   BUILT OnnxProto ${dialects} LINK ${compiler} protobuf::libprotobuf-lite)
 partita_add_fuzzed(Plan passes/Plan/Request
   PlanReader.cpp SplitText.cpp SyncText.cpp
-  BUILT Layouts ${dialects} LINK ${compiler})
+  BUILT Layouts Machine ${dialects} LINK ${compiler})
 partita_add_fuzzed(Machine passes/Analysis/Calibration
   Calibration.cpp Curves.cpp Kriging.cpp LinkCurves.cpp MachineFile.cpp
   MachineReader.cpp
