@@ -252,7 +252,7 @@ void SiteState::read(const std::string &path, bool keepsErrors,
   outer.ofOtherPeriod = {sent, std::vector<float>(sent.size())};
   if (sent.size() > 0)
     file.all().at(kBase).read(
-        /*begin=*/0, sent.size(), DType::f32,
+        /*first=*/0, sent.size(), DType::f32,
         reinterpret_cast<std::byte *>(outer.ofOtherPeriod->base.data()));
 }
 

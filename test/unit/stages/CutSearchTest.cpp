@@ -33,11 +33,11 @@ std::string denseStep(const std::vector<int> &features) {
     auto fill = [&](std::string text) {
       std::string weight =
           llvm::formatv("tensor<{0}x{1}xf32>", features[i], features[i + 1]);
-      for (auto [key, value] : {std::pair("$i", std::to_string(i)),
-                                {"$n", std::to_string(i + 1)},
-                                {"$w", weight},
-                                {"$x", rows(i)},
-                                {"$y", rows(i + 1)}})
+      for (const auto &[key, value] : {std::pair("$i", std::to_string(i)),
+                                       {"$n", std::to_string(i + 1)},
+                                       {"$w", weight},
+                                       {"$x", rows(i)},
+                                       {"$y", rows(i + 1)}})
         for (size_t at; (at = text.find(key)) != std::string::npos;)
           text.replace(at, 2, value);
       return text;
