@@ -69,6 +69,17 @@ def reshape_without_divisor(h):
     trains(h, model, {"x": normal(6, 3)}, *h.plans("--grid 2:domain", ""))
 
 
+def flips_along_a_cut(h):
+    """Each rank would like the shards of the rank opposite."""
+    model = Model(
+        lambda m, x: m.a(x.flip(2) * m.scale.flip(2)).square().mean(),
+        a=nn.Conv1d(2, 3, 1),
+        scale=nn.Parameter(torch.randn(1, 2, 7)),
+    )
+    plans = h.plans("--grid 3:domain", "--grid 2x2:paper --zero 3")
+    trains(h, model, {"x": normal(2, 7)}, *plans)
+
+
 def attention_bias_by_sequence(h):
     def loss(m, x):
         q, k, v = (f(x).view(-1, 6, 2, 4).transpose(1, 2) for f in m.qkv)
@@ -172,6 +183,7 @@ if __name__ == "__main__":
         [
             extremes,
             reshape_without_divisor,
+            flips_along_a_cut,
             attention_bias_by_sequence,
             bias_before_a_cut,
             biases_in_a_row,

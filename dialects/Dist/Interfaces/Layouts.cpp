@@ -227,9 +227,13 @@ LayoutAttr partita::dist::tilingOf(GridAttr gridAttr, LayoutAttr attr,
   Grid grid = toGrid(gridAttr);
   Layout layout = toLayout(gridAttr, attr);
   for (auto [cut, size] : llvm::zip(layout.dims, type.getShape())) {
-    Layout one;
-    one.dims = {cut};
-    if (!cut.ranges.empty() && !isTiling(grid, one, {size}))
+    // The runtime loads and saves shards in the order of the ranks, which a
+    // flip reverses.
+    int64_t end = 0;
+    bool isInOrder = llvm::all_of(rangesOf(grid, cut, size), [&](Range range) {
+      return std::exchange(end, range.end) == range.begin;
+    });
+    if (!isInOrder || end != size)
       cut.ranges.clear();
   }
   return toAttr(attr.getContext(), gridAttr,
