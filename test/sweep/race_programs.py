@@ -232,7 +232,7 @@ def main():
                                   " ".join(options),
                                   ", one GPU" if shares else ""), flush=True)
             if error:
-                print(error[:4000], flush=True)
+                print(error[:16000], flush=True)
     print("%d programs, %d failed" % (len(programs), failed))
     return 1 if failed else 0
 

@@ -50,7 +50,7 @@ bool CapturedStep::issue(Stream &compute, Stream &comm,
   takeRoute(Route::launches);
   launches = 0;
   step();
-  prepared.try_emplace(variant, launches);
+  prepared.try_emplace(variant, launches.load());
   return false;
 }
 

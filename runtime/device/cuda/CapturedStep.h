@@ -33,6 +33,7 @@
 #include "device/cuda/CudaEvent.h"
 #include "device/stream/GraphDevice.h"
 
+#include <atomic>
 #include <functional>
 #include <map>
 #include <vector>
@@ -145,7 +146,8 @@ private:
   bool turn = false;
   /// Whether the ranks have agreed to go on without graphs.
   bool isGivenUp = false;
-  std::int64_t launches = 0;
+  /// The thread of a HostComm launches kernels too.
+  std::atomic<std::int64_t> launches{0};
   /// The launches of each variant that has been issued as it is.
   std::map<std::int64_t, std::int64_t> prepared;
   /// All, and that of the step at hand.
