@@ -157,10 +157,17 @@ private:
                placeOf(certificate.classes[c], share.phase, i),
                certificate.describe(own), certificate.describe(over),
                "compile again"});
-    std::map<std::int64_t, std::int64_t> terms;
-    forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t) {
+    // A rank that uses none of its result has no launch. Its terms are those of
+    // the ranks that repeat it at the same place in other groups.
+    std::map<std::int64_t, std::int64_t> termsAt, terms;
+    forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t rank) {
       if (auto share = mean.find(rankClass); share != mean.end())
-        terms[leader] += share->second.terms;
+        termsAt[rank - leader] = share->second.terms;
+    });
+    forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t rank) {
+      auto share = mean.find(rankClass);
+      terms[leader] +=
+          share != mean.end() ? share->second.terms : termsAt[rank - leader];
     });
     std::set<std::pair<int, std::int64_t>> checked;
     forRanks(over, [&](std::int64_t leader, int rankClass, std::int64_t rank) {
