@@ -332,7 +332,9 @@ cudaError_t cudaLaunchKernel(void (*kernel)(Parameters...), dim3 grid,
 #define __global__
 #define __launch_bounds__(threads)
 // A block is run by one thread of the operating system.
-#define __shared__ static thread_local
+#define __shared__                                                             \
+  ::emulation::useSharedMemory();                                              \
+  static thread_local
 
 /// Where the thread that runs now lies in its grid. Not `thread_local`, which
 /// would call a function for every use of a variable from another file.
@@ -344,6 +346,7 @@ namespace emulation {
 
 enum class Shuffle { index, up, down, exclusive };
 
+void useSharedMemory();
 void syncThreads();
 void syncWarp(unsigned mask);
 /// Gives every lane of the mask the bytes that the lane it asks for has

@@ -86,6 +86,10 @@ public:
   void run(const Launch &launch, Random &random);
 
   // Called by the thread that runs.
+  void useSharedMemory() {
+    Unseen unseen;
+    hasSharedMemory = true;
+  }
   void syncThreads();
   /// Returns when all lanes of the mask have come: of a shuffle what the lane
   /// `wanted` has brought, of a vote the lanes that have not brought 0.
@@ -127,8 +131,7 @@ private:
   /// Of each warp, the lanes that wait in a call.
   std::array<unsigned, kMostThreads / kWarp> waiting;
   unsigned running = 0, begun = 0, done = 0, atBarrier = 0;
-  /// Whether a thread of this block has come to one.
-  bool hasBarriers = false;
+  bool hasSharedMemory = false;
   Order order;
 
   Fiber scheduler;
@@ -211,7 +214,6 @@ void Runner::syncThreads() {
   {
     Unseen unseen;
     ++atBarrier;
-    hasBarriers = true;
     pause(State::atBarrier);
   }
   acquireFrom(&barrier);
@@ -288,7 +290,7 @@ void Runner::finishMeeting() {
 
 void Runner::runBlock(Random &random) {
   begun = done = atBarrier = 0;
-  hasBarriers = false;
+  hasSharedMemory = false;
   for (unsigned i = 0; i < count; ++i)
     threads[i] = {State::fresh, nullptr, WarpCall::none, 0, 0, 0, 0};
   waiting.fill(0);
@@ -338,7 +340,7 @@ void Runner::run(const Launch &next, Random &random) {
       blockIdx.y = static_cast<unsigned>(block / next.grid.x % next.grid.y);
       blockIdx.z = static_cast<unsigned>(block / plane);
       runBlock(random);
-      if (hasBarriers) {
+      if (hasSharedMemory) {
         // All blocks have their shared memory in the same place.
         Seen seen;
         acquireFrom(&end);
@@ -472,6 +474,8 @@ void emulation::runGrid(const Launch &launch, Random &random) {
 std::int64_t emulation::barriersPassed() {
   return barriers.load(std::memory_order_relaxed);
 }
+
+void emulation::useSharedMemory() { runner().useSharedMemory(); }
 
 void emulation::syncThreads() { runner().syncThreads(); }
 
