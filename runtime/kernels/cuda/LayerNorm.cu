@@ -149,7 +149,7 @@ __global__ void layerNormGradKernel(LayerNormSizes sizes, Backward t,
     int rows = sizes.rows - first < kTile ? int(sizes.rows - first) : kTile;
     for (int r = static_cast<int>(threadIdx.x) / kWarp; r < rows; r += kWarps) {
       Statistics own = differentiateRow<kCount>(sizes, t, (first + r) * width);
-      if (partials && laneIndex<kWarp>() == 0)
+      if (laneIndex<kWarp>() == 0)
         statistics[r] = own;
     }
     if (!partials)
