@@ -19,15 +19,7 @@ using namespace mlir;
 
 namespace partita::codegen {
 
-bool Cut::isTiling() const {
-  int64_t end = 0;
-  for (dist::Range range : ranges) {
-    if (range.begin != end || range.end < range.begin)
-      return false;
-    end = range.end;
-  }
-  return end == size;
-}
+bool Cut::isTiling() const { return dist::tilesInOrder(ranges, size); }
 
 SmallVector<Cut, 4> cutsOf(dist::GridAttr grid, dist::LayoutAttr layout,
                            ArrayRef<int64_t> dims) {

@@ -196,19 +196,25 @@ bool partita::dist::isTiling(const Grid &grid, const Layout &layout,
                              const Sizes &sizes) {
   for (size_t d = 0; d < sizes.size(); ++d) {
     std::vector<Range> ranges = rangesOf(grid, layout.dims[d], sizes[d]);
+    ranges.erase(std::remove_if(ranges.begin(), ranges.end(),
+                                [](Range range) { return range.empty(); }),
+                 ranges.end());
     std::sort(ranges.begin(), ranges.end());
-    int64_t covered = 0;
-    for (Range range : ranges) {
-      if (range.empty())
-        continue;
-      if (range.begin != covered)
-        return false;
-      covered = range.end;
-    }
-    if (covered != sizes[d])
+    if (!tilesInOrder(ranges, sizes[d]))
       return false;
   }
   return true;
+}
+
+bool partita::dist::tilesInOrder(const std::vector<Range> &ranges,
+                                 int64_t size) {
+  int64_t end = 0;
+  for (Range range : ranges) {
+    if (range.begin != end || range.end < range.begin)
+      return false;
+    end = range.end;
+  }
+  return end == size;
 }
 
 namespace {

@@ -169,6 +169,9 @@ std::vector<Range> rangesOf(const Grid &grid, const DimCut &cut, int64_t size);
 /// Whether the parts of every dimension cover it exactly once.
 bool isTiling(const Grid &grid, const Layout &layout, const Sizes &sizes);
 
+/// Whether the ranges cover `size` elements once, each behind the one before.
+bool tilesInOrder(const std::vector<Range> &ranges, int64_t size);
+
 /// The same boxes in the simplest words: axes of size 1 are left out, a table
 /// that says what balanced parts are is left out, a block of one part too.
 /// Layouts that hold the same boxes for the same axes become equal.

@@ -229,11 +229,7 @@ LayoutAttr partita::dist::tilingOf(GridAttr gridAttr, LayoutAttr attr,
   for (auto [cut, size] : llvm::zip(layout.dims, type.getShape())) {
     // The runtime loads and saves shards in the order of the ranks, which a
     // flip reverses.
-    int64_t end = 0;
-    bool isInOrder = llvm::all_of(rangesOf(grid, cut, size), [&](Range range) {
-      return std::exchange(end, range.end) == range.begin;
-    });
-    if (!isInOrder || end != size)
+    if (!tilesInOrder(rangesOf(grid, cut, size), size))
       cut.ranges.clear();
   }
   return toAttr(attr.getContext(), gridAttr,

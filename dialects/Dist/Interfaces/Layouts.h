@@ -91,8 +91,8 @@ llvm::ArrayRef<mlir::Attribute> batchAxesOf(mlir::BlockArgument input);
 /// The layout without partial axes: what it is once values are combined.
 LayoutAttr withoutPartial(LayoutAttr layout);
 
-/// The layout with the same axes whose parts tile: tables that overlap or leave
-/// gaps become balanced.
+/// The layout with the same axes whose parts tile: tables that overlap, leave
+/// gaps or are out of order become balanced.
 LayoutAttr tilingOf(GridAttr grid, LayoutAttr layout,
                     mlir::RankedTensorType type);
 
