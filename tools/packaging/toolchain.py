@@ -83,8 +83,11 @@ def install_with_rattler(specs: list[str], prefix: Path) -> None:
 
         async def install() -> None:
             system = rattler.VirtualPackage.detect()
+            # Only MatchSpec reads conda's form, name=version=build.
             records = await rattler.solve(
-                ["conda-forge"], specs, virtual_packages=system
+                ["conda-forge"],
+                [rattler.MatchSpec(spec) for spec in specs],
+                virtual_packages=system,
             )
             await rattler.install(records, prefix, show_progress=False)
 
