@@ -36,6 +36,10 @@ AGENT = """host=$((${{1##*.}} - 1))
 shift
 disk=${{0%/*}}/disk$host
 [ -e $disk/silent ] && exec sleep 600
+# Only the command that starts Open MPI's daemon has this parameter.
+case $* in *ess_base_vpid*)
+  [ -e $disk/daemon-hangs ] && rm $disk/daemon-hangs && exec sleep 20 ;;
+esac
 exec ip netns exec {prefix}$host unshare --uts --mount sh -c '
   [ -e $0/cpuinfo ] && mount --bind $0/cpuinfo /proc/cpuinfo
   [ -e $0/getconf ] && mount --bind $0/getconf /usr/bin/getconf
@@ -199,6 +203,20 @@ def third_is_cut_off():
             hosts, hosts.unplug, 3, "--plan", "plan.json", "--watchdog", 10
         )
         assert "planning again for 2 ranks, without --plan" in said, said
+
+
+def mpirun_hangs_once():
+    """A healthy host stays, both at the start and after another is lost."""
+    with Hosts() as hosts:
+        hangs = hosts.disk(3) / "daemon-hangs"
+        hangs.touch()
+
+        def lose(host):
+            hangs.touch(exist_ok=False)
+            hosts.destroy(host)
+
+        finish_without(hosts, lose, 2, "--search", "off")
+        assert not hangs.exists()
 
 
 def stages_are_cut_again() -> None:

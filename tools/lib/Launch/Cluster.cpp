@@ -272,12 +272,19 @@ void Cluster::tryMpi(const HostSlots &host) {
     return;
   HostSlots one = host;
   one.slots = 1;
-  Process trial(mpirun({one}, "/dev/null"), {/*captures=*/true});
-  if (trial.waitAtMost(options.timeout, meanwhile) != kSuccess)
-    throw Error("mpirun cannot start a process on host " + host.name +
-                "; this host must accept its TCP "
-                "connections on ports 1024 to 65535" +
-                (trial.output.empty() ? "" : ":\n") + trial.output);
+  // Open MPI 5 hangs now and then with a healthy host, so one failure proves
+  // nothing. The first wait is short, so that a lost host costs little more.
+  std::string output;
+  for (double seconds : {options.timeout / 4, options.timeout}) {
+    Process trial(mpirun({one}, "/dev/null"), {/*captures=*/true});
+    if (trial.waitAtMost(seconds, meanwhile) == kSuccess)
+      return;
+    output = trial.output;
+  }
+  throw Error("mpirun cannot start a process on host " + host.name +
+              "; this host must accept its TCP "
+              "connections on ports 1024 to 65535" +
+              (output.empty() ? "" : ":\n") + output);
 }
 
 Words Cluster::dropLostHosts() {
