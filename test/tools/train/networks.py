@@ -54,6 +54,8 @@ def limit(hosts, host, link, rate):
 def takes_the_named_network():
     """Neither a slower network, Docker's bridge nor unlike names get in the way."""
     with Hosts() as hosts:
+        # An unlimited rate varies with the load, which would change the plan.
+        hosts.shape("100mbit")
         rename_interface(hosts, 2, "enp3s0")
         ip(
             hosts,
