@@ -8,6 +8,7 @@ import sys
 
 import lit.formats
 import lit.TestingConfig
+import lit.TestRunner
 import lit.util
 
 config.name = "Partita"
@@ -18,6 +19,20 @@ config.test_source_root = os.path.dirname(__file__)
 
 # Seconds; a test that runs longer than this hangs.
 lit_config.maxIndividualTestTime = 900
+
+
+def execute_or_cancel(command, shell, results, timer,
+                      execute=lit.TestRunner._executeShCmd):
+    try:
+        return execute(command, shell, results, timer)
+    except lit.TestRunner.InternalShellError:
+        timer.cancel()
+        raise
+
+
+# After an error such as "command not found", lit 19 leaves the test's timer
+# running, and the whole run cannot end until that timer fires.
+lit.TestRunner._executeShCmd = execute_or_cancel
 
 # ---- The tools, found in this build first, then in LLVM's folder ----------
 
