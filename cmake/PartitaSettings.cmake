@@ -23,15 +23,16 @@ option(PARTITA_ALL_ARCHITECTURES
   "Build kernels for all CPUs and GPUs; OFF for this CPU and the oldest GPU" ON)
 
 # A second build after a clean, or in another clone, costs little when ccache is
-# at hand. The sloppiness lets it keep objects that use a precompiled header; the
-# base folder makes paths relative, so that clones share what they compile.
+# at hand. The sloppiness lets it keep objects that use a precompiled header, and
+# find them whatever LANG says. The base folder makes paths relative, so that
+# clones share what they compile.
 find_program(PARTITA_CCACHE ccache)
 if(PARTITA_CCACHE AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   set(CMAKE_C_COMPILER_LAUNCHER "${PARTITA_CCACHE}")
   set(CMAKE_CXX_COMPILER_LAUNCHER "${CMAKE_COMMAND};-E;env;\
 CCACHE_BASEDIR=${PROJECT_SOURCE_DIR};CCACHE_NOHASHDIR=1;\
 CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,\
-include_file_ctime;${PARTITA_CCACHE}")
+include_file_ctime,locale;${PARTITA_CCACHE}")
 endif()
 
 # One setting for libraries and programs, so that they can share a precompiled
