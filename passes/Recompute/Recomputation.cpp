@@ -8,6 +8,7 @@
 #include "passes/Recompute/Recomputation.h"
 #include "dialects/Dist/IR/Pipeline.h"
 #include "dialects/Dist/Interfaces/Refusal.h"
+#include "dialects/NN/IR/NamePatterns.h"
 #include "dialects/NN/IR/Recomputed.h"
 #include "mlir/IR/IRMapping.h"
 #include "passes/Recompute/Blocks.h"
@@ -94,7 +95,8 @@ Recomputation::compute(func::FuncOp step, ArrayRef<std::string> patterns) {
         pattern == kEverything ? blocksBetweenCheckpoints(forward, step)
                                : findBlocks(forward, pattern);
     if (found.empty() && pattern != kEverything)
-      return dist::emitRefusal(UnknownLoc::get(step.getContext()))
+      return nn::noteRemovedNodes(
+                 dist::emitRefusal(UnknownLoc::get(step.getContext())))
              << "--recompute '" << pattern
              << "': " << describeNoMatch(forward, pattern)
              << "; '*' chooses the checkpoints by itself";

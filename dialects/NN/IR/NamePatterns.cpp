@@ -98,3 +98,11 @@ std::string partita::nn::nearNames(StringRef things, StringRef wanted,
   return "the " + things.str() + " are " + joinQuoted(names.take_front(kMost)) +
          (names.size() > kMost ? ", ..." : "");
 }
+
+mlir::InFlightDiagnostic
+partita::nn::noteRemovedNodes(mlir::InFlightDiagnostic error) {
+  error.attachNote() << "nodes that the import folds or merges into others "
+                        "lose their names; partita compile --emit=import "
+                        "shows the names that remain";
+  return error;
+}

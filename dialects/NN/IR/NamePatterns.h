@@ -12,6 +12,7 @@
 #ifndef PARTITA_DIALECTS_NN_IR_NAMEPATTERNS_H
 #define PARTITA_DIALECTS_NN_IR_NAMEPATTERNS_H
 
+#include "mlir/IR/Diagnostics.h"
 #include "llvm/ADT/ArrayRef.h"
 #include "llvm/ADT/StringRef.h"
 #include <string>
@@ -30,6 +31,10 @@ bool isWildcard(llvm::StringRef pattern);
 /// none is near "the nodes are 'a', 'b', ..." (`things` is "nodes").
 std::string nearNames(llvm::StringRef things, llvm::StringRef wanted,
                       llvm::ArrayRef<std::string> names);
+
+/// Adds a note to the `error` about an unknown node, since the user may well
+/// see that node in the ONNX file.
+mlir::InFlightDiagnostic noteRemovedNodes(mlir::InFlightDiagnostic error);
 
 } // namespace partita::nn
 

@@ -24,6 +24,7 @@
 #include <deque>
 #include <numeric>
 #include <set>
+#include <utility>
 
 using namespace mlir;
 using namespace partita;
@@ -199,20 +200,22 @@ private:
     for (Choice &choice : choices) {
       checkAxes(choice);
       if (choice.matches.empty())
-        error(choice.loc, choice.source + ": no node matches " +
-                              quoted(choice.pattern) + "; " +
-                              nodesNear(choice));
+        reportUnknownNode(choice, choice.source + ": no node matches ");
     }
     for (auto &[name, choice] : planChoices) {
       checkAxes(choice);
       if (!layers.count(name))
-        error(choice.loc,
-              "there is no node " + quoted(name) + "; " + nodesNear(choice));
+        reportUnknownNode(choice, "there is no node ");
     }
   }
 
-  std::string nodesNear(const Choice &choice) const {
-    return nearNames("nodes", choice.pattern, names);
+  void reportUnknownNode(const Choice &choice, const std::string &prefix) {
+    anyError = true;
+    InFlightDiagnostic diagnostic = emitError(choice.loc);
+    diagnostic << prefix + quoted(choice.pattern) + "; " +
+                      nearNames("nodes", choice.pattern, names);
+    if (!std::exchange(anyUnknownNode, true))
+      noteRemovedNodes(std::move(diagnostic));
   }
 
   void checkAxes(Choice &choice) {
@@ -633,6 +636,7 @@ private:
   llvm::MapVector<Operation *, dist::SplitAttr> splits;
   std::set<std::pair<std::string, std::string>> said;
   bool anyError = false;
+  bool anyUnknownNode = false;
 };
 
 struct AssignSplitsPass : partita::impl::AssignSplitsBase<AssignSplitsPass> {

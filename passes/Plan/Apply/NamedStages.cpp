@@ -71,7 +71,7 @@ rulesOfLayers(const StepLayers &layers, ArrayRef<dist::StageRule> rules) {
         isKnown = true;
       }
     if (!isKnown)
-      return refuseNames(layers)
+      return nn::noteRemovedNodes(refuseNames(layers))
              << "--stage '" << rule.str()
              << "': " << recompute::describeNoMatch(forward, rule.pattern);
   }

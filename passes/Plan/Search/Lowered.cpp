@@ -28,6 +28,8 @@ void Lowered::run(function_ref<void(OpPassManager &)> build, bool verifies) {
           error = diagnostic.str();
           location = diagnostic.getLocation();
           isRefused = dist::isRefusal(diagnostic);
+          for (const Diagnostic &note : diagnostic.getNotes())
+            notes.emplace_back(note.getLocation(), note.str());
         }
         return success();
       });

@@ -20,9 +20,10 @@ struct Lowered {
   std::optional<mlir::Location> location = {};
   /// The error is a conflict with what the user asked for, not a bug.
   bool isRefused = false;
+  std::vector<std::pair<mlir::Location, std::string>> notes = {};
 
   Lowered clone() const {
-    return {module.get().clone(), error, location, isRefused};
+    return {module.get().clone(), error, location, isRefused, notes};
   }
 
   /// Runs passes and keeps their first error; nobody sees other diagnostics.

@@ -180,7 +180,9 @@ void Trials::verify(const Candidate &candidate) {
 
 void Trials::reportRefusal(const Candidate &candidate) {
   const Lowered &lowered = scheduleOf(candidate).lowered;
-  emitErrorAt(lowered) << lowered.error;
+  InFlightDiagnostic diagnostic = emitErrorAt(lowered) << lowered.error;
+  for (const auto &[location, text] : lowered.notes)
+    diagnostic.attachNote(location) << text;
 }
 
 bool Trials::isInLockstep(const Candidate &candidate) {
