@@ -93,7 +93,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             flags.run(flags)
         return 0
     except ModuleNotFoundError as error:
-        message = f"{error}; install the package as 'tools/python[hub]'"
+        message = f"{error}; install Partita with the extra 'hub'"
     except (InputError, OSError, UnicodeError, MemoryError) as error:
         message = summary(error)
     except KeyboardInterrupt:
