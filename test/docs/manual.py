@@ -5,6 +5,7 @@
 import gzip
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -77,7 +78,8 @@ def check_transcripts(page, run):
 
 
 def transcripts():
-    check_transcripts(GUIDE / "planning.md", in_source)
+    shutil.copy(ROOT / "test/Inputs/models/lenet5.onnx", "model.onnx")
+    check_transcripts(GUIDE / "planning.md", shell)
 
 
 def without_measurements(text):
