@@ -167,9 +167,10 @@ def check_trace():
 
 
 def expect_resumption(program, checkpoint, metrics, done=1, tolerance=1e-4):
-    """The released run wrote its checkpoint after `done` of three steps."""
+    """The released run wrote its checkpoint after `done` of its steps."""
+    steps = str(len(read_metrics(metrics)[1]))
     Path("rest").unlink(missing_ok=True)
-    flags = ["--data", "data", "--epochs", "3", "--steps", "3"]
+    flags = ["--data", "data", "--epochs", steps, "--steps", steps]
     said = run(program, *flags, "--resume", checkpoint, "--metrics", "rest")
     assert "the plan has changed" not in said, said
     np.testing.assert_allclose(
@@ -243,6 +244,28 @@ def check_run_directory():
     )
     assert "resumed" in said, said
     expect_same_losses("lenet5.run/metrics.jsonl", "metrics.jsonl")
+
+
+def check_diloco():
+    assert "proved" in run("partita", "check", "diloco-certificate.json")
+    program = compiled("--plan", "diloco-plan.json")
+    expect_resumption(program, "diloco-checkpoint", "diloco.jsonl", 2, 1e-3)
+
+
+def check_average():
+    program = [compiled("--ema", "0.5"), "--data", "data"]
+    flags = "--epochs 3 --steps 3 --resume ema-checkpoint --save averaged"
+    run(*program, *flags.split())
+    run(*program, "--weights", "averaged", "--predict", "today.npy")
+    np.testing.assert_allclose(
+        np.load("today.npy"), np.load("ema.npy"), atol=1e-4
+    )
+
+
+def check_remap():
+    run("partita", "compile", "remap.mlir", "-o", "remap")
+    run("./remap", "--data", "data", "--epochs", "3", "--metrics", "remapped")
+    expect_same_losses("remapped", "remap.jsonl")
 
 
 if __name__ == "__main__":
