@@ -83,6 +83,7 @@ std::unique_ptr<SampleSource> ArrayData::sourceOf(const Input &input,
                 "' is missing, expected " + describeSamples(input.tensor));
   }
   auto source = makeArraySource(request, input, shards, data, windows);
+  data.arrays.push_back(shards);
   if (counted.empty()) {
     counted = describeShards(shards);
     data.samples = source->samples();

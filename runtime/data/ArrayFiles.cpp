@@ -167,11 +167,10 @@ void ArrayFiles::addFile(const std::string &path, const NameList &folders,
       });
   } else {
     addArray("", 1, [path, isRaw = suffix == ".bin"](std::int64_t) {
-      auto file = std::make_shared<MappedFile>(path);
-      ArrayView bytes{
-          DType::u8, {std::int64_t(file->size())}, file->data(), file->size()};
-      return ArrayShard{
-          {}, isRaw ? bytes : parseNpy(file->text(), path), file, isRaw};
+      if (isRaw)
+        return openRawFile(path);
+      auto file = std::make_shared<NpyFile>(path);
+      return ArrayShard{{}, file->view(), file};
     });
   }
 }

@@ -15,21 +15,9 @@
 
 #include "data/DataRequest.h"
 #include "data/FileNames.h"
-#include "io/ArrayView.h"
+#include "data/Samples.h"
 
 namespace partita {
-
-/// The samples of an array that one file holds.
-struct ArrayShard {
-  /// For messages: "FILE" or "FILE:MEMBER".
-  std::string name;
-  ArrayView view;
-  /// Keeps the view valid.
-  std::shared_ptr<void> file;
-  /// A raw file, whose view is its bytes.
-  bool isRaw = false;
-};
-using ArrayShards = std::vector<ArrayShard>;
 
 /// The arrays at the path of a request. All functions throw `Error`.
 class ArrayFiles {

@@ -21,6 +21,7 @@ partita_add_runtime_library(PartitaRuntimeData
   InputReader.cpp
   Labels.cpp
   Loader.cpp
+  Manifest.cpp
   Masking.cpp
   OpenData.cpp
   Preferences.cpp

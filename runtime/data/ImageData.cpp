@@ -93,6 +93,19 @@ std::vector<std::int64_t> numberClasses(const DataRequest &request,
   return numbers;
 }
 
+/// Hosts compare these, since an empty directory changes the labels of the
+/// later classes but the path of no image.
+ArrayShards labelsOfDirectories(const ImageFolder &folder,
+                                const std::vector<std::int64_t> &numbers) {
+  ArrayShards labels;
+  for (std::size_t i = 0; i < numbers.size(); ++i) {
+    auto label = std::make_shared<std::vector<std::int64_t>>(1, numbers[i]);
+    labels.push_back(
+        {joinPath(folder.root(), folder.classes()[i]), viewOf(*label), label});
+  }
+  return labels;
+}
+
 void checkImages(const ImageFolder &folder, std::int64_t budget) {
   constexpr std::int64_t kPage = 4096;
   for (std::int64_t i = 0; i < std::min(folder.size(), budget / kPage); ++i)
@@ -126,14 +139,17 @@ bool partita::openImages(const DataRequest &request, DataSet &data) {
            /*resizes=*/true},
           folder->size(),
           [folder](std::int64_t sample) { return folder->pathOf(sample); });
+      data.fileSources.push_back(data.sources[i].get());
       data.notes.push_back(
           data.name + " has " + std::to_string(data.samples) + " images" +
           (isFloating(tensor.type) ? ", whose pixels are divided by 255" : ""));
     } else if (isTarget(program, input) &&
                elementsOf(sampleDims(tensor.dims)) == 1) {
-      data.sources[i] = std::make_unique<ClassSource>(
-          folder, numberClasses(request, input, *folder, data.notes),
-          tensor.type);
+      std::vector<std::int64_t> numbers =
+          numberClasses(request, input, *folder, data.notes);
+      data.arrays.push_back(labelsOfDirectories(*folder, numbers));
+      data.sources[i] =
+          std::make_unique<ClassSource>(folder, numbers, tensor.type);
       data.description[kClassesNote] = dumpJson(folder->classes());
     } else {
       throw Error(

@@ -213,6 +213,7 @@ void partita::applyMasking(const DataRequest &request, const Masking &masking,
       masker, &MaskedSample::tokens, masking.tokens->tensor.type);
   sourceOf(masking.labels) = std::make_unique<MaskedSource>(
       masker, &MaskedSample::labels, masking.labels->tensor.type);
+  data.arrays.push_back({openRawFile(masking.path)});
   data.notes.push_back("'" + masking.path + "' masks " +
                        formatValue(100 * masking.probability, Unit::percent) +
                        " of the tokens, which are the labels; training draws "

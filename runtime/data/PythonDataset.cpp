@@ -7,6 +7,7 @@
 
 #include "data/PythonDataset.h"
 
+#include "base/HostShare.h"
 #include "data/InputReader.h"
 
 #include <nlohmann/json.hpp>
@@ -102,6 +103,7 @@ void PythonDataset::open(const DataRequest &request,
                   "dict, whose key --array " +
                   array + "=KEY names");
   }
+  found["host_name"] = hostName();
   self.description = dumpJson(found) + '\n';
   if (request.withLabels)
     prepareLabels(program, data);
@@ -146,6 +148,14 @@ static bool haveSameValues(const Json &a, const Json &b) {
   return true;
 }
 
+/// Returns the number of a sample that two hosts have made differently, or "".
+static std::string differingSample(const Json &a, const Json &b) {
+  for (const auto &[sample, moments] : a.items())
+    if (b.contains(sample) && !haveSameValues(moments, b[sample]))
+      return sample;
+  return "";
+}
+
 void PythonDataset::compareHosts(const Program &program,
                                  const std::string &lines, DataSet &data) {
   std::vector<Json> ofRank;
@@ -155,6 +165,10 @@ void PythonDataset::compareHosts(const Program &program,
   Json own = Json::parse(description);
   // Ranks that are threads have one line between them.
   ofRank.resize(program.ranks(), own);
+  auto rankAndHost = [&](int rank) {
+    return "rank " + std::to_string(rank) + " (" +
+           stringOrEmpty(ofRank[rank]["host_name"]) + ")";
+  };
   std::string fault;
   for (int rank = 0; rank < program.workers(); ++rank) {
     const Json &theirs = ofRank[rank], &first = ofRank.front();
@@ -162,19 +176,21 @@ void PythonDataset::compareHosts(const Program &program,
       localRanks.push_back(rank);
     if (theirs["samples"] != first["samples"])
       throw Error(name + " has " + dumpJson(theirs["samples"]) +
-                  " samples on the host of rank " + std::to_string(rank) +
-                  " and " + dumpJson(first["samples"]) +
-                  " on that of rank 0; give all hosts the same files");
+                  " samples on the host of " + rankAndHost(rank) + " and " +
+                  dumpJson(first["samples"]) + " on that of " + rankAndHost(0) +
+                  "; give all hosts the same files");
     if (theirs["repeats"] == false)
       fault =
           " is not repeatable: sample 0 differs when it is made again. Draw "
           "from the generators of torch, NumPy or random, or from one that "
           "the Dataset creates in __init__, and keep no count of calls";
-    else if (fault.empty() &&
-             !haveSameValues(theirs["moments"], first["moments"]))
-      fault = " gives another sample 0 on the host of rank " +
-              std::to_string(rank) +
-              " than on that of rank 0. Give all hosts the same files and "
+    else if (std::string sample =
+                 differingSample(theirs["moments"], first["moments"]);
+             fault.empty() && !sample.empty())
+      fault = " gives another sample " + sample + " on the host of " +
+              rankAndHost(rank) + " than on that of " + rankAndHost(0) +
+              ", and each host trains on only its share of the indices. Give "
+              "all hosts the same files and "
               "packages, and sort lists of files";
   }
   if (fault.empty())

@@ -184,6 +184,7 @@ void partita::openSampleFiles(const DataRequest &request,
       bytes = files->bytesOfFirst();
       source = std::move(files);
     }
+    data.fileSources.push_back(source.get());
     // Opening a file costs about as much as reading this many bytes.
     constexpr std::int64_t kBytesOfOpening = 16 << 10;
     checkSamples(*source, input.tensor,

@@ -181,11 +181,13 @@ static std::string numpyNameOf(DType type) {
 }
 
 SampleServer::SampleServer(const Program &program, const DataOptions &options,
-                           std::uint64_t seed, std::string name)
+                           std::uint64_t seed, std::string name,
+                           bool hasOtherHosts)
     : workers(workersFor(program, options)), name(std::move(name)) {
   constexpr std::int64_t kAlignment = 64;
   Json request = describeDatasets(options, seed);
   request["workers"] = workers;
+  request["has_other_hosts"] = hasOtherHosts;
   request["inputs"] = Json::array();
   for (const Input &input : program.inputs) {
     DType type =

@@ -64,9 +64,10 @@ public:
   /// Returns a name that no other job has. All processes of a job use one.
   static std::string newName();
 
-  /// Starts the server of this host, unless another process has.
+  /// Starts the server of this host, unless another process has. If the job
+  /// `hasOtherHosts`, it describes more samples, for comparison with theirs.
   SampleServer(const Program &program, const DataOptions &options,
-               std::uint64_t seed, std::string name);
+               std::uint64_t seed, std::string name, bool hasOtherHosts);
   SampleServer(const SampleServer &) = delete;
   SampleServer &operator=(const SampleServer &) = delete;
   /// Ends the server if this process has started it.

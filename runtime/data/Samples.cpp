@@ -13,6 +13,13 @@ using namespace partita;
 
 SampleSource::~SampleSource() = default;
 
+ArrayShard partita::openRawFile(const std::string &path) {
+  auto file = std::make_shared<MappedFile>(path);
+  ArrayView bytes{
+      DType::u8, {std::int64_t(file->size())}, file->data(), file->size()};
+  return {path, bytes, file, /*isRaw=*/true};
+}
+
 Dims partita::sampleDims(const Dims &dims) {
   return Dims(dims.begin() + 1, dims.end());
 }

@@ -14,7 +14,7 @@
 #ifndef PARTITA_DATA_SAMPLES_H
 #define PARTITA_DATA_SAMPLES_H
 
-#include "base/Tile.h"
+#include "io/ArrayView.h"
 
 #include <map>
 #include <memory>
@@ -44,6 +44,21 @@ public:
   virtual Dims extentsOf(std::int64_t /*sample*/) const { return {}; }
 };
 
+/// The samples of an array that one file holds.
+struct ArrayShard {
+  /// For messages: "FILE" or "FILE:MEMBER".
+  std::string name;
+  ArrayView view;
+  /// Keeps the view valid.
+  std::shared_ptr<void> file;
+  /// A raw file, whose view is its bytes.
+  bool isRaw = false;
+};
+using ArrayShards = std::vector<ArrayShard>;
+
+/// Maps a file as an array of bytes. Throws `Error` if it cannot be read.
+ArrayShard openRawFile(const std::string &path);
+
 class PythonDataset;
 
 /// All inputs of a program from one place.
@@ -51,6 +66,10 @@ struct DataSet {
   /// One per input; null where the input was not asked for.
   std::vector<std::unique_ptr<SampleSource>> sources;
   std::int64_t samples = 0;
+  /// These say what the samples are made from, so that hosts can compare their
+  /// copies: the stored arrays, and the sources with a file for each sample.
+  std::vector<ArrayShards> arrays;
+  std::vector<const SampleSource *> fileSources;
   /// Whether reading samples may wait for a disk.
   bool isOnDisk = false;
   /// True if a sample's labels may differ between epochs, as with random crops.

@@ -20,6 +20,7 @@ class Digest {
 public:
   void add(const void *data, std::size_t bytes);
   void add(std::string_view text) { add(text.data(), text.size()); }
+  std::uint64_t value() const { return hash; }
   std::string str() const { return hexOf(hash); }
 
 private:

@@ -22,6 +22,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   GradientInspection.cpp
   HostMemory.cpp
   Identity.cpp
+  InputComparison.cpp
   Job.cpp
   Logging.cpp
   LrSchedule.cpp

@@ -14,6 +14,7 @@
 #include "io/TrainingNotes.h"
 #include "train/HostMemory.h"
 #include "train/Identity.h"
+#include "train/InputComparison.h"
 #include "train/Vote.h"
 
 #include <algorithm>
@@ -42,8 +43,9 @@ void Job::openInputs(const std::string &serverName,
   // Python starts while the weights are opened.
   std::shared_ptr<const SampleServer> server;
   if (!options.data.datasets().empty())
-    server = std::make_shared<SampleServer>(program, options.data, options.seed,
-                                            serverName);
+    server = std::make_shared<SampleServer>(
+        program, options.data, options.seed, serverName,
+        /*hasOtherHosts=*/ranksOnMachine < program.ranks());
   values.emplace(program, options.weights, needs);
   if (options.trains()) {
     training = openTrainingData(program, options.data, options.seed, server);
@@ -177,6 +179,17 @@ differingArguments(World &world, const std::vector<std::string> &arguments) {
   return "";
 }
 
+void Job::compareFiles(World &world) const {
+  // A bad sample is found when it is read, but a differing copy never is. So
+  // this also runs under --check-data off.
+  std::int64_t budget =
+      std::max(options.data.checkedBytes, DataOptions::kQuickCheck);
+  for (const DataSet *data : {&training, &evaluation})
+    if (data->isOnDisk && !data->dataset)
+      compareDataFiles(world, *data, budget);
+  compareStartValues(world, program, *values, budget);
+}
+
 void Job::openTogether(World &world, const Launch &launch,
                        const std::vector<std::string> &arguments) {
   if (std::string obstacle = launch.obstacle(world.size); !obstacle.empty())
@@ -232,6 +245,8 @@ void Job::openTogether(World &world, const Launch &launch,
     if (hasStages && world.rank != 0 && identifiesWeights())
       digests = ModelValues(program, *values).digestsOfStages(world.rank);
   });
+  if (world.size > 1)
+    compareFiles(world);
   for (DataSet *data : {&training, &evaluation}) {
     if (!data->dataset)
       continue;

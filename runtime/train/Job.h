@@ -84,6 +84,8 @@ private:
   /// `serverName` is the SampleServer's, for runs with a Dataset.
   void openInputs(const std::string &serverName,
                   const VariableFilter &needs = {});
+  /// Throws `AgreedError` if the processes have opened different inputs.
+  void compareFiles(World &world) const;
   /// `digests` are results of ModelValues::digestsOfStages.
   void describe(const std::string &digests = "");
 

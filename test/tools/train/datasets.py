@@ -142,6 +142,10 @@ def refuses_samples_that_differ():
         for line, message in (
             ("x += np.random.default_rng().random()", "is not repeatable"),
             (
+                "x += i > len(rows) / 2 and socket.gethostname() == 'host2'",
+                "on the host of rank 1 (host2) than on that of rank 0 (host1)",
+            ),
+            (
                 "x += socket.gethostname() == 'host2'",
                 "gives another sample 0 on the host of rank 1",
             ),
@@ -154,6 +158,17 @@ def refuses_samples_that_differ():
         with hosts.job(*flags, "--search", "off", hosts=(1, 2)) as job:
             assert message in job.ends(0, "warning: ")
         assert metric("step") == [1, 2]
+
+
+def refuses_files_that_differ():
+    """This machine has no copy, so only the ranks can compare theirs."""
+    with Hosts() as hosts:
+        for host in 1, 2:
+            own = shutil.copytree(DATA, hosts.disk(host) / "own")
+        numpy.save(own / "x.npy", numpy.load(own / "x.npy")[::-1])
+        with hosts.job("--data", "own", *SHARED, hosts=(1, 2)) as job:
+            said = job.ends(1, "own/x.npy', host2 (rank 1) has other contents")
+        assert "host1 (rank 0) has" in said and "restart" not in said, said
 
 
 if __name__ == "__main__":

@@ -4,9 +4,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import time
 from collections.abc import Iterable, Mapping
+from multiprocessing.connection import Connection
 from typing import Any
 
 import numpy as np
@@ -14,11 +16,14 @@ import numpy as np
 from . import fields
 from .fields import DatasetError
 from .loading import Samples, explain
-from .processes import in_child
+from .processes import Child, in_child
 
 # A transform may draw in only a few epochs, so several are tried.
 _MOST_EPOCHS = 32
 _SECONDS = 0.5
+# Hosts compare samples at 2 ** _SPREAD_DEPTH places, as far as the time allows.
+_SPREAD_DEPTH = 6
+_SPREAD_SECONDS = 3
 
 
 def _moments(array: np.ndarray) -> list[float]:
@@ -27,6 +32,12 @@ def _moments(array: np.ndarray) -> list[float]:
     values = np.append(values[np.isfinite(values)], 0)
     waves = np.cos(np.arange(len(values)))
     return [float(np.sum(x)) for x in (abs(values), values, values * waves)]
+
+
+def _moments_of_inputs(
+    samples: Samples, arrays: Mapping[Any, np.ndarray]
+) -> list[list[float]]:
+    return [_moments(arrays[key]) for key in samples.keys.values()]
 
 
 def _notes(samples: Samples, arrays: Mapping[Any, np.ndarray]) -> list[str]:
@@ -98,7 +109,7 @@ def _inspect(samples: Samples) -> dict[str, Any]:
         "keys": samples.keys,
         "holds": fields.describe(arrays) or "no numbers",
         "notes": _notes(samples, arrays),
-        "moments": [_moments(arrays[key]) for key in samples.keys.values()],
+        "moments": {0: _moments_of_inputs(samples, arrays)},
         "digests": _digests(samples, range(_MOST_EPOCHS), least=1),
     }
 
@@ -123,3 +134,27 @@ def probe(samples: Samples) -> dict[str, Any]:
         "repeats": repeats,
         "digest": f"{len(samples)}:{first.get(0, '')[:16] if repeats else ''}",
     }
+
+
+def spread_moments(samples: Samples) -> dict[int, list[list[float]]]:
+    """Returns the moments of the last sample, the middle one, and so on."""
+    indices = dict.fromkeys(
+        (len(samples) - 1) * part // 2**depth
+        for depth in range(_SPREAD_DEPTH + 1)
+        for part in range(1, 2**depth + 1, 2)
+    )
+
+    def send_all(pipe: Connection) -> None:
+        for index in indices:
+            # The step that needs a bad sample reports it, after a checkpoint.
+            with contextlib.suppress(Exception):
+                arrays = fields.arrays_of(samples.get(index))
+                pipe.send({index: _moments_of_inputs(samples, arrays)})
+
+    found: dict[int, list[list[float]]] = {}
+    child, deadline = Child(send_all), time.monotonic() + _SPREAD_SECONDS
+    with contextlib.suppress(EOFError):
+        while child.pipe.poll(max(0, deadline - time.monotonic())):
+            found |= child.pipe.recv()
+    child.end()
+    return found

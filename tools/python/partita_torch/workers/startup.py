@@ -12,7 +12,7 @@ from typing import Any
 
 from .fields import Input
 from .loading import Samples, explain, load
-from .probe import probe
+from .probe import probe, spread_moments
 from .server import Server
 
 # The program passes these descriptors.
@@ -40,7 +40,10 @@ def open_server(request: dict[str, Any]) -> Server:
             datasets.append(
                 Samples(load(file, name, copies, seed), seed, inputs)
             )
-            descriptions.append(probe(datasets[-1]) | {"host": host})
+            found = probe(datasets[-1])
+            if request["has_other_hosts"]:
+                found["moments"] |= spread_moments(datasets[-1])
+            descriptions.append(found | {"host": host})
         except BaseException as error:
             descriptions.append({"error": explain(error)})
     listener = socket.socket(fileno=_LISTENER)
