@@ -17,6 +17,7 @@
 #include "llvm/Support/Path.h"
 #include "llvm/Support/Program.h"
 #include "llvm/Support/raw_ostream.h"
+#include "llvm/Support/xxhash.h"
 
 using namespace llvm;
 
@@ -32,6 +33,12 @@ constexpr char kHostCompiler[] = "CUDAHOSTCXX";
 
 Error fail(const Twine &message) {
   return createStringError(inconvertibleErrorCode(), message);
+}
+
+std::string absolute(StringRef name) {
+  SmallString<128> full = name;
+  (void)fs::make_absolute(full);
+  return full.str().str();
 }
 
 /// The first of these programs that exists.
@@ -53,7 +60,7 @@ Expected<std::string> findCompiler(StringRef chosen, const char *variable,
   for (StringRef candidate : candidates)
     if (!candidate.empty())
       if (auto program = sys::findProgramByName(candidate))
-        return *program;
+        return absolute(*program);
   return fail(advice + " or set " + variable);
 }
 
@@ -70,10 +77,16 @@ Expected<std::string> findNvcc(StringRef chosen, const LinkFile &runtime) {
                       "'cuda' has nvcc)");
 }
 
-/// Runs a command; the result or the error holds what it wrote.
-Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
+/// Runs a command, in `folder` if that is given. The result or the error holds
+/// what it wrote.
+Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false,
+                          StringRef folder = "") {
+  SmallVector<StringRef> words;
+  if (!folder.empty())
+    words = {"/bin/sh", "-c", R"(CDPATH= cd -P -- "$0" && exec "$@")", folder};
+  append_range(words, command);
   if (verbose) {
-    for (const std::string &word : command) {
+    for (StringRef word : words) {
       sys::printArg(errs(), word, /*Quote=*/false);
       errs() << ' ';
     }
@@ -83,7 +96,6 @@ Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
   if (std::error_code error =
           fs::createTemporaryFile("partita-build", "log", log))
     return fail("cannot create a temporary file: " + error.message());
-  SmallVector<StringRef> words(command.begin(), command.end());
   std::string message;
   int code =
       sys::ExecuteAndWait(words.front(), words, std::nullopt,
@@ -104,20 +116,21 @@ Expected<std::string> run(ArrayRef<std::string> command, bool verbose = false) {
   return fail(said.empty() ? text : text + "\n" + said);
 }
 
-/// Links the variant of the CPU kernels that goes with the flags of `compile`.
-Error chooseKernels(std::vector<std::string> compile, LinkFile &runtime) {
+/// Returns the macros that say which processor the flags of `compile` mean.
+Expected<std::string> processorMacros(std::vector<std::string> compile) {
   compile.insert(compile.end(), {"-E", "-dM", "-include", "partita/cpu_check.h",
                                  "-xc++", "/dev/null"});
-  Expected<std::string> macros = run(compile);
-  if (!macros)
-    return macros.takeError();
+  return run(compile);
+}
+
+/// Links the variant of the CPU kernels that goes with those macros.
+void chooseKernels(StringRef macros, LinkFile &runtime) {
   StringRef level =
-      StringRef(*macros).split("PARTITA_CPU_LEVEL \"").second.split('"').first;
+      macros.split("PARTITA_CPU_LEVEL \"").second.split('"').first;
   constexpr StringLiteral stem = "libPartitaKernelsCpu-";
   for (std::string &file : runtime.link)
     if (path::filename(file).starts_with(stem))
       file = (path::parent_path(file) + "/" + stem + level + ".a").str();
-  return Error::success();
 }
 
 /// The commands of a build, without its source and its results.
@@ -170,8 +183,12 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
     compile.emplace_back(kWideVectorsFlag);
 #endif
     append_range(compile, runtime->compile);
-    if (Error error = chooseKernels(compile, *runtime))
-      return error;
+    Expected<std::string> macros = processorMacros(compile);
+    if (!macros)
+      return macros.takeError();
+    chooseKernels(*macros, *runtime);
+    // Hosts may share a ccache, which takes -march=native for one processor.
+    compile.push_back("-frandom-seed=" + utohexstr(xxh3_64bits(*macros)));
   }
   for (StringRef file : runtime->link)
     if (path::filename(file).starts_with("libPartita") && !fs::exists(file))
@@ -182,13 +199,14 @@ Expected<Toolchain> findToolchain(const BuildOptions &options) {
 
 /// Runs nvcc. It refuses a C++ compiler that is newer than itself at once, so
 /// trying the others costs little.
-Error runNvcc(std::vector<std::string> command, bool verbose) {
-  std::string said = toString(run(command, verbose).takeError());
+Error runNvcc(std::vector<std::string> command, bool verbose,
+              StringRef folder) {
+  std::string said = toString(run(command, verbose, folder).takeError());
   if (refusesHostCompiler(said) &&
       StringRef(std::getenv(kHostCompiler)).empty())
     for (const std::string &compiler : findHostCompilers()) {
-      *std::next(find(command, "-ccbin")) = compiler;
-      said = toString(run(command, verbose).takeError());
+      *std::next(find(command, "-ccbin")) = absolute(compiler);
+      said = toString(run(command, verbose, folder).takeError());
       if (!refusesHostCompiler(said))
         break;
     }
@@ -286,22 +304,23 @@ Error buildProgram(StringRef folder, StringRef executable,
   if (!tools)
     return tools.takeError();
 
-  SmallString<128> source(folder), partial, object;
-  path::append(source, options.program + (isCuda ? ".cu" : ".cpp"));
+  SmallString<128> partial, object;
   fs::createUniquePath(executable + ".building-%%%%%%", partial,
                        /*MakeAbsolute=*/false);
   object = partial;
   object += ".o";
 
+  // The compiler runs in the source's folder, whose name is often random and
+  // would keep ccache from knowing the program again.
   std::vector<std::string> &compile = tools->compile;
-  append_range(compile, std::vector<std::string>{"-c", source.str().str(), "-o",
-                                                 object.str().str()});
+  append_values(compile, "-c", options.program + (isCuda ? ".cu" : ".cpp"),
+                "-o", absolute(object));
   std::vector<std::string> link = {tools->linker, object.str().str(), "-o",
                                    partial.str().str()};
   append_range(link, tools->link);
 
-  Error error = isCuda ? runNvcc(compile, options.verbose)
-                       : run(compile, options.verbose).takeError();
+  Error error = isCuda ? runNvcc(compile, options.verbose, folder)
+                       : run(compile, options.verbose, folder).takeError();
   if (!error)
     error = run(link, options.verbose).takeError();
   (void)fs::remove(object);

@@ -101,6 +101,8 @@ private:
   std::string resolve(StringRef name) const {
     SmallString<128> full = name;
     fs::make_absolute(path::parent_path(file.path), full);
+    // The compiler runs in another folder.
+    (void)fs::make_absolute(full);
     path::remove_dots(full, /*remove_dot_dot=*/true);
     return full.str().str();
   }
