@@ -17,7 +17,7 @@ option(PARTITA_BUILD_COMPILER
   "Build the compiler (needs MLIR 19); OFF builds the runtime and its tests"
   ON)
 option(PARTITA_BUILD_TESTS "Build the tests" ON)
-option(PARTITA_REQUIRE_TESTS "Fail if GoogleTest or lit is missing" OFF)
+option(PARTITA_REQUIRE_TESTS "Fail if GoogleTest is missing" OFF)
 # The tests keep the code free of warnings for these two compilers; others may
 # warn of more.
 set(testedCompiler OFF)
@@ -28,6 +28,8 @@ if((CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND
   set(testedCompiler ON)
 endif()
 option(PARTITA_WERROR "Treat compiler warnings as errors" ${testedCompiler})
+option(PARTITA_ASSERTIONS
+  "Keep the assertions of the compiler and of MLIR's headers when optimizing" OFF)
 option(PARTITA_PCH "Precompile the MLIR headers most rooms include" ON)
 option(PARTITA_UNITY
   "Compile libraries as one source each: a faster first build, slower edits" ON)

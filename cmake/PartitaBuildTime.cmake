@@ -33,12 +33,70 @@ function(partita_unity_build name)
   # GCC takes an included source for a header, where local types are suspect.
   target_compile_options(${name} PRIVATE
     $<$<COMPILE_LANG_AND_ID:CXX,GNU>:-Wno-subobject-linkage>)
+  # A unit includes absolute paths. In __FILE__ they would make each clone miss
+  # the compiler cache.
+  set(relativePaths "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
+  target_compile_options(${name} PRIVATE
+    "$<$<COMPILE_LANGUAGE:CXX>:${relativePaths}>")
   get_target_property(folder ${name} SOURCE_DIR)
   foreach(source IN LISTS ARGN)
     set_source_files_properties("${folder}/${source}" TARGET_DIRECTORY ${name}
       PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
   endforeach()
 endfunction()
+
+# partita_unity_build_kernels(NAME): joins the .cu files of runtime/kernels/cuda
+# in a target, which CMake can do only from 3.31 on. nvcc and the emulation get
+# the same units, so that the tests see names resolved as a GPU does.
+function(partita_unity_build_kernels name)
+  if(NOT PARTITA_UNITY OR NOT TARGET ${name})
+    return()
+  endif()
+  file(GLOB sources "${PROJECT_SOURCE_DIR}/runtime/kernels/cuda/*.cu")
+  set_source_files_properties(${sources} TARGET_DIRECTORY ${name}
+    PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+  # Only programs that use Dft.cu may load cuFFT. The others have local names
+  # that collide.
+  list(FILTER sources EXCLUDE REGEX "/(Dft|BlockSparseMatmul|Gather|LayerNorm|\
+Relayout|Softmax|TopK|Transpose)\\.cu$")
+  set_source_files_properties(${sources} TARGET_DIRECTORY ${name}
+    PROPERTIES HEADER_FILE_ONLY ON)
+  get_target_property(folder ${name} BINARY_DIR)
+  list(LENGTH sources count)
+  math(EXPR last "${count} - 1")
+  set(perUnit 11)
+  foreach(first RANGE 0 ${last} ${perUnit})
+    list(SUBLIST sources ${first} ${perUnit} members)
+    set(text "")
+    foreach(source IN LISTS members)
+      file(RELATIVE_PATH path "${folder}/Unity" "${source}")
+      string(APPEND text "#include \"${path}\"\n")
+    endforeach()
+    set(unit "${folder}/Unity/kernels_${first}.cu")
+    file(CONFIGURE OUTPUT "${unit}" CONTENT "${text}")
+    target_sources(${name} PRIVATE "${unit}")
+    list(GET members 0 source)
+    foreach(property IN ITEMS LANGUAGE COMPILE_DEFINITIONS COMPILE_OPTIONS
+        SKIP_UNITY_BUILD_INCLUSION)
+      get_property(value SOURCE "${source}" TARGET_DIRECTORY ${name}
+        PROPERTY ${property})
+      set_property(SOURCE "${unit}" TARGET_DIRECTORY ${name}
+        PROPERTY ${property} ${value})
+    endforeach()
+  endforeach()
+  target_compile_options(${name} PRIVATE
+    $<$<COMPILE_LANGUAGE:CUDA>:-Xcompiler=-Wno-subobject-linkage>)
+endfunction()
+
+partita_unity_build_kernels(PartitaKernelsCuda)
+partita_unity_build_kernels(PartitaEmulatedRuntime)
+partita_unity_build(PartitaKernelsCuda)
+# A program links only one of the two entry points.
+partita_unity_build(PartitaEmulatedRuntime
+  ../../runtime/measure/cuda/CudaTarget.cpp ../../runtime/train/cuda/Launch.cpp)
+partita_unity_build(PartitaEmulation library/Blas.cpp library/Blocks.cpp
+  library/Crash.cpp library/Fragments.cpp library/Graphs.cpp library/Memory.cpp
+  library/Nccl.cpp library/Runtime.cpp library/Transfers.cpp)
 
 partita_unity_build(PartitaCertificate)
 partita_unity_build(PartitaCheck Json.cpp)

@@ -22,12 +22,6 @@ function(partita_optimize flag)
     if(TARGET ${name})
       target_compile_options(${name} PRIVATE
         $<$<AND:$<CONFIG:Release>,$<COMPILE_LANGUAGE:CXX>>:${flag}>)
-      # Optimising the instrumented compiler takes longer than testing it.
-      get_target_property(libraries ${name} LINK_LIBRARIES)
-      if(PARTITA_SANITIZE AND "PartitaCompilerFlags" IN_LIST libraries)
-        target_compile_options(${name} PRIVATE
-          $<IF:$<STREQUAL:${flag},-O1>,-O0,-O1>)
-      endif()
     endif()
   endforeach()
 endfunction()

@@ -6,3 +6,7 @@ partita_add_unit_test(PartitaDistTests
   RedistributionTest.cpp
   ServersTest.cpp
   LINK PartitaDist)
+if(TARGET PartitaDistTests)
+  target_compile_definitions(PartitaDistTests PRIVATE
+    $<$<CONFIG:Release>:PARTITA_RELEASE_BUILD>)
+endif()

@@ -446,7 +446,7 @@ double searchTime(const Grid &grid, const Sizes &sizes, const Layout &from,
   return best;
 }
 
-#if defined(NDEBUG) && !defined(__SANITIZE_ADDRESS__) &&                       \
+#if defined(PARTITA_RELEASE_BUILD) && !defined(__SANITIZE_ADDRESS__) &&        \
     !defined(__SANITIZE_THREAD__)
 constexpr double kLimit = 5;
 #else
