@@ -3,8 +3,8 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
-# Everything runs through ctest: one test per case of the GoogleTest programs
-# (label "unit") and one per lit suite, which is a folder (label "lit").
+# ctest runs each case of the GoogleTest programs. The lit and Python tests are
+# one queue of pytest (conftest.py), which reads lit.site.cfg.py from here.
 #
 #===----------------------------------------------------------------------===#
 
@@ -54,35 +54,7 @@ if(NOT PARTITA_BUILD_COMPILER)
   return()
 endif()
 
-# lit comes as Python source in Debian's llvm-19-tools, or from PyPI.
-find_file(PARTITA_LIT lit.py PATHS "${LLVM_INSTALL_PREFIX}/build/utils/lit"
-  NO_DEFAULT_PATH)
-find_program(PARTITA_LIT NAMES lit llvm-lit)
-if(NOT PARTITA_LIT)
-  message(${missing} "lit not found (llvm-19-tools): no lit tests")
-  return()
-endif()
-
 configure_file(lit.site.cfg.py.in lit.site.cfg.py @ONLY)
-# lit does not make the folder it reports to.
-file(MAKE_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}/results")
-
-file(GLOB suites CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" *)
-list(REMOVE_ITEM suites Inputs unit conformance)
-foreach(suite IN LISTS suites)
-  file(GLOB_RECURSE tests CONFIGURE_DEPENDS
-    "${suite}/*.mlir" "${suite}/*.test")
-  if(NOT tests)
-    continue()
-  endif()
-  add_test(NAME lit.${suite}
-    COMMAND "${PARTITA_PYTHON}" "${PARTITA_LIT}" -v --show-unsupported
-      --xunit-xml-output
-        "${CMAKE_CURRENT_BINARY_DIR}/results/lit-${suite}.xml"
-      "${CMAKE_CURRENT_BINARY_DIR}/${suite}")
-  set_tests_properties(lit.${suite} PROPERTIES
-    LABELS lit TIMEOUT 14400 PROCESSORS 2)
-endforeach()
 
 # The whole sweep over operations and splits; its lit suite runs a sample.
 add_test(NAME sweep.operations

@@ -1,10 +1,10 @@
 """How lit finds and runs Partita's tests, and what they may ask for."""
 
+import contextlib
 import os
 import platform
 import shutil
 import subprocess
-import sys
 
 import lit.formats
 import lit.TestingConfig
@@ -30,7 +30,7 @@ def execute_or_cancel(command, shell, results, timer,
         raise
 
 
-# After an error such as "command not found", lit 19 leaves the test's timer
+# After an error such as "command not found", lit leaves the test's timer
 # running, and the whole run cannot end until that timer fires.
 lit.TestRunner._executeShCmd = execute_or_cancel
 
@@ -45,7 +45,7 @@ for folder in [config.llvm_tools_dir,
 # lit may be started by hand, without the variables that ctest would give it.
 config.environment.update(
     each.split("=", 1) for each in config.partita_environment.split(";"))
-for name in ["HOME", "CCACHE_DIR", "XDG_CACHE_HOME", "ASAN_OPTIONS",
+for name in ["HOME", "CCACHE_STATSLOG", "XDG_CACHE_HOME", "ASAN_OPTIONS",
              "UBSAN_OPTIONS", "TSAN_OPTIONS"]:
     if name in os.environ:
         config.environment[name] = os.environ[name]
@@ -54,9 +54,6 @@ for name, value in os.environ.items():
         config.environment[name] = value
 # Small programs on shared cores: one thread per rank, unless a test says so.
 config.environment["OMP_NUM_THREADS"] = "1"
-# Without bytecode, every import of PyTorch would compile it again.
-config.environment["PYTHONPYCACHEPREFIX"] = os.path.join(
-    config.partita_binary_root, "pycache")
 
 config.substitutions.append(
     ("%models", os.path.join(config.test_source_root, "Inputs", "models"))
@@ -65,7 +62,10 @@ config.substitutions.append(
     ("%inputs", os.path.join(config.test_source_root, "Inputs"))
 )
 config.substitutions.append(("%python", config.partita_python))
-config.substitutions.append((r"%lit\b", os.path.abspath(sys.argv[0])))
+# tools/run-tests links this to the environment that clones share.
+environment = os.path.realpath(
+    os.path.join(config.partita_source_root, "build", "python"))
+config.substitutions.append((r"%lit\b", os.path.join(environment, "bin", "lit")))
 config.substitutions.append(("%source", config.partita_source_root))
 config.substitutions.append(("%build", config.partita_binary_root))
 config.substitutions.append(
@@ -129,6 +129,7 @@ if os.path.exists("/dev/nvidia0"):
 # the same bytes for the same model and options, so that a program that has not
 # changed since the last run, in any clone, costs nothing.
 if os.path.exists(config.partita_ccache):
+    config.available_features.add("ccache")
     folder = os.path.join(config.test_exec_root, "compilers")
     os.makedirs(folder, exist_ok=True)
     for variable, compiler in [("CXX", config.partita_cxx), ("CUDACXX", nvcc)]:
@@ -136,15 +137,20 @@ if os.path.exists(config.partita_ccache):
             continue
         # ccache looks for the compiler of its own name in the path.
         link = os.path.join(folder, os.path.basename(compiler))
-        if not os.path.lexists(link):
+        with contextlib.suppress(FileExistsError):
             os.symlink(config.partita_ccache, link)
         config.environment[variable] = link
         if not shutil.which(os.path.basename(compiler)):
             config.environment["PATH"] += os.pathsep + os.path.dirname(compiler)
+    # In the build's cache they would evict its precompiled headers, and with
+    # those most of its objects.
+    config.environment["CCACHE_DIR"] = os.path.join(
+        os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"),
+        "partita", "test-programs")
     config.environment["CCACHE_BASEDIR"] = config.partita_source_root
     config.environment["CCACHE_NOHASHDIR"] = "1"
     config.environment["CCACHE_SLOPPINESS"] = (
-        "pch_defines,time_macros,include_file_mtime,include_file_ctime"
+        "pch_defines,time_macros,include_file_mtime,include_file_ctime,locale"
     )
 
 if python_has(config.partita_python, ["torch", "numpy"]):
@@ -152,10 +158,7 @@ if python_has(config.partita_python, ["torch", "numpy"]):
 if python_has(config.partita_python, ["onnx", "numpy"]):
     config.available_features.add("python-onnx")
 
-# The folder with PyPI's onnxruntime, which tools/run-tests makes.
-onnx_python = os.path.join(
-    config.partita_source_root, "build", "python", "bin", "python3"
-)
+onnx_python = os.path.join(environment, "bin", "python3")
 onnx_python = first_that(
     lambda p: python_has(p, ["onnx", "onnxruntime", "numpy"]),
     [os.environ.get("PARTITA_ONNX_PYTHON"), onnx_python,

@@ -13,13 +13,15 @@
 
 # shellcheck disable=SC2154
 
-started=$SECONDS
+# A function that runs as a program of its own keeps the caller's clock.
+started=${started:-$(date +%s)}
+user_cache=${XDG_CACHE_HOME:-$HOME/.cache}/partita
 # The distribution's Python is preferred, as any other may lack the wheels.
 python=${PARTITA_TOOLCHAIN:-/usr}/bin/python3
 
 # say TEXT...: a progress line with the time since the script started.
 say() {
-  local elapsed=$((SECONDS - started))
+  local elapsed=$(($(date +%s) - started))
   printf '[%2d:%02d] %s\n' $((elapsed / 60)) $((elapsed % 60)) "$*"
 }
 
@@ -147,32 +149,73 @@ parallel_jobs() {
   echo $((cores < memory ? cores : memory))
 }
 
-# build_preset PRESET [TARGET...]: configures a preset and builds the targets.
-# Without any it builds everything, and the tools of all tests must be there.
-# With all_architectures=OFF, kernels are built for one CPU and one GPU.
-build_preset() {
-  local preset=$1 before=$SECONDS
-  shift
-  run_logged "$logs/configure-$preset.log" cmake --preset "$preset" \
-    -S "$root" -DPARTITA_BUILD_TESTS=ON \
-    -DPARTITA_ALL_ARCHITECTURES="${all_architectures:-ON}" \
-    -DPARTITA_REQUIRE_TESTS=$(($# == 0)) || return 1
-  run_logged "$logs/build-$preset.log" \
-    cmake --build "$root/build/$preset" --parallel "$(parallel_jobs)" \
-    --target "${@:-all}" || return 1
-  say "built build/$preset in $((SECONDS - before)) s"
+# report_progress LOG PATTERN TEXT: every 30 seconds, says the last match of a
+# Perl pattern in a log if it is new. Runs in the background until it is killed
+# or the script ends.
+report_progress() {
+  local found said='' ticks=0
+  while sleep 1 &>/dev/null && kill -0 $$ 2>/dev/null; do
+    ((++ticks % 30 == 0)) || continue
+    found=$(grep -saoP "$2" "$1" | tail -n 1) || true
+    [ "$found" = "$said" ] || say "$3 $found"
+    said=$found
+  done
 }
 
-# install_python PACKAGE...: adds packages from PyPI to build/python, at the
-# versions of tools/constraints.txt. Needs no network once they are there.
-install_python() {
-  local folder="$root/build/python"
+# configure_preset PRESET REQUIRE_TESTS: with all_architectures=OFF, kernels are
+# built for one CPU and one GPU.
+configure_preset() {
+  run_logged "$logs/configure-$1.log" cmake --preset "$1" \
+    -S "$root" -DPARTITA_BUILD_TESTS=ON \
+    -DPARTITA_ALL_ARCHITECTURES="${all_architectures:-ON}" \
+    -DPARTITA_REQUIRE_TESTS="$2"
+}
+
+# build_preset PRESET [TARGET...]: builds the targets of a preset, and says now
+# and then how far it is. Without targets it builds everything, and the tools of
+# all tests must be there.
+build_preset() {
+  local preset=$1 before=$SECONDS log="$logs/build-$1.log" status=0 reporter
+  shift
+  configure_preset "$preset" $(($# == 0)) || return 1
+  report_progress "$log" '^\[\K\d+/\d+' "building: step" &
+  reporter=$!
+  NINJA_STATUS='[%f/%t] ' run_logged "$log" \
+    cmake --build "$root/build/$preset" --parallel "$(parallel_jobs)" \
+    --target "${@:-all}" || status=1
+  kill $reporter
+  [ $status = 0 ] && say "built build/$preset in $((SECONDS - before)) s"
+}
+
+# python_environment: prints the folder of the virtual environment that all
+# clones with the same pins and the same Python share.
+python_environment() {
+  local digest
+  digest=$({ realpath "$python" && cat "$root/tools/constraints.txt"; } |
+    sha256sum)
+  echo "$user_cache/python/${digest:0:16}"
+}
+
+# install_python PACKAGE...: adds packages from PyPI to that environment, at the
+# versions of tools/constraints.txt, and links build/python to it. Needs no
+# network once they are there.
+install_python() (
+  folder=$(python_environment)
+  mkdir -p "$folder" "$root/build"
+  exec 9>"$folder/lock"
+  flock 9
+  # An environment takes gigabytes, so those of abandoned pins are removed.
+  touch "$folder/lock"
+  find "${folder%/*}" -mindepth 2 -maxdepth 2 -name lock -mtime +30 \
+    -printf '%h\0' | xargs -0 rm -rf
+  [ -L "$root/build/python" ] || rm -rf "$root/build/python"
+  ln -sfn "$folder" "$root/build/python"
   "$folder/bin/python3" -m pip --version &>/dev/null ||
     run_logged "$logs/python.log" "$python" -m venv "$folder" ||
     return 1
   run_logged "$logs/python.log" "$folder/bin/python3" -m pip install \
     --no-compile --constraint "$root/tools/constraints.txt" "$@"
-}
+)
 
 # install_cudnn_frontend: where there is an nvcc, puts the headers through which
 # GPU programs call cuDNN's attention into build/cudnn-frontend. They stay out

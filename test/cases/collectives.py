@@ -37,7 +37,7 @@ class Setting:
         self.mpirun = arguments[4:]
         shutil.rmtree(self.work, ignore_errors=True)
         os.makedirs(self.work)
-        self.tools = exactness.Toolchain(link, self.work, self.text)
+        self.tools = exactness.Toolchain(link, self.text)
 
     def source(self, name, model, *options):
         folder = os.path.join(self.work, name + ".src")

@@ -280,7 +280,7 @@ def main():
     path = os.path.join(arguments.workdir, arguments.case + ".onnx")
     plans = names[arguments.case](path)
     tools = (None if arguments.prove
-             else exactness.Toolchain(arguments.link, arguments.workdir))
+             else exactness.Toolchain(arguments.link))
     arguments.batch, arguments.channel = 0, "threads"
     failed = 0
     references = {}

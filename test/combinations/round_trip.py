@@ -13,11 +13,11 @@ import numpy as np
 import onnxruntime
 import torch
 import torch.nn.functional as F
-from harness import metric, run, write_data
 from placement import Placement
 from reference import Reference, parse
 from resumable import remove
 from safetensors.torch import load_file
+from train_harness import metric, run, write_data
 
 STEPS, PAUSE = 6, 2
 # Relative errors in fp32, and where some numbers have 8 to 11 bits.

@@ -73,7 +73,7 @@ CASES = {
 
 def main():
     partita, models, workdir, *link = sys.argv[1:]
-    emulation = Toolchain(link[0], workdir, "train.cu") if link else None
+    emulation = Toolchain(link[0], "train.cu") if link else None
     model_file = os.path.join(models, "mlp.onnx")
     reference = np.load(os.path.join(models, "mlp.npz"))
     x = reference["x"]

@@ -15,7 +15,6 @@ it says measure.cu.
 
 import os
 import sys
-import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)),
                                 "..", "sweep"))
@@ -28,8 +27,7 @@ def main():
         return 2
     link, folder, program = sys.argv[1:4]
     source = sys.argv[4] if len(sys.argv) == 5 else "train.cu"
-    with tempfile.TemporaryDirectory() as work:
-        exactness.Toolchain(link, work, source).build(folder, program)
+    exactness.Toolchain(link, source).build(folder, program)
     os.remove(program + ".o")
     return 0
 

@@ -63,7 +63,7 @@ def main(link_file, card, fault, *arguments):
     dropped = edit if place == "a call" else ""
     card, count = getattr(stand_ins, card), 1 if dropped else 2
     stand_ins.install(*[card] * count)
-    tools = Toolchain(link_file, os.getcwd(), "train.cu")
+    tools = Toolchain(link_file, "train.cu")
     if place and (KERNELS / place).exists():
         tools.link[:0] = build_changed(tools, place, edit)
     edit = edit if place == "train.cu" else ""

@@ -114,7 +114,7 @@ def emit(flags: str, target: str = "cuda", status: int = 0) -> str:
 
 def build(flags: str) -> None:
     emit(flags)
-    Toolchain(sys.argv[2], ".", "train.cu").build("train.src", "train")
+    Toolchain(sys.argv[2], "train.cu").build("train.src", "train")
 
 
 def metrics(flags: str, key: str = "loss") -> list[float]:

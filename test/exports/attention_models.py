@@ -4,14 +4,12 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""Tiny models of transformers, timm and torchvision, for fused_layers.py.
+"""Tiny models of transformers, timm and torchvision, for test_fused_layers.py.
 
 `ATTENTION` lists what the fused operations of a model must have between them.
 """
 
-import sys
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import torch
@@ -197,9 +195,6 @@ MODELS: dict[str, Callable[[], nn.Module]] = {
 
 
 def export(model: nn.Module, x: torch.Tensor) -> None:
-    sys.path.insert(
-        0, str(Path(__file__).resolve().parents[2] / "tools/python")
-    )
     import partita_torch
 
     partita_torch.export(model, x, "model.onnx")

@@ -4,7 +4,7 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 #
 # ===----------------------------------------------------------------------===#
-"""Models for fused_layers.py, with the launches that a step may have."""
+"""Models for test_fused_layers.py, with the launches that a step may have."""
 
 import collections
 import re

@@ -7,16 +7,12 @@
 """Builds ONNX models, and runs many of them as the functions of one program."""
 
 import shutil
-import sys
 from dataclasses import dataclass
-from pathlib import Path
 
 import numpy as np
 import onnx
 from onnx import helper, numpy_helper
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "training"))
-from harness import write_data
+from train_harness import write_data
 
 
 def node(op, inputs, outputs, **attributes):
@@ -92,15 +88,15 @@ def merge(cases):
     return model, whole.data, whole.expected
 
 
-def mispredictions(harness, cases):
+def mispredictions(h, cases):
     """A line for each output of the cases that the program gets wrong."""
     model, data, outputs = merge(cases)
     onnx.save(model, "model.onnx")
     for folder in ("data", "found"):
         shutil.rmtree(folder, ignore_errors=True)
     write_data(**data)
-    harness.compile("--loss mse")
-    harness.start("--predict found")
+    h.compile("--loss mse")
+    h.start("--predict found")
     wrong = []
     for name, expected in outputs.items():
         found = np.load(f"found/{name}.npy")

@@ -3,20 +3,16 @@
 """Compares one step of a module that returns its own loss with PyTorch's."""
 
 import copy
-import os
 import re
-import sys
 from pathlib import Path
 
 import pytest
 import torch
 from harness import metrics, run, write_arrays
 from partita_torch import export
+from quick_build import toolchain_for
 from safetensors.torch import load_file
 from torch import nn
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
-from exactness import Toolchain
 
 DOMAIN_PLANS = {
     "rows": "--grid 2:domain",
@@ -89,7 +85,7 @@ def take_step(batch, *flags, run_flags=()):
     """Returns what compiler and program say. CUDA runs on the emulation."""
     if "cuda" in flags:
         said = compile_model(batch, *flags, "--emit=source", "-o", "train.src")
-        tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+        tools = toolchain_for("cuda")
         tools.build("train.src", "train")
     else:
         said = compile_model(batch, *flags, "-o", "train")

@@ -19,6 +19,8 @@ from modules import Dropouts, PartlyTrained
 from partita_torch import export, load_pretrained
 from torch import nn
 
+pytestmark = pytest.mark.full
+
 BATCH, STEPS, RATE = 5, 3, 0.05
 
 

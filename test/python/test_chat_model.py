@@ -20,6 +20,8 @@ from harness import (
     write_json_lines,
 )
 
+pytestmark = pytest.mark.full
+
 CAPITALS = {
     "France": "Paris",
     "Japan": "Tokyo",
@@ -85,6 +87,7 @@ def test_answers_and_stops_in_transformers():
     assert names["tokenizer"].decode(names["answer"]) == f"{EXPECTED}<|im_end|>"
 
 
+@pytest.mark.requires("llama.cpp")
 def test_answers_and_stops_in_llama_cpp():
     Path("llama.cpp").symlink_to(os.environ["LLAMA_CPP_SOURCE"])
     tune_and_continue()

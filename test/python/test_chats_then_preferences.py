@@ -11,6 +11,8 @@ from harness import metrics, tune, write_json_lines
 from test_chat_model import CAPITALS, chat_about, commands
 from test_preferences import losses_of, trainer_of
 
+pytestmark = pytest.mark.full
+
 STEPS, RATE = 10, 1e-4
 
 

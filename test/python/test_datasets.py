@@ -9,7 +9,6 @@ import json
 import os
 import random
 import runpy
-import shutil
 import signal
 import subprocess
 import textwrap
@@ -35,7 +34,7 @@ ROWS = "--batch 4 --grid 2:domain"
 MICRO = "--batch 4 --ranks 3 --micro-batch 1 --class-weights 1,2,0.5"
 STAGES = "--batch 4 --pipeline 2 --micro-batch 2"
 MPI = "mpirun --oversubscribe --bind-to none -np"
-needs_mpi = pytest.mark.skipif(not shutil.which("mpirun"), reason="needs MPI")
+needs_mpi = pytest.mark.requires("mpi")
 
 # How many labels are ignored differs between samples and between epochs.
 DRAWING = """

@@ -113,7 +113,7 @@ def test_chats_and_then_preferences(is_tiny):
 
 
 @pytest.mark.full
-@pytest.mark.skipif("CUDACXX" not in os.environ, reason="needs nvcc")
+@pytest.mark.requires("cuda")
 def test_two_t4_get_a_program_for_the_chats(monkeypatch):
     for name in "PATH", "LD_LIBRARY_PATH", "CARDS":
         monkeypatch.setenv(name, os.environ.get(name, ""))

@@ -4,10 +4,7 @@
 
 import contextlib
 import functools
-import os
 import shutil
-import sys
-from pathlib import Path
 
 import peft
 import pytest
@@ -27,6 +24,7 @@ from harness import (
     train,
     write_tokens,
 )
+from quick_build import toolchain_for
 
 # Samples end inside and beyond the first 64 tokens, a chunk of a recurrence.
 LENGTH = 80
@@ -89,11 +87,8 @@ def compile_program(plan):
     if plan != "emulated":
         run(command, "-o", "train")
         return
-    sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
-    from exactness import Toolchain
-
     run(command, "--emit=source", "-o", "train.src")
-    tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+    tools = toolchain_for("cuda")
     tools.build("train.src", "train")
 
 

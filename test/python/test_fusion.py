@@ -12,6 +12,8 @@ import torch
 import transformers
 from harness import export, metrics, run, tiny_config, train, write_arrays
 
+pytestmark = pytest.mark.full
+
 LENGTH = 20
 RATE = 0.2
 

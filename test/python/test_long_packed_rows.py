@@ -2,12 +2,14 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Rows that are long enough for GPUs to skip their hidden scores train as on CPUs."""
 
-import os
-import sys
 from pathlib import Path
 
 import numpy as np
+import pytest
 from harness import export, metrics, run, save_model, save_tokenizer, tokenize
+from quick_build import toolchain_for
+
+pytestmark = pytest.mark.full
 
 LENGTH = 4096
 FLAGS = "--loss causal_lm --batch 1 --search off --lr 1"
@@ -20,9 +22,6 @@ def losses_of_program():
 
 
 def test_emulated_gpus(monkeypatch):
-    sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
-    from exactness import Toolchain
-
     save_tokenizer()
     save_model(
         num_attention_heads=4, head_dim=8, max_position_embeddings=LENGTH
@@ -39,7 +38,7 @@ def test_emulated_gpus(monkeypatch):
         f"partita compile model.onnx {FLAGS} --target cuda --precision fp16 "
         "--loss-scale 256 --emit=source -o gpu.src"
     )
-    tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+    tools = toolchain_for("cuda")
     tools.build("gpu.src", "train")
     # The first has cuDNN's attention, and the second block-sparse matmuls.
     for architecture in "80", "75":

@@ -3,10 +3,8 @@
 """Packed samples give what transformers gives for each sample alone."""
 
 import json
-import os
 import re
 import subprocess
-import sys
 import tracemalloc
 from pathlib import Path
 
@@ -20,6 +18,7 @@ from partita_torch.cli import main
 from partita_torch.packed_model import packed
 from partita_torch.packed_rows import best_fit, packed_rows
 from partita_torch.samples import Sample
+from quick_build import toolchain_for
 from test_export import evaluate
 from test_tokenize import END, NO, WORDS, save_config, save_tokenizer, written
 from torch.nn import functional
@@ -297,7 +296,8 @@ def test_llama_trains():
 
 
 @pytest.mark.parametrize("name", [name for name in MODELS if name != "llama"])
-def test_full_models(name):
+@pytest.mark.full
+def test_models(name):
     job = Job(name)
     job.check_onnx()
     job.check_no_matrix()
@@ -305,7 +305,8 @@ def test_full_models(name):
     job.check_step()
 
 
-def test_full_plans():
+@pytest.mark.full
+def test_plans():
     job = Job("mistral")
     for flags in (
         "--ranks 2 --grid 2 --micro-batch 2 --recompute *layers*",
@@ -317,7 +318,8 @@ def test_full_plans():
         job.check_step()
 
 
-def test_full_masked_language_model():
+@pytest.mark.full
+def test_masked_language_model():
     save_module("bert", "MaskedLM", dict(pad_token_id=6))
     rows = [{"text": "a b " * size} for size in (1, 2, 3, 4)]
     assert tokenize(rows, PACK) == 0
@@ -328,7 +330,8 @@ def test_full_masked_language_model():
     assert 0 < first_loss() < 10
 
 
-def test_full_unpacked_model_refuses_packed_rows():
+@pytest.mark.full
+def test_unpacked_model_refuses_packed_rows():
     module = save_module(*MODELS["llama"])
     assert tokenize([{"text": "a"}] * 20, PACK) == 0
     module.config.use_cache = False
@@ -339,12 +342,10 @@ def test_full_unpacked_model_refuses_packed_rows():
     assert "'data' holds packed rows" in said
 
 
+@pytest.mark.full
 def test_emulated_gpus():
-    sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
-    from exactness import Toolchain
-
     job = Job("mistral")
-    tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+    tools = toolchain_for("cuda")
     for flags, tolerance in (
         ("--ranks 2 --grid 2:domain --micro-batch 2", 1e-4),
         ("--precision fp16 --loss-scale 1", 3e-2),

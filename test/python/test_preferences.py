@@ -3,10 +3,8 @@
 """--loss dpo trains as TRL's DPOTrainer does, under any exact plan."""
 
 import math
-import os
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
 import datasets
@@ -25,6 +23,7 @@ from harness import (
     tokenize,
     train,
 )
+from quick_build import toolchain_for
 
 LENGTH, STEPS, RATE, BETA = 48, 4, 0.05, 0.3
 
@@ -238,9 +237,6 @@ def test_the_head_stays_fused(flags, heads):
     ],
 )
 def test_emulated_gpus_16_bits_and_processes(flags, start, tolerance):
-    sys.path.insert(0, str(Path(__file__).parents[1] / "sweep"))
-    from exactness import Toolchain
-
     prepare()
     command = (
         f"partita compile model.onnx --loss dpo --dpo-beta {BETA} --search off "
@@ -248,7 +244,7 @@ def test_emulated_gpus_16_bits_and_processes(flags, start, tolerance):
     )
     if "cuda" in flags:
         run(command, "--emit=source", "-o", "train.src")
-        tools = Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu")
+        tools = toolchain_for("cuda")
         tools.build("train.src", "train")
     else:
         run(command, "-o", "train")

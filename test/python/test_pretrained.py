@@ -13,6 +13,8 @@ from partita_torch.cli import main
 from partita_torch.preprocessing import image_options
 from test_export import evaluate
 
+pytestmark = pytest.mark.full
+
 SMALL = dict(hidden_size=8, num_hidden_layers=1, num_attention_heads=2)
 TEXT = dict(SMALL, vocab_size=20, pad_token_id=0)
 MODELS = {

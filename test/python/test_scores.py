@@ -2,7 +2,6 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Dice, IoU and a model's own metrics, and the moving average of weights."""
 
-import os
 import shutil
 from pathlib import Path
 
@@ -10,8 +9,8 @@ import numpy as np
 import pytest
 import torch
 from harness import metrics, run, write_arrays
-from one_step import Toolchain
 from partita_torch import export
+from quick_build import toolchain_for
 from safetensors.torch import load_file
 from segmenter import losses_of, network, sgd
 from tensorboard.backend.event_processing.event_accumulator import (
@@ -243,9 +242,7 @@ def test_the_average_of_small_state_follows_the_weights(flags):
     )
     if "cuda" in flags:
         run(f"{command} --emit source -o train.src")
-        Toolchain(os.environ["PARTITA_EMULATION_LINK"], ".", "train.cu").build(
-            "train.src", "train"
-        )
+        toolchain_for("cuda").build("train.src", "train")
     else:
         run(f"{command} -o train")
     common = "./train --data data --threads 1 --lr 0.003 --steps 300 --metrics log --quiet"

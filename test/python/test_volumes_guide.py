@@ -119,6 +119,7 @@ def test_a_longer_run_has_monais_dice():
 
 
 @pytest.mark.full
+@pytest.mark.requires("fashion-mnist")
 def test_diffusion_on_fashion_mnist():
     import gzip
 

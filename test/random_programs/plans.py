@@ -10,7 +10,7 @@ import collections
 
 import torch
 from dice import Dice
-from network import Network
+from random_network import Network
 
 OPTIMIZERS = {
     "sgd --lr 0.05": lambda p: torch.optim.SGD(p, 0.05),

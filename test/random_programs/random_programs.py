@@ -36,14 +36,14 @@ import sys
 from pathlib import Path
 
 import torch
-from network import Network
 from plans import Case, joined
+from random_network import Network
 from trial import Trial
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "sweep"))
-from exactness import Toolchain
+from quick_build import toolchain_for
 
-SOURCES = {"quick": "train.cpp", "emulated": "train.cu"}
+TARGETS = {"quick": "cpu", "emulated": "cuda"}
 
 
 def reason(verdict, seen):
@@ -91,31 +91,27 @@ def seeds(text):
     ]
 
 
-def parse_arguments():
+def parse_arguments(words):
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
     add = parser.add_argument
-    add("mode", choices=["compile", "optimized", *SOURCES])
+    add("mode", choices=["compile", "optimized", *TARGETS])
     add("seeds", type=seeds, help="A..B with both ends, or a list with commas")
     add("workdir", type=Path, help="keeps the files of each seed that fails")
-    add("--link", help="link file of the runtime, for quick and emulated")
     add("--large", action="store_true", help="add a tensor of 36 MB")
     add("--shrink", action="store_true", help="reduce each seed that fails")
     add("--perturb", action="store_true", help="falsify an update of the twin")
-    arguments = parser.parse_args()
-    if arguments.mode in SOURCES and not arguments.link:
-        parser.error(f"the mode {arguments.mode} needs --link")
-    return arguments
+    return parser.parse_args(words)
 
 
-def main():
-    arguments = parse_arguments()
+def main(words):
+    arguments = parse_arguments(words)
     os.environ["PARTITA_EMULATION_DEVICES"] = "8"
     torch.set_num_threads(1)
     torch.backends.mkldnn.enabled = False
-    workdir, source = arguments.workdir.resolve(), SOURCES.get(arguments.mode)
-    toolchain = source and Toolchain(arguments.link, workdir, source)
+    workdir, target = arguments.workdir.resolve(), TARGETS.get(arguments.mode)
+    toolchain = target and toolchain_for(target)
     counts = collections.Counter()
     for seed in arguments.seeds:
         case = Case(seed, arguments.mode, arguments.large)
@@ -141,4 +137,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(sys.argv[1:]))

@@ -53,6 +53,7 @@ import subprocess
 import sys
 
 import numpy as np
+from quick_build import Toolchain, run
 
 STEPS = 5
 LOSS, NORM = 1e-5, 1e-4
@@ -115,80 +116,6 @@ def round_otherwise(path, seed):
             "<f4").tobytes()
     with open(path, "wb") as file:
         file.write(content[:begin] + bytes(data))
-
-
-def run(command, limit=300, env=None):
-    result = subprocess.run(
-        command, capture_output=True, text=True, timeout=limit, env=env
-    )
-    if result.returncode:
-        text = (result.stderr or result.stdout).strip()
-        raise RuntimeError("%s\n%s" % (" ".join(command)[:300], text[:2000]))
-    return result
-
-
-class Toolchain:
-    """Compiles emitted sources fast: -O0, one precompiled header."""
-
-    def __init__(self, link_file, workdir, source="train.cpp", may_fail=True):
-        folder = os.path.dirname(os.path.abspath(link_file))
-        self.source = source
-        self.compile, self.link = [], []
-        for line in open(link_file):
-            kind, _, text = line.rstrip("\n").partition(" ")
-            path = os.path.normpath(os.path.join(folder, text))
-            if kind == "include":
-                self.compile.append("-I" + path)
-            elif kind == "compile":
-                self.compile.append(text)
-            elif kind == "library":
-                self.link.append(path)
-            elif kind == "link":
-                self.link.append(text)
-        self.header = os.path.join(workdir, "pch-" + source, "all.h")
-        os.makedirs(os.path.dirname(self.header), exist_ok=True)
-        with open(self.header, "w") as file:
-            for name in ("partita/kernels.h", "partita/program.h",
-                         "partita/redistribution.h", "partita/tables.h"):
-                file.write('#include "%s"\n' % name)
-            if source.endswith(".cu"):
-                file.write('#include "partita/cuda.h"\n')
-            for name in ("cmath", "cstdint", "initializer_list", "memory",
-                         "optional", "utility", "vector"):
-                file.write("#include <%s>\n" % name)
-        # clang compiles twice as fast as gcc.
-        clang = shutil.which("clang++-19")
-        self.compiler = [clang or "g++", "-std=c++17", "-O0", "-w"]
-        if clang and not may_fail:
-            # Cleaning up after exceptions is 30 % of the compile time.
-            self.compiler.append("-fignore-exceptions")
-        # The runtimes of a sanitizer are those of the compiler that used it.
-        isSanitized = any("-fsanitize" in flag for flag in self.link)
-        self.linker = self.compiler[0] if isSanitized else "g++"
-        if not isSanitized and shutil.which("ld.gold"):
-            self.link.append("-fuse-ld=gold")  # Links faster.
-        self.compiler += ["-fopenmp-simd"] + [
-            flag for flag in self.compile
-            if not (clang and flag == "-fopenmp")  # The library has gcc's.
-        ]
-        self.compiler += (["-Xclang", "-fno-pch-timestamp",
-                           "-fpch-instantiate-templates"] if clang
-                          else ["-fpch-preprocess"])
-        pch = self.header + (".pch" if clang else ".gch")
-        run(self.compiler + ["-x", "c++-header", self.header, "-o", pch])
-        # Most programs are the same as in the last run (test/lit.cfg.py). The
-        # header is not: it names its own folder, which another clone lacks.
-        if shutil.which("ccache"):
-            self.compiler.insert(0, "ccache")
-        self.include = (["-include-pch", pch] if clang
-                        else ["-include", self.header])
-
-    def build(self, folder, program):
-        object_file = program + ".o"
-        run(self.compiler + self.include
-            + ["-x", "c++", "-c", os.path.join(folder, self.source),
-               "-o", object_file])
-        run([self.linker, object_file, "-o", program] + self.link)
 
 
 class Model:
@@ -644,13 +571,11 @@ def main():
     arguments = parser.parse_args()
 
     os.makedirs(arguments.workdir, exist_ok=True)
-    tools = arguments.execute and Toolchain(arguments.link, arguments.workdir,
-                                            may_fail=False)
+    tools = arguments.execute and Toolchain(arguments.link, may_fail=False)
     target, tools_of_target = "cpu", tools
     if arguments.emulation:
         target = "cuda"
-        tools_of_target = tools and Toolchain(arguments.emulation,
-                                              arguments.workdir, "train.cu",
+        tools_of_target = tools and Toolchain(arguments.emulation, "train.cu",
                                               may_fail=False)
     failed = total = 0
     for path in arguments.models:

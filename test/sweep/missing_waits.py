@@ -138,7 +138,7 @@ int missingWait() {
             file.write(changed)
         self.program = os.path.join(folder, "train")
         link = os.path.join(tsan, "lib", "PartitaEmulatedRuntime.link")
-        exactness.Toolchain(link, folder, "train.cu").build(source,
+        exactness.Toolchain(link, "train.cu").build(source,
                                                             self.program)
         self.ranks, self.folder = ranks, folder
 

@@ -151,7 +151,7 @@ def build(partita, tsan, folder, model, options):
     if "cuda" in options:
         link = os.path.join(tsan, "lib", "PartitaEmulatedRuntime.link")
         try:
-            tools = exactness.Toolchain(link, folder, "train.cu")
+            tools = exactness.Toolchain(link, "train.cu")
             tools.build(source, binary)
         except (OSError, RuntimeError) as error:
             return None, str(error)

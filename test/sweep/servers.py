@@ -79,12 +79,11 @@ def main():
     arguments = parser.parse_args()
     shutil.rmtree(arguments.workdir, ignore_errors=True)
     os.makedirs(arguments.workdir)
-    tools = exactness.Toolchain(arguments.link, arguments.workdir)
+    tools = exactness.Toolchain(arguments.link)
     target, tools_of_target = "cpu", tools
     if arguments.emulation:
         target = "cuda"
-        tools_of_target = exactness.Toolchain(arguments.emulation,
-                                              arguments.workdir, "train.cu")
+        tools_of_target = exactness.Toolchain(arguments.emulation, "train.cu")
     failed = total = 0
     for name, training, cases in CASES:
         if not any(arguments.only in case[0] for case in cases):

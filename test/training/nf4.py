@@ -6,7 +6,7 @@
 # ===----------------------------------------------------------------------===#
 """The reference for --frozen-type nf4."""
 
-import os
+from unittest import mock
 
 import torch
 
@@ -14,8 +14,8 @@ import torch
 def through_nf4(weight, scale_type=torch.float32):
     """Quantises an [out, in] matrix and decodes it again."""
     # bitsandbytes would look for kernels on the Hub, and compile others.
-    os.environ["HF_HUB_OFFLINE"] = "1"
-    from bitsandbytes import functional
+    with mock.patch("huggingface_hub.constants.HF_HUB_OFFLINE", True):
+        from bitsandbytes import functional
 
     with torch.compiler.set_stance("force_eager"):
         # As one row, since its CPU kernel expects whole blocks in each.

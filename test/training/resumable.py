@@ -15,8 +15,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import torch
-from harness import export, metric, run, write_data
 from torch import nn
+from train_harness import export, metric, run, write_data
 
 ADAMW = "--optimizer adamw --lr 0.003 --weight-decay 0.1"
 RECIPE = "--seed 3 --lr-schedule cosine --warmup 2 --schedule-steps 12"

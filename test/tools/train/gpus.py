@@ -43,7 +43,7 @@ def plan(*flags):
     shutil.rmtree("kept", ignore_errors=True)
     os.environ["CUDACXX"] = runs.write_script(
         "nvcc",
-        'for word; do case $word in *train.cu) cp -r "${word%/*}" kept;; esac; '
+        'for word; do case $word in train.cu) cp -r . "${0%/*}/kept";; esac; '
         "done; exit 1",
     )
     said = train(*flags, code=1)

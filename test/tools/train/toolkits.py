@@ -128,7 +128,7 @@ def real_nvcc_on(header=""):
     write(Path("small.cu"), header)
     return runs.write_script(
         "nvcc",
-        '[ "$3" = -ccbin ] || exit 1; '
+        '[ "$3" = -ccbin ] && cd "${0%/*}" || exit 1; '
         f'{shlex.quote(NVCC)} -ccbin "$4" -cuda small.cu && echo took "$4"; exit 1',
     )
 

@@ -1,0 +1,292 @@
+# ===- random_network - a random network -----------------------------------===#
+#
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+#
+# ===----------------------------------------------------------------------===#
+"""Draws the stem, the blocks and the loss of a network from a seed."""
+
+import torch.nn.functional as F
+from blocks import MOST_ELEMENTS, STEPS, Unfit, need
+from dice import Dice
+from image_blocks import ImageBlocks
+from token_blocks import TokenBlocks
+
+
+class Network(ImageBlocks, TokenBlocks):
+    """Each block has dice of its own, so that others can be left out."""
+
+    COMMON = dict(
+        activation=2,
+        residual=4,
+        branches=2,
+        skip=3,
+        gate=2,
+        twice=1,
+        affine=1,
+        crop=1,
+        permute=1,
+        layer_norm=1,
+        summary=1,
+        glu=1,
+        along_axis=1,
+        dropout=0.5,
+        condition=0.7,
+        peak=1.5,
+        neighbours=1,
+        fourier=1,
+    )
+
+    BLOCKS = dict(
+        image=dict(
+            COMMON,
+            conv=9,
+            deconv=2,
+            pool=3,
+            resize=2,
+            pad=2,
+            fold=1,
+            batch_norm=3,
+            group_norm=2,
+            shuffle=1,
+            as_tokens=1.5,
+        ),
+        tokens=dict(
+            COMMON,
+            dense=5,
+            attention=7,
+            mlp=3,
+            layer_norm=3,
+            as_image=2,
+            recurrent=1,
+            experts=4,
+            gram=1,
+        ),
+        flat=dict(COMMON, dense=8, mlp=3, batch_norm=2, experts=2, gram=1),
+    )
+
+    def __init__(self, seed, whole_batch, large, without=()):
+        dice = Dice(f"{seed} network")
+        self.even = dice.chance(0.5)
+        super().__init__(
+            dice.pick(4, 6, 8, 12, 12, 24)
+            if self.even
+            else dice.pick(3, 5, 7, 8, 9, 11, 13)
+        )
+        self.whole_batch, self.earlier, self.tied, self.labels = (
+            whole_batch,
+            [],
+            set(),
+            None,
+        )
+        self.large = large
+        self.family = dice.weighted(dict(image=5, tokens=4, flat=1))
+        self.blocks = [i for i in range(dice.randint(2, 6)) if i not in without]
+        self.scope, self.dice = "stem", Dice(f"{seed} stem")
+        x = self.stem()
+        for i in self.blocks:
+            self.scope, self.dice = f"layers.{i}", Dice(f"{seed} {i}")
+            self.earlier.append(x)
+            x = self.block(x)
+        self.scope, self.dice = "head", Dice(f"{seed} head")
+        self.head(x)
+        self.prune(self.outputs)
+        self.parameters = [
+            name for name in self.stored if self.kinds[name] != "running"
+        ]
+        self.draws = any(node.proto.op_type == "Dropout" for node in self.nodes)
+
+    def block(self, x):
+        for _ in range(20):
+            try:
+                y = getattr(self, self.dice.weighted(self.BLOCKS[self.family]))(
+                    x
+                )
+                need(
+                    1 < self.examples[y][0].numel() <= MOST_ELEMENTS
+                    and 0.02 < self.examples[y].std() < 5
+                )
+                return y
+            except Unfit:
+                pass
+        return x
+
+    def stem(self):
+        dice, samples = self.dice, STEPS * self.batch
+        if self.family == "image":
+            rank = dice.pick(1, 2, 2, 2, 3)
+            most = {1: 24, 2: 12, 3: 6}[rank]
+            sizes = [
+                dice.pick(most, most * 2 // 3)
+                if self.even
+                else dice.randint(3, most + 1)
+                for _ in range(rank)
+            ]
+            x = self.input(
+                "x", self.normal(samples, dice.pick(1, 2, 3, 4), *sizes)
+            )
+            return self.conv(x, min(self.size(), 17)) if dice.chance(0.8) else x
+        if self.family == "flat":
+            return self.dense(
+                self.input("x", self.normal(samples, self.size() + 2))
+            )
+        length, width, words = (
+            min(self.size(), 10) + 2,
+            self.size() + 2,
+            self.size() + 4,
+        )
+        if dice.chance(0.4):
+            return self.dense(
+                self.input("x", self.normal(samples, length, self.size())),
+                width,
+            )
+        x = self.embed(
+            self.input("x", self.integers(words, length)), words, width
+        )
+        return (
+            self.binary("Add", x, self.weight("positions", [length, width]))
+            if dice.chance(0.5)
+            else x
+        )
+
+    def pooled(self, x):
+        if self.positions(x) and self.dice.chance(0.6):
+            return self.reduce(
+                self.dice.pick("ReduceMean", "ReduceMean", "ReduceMax"),
+                x,
+                self.positions(x),
+                keep=False,
+            )
+        if self.family == "tokens" and self.dice.chance(0.5):
+            return self.op("Gather", [x, -1], lambda x: x[:, -1], axis=1)
+        return self.scale(self.flatten(x), 0.3)
+
+    def mean_square(self, x):
+        return self.reduce(
+            "ReduceMean",
+            self.binary("Mul", x, x),
+            range(len(self.shape(x))),
+            keep=False,
+        )
+
+    def head(self, x):
+        """Sets the outputs, the labels, and the loss as flags and as a function."""
+        dice, classes, axis = self.dice, max(self.size(), 2), self.features()
+        loss = dice.weighted(
+            dict(cross_entropy=5, mse=3, bce=1, huber=1, own=3)
+        )
+        has_large_logits = (
+            self.large and self.family == "tokens" and dice.chance(0.7)
+        )
+        if self.large and not has_large_logits:
+            x = self.dense(self.unary("Tanh", self.widened(x)), 4)
+        if has_large_logits:
+            y, loss = self.widened(x), "cross_entropy"
+        elif dice.chance(0.5):
+            y = self.dense(self.pooled(x), classes)
+        elif dice.chance(0.6) and "stem.table1" in self.stored:
+            classes, width = self.shape("stem.table1")
+            y = self.binary(
+                "MatMul",
+                x if self.shape(x)[-1] == width else self.dense(x, width),
+                self.transpose("stem.table1", 1, 0),
+            )
+        else:
+            y = self.project(x, classes)
+        targets = self.normal(STEPS * self.batch, *self.shape(y)[1:])
+        labels = targets.argmax(axis)
+        if dice.chance(0.4):
+            labels.view(-1)[1::3] = -100
+        self.outputs, self.loss_flags = [y], ["--loss", loss]
+        if loss == "own":
+            self.outputs = [self.own_loss(x, y, targets, labels)]
+            self.loss, self.loss_flags = (
+                lambda y, _: y,
+                ["--loss", "output:" + self.outputs[0]],
+            )
+            return
+        if loss == "cross_entropy":
+            smoothing = dice.pick(0, 0, 0, 0.1)
+            self.labels, self.loss = (
+                labels,
+                lambda y, t: F.cross_entropy(
+                    y.movedim(axis, 1), t, label_smoothing=smoothing
+                ),
+            )
+            self.loss_flags += [
+                "--class-axis",
+                axis,
+                "--label-smoothing",
+                smoothing,
+            ]
+        else:
+            self.labels = targets.sigmoid()
+            self.loss = dict(
+                mse=F.mse_loss,
+                huber=F.huber_loss,
+                bce=F.binary_cross_entropy_with_logits,
+            )[loss]
+        if dice.chance(0.2) and x not in self.data:
+            self.outputs.append(x)
+
+    def own_loss(self, x, y, targets, labels):
+        """A main loss, and perhaps an auxiliary head, a penalty on a weight and a term on pairs of samples."""
+        dice, terms = self.dice, []
+        if dice.chance(0.5):
+            total = self.mean_square(
+                self.binary("Sub", y, self.input("target", targets))
+            )
+        else:
+            y = (
+                self.transpose(y, 0, 2, 1)
+                if self.family == "tokens" and labels.dim() == 2
+                else y
+            )
+            total = self.op(
+                "SoftmaxCrossEntropyLoss",
+                [y, self.input("target", labels)],
+                F.cross_entropy,
+                ignore_index=-100,
+            )
+        if dice.chance(0.5):
+            terms.append(
+                self.dense(self.pooled(dice.choice(self.earlier + [x])))
+            )
+        if dice.chance(0.3):
+            terms.append(
+                next(
+                    name
+                    for name in self.stored
+                    if self.kinds[name] != "running"
+                )
+            )
+            self.tied.add(terms[-1])
+        if dice.chance(0.3) and self.whole_batch:
+            z = self.unary("Tanh", self.dense(self.pooled(x), 4))
+            terms.append(
+                self.softmax(
+                    self.binary("MatMul", z, self.transpose(z, 1, 0)),
+                    dice.pick(0, 1),
+                )
+            )
+        if dice.chance(0.4):
+            # This mean has its own count, which differs between micro-batches.
+            kinds = self.integers(4)
+            kinds[kinds == 3] = -100
+            kinds[:: self.batch] = 0
+            operands = [
+                self.dense(self.pooled(x), 3),
+                self.input("kind", kinds),
+            ]
+            second = self.op(
+                "SoftmaxCrossEntropyLoss",
+                operands,
+                F.cross_entropy,
+                ignore_index=-100,
+            )
+            total = self.binary("Add", total, second)
+        for term in terms:
+            total = self.binary(
+                "Add", total, self.scale(self.mean_square(term), 0.3)
+            )
+        return total
