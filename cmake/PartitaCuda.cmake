@@ -56,6 +56,8 @@ if(PARTITA_CCACHE AND NOT CMAKE_CUDA_COMPILER_LAUNCHER)
   set(CMAKE_CUDA_COMPILER_LAUNCHER "${CMAKE_CXX_COMPILER_LAUNCHER}")
 endif()
 enable_language(CUDA)
+# CMake 3.25 writes -isystem=PATH, whose path ccache does not make relative.
+set(CMAKE_INCLUDE_SYSTEM_FLAG_CUDA "-isystem ")
 set(CMAKE_CUDA_STANDARD 17)
 set(CMAKE_CUDA_STANDARD_REQUIRED ON)
 find_package(CUDAToolkit 12.4)
