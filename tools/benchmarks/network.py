@@ -103,12 +103,12 @@ def namespaces():
 
 
 def is_running(pid):
-    """Whether that process is a benchmark that still runs."""
+    """Whether that process may be a benchmark or a test that still runs."""
     try:
         command = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes()
     except OSError:
         return False
-    return b"bench" in command
+    return b"bench" in command or b"python" in command
 
 
 def end_processes(name):
@@ -320,8 +320,13 @@ class Cluster:
 
     def remove(self):
         """Ends all processes and removes all that was made."""
-        for number in [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]:
-            signal.signal(number, signal.SIG_IGN)
+        with contextlib.ExitStack() as undo:
+            for number in [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]:
+                undo.callback(signal.signal, number,
+                              signal.signal(number, signal.SIG_IGN))
+            self.remove_hosts()
+
+    def remove_hosts(self):
         for child in self.children:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(child.pid, signal.SIGKILL)
