@@ -49,8 +49,9 @@ for name in ["HOME", "CCACHE_STATSLOG", "XDG_CACHE_HOME", "ASAN_OPTIONS",
              "UBSAN_OPTIONS", "TSAN_OPTIONS"]:
     if name in os.environ:
         config.environment[name] = os.environ[name]
+# Long tests download models, with the user's settings for that.
 for name, value in os.environ.items():
-    if name.startswith(("OMPI_", "PRTE_")):
+    if name.startswith(("OMPI_", "PRTE_", "HF_HUB_", "SSL_CERT_")):
         config.environment[name] = value
 # Small programs on shared cores: one thread per rank, unless a test says so.
 config.environment["OMP_NUM_THREADS"] = "1"
