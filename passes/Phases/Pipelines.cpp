@@ -129,7 +129,15 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   add(createFoldTransposes(), mayRewrite);
   add(createTrimSpectra(), true);
   add(createSplitProjections(), splits);
-  add(createUnmergeBatch(), mayRewrite);
+  int64_t ranks = ranksForSharing(options, style);
+  // A plan file lists the rewrites that were made for ranks that share a
+  // sample.
+  auto ranksFor = [&](StringRef rewrite) -> int64_t {
+    return file ? !StringRef(file->rewrites).contains(rewrite) : ranks;
+  };
+  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows)}), mayRewrite);
+  // A --split rule could name one of the nodes that this removes.
+  add(createStandardizeLayers(), options.fuseLayers && options.splits.empty());
   // Before gradients are taken of what overflows.
   manager.addPass(createStabilizeNumerics());
   FuseLayersOptions layers;
@@ -145,13 +153,10 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
       mayRewrite && options.fuseLayers);
   // A --split rule could name one of the nodes that this removes.
   add(createSinkHeadViews(), options.splits.empty());
-  int64_t ranks = ranksForSharing(options, style);
   add(createWindowsAsHeads({file ? 0 : ranks}), mayRewrite);
-  if (file)
-    ranks = StringRef(file->rewrites).contains(simplify::kIndexBuffers) ? 0 : 1;
   // Last, since the patterns of layers are made of slices and concatenations.
   if (remapsIndices(options))
-    manager.addPass(createRemapIndices({ranks}));
+    manager.addPass(createRemapIndices({ranksFor(simplify::kIndexBuffers)}));
 }
 
 void addFineTuning(OpPassManager &manager, const PipelineOptions &options) {
@@ -186,6 +191,7 @@ void addTrain(OpPassManager &manager, const PipelineOptions &options) {
   AppendLossOptions loss;
   loss.loss = options.loss;
   loss.output = options.output;
+  loss.outputKind = spellingOf(options.outputKind).str();
   loss.classAxis = options.classAxis.value_or(loss.classAxis);
   loss.ignoreIndex = options.ignoreIndex.value_or(loss.ignoreIndex);
   loss.labelSmoothing = options.labelSmoothing;

@@ -59,12 +59,19 @@ constexpr llvm::StringLiteral choicesOf(FrozenType) {
 enum class StateType { fp32, bf16 };
 constexpr llvm::StringLiteral choicesOf(StateType) { return "fp32|bf16"; }
 
+/// What the output that feeds a cross-entropy holds.
+enum class OutputKind { automatic, logits, probabilities };
+constexpr llvm::StringLiteral choicesOf(OutputKind) {
+  return "auto|logits|probabilities";
+}
+
 /// What the phases need to know.
 struct PipelineOptions : planner::SearchOptions {
   /// cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME.
   std::string loss = "cross_entropy";
   /// The model result the loss is taken of; empty: the first.
   std::string output;
+  OutputKind outputKind = OutputKind::automatic;
   /// Class dimension of cross_entropy and causal_lm; none: 1 and the last.
   std::optional<int64_t> classAxis;
   /// The label that these two ignore; none: -100.

@@ -63,12 +63,22 @@ static void bindLoss(CommandLine &line, PipelineOptions &options) {
       .common("cross_entropy, causal_lm, dpo, bce, mse, l1 or huber")
       .recorded(textOf(options.loss));
   line.text("--output", "NAME",
-            "the model output that feeds the loss (default: the first)",
+            "the output, inner tensor or node that feeds the loss (default: "
+            "the first output)",
             options.output)
       .recorded(textOf(options.output));
+  bindChoice(line, "--output-kind",
+             "what that output holds for cross_entropy and bce (default auto: "
+             "probabilities if the graph keeps it between 0 and 1)",
+             options.outputKind)
+      .recorded([&] {
+        return options.outputKind == OutputKind::automatic
+                   ? ""
+                   : spellingOf(options.outputKind).str();
+      });
   line.integer("--class-axis", "N",
-               "class dimension of the output (default 1, for causal_lm the "
-               "last; negative counts from the end)",
+               "class dimension of the output (default: that of its softmax, "
+               "else 1, for causal_lm the last; negative counts from the end)",
                options.classAxis, INT32_MIN, INT32_MAX)
       .recorded(numberOf(options.classAxis));
   line.integer("--ignore-index", "N",

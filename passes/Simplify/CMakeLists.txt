@@ -5,6 +5,7 @@ partita_add_passes(Simplify
   DowncastDoubles.cpp
   FoldTransposes.cpp
   FuseLayers.cpp
+  NormFormula.cpp
   NormPattern.cpp
   RemapIndices.cpp
   Rewrites.cpp
@@ -12,6 +13,7 @@ partita_add_passes(Simplify
   RouteExperts.cpp
   SinkHeadViews.cpp
   SplitProjections.cpp
+  StandardizeLayers.cpp
   StaticElements.cpp
   StaticValues.cpp
   TimeFirstPattern.cpp

@@ -28,6 +28,8 @@ Fusion fuseAttention(nn::SoftmaxOp softmax, StaticValues &values,
 Fusion fuseGroupNorm(nn::SqrtOp deviation, StaticValues &values,
                      const nn::BatchFactors &batches);
 Fusion fuseLayerNorm(nn::SqrtOp deviation, StaticValues &values);
+/// True if a norm is written as these two expect it.
+bool isStandardNorm(nn::SqrtOp deviation, StaticValues &values);
 Fusion fuseRotary(nn::ConcatOp pairs, StaticValues &values);
 
 /// Leaves `swap` unused if it brings back the batch that was first before.

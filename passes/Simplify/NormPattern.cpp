@@ -95,6 +95,11 @@ static std::optional<Standardization> standardizationBy(SqrtOp deviation,
                          rms};
 }
 
+bool isStandardNorm(SqrtOp deviation, StaticValues &values) {
+  std::optional<Standardization> found = standardizationBy(deviation, values);
+  return found && found->y;
+}
+
 Fusion fuseLayerNorm(SqrtOp deviation, StaticValues &values) {
   std::optional<Standardization> found = standardizationBy(deviation, values);
   if (!found)

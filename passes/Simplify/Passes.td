@@ -21,7 +21,7 @@ def UnmergeBatch : Pass<"partita-unmerge-batch", "::mlir::ModuleOp"> {
     What: where a reshape has merged the batch with heads, or put it inside the
     sequence, the operations behind it get these as separate dimensions. Pairs
     of reshapes that result are folded. The rows of a matrix that begin with the
-    batch shard well and stay merged.
+    batch shard well by samples, and stay merged unless ranks share a sample.
 
     Needs: `@forward`.
 
@@ -38,6 +38,42 @@ def UnmergeBatch : Pass<"partita-unmerge-batch", "::mlir::ModuleOp"> {
     }
     ```
     becomes one transpose of `%k` by (0, 1, 3, 2).
+
+    Refuses: nothing.
+  }];
+  let options = [
+    Option<"ranks", "ranks", "int64_t", "1",
+           "leave the rows of batches of so many samples or more; 0: none">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def StandardizeLayers
+    : Pass<"partita-standardize-layers", "::mlir::ModuleOp"> {
+  let summary = "write norms and softmax in one form";
+  let description = [{
+    What: frameworks spell a norm in many equal ways, such as a variance of
+    mean(x^2) - mean(x)^2, or a scale and a shift that are computed first. The
+    operations around each square root are multiplied out, and a norm is
+    rebuilt as `partita-fuse-layers` expects it. exp(x) / sum(exp(x)) becomes
+    nn.softmax.
+
+    Needs: `@forward`.
+
+    Holds afterwards: `partita.rewrites` names the pass if it changed anything.
+
+    Example:
+
+    ```mlir
+    func.func @forward(%x: tensor<4x3xf32>) -> tensor<4x3xf32> {
+      %e = nn.exp %x : tensor<4x3xf32>
+      %s = nn.reduce sum %e {axes = array<i64: 1>} : tensor<4x3xf32>
+      %c = nn.reshape %s : tensor<4xf32> -> tensor<4x1xf32>
+      %p = nn.div %e, %c : tensor<4x3xf32>, tensor<4x1xf32>
+      return %p : tensor<4x3xf32>
+    }
+    ```
+    becomes one softmax of `%x` along dimension 1.
 
     Refuses: nothing.
   }];

@@ -25,6 +25,9 @@ constexpr llvm::StringLiteral kAttentionTerms = "attention-terms";
 /// Is listed like a pass if the indices of a buffer have become a remap.
 constexpr llvm::StringLiteral kIndexBuffers = "index-buffers";
 
+/// Is listed like a pass if the rows of matrices were unmerged from the batch.
+constexpr llvm::StringLiteral kUnmergedRows = "unmerged-rows";
+
 /// The names of the passes that have changed `module`, separated by commas.
 llvm::StringRef rewritesOf(mlir::ModuleOp module);
 

@@ -40,10 +40,17 @@ public:
     llvm::erase(factors, 1);
   }
 
-  bool isWorthwhile() const {
+  /// True for the rows of a matrix that begin with the batch.
+  bool isOfRows() const {
+    return shapeOf(op->getResult(0)).size() <= 2 && batch.outer == 1;
+  }
+
+  bool isWorthwhile(int64_t ranks) const {
+    bool sharesSamples = ranks == 0 || batch.size < ranks;
     size_t rank = shapeOf(op->getResult(0)).size();
     if (batch.size == 1 || factors.size() == 1 ||
-        (rank <= 2 && batch.outer == 1) || rank + factors.size() - 1 > kMaxRank)
+        (isOfRows() && (!sharesSamples || rank < 2)) ||
+        rank + factors.size() - 1 > kMaxRank)
       return false;
     if (space.dims[batch.dim].kind != DimKind::parallel)
       return false;
@@ -133,6 +140,8 @@ private:
 };
 
 struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
+  using UnmergeBatchBase::UnmergeBatchBase;
+
   void runOnOperation() override {
     ModuleOp module = getOperation();
     if (failed(verifyFunctions(module)))
@@ -142,11 +151,14 @@ struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
       BatchFactors batches(function);
       for (Operation &op : function.front())
         if (std::optional<Factor> batch = batches.inLoopsOf(&op))
-          if (LoopExpansion expansion(&op, *batch); expansion.isWorthwhile())
+          if (LoopExpansion expansion(&op, *batch);
+              expansion.isWorthwhile(ranks))
             expansions.push_back(std::move(expansion));
     }
     if (expansions.empty())
       return;
+    if (llvm::any_of(expansions, std::mem_fn(&LoopExpansion::isOfRows)))
+      noteRewrite(module, simplify::kUnmergedRows);
     for (LoopExpansion &expansion : expansions)
       expansion.apply();
     module.walk([](ReshapeOp op) {

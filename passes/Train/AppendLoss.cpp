@@ -18,7 +18,9 @@
 #include "passes/Train/EvalResults.h"
 #include "passes/Train/Passes.h"
 #include "passes/Train/PreferenceLoss.h"
+#include "passes/Train/Probabilities.h"
 #include "passes/Train/RuleText.h"
+#include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/BitVector.h"
 
 #include <optional>
@@ -123,6 +125,8 @@ struct AppendLossPass : partita::impl::AppendLossBase<AppendLossPass> {
       return signalPassFailure();
     if (failed(checkOptions(forward)) || failed(checkLabels(forward)))
       return signalPassFailure();
+    classifyResult(forward);
+
     OpBuilder builder(forward);
     finishStep(clone(builder, forward, "step"));
     buildEval(clone(builder, forward, "eval"), perSample);
@@ -135,6 +139,7 @@ private:
   unsigned resultIndex = 0;
   /// The class dimension of that result.
   int64_t axis = 0;
+  bool hasProbabilities = false;
   /// Whether @eval could not take the model's own loss apart into samples.
   bool evaluatesBatches = false;
   /// Samples in the batch; none where no argument has a batch dimension.
@@ -218,13 +223,24 @@ private:
                                << "'; its outputs are " << names;
   }
 
-  /// The value a loss starts from: the chosen result, before a softmax that
-  /// the cross-entropy contains anyway.
-  Value lossOperand(func::FuncOp function) {
+  /// Finds out whether a cross-entropy is given logits or probabilities.
+  void classifyResult(func::FuncOp forward) {
+    hasProbabilities = outputKind == "probabilities";
+    if (outputKind != "auto" || (!hasClassLabels() && loss != "bce"))
+      return;
+    Scores scores = classifyScores(chosenResult(forward));
+    hasProbabilities = scores == Scores::probabilities;
+    if (scores == Scores::unknown)
+      addSetting(getOperation(), kAssumedLogitsSetting,
+                 resultName(forward, resultIndex));
+  }
+
+  /// The logits of the classes, before a softmax that the cross-entropy
+  /// contains anyway.
+  Value lossOperand(func::FuncOp function, OpBuilder &builder, Location loc) {
     Value value = chosenResult(function);
-    if (auto softmax = value.getDefiningOp<SoftmaxOp>();
-        softmax && static_cast<int64_t>(softmax.getAxis()) == axis)
-      return softmax.getX();
+    if (hasProbabilities)
+      return classLogitsOf(builder, loc, value, axis);
     if (auto softmax = value.getDefiningOp<LogSoftmaxOp>();
         softmax && static_cast<int64_t>(softmax.getAxis()) == axis)
       return softmax.getX();
@@ -235,6 +251,10 @@ private:
     if (!(labelSmoothing >= 0 && labelSmoothing <= 1))
       return forward.emitError(
           "label-smoothing: expected a number from 0 to 1");
+    if (!llvm::is_contained<StringRef>({"auto", "logits", "probabilities"},
+                                       outputKind))
+      return forward.emitError(
+          "output-kind: expected auto, logits or probabilities");
     if (!(huberDelta > 0))
       return forward.emitError("huber-delta: expected a positive number");
     if (!(dpoBeta > 0))
@@ -297,7 +317,10 @@ private:
     auto type = tensorType(chosenResult(function));
     int64_t wanted = classAxis;
     if (wanted == kDefaultClassAxis)
-      wanted = predictsNextTokens() ? -1 : 1;
+      wanted = predictsNextTokens()
+                   ? -1
+                   : std::max<int64_t>(
+                         1, softmaxAxisOf(chosenResult(function)).value_or(1));
     axis = wanted < 0 ? wanted + type.getRank() : wanted;
     if (axis >= 1 && axis < type.getRank())
       return success();
@@ -316,7 +339,7 @@ private:
     Value result = chosenResult(forward);
     ArrayRef<int64_t> shape = shapeOf(result);
     StringRef name = resultName(forward, resultIndex);
-    if (classAxis == kDefaultClassAxis && shape.size() > 2 &&
+    if (classAxis == kDefaultClassAxis && axis == 1 && shape.size() > 2 &&
         hasClassesLast(result)) {
       // With equal sizes the shape of the labels will not reveal the mistake.
       InFlightDiagnostic advice = llvm::all_equal(shape.drop_front())
@@ -470,7 +493,7 @@ private:
     OpBuilder builder(function.front().getTerminator());
     Location loc = NameLoc::get(builder.getStringAttr("loss"));
     if (hasClassLabels()) {
-      Value logits = lossOperand(function);
+      Value logits = lossOperand(function, builder, loc);
       auto type = tensorType(logits);
       auto labelType = RankedTensorType::get(withoutAxes(type.getShape(), axis),
                                              builder.getI64Type());
@@ -481,9 +504,8 @@ private:
     }
     Value value = chosenResult(function);
     if (loss == "bce") {
-      if (auto sigmoid =
-              simplify::withoutReshapes(value).getDefiningOp<SigmoidOp>())
-        value = reshaped(builder, loc, sigmoid.getX(), shapeOf(value));
+      if (hasProbabilities)
+        value = binaryLogitsOf(builder, loc, value);
       Value target = addLabels(function, tensorType(value), /*limit=*/2);
       // (1 - t) x + softplus(-x), which overflows for no logit.
       Value one =

@@ -6,7 +6,6 @@ partita_add_passes(Train
   ChooseStorage.cpp
   CompressWeights.cpp
   EvalResults.cpp
-  PreferenceLoss.cpp
   ExpandGroupNorms.cpp
   ExpandTraining.cpp
   FreezeParameters.cpp
@@ -14,6 +13,8 @@ partita_add_passes(Train
   LinearLayers.cpp
   MixedPrecision.cpp
   Parameters.cpp
+  PreferenceLoss.cpp
+  Probabilities.cpp
   Rematerialize.cpp
   RuleText.cpp
   SetDropout.cpp

@@ -28,7 +28,8 @@ namespace {
 bool canShrink(VariableOp weight) {
   RankedTensorType type = weight.getTensorType();
   return weight.getRole() == Role::frozen && type.getElementType().isF32() &&
-         type.getRank() > 0 && type.getNumElements() > 0;
+         type.getRank() > 0 && type.getNumElements() > 0 &&
+         !weight->hasAttr(kPackedAsAttr);
 }
 
 /// True if bitsandbytes has saved the weight in NF4, with its blocks along the

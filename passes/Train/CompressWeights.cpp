@@ -262,6 +262,99 @@ private:
 };
 
 //===----------------------------------------------------------------------===//
+// 4-bit integers
+//===----------------------------------------------------------------------===//
+
+/// A matrix [rows, columns] as ONNX files store it: two codes in each byte of
+/// [rows, blocks, block / 2], and a scale and a zero point for each block.
+/// Point-wise operations decode it, and fuse into one loop.
+class PackedWeight {
+public:
+  PackedWeight(VariableOp weight, const SymbolTable &symbols)
+      : type(weight.getTensorType()) {
+    for (Attribute each : weight->getAttrOfType<ArrayAttr>(kPackedAsAttr)) {
+      auto name = dyn_cast<FlatSymbolRefAttr>(each);
+      parts.push_back(name ? symbols.lookup<VariableOp>(name.getValue())
+                           : VariableOp());
+    }
+  }
+
+  bool isWellFormed() {
+    if (parts.size() < 2 || llvm::is_contained(parts, VariableOp()))
+      return false;
+    RankedTensorType codes = parts[0].getTensorType();
+    if (codes.getRank() != 3 || !codes.getElementType().isInteger(8))
+      return false;
+    rows = codes.getDimSize(0);
+    blocks = codes.getDimSize(1);
+    Type byBlock = type.clone({rows, blocks});
+    return rows > 0 && type.getNumElements() <= 2 * codes.getNumElements() &&
+           parts[1].getType() == byBlock &&
+           (parts.size() == 2 || parts[2].getType() == byBlock ||
+            parts[2].getType() == codes.clone({rows, (blocks + 1) / 2}));
+  }
+
+  void replace(ReadOp read) {
+    PassBuilder builder(read);
+    Location loc = read.getLoc();
+    auto stored = llvm::map_to_vector(parts, [&](VariableOp each) -> Value {
+      return builder.create<ReadOp>(loc, each.getType(), each.getSymName());
+    });
+    Type byte = builder.getI8Type();
+    shifts = builder.create<ConstantOp>(
+        loc, DenseElementsAttr::get(RankedTensorType::get(2, byte),
+                                    ArrayRef<int8_t>{0, 4}));
+    lowBits = scalarConstant(builder, loc, byte, 15);
+    Value middle = scalarConstant(builder, loc, type.getElementType(), 8);
+    for (auto [i, use] : llvm::enumerate(usesOf(read))) {
+      Copy copy(use.operand->getOwner(), static_cast<int64_t>(i));
+      SmallVector<int64_t> byBlock = {rows, blocks, 1, 1};
+      Value zero = stored.size() == 2
+                       ? middle
+                       : trimmed(copy, unpacked(copy, stored[2]), byBlock);
+      Value scale = trimmed(copy, stored[1], byBlock);
+      Value value = copy.add<SubOp>(unpacked(copy, stored[0]), zero);
+      value = copy.add<MulOp>(value, scale);
+      if (Type wanted = elementOf(use.operand->get());
+          wanted != elementOf(value))
+        value = copy.add<CastOp>(tensorType(value).clone(wanted), value);
+      use.operand->set(
+          copy.through(use.views, trimmed(copy, value, type.getShape())));
+    }
+  }
+
+private:
+  /// Returns the two codes of each byte as floats, in a further dimension.
+  Value unpacked(Copy &copy, Value bytes) const {
+    if (!elementOf(bytes).isInteger(8))
+      return bytes;
+    SmallVector<int64_t> shape(shapeOf(bytes));
+    shape.push_back(1);
+    Value codes = copy.add<ReshapeOp>(tensorType(bytes).clone(shape), bytes);
+    codes = copy.add<AndOp>(copy.add<ShiftRightOp>(codes, shifts), lowBits);
+    return copy.add<CastOp>(type.clone(shapeOf(codes)), codes);
+  }
+
+  /// Reshapes `value` without the padding at the end of its rows.
+  Value trimmed(Copy &copy, Value value, ArrayRef<int64_t> shape) const {
+    RankedTensorType own = tensorType(value);
+    int64_t padded = own.getNumElements() / rows;
+    if (int64_t width = ShapedType::getNumElements(shape) / rows;
+        width < padded)
+      value = copy.add<SliceOp>(
+          copy.add<ReshapeOp>(own.clone({rows, padded}), value),
+          ArrayRef<int64_t>{0, 0}, ArrayRef<int64_t>{rows, width},
+          ArrayRef<int64_t>{1, 1});
+    return copy.add<ReshapeOp>(own.clone(shape), value);
+  }
+
+  RankedTensorType type;
+  SmallVector<VariableOp> parts;
+  int64_t rows = 0, blocks = 0;
+  Value shifts, lowBits;
+};
+
+//===----------------------------------------------------------------------===//
 // The pass
 //===----------------------------------------------------------------------===//
 
@@ -324,15 +417,30 @@ struct CompressWeightsPass
   void runOnOperation() override {
     ModuleOp module = getOperation();
     auto marked = llvm::to_vector(llvm::make_filter_range(
-        module.getOps<VariableOp>(),
-        [](VariableOp each) { return each->hasAttr(kStorageAttr); }));
+        module.getOps<VariableOp>(), [](VariableOp each) {
+          return each->hasAttr(kStorageAttr) || each->hasAttr(kPackedAsAttr);
+        }));
     if (marked.empty())
       return markAllAnalysesPreserved();
     if (failed(verifyFunctions(module)))
       return signalPassFailure();
     Parameters parameters(module);
     SmallVector<VariableOp> replaced;
+    SymbolTable symbols(module);
     for (VariableOp weight : marked) {
+      if (weight->hasAttr(kPackedAsAttr)) {
+        PackedWeight packed(weight, symbols);
+        if (weight.getRole() != Role::frozen || !packed.isWellFormed()) {
+          weight.emitError() << kPackedAsAttr
+                             << " must name the codes, scales and any zero "
+                                "points of a frozen matrix";
+          return signalPassFailure();
+        }
+        for (ReadOp read : parameters.readsOf(weight))
+          packed.replace(read);
+        replaced.push_back(weight);
+        continue;
+      }
       auto storage = dyn_cast<TypeAttr>(weight->removeAttr(kStorageAttr));
       auto axis =
           dyn_cast_or_null<IntegerAttr>(weight->removeAttr(kNf4AxisAttr));

@@ -39,13 +39,19 @@ struct FreezeParametersPass
       if (sparesHead)
         llvm::erase_if(matches, belongsToHead);
       for (VariableOp weight : matches) {
+        if (weight->hasAttr(kPackedAsAttr) && role == Role::parameter) {
+          emitRuleError(&getContext(), flag, pattern)
+              << "'" << weight.getSymName()
+              << "' is stored in 4 bits; train an adapter for it with --lora";
+          return signalPassFailure();
+        }
         if (!isConstant(weight.getRole())) {
           weight.setRole(role);
         } else if (role == Role::parameter) {
           emitRuleError(&getContext(), flag, pattern)
               << "'" << weight.getSymName()
-              << "' is a constant of the model; export it as a parameter with "
-                 "requires_grad=True";
+              << "' is a constant of the model; --role '" << weight.getSymName()
+              << "=weight' trains it";
           return signalPassFailure();
         }
       }

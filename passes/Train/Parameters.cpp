@@ -27,12 +27,6 @@ Location sublayerOf(Operation *op, StringRef suffix) {
   return NameLoc::get(StringAttr::get(op->getContext(), nodeOf(op) + suffix));
 }
 
-bool matchesNameOrModule(StringRef pattern, StringRef name) {
-  return matchesPattern(pattern, name) ||
-         matchesPattern(("*." + pattern + ".*").str(),
-                        ("." + name + ".").str());
-}
-
 SmallVector<StringRef> tiedNamesOf(VariableOp weight) {
   SmallVector<StringRef> names;
   if (auto tied = weight->getAttrOfType<ArrayAttr>(kTiedNamesAttr))
@@ -78,10 +72,19 @@ SmallVector<OpOperand *> Parameters::usesOf(VariableOp weight) const {
 SmallVector<VariableOp> Parameters::select(StringRef flag,
                                            StringRef pattern) const {
   auto matches = [&](StringRef name) { return matchesPattern(pattern, name); };
+  auto isReadInScope = [&](VariableOp each) {
+    return llvm::any_of(usesOf(each), [&](OpOperand *use) {
+      auto [scope, node] = nodeOf(use->getOwner()).rsplit('/');
+      return !node.empty() && matchesNameOrModule(pattern, scope);
+    });
+  };
   const std::function<bool(VariableOp)> readings[] = {
       [&](VariableOp each) { return matches(each.getSymName()); },
       [&](VariableOp each) {
-        return matchesNameOrModule(pattern, each.getSymName());
+        // A converter gives a folded weight a name without any scope.
+        return matchesNameOrModule(pattern, each.getSymName()) ||
+               (each.getSymName().find_first_of("./") == StringRef::npos &&
+                isReadInScope(each));
       },
       [&](VariableOp each) {
         return llvm::any_of(tiedNamesOf(each), [&](StringRef name) {
@@ -93,7 +96,8 @@ SmallVector<VariableOp> Parameters::select(StringRef flag,
         return llvm::any_of(usesOf(each), [&](OpOperand *use) {
           return matches(nodeOf(use->getOwner()));
         });
-      }};
+      },
+      isReadInScope};
   for (const auto *weights : {&parameters, &constants})
     for (const auto &fits : readings)
       if (auto found = llvm::make_filter_range(*weights, fits); !found.empty())

@@ -13,6 +13,7 @@
 #define PARTITA_PASSES_TRAIN_PARAMETERS_H
 
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/NamePatterns.h"
 
 namespace partita {
 
@@ -47,9 +48,6 @@ private:
   llvm::SmallVector<nn::VariableOp> parameters, constants;
   llvm::StringMap<llvm::SmallVector<nn::ReadOp>> reads;
 };
-
-/// True if `pattern` matches the state dict name, or a module that it lies in.
-bool matchesNameOrModule(llvm::StringRef pattern, llvm::StringRef name);
 
 /// The further state dict names of a tied tensor.
 llvm::SmallVector<llvm::StringRef> tiedNamesOf(nn::VariableOp weight);

@@ -297,9 +297,12 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
     over the global batch, `@eval` the loss of every sample and position and,
     for classes, whether it was predicted right; `@predict` returns the
     model's results. Labels become an argument named `labels`; for causal_lm
-    the runtime fills it from the input that `partita.token_input` names. A
-    softmax or, for bce, a sigmoid that ends the model is left out of the loss,
-    which contains it.
+    the runtime fills it from the input that `partita.token_input` names.
+
+    A result that lies between 0 and 1 by its structure holds probabilities. A
+    cross-entropy then starts from the logits behind it, or else from a guarded
+    logarithm. Where structure does not tell, the setting `assumed-logits` makes
+    the program look at the first batch.
 
     For top-k accuracy and perplexity `@eval` also returns `label_ranks` and,
     where the losses are something else, `cross_entropy`. So it does for a
@@ -353,6 +356,8 @@ def AppendLoss : Pass<"partita-append-loss", "::mlir::ModuleOp"> {
            "cross_entropy, causal_lm, dpo, bce, mse, l1, huber or output:NAME">,
     Option<"output", "output", "std::string", "\"\"",
            "the result the loss is taken of; default: the first">,
+    Option<"outputKind", "output-kind", "std::string", "\"auto\"",
+           "what that result holds: auto, logits or probabilities">,
     Option<"classAxis", "class-axis", "int64_t", "::partita::kDefaultClassAxis",
            "the class dimension; default: 1, for causal_lm the last">,
     Option<"ignoreIndex", "ignore-index", "int64_t", "-100",

@@ -13,6 +13,7 @@
 
 #include "dialects/NN/IR/NNOps.h"
 #include "mlir/IR/ImplicitLocOpBuilder.h"
+#include "passes/Simplify/StaticValues.h"
 #include "passes/Train/Passes.h"
 
 #include <limits>
@@ -53,12 +54,14 @@ Value withInfiniteMask(Value scores) {
 
 /// where(isnan(softmax(x)), 0, softmax(x)) hides NaN from the forward pass
 /// only.
-Value stableForm(SelectOp guard) {
+Value stableForm(SelectOp guard, partita::simplify::StaticValues &values) {
   auto softmax = guard.getB().getDefiningOp<SoftmaxOp>();
   auto isNaN = guard.getCondition().getDefiningOp<CompareOp>();
   if (!softmax || !isNaN || isNaN.getPredicate() != Predicate::ne ||
       isNaN.getA() != guard.getB() || isNaN.getB() != guard.getB() ||
-      splatValue(guard.getA()) != 0.0 || guard.getType() != softmax.getType())
+      (splatValue(guard.getA()) != 0.0 &&
+       values.numberOf(guard.getA()) != 0.0) ||
+      guard.getType() != softmax.getType())
     return {};
   // The importer has made the softmax of PyTorch's attention safe already;
   // the exporter guards that one where the mask is boolean.
@@ -122,10 +125,11 @@ struct StabilizeNumericsPass
   void runOnOperation() override {
     if (failed(verifyFunctions(getOperation())))
       return signalPassFailure();
-    getOperation().walk([](Operation *op) {
+    partita::simplify::StaticValues values(getOperation());
+    getOperation().walk([&](Operation *op) {
       Value stable;
       if (auto select = dyn_cast<SelectOp>(op))
-        stable = stableForm(select);
+        stable = stableForm(select, values);
       else if (auto log = dyn_cast<LogOp>(op))
         stable = stableForm(log);
       else if (auto atan = dyn_cast<AtanOp>(op))

@@ -111,3 +111,5 @@ std::string FourBitWeight::decodeAll() const {
   decode(0, elements, reinterpret_cast<std::byte *>(bytes.data()));
   return bytes;
 }
+
+float partita::nf4Level(int code) { return kNf4Levels[code]; }

@@ -62,6 +62,9 @@ private:
   float nestedOffset = 0;
 };
 
+/// Returns the number that an NF4 code from 0 to 15 stands for.
+float nf4Level(int code);
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_IO_FOURBITWEIGHT_H

@@ -24,6 +24,14 @@ inline constexpr char kStepNote[] = "step";
 /// The rate of --lora-dropout.
 inline constexpr char kLoraDropoutNote[] = "lora_dropout";
 
+// These two are among the settings that the compiler gives a program.
+
+/// The output that the loss takes for logits, although it may hold
+/// probabilities.
+inline constexpr char kAssumedLogitsSetting[] = "assumed-logits";
+/// Present if the program trains other tensors than releases up to 0.2.0 did.
+inline constexpr char kRolesByUseSetting[] = "roles-by-use";
+
 } // namespace partita
 
 #endif // PARTITA_RUNTIME_IO_TRAININGNOTES_H

@@ -9,8 +9,8 @@ partita_add_runtime_library(PartitaRuntimeTrain
   Balance.cpp
   BestMetric.cpp
   BucketMembers.cpp
-  Checkpointing.cpp
   CheckpointLoading.cpp
+  Checkpointing.cpp
   CodedMean.cpp
   DilocoSync.cpp
   Evaluation.cpp
@@ -25,6 +25,7 @@ partita_add_runtime_library(PartitaRuntimeTrain
   InputComparison.cpp
   Job.cpp
   Logging.cpp
+  LogitsCheck.cpp
   LrSchedule.cpp
   Mixing.cpp
   ModelValues.cpp

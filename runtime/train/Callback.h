@@ -117,6 +117,7 @@ std::unique_ptr<Callback> makeEvaluation(RankContext &run);
 std::unique_ptr<Callback> makeExpertLoad(RankContext &run);
 std::unique_ptr<Callback> makeGradientInspection(RankContext &run);
 std::unique_ptr<Callback> makeLogging(RankContext &run);
+std::unique_ptr<Callback> makeLogitsCheck(RankContext &run);
 std::unique_ptr<Callback> makeMixing(RankContext &run);
 std::unique_ptr<Callback> makeReference(RankContext &run);
 std::unique_ptr<Callback> makeReplicaChecks(RankContext &run);

@@ -22,11 +22,12 @@ void partita::forEachBatch(RankContext &run, const DataSet &data,
                            const char *phase, void (RankProgram::*work)(),
                            std::int64_t perMeeting,
                            const std::function<void(std::int64_t)> &visit,
-                           const std::function<void()> &meet) {
+                           const std::function<void()> &meet,
+                           std::int64_t mostBatches) {
   const Program &program = run.program;
   Rank &rank = run.rank;
   std::int64_t samples = data.samples, batch = program.inputBatch();
-  std::int64_t batches = (samples + batch - 1) / batch;
+  std::int64_t batches = std::min((samples + batch - 1) / batch, mostBatches);
   // The last batch is filled up with samples from the beginning.
   auto idOf = [=](std::int64_t index, std::int64_t place) {
     return (index * batch + place) % samples;

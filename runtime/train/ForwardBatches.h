@@ -18,11 +18,12 @@ std::int64_t batchesPerMeeting(const Program &program);
 
 /// Runs `work` on each batch of `data`, and then gives `visit` the number of
 /// its samples that count. After `perMeeting` batches and after the last, all
-/// ranks call `meet`. Ends early after a signal.
+/// ranks call `meet`. Ends early after a signal, or after `mostBatches`.
 void forEachBatch(RankContext &run, const DataSet &data, const char *phase,
                   void (RankProgram::*work)(), std::int64_t perMeeting,
                   const std::function<void(std::int64_t)> &visit,
-                  const std::function<void()> &meet = {});
+                  const std::function<void()> &meet = {},
+                  std::int64_t mostBatches = INT64_MAX);
 
 /// Returns this rank's shard of a result, for the first `counting` samples of
 /// the batch. Of several ranks with the same shard, only one gets it.

@@ -97,7 +97,7 @@ static std::string digestOfEvaluation(const Program &program,
   if (metric.name != "loss" || metric.isMaximized)
     digest.add(metric.name + (metric.isMaximized ? ":max" : ":min"));
   for (const char *flag :
-       {"--loss", "--output", "--class-axis", "--ignore-index",
+       {"--loss", "--output", "--output-kind", "--class-axis", "--ignore-index",
         "--label-smoothing", "--class-weights", "--huber-delta", "--dpo-beta"})
     if (auto found = settings.find(flag); found != settings.end())
       digest.add(found->first + found->second);

@@ -8,6 +8,7 @@
 #include "train/Outputs.h"
 
 #include "io/Json.h"
+#include "io/TrainingNotes.h"
 
 #include <nlohmann/json.hpp>
 
@@ -47,6 +48,17 @@ void partita::checkOutputs(const Options &options, const Program &program) {
   checkOutput("--status", options.status, /*isDirectory=*/false);
 }
 
+/// Refuses to change which tensors a run trains without being told to.
+static void checkRoles(const Checkpoint &resumed, const Program &program) {
+  const RunIdentity::Texts &was = resumed.index.identity.settings;
+  RunIdentity::Texts is(program.settings.begin(), program.settings.end());
+  if (is.count(kRolesByUseSetting) > was.count(kRolesByUseSetting))
+    throw Error("the run of '" + resumed.path +
+                "' trains all initializers of the model, and this program what "
+                "its layers use as weights; compile it with --find-weights "
+                "by-storage to go on, or start a new run from --weights");
+}
+
 RunCheckpoints partita::openCheckpoints(const Options &options,
                                         const Program &program) {
   RunCheckpoints result;
@@ -61,6 +73,8 @@ RunCheckpoints partita::openCheckpoints(const Options &options,
   for (const auto &[damaged, why] : search.damaged)
     std::fprintf(stderr, "warning: the checkpoint '%s' is damaged: %s\n",
                  damaged.c_str(), why.c_str());
+  if (search.found)
+    checkRoles(*search.found, program);
   if (search.found)
     result.reader = std::make_unique<CheckpointReader>(program, *search.found);
   else if (!search.damaged.empty())

@@ -20,9 +20,9 @@ Callbacks partita::makeCallbacks(RankContext &run) {
   // records the result of the evaluation at the same step.
   Callbacks callbacks;
   for (auto make :
-       {makeGradientInspection, makeMixing, makeBalance, makeTraceFile,
-        makeReplicaChecks, makeExpertLoad, makeEvaluation, makeLogging,
-        makeReference, makeCheckpointing})
+       {makeLogitsCheck, makeGradientInspection, makeMixing, makeBalance,
+        makeTraceFile, makeReplicaChecks, makeExpertLoad, makeEvaluation,
+        makeLogging, makeReference, makeCheckpointing})
     callbacks.push_back(make(run));
   return callbacks;
 }

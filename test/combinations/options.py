@@ -25,7 +25,7 @@ OPTIONS = {
         "--loss mse",
         "--loss l1",
         "--loss huber --huber-delta 2.5",
-        "--loss bce",
+        "--loss bce --output-kind logits",
         "--loss output:means",
         "--loss output:in_batch",
         "--loss output:symmetric",
@@ -48,6 +48,7 @@ OPTIONS = {
     "clipping": ["", "--clip-norm 0.1"],
     "groups": ["", "--group *:lr_scale=0.5 --group blocks.*:weight_decay=0.3"],
     "freezing": ["", "--freeze stem", "--freeze * --unfreeze out"],
+    "roles": ["", "--role dense.bias=constant --find-weights by-storage"],
     "adapters": [
         "",
         "--lora mix=2 --lora dense=3 --lora-alpha 4 --lora-dropout 0.2",
@@ -170,6 +171,8 @@ SLOW = r"^search: (?!--search off)|--plan|--target cuda|--recompute auto"
 # Flags of partita compile that are not combined, and why.
 IRRELEVANT = {
     "--dim": "fixes a shape",
+    "--shape": "fixes a shape",
+    "--set-input": "makes a constant, which is like the others",
     "--strict": "turns warnings into errors",
     "--train-constants": "makes more parameters, which are like the others",
     "--init": "changes only start values",

@@ -56,7 +56,7 @@ def parse(flags):
         parser.add_argument(flag, type=type(default), default=default)
     for flag in "--nesterov", "--centered":
         parser.add_argument(flag, action="store_true")
-    for flag in "--group", "--freeze", "--unfreeze", "--lora":
+    for flag in "--group", "--freeze", "--unfreeze", "--lora", "--role":
         parser.add_argument(flag, action="append", default=[])
     return parser.parse_known_args(flags)[0]
 
@@ -197,6 +197,7 @@ class Reference:
             name
             for name in self.parameters
             if not matches(name, frozen) or matches(name, options.unfreeze)
+            if f"{name}=constant" not in options.role
         ]
         self.scales = {}
         for rule, name in product(options.lora, self.parameters):

@@ -207,9 +207,7 @@ def check_model(name, seed, most_trained, most_compared):
     )
     if not getattr(subject.model, "has_reference", True):
         trained = []
-    compared = random.Random(seed).sample(
-        rows, min(most_compared, len(rows))
-    )
+    compared = random.Random(seed).sample(rows, min(most_compared, len(rows)))
     for row in compared:
         if difference := subject.compare_with_plan(row):
             yield f"{subject.describe(row)}\n  {difference}"

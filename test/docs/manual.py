@@ -80,6 +80,10 @@ def check_transcripts(page, run):
 def transcripts():
     shutil.copy(ROOT / "test/Inputs/models/lenet5.onnx", "model.onnx")
     check_transcripts(GUIDE / "planning.md", shell)
+    shutil.copy(EXAMPLES.with_name("served.py"), ".")
+    os.environ.update(XDG_CACHE_HOME=str(Path.cwd()))
+    python = f"python3() {{ '{sys.executable}' \"$@\"; }}\n"
+    check_transcripts(GUIDE / "from-onnx.md", lambda text: shell(python + text))
 
 
 def without_measurements(text):

@@ -49,12 +49,6 @@ def expect_tuning(h, data, loss, flags="", rate=1e-4, served=(), error=2e-3):
     after = loss_of("tuned.onnx", feeds, loss)
     print(f"   onnxruntime: {before:.4g} to {after:.4g}; Partita: {losses}")
     assert after < 0.95 * before
-    return after
-
-
-def expect_exact_tuning(h, *arguments, **options):
-    """An export without rounding has the loss of the trained weights."""
-    after = expect_tuning(h, *arguments, **options)
     h.start("--weights saved --epochs 0 --eval --threads 1")
     assert metric("eval_loss")[-1] == pytest.approx(after, rel=2e-3, abs=1e-5)
 
@@ -63,7 +57,7 @@ def expect_exact_tuning(h, *arguments, **options):
 def test_magika(h):
     take_from_package("magika/models/standard_v3_3/model.onnx")
     files = np.int32([np.resize(list(text.encode()), 2048) for text in TEXTS])
-    expect_exact_tuning(h, with_second_choices(bytes=files), "cross_entropy")
+    expect_tuning(h, with_second_choices(bytes=files), "cross_entropy")
 
 
 @pytest.mark.parametrize("name", ["silero_vad", "silero_vad_16k_op15"])
@@ -79,7 +73,7 @@ def test_silero_vad(h, name):
     )
     served = dict(state=state.swapaxes(0, 1), sr=np.array(16000))
     flags = "--dim input[1]=576 --set-input sr=16000"
-    expect_exact_tuning(h, data, "bce", flags, served=served)
+    expect_tuning(h, data, "bce", flags, served=served)
 
 
 @forms(full="cpu")
@@ -94,7 +88,7 @@ def test_paddle_ocr(h):
         ImageDraw.Draw(line).text((2, 4), text[:14], "black", font_size=30)
     x = np.float32(lines).transpose(0, 3, 1, 2) / 127.5 - 1
     flags = f"--shape x={BATCH}x3x48x192"
-    expect_exact_tuning(h, with_second_choices(x=x), "cross_entropy", flags)
+    expect_tuning(h, with_second_choices(x=x), "cross_entropy", flags)
 
 
 def minilm_task(name):
@@ -120,11 +114,10 @@ def minilm_task(name):
 
 @forms(full="cpu")
 def test_minilm(h):
-    expect_exact_tuning(h, *minilm_task("model"))
+    expect_tuning(h, *minilm_task("model"))
 
 
 @forms(full="cpu")
 def test_quantized_minilm(h):
-    # The weights must move far enough to get other codes. The first loss is
-    # less exact, since onnxruntime also rounds the activations.
-    expect_tuning(h, *minilm_task("model_quantized"), rate=5e-4, error=0.05)
+    # The first loss is less exact, since onnxruntime rounds the activations.
+    expect_tuning(h, *minilm_task("model_quantized"), error=0.05)

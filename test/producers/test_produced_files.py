@@ -41,6 +41,8 @@ UNUSED = {
     f"optimum-bert_batch_1-{variant}": (24 - 6) * 32
     for variant in ("slim", "basic", "extended", "fused")
 }
+# The bias of an LSTM is filled up with zeros, which get no gradient either.
+FILLED = {"keras-lstm": 24}
 
 
 def cases():
@@ -94,4 +96,5 @@ def test_follows_framework(h, case):
     np.testing.assert_allclose(losses, expected, TOLERANCE)
     # A tensor with a small gradient would not show in the losses.
     trained = int(re.search(r"parameters with (\d+) elements", said)[1])
+    trained -= FILLED.get(case.rpartition("-")[0], 0)
     assert trained == reference["trainable"] - UNUSED.get(case, 0)

@@ -25,7 +25,7 @@ import stand_ins
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 FILES = {each.name for each in (ROOT / "examples").iterdir() if each.is_file()}
 COMMANDS = re.findall(r"\| `(.*)` \|", manual.EXAMPLES.read_text())
-CHATS, ASK, PREFERENCES, UNET, CONVNET, PLAN, TRAIN, WALK = COMMANDS
+*SERVED, CHATS, ASK, PREFERENCES, UNET, CONVNET, PLAN, TRAIN, WALK = COMMANDS
 
 
 @pytest.fixture(autouse=True)
@@ -123,6 +123,12 @@ def test_two_t4_get_a_program_for_the_chats(monkeypatch):
     said = follow(CHATS, status=1)
     assert "--target cuda --precision fp16 --ranks 2" in said
     assert Path("chats.run/program/train").exists() and "driver" in said
+
+
+def test_the_served_file_has_the_commands_of_its_guide():
+    # test/docs/transcripts.test runs these.
+    guide = (manual.GUIDE / "from-onnx.md").read_text()
+    assert re.findall(r"^\$ (.*)", guide, re.M) == SERVED
 
 
 def test_unet():

@@ -223,7 +223,9 @@ class ImageBlocks(Blocks):
         need(channels % math.prod(kernel) == 0)
         whole = [
             (n - 1) * s + (k - 1) * d + 1
-            for n, k, s, d in zip(image, kernel, strides, dilations, strict=True)
+            for n, k, s, d in zip(
+                image, kernel, strides, dilations, strict=True
+            )
         ]
         return self.op(
             "Col2Im",

@@ -48,6 +48,7 @@ def train_twin(case, start, dtype, rounds=False):
         state[name].requires_grad_()
         for name in names or net.parameters
         if name not in case.values("--freeze")
+        and f"{name}=constant" not in case.values("--role")
     ]
     optimizer, losses = OPTIMIZERS[case.values("--optimizer")[0]](trained), []
     averages, decay = trained, float((case.values("--ema") or [0])[0])

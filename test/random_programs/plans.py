@@ -32,6 +32,7 @@ TRAINING = (
     "--clip-norm",
     "--ema",
     "--freeze",
+    "--role",
     "--lora",
     "--precision",
     "--state-type",
@@ -148,7 +149,8 @@ class Case:
                 dice.some(net.parameters[:-1], 0.4),
                 net.parameters[: len(net.parameters) // 2],
             )
-            self.options += [f"--freeze {name}" for name in frozen]
+            flag = "--role {}=constant" if self.seed % 4 == 1 else "--freeze {}"
+            self.options += map(flag.format, frozen)
             self.trained = [
                 name for name in net.parameters if name not in frozen
             ]

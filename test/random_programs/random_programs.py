@@ -17,6 +17,8 @@ modes:
   quick      trains programs that are built with -O0
   optimized  trains programs that partita builds, as it does for users
   emulated   trains CUDA programs on the emulation
+  traced     fixes the file's batch at 1, and compares the predictions for a
+             batch with those of onnxruntime for each sample
 
 verdicts, of which those in capitals fail the run:
   ok         the program is right
@@ -38,12 +40,13 @@ from pathlib import Path
 import torch
 from plans import Case, joined
 from random_network import Network
+from traced_trial import TracedTrial
 from trial import Trial
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "sweep"))
 from quick_build import toolchain_for
 
-TARGETS = {"quick": "cpu", "emulated": "cuda"}
+TARGETS = {"quick": "cpu", "emulated": "cuda", "traced": "cpu"}
 
 
 def reason(verdict, seen):
@@ -118,7 +121,8 @@ def main(words):
         folder = workdir / str(seed)
 
         def judge(case=case, folder=folder):
-            return Trial(case, folder, arguments, toolchain).judge()
+            kind = TracedTrial if arguments.mode == "traced" else Trial
+            return kind(case, folder, arguments, toolchain).judge()
 
         verdict, seen = judge()
         if not verdict.isupper():

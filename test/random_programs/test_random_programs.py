@@ -21,6 +21,9 @@ def long(command):
         long("optimized 203..259"),
         "emulated 300..303",
         long("emulated 304..379"),
+        "traced 500..502",
+        long("traced 503..649"),
+        long("traced 650..829"),
         # Large tensors bring the fused loss head, chunked evaluation and other
         # schedules.
         "optimized 400 --large",

@@ -27,6 +27,7 @@
 #include "passes/Partition/MicroBatches.h"
 #include "passes/Plan/Apply/Passes.h"
 #include "passes/Plan/Request/PlanWriter.h"
+#include "passes/Train/Probabilities.h"
 #include "passes/Verify/ScheduleChecks.h"
 #include "runtime/text/Quantity.h"
 #include "tools/check/Check.h"
@@ -392,6 +393,25 @@ int Compilation::writeProgram() {
   return kSuccess;
 }
 
+static void printRoles(ArrayRef<nn::RoleGroup> groups) {
+  if (groups.empty())
+    return;
+  size_t width = 0;
+  for (const nn::RoleGroup &group : groups)
+    width = std::max(width, group.reason.size());
+  auto row = [&](const Twine &role, auto count, auto elements, StringRef reason,
+                 const Twine &flag) {
+    llvm::outs() << formatv("{0,-12}{1,7} {2,10}  ", role.str(), count,
+                            elements)
+                 << llvm::left_justify(reason, width + 2) << flag << '\n';
+  };
+  row("roles", "tensors", "elements", "reason", "to overrule the first");
+  for (const nn::RoleGroup &group : groups)
+    row("  " + group.role + (group.isDoubtful ? "?" : ""), group.names.size(),
+        group.elements, group.reason,
+        "--role '" + group.names.front() + "=" + group.alternative + "'");
+}
+
 static void describeModel(ModuleOp module, const nn::ImportReport &report) {
   llvm::outs() << "nodes       " << report.nodes << ": " << report.represented
                << " kept, " << report.folded << " folded\n";
@@ -415,8 +435,33 @@ static void describeModel(ModuleOp module, const nn::ImportReport &report) {
   for (const std::string &name : report.parameters)
     if (auto variable = module.lookupSymbol<nn::VariableOp>(name))
       llvm::outs() << "  " << name << ' ' << variable.getType() << '\n';
+  printRoles(report.roles);
   for (const std::string &finding : report.findings)
     llvm::outs() << "note        " << finding << '\n';
+}
+
+/// Says what a cross-entropy takes the trained output for.
+static void describeScores(ModuleOp module, const PipelineOptions &options) {
+  auto forward = module.lookupSymbol<func::FuncOp>("forward");
+  if (!forward || failed(nn::verifyFunctions(module)) ||
+      options.outputKind != OutputKind::automatic ||
+      (options.loss != "cross_entropy" && options.loss != "bce"))
+    return;
+  for (auto [i, result] :
+       llvm::enumerate(forward.front().getTerminator()->getOperands())) {
+    auto name = forward.getResultAttrOfType<StringAttr>(i, nn::kNameAttr);
+    if (!name || !isa<FloatType>(nn::tensorType(result).getElementType()) ||
+        (!options.output.empty() && name != options.output))
+      continue;
+    Scores scores = classifyScores(result);
+    if (scores != Scores::logits)
+      llvm::outs() << "loss        takes '" << name.getValue() << "' for "
+                   << (scores == Scores::probabilities
+                           ? "probabilities, as it lies between 0 and 1"
+                           : "logits, as its range is not known")
+                   << "; --output-kind overrules\n";
+    return;
+  }
 }
 
 namespace {
@@ -508,8 +553,10 @@ int runLint(const Words &words) {
   frontend::Context context;
   frontend::Model model = readModel(context, line.operands[0], line.options);
   std::string problem;
-  if (model.module)
+  if (model.module) {
     describeModel(*model.module, model.report);
+    describeScores(*model.module, line.options.pipeline);
+  }
   if (model.module && !hasWeights(*model.module))
     problem = "there is no parameter; if the weights are Constant or "
               "ConstantOfShape nodes, try --train-constants";

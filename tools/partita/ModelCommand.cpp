@@ -30,6 +30,11 @@ std::string checkTraining(const PipelineOptions &pipeline) {
       return std::string(flag) +
              " belongs to --loss cross_entropy and causal_lm, not to " +
              pipeline.loss;
+  if (pipeline.outputKind != OutputKind::automatic &&
+      !takesClassLabels(pipeline.loss) && pipeline.loss != "bce")
+    return "--output-kind belongs to --loss cross_entropy, causal_lm and bce, "
+           "not to " +
+           pipeline.loss;
   if (pipeline.huberDelta && pipeline.loss != "huber")
     return "--huber-delta belongs to --loss huber, not to " + pipeline.loss;
   if (pipeline.dpoBeta && pipeline.loss != "dpo")

@@ -185,6 +185,12 @@ int runTrain(const Words &words) {
   frontend::Context context(/*showRemarks=*/compiler.build.verbose);
   frontend::Model model =
       readModel(context, line.operands[0], compiler.options);
+  if (model.module && training.resumesRolesByStorage(*model.module)) {
+    training.warn("the run goes on training all initializers and nothing else, "
+                  "as it began; --restart trains what layers use as weights");
+    compiler.options.import.findsWeightsByStorage = true;
+    model = readModel(context, line.operands[0], compiler.options);
+  }
   if (!model.module)
     return kFailure;
   training.model = &model;

@@ -1,4 +1,5 @@
 partita_add_library(PartitaNNExport
+  AttachAdapters.cpp
   ExportHub.cpp
   ExportOnnx.cpp
   ExportStateDict.cpp

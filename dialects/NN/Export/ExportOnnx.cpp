@@ -18,9 +18,10 @@
 #include "dialects/NN/Export/StateDict.h"
 #include "dialects/NN/Export/TrainedModel.h"
 #include "dialects/NN/IR/NNOps.h"
+#include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/Graph.h"
 #include "dialects/NN/Import/HubSource.h"
-#include "dialects/NN/Import/TensorData.h"
+#include "dialects/NN/Import/StoredTensors.h"
 #include "runtime/io/TrainingNotes.h"
 #include "llvm/ADT/STLExtras.h"
 #include "llvm/ADT/StringSet.h"
@@ -58,6 +59,10 @@ private:
   void separateStatistics();
   void replaceInitializers();
   void replaceConstantNodes();
+  void replaceCoefficients();
+  /// Adds what training has changed in `tensor`, and what its type loses of it.
+  void measureRounding(const TensorProto &tensor, StateEntry entry);
+  void reportRounding();
   void reportUnknown();
   void inferNodes(google::protobuf::RepeatedPtrField<NodeProto> &nodes,
                   int64_t opset);
@@ -71,7 +76,8 @@ private:
                               int dataType);
   /// Gives `tensor` trained values, in its own floating-point type. False if
   /// the types do not convert.
-  bool setTrained(const TensorProto &tensor, const StoredTensor &stored);
+  bool setTrained(const std::string &name, const TensorProto &tensor,
+                  const StoredTensor &stored);
 
   const ModelFile &file;
   const SafetensorsFile &weights;
@@ -90,14 +96,58 @@ private:
   StringSet<> lost;
   /// Inputs of nodes that are gone.
   StringSet<> released;
+  /// Sums of squares over the tensors that are written in 16 bits.
+  double changed = 0, rounded = 0;
 };
 
-bool Exporter::setTrained(const TensorProto &tensor,
+/// Returns the elements of `entry` as they are written, in f32.
+std::vector<float> floatsWritten(const StateEntry &entry) {
+  std::string bytes;
+  raw_string_ostream stream(bytes);
+  entry.write(stream);
+  bytes = convertFloats(bytes, entry.writtenType().getElementType(),
+                        mlir::Float32Type::get(entry.type.getContext()));
+  std::vector<float> values(bytes.size() / sizeof(float));
+  std::copy(bytes.begin(), bytes.end(),
+            reinterpret_cast<char *>(values.data()));
+  return values;
+}
+
+void Exporter::measureRounding(const TensorProto &tensor, StateEntry entry) {
+  // The first elements of each tensor tell enough.
+  constexpr int64_t kSample = 1 << 16;
+  std::vector<float> before = floatsOf(file, tensor, kSample);
+  std::string exact;
+  if (entry.adapter)
+    entry.bytes = exact = mergeAdapter(file.getContext(), *entry.adapter);
+  entry.adapter = nullptr;
+  entry.bytes = entry.bytes.take_front(before.size() * sizeof(float));
+  std::vector<float> written = floatsWritten(entry);
+  entry.writtenAs = {};
+  for (auto [start, end, kept] : zip(before, floatsWritten(entry), written))
+    if (std::isfinite(start)) {
+      changed += std::pow(end - start, 2);
+      rounded += std::pow(end - kept, 2);
+    }
+}
+
+void Exporter::reportRounding() {
+  constexpr double kTolerated = 0.1;
+  if (changed > 0 && std::sqrt(rounded / changed) > kTolerated)
+    mlir::emitWarning(reporter.getFileLoc())
+        << "the file stores its weights in 16 bits, and rounding to these "
+           "loses "
+        << std::lround(100 * std::sqrt(rounded / changed))
+        << " % of what training has changed; train longer or at a higher rate, "
+           "or train a float32 file";
+}
+
+bool Exporter::setTrained(const std::string &name, const TensorProto &tensor,
                           const StoredTensor &stored) {
   mlir::Type to = storedTypeOf(file.getContext(), tensor.data_type());
   StateEntry entry{typeOf(file.getContext(), stored), stored.bytes,
                    /*adapter=*/nullptr, to, stored.fourBit};
-  if (auto found = adapters.find(tensor.name()); found != adapters.end()) {
+  if (auto found = adapters.find(name); found != adapters.end()) {
     entry.adapter = &found->second;
     entry.type = entry.type.clone(mlir::Float32Type::get(file.getContext()));
   }
@@ -105,8 +155,10 @@ bool Exporter::setTrained(const TensorProto &tensor,
   if (from != to &&
       (!isa<mlir::FloatType>(from) || !isa_and_present<mlir::FloatType>(to)))
     return false;
-  trained[tensor.name()] = {uint64_t(byteSize(entry.writtenType())),
-                            [entry](raw_ostream &os) { entry.write(os); }};
+  if (from.isF32() && to.getIntOrFloatBitWidth() == 16)
+    measureRounding(tensor, entry);
+  trained[name] = {uint64_t(byteSize(entry.writtenType())),
+                   [entry](raw_ostream &os) { entry.write(os); }};
   return true;
 }
 
@@ -118,7 +170,7 @@ TensorProto *Exporter::addInitializer(StringRef name,
   tensor->set_data_type(dataType);
   for (int64_t size : stored.shape)
     tensor->add_dims(size);
-  if (!setTrained(*tensor, stored))
+  if (!setTrained(tensor->name(), *tensor, stored))
     reporter.error("weight " + quote(name) + " is " + stored.type +
                    ", expected " + dataTypeName(dataType) + " as in the model");
   used.insert(name);
@@ -154,25 +206,28 @@ void Exporter::separateStatistics() {
 }
 
 void Exporter::replaceInitializers() {
-  for (TensorProto &tensor : *graph.mutable_initializer()) {
-    auto entry = weights.tensors.find(tensor.name());
-    if (entry == weights.tensors.end() || used.contains(tensor.name()))
-      continue;
-    const StoredTensor &stored = entry->second;
+  auto replace = [&](const std::string &name, TensorProto &tensor,
+                     Storage storage) {
+    const StoredTensor *stored = weights.find(name);
+    if (!stored || storage == Storage::node || !used.insert(name).second)
+      return;
     ArrayRef<int64_t> shape(tensor.dims().data(), tensor.dims_size());
-    used.insert(tensor.name());
-    if (!setTrained(tensor, stored) ||
-        ArrayRef<int64_t>(stored.shape) != shape) {
-      reporter.error("weight " + quote(tensor.name()) + " is " + stored.type +
-                     " of shape " + shapeText(stored.shape) + ", expected " +
-                     dataTypeName(tensor.data_type()) + " of shape " +
-                     shapeText(shape) +
-                     " as in the model; were the weights trained from it?");
-      continue;
-    }
+    if (ArrayRef<int64_t>(stored->shape) != shape ||
+        !setTrained(name, tensor, *stored))
+      return reporter.error(
+          "weight " + quote(name) + " is " + stored->type + " of shape " +
+          shapeText(stored->shape) + ", expected " +
+          dataTypeName(tensor.data_type()) + " of shape " + shapeText(shape) +
+          " as in the model; were the weights trained from it?");
     clearData(tensor);
     ++report.replaced;
-  }
+    // Only the initializers of the main graph are streamed into the file.
+    if (storage == Storage::nested) {
+      raw_string_ostream stream(*tensor.mutable_raw_data());
+      trained[name].write(stream);
+    }
+  };
+  forEachStoredTensor(model, replace);
 }
 
 void Exporter::replaceConstantNodes() {
@@ -196,6 +251,31 @@ void Exporter::replaceConstantNodes() {
                             : TensorProto::FLOAT);
   }
   graph.mutable_node()->Swap(&kept);
+}
+
+/// The linear models of ai.onnx.ml have their weights in attributes.
+void Exporter::replaceCoefficients() {
+  for (NodeProto &node : *graph.mutable_node())
+    for (AttributeProto &attribute : *node.mutable_attribute()) {
+      std::string name = weightNameOf(node, attribute.name());
+      const StoredTensor *stored = weights.find(name);
+      if (!stored || attribute.floats().empty() ||
+          !StringRef(stored->type).contains('F'))
+        continue;
+      StateEntry entry{typeOf(file.getContext(), *stored), stored->bytes};
+      if (auto found = adapters.find(name); found != adapters.end())
+        entry.adapter = &found->second;
+      std::vector<float> values = floatsWritten(entry);
+      auto &all = *attribute.mutable_floats();
+      // Of two classes, the first may be the negative of the second.
+      if (size_t(all.size()) == 2 * values.size())
+        transform(values, all.begin(), std::negate<>());
+      else if (size_t(all.size()) != values.size())
+        continue;
+      std::copy_backward(values.begin(), values.end(), all.end());
+      used.insert(name);
+      ++report.replaced;
+    }
 }
 
 void Exporter::reportUnknown() {
@@ -402,6 +482,7 @@ void Exporter::run(StringRef outPath) {
   separateStatistics();
   replaceInitializers();
   replaceConstantNodes();
+  replaceCoefficients();
   reportUnknown();
   if (report.replaced == 0 && !reporter.failed())
     reporter.error("the weights file has no tensor of the model");
@@ -436,6 +517,9 @@ void Exporter::run(StringRef outPath) {
     return;
   }
   report.sideFile = *sideFile;
+  reportRounding();
+  if (!file.quantization.empty())
+    reporter.finding(file.quantization);
 }
 
 Error writeOnnx(TrainedModel &model, StringRef modelPath, StringRef outPath,

@@ -22,6 +22,9 @@ std::string mergeAdapter(mlir::MLIRContext *context, const Adapter &adapter);
 /// Tells the user how many adapters an export has merged, if any.
 void noteMerge(const TrainedModel &model, Reporter &reporter);
 
+/// Makes the adapters of 4-bit matrices a part of the model.
+void attachAdapters(TrainedModel &model, Reporter &reporter);
+
 } // namespace partita::nn::importer
 
 #endif // PARTITA_DIALECTS_NN_EXPORT_MERGEADAPTERS_H

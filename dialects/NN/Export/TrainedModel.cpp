@@ -14,6 +14,7 @@
 #include "dialects/NN/IR/NNDialect.h"
 #include "dialects/NN/IR/TensorBytes.h"
 #include "dialects/NN/Import/FourBitTensors.h"
+#include "dialects/NN/Import/StoredTensors.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/AdapterWeights.h"
 #include "runtime/io/Digest.h"
@@ -96,21 +97,40 @@ static void addOmitted(TrainedModel &model, Reporter &reporter) {
   Json digests;
   if (parseJson(model.weights->metadata[kOmittedKey], digests))
     return;
-  for (const onnx::TensorProto &tensor :
-       model.file->getModel().graph().initializer()) {
-    const Json &digest = memberOf(digests, tensor.name());
+  auto add = [&](const std::string &name, onnx::TensorProto &tensor, Storage) {
+    const Json &digest = memberOf(digests, name);
     std::optional<StoredTensor> value =
-        digest.is_null() ? std::nullopt : model.initialValue(tensor, reporter);
+        digest.is_null() || reporter.failed()
+            ? std::nullopt
+            : model.initialValue(tensor, reporter);
     if (!value)
-      continue;
+      return;
     if (digest != digestOfElements(*value))
       return reporter.error(
           "the weights hold only what training has changed, and belong to a "
           "model with other values for " +
-          quote(tensor.name()) +
-          "; export them with the model that was trained");
-    model.weights->tensors.try_emplace(tensor.name(), *value);
-  }
+          quote(name) + "; export them with the model that was trained");
+    value->name = name;
+    model.weights->tensors.try_emplace(name, *value);
+  };
+  forEachStoredTensor(model.file->getModel(), add);
+}
+
+/// Separates and ties the tensors that the names of the weights say were so.
+static void shareAsTrained(TrainedModel &model) {
+  Json omitted;
+  if (parseJson(model.weights->metadata[kOmittedKey], omitted))
+    omitted = Json();
+  auto has = [&](const std::string &name) {
+    return model.weights->find(name) || !memberOf(omitted, name).is_null();
+  };
+  const auto &tensors = model.file->getModel().graph().initializer();
+  restoreSharing(*model.file, [&](const std::string &from,
+                                  const std::string &to) {
+    return has(to) && (!has(from) || none_of(tensors, [&](const auto &each) {
+             return each.name() == to;
+           }));
+  });
 }
 
 /// Fills the weights with those of the model, and of a PEFT adapter for it.
@@ -156,6 +176,8 @@ withTrainedModel(mlir::MLIRContext &context, StringRef modelPath,
     return failure();
   context.loadDialect<NNDialect>();
   restoreModule(*model.file);
+  shareAsTrained(model);
+  attachAdapters(model, reporter);
   if (isAdapter)
     readAdapterAsWeights(model, weightsPath.str(), reporter);
   addOmitted(model, reporter);
@@ -178,6 +200,7 @@ std::string TrainedModel::untiedHead() const {
 
 bool TrainedModel::hasModuleWeights() const {
   return weights->metadata["names"] == "module" ||
+         file->restoration.hasOtherSharing ||
          any_of(file->restoration.tensors, [&](const auto &entry) {
            return entry.second.isNew && weights->find(entry.first);
          });

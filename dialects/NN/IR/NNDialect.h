@@ -60,6 +60,7 @@ constexpr auto kExportedFrozenAttr =
 constexpr auto kStorageAttr = NNDialect::StorageAttrHelper::getNameStr();
 constexpr auto kNf4AxisAttr = NNDialect::Nf4AxisAttrHelper::getNameStr();
 constexpr auto kEncodingAttr = NNDialect::EncodingAttrHelper::getNameStr();
+constexpr auto kPackedAsAttr = NNDialect::PackedAsAttrHelper::getNameStr();
 constexpr auto kSourceAttr = NNDialect::SourceAttrHelper::getNameStr();
 constexpr auto kEncodesTransposeAttr =
     NNDialect::EncodesTransposeAttrHelper::getNameStr();

@@ -79,6 +79,10 @@ def NN_Dialect : DialectWith<"nn", [
       "The dimension along which its NF4 blocks will run.">,
   Discardable<"encoding", StringKind, "variable",
       "What it holds of a quantized weight: `nf4_codes` or `nf4_scales`.">,
+  Discardable<"packed_as", ListKind, "variable",
+      "The variables with the 4-bit integers, the scales and any zero points "
+      "that hold this frozen matrix. It has no values of its own, and "
+      "`partita-compress-weights` replaces it.">,
   Discardable<"source", StringKind, "variable",
       "The name of that weight in the state dict.">,
   Discardable<"encodes_transpose", UnitKind, "variable",

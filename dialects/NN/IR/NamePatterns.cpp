@@ -67,6 +67,16 @@ bool partita::nn::matchesPattern(StringRef pattern, StringRef name) {
          (name.consume_front("/") && matchesAll(pattern, name));
 }
 
+bool partita::nn::matchesNameOrModule(StringRef pattern, StringRef name) {
+  auto dotted = [](std::string text) {
+    std::replace(text.begin(), text.end(), '/', '.');
+    return text;
+  };
+  return matchesPattern(pattern, name) ||
+         matchesAll(dotted(("*." + pattern.trim('/') + ".*").str()),
+                    dotted(("." + name + ".").str()));
+}
+
 bool partita::nn::isWildcard(StringRef pattern) {
   return pattern.find_first_of("*?") != StringRef::npos;
 }

@@ -23,6 +23,10 @@ namespace partita::nn {
 /// stands for any text, '?' for one character.
 bool matchesPattern(llvm::StringRef pattern, llvm::StringRef name);
 
+/// True if `pattern` matches `name`, or a module or scope that it lies in. Dots
+/// and slashes part the name.
+bool matchesNameOrModule(llvm::StringRef pattern, llvm::StringRef name);
+
 /// Whether `pattern` has a '*' or '?'.
 bool isWildcard(llvm::StringRef pattern);
 

@@ -156,7 +156,7 @@ Expr readAngles(NodeContext &c, unsigned index, ArrayRef<int64_t> shape) {
       (c.has(3) &&
        (failed(c.requireIndices(3)) || failed(c.requireRank(index, 2, 2)))))
     return {};
-  Expr table = Expr::input(c, index);
+  Expr table = Expr::input(c, index, Purpose::fixed);
   if (c.has(3))
     table = table.gather(Expr::input(c, 3), 0);
   if (broadcastShapes(table.shape(), shape) == Shape(shape))

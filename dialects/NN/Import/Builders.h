@@ -138,6 +138,34 @@ llvm::LogicalResult buildReduceLogSumExp(NodeContext &c);
 llvm::LogicalResult buildAttention(NodeContext &c);
 llvm::LogicalResult buildRotaryEmbedding(NodeContext &c);
 
+// ClassicalMl.cpp.
+llvm::LogicalResult buildScaler(NodeContext &c);
+llvm::LogicalResult buildImputer(NodeContext &c);
+llvm::LogicalResult buildBinarizer(NodeContext &c);
+llvm::LogicalResult buildNormalizer(NodeContext &c);
+llvm::LogicalResult buildArrayFeatureExtractor(NodeContext &c);
+llvm::LogicalResult buildOneHotEncoder(NodeContext &c);
+llvm::LogicalResult buildFeatureVectorizer(NodeContext &c);
+llvm::LogicalResult buildSvmRegressor(NodeContext &c);
+llvm::LogicalResult buildZipMap(NodeContext &c);
+llvm::LogicalResult buildLinearModel(NodeContext &c);
+
+// ContribAttention.cpp.
+llvm::LogicalResult buildProjectedAttention(NodeContext &c);
+llvm::LogicalResult buildMultiHeadAttention(NodeContext &c);
+llvm::LogicalResult buildGroupQueryAttention(NodeContext &c);
+llvm::LogicalResult buildContribRotary(NodeContext &c);
+
+// ContribLayers.cpp.
+llvm::LogicalResult buildBiasGelu(NodeContext &c);
+llvm::LogicalResult buildQuickGelu(NodeContext &c);
+llvm::LogicalResult buildFusedMatMul(NodeContext &c);
+llvm::LogicalResult buildFusedGemm(NodeContext &c);
+llvm::LogicalResult buildFusedConv(NodeContext &c);
+llvm::LogicalResult buildSkipLayerNorm(NodeContext &c);
+llvm::LogicalResult buildEmbedLayerNorm(NodeContext &c);
+llvm::LogicalResult buildMatMulNBits(NodeContext &c);
+
 // ControlFlow.cpp.
 llvm::LogicalResult buildIf(NodeContext &c);
 llvm::LogicalResult buildLoop(NodeContext &c);

@@ -10,11 +10,17 @@ target_compile_options(PartitaOnnxProto PRIVATE -w)
 partita_add_library(PartitaNNImport
   ApplyRestoration.cpp
   Attention.cpp
+  ClassicalMl.cpp
   Constant.cpp
   Constants.cpp
+  ContribAttention.cpp
+  ContribLayers.cpp
   ControlFlow.cpp
+  ConverterLosses.cpp
   Cumulative.cpp
   DataInputs.cpp
+  Dequantize.cpp
+  DequantizeBlocks.cpp
   Einsum.cpp
   Evaluate.cpp
   Expr.cpp
@@ -28,14 +34,17 @@ partita_add_library(PartitaNNImport
   GraphEditor.cpp
   GridSample.cpp
   HubSource.cpp
+  ImportOnnx.cpp
   Importer.cpp
   IndexMap.cpp
   Indexing.cpp
   InitialValues.cpp
   InputLimits.cpp
+  Interface.cpp
   Layers.cpp
   LinearAttention.cpp
   Losses.cpp
+  MapSamples.cpp
   ModuleState.cpp
   Movement.cpp
   NeededOutputs.cpp
@@ -44,6 +53,7 @@ partita_add_library(PartitaNNImport
   OperatorTable.cpp
   Padding.cpp
   Pointwise.cpp
+  QuantizedTensor.cpp
   Random.cpp
   Ranking.cpp
   Recurrent.cpp
@@ -51,12 +61,18 @@ partita_add_library(PartitaNNImport
   Resize.cpp
   Restoration.cpp
   RestoreParameters.cpp
+  RestoreSharing.cpp
   RestoreTorchScript.cpp
   RestoreTrainingMode.cpp
   Sequences.cpp
   Slicing.cpp
+  StandardNode.cpp
+  StoredTensors.cpp
   Subgraphs.cpp
+  Support.cpp
   TensorData.cpp
+  TensorRoles.cpp
+  TensorUses.cpp
   TorchMetadata.cpp
   Unfold.cpp
   Unpooling.cpp

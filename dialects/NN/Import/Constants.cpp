@@ -148,7 +148,8 @@ LogicalResult buildRange(NodeContext &c) {
   for (unsigned i = 0; i < 3; ++i) {
     parts[i] = c.fixedInput(i);
     if (!parts[i])
-      return c.error(c.describe(i) + " is not known at compile time");
+      return c.error(c.describe(i) + " is not known at compile time" +
+                     c.getImporter().adviseOnInputs(c.inputValue(i)->value));
     if (parts[i]->size() != 1 || failed(c.requireSameElements(0, i)))
       return c.hasFailed() ? failure()
                            : c.error(c.describe(i) + " is no scalar");

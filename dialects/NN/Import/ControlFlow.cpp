@@ -24,11 +24,13 @@ std::optional<bool> decide(NodeContext &c, OnnxValue &condition) {
   const Constant *known = c.getImporter().evaluate(condition);
   if (known && known->size() == 1)
     return known->numberAt(0) != 0;
+  std::string advice = c.getImporter().adviseOnInputs(condition.value);
+  if (advice.empty())
+    advice = "; a training program has a fixed order of layers, so compute it "
+             "from constants and shapes, or choose between results with Where";
   (void)c.error("the condition " + quote(condition.name) + " from " +
-                condition.origin +
-                " is not one value known at compile time; a training program "
-                "has a fixed order of layers, so compute it from constants and "
-                "shapes, or choose between results with Where");
+                condition.origin + " is not one value known at compile time" +
+                advice);
   return std::nullopt;
 }
 

@@ -12,6 +12,8 @@
 
 #include "dialects/NN/Import/Importer.h"
 
+#include "dialects/NN/IR/NamePatterns.h"
+
 #include "llvm/ADT/STLExtras.h"
 #include <set>
 
@@ -23,28 +25,26 @@ using onnx::ValueInfoProto;
 namespace partita::nn::importer {
 namespace {
 
-/// A dimension of a data input before its size is known.
+/// A dimension of a data input.
 struct Dimension {
-  /// Size in the file, or -1.
-  int64_t fixed = -1;
-  /// What the user calls it: its symbol, or INPUT[AXIS].
-  std::string name;
+  /// INPUT[AXIS], and the symbol that it shares with others, if any.
+  std::string place, symbol;
+  /// The size by the file or a flag.
+  std::optional<int64_t> size = std::nullopt;
+  /// True if the file has the size, or --shape stands in for it.
+  bool isFixed = false;
+
+  const std::string &name() const { return symbol.empty() ? place : symbol; }
+  bool isCalledBatch() const {
+    return StringRef(symbol).starts_with_insensitive("batch");
+  }
 };
 
-Dimension readDimension(const ValueInfoProto &input, int axis) {
-  const TensorShapeProto::Dimension &proto =
-      input.type().tensor_type().shape().dim(axis);
-  Dimension dimension;
-  if (proto.has_dim_param() && !proto.dim_param().empty()) {
-    dimension.name = proto.dim_param();
-    return dimension;
-  }
-  dimension.name = input.name() + "[" + std::to_string(axis) + "]";
-  // Old exporters write 0 or -1 for a batch that is not fixed.
-  if (proto.has_dim_value() && proto.dim_value() >= (axis == 0 ? 1 : 0))
-    dimension.fixed = proto.dim_value();
-  return dimension;
-}
+struct DeclaredInput {
+  const ValueInfoProto *proto;
+  std::vector<Dimension> dims = {};
+  std::optional<int64_t> batchAxis = std::nullopt;
+};
 
 /// Resolves one model's inputs.
 class Resolver {
@@ -52,27 +52,51 @@ public:
   Resolver(const ImportOptions &options, Reporter &reporter)
       : options(options), reporter(reporter), sizes(options.dims) {}
 
-  DataInputs resolve(const Graph &graph);
+  DataInputs resolve(const Graph &graph, bool replacesBatch);
 
 private:
-  bool checkKind(const ValueInfoProto &input);
-  void bindBatch(const Graph &graph);
-  void resolveInput(const ValueInfoProto &input);
-  void reportUnbound();
-  void reportUnused();
+  bool checkKind(const Graph &graph, const ValueInfoProto &input);
+  DeclaredInput declare(const ValueInfoProto &input);
+  void applyShape(DeclaredInput &input, ArrayRef<int64_t> shape);
+  std::optional<int64_t> sizeOf(const Dimension &dimension) const;
+  void findBatchAxes(ArrayRef<DeclaredInput *> inputs);
+  void bindBatch(ArrayRef<DeclaredInput *> inputs, bool replacesBatch);
+  void addInput(const DeclaredInput &input);
+  std::optional<Constant> fixedValue(const std::string &name,
+                                     RankedTensorType type);
+  void reportUnused(ArrayRef<std::string> inputs);
 
   const ImportOptions &options;
   Reporter &reporter;
   DataInputs result;
   std::map<std::string, int64_t> sizes;
-  /// Names of all symbolic dimensions of the model.
-  std::set<std::string> known;
-  /// Dimensions without a size, with the inputs that have them.
-  std::map<std::string, std::vector<std::string>> unbound;
-  std::set<std::string> leading;
+  /// What --dim may name, and what a message lists of that.
+  std::set<std::string> known, listed;
+  /// Dimensions whose missing size has been reported.
+  std::set<std::string> unbound;
 };
 
-bool Resolver::checkKind(const ValueInfoProto &input) {
+/// True if an input is at most moved before it is cast, as bytes of images are.
+bool isOnlyCast(const Graph &graph, StringRef input) {
+  llvm::StringSet<> same = {input};
+  for (const GraphNode &node : graph.getNodes()) {
+    StringRef op = node.proto->op_type();
+    if (op == "Cast" || op == "Shape" ||
+        none_of(node.reads,
+                [&](StringRef name) { return same.contains(name); }))
+      continue;
+    if (!is_contained<StringRef>({"Identity", "Transpose", "Reshape", "Slice",
+                                  "Gather", "Squeeze", "Unsqueeze"},
+                                 op))
+      return false;
+    same.insert(node.proto->output(0));
+  }
+  return none_of(graph.getOutputs(), [&](const ValueInfoProto *output) {
+    return same.contains(output->name());
+  });
+}
+
+bool Resolver::checkKind(const Graph &graph, const ValueInfoProto &input) {
   if (!input.type().has_tensor_type()) {
     reporter.error("input " + quote(input.name()) +
                    " is no tensor; sequences, maps and optional values cannot "
@@ -81,114 +105,267 @@ bool Resolver::checkKind(const ValueInfoProto &input) {
   }
   int dataType = input.type().tensor_type().elem_type();
   Type elementType = elementTypeOf(reporter.getContext(), dataType);
-  if (!elementType || elementType.isUnsignedInteger()) {
+  if (!elementType ||
+      (elementType.isUnsignedInteger() &&
+       !(elementType.isInteger(8) && isOnlyCast(graph, input.name())))) {
     reporter.error("input " + quote(input.name()) + " has elements of type " +
                    dataTypeName(dataType) +
                    ", expected floating-point numbers, signed integers or "
                    "booleans; convert the data before the model");
     return false;
   }
-  if (!input.type().tensor_type().has_shape()) {
+  if (!input.type().tensor_type().has_shape() &&
+      !options.shapes.count(input.name()) &&
+      !options.fixedInputs.count(input.name())) {
     reporter.error("input " + quote(input.name()) +
-                   " has no shape; export the model with shapes, the rank at "
-                   "least");
+                   " has no shape; give it as in --shape " +
+                   quote(input.name() + "=Nx3x224x224"));
     return false;
   }
   return true;
 }
 
-void Resolver::bindBatch(const Graph &graph) {
-  for (const ValueInfoProto *input : graph.getInputs()) {
-    if (input->type().tensor_type().shape().dim_size() == 0)
-      continue;
-    Dimension first = readDimension(*input, 0);
-    if (first.fixed >= 0) {
-      // The first fixed batch is the model's.
-      if (options.batch > 0 && result.replacedBatch == 0 && leading.empty() &&
-          first.fixed != options.batch)
-        result.replacedBatch = first.fixed;
-      leading.insert(first.name);
-      continue;
+DeclaredInput Resolver::declare(const ValueInfoProto &proto) {
+  DeclaredInput input{&proto};
+  for (auto [axis, dim] : enumerate(proto.type().tensor_type().shape().dim())) {
+    Dimension &each = input.dims.emplace_back(Dimension{
+        proto.name() + "[" + std::to_string(axis) + "]", dim.dim_param()});
+    // Old exporters write 0 or -1 for a batch that is not fixed.
+    each.isFixed =
+        dim.has_dim_value() && dim.dim_value() >= (axis == 0 ? 1 : 0);
+    each.size = each.isFixed ? dim.dim_value() : sizeOf(each);
+    known.insert({each.place, each.name()});
+    // A "?" says that a size is open, and not that it equals another.
+    if (is_contained<StringRef>({"?", "-1", "None"}, each.symbol))
+      each.symbol.clear();
+    if (!each.isFixed)
+      listed.insert(each.name());
+    else if (sizeOf(each).value_or(*each.size) != *each.size)
+      reporter.error("dimension " + Twine(axis) + " of input " +
+                     quote(proto.name()) + " is fixed to " + Twine(*each.size) +
+                     ", but --dim sets it to " + Twine(*sizeOf(each)));
+  }
+  if (auto given = options.shapes.find(proto.name());
+      given != options.shapes.end())
+    applyShape(input, given->second);
+  for (const Dimension &each : input.dims)
+    if (each.size && !each.symbol.empty())
+      sizes.try_emplace(each.symbol, *each.size);
+  return input;
+}
+
+void Resolver::applyShape(DeclaredInput &input, ArrayRef<int64_t> shape) {
+  const std::string &name = input.proto->name();
+  if (!input.proto->type().tensor_type().has_shape())
+    for (size_t axis = 0; axis < shape.size(); ++axis)
+      input.dims.push_back({name + "[" + std::to_string(axis) + "]", ""});
+  if (shape.size() != input.dims.size())
+    return reporter.error("--shape: input " + quote(name) + " has " +
+                          Twine(input.dims.size()) + " dimensions, found " +
+                          Twine(shape.size()));
+  for (auto [axis, each, size] : enumerate(input.dims, shape)) {
+    if (size < 0) {
+      input.batchAxis = axis;
+    } else if (each.isFixed && each.size != size) {
+      reporter.error("dimension " + Twine(axis) + " of input " + quote(name) +
+                     " is fixed to " + Twine(*each.size) +
+                     ", but --shape sets it to " + Twine(size) +
+                     "; write N for the batch");
+    } else {
+      each.size = size;
+      each.isFixed = true;
     }
-    leading.insert(first.name);
-    if (options.batch == 0)
+  }
+}
+
+std::optional<int64_t> Resolver::sizeOf(const Dimension &dimension) const {
+  for (const std::string *name : {&dimension.place, &dimension.symbol})
+    if (auto found = sizes.find(*name); found != sizes.end())
+      return found->second;
+  // The length of a decoder's mask is "past_length + length".
+  int64_t sum = 0;
+  for (StringRef term : split(dimension.symbol, '+')) {
+    auto found = sizes.find(term.trim().str());
+    if (found == sizes.end() || AddOverflow(sum, found->second, sum))
+      return std::nullopt;
+  }
+  return dimension.symbol.empty() ? std::nullopt : std::optional(sum);
+}
+
+void Resolver::findBatchAxes(ArrayRef<DeclaredInput *> inputs) {
+  auto choose = [](DeclaredInput &input, auto fits) {
+    if (auto found = find_if(input.dims, fits);
+        !input.batchAxis && found != input.dims.end())
+      input.batchAxis = found - input.dims.begin();
+  };
+  auto mayBeBatch = [&](const Dimension &each) {
+    return options.batch == 0 ||
+           each.size.value_or(options.batch) == options.batch;
+  };
+  for (DeclaredInput *input : inputs)
+    choose(*input, [&](const Dimension &each) {
+      return each.isCalledBatch() && mayBeBatch(each);
+    });
+  auto isOpen = [&](const Dimension &each) {
+    return !each.size && !sizeOf(each);
+  };
+  // The first input that leaves its batch open says what the batch is.
+  const auto *open = find_if(inputs, [&](const DeclaredInput *each) {
+    return each->batchAxis ||
+           (!each->dims[0].isFixed && mayBeBatch(each->dims[0]));
+  });
+  DeclaredInput &leader = open == inputs.end() ? *inputs.front() : **open;
+  // So it is with [time, N, features] once --dim has given the time.
+  if (leader.dims[0].size.value_or(1) > 1 && options.batch > 0 &&
+      count_if(leader.dims, isOpen) == 1)
+    choose(leader, [&](const Dimension &each) {
+      bool isUsual = each.symbol == "N" || each.symbol == "B";
+      return isOpen(each) && !leader.dims[0].isFixed &&
+             (isUsual ? leader.dims[0].symbol != "B"
+                      : !mayBeBatch(leader.dims[0]));
+    });
+  leader.batchAxis = leader.batchAxis.value_or(0);
+  const Dimension &batch = leader.dims[*leader.batchAxis];
+
+  for (DeclaredInput *input : inputs) {
+    choose(*input, [&](const Dimension &each) {
+      return !each.symbol.empty() && each.symbol == batch.symbol;
+    });
+    const Dimension &first = input->dims[0];
+    if (isOpen(first) || count_if(input->dims, isOpen) == 1)
+      choose(*input, [&](const Dimension &each) {
+        return isOpen(each) && (&each == &first || each.symbol.empty() ||
+                                StringRef(each.symbol).starts_with("unk"));
+      });
+    choose(*input, [&](const Dimension &each) {
+      if (&each != &first)
+        return batch.size == 1 && each.size == 1;
+      return each.size == batch.size.value_or(options.batch) ||
+             (input == inputs.front() && !batch.size);
+    });
+  }
+}
+
+void Resolver::bindBatch(ArrayRef<DeclaredInput *> inputs, bool replacesBatch) {
+  SmallVector<Dimension *> axes;
+  for (DeclaredInput *input : inputs)
+    if (input->batchAxis)
+      axes.push_back(&input->dims[*input->batchAxis]);
+  std::optional<int64_t> size;
+  if (options.batch > 0)
+    size = options.batch;
+  for (const Dimension *each : axes) {
+    if (!each->size || each->size == size)
       continue;
-    auto [entry, isNew] = sizes.try_emplace(first.name, options.batch);
-    if (!isNew && entry->second != options.batch)
-      reporter.error("the batch dimension " + quote(first.name) + " is " +
-                     Twine(entry->second) + " by --dim and " +
+    if (!size)
+      size = each->size;
+    else if (options.batch > 0 && each->isFixed && result.tracedBatch == 0)
+      result.tracedBatch = *each->size;
+    else if (options.batch > 0 && !each->isFixed &&
+             each->size != result.tracedBatch &&
+             unbound.insert(each->name()).second)
+      reporter.error("the batch dimension " + quote(each->name()) + " is " +
+                     Twine(*each->size) + " by --dim and " +
                      Twine(options.batch) +
                      " by --batch; give one of them, or the same size");
   }
-}
-
-void Resolver::resolveInput(const ValueInfoProto &input) {
-  SmallVector<int64_t> shape;
-  int rank = input.type().tensor_type().shape().dim_size();
-  for (int axis = 0; axis < rank; ++axis) {
-    Dimension dimension = readDimension(input, axis);
-    if (dimension.fixed >= 0) {
-      if (auto given = sizes.find(dimension.name); given != sizes.end()) {
-        known.insert(dimension.name);
-        reporter.error("dimension " + Twine(axis) + " of input " +
-                       quote(input.name()) + " is fixed to " +
-                       Twine(dimension.fixed) + ", but --dim sets it to " +
-                       Twine(given->second));
-      }
-      bool isBatch = axis == 0 && result.replacedBatch != 0 &&
-                     dimension.fixed == result.replacedBatch;
-      shape.push_back(isBatch ? options.batch : dimension.fixed);
-      continue;
-    }
-    known.insert(dimension.name);
-    auto size = sizes.find(dimension.name);
-    if (size == sizes.end()) {
-      unbound[dimension.name].push_back(input.name());
-      shape.push_back(1);
-      continue;
-    }
-    if (size->second <= 0)
-      reporter.error("--dim " + dimension.name + "=" + Twine(size->second) +
-                     ": expected a size of 1 or more");
-    shape.push_back(std::max<int64_t>(size->second, 1));
-  }
-  Type elementType = elementTypeOf(reporter.getContext(),
-                                   input.type().tensor_type().elem_type());
-  Expected<RankedTensorType> type = checkedType(shape, elementType);
-  if (!type) {
-    reporter.error("input " + quote(input.name()) + ": " +
-                   toString(type.takeError()));
+  if (!size)
     return;
-  }
-  result.inputs.push_back({&input, *type, /*hasBatch=*/false});
+  if (*size == 0)
+    reporter.error("the batch dimension " + quote(axes.front()->name()) +
+                   " is 0, expected a size of 1 or more");
+  result.batch =
+      result.tracedBatch != 0 && !replacesBatch ? result.tracedBatch : *size;
+  for (Dimension *each : axes)
+    if (!each->size || options.batch > 0)
+      each->size = sizes[each->name()] = result.batch;
 }
 
-void Resolver::reportUnbound() {
-  for (const auto &[name, inputs] : unbound) {
-    std::string flag = leading.count(name) ? "--batch N" : "";
-    if (!flag.empty())
-      flag += " or ";
-    reporter.error("the size of dimension " + quote(name) + " of input " +
-                   quote(inputs.front()) + " is not known; set it with " +
-                   flag + "--dim " + name + "=N");
-  }
+std::optional<Constant> Resolver::fixedValue(const std::string &name,
+                                             RankedTensorType type) {
+  if (type.getNumElements() == 0)
+    return Constant::splat(type, 0);
+  auto given = options.fixedInputs.find(name);
+  if (given == options.fixedInputs.end())
+    return std::nullopt;
+  const std::vector<double> &numbers = given->second;
+  Type element = type.getElementType();
+  auto isElement = [&](double x) {
+    return isa<FloatType>(element) ||
+           (std::abs(x) < 0x1p53 && double(wrapTo(element, int64_t(x))) == x);
+  };
+  if (!all_of(numbers, isElement))
+    reporter.error("--set-input: input " + quote(name) +
+                   " has elements of type " +
+                   dataTypeName(dataTypeOf(element)) +
+                   ", which cannot hold these numbers");
+  else if (numbers.size() == 1)
+    return Constant::splat(type, numbers.front());
+  else if (int64_t(numbers.size()) == type.getNumElements())
+    return Constant::ofFloats(type.clone(Float64Type::get(type.getContext())),
+                              numbers)
+        .castTo(element);
+  else
+    reporter.error("--set-input: found " + Twine(numbers.size()) +
+                   " numbers, expected one, or one for each element of input " +
+                   quote(name) + " of shape " + shapeText(type.getShape()));
+  return std::nullopt;
 }
 
-void Resolver::reportUnused() {
-  for (const auto &[name, size] : options.dims) {
-    if (known.count(name))
+void Resolver::addInput(const DeclaredInput &input) {
+  const std::string &name = input.proto->name();
+  SmallVector<int64_t> shape;
+  for (auto [axis, each] : enumerate(input.dims)) {
+    std::optional<int64_t> size = each.size ? each.size : sizeOf(each);
+    if (!size && axis == 0 && result.batch > 0)
+      size = result.batch;
+    shape.push_back(std::max<int64_t>(size.value_or(1), 0));
+    if (size && *size < 0)
+      reporter.error("--dim " + each.name() + "=" + Twine(*size) +
+                     ": expected a size of 0 or more");
+    if (size || !unbound.insert(each.name()).second)
       continue;
-    std::string names;
-    raw_string_ostream stream(names);
-    llvm::interleaveComma(known, stream);
-    reporter.error("--dim " + name + "=" + Twine(size) +
-                   ": the model has no symbolic dimension of this name; it "
-                   "has " +
-                   (known.empty() ? "none" : StringRef(names)));
+    std::string flag = each.name() + "=N";
+    reporter.error(
+        "the size of dimension " + quote(each.name()) + " of input " +
+        quote(name) + " is not known; set it with " +
+        (input.batchAxis == int64_t(axis) ? "--batch N or " : "") + "--dim " +
+        (StringRef(flag).contains(' ') ? quote(flag) : flag) +
+        (StringRef(name).starts_with("past") ? ", where 0 is an empty past"
+                                             : ""));
   }
+  int dataType = input.proto->type().tensor_type().elem_type();
+  if (dataType == onnx::TensorProto::UINT8)
+    dataType = onnx::TensorProto::INT32;
+  Expected<RankedTensorType> type =
+      checkedType(shape, elementTypeOf(reporter.getContext(), dataType));
+  if (!type)
+    return reporter.error("input " + quote(name) + ": " +
+                          toString(type.takeError()));
+  bool hasBatch = input.batchAxis && shape[*input.batchAxis] == result.batch;
+  result.inputs.push_back({input.proto, *type,
+                           hasBatch ? input.batchAxis : std::nullopt,
+                           fixedValue(name, *type)});
 }
 
-DataInputs Resolver::resolve(const Graph &graph) {
+void Resolver::reportUnused(ArrayRef<std::string> inputs) {
+  for (const auto &[name, size] : options.dims)
+    if (!known.count(name))
+      reporter.error("--dim " + name + "=" + Twine(size) +
+                     ": the model has no symbolic dimension of this name; it "
+                     "has " +
+                     (listed.empty() ? "none" : join(listed, ", ")));
+  auto check = [&](StringRef flag, const auto &byInput) {
+    for (const std::string &name : make_first_range(byInput))
+      if (!is_contained(inputs, name))
+        reporter.error(flag + ": the model has no input " + quote(name) + "; " +
+                       nearNames("inputs", name, inputs));
+  };
+  check("--shape", options.shapes);
+  check("--set-input", options.fixedInputs);
+}
+
+DataInputs Resolver::resolve(const Graph &graph, bool replacesBatch) {
   if (options.batch < 0)
     reporter.error("--batch " + Twine(options.batch) +
                    ": expected a size of 1 or more");
@@ -197,35 +374,38 @@ DataInputs Resolver::resolve(const Graph &graph) {
                    "initializer");
   bool usable = true;
   for (const ValueInfoProto *input : graph.getInputs())
-    usable &= checkKind(*input);
+    usable &= checkKind(graph, *input);
   if (!usable)
     return result;
-  bindBatch(graph);
-  for (const ValueInfoProto *input : graph.getInputs())
-    resolveInput(*input);
-  for (const ValueInfoProto *input : graph.getDroppedInputs())
-    for (int i = 0; i < input->type().tensor_type().shape().dim_size(); ++i)
-      known.insert(readDimension(*input, i).name);
-  reportUnbound();
-  reportUnused();
-
-  // The batch is the first dimension of the first input that has one; other
-  // inputs share it when theirs has the same size.
-  for (DataInput &input : result.inputs) {
-    if (input.type.getRank() == 0)
-      continue;
-    if (result.batch == 0)
-      result.batch = input.type.getDimSize(0);
-    input.hasBatch = input.type.getDimSize(0) == result.batch;
+  std::vector<DeclaredInput> inputs;
+  std::vector<std::string> names;
+  for (const auto *list : {&graph.getInputs(), &graph.getDroppedInputs()})
+    for (const ValueInfoProto *input : *list) {
+      inputs.push_back(declare(*input));
+      names.push_back(input->name());
+    }
+  inputs.resize(graph.getInputs().size());
+  SmallVector<DeclaredInput *> data;
+  for (DeclaredInput &input : inputs)
+    if (!input.dims.empty() && !options.fixedInputs.count(input.proto->name()))
+      data.push_back(&input);
+  if (!data.empty()) {
+    findBatchAxes(data);
+    bindBatch(data, replacesBatch);
+  } else if (!options.fixedInputs.empty()) {
+    reporter.error("--set-input leaves no input for the data");
   }
+  for (const DeclaredInput &input : inputs)
+    addInput(input);
+  reportUnused(names);
   return result;
 }
 
 } // namespace
 
 DataInputs resolveInputs(const Graph &graph, const ImportOptions &options,
-                         Reporter &reporter) {
-  return Resolver(options, reporter).resolve(graph);
+                         Reporter &reporter, bool replacesBatch) {
+  return Resolver(options, reporter).resolve(graph, replacesBatch);
 }
 
 } // namespace partita::nn::importer

@@ -157,9 +157,10 @@ Graph::Opsets Graph::readOpsets(
   Opsets opsets;
   for (const OperatorSetIdProto &import : imports) {
     StringRef domain = canonicalDomain(import.domain());
-    if (!opsets.try_emplace(domain, import.version()).second)
+    if (opsets.try_emplace(domain, import.version()).first->second !=
+        import.version())
       reporter.error("the opset of domain " + quote(domain) +
-                     " is imported twice");
+                     " is imported twice, in different versions");
     if (!domain.empty())
       continue;
     if (import.version() < kOldestOpset)
@@ -168,10 +169,10 @@ Graph::Opsets Graph::readOpsets(
                      Twine(kNewestOpset) +
                      "; convert the model with onnx.version_converter");
     else if (import.version() > kNewestOpset)
-      reporter.error("unsupported opset " + Twine(import.version()) +
-                     ", expected " + Twine(kOldestOpset) + " to " +
-                     Twine(kNewestOpset) +
-                     "; export the model again with an older opset");
+      reporter.error(
+          "unsupported opset " + Twine(import.version()) + ", expected " +
+          Twine(kOldestOpset) + " to " + Twine(kNewestOpset) +
+          "; convert the model to an older one with onnx.version_converter");
   }
   return opsets;
 }
@@ -193,6 +194,9 @@ void Graph::expand(const NodeProto &node, const Opsets &opsets,
     GraphNode entry;
     entry.proto = &node;
     entry.opset = opsets.lookup(canonicalDomain(node.domain()));
+    // Subgraphs do not list the other domains, and optimisers may forget to.
+    if (entry.opset == 0 && !canonicalDomain(node.domain()).empty())
+      entry.opset = 1;
     entry.reads = readsOf(node);
     nodes.push_back(entry);
     return;

@@ -96,6 +96,8 @@ public:
   }
   /// How many nodes read `name`; a graph output counts as one.
   unsigned countReads(llvm::StringRef name) const { return reads.lookup(name); }
+  bool isNested() const { return isSubgraph; }
+
   /// Whether a node that is needed, or an output, reads `name`.
   bool isNeeded(llvm::StringRef name) const { return needed.contains(name); }
 

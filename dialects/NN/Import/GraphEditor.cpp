@@ -203,7 +203,6 @@ NodeProto &GraphEditor::addNode(StringRef opType, ArrayRef<std::string> inputs,
 
 std::string GraphEditor::reshape(const std::string &value,
                                  ArrayRef<int64_t> shape) {
-  // An open first dimension cannot be mistaken for the file's batch.
   SmallVector<int64_t> target(shape);
   if (!target.empty())
     target.front() = -1;

@@ -36,17 +36,31 @@ enum class DropoutMode {
   off
 };
 
+/// What a stored tensor is to training. `tied` is a weight that stays one,
+/// although several layers share it and it looks merged by accident.
+enum class TensorRole { weight, constant, tied };
+inline constexpr llvm::StringRef kTensorRoleNames[] = {"weight", "constant",
+                                                       "tied"};
+
 /// What the user chooses about an import.
 struct ImportOptions {
-  /// Sizes of symbolic dimensions by name; a dimension without a name is
-  /// called INPUT[AXIS].
+  /// Sizes of symbolic dimensions, by name or as INPUT[AXIS].
   std::map<std::string, int64_t> dims;
+  /// Whole shapes by the names of inputs. The size -1 marks the batch.
+  std::map<std::string, std::vector<int64_t>> shapes;
+  /// Inputs that are no data: one number for all elements, or one for each.
+  std::map<std::string, std::vector<double>> fixedInputs;
   /// Global batch: the size of the data inputs' first dimension, where that is
   /// symbolic or differs. 0: what the file says.
   int64_t batch = 0;
   /// Train floating-point results of Constant and ConstantOfShape nodes of two
   /// and more elements, and rank-0 initializers.
   bool trainConstants = false;
+  /// Train the initializers of the main graph whatever they are used for, as
+  /// releases up to 0.2.0 did.
+  bool findsWeightsByStorage = false;
+  /// Roles of the tensors whose names match a pattern; the last match wins.
+  std::vector<std::pair<std::string, TensorRole>> roles;
   /// Rule for the initial values of all variables; empty: those of the file.
   /// One of he_normal, he_uniform, xavier_normal, xavier_uniform,
   /// lecun_normal, normal:STD, uniform:A, zeros.
@@ -73,6 +87,18 @@ struct ImportOptions {
   bool remapIndices = true;
 };
 
+/// Tensors that have one role for one reason.
+struct RoleGroup {
+  /// "weight", "constant" or "separate".
+  llvm::StringRef role;
+  /// The other role, as --role spells it.
+  llvm::StringRef alternative;
+  llvm::StringRef reason;
+  bool isDoubtful = false;
+  std::vector<std::string> names = {};
+  int64_t elements = 0;
+};
+
 /// What an import did.
 struct ImportReport {
   /// Nodes of the graph, after local functions were inlined; each is
@@ -82,6 +108,8 @@ struct ImportReport {
   int64_t folded = 0;
   /// Names of the variables that will be trained, in order of first use.
   std::vector<std::string> parameters;
+  /// Empty if the export has recorded all roles.
+  std::vector<RoleGroup> roles;
   /// What `partita-torch export` has exported the model for, as "causal-lm".
   std::string task;
   /// True if the weights stay in the files of the Hub.

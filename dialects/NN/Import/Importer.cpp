@@ -41,9 +41,9 @@ StringRef modelNameOf(StringRef path) { return sys::path::stem(path); }
 
 Importer::Importer(const ModelFile &file, const Graph &graph,
                    const ImportOptions &options, Reporter &reporter,
-                   ImportReport &report)
+                   ImportReport &report, Lessons &lessons)
     : file(file), graph(graph), options(options), reporter(reporter),
-      builder(reporter.getContext()), report(report) {}
+      lessons(lessons), builder(reporter.getContext()), report(report) {}
 
 //===----------------------------------------------------------------------===//
 // Values and variables
@@ -80,6 +80,8 @@ std::shared_ptr<OnnxValue> Importer::lookup(StringRef name) {
     value->trainable |= known && known->isLoadable &&
                         !type->getElementType().isUnsignedInteger() &&
                         type->getNumElements() > 0;
+    value->trainable &= type->getNumElements() > 0;
+    lessons.roles.admit(*value);
   }
   values[name] = value;
   return value;
@@ -90,6 +92,8 @@ void Importer::define(StringRef name, std::shared_ptr<OnnxValue> value) {
 }
 
 const Constant *Importer::evaluate(OnnxValue &value) {
+  if (!value.constant && !value.tensor && value.value)
+    lessons.roles.noteNeeded(value.value);
   if (value.constant || !value.tensor)
     return value.constant.get();
   Expected<Constant> constant = file.getConstant(*value.tensor);
@@ -121,19 +125,29 @@ Value Importer::readVariable(const OnnxValue &value, StringRef symbol,
   } else {
     initial = value.constant->toAttribute();
   }
+  Value read = readVariable(symbol, value.type, initial, role, purpose);
   Location loc = NameLoc::get(builder.getStringAttr(value.name));
+  read.setLoc(loc);
+  variableOf(symbol)->setLoc(loc);
+  restoreVariable(variableOf(symbol), value, file);
+  return read;
+}
+
+Value Importer::readVariable(StringRef symbol, RankedTensorType type,
+                             Attribute initial, Role role, Purpose purpose) {
+  if (Value read = reads.lookup(symbol))
+    return read;
+  Location loc = NameLoc::get(builder.getStringAttr(symbol));
   OpBuilder::InsertionGuard guard(builder);
   builder.setInsertionPoint(function);
-  auto variable =
-      builder.create<VariableOp>(loc, symbol, role, value.type, initial);
-  restoreVariable(variable, value, file);
+  auto variable = builder.create<VariableOp>(loc, symbol, role, type, initial);
   variableIndex[symbol] = variables.size();
   variables.push_back({variable, purpose});
   if (lastRead)
     builder.setInsertionPointAfter(lastRead);
   else
     builder.setInsertionPointToStart(&function.getBody().front());
-  auto read = builder.create<ReadOp>(loc, value.type, symbol);
+  auto read = builder.create<ReadOp>(loc, type, symbol);
   lastRead = read;
   reads[symbol] = read;
   return read;
@@ -184,75 +198,6 @@ Value Importer::materialize(OnnxValue &value, Purpose purpose, Location loc) {
 // The phases of an import
 //===----------------------------------------------------------------------===//
 
-bool Importer::checkSupport(const Graph &checked) {
-  int64_t before = reporter.count();
-  for (const GraphNode &node : checked.getNodes()) {
-    StringRef domain = canonicalDomain(node.proto->domain());
-    std::string opType = operatorName(*node.proto);
-    if (!domain.empty() && domain != kOwnDomain) {
-      StringRef advice =
-          domain == "com.microsoft"
-              ? "the model was optimised for inference with onnxruntime; "
-                "export it without optimisation"
-              : "only the standard domain ai.onnx and the model's own "
-                "functions are known";
-      reporter.error("unsupported op " + opType + " (node " + node.name +
-                     "); " + advice);
-      continue;
-    }
-    if (node.opset == 0 && domain.empty()) {
-      reporter.error(node.describe() +
-                     ": the model imports no opset of the standard "
-                     "domain");
-      continue;
-    }
-    const Operator *op = findOperator(opType, node.opset);
-    if (!op) {
-      StringRef advice = adviceFor(opType);
-      reporter.error("unsupported op " + opType + " (node " + node.name +
-                     ") at opset " + Twine(node.opset) +
-                     (advice.empty() ? "" : "; ") + advice);
-      continue;
-    }
-    unsigned inputs = node.proto->input_size();
-    unsigned outputs = node.proto->output_size();
-    for (unsigned i = 0; i < op->minInputs; ++i)
-      if (i >= inputs || node.proto->input(i).empty())
-        reporter.error(node.describe() + ": input " + Twine(i) + " is missing");
-    if (inputs > op->maxInputs)
-      reporter.error(node.describe() + ": " + Twine(inputs) +
-                     " inputs, expected at most " + Twine(op->maxInputs));
-    if (outputs > op->maxOutputs)
-      reporter.error(node.describe() + ": " + Twine(outputs) +
-                     " outputs, expected at most " + Twine(op->maxOutputs));
-  }
-  return reporter.count() == before;
-}
-
-void Importer::createFunction() {
-  SmallVector<Type> types;
-  for (const DataInput &input : data.inputs)
-    types.push_back(input.type);
-  builder.setInsertionPointToEnd(module->getBody());
-  function = builder.create<func::FuncOp>(
-      NameLoc::get(builder.getStringAttr(modelNameOf(*module->getName()))),
-      "forward", builder.getFunctionType(types, {}));
-  Block *body = function.addEntryBlock();
-  for (auto [index, input] : llvm::enumerate(data.inputs)) {
-    const std::string &name = input.proto->name();
-    function.setArgAttr(index, kNameAttr, builder.getStringAttr(name));
-    if (input.hasBatch)
-      function.setArgAttr(index, kBatchDimAttr, builder.getI64IntegerAttr(0));
-    auto value = std::make_shared<OnnxValue>();
-    value->name = name;
-    value->type = input.type;
-    value->origin = "the model's inputs";
-    value->value = body->getArgument(index);
-    define(name, std::move(value));
-  }
-  builder.setInsertionPointToEnd(body);
-}
-
 void Importer::importNode(const GraphNode &node) {
   NodeContext context(*this, node);
   for (StringRef input : node.reads) {
@@ -283,41 +228,6 @@ void Importer::importNode(const GraphNode &node) {
     ++(context.isRepresented() ? report.represented : report.folded);
 }
 
-void Importer::finishFunction() {
-  SmallVector<Value> results;
-  SmallVector<StringRef> names;
-  for (const onnx::ValueInfoProto *output : graph.getOutputs()) {
-    const std::string &name = output->name();
-    if (statisticResults.contains(name)) {
-      reporter.finding("output " + quote(name) +
-                       " is an updated running statistic; the training step "
-                       "updates it in place, so it is no output here");
-      continue;
-    }
-    std::shared_ptr<OnnxValue> value = lookup(name);
-    Location loc = NameLoc::get(builder.getStringAttr(name));
-    if (!value)
-      return;
-    Value result = materialize(*value, Purpose::other, loc);
-    if (!result)
-      return;
-    results.push_back(result);
-    names.push_back(name);
-  }
-  builder.create<func::ReturnOp>(NameLoc::get(builder.getStringAttr("outputs")),
-                                 results);
-  function.setType(builder.getFunctionType(function.getArgumentTypes(),
-                                           ValueRange(results).getTypes()));
-  for (auto [index, name] : llvm::enumerate(names))
-    function.setResultAttr(index, kNameAttr, builder.getStringAttr(name));
-  // Folding and decompositions leave operations behind that nothing reads.
-  for (Operation &op :
-       llvm::make_early_inc_range(llvm::reverse(function.front())))
-    if (!isa<ReadOp>(op) && isOpTriviallyDead(&op))
-      op.erase();
-  limitInputs(function);
-}
-
 void Importer::listFloat32Nodes() {
   SmallVector<StringRef> names;
   for (const GraphNode &node : graph.getNodes())
@@ -346,10 +256,9 @@ void Importer::demoteUntrained() {
     if (variable.op.getRole() != Role::parameter)
       continue;
     StringRef name = variable.op.getSymName();
-    if (reached.contains(reads.lookup(name).getDefiningOp())) {
-      report.parameters.push_back(name.str());
+    if (reached.contains(reads.lookup(name).getDefiningOp()) ||
+        lessons.roles.isOnTrial(name))
       continue;
-    }
     variable.op.setRole(Role::buffer);
     reporter.finding("weight " + quote(name) +
                      " reaches no output by floating-point values and is not "
@@ -387,34 +296,29 @@ void Importer::writeFindings() {
     else
       emitWarning(reporter.getFileLoc()) << losses;
   }
-  if (data.replacedBatch != 0)
-    reporter.finding("the file's fixed batch " + Twine(data.replacedBatch) +
-                     " was replaced by " + Twine(data.batch));
-  if (!rebatchedNodes.empty())
-    reporter.finding("the targets of " + Twine(rebatchedNodes.size()) +
-                     " Reshape nodes begin with the file's batch, which was "
-                     "replaced there, too (" +
-                     listNames(rebatchedNodes) + ")");
-  for (const auto &entry : values) {
-    const OnnxValue *value = entry.second.get();
-    if (value && value->tensor && value->value && !value->trainable &&
-        value->type.getRank() == 0 && graph.getInitializer(value->name) &&
-        !file.restoration.untrained.contains(value->name) &&
-        isa<FloatType>(value->type.getElementType()))
-      constantScalars.insert(value->name);
-  }
-  for (const std::string &name : constantScalars)
-    reporter.finding("initializer " + quote(name) +
-                     " is a single number and is not trained; "
-                     "--train-constants trains it");
+  if (data.tracedBatch != 0)
+    reporter.finding("the file's fixed batch " + Twine(data.tracedBatch) +
+                     " was replaced by " + Twine(options.batch));
+  if (!file.quantization.empty())
+    reporter.finding(file.quantization);
+  if (int64_t packed = count_if(variables, [](const Variable &each) {
+        return each.op->hasAttr(kPackedAsAttr);
+      }))
+    reporter.finding(Twine(packed) +
+                     " matrices stay in the 4 bits of the file and are frozen; "
+                     "--lora all-linear=8 trains adapters for them");
+  for (const auto &entry : values)
+    if (entry.second)
+      lessons.roles.noteFolded(*entry.second);
+  lessons.roles.describe(report, reporter);
 }
 
 OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   report.nodes = graph.getNodeCount();
   report.folded =
       graph.getNodeCount() - static_cast<int64_t>(graph.getNodes().size());
-  bool supported = checkSupport(graph);
-  data = resolveInputs(graph, options, reporter);
+  bool supported = checkSupport(graph, reporter);
+  data = resolveInputs(graph, options, reporter, lessons.targets.has_value());
   if (!supported || reporter.failed())
     return nullptr;
 
@@ -437,19 +341,31 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
   createFunction();
   for (const GraphNode &node : graph.getNodes())
     importNode(node);
-  if (reporter.failed() && data.replacedBatch != 0)
+  if (reporter.failed() && lessons.targets)
     reporter.error("the file was exported for a fixed batch of " +
-                   Twine(data.replacedBatch) +
-                   ", which its shapes may rely on; export it with a dynamic "
-                   "batch dimension or with a batch of " +
-                   Twine(data.batch));
-  if (reporter.failed())
+                   Twine(data.tracedBatch) +
+                   ", which its shapes rely on; train it with --batch " +
+                   Twine(data.tracedBatch) +
+                   ", or export it with a dynamic batch or a batch of 1");
+  if (reporter.failed()) {
+    lessons.mustRepeat = lessons.roles.foldNeeded();
     return nullptr;
+  }
+  if (data.tracedBatch > 1 && !lessons.targets) {
+    learnTargets();
+    return nullptr;
+  }
   finishFunction();
   if (reporter.failed())
     return nullptr;
   listFloat32Nodes();
   demoteUntrained();
+  lessons.mustRepeat = lessons.roles.decide(function.front(), variables);
+  if (lessons.mustRepeat)
+    return nullptr;
+  for (Variable &variable : variables)
+    if (variable.op.getRole() == Role::parameter)
+      report.parameters.push_back(variable.op.getSymName().str());
   applyInitRules(variables, options, reporter);
   completeState();
   recordSettings();
@@ -470,31 +386,3 @@ OwningOpRef<ModuleOp> Importer::run(StringRef name) {
 }
 
 } // namespace partita::nn::importer
-
-namespace partita::nn {
-
-OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
-                                 const ImportOptions &options,
-                                 ImportReport &report) {
-  using namespace importer;
-  context.loadDialect<NNDialect, func::FuncDialect>();
-  report = ImportReport();
-  Reporter reporter(&context, path, report.findings);
-  Expected<std::unique_ptr<ModelFile>> file = ModelFile::open(path, &context);
-  if (!file) {
-    reporter.error(toString(file.takeError()));
-    return nullptr;
-  }
-  restoreModule(**file);
-  Graph graph((*file)->getModel(), reporter);
-  if (reporter.failed() && graph.getNodes().empty())
-    return nullptr;
-  return importNeededOutputs(
-      graph, options, reporter, report,
-      [&](const Graph &part, Reporter &errors, ImportReport &counts) {
-        return Importer(**file, part, options, errors, counts)
-            .run(modelNameOf(path));
-      });
-}
-
-} // namespace partita::nn

@@ -15,37 +15,57 @@
 #define PARTITA_DIALECTS_NN_IMPORT_IMPORTER_H
 
 #include "dialects/NN/Import/NodeContext.h"
-#include "dialects/NN/Import/TensorData.h"
+#include "dialects/NN/Import/TensorRoles.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include <set>
 
 namespace partita::nn::importer {
 
-/// A variable made by the import and what its first reader takes it for.
-struct Variable {
-  VariableOp op;
-  Purpose purpose = Purpose::other;
-};
-
 /// A data input with its sizes fixed.
 struct DataInput {
   const ::onnx::ValueInfoProto *proto;
   mlir::RankedTensorType type;
-  bool hasBatch = false;
+  std::optional<int64_t> batchAxis;
+  /// Set for an input that needs no data: it is empty, or a flag has fixed it.
+  std::optional<Constant> value;
 };
 
-/// The data inputs of the model and the global batch.
+/// The data inputs of the model and their batch.
 struct DataInputs {
   std::vector<DataInput> inputs;
-  /// Size of the batch, or 0 when no input has one.
+  /// The batch at which the nodes are imported, or 0 when no input has one.
   int64_t batch = 0;
   /// The fixed batch of the file, when the user asked for another one; else 0.
-  int64_t replacedBatch = 0;
+  int64_t tracedBatch = 0;
 };
 
-/// Fix all sizes of the data inputs; faults, all of them, go to the reporter.
+/// Fix all sizes of the data inputs; faults, all of them, go to the reporter. A
+/// fixed batch is kept, unless `replacesBatch` is set.
 DataInputs resolveInputs(const Graph &graph, const ImportOptions &options,
-                         Reporter &reporter);
+                         Reporter &reporter, bool replacesBatch);
+
+/// Makes a function of one sample compute each of `batch` samples. The caller
+/// erases the dead operations and updates the function's type.
+void mapOverSamples(mlir::func::FuncOp function, int64_t batch);
+
+/// What one import of a graph finds out for the next.
+struct Lessons {
+  TensorRoles roles;
+  /// For a fixed batch above 1: the shapes of Reshape nodes at the user's
+  /// batch.
+  std::optional<llvm::StringMap<llvm::SmallVector<int64_t>>> targets = {};
+  /// True if the import has stopped because it has learned something.
+  bool mustRepeat = false;
+};
+
+/// Identifies operators, connections and scalars, but not weights or metadata.
+std::string digestOfGraph(const ModelFile &file);
+
+/// Makes the tensor or node `name` the only output, unless it is an output.
+void cutModelAt(::onnx::GraphProto &graph, llvm::StringRef name);
+
+/// Reports operators that cannot be imported, each once, and malformed nodes.
+bool checkSupport(const Graph &graph, Reporter &reporter);
 
 /// Replace the initial values of variables by the rules of `options`.
 void applyInitRules(llvm::MutableArrayRef<Variable> variables,
@@ -77,7 +97,7 @@ class Importer {
 public:
   Importer(const ModelFile &file, const Graph &graph,
            const ImportOptions &options, Reporter &reporter,
-           ImportReport &report);
+           ImportReport &report, Lessons &lessons);
 
   /// Import; null after errors.
   mlir::OwningOpRef<mlir::ModuleOp> run(llvm::StringRef name);
@@ -92,9 +112,19 @@ public:
   /// A variable that holds the elements of `value`; null after an error.
   mlir::Value readVariable(const OnnxValue &value, llvm::StringRef symbol,
                            Role role, Purpose purpose);
+  /// Reads the variable `symbol`, which is made if it is new.
+  mlir::Value readVariable(llvm::StringRef symbol, mlir::RankedTensorType type,
+                           mlir::Attribute initial, Role role, Purpose purpose);
+  VariableOp variableOf(llvm::StringRef symbol) const {
+    return variables[variableIndex.at(symbol)].op;
+  }
+
   /// The elements of a value, read from the file when need be; null when they
   /// are not known, after an error when they cannot be read.
   const Constant *evaluate(OnnxValue &value);
+
+  /// Returns "; ..." if --set-input would make `value` known, and else "".
+  std::string adviseOnInputs(mlir::Value value) const;
 
   /// See NodeContext::inlineGraph.
   std::optional<OnnxValues> inlineGraph(NodeContext &c,
@@ -114,6 +144,7 @@ public:
   const Graph &graph;
   const ImportOptions &options;
   Reporter &reporter;
+  Lessons &lessons;
   mlir::OpBuilder builder;
   DataInputs data;
   /// Numbers the streams of Dropout nodes and of other random numbers.
@@ -122,8 +153,8 @@ public:
   std::set<std::string> randomNodes;
   /// Nodes exported for inference, by operator, for one finding each.
   std::map<std::string, std::vector<std::string>> inferenceNodes;
-  /// Reshape targets whose first entry was the replaced batch.
-  std::vector<std::string> rebatchedNodes;
+  /// The results of Reshape nodes at a traced batch, by the nodes' names.
+  llvm::StringMap<mlir::Value> reshapes;
   /// Results that are updates of running statistics; they are not computed by
   /// the forward function.
   llvm::StringSet<> statisticResults;
@@ -138,10 +169,12 @@ private:
 
   /// The scope with which each import of a subgraph begins.
   const Scope &prepareScope(NodeContext &c, const ::onnx::AttributeProto &body);
-  bool checkSupport(const Graph &checked);
   void createFunction();
   void importNode(const GraphNode &node);
   void finishFunction();
+  void putSamplesFirst(llvm::ArrayRef<const ::onnx::ValueInfoProto *> outputs);
+  /// Follows a traced batch to the Reshape nodes, whose targets repeat it.
+  void learnTargets();
   void listFloat32Nodes();
   void demoteUntrained();
   /// Gives every tensor of the state dict a variable; see ModuleState.cpp.
@@ -163,8 +196,6 @@ private:
   llvm::StringMap<mlir::Value> reads;
   std::vector<Variable> variables;
   llvm::StringMap<size_t> variableIndex;
-  /// Rank-0 initializers that were kept constant.
-  std::set<std::string> constantScalars;
 };
 
 } // namespace partita::nn::importer

@@ -178,7 +178,7 @@ Value Loss::factors() {
   // it is made of weights of 1, too.
   int64_t classes = c.shape(0)[1];
   Value weights =
-      c.has(2) ? c.operand(2)
+      c.has(2) ? c.operand(2, Purpose::fixed)
                : c.create<BroadcastOp>(RankedTensorType::get({classes}, type),
                                        c.scalar(type, 1.0));
   if (!weights)

@@ -18,6 +18,8 @@
 #include "dialects/NN/Import/HubSource.h"
 #include "dialects/NN/Import/TorchMetadata.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/TrainingNotes.h"
+#include "runtime/text/Quantity.h"
 #include "llvm/ADT/StringExtras.h"
 #include "llvm/Support/xxhash.h"
 #include <nlohmann/json.hpp>
@@ -88,8 +90,7 @@ void Importer::completeState() {
     (*module)->setAttr(kLostBuffersAttr, builder.getStrArrayAttr(lost));
 }
 
-/// Identifies operators, connections and scalars, but not weights or metadata.
-static std::string digestOfGraph(const ModelFile &file) {
+std::string digestOfGraph(const ModelFile &file) {
   std::string text;
   auto add = [&](StringRef part) {
     text += utohexstr(xxh3_64bits(part)) + ' ';
@@ -129,7 +130,6 @@ void Importer::recordSettings() {
   recordPretrained(file.getModel(), *module);
   report.task = metadataOf(file.getModel(), "partita.task");
   report.readsHubWeights = !metadataOf(file.getModel(), kHubWeightsKey).empty();
-  addSetting(*module, "graph", digestOfGraph(file));
   if (StringRef tokenizer = metadataOf(file.getModel(), "partita.tokenizer");
       !tokenizer.empty())
     addSetting(*module, "tokenizer", tokenizer);
@@ -148,6 +148,19 @@ void Importer::recordSettings() {
     addSetting(*module, "--init", StringRef(rules).trim());
   if (options.trainConstants)
     addSetting(*module, "--train-constants", "given");
+  if (lessons.roles.differFromStorage())
+    addSetting(*module, kRolesByUseSetting, "yes");
+
+  SmallVector<std::string> roles, inputs;
+  for (const auto &[pattern, role] : options.roles)
+    roles.push_back(pattern + "=" + kTensorRoleNames[size_t(role)].str());
+  for (const auto &[name, numbers] : options.fixedInputs)
+    inputs.push_back(name + "=" +
+                     join(map_range(numbers, formatShortest), ","));
+  if (!roles.empty())
+    addSetting(*module, "--role", join(roles, " "));
+  if (!inputs.empty())
+    addSetting(*module, "--set-input", join(inputs, " "));
 }
 
 } // namespace partita::nn::importer

@@ -86,13 +86,16 @@ LogicalResult buildReshape(NodeContext &c) {
     return c.error("the target shape, " + c.describe(1) + ", has rank " +
                    Twine(c.rank(1)) + ", expected 1");
   ArrayRef<int64_t> from = c.shape(0);
-  const DataInputs &data = c.getImporter().data;
-  // A target written for the file's own batch.
-  if (data.replacedBatch != 0 && !target->empty() && !from.empty() &&
-      target->front() == data.replacedBatch && from.front() == data.batch) {
-    target->front() = data.batch;
-    c.getImporter().rebatchedNodes.push_back(c.node.name);
-  }
+  Importer &importer = c.getImporter();
+  // The target may have been written for the file's own batch.
+  if (const auto &learned = importer.lessons.targets)
+    if (auto found = learned->find(c.node.name); found != learned->end()) {
+      if (countOf(found->second) == countOf(from))
+        return reshapeTo(c, found->second);
+      if (c.inputValue(1)->tensor && !target->empty() && target->front() > 0)
+        return c.error("it is not known which dimension of the target shape " +
+                       shapeText(*target) + " holds the batch");
+    }
 
   std::optional<size_t> inferred;
   bool hasZero = false;
@@ -132,7 +135,12 @@ LogicalResult buildReshape(NodeContext &c) {
                    Twine(given) + " elements, but " + c.describe(0) + " has " +
                    Twine(count));
   }
-  return reshapeTo(c, *target);
+  if (failed(reshapeTo(c, *target)))
+    return failure();
+  if (importer.data.tracedBatch > 1 && !c.constant(0) && c.wants(0))
+    if (Value result = importer.lookup(c.node.proto->output(0))->value)
+      importer.reshapes[c.node.name] = result;
+  return success();
 }
 
 LogicalResult buildFlatten(NodeContext &c) {

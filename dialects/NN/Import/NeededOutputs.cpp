@@ -30,8 +30,11 @@ const ValueInfoProto *findTrained(const Graph &graph, StringRef name,
   for (const ValueInfoProto *output : graph.getOutputs()) {
     if (name.empty() && !output->has_type())
       return nullptr;
-    Type type =
-        elementTypeOf(context, output->type().tensor_type().elem_type());
+    // A ZipMap gives its probabilities as a sequence of maps.
+    const onnx::TypeProto &row = output->type().sequence_type().elem_type();
+    const onnx::TypeProto &declared =
+        row.has_map_type() ? row.map_type().value_type() : output->type();
+    Type type = elementTypeOf(context, declared.tensor_type().elem_type());
     if (name.empty() ? isa_and_nonnull<FloatType>(type)
                      : output->name() == name)
       return output;
@@ -56,6 +59,26 @@ std::string firstError(const Graph &graph, MLIRContext *context,
 
 } // namespace
 
+void cutModelAt(onnx::GraphProto &graph, StringRef name) {
+  auto isNamed = [&](const auto &each) { return each.name() == name; };
+  if (name.empty() || any_of(graph.output(), isNamed))
+    return;
+  if (none_of(graph.node(), [&](const onnx::NodeProto &node) {
+        return is_contained(node.output(), name);
+      })) {
+    auto node = find_if(graph.node(), isNamed);
+    if (node == graph.node().end() || node->output().empty())
+      return;
+    std::string result = node->output(0);
+    onnx::NodeProto &alias = *graph.add_node();
+    alias.set_op_type("Identity");
+    alias.add_input(result);
+    alias.add_output(name.str());
+  }
+  graph.clear_output();
+  graph.add_output()->set_name(name.str());
+}
+
 OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
                                           const ImportOptions &options,
                                           Reporter &reporter,
@@ -74,13 +97,7 @@ OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
     return import(least, reporter, report);
 
   auto obstacle = [&](const Outputs &outputs) {
-    Graph part = graph.restrictedTo(outputs);
-    for (const ValueInfoProto *input : least.getDroppedInputs())
-      if (part.isNeeded(input->name()) &&
-          input->type().tensor_type().shape().dim_size() == 0)
-        return "it needs the input " + quote(input->name()) +
-               ", which has no batch dimension";
-    return firstError(part, context, import);
+    return firstError(graph.restrictedTo(outputs), context, import);
   };
   Outputs kept = graph.getOutputs();
   std::string common = obstacle(kept);

@@ -115,16 +115,14 @@ const Constant *NodeContext::constant(unsigned index) {
   OnnxValue &value = input(index);
   if (value.trainable)
     return nullptr;
-  if (!value.constant && value.type.getNumElements() > kConstantLimit)
+  if (!value.constant &&
+      (!value.tensor || value.type.getNumElements() > kConstantLimit))
     return nullptr;
   return importer.evaluate(value);
 }
 
 const Constant *NodeContext::fixedInput(unsigned index) {
-  OnnxValue &value = input(index);
-  if (!value.constant && !value.tensor)
-    return nullptr;
-  return importer.evaluate(value);
+  return importer.evaluate(input(index));
 }
 
 std::optional<SmallVector<int64_t>> NodeContext::fixedInts(unsigned index) {
@@ -132,7 +130,8 @@ std::optional<SmallVector<int64_t>> NodeContext::fixedInts(unsigned index) {
   if (!value) {
     (void)error(describe(index) +
                 " is not known at compile time; the shapes of a training "
-                "program are fixed, so it must come from constants and shapes");
+                "program are fixed, so it must come from constants and shapes" +
+                importer.adviseOnInputs(input(index).value));
     return std::nullopt;
   }
   if (value->isFloat() || value->elementType().isInteger(1)) {
@@ -159,7 +158,8 @@ std::optional<int64_t> NodeContext::fixedInt(unsigned index) {
 std::optional<double> NodeContext::fixedNumber(unsigned index) {
   const Constant *value = fixedInput(index);
   if (!value) {
-    (void)error(describe(index) + " is not known at compile time");
+    (void)error(describe(index) + " is not known at compile time" +
+                importer.adviseOnInputs(input(index).value));
     return std::nullopt;
   }
   if (value->size() != 1) {
@@ -334,6 +334,9 @@ void NodeContext::set(unsigned index, Value value) {
 }
 
 std::shared_ptr<OnnxValue> NodeContext::makeValue(Value value) {
+  // Whatever has computed an empty tensor is not needed for it.
+  if (tensorType(value).getNumElements() == 0)
+    value = literal(Constant::splat(tensorType(value), 0));
   auto result = std::make_shared<OnnxValue>();
   result->name = node.name;
   result->type = tensorType(value);
@@ -384,6 +387,7 @@ void NodeContext::setWeight(unsigned index,
   result->trainable = options.trainConstants && !importer.isInSubgraph() &&
                       isa<FloatType>(type.getElementType()) &&
                       type.getNumElements() > 1;
+  importer.lessons.roles.admit(*result);
   bind(index, std::move(result));
 }
 

@@ -38,7 +38,9 @@ enum class Purpose {
   /// A matrix [in, out].
   inByOut,
   /// A matrix [out, in].
-  outByIn
+  outByIn,
+  /// No framework trains it, as the table of a rotary embedding.
+  fixed
 };
 
 /// Iterations of a loop, and tensors of a sequence.
@@ -163,7 +165,7 @@ public:
   bool wants(unsigned index) const;
   void set(unsigned index, mlir::Value value);
   void set(unsigned index, Constant constant);
-  /// A constant that may be trained (ImportOptions::trainConstants).
+  /// A constant that may be trained; see TensorRoles.h.
   void setWeight(unsigned index, std::shared_ptr<const Constant> constant,
                  const ::onnx::TensorProto *tensor,
                  mlir::RankedTensorType type);

@@ -27,6 +27,8 @@ namespace partita::nn::importer {
 namespace {
 
 constexpr int64_t kNow = kNewestOpset;
+/// The newest opset of ai.onnx.ml.
+constexpr int64_t kMlNow = 5;
 
 template <typename Op> LogicalResult buildUnary(NodeContext &c) {
   if (failed(c.requireFloat(0)))
@@ -91,7 +93,9 @@ constexpr Operator kOperators[] = {
     {"BatchNormalization", 14, kNow, 5, 5, 3, buildBatchNorm},
     {"InstanceNormalization", 6, kNow, 3, 3, 1, buildInstanceNorm},
     {"GroupNormalization", 18, kNow, 3, 3, 1, buildGroupNorm},
-    {"LayerNormalization", 17, kNow, 2, 3, 3, buildLayerNorm},
+    // onnxruntime writes the next two into the standard domain at any opset.
+    {"LayerNormalization", 1, kNow, 2, 3, 3, buildLayerNorm},
+    {"SimplifiedLayerNormalization", 1, kNow, 2, 2, 2, buildRmsNorm},
     {"RMSNormalization", 23, kNow, 2, 2, 1, buildRmsNorm},
     {"LpNormalization", 1, kNow, 1, 1, 1, buildLpNormalization},
     {"MeanVarianceNormalization", 9, kNow, 1, 1, 1, buildMeanVarianceNorm},
@@ -312,6 +316,47 @@ constexpr Operator kOperators[] = {
     {"ReduceLogSum", 18, kNow, 1, 2, 1, buildReduceLogSum},
     {"ReduceLogSumExp", 1, 17, 1, 1, 1, buildReduceLogSumExp},
     {"ReduceLogSumExp", 18, kNow, 1, 2, 1, buildReduceLogSumExp},
+
+    // Fused by onnxruntime
+    {"com.microsoft::Attention", 1, 1, 2, 7, 2, buildProjectedAttention,
+     "without do_rotary"},
+    {"com.microsoft::MultiHeadAttention", 1, 1, 3, 10, 4,
+     buildMultiHeadAttention, "not packed"},
+    {"com.microsoft::GroupQueryAttention", 1, 1, 1, kVariadic, 4,
+     buildGroupQueryAttention, "with an empty past, without sinks or norms"},
+    {"com.microsoft::RotaryEmbedding", 1, 1, 4, 4, 1, buildContribRotary},
+    {"com.microsoft::EmbedLayerNormalization", 1, 1, 1, 9, 3,
+     buildEmbedLayerNorm},
+    {"com.microsoft::SkipLayerNormalization", 1, 1, 3, 5, 4,
+     buildSkipLayerNorm},
+    {"com.microsoft::SkipSimplifiedLayerNormalization", 1, 1, 3, 4, 4,
+     buildSkipLayerNorm},
+    {"com.microsoft::Gelu", 1, 1, 1, 1, 1, buildGelu},
+    {"com.microsoft::BiasGelu", 1, 1, 2, 2, 1, buildBiasGelu},
+    {"com.microsoft::FastGelu", 1, 1, 1, 2, 1, buildBiasGelu},
+    {"com.microsoft::QuickGelu", 1, 1, 1, 1, 1, buildQuickGelu},
+    {"com.microsoft::FusedConv", 1, 1, 2, 4, 1, buildFusedConv},
+    {"com.microsoft::FusedGemm", 1, 1, 2, 3, 1, buildFusedGemm},
+    {"com.microsoft::FusedMatMul", 1, 1, 2, 2, 1, buildFusedMatMul},
+    {"com.microsoft::MatMulNBits", 1, 1, 3, 6, 1, buildMatMulNBits,
+     "without g_idx"},
+
+    // Classical machine learning
+    {"ai.onnx.ml::LinearClassifier", 1, kMlNow, 1, 1, 2, buildLinearModel},
+    {"ai.onnx.ml::LinearRegressor", 1, kMlNow, 1, 1, 1, buildLinearModel},
+    {"ai.onnx.ml::SVMRegressor", 1, kMlNow, 1, 1, 1, buildSvmRegressor,
+     "the support vectors stay"},
+    {"ai.onnx.ml::FeatureVectorizer", 1, kMlNow, 1, kVariadic, 1,
+     buildFeatureVectorizer},
+    {"ai.onnx.ml::Scaler", 1, kMlNow, 1, 1, 1, buildScaler},
+    {"ai.onnx.ml::Normalizer", 1, kMlNow, 1, 1, 1, buildNormalizer},
+    {"ai.onnx.ml::Imputer", 1, kMlNow, 1, 1, 1, buildImputer},
+    {"ai.onnx.ml::Binarizer", 1, kMlNow, 1, 1, 1, buildBinarizer},
+    {"ai.onnx.ml::OneHotEncoder", 1, kMlNow, 1, 1, 1, buildOneHotEncoder,
+     "of integers"},
+    {"ai.onnx.ml::ArrayFeatureExtractor", 1, kMlNow, 2, 2, 1,
+     buildArrayFeatureExtractor},
+    {"ai.onnx.ml::ZipMap", 1, kMlNow, 1, 1, 1, buildZipMap},
 };
 
 } // namespace
@@ -333,7 +378,8 @@ void printOperatorTable(raw_ostream &os) {
   std::map<std::pair<int64_t, int64_t>, std::vector<std::string>> byOpsets;
   for (const auto &[name, op] : merged) {
     StringRef note = op.note;
-    byOpsets[{std::clamp(kOldestOpset, op.since, op.until), op.until}]
+    byOpsets[{name.contains("::") ? op.since : std::max(kOldestOpset, op.since),
+              op.until}]
         .push_back(note.empty() ? name.str()
                                 : (name + " (" + note + ")").str());
   }
@@ -350,14 +396,16 @@ bool takesSequences(StringRef name) {
 }
 
 StringRef adviceFor(StringRef name) {
+  if (name.contains("uantize") || name.contains("QLinear") ||
+      name.ends_with("Integer"))
+    return "it lacks the stored integers and scales that onnxruntime's "
+           "quantizers give it";
   return StringSwitch<StringRef>(name)
-      .Cases("QuantizeLinear", "DequantizeLinear", "QLinearConv",
-             "QLinearMatMul",
-             "quantized models are for inference; export the model before "
-             "quantization")
       .Cases("NonMaxSuppression", "NonZero", "Unique", "Compress",
-             "the shape of its result depends on the data; use a mask instead, "
-             "or choose an output before it with --output")
+             "the shape of its result depends on the data")
+      .StartsWith("ai.onnx.ml::Tree", "decision trees have no gradient")
+      .StartsWith("com.microsoft.nchwc",
+                  "its weights are reordered for one processor")
       .Default("");
 }
 

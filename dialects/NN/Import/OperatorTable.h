@@ -44,7 +44,7 @@ void printOperatorTable(llvm::raw_ostream &os);
 /// Whether inputs of the operator may be other values than tensors.
 bool takesSequences(llvm::StringRef name);
 
-/// What to do about an operator that the table lacks, or empty.
+/// Why the table lacks an operator, or empty.
 llvm::StringRef adviceFor(llvm::StringRef name);
 
 } // namespace partita::nn::importer

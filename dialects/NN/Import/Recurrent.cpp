@@ -13,6 +13,7 @@
 
 #include "dialects/NN/Import/Builders.h"
 #include "dialects/NN/Import/GateBlocks.h"
+#include "dialects/NN/Import/Importer.h"
 
 using namespace llvm;
 using namespace mlir;
@@ -96,6 +97,8 @@ private:
   std::pair<Expr, State> fuse(Expr x);
   /// Reads the weights of the current direction; returns the projected inputs.
   Expr project(Expr x);
+  /// The two biases of the current direction.
+  SmallVector<Expr> biases() const;
   /// The same results as `fuse`.
   std::pair<Expr, State> unroll(Expr projected);
   State lstmStep(Expr x, State before) const;
@@ -204,6 +207,21 @@ bool Recurrence::isFusible() const {
   });
 }
 
+SmallVector<Expr> Recurrence::biases() const {
+  int64_t width = gateCount() * hidden;
+  SmallVector<Expr> both = own(kBias, Purpose::shift).split(0, {width, width});
+  // A framework with one bias fills the second with zeros. To train both would
+  // double the rate of their sum.
+  TensorRoles &roles = c.getImporter().lessons.roles;
+  if (!resetsLate &&
+      roles.isFiller(*c.inputValue(kBias), (2 * current + 1) * width, width)) {
+    both[1] = Expr::full(c, width, both[1].type(), 0);
+    c.finding("its second bias is all zeros and is not trained; --role " +
+              quote(c.inputValue(kBias)->name + "=weight") + " trains it");
+  }
+  return both;
+}
+
 /// Whether `state` is made of zeros, as exporters write a missing one.
 static bool isZeroState(Value state) {
   while (
@@ -213,15 +231,14 @@ static bool isZeroState(Value state) {
 }
 
 std::pair<Expr, State> Recurrence::fuse(Expr x) {
-  int64_t gates = gateCount(), width = gates * hidden;
+  int64_t gates = gateCount();
   GateBlocks inputWeights(own(kW, Purpose::outByIn), gates);
   GateBlocks weights(own(kR, Purpose::outByIn), gates);
   ArrayRef<int64_t> order = weights.storedOrder();
   Expr shift;
   Value bias;
   if (c.has(kBias)) {
-    SmallVector<Expr> both =
-        own(kBias, Purpose::shift).split(0, {width, width});
+    SmallVector<Expr> both = biases();
     for (Expr &each : both)
       each = GateBlocks(each, gates).inOrder(order);
     // A GRU's reset gate multiplies the second one.
@@ -255,7 +272,6 @@ std::pair<Expr, State> Recurrence::fuse(Expr x) {
 Expr Recurrence::project(Expr x) {
   Expr projected = x.matmul(own(kW, Purpose::outByIn), /*transposeB=*/true);
   recurrent = own(kR, Purpose::outByIn);
-  int64_t width = recurrent.dim(0);
   if (isGru && !resetsLate) {
     candidate = recurrent.narrow(0, 2 * hidden, hidden);
     recurrent = recurrent.narrow(0, 0, 2 * hidden);
@@ -264,7 +280,7 @@ Expr Recurrence::project(Expr x) {
     peepholes = own(kPeepholes, Purpose::shift).split(0, Shape(3, hidden));
   if (!c.has(kBias))
     return projected;
-  SmallVector<Expr> bias = own(kBias, Purpose::shift).split(0, {width, width});
+  SmallVector<Expr> bias = biases();
   if (resetsLate)
     lateBias = bias[1];
   return projected + (resetsLate ? bias[0] : bias[0] + bias[1]);

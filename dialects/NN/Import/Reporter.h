@@ -39,6 +39,16 @@ inline std::string quote(llvm::StringRef name) {
   return text + (name.size() > kShown ? "...'" : "'");
 }
 
+/// "'a', 'b', 'c' and 4 more".
+inline std::string quoteSome(llvm::ArrayRef<std::string> names) {
+  constexpr size_t kShown = 3;
+  std::string text =
+      llvm::join(llvm::map_range(names.take_front(kShown), quote), ", ");
+  if (names.size() > kShown)
+    text += " and " + std::to_string(names.size() - kShown) + " more";
+  return text;
+}
+
 /// "2x3x4", or "scalar".
 inline std::string shapeText(llvm::ArrayRef<int64_t> shape) {
   std::string text;

@@ -62,9 +62,12 @@ void restoreModule(ModelFile &file) {
       any_of(model.graph().initializer(), [](const TensorProto &tensor) {
         return StringRef(tensor.name()).starts_with("onnx::");
       });
-  if (!result.isFromPyTorch)
-    return;
+  result.recordsRoles =
+      !signature.empty() || !metadataOf(model, "partita.frozen").empty();
   GraphEditor editor(file, result);
+  if (!result.isFromPyTorch)
+    return findConverterLosses(file, editor);
+
   if (signature.empty()) {
     restoreTorchScriptParameters(editor);
   } else {
@@ -83,15 +86,13 @@ void restoreModule(ModelFile &file) {
 std::string Restoration::describeLosses() const {
   if (lost.empty())
     return "";
-  constexpr size_t kShown = 3;
   SmallVector<std::string> parts;
-  for (const auto &[what, names] : lost) {
-    std::string shown =
-        join(map_range(ArrayRef(names).take_front(kShown), quote), ", ");
-    if (names.size() > kShown)
-      shown += " and " + std::to_string(names.size() - kShown) + " more";
-    parts.push_back(what + " (" + shown + ")");
-  }
+  for (const auto &[what, names] : lost)
+    parts.push_back(what + " (" + quoteSome(names) + ")");
+  if (!isFromPyTorch)
+    return "the converter " + join(parts, ", and ") +
+           "; what the file has is trained, so losses will differ from those "
+           "of the model's framework";
   return "the export " + join(parts, ", and ") +
          ", so training will differ from PyTorch's; export with "
          "partita_torch.export(model, ...) or torch.onnx.export(model.train(), "

@@ -15,6 +15,7 @@
 #ifndef PARTITA_DIALECTS_NN_IMPORT_RESTORATION_H
 #define PARTITA_DIALECTS_NN_IMPORT_RESTORATION_H
 
+#include "llvm/ADT/STLFunctionalExtras.h"
 #include "llvm/ADT/StringMap.h"
 #include "llvm/ADT/StringSet.h"
 #include <map>
@@ -47,6 +48,14 @@ struct ModuleTensor {
 
 struct Restoration {
   bool isFromPyTorch = false;
+  /// True if the export says of each tensor whether it is a parameter.
+  bool recordsRoles = false;
+  /// True if `restoreSharing` has changed the model.
+  bool hasOtherSharing = false;
+  /// The copies that it has made of merged tensors.
+  llvm::StringSet<> separated;
+  /// Tensors that look merged, but that one module uses several times.
+  llvm::StringSet<> reused;
   std::map<std::string, ModuleTensor> tensors;
   /// Buffers, frozen parameters and constants.
   llvm::StringSet<> untrained;
@@ -75,6 +84,14 @@ struct Restoration {
 /// Rewrites the model of `file` and fills its `restoration`. Whatever is
 /// malformed is left as it is, for the importer to report.
 void restoreModule(ModelFile &file);
+
+/// Says whether the initializer `from` may be replaced by the tensor `to`.
+using SharingFilter =
+    llvm::function_ref<bool(const std::string &from, const std::string &to)>;
+
+/// Gives each layer its own copy of a tensor that an optimiser has merged, and
+/// ties a table to the transpose that it has folded. Follows `restoreModule`.
+void restoreSharing(ModelFile &file, SharingFilter allows);
 
 } // namespace partita::nn::importer
 

@@ -27,6 +27,9 @@ void restoreTrainingMode(GraphEditor &editor, const Signature &signature);
 /// Of the TorchScript exporter, whose only traces are names.
 void restoreTorchScriptParameters(GraphEditor &editor);
 
+/// Of all other producers, whose losses cannot be undone.
+void findConverterLosses(const ModelFile &file, GraphEditor &editor);
+
 /// An initializer that constant folding made of one parameter.
 struct Folded {
   const ::onnx::TensorProto &tensor;

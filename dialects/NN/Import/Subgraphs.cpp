@@ -27,7 +27,7 @@ Importer::prepareScope(NodeContext &c, const onnx::AttributeProto &body) {
     return scope;
   scope.graph = std::make_shared<Graph>(graph, c.node, body.g(), reporter);
   scope.prefix = qualify(c.node.name + "/" + body.name() + "/");
-  checkSupport(*scope.graph);
+  checkSupport(*scope.graph, reporter);
   for (const onnx::TensorProto &tensor : body.g().initializer()) {
     Expected<RankedTensorType> type = file.getType(tensor);
     if (!type) {
@@ -41,10 +41,7 @@ Importer::prepareScope(NodeContext &c, const onnx::AttributeProto &body) {
     value->type = *type;
     value->tensor = &tensor;
     scope.values[tensor.name()] = value;
-    if (isa<FloatType>(type->getElementType()) && type->getNumElements() > 1)
-      c.finding(
-          "initializer " + quote(tensor.name()) +
-          " of its subgraph is not trained; weights belong to the main graph");
+    lessons.roles.admit(*value);
   }
   return scope;
 }

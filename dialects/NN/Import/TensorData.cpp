@@ -218,6 +218,8 @@ Expected<std::unique_ptr<ModelFile>> ModelFile::open(StringRef path,
     return fail("has no graph; is it an ONNX model?");
   if (Error error = attachHubWeights(*file))
     return error;
+  if (Error error = dequantizeModel(*file))
+    return error;
   return file;
 }
 

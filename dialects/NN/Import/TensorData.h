@@ -105,6 +105,9 @@ public:
   llvm::Expected<llvm::StringRef>
   mapBytes(const ::onnx::TensorProto &tensor) const;
 
+  /// What `open` has made of a quantized model, as a sentence; else empty.
+  std::string quantization;
+
   /// Empty until restoreModule has run.
   Restoration restoration;
 
@@ -132,6 +135,10 @@ private:
   /// Side files that were mapped, by path.
   mutable llvm::StringMap<std::unique_ptr<llvm::MemoryBuffer>> sideFiles;
 };
+
+/// Rewrites a quantized model as the floating-point one that it stands for.
+/// Matrices of 4-bit integers stay, as MatMulNBits nodes.
+llvm::Error dequantizeModel(ModelFile &file);
 
 } // namespace partita::nn::importer
 

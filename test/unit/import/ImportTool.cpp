@@ -30,6 +30,7 @@ cl::list<std::string> paths(cl::Positional, cl::desc("MODEL.onnx..."));
 cl::list<std::string> dims("dim", cl::desc("NAME=N"));
 cl::opt<int64_t> batch("batch", cl::desc("global batch"));
 cl::opt<bool> trainConstants("train-constants");
+cl::opt<std::string> findWeights("find-weights");
 cl::list<std::string> init("init", cl::desc("RULE or PATTERN=RULE"));
 cl::opt<int64_t> seed("seed");
 cl::opt<std::string> batchNorm("batch-norm");
@@ -51,6 +52,7 @@ bool readOptions(ImportOptions &options) {
   }
   options.batch = batch;
   options.trainConstants = trainConstants;
+  options.findsWeightsByStorage = findWeights == "by-storage";
   for (StringRef rule : init) {
     auto [pattern, text] = rule.rsplit('=');
     if (text.empty())

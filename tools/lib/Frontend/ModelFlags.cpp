@@ -14,6 +14,8 @@
 #include "tools/lib/Frontend/Workload.h"
 #include "llvm/Support/MemoryBuffer.h"
 
+#include <cmath>
+
 using llvm::StringRef;
 
 namespace partita::frontend {
@@ -24,9 +26,50 @@ namespace {
 std::string addDim(StringRef given, nn::ImportOptions &options) {
   auto [name, size] = given.rsplit('=');
   int64_t parsed = 0;
-  if (name.empty() || size.getAsInteger(10, parsed) || parsed < 1)
-    return "NAME=N with a positive N, for example batch=64";
+  if (name.empty() || size.getAsInteger(10, parsed) || parsed < 0)
+    return "NAME=N with a size N, for example batch=64";
   options.dims[name.str()] = parsed;
+  return "";
+}
+
+/// Parses INPUT=Nx3x224x224 of --shape.
+std::string addShape(StringRef given, nn::ImportOptions &options) {
+  auto [name, sizes] = given.rsplit('=');
+  std::vector<int64_t> shape;
+  bool isValid = !name.empty() && sizes.count('N') <= 1;
+  for (StringRef size : llvm::split(sizes, sizes.contains(',') ? ',' : 'x')) {
+    int64_t &parsed = shape.emplace_back(-1);
+    isValid &= size == "N" || (!size.getAsInteger(10, parsed) && parsed >= 0);
+  }
+  options.shapes[name.str()] = shape;
+  return isValid ? ""
+                 : "INPUT=SIZES with N for the batch, for example x=Nx3x48x192";
+}
+
+/// Parses INPUT=VALUE,... of --set-input.
+std::string addFixedInput(StringRef given, nn::ImportOptions &options) {
+  auto [name, text] = given.rsplit('=');
+  std::vector<double> numbers;
+  bool isValid = !name.empty();
+  for (StringRef each : llvm::split(text, ',')) {
+    double &parsed = numbers.emplace_back(each.equals_insensitive("true"));
+    isValid &= parsed == 1 || each.equals_insensitive("false") ||
+               (!each.getAsDouble(parsed) && std::isfinite(parsed));
+  }
+  options.fixedInputs[name.str()] = numbers;
+  return isValid
+             ? ""
+             : "INPUT=VALUE with numbers, true or false, for example sr=16000";
+}
+
+/// Parses PATTERN=ROLE of --role.
+std::string addRole(StringRef given, nn::ImportOptions &options) {
+  auto [pattern, name] = given.rsplit('=');
+  const StringRef *role = llvm::find(nn::kTensorRoleNames, name);
+  if (pattern.empty() || role == std::end(nn::kTensorRoleNames))
+    return "PATTERN=weight, PATTERN=constant or PATTERN=tied";
+  options.roles.emplace_back(pattern,
+                             nn::TensorRole(role - nn::kTensorRoleNames));
   return "";
 }
 
@@ -72,15 +115,41 @@ void bindImportOptions(CommandLine &line, nn::ImportOptions &import) {
                "file; required if it is dynamic)",
                import.batch, 1)
       .common("global batch size, summed over ranks");
-  line.option("--dim", "NAME=N", "size of a dynamic dimension; may be repeated",
+  line.option("--dim", "NAME=N",
+              "size of a dynamic dimension, by its name or as INPUT[AXIS]; may "
+              "be repeated",
               [&](StringRef given) { return addDim(given, import); })
       .repeatable();
+  line.option("--shape", "INPUT=SIZES",
+              "shape of an input with N for the batch, as in x=Nx3x48x192; may "
+              "be repeated",
+              [&](StringRef given) { return addShape(given, import); })
+      .repeatable();
+  line.option("--set-input", "INPUT=VALUE",
+              "fix an input that is no data, such as a sampling rate; may be "
+              "repeated",
+              [&](StringRef given) { return addFixedInput(given, import); })
+      .repeatable();
+  line.option(
+          "--role", "PATTERN=ROLE",
+          "overrule what lint says of tensors: weight, constant, or tied for "
+          "a weight that its layers go on sharing; may be repeated",
+          [&](StringRef given) { return addRole(given, import); })
+      .repeatable();
+  bindChoice(
+      line, "--find-weights", "by-use|by-storage",
+      "what is trained where the export does not say: what layers use as "
+      "weights (default), or all initializers, as up to version 0.2.0",
+      [&](StringRef given) {
+        import.findsWeightsByStorage = given == "by-storage";
+      });
   line.toggle("--strict",
               "refuse a model whose export removed something that training "
               "needs (default: warn)",
               import.strict);
   line.toggle("--train-constants",
-              "train floating-point Constant and ConstantOfShape nodes",
+              "train all floating-point Constant and ConstantOfShape nodes, "
+              "and scalar initializers",
               import.trainConstants);
   line.option("--init", "[PATTERN=]RULE",
               "reinitialize parameters: he_normal, he_uniform, xavier_normal, "

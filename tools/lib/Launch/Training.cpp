@@ -10,6 +10,7 @@
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
 #include "runtime/io/Json.h"
+#include "runtime/io/TrainingNotes.h"
 #include "runtime/text/Quantity.h"
 #include "runtime/train/Outputs.h"
 #include "tools/lib/Launch/Datasets.h"
@@ -435,6 +436,23 @@ std::string Training::complete(const std::string &modelName) {
   std::string problem =
       checkProgramFlags(programFlags, pipeline.forGpus ? "cuda" : "cpu");
   return problem.empty() ? assignSlots(hosts, pipeline) : problem;
+}
+
+bool Training::resumesRolesByStorage(mlir::ModuleOp model) const {
+  auto settings = model->getAttrOfType<mlir::DictionaryAttr>(kSettingsAttr);
+  std::string path = programFlags.find("--resume").value_or("");
+  if (path == "auto")
+    path = beginsAnew ? "" : programFlags.find("--checkpoint").value_or("");
+  if (path.empty() || !settings || !settings.contains(kRolesByUseSetting))
+    return false;
+  try {
+    std::optional<Checkpoint> found = findCheckpoint(path).found;
+    return found &&
+           found->index.identity.settings.count(kRolesByUseSetting) == 0;
+  } catch (const Error &) {
+    // The start of the run reports what is wrong with the checkpoint.
+    return false;
+  }
 }
 
 int Training::run(mlir::ModuleOp model) const {

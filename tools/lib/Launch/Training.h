@@ -52,6 +52,10 @@ public:
   /// Returns the exit code.
   int run(mlir::ModuleOp model) const;
 
+  /// True if the checkpoint to resume has other roles of tensors than `model`,
+  /// which --find-weights by-storage would give it.
+  bool resumesRolesByStorage(mlir::ModuleOp model) const;
+
   /// Builds `program`. Called in a child process, so it may change the model.
   virtual bool compile(const PipelineOptions &options,
                        const codegen::BuildOptions &target,

@@ -1,0 +1,80 @@
+//===- ImportOnnx.cpp - From a file to a module ---------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Import/Importer.h"
+
+using namespace llvm;
+using namespace mlir;
+
+namespace partita::nn {
+
+using namespace importer;
+
+/// Imports `graph` until there is nothing more to learn about it. Only the last
+/// import reports anything.
+static OwningOpRef<ModuleOp>
+importGraph(const ModelFile &file, const Graph &graph,
+            const ImportOptions &options, const Reporter &reporter,
+            ImportReport &report, Lessons lessons) {
+  const ImportReport before = report;
+  std::vector<Diagnostic> diagnostics;
+  OwningOpRef<ModuleOp> module;
+  do {
+    report = before;
+    diagnostics.clear();
+    ScopedDiagnosticHandler keep(file.getContext(), [&](Diagnostic &each) {
+      // The text is copied, because arguments may refer to the importer.
+      Diagnostic &kept =
+          diagnostics.emplace_back(each.getLocation(), each.getSeverity());
+      kept << each.str();
+      return success();
+    });
+    Reporter own = reporter;
+    module = Importer(file, graph, options, own, report, lessons)
+                 .run(modelNameOf(file.getPath()));
+  } while (std::exchange(lessons.mustRepeat, false));
+  for (Diagnostic &each : diagnostics)
+    file.getContext()->getDiagEngine().emit(std::move(each));
+  return module;
+}
+
+OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
+                                 const ImportOptions &options,
+                                 ImportReport &report) {
+  context.loadDialect<NNDialect, func::FuncDialect>();
+  report = ImportReport();
+  Reporter reporter(&context, path, report.findings);
+  std::unique_ptr<ModelFile> file;
+  if (Error error = ModelFile::open(path, &context).moveInto(file)) {
+    reporter.error(toString(std::move(error)));
+    return nullptr;
+  }
+  restoreModule(*file);
+  if (!options.findsWeightsByStorage)
+    restoreSharing(*file, [&](const std::string &from, const std::string &to) {
+      return chosenRole(options, from) != TensorRole::tied &&
+             chosenRole(options, to) != TensorRole::tied;
+    });
+  std::string digest = digestOfGraph(*file);
+  cutModelAt(*file->getModel().mutable_graph(),
+             options.trainedOutput.value_or(""));
+  TensorRoles roles(*file, options);
+
+  Graph graph(file->getModel(), reporter);
+  if (reporter.failed() && graph.getNodes().empty())
+    return nullptr;
+  OwningOpRef<ModuleOp> module = importNeededOutputs(
+      graph, options, reporter, report,
+      [&](const Graph &part, Reporter &errors, ImportReport &counts) {
+        return importGraph(*file, part, options, errors, counts, {roles});
+      });
+  if (module)
+    addSetting(*module, "graph", digest);
+  return module;
+}
+
+} // namespace partita::nn

@@ -1,0 +1,179 @@
+//===- Interface.cpp - The arguments and results of @forward --------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+//
+// Data and predictions have their samples first, wherever the model has them.
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/IR/Factors.h"
+#include "dialects/NN/Import/Expr.h"
+#include "dialects/NN/Import/Importer.h"
+
+#include "llvm/ADT/SetVector.h"
+
+using namespace llvm;
+using namespace mlir;
+
+namespace partita::nn::importer {
+
+/// Makes dimension `from` of a value dimension `to`, in the name of `what`.
+static Value moveDimension(Importer &importer, const std::string &what,
+                           Value value, int64_t from, int64_t to) {
+  Shape order = to_vector(seq(tensorType(value).getRank()));
+  order.erase(order.begin() + from);
+  order.insert(order.begin() + to, from);
+  onnx::NodeProto none;
+  GraphNode node{&none, what, 0, {}};
+  NodeContext context(importer, node);
+  return Expr(context, value).transpose(order).value();
+}
+
+void Importer::createFunction() {
+  builder.setInsertionPointToEnd(module->getBody());
+  function = builder.create<func::FuncOp>(
+      NameLoc::get(builder.getStringAttr(modelNameOf(*module->getName()))),
+      "forward", builder.getFunctionType({}, {}));
+  builder.setInsertionPointToEnd(function.addEntryBlock());
+  for (const DataInput &input : data.inputs) {
+    const std::string &name = input.proto->name();
+    auto value = std::make_shared<OnnxValue>();
+    value->name = name;
+    value->type = input.type;
+    value->origin = "the model's inputs";
+    define(name, value);
+    if (input.value) {
+      value->constant = std::make_shared<const Constant>(*input.value);
+      continue;
+    }
+    int64_t axis = input.batchAxis.value_or(0);
+    Shape shape(input.type.getShape());
+    if (axis > 0)
+      shape = joined({shape[axis], withoutAxes(shape, axis)});
+    unsigned index = function.getNumArguments();
+    function.insertArgument(index, input.type.clone(shape), {},
+                            function.getLoc());
+    function.setArgAttr(index, kNameAttr, builder.getStringAttr(name));
+    if (input.batchAxis || data.tracedBatch == 1)
+      function.setArgAttr(index, kBatchDimAttr, builder.getI64IntegerAttr(0));
+    value->value = function.getArgument(index);
+    if (axis == 0)
+      continue;
+    value->value = moveDimension(*this, name, value->value, 0, axis);
+    reporter.finding("input " + quote(name) + " has the batch in dimension " +
+                     Twine(axis) + ", but its data has the samples first");
+  }
+}
+
+std::string Importer::adviseOnInputs(Value value) const {
+  llvm::SetVector<Value> sources;
+  if (value)
+    sources.insert(value);
+  std::string flags;
+  for (size_t i = 0; i < sources.size(); ++i) {
+    if (Operation *op = sources[i].getDefiningOp())
+      sources.insert(op->operand_begin(), op->operand_end());
+    else if (shapeOf(sources[i]).size() > 1)
+      return "";
+    else
+      flags += " --set-input " +
+               quote(nameOfInput(cast<BlockArgument>(sources[i])) + "=VALUE");
+  }
+  return flags.empty() ? "" : "; it is known with" + flags;
+}
+
+void Importer::putSamplesFirst(ArrayRef<const onnx::ValueInfoProto *> outputs) {
+  auto symbolOf = [](const onnx::ValueInfoProto *value, int64_t axis) {
+    const onnx::TensorShapeProto &shape = value->type().tensor_type().shape();
+    return axis < shape.dim_size() ? shape.dim(int(axis)).dim_param() : "";
+  };
+  BatchFactors batches(function);
+  Operation *exit = function.front().getTerminator();
+  builder.setInsertionPoint(exit);
+  for (auto [result, output] : zip_equal(exit->getOpOperands(), outputs)) {
+    std::optional<Factor> batch = batches.of(result.get());
+    if (!batch || batch->dim == 0 || batch->outer * batch->inner != 1 ||
+        (data.batch == 1 && shapeOf(result.get())[0] == 1))
+      continue;
+    // The file has to show that it means a batch there.
+    std::string symbol = symbolOf(output, batch->dim);
+    if (any_of(data.inputs, [&](const DataInput &input) {
+          return input.batchAxis > 0 ||
+                 (!symbol.empty() && symbol == symbolOf(input.proto, 0));
+        }))
+      result.set(
+          moveDimension(*this, output->name(), result.get(), batch->dim, 0));
+  }
+}
+
+void Importer::learnTargets() {
+  BatchFactors batches(function);
+  auto &targets = lessons.targets.emplace();
+  for (const auto &[node, value] : reshapes) {
+    Shape &shape = targets[node] = Shape(shapeOf(value));
+    if (std::optional<Factor> batch = batches.of(value))
+      shape[batch->dim] =
+          productOf({batch->outer, options.batch, batch->inner});
+  }
+  lessons.mustRepeat = true;
+}
+
+void Importer::finishFunction() {
+  SmallVector<Value> results;
+  SmallVector<const onnx::ValueInfoProto *> outputs;
+  for (const onnx::ValueInfoProto *output : graph.getOutputs()) {
+    const std::string &name = output->name();
+    if (statisticResults.contains(name)) {
+      reporter.finding("output " + quote(name) +
+                       " is an updated running statistic; the training step "
+                       "updates it in place, so it is no output here");
+      continue;
+    }
+    std::shared_ptr<OnnxValue> value = lookup(name);
+    Location loc = NameLoc::get(builder.getStringAttr(name));
+    if (!value)
+      return;
+    Value result = materialize(*value, Purpose::other, loc);
+    if (!result)
+      return;
+    results.push_back(result);
+    outputs.push_back(output);
+  }
+  builder.create<func::ReturnOp>(NameLoc::get(builder.getStringAttr("outputs")),
+                                 results);
+  if (data.tracedBatch == 1)
+    mapOverSamples(function, options.batch);
+  else
+    putSamplesFirst(outputs);
+  Block &body = function.front();
+  function.setType(builder.getFunctionType(
+      body.getArgumentTypes(), body.getTerminator()->getOperandTypes()));
+  for (auto [index, output] : enumerate(outputs)) {
+    function.setResultAttr(index, kNameAttr,
+                           builder.getStringAttr(output->name()));
+    if (data.tracedBatch == 1 && options.trainedOutput == output->name() &&
+        shapeOf(results[index]).empty())
+      emitWarning(reporter.getFileLoc())
+          << "output " << quote(output->name())
+          << " was traced for one sample; as a loss it is averaged over the "
+             "samples, even if the model sums it or weighs it by their labels";
+  }
+
+  // Folding and decompositions leave operations behind that nothing reads.
+  for (Operation &op : make_early_inc_range(reverse(body)))
+    if (!isa<ReadOp>(op) && isOpTriviallyDead(&op))
+      op.erase();
+  limitInputs(function);
+  for (BlockArgument input : body.getArguments())
+    if (options.trainedOutput && !batchDimOf(input) && !input.use_empty())
+      reporter.error("the model needs the input " + quote(nameOfInput(input)) +
+                     ", which has no batch dimension; fix its value with "
+                     "--set-input " +
+                     quote(nameOfInput(input) + "=VALUE") +
+                     ", or mark its batch with N in --shape");
+}
+
+} // namespace partita::nn::importer

@@ -1,0 +1,336 @@
+//===- TensorRoles.cpp - Which tensors are trained ------------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "dialects/NN/Import/TensorRoles.h"
+
+#include "dialects/NN/IR/NamePatterns.h"
+#include "dialects/NN/Import/Expr.h"
+#include "dialects/NN/Import/GraphEditor.h"
+#include "dialects/NN/Import/TorchMetadata.h"
+
+#include "llvm/ADT/SetVector.h"
+
+using namespace llvm;
+using namespace mlir;
+
+namespace partita::nn::importer {
+
+/// This entry of a nested tensor's metadata holds its name in the whole model.
+static constexpr StringLiteral kNestedName = "partita.name";
+
+static RoleGroup groupOf(Evidence evidence) {
+  auto sure = [&](StringRef reason) {
+    return isWeight(evidence) ? RoleGroup{"weight", "constant", reason}
+                              : RoleGroup{"constant", "weight", reason};
+  };
+  auto doubtful = [&](StringRef reason) {
+    RoleGroup group = sure(reason);
+    group.isDoubtful = true;
+    return group;
+  };
+  switch (evidence) {
+  case Evidence::chosenWeight:
+  case Evidence::chosenConstant:
+    return sure("chosen by a flag");
+  case Evidence::recorded:
+    return sure("named by its module");
+  case Evidence::matrix:
+    return sure("matrix or filter of a layer");
+  case Evidence::table:
+    return sure("table");
+  case Evidence::scaleOrShift:
+    return sure("scales or shifts a layer's result");
+  case Evidence::token:
+    return sure("token or first state");
+  case Evidence::separated:
+    return {"separate", "tied", "copy of equal values that layers shared"};
+  case Evidence::shared:
+    return {"weight", "tied",
+            "one for several layers, but perhaps merged by accident", true};
+  case Evidence::oddNumber:
+    return doubtful("single number that looks trained");
+  case Evidence::unclear:
+    return doubtful("used unlike the weight of a layer");
+  case Evidence::filterBank:
+    return doubtful("looks like a fixed filter bank");
+  case Evidence::randomFeatures:
+    return doubtful("projects the raw input for a sine");
+  case Evidence::statistic:
+    return doubtful("used like a running mean or variance");
+  case Evidence::grid:
+    return doubtful("round numbers after the last layer, as of anchors");
+  case Evidence::inputScale:
+    return sure("scales or shifts the raw input");
+  case Evidence::sine:
+    return sure("feeds a sine or holds sines");
+  case Evidence::bound:
+    return sure("bounds a value");
+  case Evidence::mask:
+    return sure("holds a mask or an infinity");
+  case Evidence::number:
+    return sure("single number of a formula");
+  case Evidence::firstState:
+    return sure("first state of zeros");
+  case Evidence::neutral:
+    return sure("ones or zeros that an operator requires");
+  case Evidence::setting:
+    return sure("decides a shape or configures an operator");
+  case Evidence::besideWeights:
+    return sure("Constant node, while the weights are initializers");
+  }
+  llvm_unreachable("all evidence is handled");
+}
+
+std::optional<TensorRole> chosenRole(const ImportOptions &options,
+                                     StringRef name) {
+  for (const auto &[pattern, role] : reverse(options.roles))
+    if (matchesNameOrModule(pattern, name))
+      return role;
+  return std::nullopt;
+}
+
+std::optional<TensorRole> TensorRoles::choiceFor(StringRef name) const {
+  std::optional<TensorRole> role = chosenRole(options, name);
+  const ModuleTensor *restored = file.restoration.find(name);
+  if (!role && restored && !restored->sources.empty())
+    return chosenRole(options, restored->sources.front());
+  return role;
+}
+
+bool TensorRoles::isOfModule(StringRef name) const {
+  return file.restoration.isFromPyTorch && file.restoration.find(name) &&
+         !file.restoration.separated.contains(name);
+}
+
+TensorRoles::TensorRoles(ModelFile &file, const ImportOptions &options)
+    : file(file), options(options) {
+  // An exporter that names a module's tensors writes none as a Constant node.
+  bool hasModule = false;
+  auto add = [&](const std::string &name, onnx::TensorProto &tensor,
+                 Storage storage) {
+    if (!isa_and_present<FloatType>(
+            storedTypeOf(file.getContext(), tensor.data_type())) ||
+        is_contained(tensor.dims(), 0))
+      return;
+    hasModule |= isOfModule(name);
+    bool isCandidate =
+        storage == Storage::initializer ||
+        (usesEvidence() &&
+         (!hasModule || (storage == Storage::nested && tensor.name() == name)));
+    isCandidate &= tensor.dims_size() > 0;
+    isCandidate |=
+        choiceFor(name).value_or(TensorRole::constant) != TensorRole::constant;
+    tensors.insert({name, {&tensor, storage, isCandidate}});
+    if (storage != Storage::nested || !isCandidate)
+      return;
+    onnx::StringStringEntryProto &entry = *tensor.add_metadata_props();
+    entry.set_key(kNestedName.str());
+    entry.set_value(name);
+  };
+  forEachStoredTensor(file.getModel(), add);
+}
+
+void TensorRoles::admit(OnnxValue &value) const {
+  if (!value.tensor)
+    return;
+  StringRef nested = metadataOf(*value.tensor, kNestedName);
+  const auto *found = tensors.find(nested.empty() ? value.name : nested.str());
+  if (found == tensors.end())
+    return;
+  const auto &[name, tensor] = *found;
+  if (tensor.isCandidate) {
+    value.name = name;
+    value.trainable = true;
+  } else if (tensor.evidence && !isWeight(*tensor.evidence)) {
+    value.trainable = false;
+  }
+}
+
+void TensorRoles::noteNeeded(Value value) {
+  llvm::SetVector<Value> sources;
+  sources.insert(value);
+  for (size_t i = 0; i < sources.size(); ++i) {
+    Operation *op = sources[i].getDefiningOp();
+    if (!op || isa<MatmulOp, ConvOp>(op))
+      return;
+    sources.insert(op->operand_begin(), op->operand_end());
+  }
+  for (Value source : sources)
+    if (auto read = source.getDefiningOp<ReadOp>())
+      needed.insert(read.getVariable());
+}
+
+bool TensorRoles::foldNeeded() {
+  bool isChanged = false;
+  for (auto &[name, tensor] : tensors)
+    if (usesEvidence() && tensor.isCandidate && needed.contains(name) &&
+        !choiceFor(name)) {
+      tensor.isCandidate = false;
+      tensor.evidence = Evidence::setting;
+      isChanged = true;
+    }
+  return isChanged;
+}
+
+std::optional<Evidence> TensorRoles::judge(const std::string &name,
+                                           const TensorUses &uses, Value read,
+                                           Purpose purpose) const {
+  if (std::optional<TensorRole> role = choiceFor(name))
+    return role == TensorRole::constant ? Evidence::chosenConstant
+                                        : Evidence::chosenWeight;
+  if (!usesEvidence())
+    return std::nullopt;
+  const Tensor &tensor = tensors.find(name)->second;
+  if (options.trainConstants && (tensor.storage == Storage::initializer
+                                     ? shapeOf(read).empty()
+                                     : tensorType(read).getNumElements() > 1))
+    return Evidence::chosenWeight;
+  if (purpose == Purpose::fixed)
+    return Evidence::setting;
+
+  constexpr int64_t kSample = 1 << 16;
+  // A transposed tensor is a linear layer's, and costly to read.
+  if (file.isTransposed(*tensor.proto))
+    return Evidence::matrix;
+  Evidence found = uses.judge(read, floatsOf(file, *tensor.proto, kSample));
+  if (file.restoration.separated.contains(name) && found < Evidence::separated)
+    return Evidence::separated;
+  if (!isOfModule(name) || found < Evidence::separated)
+    return found;
+  if (found == Evidence::shared)
+    return file.restoration.reused.contains(name) ? Evidence::recorded : found;
+  // Buffers have names too, among them GPT-2's mask, which is called "bias".
+  StringRef last = StringRef(name).substr(name.rfind('.') + 1);
+  bool isParameter = (last == "weight" || last == "bias") &&
+                     found != Evidence::mask && found != Evidence::sine &&
+                     found != Evidence::filterBank && found != Evidence::grid;
+  if (isParameter ||
+      (isWeight(found) && (last.contains("token") || last.contains("emb"))))
+    return Evidence::recorded;
+  return found == Evidence::number ? Evidence::unclear : found;
+}
+
+bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
+  TensorUses uses(forward);
+  StringMap<Value> reads;
+  for (auto read : forward.getOps<ReadOp>())
+    reads[read.getVariable()] = read;
+
+  SmallVector<std::pair<VariableOp, Tensor *>> judged;
+  // Tells by Storage whether the file keeps the matrix of a layer there.
+  std::array<bool, 3> holdsLayers = {};
+  for (auto [variable, purpose] : variables) {
+    auto *found = tensors.find(variable.getSymName().str());
+    if (found == tensors.end() || variable.getRole() == Role::state ||
+        variable->hasAttr(kPackedAsAttr))
+      continue;
+    auto &[name, tensor] = *found;
+    // The frozen statistics of a batch norm have no gradient.
+    if (variable.getRole() != Role::parameter &&
+        (!choiceFor(name) || any_of(reads[name].getUses(), [](OpOperand &use) {
+          return isa<BatchNormOp>(use.getOwner()) && use.getOperandNumber() > 2;
+        })))
+      continue;
+    if (!tensor.evidence)
+      tensor.evidence = judge(name, uses, reads[name], purpose);
+    if (tensor.evidence)
+      judged.emplace_back(variable, &tensor);
+    holdsLayers[size_t(tensor.storage)] |= tensor.evidence == Evidence::matrix;
+  }
+
+  bool mustRepeat = false;
+  for (auto [variable, tensor] : judged) {
+    Evidence &evidence = *tensor->evidence;
+    if (tensor->storage == Storage::node &&
+        evidence != Evidence::chosenWeight &&
+        evidence != Evidence::chosenConstant &&
+        !holdsLayers[size_t(Storage::node)] &&
+        holdsLayers[size_t(Storage::initializer)])
+      evidence = Evidence::besideWeights;
+    // An initializer stays a variable, so that weights files can replace it.
+    variable.setRole(isWeight(evidence) ? Role::parameter : Role::buffer);
+    if (!isWeight(evidence) && tensor->storage != Storage::initializer)
+      mustRepeat |= std::exchange(tensor->isCandidate, false);
+  }
+  return mustRepeat;
+}
+
+bool TensorRoles::isFiller(const OnnxValue &value, int64_t first,
+                           int64_t count) {
+  if (!usesEvidence() || file.restoration.isFromPyTorch || !value.tensor ||
+      choiceFor(value.name))
+    return false;
+  std::vector<float> values = floatsOf(file, *value.tensor, first + count);
+  bool isZero = llvm::count(ArrayRef(values).take_back(count), 0.0f) == count;
+  hasFillers |= isZero;
+  return isZero;
+}
+
+void TensorRoles::noteFolded(const OnnxValue &value) {
+  auto *found = tensors.find(value.name);
+  if (found != tensors.end() && !found->second.evidence && value.value &&
+      found->second.storage == Storage::initializer && !value.trainable &&
+      !file.restoration.untrained.contains(value.name))
+    found->second.evidence = Evidence::number;
+}
+
+bool TensorRoles::differFromStorage() const {
+  return file.restoration.hasOtherSharing || hasFillers ||
+         any_of(tensors, [&](const auto &entry) {
+           const Tensor &tensor = entry.second;
+           bool wasTrained = tensor.storage == Storage::initializer &&
+                             tensor.proto->dims_size() > 0;
+           return tensor.evidence && !choiceFor(entry.first) &&
+                  isWeight(*tensor.evidence) != wasTrained &&
+                  (tensor.evidence != Evidence::chosenWeight ||
+                   tensor.storage == Storage::nested);
+         });
+}
+
+void TensorRoles::describe(ImportReport &report, Reporter &reporter) const {
+  std::map<Evidence, RoleGroup> groups;
+  std::vector<std::string> names;
+  for (const auto &[name, tensor] : tensors) {
+    names.push_back(name);
+    const ModuleTensor *restored = file.restoration.find(name);
+    if (restored)
+      append_range(names, restored->sources);
+    if (!tensor.evidence)
+      continue;
+    RoleGroup &group =
+        groups.try_emplace(*tensor.evidence, groupOf(*tensor.evidence))
+            .first->second;
+    group.names.push_back(name);
+    group.elements += productOf(dimsOf(*tensor.proto));
+  }
+  for (const std::string &pattern : make_first_range(options.roles))
+    if (none_of(names, [&](StringRef name) {
+          return matchesNameOrModule(pattern, name);
+        }))
+      reporter.error("--role " + quote(pattern) +
+                     ": no floating-point tensor matches; " +
+                     nearNames("tensors", pattern, names));
+
+  for (const auto &[evidence, group] : groups) {
+    report.roles.push_back(group);
+    if (evidence == Evidence::separated)
+      reporter.finding("layers shared equal tensors, as after an optimiser has "
+                       "merged them, and each trains its own: " +
+                       quoteSome(group.names) +
+                       "; --role PATTERN=tied keeps them shared");
+    if (group.isDoubtful)
+      emitWarning(reporter.getFileLoc())
+          << quoteSome(group.names)
+          << (group.names.size() == 1 ? " is" : " are")
+          << (isWeight(evidence) ? " trained" : " not trained")
+          << " by a guess (" << group.reason << "); settle it with --role "
+          << quote(group.names.front() + "=" + group.alternative.str())
+          << " or =" << (group.alternative == "tied" ? "constant" : group.role);
+  }
+}
+
+} // namespace partita::nn::importer
