@@ -149,10 +149,13 @@ struct UnmergeBatchPass : partita::impl::UnmergeBatchBase<UnmergeBatchPass> {
     std::vector<LoopExpansion> expansions;
     for (auto function : module.getOps<func::FuncOp>()) {
       BatchFactors batches(function);
+      // Experts are routed by the rows of all tokens.
+      int64_t sharing =
+          function.getOps<RoutedMatmulOp>().empty() ? ranks.getValue() : 1;
       for (Operation &op : function.front())
         if (std::optional<Factor> batch = batches.inLoopsOf(&op))
           if (LoopExpansion expansion(&op, *batch);
-              expansion.isWorthwhile(ranks))
+              expansion.isWorthwhile(sharing))
             expansions.push_back(std::move(expansion));
     }
     if (expansions.empty())

@@ -392,5 +392,10 @@ def test_attention_at_batch_one(h):
         lambda m, x: m.attention(x, x, x)[0].mean(1),
         attention=nn.MultiheadAttention(6, 3, batch_first=True),
     )
-    export(model, {"x": randn(1, 5, 6)}, 1)
-    expect_text(h.lower("--batch 4", status=1), "fixed batch of 1", "dynamic")
+    x, labels = randn(6, 5, 6), randn(6, 6)
+    export(model, {"x": x}, 1)
+    write_data(x=x, labels=labels)
+    h.compile("--batch 3 --loss mse")
+    h.expect_training(
+        model, lambda m, rows: F.mse_loss(m(x[rows]), labels[rows]), 3, 2
+    )

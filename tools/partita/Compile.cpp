@@ -68,6 +68,22 @@ bool hasWeights(ModuleOp module) {
   });
 }
 
+/// Reports the inputs that no data can give, since they have no samples.
+bool checkInputsHaveBatch(ModuleOp module) {
+  bool isComplete = true;
+  for (BlockArgument input :
+       module.lookupSymbol<func::FuncOp>("forward").getArguments())
+    if (!nn::batchDimOf(input) && !input.use_empty()) {
+      std::string name = nn::nameOfInput(input);
+      fail("input '" + name +
+           "' has no batch dimension; fix its value with "
+           "--set-input '" +
+           name + "=VALUE', or mark its batch with N in --shape");
+      isComplete = false;
+    }
+  return isComplete;
+}
+
 /// Whether a newer cuDNN than the planned one would speed up a trained model.
 bool missesGroupedMatmuls(ModuleOp module, Precision precision) {
   return !cost::plansGroupedMatmuls() &&
@@ -148,7 +164,8 @@ int Compilation::run(const frontend::Model &model) {
                      "parameters with {5} elements\n",
                      input, model.report.nodes, model.report.represented,
                      model.report.folded, count, elements);
-    if (!advance(Phase::import))
+    if (!advance(Phase::import) ||
+        (last == Phase::source && !checkInputsHaveBatch(module)))
       return kFailure;
     if (last >= Phase::train && !hasWeights(module))
       return fail(

@@ -438,7 +438,8 @@ void Dequantizer::rewriteGraph(GraphProto &graph) {
       if (auto found = aliases.find(input); found != aliases.end())
         input = found->second;
     if (node.output_size() > 0 && rewrite(node) &&
-        node.op_type() == "Identity" && !real.contains(node.output(0))) {
+        node.op_type() == "Identity" && !real.contains(node.output(0)) &&
+        !real.contains(inputOf(node, 0))) {
       aliases[node.output(0)] = inputOf(node, 0);
       released.insert(node.output(0));
     }

@@ -167,13 +167,6 @@ void Importer::finishFunction() {
     if (!isa<ReadOp>(op) && isOpTriviallyDead(&op))
       op.erase();
   limitInputs(function);
-  for (BlockArgument input : body.getArguments())
-    if (options.trainedOutput && !batchDimOf(input) && !input.use_empty())
-      reporter.error("the model needs the input " + quote(nameOfInput(input)) +
-                     ", which has no batch dimension; fix its value with "
-                     "--set-input " +
-                     quote(nameOfInput(input) + "=VALUE") +
-                     ", or mark its batch with N in --shape");
 }
 
 } // namespace partita::nn::importer

@@ -97,7 +97,14 @@ OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
     return import(least, reporter, report);
 
   auto obstacle = [&](const Outputs &outputs) {
-    return firstError(graph.restrictedTo(outputs), context, import);
+    Graph part = graph.restrictedTo(outputs);
+    for (const ValueInfoProto *input : least.getDroppedInputs())
+      if (part.isNeeded(input->name()) &&
+          !options.fixedInputs.count(input->name()) &&
+          input->type().tensor_type().shape().dim_size() == 0)
+        return "it needs the input " + quote(input->name()) +
+               ", which has no batch dimension";
+    return firstError(part, context, import);
   };
   Outputs kept = graph.getOutputs();
   std::string common = obstacle(kept);

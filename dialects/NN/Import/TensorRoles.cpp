@@ -66,7 +66,9 @@ static RoleGroup groupOf(Evidence evidence) {
   case Evidence::inputScale:
     return sure("scales or shifts the raw input");
   case Evidence::sine:
-    return sure("feeds a sine or holds sines");
+    return sure("feeds a sine");
+  case Evidence::sinusoids:
+    return sure("holds sines of positions");
   case Evidence::bound:
     return sure("bounds a value");
   case Evidence::mask:
@@ -80,7 +82,7 @@ static RoleGroup groupOf(Evidence evidence) {
   case Evidence::setting:
     return sure("decides a shape or configures an operator");
   case Evidence::besideWeights:
-    return sure("Constant node, while the weights are initializers");
+    return sure("Constant node, unlike the matrices of the layers");
   }
   llvm_unreachable("all evidence is handled");
 }
@@ -176,6 +178,28 @@ bool TensorRoles::foldNeeded() {
   return isChanged;
 }
 
+/// A TorchScript export names parameters and buffers alike. So that no
+/// parameter is frozen in silence, a tensor needs a buffer's name or values to
+/// be one.
+static Evidence byNameInModule(StringRef name, Evidence byUse) {
+  StringRef last = name.substr(name.rfind('.') + 1);
+  auto has = [&](ArrayRef<StringRef> parts) {
+    return any_of(parts, [&](StringRef part) { return last.contains(part); });
+  };
+  // GPT-2 calls its mask "bias".
+  if (is_contained({Evidence::mask, Evidence::sinusoids, Evidence::grid,
+                    Evidence::filterBank},
+                   byUse))
+    return byUse;
+  if (last == "weight" || last == "bias" ||
+      (isWeight(byUse) && has({"token", "emb"})))
+    return Evidence::recorded;
+  // onnxruntime gives its own names to the constants that it merges.
+  return isWeight(byUse) || has({"mean", "std", "var", "inv_freq", "ortshared"})
+             ? byUse
+             : Evidence::unclear;
+}
+
 std::optional<Evidence> TensorRoles::judge(const std::string &name,
                                            const TensorUses &uses, Value read,
                                            Purpose purpose) const {
@@ -203,15 +227,7 @@ std::optional<Evidence> TensorRoles::judge(const std::string &name,
     return found;
   if (found == Evidence::shared)
     return file.restoration.reused.contains(name) ? Evidence::recorded : found;
-  // Buffers have names too, among them GPT-2's mask, which is called "bias".
-  StringRef last = StringRef(name).substr(name.rfind('.') + 1);
-  bool isParameter = (last == "weight" || last == "bias") &&
-                     found != Evidence::mask && found != Evidence::sine &&
-                     found != Evidence::filterBank && found != Evidence::grid;
-  if (isParameter ||
-      (isWeight(found) && (last.contains("token") || last.contains("emb"))))
-    return Evidence::recorded;
-  return found == Evidence::number ? Evidence::unclear : found;
+  return byNameInModule(name, found);
 }
 
 bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
@@ -249,7 +265,8 @@ bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
         evidence != Evidence::chosenWeight &&
         evidence != Evidence::chosenConstant &&
         !holdsLayers[size_t(Storage::node)] &&
-        holdsLayers[size_t(Storage::initializer)])
+        (holdsLayers[size_t(Storage::initializer)] ||
+         !holdsLayers[size_t(Storage::nested)]))
       evidence = Evidence::besideWeights;
     // An initializer stays a variable, so that weights files can replace it.
     variable.setRole(isWeight(evidence) ? Role::parameter : Role::buffer);

@@ -312,7 +312,7 @@ Evidence TensorUses::judge(Value read, ArrayRef<float> values) const {
   if (tensor.holdsInfinity())
     return Evidence::mask;
   if (tensor.holdsSinusoids())
-    return Evidence::sine;
+    return Evidence::sinusoids;
 
   Evidence best = Evidence::setting;
   llvm::DenseSet<Location> layers;

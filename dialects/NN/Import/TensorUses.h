@@ -34,6 +34,7 @@ enum class Evidence {
   grid,
   inputScale,
   sine,
+  sinusoids,
   bound,
   mask,
   number,

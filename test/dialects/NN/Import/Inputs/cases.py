@@ -253,6 +253,7 @@ def a15_half_precision_encodings():
                 variants.append(
                     Variant(f"{kind}_{encoding}_{how}", m,
                             {"x": ([6], [0.0] * 6)}, {"y": ([6], values)},
+                            options=["--find-weights=by-storage"],
                             text=["parameter : tensor<6xf32>"]
                             if how == "weight" else ["tensor<6xf32>"]))
     return variants
@@ -510,7 +511,7 @@ def a32_quantized_models_are_refused():
     m.output("y")
     return [Variant("refused", m,
                     errors=["unsupported op DequantizeLinear (node "
-                            "dequantize)", "before quantization"])]
+                            "dequantize)", "give its results as data"])]
 
 
 @case
@@ -523,7 +524,7 @@ def a33_unknown_operators():
     m.output("y")
     fused = Model(domains={"com.microsoft": 1})
     fused.input("x", "f32", [2])
-    fused.node("FusedConv", ["x"], ["y"], name="n1", domain="com.microsoft")
+    fused.node("BeamSearch", ["x"], ["y"], name="n1", domain="com.microsoft")
     fused.output("y")
     new = Model(opset=999)
     new.input("x", "f32", ["batch", 1, 4])
@@ -536,8 +537,7 @@ def a33_unknown_operators():
                         "unsupported op NotAnOperator (node n8)",
                         "unsupported op acme::Bar (node n9)"]),
         Variant("optimised", fused,
-                errors=["com.microsoft::FusedConv (node n1); the model was "
-                        "optimised for inference"]),
+                errors=["unsupported op com.microsoft::BeamSearch (node n1)"]),
         Variant("opset_999", new,
                 errors=["unsupported opset 999",
                         "unsupported op Conv (node conv) at opset 999",
