@@ -163,7 +163,8 @@ NormMatcher::Formula NormMatcher::formulaOf(OpOperand &operand, int depth) {
                ? std::nullopt
                : formulaOf(value, depth);
   Value &vector = isa<MulOp>(op) ? norm.gamma : norm.beta;
-  if (!isWhole || (vector && vector != value))
+  if ((!isWhole && !llvm::equal(shapeOf(op->getResult(0)), kept)) ||
+      (vector && vector != value))
     return std::nullopt;
   vector = value;
   return Polynomial::of(isa<MulOp>(op) ? kGamma : kBeta);

@@ -173,6 +173,7 @@ IRRELEVANT = {
     "--dim": "fixes a shape",
     "--shape": "fixes a shape",
     "--set-input": "makes a constant, which is like the others",
+    "--output-kind": "probabilities need a model that gives them, as in serving",
     "--strict": "turns warnings into errors",
     "--train-constants": "makes more parameters, which are like the others",
     "--init": "changes only start values",

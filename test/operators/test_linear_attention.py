@@ -117,10 +117,10 @@ def test_uneven_splits_give_the_same_gradients(h):
         one = mixer(key_heads, heads)
         onnx.save(one.model(), "model.onnx")
         write_data(**one.data, labels=randn(3, 70, heads * VALUE_DEPTH))
-        h.compile("--loss mse")
+        h.compile("--loss mse --role gain=weight")
         expected = h.gradients()
         for plan in h.plans(by_heads, "--ranks 2", "--micro-batch 1"):
-            h.compile(f"--loss mse {plan}")
+            h.compile(f"--loss mse --role gain=weight {plan}")
             found = h.gradients()
             for name in one.fixed:
                 size = abs(expected[name]).max()

@@ -58,7 +58,10 @@ def static(**options):
         def get_next(self):
             return next(batches, None)
 
-    quantization.quantize_static(model, "model.onnx", Samples(), **options)
+    # Without VNNI, onnxruntime's products of full bytes saturate.
+    quantization.quantize_static(
+        model, "model.onnx", Samples(), reduce_range=True, **options
+    )
     return x
 
 

@@ -123,6 +123,13 @@ def test_the_decoding_of_boxes_stays():
     expect_text(lint(), "warning", "anchors")
 
 
+def test_a_line_has_only_its_numbers_to_learn():
+    net = Net(x=["N", 1])
+    net.Add(net.Mul("x", net.weight(1, fill=1)), net.weight(1, fill=0))
+    net.save()
+    assert trained_names() == set(net.weights)
+
+
 def normalized_net():
     net = Net(x=["N", 4])
     x = net.Mul("x", net.stored(randn(4), "model/norm/scale"))

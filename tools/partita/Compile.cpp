@@ -172,7 +172,9 @@ int Compilation::run(const frontend::Model &model) {
           input +
           " has nothing to train: no floating-point weight reaches an output; "
           "if its weights are Constant or ConstantOfShape nodes, pass "
-          "--train-constants (and --init RULE to draw initial values)");
+          "--train-constants (and --init RULE to draw initial values); "
+          "--role PATTERN=weight trains a tensor that was taken for a "
+          "constant");
   }
   auto saySavings = [this](const std::string &savings) {
     if (!savings.empty())

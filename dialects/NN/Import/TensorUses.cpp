@@ -32,6 +32,11 @@ static Operation *beforeMoves(Value value) {
   return value.getDefiningOp();
 }
 
+static int64_t widthOf(Operation *layer) {
+  ArrayRef<int64_t> shape = shapeOf(layer->getResult(0));
+  return isa<MatmulOp>(layer) ? shape.back() : shape[1];
+}
+
 static bool isArithmetic(Operation *op) {
   return isa<AddOp, SubOp, MulOp, DivOp>(op);
 }
@@ -232,16 +237,18 @@ Evidence TensorUses::inArithmetic(OpOperand &use, const Subject &tensor) const {
                                                      : Evidence::inputScale;
   Operation *source = beforeMoves(other);
   bool isBias = isa<AddOp>(op) && source && isLayer(source) &&
-                source->getNumOperands() == 2;
+                source->getNumOperands() == 2 &&
+                widthOf(source) == ShapedType::getNumElements(tensor.shape);
   bool isPostprocessing = !isBias && afterLayer.contains(other) &&
                           !beforeLayer.contains(op->getResult(0));
   if (isPostprocessing && tensor.isHandmade())
     return Evidence::grid;
   if (tensor.shape.empty()) {
-    if (isBias &&
-        (isa<MatmulOp>(source) ? shapeOf(source->getResult(0)).back()
-                               : shapeOf(source->getResult(0))[1]) == 1)
+    if (isBias)
       return Evidence::scaleOrShift;
+    // A model without layers, such as a * x + b, has nothing else to learn.
+    if (!afterLayer.contains(other) && !beforeLayer.contains(op->getResult(0)))
+      return Evidence::unclear;
     // PReLU multiplies by its slope and then selects.
     if (!shifts && all_of(op->getUsers(), [&](Operation *user) {
           return isa<SelectOp>(user) &&

@@ -55,10 +55,10 @@ func.func @forward(%x: tensor<4x3xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) 
 
 // -----
 
-// A softmax over another dimension is part of the model.
+// A last softmax tells which dimension has the classes.
 // CHECK-LABEL: func.func @step
-// CHECK: %[[Y:.*]] = nn.softmax %{{.*}} {axis = 2 : i64}
-// CHECK: nn.cross_entropy %[[Y]], %
+// CHECK: nn.softmax %[[X:.*]] {axis = 2 : i64}
+// CHECK: nn.cross_entropy %[[X]], %{{.*}} {axis = 2 : i64
 func.func @forward(%x: tensor<4x3x5xf32> {nn.name = "x", nn.batch_dim = 0 : i64}) -> (tensor<4x3x5xf32> {nn.name = "p"}) {
   %y = nn.softmax %x {axis = 2 : i64} : tensor<4x3x5xf32>
   return %y : tensor<4x3x5xf32>
