@@ -53,7 +53,7 @@ void attachAdapters(TrainedModel &model, Reporter &reporter) {
     if (node.op_type() != "MatMulNBits" || node.input_size() < 3 ||
         node.output_size() != 1)
       return false;
-    std::string owner = node.input(1);
+    const std::string &owner = node.input(1);
     const StoredTensor *a = model.weights->find(owner + kAdapterA.str());
     if (!a || a->shape.empty() ||
         typeOfTensor.contains(owner + kAdapterA.str()))

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "tools/lib/Launch/Training.h"
+#include "dialects/Partita/PartitaDialect.h"
 #include "runtime/base/Clock.h"
 #include "runtime/base/Signals.h"
 #include "runtime/io/File.h"
