@@ -135,9 +135,9 @@ void addRewrites(OpPassManager &manager, const PipelineOptions &options) {
   auto ranksFor = [&](StringRef rewrite) -> int64_t {
     return file ? !StringRef(file->rewrites).contains(rewrite) : ranks;
   };
-  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows)}), mayRewrite);
   // A --split rule could name one of the nodes that this removes.
   add(createStandardizeLayers(), options.fuseLayers && options.splits.empty());
+  add(createUnmergeBatch({ranksFor(simplify::kUnmergedRows)}), mayRewrite);
   // Before gradients are taken of what overflows.
   manager.addPass(createStabilizeNumerics());
   FuseLayersOptions layers;

@@ -91,8 +91,8 @@ private:
   using Formula = std::optional<Polynomial>;
 
   std::optional<double> numberOf(Value value) {
-    while (auto broadcast = value.getDefiningOp<BroadcastOp>())
-      value = broadcast.getX();
+    while (isa_and_nonnull<BroadcastOp, ReshapeOp>(value.getDefiningOp()))
+      value = value.getDefiningOp()->getOperand(0);
     std::optional<double> number = splatValue(value);
     return number || data.contains(value) ? number : values.numberOf(value);
   }
@@ -159,7 +159,8 @@ NormMatcher::Formula NormMatcher::formulaOf(OpOperand &operand, int depth) {
   // A statistic must meet x along the right dimensions.
   bool isWhole = !isStatistic(op->getResult(0));
   if (data.contains(value))
-    return isWhole && isStatistic(value) && !llvm::equal(shapeOf(value), kept)
+    return isWhole && isStatistic(value) &&
+                   broadcastShapes(shapeOf(value), kept) != kept
                ? std::nullopt
                : formulaOf(value, depth);
   Value &vector = isa<MulOp>(op) ? norm.gamma : norm.beta;

@@ -67,6 +67,17 @@ public:
 
   Value layerNorm() { return affine(standardized(norm.x, norm.axes[0])); }
 
+  /// Rebuilds a batch norm of [1, rows, width, 1] as a layer norm of the tensor
+  /// that was reshaped so. Returns null for others.
+  Value rowNorm() {
+    Value x = simplify::withoutReshapes(norm.x);
+    ArrayRef<int64_t> shape = shapeOf(norm.x);
+    if (norm.axes != ArrayRef<int64_t>({0, 2, 3}) || shape.size() != 4 ||
+        shape[0] != 1 || shape[3] != 1 || shape[2] != shapeOf(x).back())
+      return {};
+    return affine(reshape(standardized(x, tensorType(x).getRank() - 1), shape));
+  }
+
   /// Rebuilds a norm of [n, positions..., groups, group size] or of [n,
   /// positions..., channels] with the channels first. Returns null for others.
   Value groupNorm() {
@@ -165,10 +176,11 @@ private:
       if (auto division = dyn_cast<DivOp>(op))
         replace(division, rebuildSoftmax(division));
       std::optional<simplify::NormFormula> norm = findNorm(op, values, data);
-      if (!norm || norm->axes[0] == 0 ||
-          !tensorType(norm->x).getElementType().isF32())
+      if (!norm || !tensorType(norm->x).getElementType().isF32())
         continue;
-      if (norm->axes.size() > 1)
+      if (norm->axes[0] == 0)
+        replace(norm->y, NormBuilder(*norm).rowNorm());
+      else if (norm->axes.size() > 1)
         replace(norm->y, NormBuilder(*norm).groupNorm());
       else if (!isa<SqrtOp>(op) || !isStandardNorm(cast<SqrtOp>(op), values))
         replace(norm->y, NormBuilder(*norm).layerNorm());

@@ -74,3 +74,25 @@ def test_a_sequence_split_survives_flattening(h):
     Path("train.src/plan.json").rename("plan.json")
     assert arena(False) == arena(True, "--plan plan.json")
     expect_step(h, mlp(7, True), flags="--grid 3:domain", x=randn(2, 7, 8))
+
+
+@forms("cpu")
+def test_layer_norm_by_batch_norm(h):
+    """Keras 2 makes each token a channel, and computes its statistics."""
+    net = Net(x=["N", 3, 6])
+    x = net.Reshape(net.linear("x", 6, 6), [1, -1, 6, 1])
+    mean = net.ReduceMean(x, [0, 2, 3])
+    squares = net.ReduceSumSquare(net.Sub(x, mean), [0, 2, 3], keepdims=0)
+    tokens = net.Shape(squares)
+    y = net.BatchNormalization(
+        x,
+        net.Expand(1.0, tokens),
+        net.Expand(0.0, tokens),
+        net.Squeeze(mean, [0, 2, 3]),
+        net.Div(squares, 6.0),
+        epsilon=1e-3,
+    )
+    y = net.Mul(net.Reshape(y, [-1, 3, 6]), net.weight(6))
+    net.linear(net.Add(y, net.weight(6)), 6, 2)
+    expect_step(h, net, x=randn(4, 3, 6))
+    expect_text(lint(), "fused       1 x layer norm")
