@@ -151,13 +151,29 @@ def test_lora_on_four_bits(h, options):
         "--grid 3:model",
         "--ranks 2 --zero 3",
         "--pipeline 2 --micro-batch 2",
-        "--precision bf16 --recompute blocks",
+        "--recompute *",
     ):
         said = expect_tuned(h, x, f"--lora all-linear=4 {plan}", 1e-4)
         expect_text(said, "3 matrices stay in the 4 bits", "stay beside")
     nodes = onnx.load("trained.onnx").graph.node
     assert [node.op_type for node in nodes].count("MatMulNBits") == 3
     expect_text(lint("--freeze * --unfreeze *", 1), "is stored in 4 bits")
+
+
+@forms(full="cpu")
+def test_four_bits_in_bf16(h):
+    x = in_blocks()
+    before = serve("model.onnx", dict(x=x))
+    labels = randn(*before.shape)
+    write_data(x=x, labels=labels)
+    h.compile("--batch 4 --loss mse --lora all-linear=4 --precision bf16")
+    h.start("--steps 200 --save saved --eval")
+    export()
+    after = serve("trained.onnx", dict(x=x))
+    expected = [np.mean((y - labels) ** 2) for y in (before, after)]
+    found = metric("loss")[0], metric("eval_loss")[-1]
+    np.testing.assert_allclose(found, expected, rtol=2**-8)
+    assert expected[1] < 0.9 * expected[0]
 
 
 def test_four_bits_stay_small():

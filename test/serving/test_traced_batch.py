@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 import torch
 from served_graph import INT64, Net, expect_step, lint, randn
-from train_harness import Model, export, forms, run, write_data
+from train_harness import expect_text, Model, export, forms, run, write_data
 
 
 def attention(net, batch=1):
@@ -83,7 +83,11 @@ def test_one_sample(h, build):
     net = Net(x=[1, 3, 8])
     build(net)
     for batch, plan in h.plans((4, ""), (3, ""), (7, "--micro-batch 2")):
-        expect_step(h, net, flags=plan, x=randn(batch, 3, 8))
+        if plan and build is own_filters:
+            said = h.lower(f"--batch {batch} --loss mse {plan}", status=1)
+            expect_text(said, "'Conv5'", "leave out --micro-batch")
+        else:
+            expect_step(h, net, flags=plan, x=randn(batch, 3, 8))
 
 
 @forms("cpu")
