@@ -59,7 +59,7 @@ constexpr llvm::StringLiteral choicesOf(FrozenType) {
 enum class StateType { fp32, bf16 };
 constexpr llvm::StringLiteral choicesOf(StateType) { return "fp32|bf16"; }
 
-/// What the output that feeds a cross-entropy holds.
+/// Says whether a cross-entropy gets logits or probabilities from the model.
 enum class OutputKind { automatic, logits, probabilities };
 constexpr llvm::StringLiteral choicesOf(OutputKind) {
   return "auto|logits|probabilities";

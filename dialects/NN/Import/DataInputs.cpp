@@ -70,7 +70,7 @@ private:
   Reporter &reporter;
   DataInputs result;
   std::map<std::string, int64_t> sizes;
-  /// What --dim may name, and what a message lists of that.
+  /// --dim accepts the `known` names, and an error suggests the `listed` ones.
   std::set<std::string> known, listed;
   /// Dimensions whose missing size has been reported.
   std::set<std::string> unbound;

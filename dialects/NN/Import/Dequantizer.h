@@ -98,7 +98,7 @@ private:
   llvm::StringMap<std::pair<std::string, std::string>> real;
   /// A node that computes with the codes of such a value.
   std::string readerOfCodes;
-  /// What the rewritten nodes have read, and all names of values.
+  /// `released` values are dropped if unread. New names avoid the `taken` ones.
   llvm::StringSet<> released, taken;
   /// The nodes of the current graph so far.
   google::protobuf::RepeatedPtrField<::onnx::NodeProto> *nodes = nullptr;

@@ -36,7 +36,7 @@ enum class DropoutMode {
   off
 };
 
-/// What a stored tensor is to training. `tied` is a weight that stays one,
+/// Says whether a stored tensor is trained. A `tied` weight stays one tensor,
 /// although several layers share it and it looks merged by accident.
 enum class TensorRole { weight, constant, tied };
 inline constexpr llvm::StringRef kTensorRoleNames[] = {"weight", "constant",

@@ -48,7 +48,7 @@ DataInputs resolveInputs(const Graph &graph, const ImportOptions &options,
 /// erases the dead operations and updates the function's type.
 void mapOverSamples(mlir::func::FuncOp function, int64_t batch);
 
-/// What one import of a graph finds out for the next.
+/// A graph may be imported repeatedly, and this keeps what each attempt found.
 struct Lessons {
   TensorRoles roles;
   /// For a fixed batch above 1: the shapes of Reshape nodes at the user's

@@ -27,7 +27,7 @@ void restoreTrainingMode(GraphEditor &editor, const Signature &signature);
 /// Of the TorchScript exporter, whose only traces are names.
 void restoreTorchScriptParameters(GraphEditor &editor);
 
-/// Of all other producers, whose losses cannot be undone.
+/// Reports what a converter other than PyTorch's has removed beyond repair.
 void findConverterLosses(const ModelFile &file, GraphEditor &editor);
 
 /// An initializer that constant folding made of one parameter.

@@ -105,7 +105,7 @@ public:
   llvm::Expected<llvm::StringRef>
   mapBytes(const ::onnx::TensorProto &tensor) const;
 
-  /// What `open` has made of a quantized model, as a sentence; else empty.
+  /// Tells the user how `open` has widened a quantized model, or is empty.
   std::string quantization;
 
   /// Empty until restoreModule has run.
