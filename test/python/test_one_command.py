@@ -27,7 +27,7 @@ from harness import (
     write_json_lines,
     write_tokens,
 )
-from partita_torch import fine_tuning
+from partita_torch.commands import fine_tuning
 from safetensors import safe_open
 
 sys.path.append(str(Path(__file__).parents[1] / "tools/train"))

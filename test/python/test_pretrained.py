@@ -10,7 +10,7 @@ import torch
 import transformers as hf
 from partita_torch import load_pretrained
 from partita_torch.cli import main
-from partita_torch.preprocessing import image_options
+from partita_torch.models.preprocessing import image_options
 from test_export import evaluate
 
 pytestmark = pytest.mark.full

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from .errors import InputError
 
 if TYPE_CHECKING:
-    from .exporter import export
-    from .pretrained import load_pretrained
-    from .training import train
+    from .exporting.exporter import export
+    from .models.pretrained import load_pretrained
+    from .training.call import train
     from .workers.seeding import SeededDataset
 
 __all__ = ["InputError", "SeededDataset", "export", "load_pretrained", "train"]
@@ -19,9 +19,9 @@ __all__ = ["InputError", "SeededDataset", "export", "load_pretrained", "train"]
 def __getattr__(name: str) -> object:
     # PyTorch takes seconds to import, and --help and bad input do not need it.
     modules = {
-        "export": ".exporter",
-        "load_pretrained": ".pretrained",
-        "train": ".training",
+        "export": ".exporting.exporter",
+        "load_pretrained": ".models.pretrained",
+        "train": ".training.call",
         "SeededDataset": ".workers.seeding",
     }
     if name not in modules:

@@ -7,17 +7,17 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import fine_tuning, preparation
-from .errors import InputError, summary
-from .example_files import copy_examples
-from .flags import (
+from .commands import fine_tuning, preparation
+from .commands.example_files import copy_examples
+from .commands.flags import (
     add_data_flags,
     add_model_flags,
     add_shape_flags,
     check_data_flags,
     size,
 )
-from .train_request import SUMMARY
+from .commands.train_request import SUMMARY
+from .errors import InputError, summary
 
 
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:

@@ -1,0 +1,159 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""`partita-torch train`: chooses defaults, and hands over to `partita train`."""
+
+import os
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NoReturn
+
+import numpy as np
+
+from .. import command
+from ..errors import InputError
+from ..models import pretrained
+from . import train_request
+from .project import NotPackable, Project, is_prepared
+from .train_request import TrainRequest
+
+_PACKED_LENGTH, _PADDED_LENGTH = 1024, 128
+_BATCH = 8
+# These are TRL's rates, and for adapters the usual ten times as much.
+_RATES = {"sft": (2e-5, 2e-4), "dpo": (1e-6, 1e-5)}
+_FIRST_WITH_BF16 = 80
+# With one of these, the user has chosen the ranks.
+_PLACEMENTS = (
+    "ranks",
+    "grid",
+    "hosts",
+    "machine",
+    "plan",
+    "pipeline",
+    "servers",
+)
+
+
+def run(argv: Sequence[str]) -> NoReturn:
+    request = train_request.parse(argv)
+    own, given = request.own, request.given
+    options = {"config": own.config} if own.config else {}
+    try:
+        held_out = (
+            ["--eval-data=."] if own.eval_data or own.validation_split else []
+        )
+        # Options such as --beta1 are checked against the default optimizer.
+        usual = {} if "optimizer" in given else {"optimizer": "adamw"}
+        devices = _devices(given)
+        command.check_words(
+            ["--data=.", *held_out, *request.words], options | usual | devices
+        )
+    except InputError as error:
+        request.parser.error(str(error))
+    for file in (*own.data, *(own.eval_data or ())):
+        if not file.exists():
+            raise InputError(
+                f"'{file}' does not exist; expected a file of samples or a folder"
+            )
+    name = re.sub(r"[^\w.-]", "_", Path(os.path.abspath(own.model)).name)
+    directory = Path(given.get("run_dir", f"{name}.run"))
+    defaults = _complete(request)
+    project = Project(request, directory / "inputs", name)
+    try:
+        words, facts = project.prepare()
+    except NotPackable as error:
+        if "pack_samples" not in defaults or project.has_preferences:
+            raise
+        print(f"note: the samples are not packed, because {error}")
+        own.pack_samples = defaults["pack_samples"] = False
+        words, facts = project.prepare()
+    chosen = usual | _training_defaults(given, facts) | devices
+    if own.no_dropout and project.has_preferences:
+        defaults["no_dropout"] = True
+    print("defaults ", _spell(defaults | chosen))
+    command.become_training(
+        [*words, f"--run-dir={directory}", *request.words], options | chosen
+    )
+
+
+def _devices(given: Mapping[str, Any]) -> dict[str, Any]:
+    """All GPUs that are there, in the best precision that all of them have."""
+    if given.get("target") == "cpu":
+        return {}
+    gpus = command.detect_gpus(given)
+    if not gpus:
+        return {} if "target" in given else {"target": "cpu"}
+    chosen: dict[str, Any] = {
+        "target": "cuda",
+        "precision": "bf16" if min(gpus) >= _FIRST_WITH_BF16 else "fp16",
+    }
+    if not given.keys() & _PLACEMENTS:
+        chosen["ranks"] = len(gpus)
+    return {key: each for key, each in chosen.items() if key not in given}
+
+
+def _complete(request: TrainRequest) -> dict[str, Any]:
+    """Fills in the defaults of export and tokenize, and returns them."""
+    own = request.own
+    config = pretrained.find_config(own.model)
+    defaults: dict[str, Any] = {}
+    task = own.task or pretrained.task_of(config)
+    own.preferences |= request.given.get("loss") == "dpo"
+    own.seed = int(request.given.get("seed", 0))
+    if is_prepared(own.data):
+        own.pack_samples = bool(own.pack_samples) or any(
+            own.data[0].rglob("sample_lengths.npy")
+        )
+        own.sequence_length = own.sequence_length or _length_of_arrays(
+            own.data[0]
+        )
+        return defaults
+    if (
+        own.label_column
+        and not own.task
+        and not (task or "").endswith("classification")
+    ):
+        task = defaults["task"] = "text-classification"
+    if own.pack_samples is None:
+        defaults["pack_samples"] = task == "causal-lm" and not own.pack
+    if own.sequence_length is None:
+        is_full = own.pack or own.pack_samples or defaults.get("pack_samples")
+        length = _PACKED_LENGTH if is_full else _PADDED_LENGTH
+        text = config and config.get_text_config()
+        defaults["sequence_length"] = min(
+            length, getattr(text, "max_position_embeddings", None) or length
+        )
+    vars(own).update(defaults)
+    return defaults
+
+
+def _length_of_arrays(folder: Path) -> int:
+    tokens = next(folder.rglob("input_ids.npy"), None)
+    shape = list(np.load(tokens, mmap_mode="r").shape) if tokens else []
+    return int(shape[1]) if len(shape) == 2 else _PADDED_LENGTH
+
+
+def _training_defaults(
+    given: Mapping[str, Any], facts: Mapping[str, Any]
+) -> dict[str, Any]:
+    is_dpo = given.get("loss", facts["loss"].get("loss")) == "dpo"
+    chosen = {
+        "lr": _RATES["dpo" if is_dpo else "sft"]["lora" in given],
+        "clip_norm": 1,
+        "batch": min(_BATCH, facts.get("rows", _BATCH)),
+    }
+    if "loss" not in given:
+        chosen |= facts["loss"]
+    if "sync" in given:
+        # Some methods have no global gradient to clip.
+        del chosen["clip_norm"]
+    return {key: each for key, each in chosen.items() if key not in given}
+
+
+def _spell(options: Mapping[str, Any]) -> str:
+    words = []
+    for key, value in options.items():
+        flag = ("--no-" if value is False else "--") + key.replace("_", "-")
+        words += [flag] if isinstance(value, bool) else [flag, str(value)]
+    return shlex.join(words)

@@ -1,0 +1,160 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Runs the commands export and tokenize, and prints what they have made."""
+
+import argparse
+import contextlib
+import dataclasses
+import json
+import sys
+
+from ..errors import InputError
+from ..models import hub, pretrained
+from ..models.heads import head_parameters
+from ..models.preprocessing import image_options
+from ..text import data_folder
+from ..text.packed_rows import require_packable
+from ..text.records import Preference
+from ..text.tokenization import fingerprint, load_tokenizer
+
+
+def export_model(flags: argparse.Namespace) -> str:
+    """Returns the flags of `partita compile` that give the model its loss."""
+    tensors = hub.stored_tensors(flags.model)
+    copies = flags.copy_weights
+    if copies is None:
+        copies = hub.is_worth_copying(tensors)
+    loaded = pretrained.load_for_tracing(
+        flags.model,
+        flags.task,
+        flags.num_labels,
+        flags.seed,
+        flags.vocab_size,
+        {} if copies else tensors,
+    )
+    module, places = loaded.module, loaded.places
+    inputs = pretrained.example_inputs(
+        module,
+        batch=flags.batch or 2,
+        sequence_length=flags.sequence_length,
+        image_size=flags.image_size,
+        target_length=flags.target_length,
+    )
+    task = pretrained.task_of_module(module) or flags.task
+    metadata = {"partita.task": task} if task else {}
+    metadata["partita.source"] = hub.describe_source(
+        flags.model, loaded, tensors, flags.output
+    )
+    if head := head_parameters(loaded, task):
+        metadata["partita.head"] = json.dumps(head)
+    if loaded.base_change:
+        metadata["partita.base_change"] = loaded.base_change
+    if not hasattr(module, "pretrained_cfg"):
+        from ..models.checkpoint_keys import describe_keys
+
+        metadata["partita.checkpoint_keys"] = describe_keys(module)
+    if "input_ids" in inputs:
+        # A model without tokenizer files takes any data.
+        with contextlib.suppress(InputError):
+            metadata["partita.tokenizer"] = fingerprint(
+                load_tokenizer(flags.model)
+            )
+    if "pixel_values" in inputs:
+        size = inputs["pixel_values"].shape[2:]
+        if options := image_options(flags.model, module, size):
+            metadata["partita.image_options"] = options
+    from ..exporting.exporter import export
+    from ..models.side_files import place_of, write_side_files
+
+    with contextlib.ExitStack() as undo:
+        if flags.pack_samples:
+            require_packable(task)
+            from ..exporting.packed_model import packed
+
+            shape = inputs["input_ids"].shape
+            inputs = undo.enter_context(packed(module, *shape))
+        export(
+            module,
+            # timm and transformers call the image argument differently.
+            inputs.get("pixel_values", inputs),
+            flags.output,
+            input_names=list(inputs),
+            dropout=not flags.no_dropout,
+            dynamic_batch=not flags.batch,
+            metadata=metadata,
+            stored={n: place_of(t, flags.output) for n, t in places.items()},
+        )
+    side_folders = write_side_files([*places.values()], flags.output)
+    count = sum(parameter.numel() for parameter in module.parameters())
+    print(f"exported  {flags.output}: {type(module).__name__}, {count} weights")
+    if places:
+        folder = next(iter(tensors.values())).file.parent
+        print(f"weights   stay in {folder}; --copy-weights copies them")
+    for side in side_folders:
+        if side.suffix == ".experts":
+            print(f"experts   are stacked in {side}")
+        elif side.suffix == ".decoded":
+            print(f"weights   in MXFP4 or FP8 are decoded in {side}")
+        else:
+            print(f"weights   that span two shards are joined in {side}")
+    if loaded.fresh:
+        layers = sorted({name.rpartition(".")[0] for name in loaded.fresh})
+        print(f"new       {', '.join(layers)}, which --lora trains in full")
+    for name, value in inputs.items():
+        shape = [flags.batch or "batch", *value.shape[1:]]
+        print(f"input     {name} [{', '.join(map(str, shape))}]")
+    if "partita.image_options" in metadata:
+        print(f"images    {metadata['partita.image_options']}")
+    loss = pretrained.loss_flags(module, task) if task else ""
+    if loss and flags.advises:
+        print(f"compile   with {loss}")
+    for note in loaded.notes:
+        print(f"note: {note}")
+    return loss
+
+
+def tokenize(flags: argparse.Namespace) -> data_folder.Summary:
+    names = (field.name for field in dataclasses.fields(data_folder.Request))
+    request = data_folder.Request(**{n: getattr(flags, n) for n in names})
+    done = data_folder.write_data_folder(request)
+    for where, text in done.shown:
+        # The terminal's encoding may lack characters of the data.
+        code = sys.stdout.encoding or "utf-8"
+        shown = f"--- {where}\n{text}".encode(code, "backslashreplace")
+        print(shown.decode(code))
+    tokens = done.arrays["input_ids"]
+    arrays = (*done.arrays.items(), *done.held_out.items())
+    inputs = [a for n, a in arrays if n.endswith("input_ids")]
+    rows = "packed rows" if flags.pack_samples else "samples"
+    positions = sum(array.rows * array.length for array in inputs)
+    filled = done.tokens - done.dropped
+    print(
+        f"wrote     {flags.output}: {tokens.rows} "
+        f"{rows} of "
+        f"{tokens.length} tokens, {done.truncated} truncated"
+    )
+    if done.held_out:
+        advice = "; give the folder to --eval-data too" * flags.advises
+        print(
+            f"held out  {done.held_out['input_ids'].rows} {rows} in val{advice}"
+        )
+    print(f"read      {done.samples} {done.kind} ({', '.join(done.layout)})")
+    print(f"padding   {1 - filled / positions:.1%} of the positions")
+    print(
+        f"truncated {done.truncated / done.samples:.1%} of the samples, "
+        f"{done.dropped / done.tokens:.1%} of the tokens; the longest has "
+        f"{done.longest}"
+    )
+    if done.labelled:
+        print(f"labels    on {done.labelled / filled:.1%} of the tokens")
+    if done.class_count:
+        print(f"classes   {done.class_count}", *map(ascii, done.classes[:20]))
+    if isinstance(done.layout, Preference) and flags.advises:
+        print("compile   with --loss dpo")
+    elif done.task and flags.advises:
+        print(f"compile   with {pretrained.LOSSES[done.task]}")
+    for note in done.notes:
+        print(f"note: {note}")
+    for warning in done.warnings.messages():
+        print(f"warning: {warning}", file=sys.stderr)
+    return done

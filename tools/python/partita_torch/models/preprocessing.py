@@ -1,0 +1,124 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""States an image model's own preprocessing as the options of a program."""
+
+import math
+import warnings
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ..errors import summary
+
+# Pillow's numbers of its filters.
+_FILTERS = ("nearest", "lanczos", "bilinear", "bicubic", "box", "hamming")
+# From this size on, ConvNeXt's image processor resizes without cropping.
+_UNCROPPED_SIZE = 384
+
+
+class _Steps(NamedTuple):
+    resize: list[int]  # The shorter side, or height and width, or nothing.
+    interpolation: str
+    mean: Sequence[float]  # Of pixels from 0 to 1.
+    deviation: Sequence[float]
+
+
+def image_options(name: str, module: Any, size: Sequence[int]) -> str:
+    """The options for an input of height and width `size`.
+
+    They are empty if the model does not say how it was trained.
+    """
+    if hasattr(module, "pretrained_cfg"):
+        steps: _Steps | None = _timm_steps(module, size)
+    else:
+        steps = _transformers_steps(name, size)
+    if not steps:
+        return ""
+    interpolation = steps.interpolation
+    if interpolation not in ("bilinear", "bicubic"):
+        warnings.warn(
+            f"'{name}' was trained with {interpolation} resizing; programs use "
+            "bicubic instead",
+            stacklevel=2,
+        )
+        interpolation = "bicubic"
+    words = ["--interpolation", interpolation]
+    if steps.resize:
+        words = ["--resize", "x".join(map(str, steps.resize)), *words]
+    if len(steps.mean) in (1, 3):
+        lists = (steps.mean, steps.deviation)
+        numbers = (",".join(f"{x:.8g}" for x in each) for each in lists)
+        words += ["--normalize", "/".join(numbers)]
+    return " ".join(words)
+
+
+def _timm_steps(module: Any, size: Sequence[int]) -> _Steps:
+    import timm.data
+
+    config = timm.data.resolve_model_data_config(module)
+    sides = [math.floor(side / config["crop_pct"]) for side in size]
+    if config["crop_mode"] == "border":
+        warnings.warn(
+            "the model was trained on images with borders; programs crop them "
+            "instead",
+            stacklevel=3,
+        )
+    resize = sides if config["crop_mode"] == "squash" else [max(sides)]
+    return _Steps(
+        resize, config["interpolation"], config["mean"], config["std"]
+    )
+
+
+def _transformers_steps(name: str, size: Sequence[int]) -> _Steps | None:
+    import transformers
+
+    try:
+        processor = transformers.AutoImageProcessor.from_pretrained(
+            name, trust_remote_code=False
+        )
+    except (OSError, ValueError) as error:
+        warnings.warn(
+            f"'{name}' has no image processor ({summary(error):.80}); give the "
+            "program --resize and --normalize",
+            stacklevel=3,
+        )
+        return None
+    settings = processor.to_dict()
+    mean, deviation = [0.0], [1.0]
+    if settings.get("do_normalize"):
+        mean, deviation = (
+            list(each) if isinstance(each, Sequence) else [each]
+            for each in (settings["image_mean"], settings["image_std"])
+        )
+    factor = 255 * (
+        settings["rescale_factor"] if settings.get("do_rescale") else 1
+    )
+    # Some processors centre the rescaled pixels, or divide by std twice.
+    if settings.get("include_top"):
+        deviation = [each * each for each in deviation]
+    offset = 1 if settings.get("rescale_offset") else 0
+    return _Steps(
+        _resized(settings, size) if settings.get("do_resize") else [],
+        _FILTERS[int(settings.get("resample", 2))],
+        [(each + offset) / factor for each in mean],
+        [each / factor for each in deviation],
+    )
+
+
+def _resized(settings: dict[str, Any], size: Sequence[int]) -> list[int]:
+    """The size before the centre crop, in proportion to the model's input."""
+    own = dict(settings.get("size") or {})
+    crop = dict(settings.get("crop_size") or {})
+    edge = own.get("shortest_edge")
+    if settings.get("crop_pct"):
+        if edge and edge >= _UNCROPPED_SIZE and not crop:
+            return list(size)
+        sides = [int(side / settings["crop_pct"]) for side in size]
+        return [max(sides)] if edge or own["height"] == own["width"] else sides
+    if not (settings.get("do_center_crop") and crop):
+        return [max(size)] if edge else list(size)
+    if edge:
+        return [round(edge * max(size) / crop["height"])]
+    return [
+        round(own[key] * side / crop[key])
+        for key, side in zip(("height", "width"), size, strict=True)
+    ]

@@ -1,0 +1,550 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Tokenises a data set into the folder that a program's --data reads."""
+
+import contextlib
+import dataclasses
+import itertools
+import json
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from ..errors import InputError
+from ..models import pretrained
+from ..splits import split_stream
+from ..staging import staged
+from . import samples
+from .findings import Findings
+from .formats import read_records
+from .labels import IGNORE_INDEX, Labels
+from .packed_rows import PADDING, packed_rows, require_packable
+from .preferences import PAIRS, Preferences, sides_of
+from .preview import spell_sample
+from .records import (
+    Instruction,
+    Layout,
+    Pair,
+    Preference,
+    Record,
+    expected_columns,
+    fitting_layouts,
+)
+from .rows import ArrayFile, Row, joined_rows, separate_rows
+from .samples import Encoder, Encoding, Sample
+from .tokenization import (
+    VocabularyCheck,
+    fingerprint,
+    is_model_token,
+    load_tokenizer,
+    pad_id,
+    special_ids,
+)
+
+MASK_PROBABILITY = 0.15
+# Records per call of the tokenizer, whose results are large Python objects.
+_CHUNK = 256
+_MAX_NAMED_COLUMNS = 50
+_CHATS = ("messages", "conversations", "conversation")
+_PAIRS = (Pair(("prompt", "completion")), Pair(("source", "target")))
+_INSTRUCTIONS = [
+    Instruction(("instruction", a)) for a in ("output", "response")
+]
+_PREFERENCES = (
+    Preference(("prompt", "chosen", "rejected")),
+    Preference(("chosen", "rejected")),
+)
+_WORDS = ("tokens", "words")
+_TAGS = ("ner_tags", "tags", "labels")
+# These would describe other samples if a later run left them in the folder.
+_OPTIONAL_FILES = (
+    "attention_mask.npy",
+    "chat.json",
+    "classes.json",
+    "decoder_input_ids.npy",
+    "masking.json",
+    f"{PAIRS}.npy",
+    "position_ids.npy",
+    "sample_lengths.npy",
+)
+# This file names the tokenizer, and the subsets if there are any.
+_ORIGIN = "tokenized.json"
+_SUBSETS = ("train", "val")
+
+
+@dataclasses.dataclass(frozen=True)
+class Request:
+    """The flags of `partita-torch tokenize`, under their names."""
+
+    model: str
+    files: Sequence[Path]
+    output: Path
+    sequence_length: int
+    target_length: int | None = None
+    task: str | None = None
+    format: str | None = None
+    encoding: str | None = None
+    text_column: str | None = None
+    label_column: str | None = None
+    prompt_column: str | None = None
+    completion_column: str | None = None
+    classes: Sequence[str] | None = None
+    prefix: str = ""
+    chat_template: Path | None = None
+    chat_template_kwargs: dict[str, Any] | None = None
+    mask_probability: float | None = None
+    truncate: str | None = None
+    pack: bool = False
+    pack_samples: bool = False
+    preferences: bool = False
+    validation_split: float | None = None
+    show: int = 0
+
+
+@dataclasses.dataclass
+class Summary:
+    """What was written, for the command to print."""
+
+    layout: Layout
+    kind: str = ""
+    task: str = ""  # What the arrays train for, if that is known.
+    samples: int = 0
+    truncated: int = 0
+    tokens: int = 0  # Before truncation.
+    dropped: int = 0
+    longest: int = 0
+    labelled: int = 0  # The tokens that have a label.
+    # The second has the arrays of --validation-split.
+    arrays: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
+    held_out: dict[str, ArrayFile] = dataclasses.field(default_factory=dict)
+    class_count: int = 0
+    classes: list[str] = dataclasses.field(default_factory=list)
+    notes: list[str] = dataclasses.field(default_factory=list)
+    warnings: Findings = dataclasses.field(default_factory=Findings)
+    # These are the rows and texts of the samples that --show asks for.
+    shown: list[tuple[str, str]] = dataclasses.field(default_factory=list)
+
+
+def write_data_folder(request: Request) -> Summary:
+    """Writes all files or, with an InputError, none."""
+    layouts = _layouts(request)
+    records = read_records(
+        request.files, layouts, request.format, request.encoding
+    )
+    # A wrong file is refused before the slow import of transformers.
+    first = next(records)
+    fitting = fitting_layouts(layouts, first.fields)
+    if not fitting:
+        raise InputError(
+            f"{first.where}: found the columns {list(first.fields)[:20]}, "
+            f"{expected_columns(layouts)}"
+        )
+    summary = Summary(fitting[0])
+    if len(fitting) > 1 and not isinstance(fitting[0], Preference):
+        summary.notes.append(
+            f"the columns {list(fitting[0])} are read, not {list(fitting[1])}; "
+            "the flags that end in -column choose others"
+        )
+    encoding = _load_encoding(request, summary)
+    encoder = _choose_encoder(request, encoding, first, summary)
+    has_chat_flags = request.chat_template or request.chat_template_kwargs
+    sides = encoder.sides if isinstance(encoder, Preferences) else encoder
+    if has_chat_flags and not isinstance(sides, samples.Chats):
+        summary.notes.append(
+            f"the chat template is not used for {summary.kind}"
+        )
+    masking = _masking(request, encoding, summary)
+    encoded = _encode(encoder, encoding, itertools.chain([first], records))
+    shown = list(itertools.islice(encoded, request.show))
+    stream = _count(itertools.chain(shown, encoded), summary)
+    if request.pack_samples:
+        require_packable(summary.task or encoding.task)
+    with staged(request.output) as scratch, contextlib.ExitStack() as files:
+        subsets = {"": stream}
+        if share := request.validation_split:
+            parts = split_stream(stream, share, scratch)
+            subsets = dict(zip(_SUBSETS, parts, strict=True))
+        for (subset, part), arrays in zip(
+            subsets.items(), (summary.arrays, summary.held_out), strict=False
+        ):
+            (scratch / subset).mkdir(exist_ok=True)
+            for row in _rows(request, part, summary.task):
+                if not arrays:
+                    _refuse_old_labels(request.output / subset, row)
+                    arrays |= _open_arrays(
+                        request, encoding, row, scratch / subset, files
+                    )
+                for name, values in row.items():
+                    arrays[name].append(values)
+            if not arrays:
+                raise InputError(
+                    f"{first.where}: {_why_empty(request, summary)}"
+                )
+        names: list[str] = []
+        descriptions: dict[str, object] = {
+            _ORIGIN: {
+                "model": request.model,
+                "fingerprint": fingerprint(encoding.tokenizer),
+                "subsets": [name for name in subsets if name],
+            }
+        }
+        if (
+            isinstance(encoder, samples.Texts | samples.Words)
+            and "labels" in summary.arrays
+        ):
+            names = _number_classes(encoding.labels, summary)
+            descriptions["classes.json"] = encoding.labels.classes
+        if isinstance(sides, samples.Chats):
+            descriptions["chat.json"] = sides.finish()
+        if masking:
+            descriptions["masking.json"] = masking
+        # A subset can also be given by itself.
+        for subset, (name, content) in itertools.product(
+            {"", *subsets}, descriptions.items()
+        ):
+            text = json.dumps(
+                content, indent=2 if name == "chat.json" else None
+            )
+            (scratch / subset / name).write_text(text + "\n")
+        stale = _stale_files(request.output, scratch)
+    for file in stale:
+        file.unlink()
+    summary.shown = [
+        (where, spell_sample(encoding.tokenizer, side, summary.task, names))
+        for where, sample in shown
+        for side in sides_of(sample)
+    ]
+    prefers_left = encoding.tokenizer.truncation_side == "left"
+    if summary.truncated and prefers_left and not request.truncate:
+        summary.notes.append(
+            "samples lose their ends; the tokenizer itself would truncate on "
+            "the left, as --truncate left does"
+        )
+    return summary
+
+
+def _rows(
+    request: Request, stream: Iterable[Sample], task: str
+) -> Iterator[Row]:
+    if request.pack:
+        return joined_rows(stream, request.sequence_length)
+    if request.pack_samples:
+        return packed_rows(
+            stream,
+            request.sequence_length,
+            request.output,
+            is_causal=task == "causal-lm",
+        )
+    return separate_rows(stream)
+
+
+def _why_empty(request: Request, summary: Summary) -> str:
+    if summary.tokens > summary.dropped:
+        return (
+            f"--validation-split {request.validation_split} leaves "
+            f"{'validation' if summary.arrays else 'training'} none of the "
+            f"{summary.samples} samples; change the share, or add samples"
+        )
+    if summary.dropped:
+        return "no pair fits a row; raise --sequence-length, or pass --truncate left"
+    return "the samples have no tokens"
+
+
+def _stale_files(folder: Path, scratch: Path) -> list[Path]:
+    """The files of an earlier run that the new ones in `scratch` do not replace."""
+    subsets = {"", *(each.name for each in scratch.iterdir() if each.is_dir())}
+    with contextlib.suppress(OSError, ValueError, LookupError, TypeError):
+        if json.loads((folder / _ORIGIN).read_bytes())["subsets"]:
+            subsets.update(_SUBSETS)
+    names = (*_OPTIONAL_FILES, _ORIGIN, "input_ids.npy", "labels.npy")
+    return [
+        folder / subset / name
+        for subset, name in itertools.product(subsets, names)
+        if (folder / subset / name).exists()
+        and not (scratch / subset / name).exists()
+    ]
+
+
+def _layouts(request: Request) -> list[Layout]:
+    """The columns to look for, the preferred ones first."""
+    text, label = request.text_column, request.label_column
+    prompt, completion = request.prompt_column, request.completion_column
+    if request.preferences:
+        return (
+            [Preference((prompt, "chosen", "rejected"))]
+            if prompt
+            else [*_PREFERENCES]
+        )
+    if prompt or completion:
+        pairs = (Pair((prompt or a, completion or b)) for a, b in _PAIRS)
+        return list(dict.fromkeys(pairs))
+    if label:
+        return [
+            (each, label) for each in ([text] if text else ["text", *_WORDS])
+        ]
+    if text:
+        return [(text,)]
+    return [
+        ("text",),
+        *((each,) for each in _CHATS),
+        *_PAIRS,
+        *itertools.product(_WORDS, _TAGS),
+        *_INSTRUCTIONS,
+        *_PREFERENCES,
+    ]
+
+
+def _load_encoding(request: Request, summary: Summary) -> Encoding:
+    tokenizer = load_tokenizer(request.model)
+    if request.chat_template:
+        tokenizer.chat_template = request.chat_template.read_text("utf-8-sig")
+    config = pretrained.find_config(request.model)
+    return Encoding(
+        tokenizer,
+        config,
+        request.task or pretrained.task_of(config),
+        Labels(request.classes, pretrained.class_names(config), summary.notes),
+        # Packed samples go on in the next row, so that none is truncated.
+        sys.maxsize if request.pack else request.sequence_length,
+        request.target_length or request.sequence_length,
+        request.truncate or "right",
+        request.prefix,
+        request.chat_template_kwargs or {},
+        summary.notes,
+        summary.warnings,
+    )
+
+
+def _kind_of(
+    request: Request, layout: Layout, first: Record, task: str | None
+) -> str:
+    """Tells "chats", "pairs", "words" and "texts" apart by the first record."""
+    if isinstance(layout, Preference):
+        return "preferences"
+    if isinstance(layout, Instruction):
+        return "pairs" if task == "seq2seq-lm" else "chats"
+    if isinstance(layout, Pair):
+        # A completion's text may be any JSON, so only a real list counts there.
+        is_list = isinstance(first.value(layout[1]), list)
+        return (
+            "chats" if is_list or first.holds_messages(layout[0]) else "pairs"
+        )
+    column = layout[0]
+    # A text may look like a list, so a string under "text" is never parsed.
+    is_string = isinstance(first.value(column), str)
+    item = None if is_string and column == "text" else first.first_item(column)
+    if item is not None and first.holds_messages(column):
+        return "chats"
+    if not request.text_column and column != "text":
+        return "chats" if column in _CHATS else "words"
+    has_tags = len(layout) > 1 and first.first_item(layout[1]) is not None
+    is_words = isinstance(item, str) and (has_tags or not is_string)
+    return "words" if is_words else "texts"
+
+
+def _choose_encoder(
+    request: Request, encoding: Encoding, first: Record, summary: Summary
+) -> Encoder:
+    """Also says in `summary` what the samples are and what they train."""
+    layout, task = summary.layout, encoding.task
+    kind = _kind_of(request, layout, first, task)
+
+    def refuse(condition: object, reason: str) -> None:
+        if condition:
+            raise InputError(
+                f"{first.where}: {list(layout)} is read as {summary.kind}, "
+                f"which {reason}"
+            )
+
+    if kind == "texts":
+        return _text_encoder(request, encoding, summary)
+    if kind == "words":
+        summary.kind, summary.task = "lists of words", "token-classification"
+        refuse(request.pack or request.prefix, "take no --pack or --prefix")
+        return samples.Words(encoding, layout)
+    if kind == "pairs" and task == "seq2seq-lm":
+        summary.kind, summary.task = "sources and targets", task
+        refuse(request.pack, "--pack cannot join")
+        return samples.Translations(encoding, layout)
+    summary.kind = "prompts and completions" if kind == "pairs" else kind
+    summary.task = "causal-lm"
+    refuse(
+        task not in (None, summary.task),
+        f"are no data for the model's task {task}; pass --task causal-lm if "
+        "it is exported so",
+    )
+    if kind == "pairs":
+        return samples.Completions(encoding, layout)
+    refuse(request.label_column, "take no --label-column")
+    refuse(request.prefix, "take no --prefix")
+    if kind == "preferences":
+        refuse(
+            not request.pack_samples,
+            "need --pack-samples, here and in the export",
+        )
+        return Preferences(encoding, layout, first)
+    return samples.Chats(encoding, layout)
+
+
+def _text_encoder(
+    request: Request, encoding: Encoding, summary: Summary
+) -> Encoder:
+    if request.label_column:
+        summary.task = "text-classification"
+    elif encoding.task in ("causal-lm", "masked-lm"):
+        summary.task = encoding.task
+    elif encoding.task == "seq2seq-lm":
+        summary.notes.append(
+            "the model also needs targets to train; name their column with "
+            "--target-column, and that of the texts with --source-column"
+        )
+    elif encoding.task is None and not request.pack:
+        summary.notes.append(
+            "the model's task is unknown, so samples get no eos token; pass "
+            "--task causal-lm to add it"
+        )
+    ends = summary.task == "causal-lm" or (
+        request.pack and encoding.tokenizer.eos_token_id is not None
+    )
+    summary.kind = "texts, each ended by eos" if ends else "texts"
+    return samples.Texts(encoding, summary.layout, ends)
+
+
+def _masking(
+    request: Request, encoding: Encoding, summary: Summary
+) -> dict[str, object] | None:
+    """The content of masking.json, by which a program masks its samples."""
+    tokenizer = encoding.tokenizer
+    if summary.task != "masked-lm":
+        if request.mask_probability:
+            raise InputError(
+                "--mask-probability needs texts without labels, and a masked "
+                "language model or --task masked-lm"
+            )
+        return None
+    if tokenizer.mask_token_id is None:
+        raise InputError(
+            f"the tokenizer of '{request.model}' has no mask token, which "
+            "masked language modelling needs; pass another --task"
+        )
+    size = len(tokenizer)
+    if not is_model_token(encoding.config, size - 1):
+        size = encoding.config.get_text_config().vocab_size
+    summary.kind += ", which the program masks"
+    special = special_ids(tokenizer)
+    # Packed rows have no attention mask that would tell the padding.
+    if request.pack_samples:
+        special.add(pad_id(encoding.config, tokenizer))
+    return {
+        "mask_token_id": tokenizer.mask_token_id,
+        "probability": request.mask_probability or MASK_PROBABILITY,
+        "special_token_ids": sorted(special),
+        "vocab_size": size,
+    }
+
+
+def _encode(
+    encoder: Encoder, encoding: Encoding, records: Iterator[Record]
+) -> Iterator[tuple[str, Sample]]:
+    """Streams each record's place and sample, and reports what that lacks."""
+    warnings = encoding.warnings
+    vocabulary = VocabularyCheck(encoding.config, encoding.tokenizer, warnings)
+    unused: dict[str, str] = {}
+    while chunk := list(itertools.islice(records, _CHUNK)):
+        for record, sample in zip(chunk, encoder.encode(chunk), strict=True):
+            sequences = sample.sequences
+            tokens = sequences["input_ids"]
+            if "decoder_input_ids" in sequences:
+                tokens = tokens + sequences["labels"]
+            vocabulary.check(record.where, tokens)
+            for message in record.warnings:
+                warnings.add(record.where, message)
+            for column in record.unused_columns():
+                if len(unused) < _MAX_NAMED_COLUMNS:
+                    unused.setdefault(column, record.where)
+            yield record.where, sample
+    for where, columns in itertools.groupby(unused, unused.get):
+        names = [column[:40] for column in columns]
+        encoding.notes.append(f"{where}: the columns {names!a} are not used")
+
+
+def _count(
+    encoded: Iterable[tuple[str, Sample]], summary: Summary
+) -> Iterator[Sample]:
+    """Streams the samples, and counts their tokens in `summary`."""
+    unlabelled, first_unlabelled = 0, ""
+    for where, sample in encoded:
+        sequences = sample.sequences
+        tokens = len(sequences["input_ids"]) + sample.dropped
+        if "decoder_input_ids" in sequences:
+            tokens += len(sequences["labels"])
+        summary.samples += 1
+        summary.truncated += sample.dropped > 0
+        summary.tokens += tokens
+        summary.dropped += sample.dropped
+        summary.longest = max(summary.longest, tokens)
+        labels = sequences.get("labels", [])
+        labelled = len(labels) - labels.count(IGNORE_INDEX)
+        summary.labelled += labelled
+        if sample.dropped and labels and not labelled:
+            unlabelled += 1
+            first_unlabelled = first_unlabelled or where
+        yield sample
+    if unlabelled:
+        message = (
+            f"{first_unlabelled}: truncation leaves {unlabelled} of "
+            f"{summary.samples} samples no token to train on; raise "
+            "--sequence-length, or pass --truncate left"
+        )
+        if not summary.labelled:
+            raise InputError(message)
+        summary.notes.append(message)
+
+
+def _refuse_old_labels(folder: Path, row: Row) -> None:
+    if "labels" not in row and (folder / "labels.npy").exists():
+        raise InputError(
+            f"{folder} holds the labels.npy of other samples; pass "
+            "--label-column, or choose another folder"
+        )
+
+
+def _open_arrays(
+    request: Request,
+    encoding: Encoding,
+    row: Row,
+    folder: Path,
+    files: contextlib.ExitStack,
+) -> dict[str, ArrayFile]:
+    arrays = {}
+    pad = pad_id(encoding.config, encoding.tokenizer)
+    for name, values in row.items():
+        length: int | None = request.sequence_length
+        if isinstance(values, int):
+            length = None
+        elif "decoder_input_ids" in row and name in (
+            "decoder_input_ids",
+            "labels",
+        ):
+            length = encoding.target_length
+        paddings = {
+            "labels": IGNORE_INDEX,
+            "attention_mask": 0,
+            PAIRS: 0,
+            **PADDING,
+        }
+        padding = paddings.get(name, pad)
+        array = ArrayFile(folder / f"{name}.npy", length, padding)
+        arrays[name] = files.enter_context(contextlib.closing(array))
+    return arrays
+
+
+def _number_classes(labels: Labels, summary: Summary) -> list[str]:
+    """Returns the name of each code's class."""
+    numbers = labels.finish()
+    for arrays in filter(None, (summary.arrays, summary.held_out)):
+        arrays["labels"].renumber(numbers)
+    summary.classes = labels.classes
+    summary.class_count = len(labels.classes) or max([0, *numbers]) + 1
+    return [labels.classes[n] if labels.classes else str(n) for n in numbers]

@@ -1,0 +1,172 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Loads a model's tokenizer, and adds its special tokens exactly once."""
+
+import hashlib
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from ..errors import InputError, summary
+from .findings import Findings
+
+
+def load_tokenizer(name: str) -> Any:
+    import transformers
+
+    try:
+        tokenizer: Any = transformers.AutoTokenizer.from_pretrained(
+            name, trust_remote_code=False
+        )
+    except Exception as error:
+        raise InputError(
+            f"cannot load the tokenizer of '{name}': {summary(error)}; "
+            "expected a Hugging Face Hub name or a folder with tokenizer files"
+        ) from error
+    # For a folder without tokenizer files, transformers makes up an empty one.
+    if len(tokenizer) <= len(tokenizer.all_special_tokens):
+        raise InputError(f"'{name}' has no vocabulary; add its tokenizer files")
+    return tokenizer
+
+
+def fingerprint(tokenizer: Any) -> str:
+    """Identifies which number each ordinary token has.
+
+    Variants of a model add or rename special tokens, and can share their data.
+    """
+    added = tokenizer.added_tokens_decoder
+    tokens = sorted(
+        (number, str(token))
+        for token, number in tokenizer.get_vocab().items()
+        if number not in added
+    )
+    return hashlib.sha256(json.dumps(tokens).encode()).hexdigest()[:16]
+
+
+def is_model_token(config: Any, token: object) -> bool:
+    """Whether the model, if there is one, has an embedding for the token."""
+    size = config and getattr(config.get_text_config(), "vocab_size", None)
+    return isinstance(token, int) and 0 <= token < (size or 2**31)
+
+
+def pad_id(config: Any, tokenizer: Any) -> int:
+    """The model's pad token, since decoders find a sample's end by it."""
+    own = config and getattr(config.get_text_config(), "pad_token_id", None)
+    tokens: list[Any] = [own, tokenizer.pad_token_id, tokenizer.eos_token_id]
+    for token in tokens:
+        if is_model_token(config, token):
+            return int(token)
+    raise InputError(
+        f"the tokenizer of '{tokenizer.name_or_path}' has no pad or eos token; "
+        "set pad_token_id in config.json"
+    )
+
+
+def special_ids(tokenizer: Any) -> set[int]:
+    """All special tokens, including those that have no role such as eos."""
+    added = tokenizer.added_tokens_decoder.items()
+    return {*tokenizer.all_special_ids, *(i for i, t in added if t.special)}
+
+
+class VocabularyCheck:
+    """Warns of tokens without an embedding, and of text without a token."""
+
+    def __init__(self, config: Any, tokenizer: Any, warnings: Findings) -> None:
+        self._tokenizer, self._warnings = tokenizer, warnings
+        text = config and config.get_text_config()
+        self._size = getattr(text, "vocab_size", None) or 2**31
+        self._beyond = ""
+        # Byte-level tokenizers need no unknown token, and name eos as one.
+        unknown = tokenizer.unk_token_id
+        others = (tokenizer.eos_token_id, tokenizer.bos_token_id)
+        self._unknown = None if unknown in others else unknown
+
+    def check(self, where: str, tokens: list[int]) -> None:
+        if (largest := max(tokens, default=0)) >= self._size:
+            self._beyond = self._beyond or self._describe(largest)
+            self._warnings.add(where, self._beyond)
+        if self._unknown in tokens:
+            self._warnings.add(
+                where,
+                "{count} sample(s) have text that the vocabulary lacks, which "
+                f"becomes {self._tokenizer.unk_token!a}",
+            )
+
+    def _describe(self, token: int) -> str:
+        spelling = self._tokenizer.convert_ids_to_tokens(token)
+        size = max(self._tokenizer.get_vocab().values()) + 1
+        return (
+            "{count} sample(s) have tokens beyond the model's embedding table "
+            f"of {self._size} rows, such as {spelling!a} ({token}); pass "
+            f"--vocab-size {size} to 'partita-torch export' to grow the table"
+        )
+
+
+class Framing:
+    """The special tokens that a tokenizer puts before and after a text."""
+
+    def __init__(
+        self, tokenizer: Any, length: int, side: str, is_target: bool = False
+    ) -> None:
+        """`side` says where a text loses the tokens beyond `length`."""
+        self._tokenizer, self.length, self._side = tokenizer, length, side
+        # The targets of a translation model may have a vocabulary of their own.
+        self._keyword = "text_target" if is_target else "text"
+        self.start, self.end = self._probe()
+        if length <= len(self.start + self.end):
+            flag = "--target-length" if is_target else "--sequence-length"
+            raise InputError(
+                f"{flag} {length} leaves no room beside "
+                f"{len(self.start + self.end)} special tokens"
+            )
+
+    def encode(self, texts: Sequence[str]) -> list[list[int]]:
+        """Tokenises without the special tokens, even if a text spells them."""
+        bodies = self._encode(texts, add_special_tokens=False)
+        for body in bodies:
+            if body[: len(self.start)] == self.start:
+                del body[: len(self.start)]
+            if self.end and body[-len(self.end) :] == self.end:
+                del body[-len(self.end) :]
+        return bodies
+
+    def frame(self, body: list[int], filler: int | None = None) -> list[int]:
+        """Truncates `body`, and adds the special tokens or else `filler`s."""
+        start, end = self.start, self.end
+        if filler is not None:
+            start, end = [filler] * len(start), [filler] * len(end)
+        room = self.length - len(start + end)
+        kept = body[-room:] if self._side == "left" else body[:room]
+        return start + kept + end
+
+    def excess(self, body: list[int]) -> int:
+        """How many tokens `frame` drops."""
+        return max(len(self.start + self.end) + len(body) - self.length, 0)
+
+    def _encode(
+        self, texts: Sequence[str], add_special_tokens: bool
+    ) -> list[list[int]]:
+        encoded = self._tokenizer(
+            **{self._keyword: list(texts)},
+            add_special_tokens=add_special_tokens,
+            return_attention_mask=False,
+            verbose=False,
+        )
+        return list(encoded["input_ids"])
+
+    def _probe(self) -> tuple[list[int], list[int]]:
+        """Compares an ordinary word with and without the special tokens."""
+        special = special_ids(self._tokenizer)
+        for token in range(len(self._tokenizer)):
+            word = self._tokenizer.decode([token])
+            if token in special or not word.isalnum():
+                continue
+            (body,) = self._encode([word], add_special_tokens=False)
+            (whole,) = self._encode([word], add_special_tokens=True)
+            for at in range(len(whole) if body else 0):
+                if whole[at : at + len(body)] == body:
+                    return whole[:at], whole[at + len(body) :]
+        raise InputError(
+            f"the tokenizer of '{self._tokenizer.name_or_path}' has no ordinary "
+            "word in its vocabulary; add its tokenizer files"
+        )
