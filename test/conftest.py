@@ -4,7 +4,7 @@
 
 import pytest
 
-pytest.register_assert_rewrite("harness", "train_harness")
+pytest.register_assert_rewrite("harness", "steps", "train_harness")
 pytest_plugins = ["lit_plugin", "queue_plugin", "python_fixtures"]
 
 

@@ -64,6 +64,7 @@ public:
     if (auto gossip = dist::GossipAttr::of(module))
       printGossip(gossip);
     printParameters();
+    printWritten();
     os << "\"tables\": [";
     for (auto [i, table] : llvm::enumerate(tables.getTexts()))
       os << (i ? ",\n" : "\n") << table;
@@ -196,6 +197,15 @@ private:
       os << "}";
     }
     os << "],\n";
+  }
+
+  void printWritten() {
+    SmallVector<std::string> entries;
+    for (auto variable : module.getOps<nn::VariableOp>())
+      if (variable->hasAttr(nn::kWrittenAttr))
+        entries.push_back("{\"name\":" + quoted(variable.getSymName()) + "}");
+    if (!entries.empty())
+      os << "\"written\": [" << llvm::join(entries, ",") << "],\n";
   }
 
   /// The axes that the plan says, and those over which parts of the gradient

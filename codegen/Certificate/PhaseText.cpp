@@ -565,8 +565,11 @@ void PhaseText::collectCalls(ParameterFacts &facts) const {
     bool isSum = kernel == "nn.add" || kernel == "nn.sub" ||
                  kernel == "nn.neg" || kernel == "nn.accumulate" ||
                  made.isLinear;
-    bool isMove = kernel == "copy" || kernel.starts_with("spmd.") ||
-                  kernel == "nn.reshape" || kernel == "nn.transpose";
+    bool isMove = kernel.starts_with("spmd.") ||
+                  llvm::is_contained<StringRef>(
+                      {"copy", "nn.reshape", "nn.transpose", "nn.slice",
+                       "nn.concat", "nn.insert_slice"},
+                      kernel);
     if (!isSum && !isMove)
       continue;
     // What has arrived tells the way of a move.

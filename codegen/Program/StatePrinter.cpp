@@ -110,7 +110,8 @@ void printSettings(raw_ostream &os, const Schedule &schedule) {
   // Batch norm depends on which samples share their statistics.
   bool hasStatistics =
       llvm::any_of(module.getOps<nn::VariableOp>(), [](nn::VariableOp each) {
-        return each.getRole() == nn::Role::state;
+        return each.getRole() == nn::Role::state &&
+               !each->hasAttr(nn::kWrittenAttr);
       });
   if (auto steps = dist::MicroStepsAttr::of(module); steps && hasStatistics)
     settings["the micro-batch of batch norm"] =

@@ -413,18 +413,19 @@ LogicalResult TablePrinter::print(raw_ostream &os) {
     if (!row.isInArena)
       continue;
     const Place &place = variables[row.op.getSymName()];
+    StringRef name =
+        row.op->hasAttr(nn::kWrittenAttr) ? row.name() : row.op.getSymName();
     spmd::BufferOp op = place.op;
     RankedTensorType type = row.op.getTensorType();
     if (row.op.getRole() == nn::Role::parameter && !row.fill) {
       printList(os, "  addParameter(",
-                {tensorArguments(place, row.op.getSymName(), type,
-                                 op.getLayoutAttr())},
-                ");", 6);
+                {tensorArguments(place, name, type, op.getLayoutAttr())}, ");",
+                6);
     } else {
       std::vector<std::string> args = {
           "p", "Role::" + stringifyRole(nn::roleInTables(row.op)).str(),
           row.fill ? doubleLiteral(*row.fill) : "{}",
-          tensor(place, row.op.getSymName(), type, op.getLayoutAttr())};
+          tensor(place, name, type, op.getLayoutAttr())};
       printList(os, "  addVariable(", args, ");", 14);
     }
     printShard(os, place, "p.variables.back().tensor");

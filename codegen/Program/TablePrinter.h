@@ -31,6 +31,8 @@ struct ProgramVariable {
 
   /// Returns the name in the state dict, which the symbol may differ from.
   llvm::StringRef name() const {
+    if (auto written = op->getAttrOfType<mlir::StringAttr>(nn::kWrittenAttr))
+      return written.getValue();
     auto unread = op->getAttrOfType<mlir::StringAttr>(nn::kUnreadAttr);
     return unread ? unread.getValue() : nn::sourceOf(op);
   }

@@ -411,7 +411,7 @@ private:
             assign && holders[assign.getVariable()].size() > 1)
           return emitRefusal(op.getLoc())
                  << "'" << assign.getVariable()
-                 << "' changes in every micro-batch, but several stages use "
+                 << "' changes in the forward pass, but several stages use "
                     "it; put its layers into one stage with --stage";
         if (nn::isUpdate(&op))
           for (StringRef state : nn::updatedStates(&op))

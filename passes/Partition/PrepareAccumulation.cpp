@@ -15,6 +15,7 @@
 #include "passes/Partition/Passes.h"
 #include "passes/Partition/SampleFlow.h"
 #include "passes/Partition/WholeBatch.h"
+#include "passes/Train/CustomGradients.h"
 #include "runtime/text/EvalSums.h"
 
 using namespace mlir;
@@ -62,7 +63,7 @@ void deferDivisor(func::FuncOp step) {
   auto isBackward = [&](OpOperand &use) { return use.getOwner() != op; };
   // Neither a count with other uses, nor one that has been deferred.
   if (llvm::any_of(count.getUsers(), [&](Operation *user) {
-        return user->isBeforeInBlock(op) || isa<nn::ReshapeOp>(user);
+        return (user != op && nn::isForward(user)) || isa<nn::ReshapeOp>(user);
       }))
     return;
   nn::PassBuilder builder(op);
@@ -143,7 +144,9 @@ struct PrepareAccumulationPass
     }
     if (*llvm::min_element(sizes.asArrayRef()) >= batch)
       return;
-    deferDivisor(step);
+    auto settings = module->getAttrOfType<DictionaryAttr>(kSettingsAttr);
+    if (!settings || !settings.contains(kCustomGradientsSetting))
+      deferDivisor(step);
     countInWholeBatch(step);
     // Frozen batch norm ignores its two sums; any vector can stand in for them.
     for (auto grad : step.getOps<nn::NormalizeGradOp>())

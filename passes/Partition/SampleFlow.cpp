@@ -108,7 +108,12 @@ LogicalResult SampleFlow::visit(Operation *op, int64_t batch,
       return visitSamples(operand, batch);
     most = std::max(most, of(operand.get()));
   }
-  if (nn::isUpdate(op) ||
+  auto assign = dyn_cast<nn::AssignOp>(op);
+  bool writesOnce = assign && assign.isOfModel();
+  if (writesOnce && most == Dependence::statistic)
+    return refuseMixing(op, "writes a tensor from the statistics of a batch "
+                            "norm, which each micro-batch has for itself");
+  if (nn::isUpdate(op) || writesOnce ||
       (most == Dependence::partial && !staysPartial(op, layouts)))
     most = Dependence::total;
   operations[op] = most;

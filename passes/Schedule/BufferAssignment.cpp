@@ -391,6 +391,9 @@ void FunctionMemory::bindTargets() {
     int64_t end = fragments.isMarked()
                       ? fragments.endOf(fragments.at(indexOf(assign)))
                       : indexOf(function.front().getTerminator());
+    // `isolateWrites` has left no later reader, and an update may follow.
+    if (assign.isOfModel())
+      end = indexOf(assign) + 1;
     if (!canReplace(assign.getValue(), target) ||
         !bind(assign.getValue(), target))
       copies.push_back({end - 1, assign.getValue(), addStorage(target)});

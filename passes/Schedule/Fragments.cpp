@@ -58,6 +58,11 @@ void partita::separateFragments(func::FuncOp function) {
   for (auto assign : function.getOps<nn::AssignOp>())
     if (nn::isForward(assign))
       assigned.insert(assign.getVariable());
+  // The last micro-batch writes these while earlier ones are still under way.
+  for (auto variable :
+       function->getParentOfType<ModuleOp>().getOps<nn::VariableOp>())
+    if (variable->hasAttr(nn::kWrittenAttr))
+      assigned.insert(variable.getSymName());
   auto isOverwritten = [&](Value value) {
     auto read = value.getDefiningOp<nn::ReadOp>();
     return isa<BlockArgument>(value) ||
@@ -79,6 +84,34 @@ void partita::separateFragments(func::FuncOp function) {
       if (isOverwritten(rootOf(value)) &&
           llvm::any_of(value.getUses(), isLater))
         value.replaceUsesWithIf(buildCopy(builder, value), isLater);
+  }
+}
+
+/// Copies `old` and its views before `assign` for all who read them after it.
+static void preserve(Value old, nn::AssignOp assign) {
+  auto isLater = [&](OpOperand &use) {
+    return assign->isBeforeInBlock(use.getOwner());
+  };
+  OpBuilder builder(assign);
+  if (llvm::any_of(old.getUses(), isLater))
+    old.replaceUsesWithIf(buildCopy(builder, old), isLater);
+  for (Operation *user : llvm::to_vector(old.getUsers()))
+    if (auto view = dyn_cast<nn::ReshapeOp>(user))
+      preserve(view, assign);
+}
+
+void partita::isolateWrites(func::FuncOp function) {
+  llvm::StringMap<nn::AssignOp> writes;
+  for (auto assign : function.getOps<nn::AssignOp>())
+    if (assign.isOfModel())
+      writes[assign.getVariable()] = assign;
+  for (nn::ReadOp read : llvm::to_vector(function.getOps<nn::ReadOp>())) {
+    nn::AssignOp assign = writes.lookup(read.getVariable());
+    if (!assign)
+      continue;
+    if (assign->isBeforeInBlock(read))
+      read->moveBefore(assign);
+    preserve(read, assign);
   }
 }
 

@@ -28,6 +28,10 @@ void propagatePasses(mlir::func::FuncOp function);
 /// variables that the next forward call overwrites.
 void separateFragments(mlir::func::FuncOp function);
 
+/// Lets each of the model's own writes take effect where it stands: what is
+/// still needed of the old value is copied before.
+void isolateWrites(mlir::func::FuncOp function);
+
 /// The fragments of a function on tensors, by the indices of its operations.
 /// Without marks, 0 is the forward fragment and 1 the backward one.
 class FragmentMap {

@@ -74,6 +74,7 @@ struct HoistWeightCastsPass
     }
     for (auto parameter : module.getOps<nn::VariableOp>())
       if (parameter->hasAttr(spmd::kCopyAttr) &&
+          !parameter->hasAttr(nn::kWrittenAttr) &&
           !stillRead.contains(parameter.getSymName()))
         parameter->setAttr(spmd::kReadsOnlyCopyAttr,
                            UnitAttr::get(&getContext()));

@@ -127,6 +127,11 @@ partita::variableUses(func::FuncOp step, const Arrivals &arrivals) {
       use.first = std::min(use.first, arrivals.indexOf(user));
     use.last = std::max(use.last, arrivals.lastUseOf(read.getValue()));
   }
+  for (auto assign : step.getOps<nn::AssignOp>()) {
+    VariableUse &use = uses[assign.getVariable().str()];
+    use.first = std::min(use.first, arrivals.indexOf(assign));
+    use.last = std::max(use.last, arrivals.indexOf(assign));
+  }
   return uses;
 }
 
@@ -178,7 +183,7 @@ static void sinkLate(func::FuncOp function, const Operations &pinned) {
     }
   SmallVector<nn::AssignOp> assigns(function.getOps<nn::AssignOp>());
   for (nn::AssignOp assign : assigns)
-    if (assign->isBeforeInBlock(end))
+    if (assign->isBeforeInBlock(end) && !assign.isOfModel())
       assign->moveBefore(end);
   while (isa_and_nonnull<nn::AssignOp>(end->getPrevNode()))
     end = end->getPrevNode();

@@ -279,11 +279,16 @@ private:
         orderForOverlap(function, entry.speeds);
       if (failed(verifyMessagesAreLowered(function)))
         return failure();
-      if (entry.isSeparated &&
-          (function == entry.loop || function == entry.step))
+      bool isSeparated = entry.isSeparated &&
+                         (function == entry.loop || function == entry.step);
+      if (isSeparated)
         separateFragments(function);
       if (!sharded.empty())
         separateShardedReads(function, sharded);
+      // What is computed again from sharded weights may read a written tensor.
+      if (isSeparated && !sharded.empty())
+        separateFragments(function);
+      isolateWrites(function);
     }
     return success();
   }

@@ -16,6 +16,7 @@
 #include "mlir/Dialect/Func/IR/FuncOps.h"
 #include "passes/Simplify/Rewrites.h"
 #include "passes/Train/EvalResults.h"
+#include "passes/Train/Modes.h"
 #include "passes/Train/Passes.h"
 #include "passes/Train/PreferenceLoss.h"
 #include "passes/Train/Probabilities.h"
@@ -164,6 +165,7 @@ private:
                             StringRef name) {
     auto copy = cast<func::FuncOp>(builder.clone(*forward));
     copy.setName(name);
+    specializeForMode(copy, /*training=*/name == "step");
     return copy;
   }
 

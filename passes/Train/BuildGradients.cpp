@@ -15,6 +15,7 @@
 #include "dialects/NN/IR/Pass.h"
 #include "dialects/NN/Optimizers/UpdateFormula.h"
 #include "mlir/Dialect/Func/IR/FuncOps.h"
+#include "passes/Train/CustomGradients.h"
 #include "passes/Train/HyperparameterOptions.h"
 #include "passes/Train/Parameters.h"
 #include "passes/Train/Passes.h"
@@ -42,12 +43,18 @@ bool isSumOfMatmuls(Value value) {
   return isa_and_nonnull<MatmulOp, RoutedMatmulOp>(op);
 }
 
+/// Returns the operands to which `op` can pass gradients.
+OperandRange inputsOf(Operation *op) {
+  auto custom = dyn_cast<CustomGradientOp>(op);
+  return custom ? custom.getInputs() : op->getOperands();
+}
+
 /// The gradient of the loss by every value that depends on a parameter.
 class ReverseSweep {
 public:
   /// Gradients are those of the loss times the variable `scale`, if given.
   explicit ReverseSweep(func::FuncOp step, FlatSymbolRefAttr scale = {})
-      : step(step), scale(scale) {}
+      : step(step), scale(scale), customGradients(step.front()) {}
 
   /// Builds all gradient operations before the terminator. Fails after
   /// reporting every operation that has no gradient.
@@ -86,7 +93,7 @@ private:
             read, read.getVariableAttr());
         depends = variable && variable.getRole() == Role::parameter;
       } else if (!isa<StopGradientOp>(op)) {
-        depends = llvm::any_of(op.getOperands(), [&](Value operand) {
+        depends = llvm::any_of(inputsOf(&op), [&](Value operand) {
           return dependents.contains(operand);
         });
       }
@@ -111,19 +118,21 @@ private:
       any |= static_cast<bool>(resultGrads.back());
     }
     SmallVector<bool> wanted;
-    for (Value operand : op->getOperands())
+    for (Value operand : inputsOf(op))
       wanted.push_back(dependents.contains(operand));
     if (!any || llvm::none_of(wanted, [](bool w) { return w; }))
       return success();
     auto differentiable = dyn_cast<DifferentiableOp>(op);
-    if (!differentiable)
-      return refuse(op);
     SmallVector<Value> operandGrads;
-    if (failed(differentiable.buildVjp(builder, resultGrads, wanted,
-                                       operandGrads)))
+    if (auto custom = dyn_cast<CustomGradientOp>(op))
+      operandGrads = customGradients.inlineRule(builder, custom, resultGrads);
+    else if (!differentiable)
+      return refuse(op);
+    else if (failed(differentiable.buildVjp(builder, resultGrads, wanted,
+                                            operandGrads)))
       return failure();
-    for (auto [i, operand] : llvm::enumerate(op->getOperands()))
-      if (Value gradient = operandGrads[i])
+    for (auto [i, operand] : llvm::enumerate(inputsOf(op)))
+      if (Value gradient = operandGrads[i]; gradient && wanted[i])
         accumulate(builder, operand, gradient);
     return success();
   }
@@ -187,6 +196,7 @@ private:
 
   func::FuncOp step;
   FlatSymbolRefAttr scale;
+  CustomGradients customGradients;
   llvm::DenseSet<Value> dependents;
   llvm::DenseMap<Value, Value> gradients;
   SmallVector<std::pair<StringAttr, Value>> parameterGradients;
@@ -249,9 +259,17 @@ struct BuildGradientsPass
     }
     numParameters = sweep.getParameterGradients().size();
     freezeUnreached(module, sweep);
-    eraseGradientStops(module);
+    if (!step.getOps<CustomGradientOp>().empty())
+      addSetting(module, kCustomGradientsSetting, "yes");
+    eraseGradientMarks(module);
     // Gradient rules may build values that nobody needs.
     eraseDeadOperations(step);
+    module.walk([&](IncomingGradientOp placeholder) {
+      emitError(placeholder.getLoc())
+          << "an incoming gradient is used outside the rule of its custom "
+             "gradient, where it is not known";
+      signalPassFailure();
+    });
     module->setAttr(kOptimizerAttr, builder.getStringAttr(optimizer));
     module->setAttr(kLrAttr, builder.getF64FloatAttr(lr));
     if (clipNorm != 0.0)
@@ -340,6 +358,10 @@ private:
           });
       if (reached)
         continue;
+      if (variable->hasAttr(kWrittenAttr)) {
+        variable.setRole(Role::state);
+        continue;
+      }
       variable.emitWarning() << "parameter '" << variable.getSymName()
                              << "' does not influence the loss and keeps its "
                                 "value";
@@ -347,8 +369,12 @@ private:
     }
   }
 
-  static void eraseGradientStops(ModuleOp module) {
+  static void eraseGradientMarks(ModuleOp module) {
     module.walk([](Operation *op) {
+      if (auto custom = dyn_cast<CustomGradientOp>(op)) {
+        custom->replaceAllUsesWith(custom.getValues());
+        return custom.erase();
+      }
       // A select between a value and its stopped twin only masked a gradient.
       auto select = dyn_cast<SelectOp>(op);
       bool isTwin = select && select.getA() == select.getB() &&

@@ -5,6 +5,7 @@ partita_add_passes(Train
   BuildGradients.cpp
   ChooseStorage.cpp
   CompressWeights.cpp
+  CustomGradients.cpp
   EvalResults.cpp
   ExpandGroupNorms.cpp
   ExpandTraining.cpp
@@ -12,6 +13,7 @@ partita_add_passes(Train
   JoinPads.cpp
   LinearLayers.cpp
   MixedPrecision.cpp
+  Modes.cpp
   Parameters.cpp
   PreferenceLoss.cpp
   Probabilities.cpp

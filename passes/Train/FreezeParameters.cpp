@@ -45,7 +45,10 @@ struct FreezeParametersPass
               << "' is stored in 4 bits; train an adapter for it with --lora";
           return signalPassFailure();
         }
-        if (!isConstant(weight.getRole())) {
+        if (weight->hasAttr(kWrittenAttr) && role == Role::frozen) {
+          // The model's own code goes on writing it.
+          weight.setRole(Role::state);
+        } else if (!isConstant(weight.getRole())) {
           weight.setRole(role);
         } else if (role == Role::parameter) {
           emitRuleError(&getContext(), flag, pattern)

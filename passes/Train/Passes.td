@@ -447,6 +447,7 @@ def BuildGradients : Pass<"partita-build-gradients", "::mlir::ModuleOp"> {
     influence the loss becomes a constant, with a warning. Every hyperparameter
     of an optimizer is an option too, such as `momentum` or `weight-decay`.
     `groups` give parameters other values, and an `lr_scale`; later ones win.
+    The rule of an nn.custom_gradient is inlined in place of a product.
 
     Needs: `@step` with one scalar result, after partita-expand-training.
 

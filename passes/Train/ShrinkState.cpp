@@ -41,7 +41,7 @@ struct ShrinkStatePass : partita::impl::ShrinkStateBase<ShrinkStatePass> {
                            : VariableOp();
       if (!parameter || !parameter.getTensorType().getElementType().isF32())
         return;
-      if (bf16 && !isVector(parameter))
+      if (bf16 && !isVector(parameter) && !parameter->hasAttr(kWrittenAttr))
         parameter->setAttr(kStorageAttr, TypeAttr::get(builder.getBF16Type()));
       if (quantizes && updateKernel(update) == AdamOp::getOperationName() &&
           parameter.getTensorType().getNumElements() >= kLeastQuantized)

@@ -79,19 +79,6 @@ def test_keep_modes(path):
     assert b"BUFFER_MUTATION" not in path.read_bytes()
 
 
-def test_custom_backward_gets_a_warning(path):
-    class Reverse(torch.autograd.Function):
-        forward = staticmethod(lambda _, x: x.clone())
-        backward = staticmethod(lambda _, gradient: -gradient)
-
-    class Adversary(nn.Linear):
-        def forward(self, x):
-            return Reverse.apply(super().forward(x))
-
-    with pytest.warns(UserWarning, match="custom Reverse"):
-        export(Adversary(3, 3), torch.rand(2, 3), path)
-
-
 def test_a_checkpoint_that_trains_nothing_gets_a_warning(path):
     module = Net(
         lambda s, x: checkpoint(s.a, x, use_reentrant=True), a=nn.Linear(3, 3)

@@ -7,6 +7,7 @@
 """Builds ONNX nodes together with their twins in PyTorch."""
 
 import collections
+import json
 
 import torch
 import torch.nn.functional as F
@@ -47,6 +48,8 @@ class Graph:
     def __init__(self, batch):
         self.batch, self.nodes, self.examples = batch, [], {}
         self.data, self.stored, self.kinds = {}, {}, {}
+        # This has the next value of each tensor that a step writes.
+        self.writes = {}
         self.scope, self.counts, self.training = (
             "",
             collections.Counter(),
@@ -87,6 +90,10 @@ class Graph:
         )
         self.nodes.append(Node(proto, twin, tensors, roles.split()))
         return name
+
+    def write(self, name, value):
+        self.writes[name] = self.op("Identity", [value], torch.clone)
+        return self.writes[name]
 
     def constant(self, value):
         value = torch.as_tensor(value)
@@ -145,7 +152,7 @@ class Graph:
 
     def prune(self, outputs):
         """Drops the nodes and tensors that the outputs do not need."""
-        needed = set(outputs)
+        needed = {*outputs, *self.writes, *self.writes.values()}
         for node in reversed(self.nodes):
             if node.proto.name in needed:
                 needed.update(node.proto.input)
@@ -172,15 +179,25 @@ class Graph:
             [node.proto for node in self.nodes],
             "random",
             list(map(declared, self.data)),
-            list(map(declared, outputs)),
+            [
+                *map(declared, outputs),
+                *map(helper.make_empty_tensor_value_info, self.writes.values()),
+            ],
             [
                 numpy_helper.from_array(v.numpy(), name)
                 for name, v in self.stored.items()
             ],
         )
-        return helper.make_model(
-            graph, opset_imports=[helper.make_opsetid("", 23)], ir_version=10
-        )
+        opsets = [helper.make_opsetid("", 23), helper.make_opsetid("partita", 1)]
+        model = helper.make_model(graph, opset_imports=opsets, ir_version=10)
+        if self.writes or any(node.proto.domain for node in self.nodes):
+            writes = {value: name for name, value in self.writes.items()}
+            frozen = [x for x in self.writes if self.kinds[x] == "written"]
+            for key, value in dict(writes=writes, frozen=frozen).items():
+                model.metadata_props.add(
+                    key=f"partita.{key}", value=json.dumps(value)
+                )
+        return model
 
     def evaluate(self, values, rounded):
         for node in self.nodes:

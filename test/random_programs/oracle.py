@@ -60,6 +60,8 @@ def train_twin(case, start, dtype, rounds=False):
         losses[-1].backward()
         for limit in case.values("--clip-norm"):
             torch.nn.utils.clip_grad_norm_(trained, float(limit))
+        for name, value in net.writes.items():
+            state[name].data.copy_(values[value])
         optimizer.step()
         averages = [
             each.detach().lerp(average.detach(), decay if step else 0)

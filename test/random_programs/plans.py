@@ -55,7 +55,11 @@ class Case:
         )
         micro = dice.chance(0.1 if self.kind == "search" else 0.35)
         self.network = Network(
-            seed, whole_batch=not micro and self.kind != "pipeline", large=large
+            seed,
+            whole_batch=not micro and self.kind != "pipeline",
+            large=large,
+            # A file of one sample cannot say what a step writes.
+            is_step=seed % 3 == 2 and mode != "traced",
         )
         self.options, self.machine = [], None
         self.cuda = (
@@ -79,6 +83,7 @@ class Case:
         self.add(0.1, "--comm-precision", "bf16")
         if (
             self.machine
+            and not self.network.writes
             and not self.values("--zero")
             and self.dice.chance(0.15)
         ):
@@ -102,7 +107,7 @@ class Case:
         )
         if self.machine and dice.chance(0.15):
             self.add(1, "--allow", "diloco")
-        elif has_replicas:
+        elif has_replicas and not self.network.writes:
             self.add(0.2, "--sync", f"diloco {flags}")
 
     def add(self, probability, flag, value):

@@ -10,10 +10,11 @@ import torch.nn.functional as F
 from blocks import MOST_ELEMENTS, STEPS, Unfit, need
 from dice import Dice
 from image_blocks import ImageBlocks
+from step_blocks import StepBlocks
 from token_blocks import TokenBlocks
 
 
-class Network(ImageBlocks, TokenBlocks):
+class Network(ImageBlocks, TokenBlocks, StepBlocks):
     """Each block has dice of its own, so that others can be left out."""
 
     COMMON = dict(
@@ -65,7 +66,7 @@ class Network(ImageBlocks, TokenBlocks):
         flat=dict(COMMON, dense=8, mlp=3, batch_norm=2, experts=2, gram=1),
     )
 
-    def __init__(self, seed, whole_batch, large, without=()):
+    def __init__(self, seed, whole_batch, large, is_step, without=()):
         dice = Dice(f"{seed} network")
         self.even = dice.chance(0.5)
         super().__init__(
@@ -79,7 +80,7 @@ class Network(ImageBlocks, TokenBlocks):
             set(),
             None,
         )
-        self.large = large
+        self.large, self.is_step = large, is_step
         self.family = dice.weighted(dict(image=5, tokens=4, flat=1))
         self.blocks = [i for i in range(dice.randint(2, 6)) if i not in without]
         self.scope, self.dice = "stem", Dice(f"{seed} stem")
@@ -88,11 +89,15 @@ class Network(ImageBlocks, TokenBlocks):
             self.scope, self.dice = f"layers.{i}", Dice(f"{seed} {i}")
             self.earlier.append(x)
             x = self.block(x)
+            if is_step and self.shape(x)[-1] <= 64 and self.dice.chance(0.6):
+                x = getattr(self, self.dice.weighted(self.OF_STEPS))(x)
         self.scope, self.dice = "head", Dice(f"{seed} head")
         self.head(x)
         self.prune(self.outputs)
         self.parameters = [
-            name for name in self.stored if self.kinds[name] != "running"
+            name
+            for name in self.stored
+            if self.kinds[name] not in ("running", "written")
         ]
         self.draws = any(node.proto.op_type == "Dropout" for node in self.nodes)
 

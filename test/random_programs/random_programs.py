@@ -73,10 +73,9 @@ def shrink(case, judge, result):
 
     for block in reversed(case.network.blocks):
         without = set(range(10)) - set(case.network.blocks) | {block}
+        net = case.network
         attempt(
-            Network(
-                case.seed, case.network.whole_batch, case.network.large, without
-            ),
+            Network(case.seed, net.whole_batch, net.large, net.is_step, without),
             case.options,
         )
     for option in case.options[:0:-1]:

@@ -18,6 +18,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -612,6 +613,8 @@ struct Certificate {
   std::int64_t servers = 0;
   Gossip gossip;
   std::vector<Parameter> parameters;
+  /// The model's own code gives these variables a new value in each step.
+  std::set<std::string> written;
   /// No two are equal.
   std::vector<ExpertShards> expertShards;
   std::vector<Table> tables;

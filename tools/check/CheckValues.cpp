@@ -25,6 +25,7 @@ void ValueCheck::run() {
   for (step = 0; step < 2 && isGood; ++step) {
     fetched.clear();
     updatedShards.clear();
+    writtenByModel.clear();
     mixing.clear();
     numCalls.clear();
     startCopies();
@@ -32,6 +33,8 @@ void ValueCheck::run() {
       at = static_cast<int>(i);
       const Action &action = phase.actions[i];
       int ownRows = followOwnRows(action);
+      if (isGood && action.kind == ActionKind::launch)
+        checkReadsOfWritten(action);
       if (!isGood)
         break;
       if (action.kind == ActionKind::launch)
@@ -45,6 +48,8 @@ void ValueCheck::run() {
       checkEnd();
     if (isGood)
       checkCopiesAtEnd();
+    if (isGood)
+      checkWrittenAtEnd();
   }
 }
 

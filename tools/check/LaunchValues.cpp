@@ -288,7 +288,8 @@ void ValueCheck::write(const Action &launch, int index, Value result,
   checkDivision(launch, buffer);
   if (launch.name == "spmd.unpack")
     checkUnpacked(launch, buffer);
-  checkParameterWrite(buffer, isUpdate ? &updatedBy[at] : nullptr);
+  if (isUpdate || !admitWrite(buffer, result))
+    checkParameterWrite(buffer, isUpdate ? &updatedBy[at] : nullptr);
   if (!isUpdate) {
     if (isGood && buffer.shard >= 0)
       refuse("a shard of gradients is written by something else than a sum",

@@ -52,6 +52,11 @@ public:
     readGrid(members, certificate);
     for (const Json &entry : members.list("parameters"))
       readParameter(entry);
+    for (const Json &entry : members.listOr("written")) {
+      Members fields(entry, "a written variable");
+      certificate.written.insert(fields.string("name"));
+      fields.finish();
+    }
     if (const Json *gossip = members.optional("gossip"))
       readGossip(*gossip);
     for (const Json &entry : members.list("tables"))

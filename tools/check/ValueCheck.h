@@ -105,6 +105,12 @@ private:
   void checkDivision(const Action &launch, const Buffer &buffer);
   /// What a rank had and what it has received is what it needs.
   void checkUnpacked(const Action &launch, const Buffer &buffer);
+  /// True if `buffer` is a written variable that no update has reached yet.
+  bool isOpenToModel(const Buffer &buffer) const;
+  /// Returns true after checking a write of the model's own code.
+  bool admitWrite(const Buffer &buffer, const Value &value);
+  void checkReadsOfWritten(const Action &launch);
+  void checkWrittenAtEnd();
   /// Only its update, and the fetch behind that, may write a parameter.
   void checkParameterWrite(const Buffer &buffer,
                            const std::vector<const ParameterUse *> *by);
@@ -209,6 +215,7 @@ private:
   std::map<std::string, std::pair<int, Bytes>> shardedValues;
   /// In this step.
   std::set<int> updatedShards;
+  std::set<std::string> writtenByModel;
   struct Mixing {
     MixStage stage = MixStage::none;
     std::int64_t phase = 0;

@@ -89,6 +89,12 @@ struct GossipScheme final : SyncScheme {
                 "not work with "
              << option.getValue()
              << "; leave out one of the two, or use --sync diloco";
+    for (auto variable : module.getOps<nn::VariableOp>())
+      if (auto name = variable->getAttrOfType<StringAttr>(nn::kWrittenAttr))
+        return optionError(module.getContext())
+               << flagOf(settings) << " cannot keep '" << name.getValue()
+               << "', which the step writes from one model and the whole "
+                  "batch; choose an exact sync method";
     return formReplicas(module, settings.gossip->topology, periodOf(settings),
                         outerStepOf(settings, module.getContext()));
   }

@@ -211,8 +211,9 @@ StateEntries StateDict::collect() {
              stored && model.adapters.count(tensor.name()) == 0 &&
              StringRef(stored->bytes) == initialValue(tensor).bytes)
       used.insert(tensor.name());
+  // A step may write a buffer that is not persistent, which state dicts lack.
   for (const auto &[name, stored] : model.weights->tensors)
-    if (!used.contains(name)) {
+    if (!used.contains(name) && !restored.isWritten(name)) {
       reporter.error(
           "the trained tensor " + quote(name) +
           " is no parameter or buffer of the model's PyTorch module" +

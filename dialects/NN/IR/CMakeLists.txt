@@ -39,6 +39,7 @@ partita_add_library(PartitaNN
   RemapOp.cpp
   RemapTable.cpp
   RowOps.cpp
+  StepOps.cpp
   TensorBytes.cpp
   TensorGradients.cpp
   Updates.cpp

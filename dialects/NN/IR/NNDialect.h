@@ -53,6 +53,7 @@ constexpr auto kOnnxTransposedAttr =
 constexpr auto kSavedShapeAttr = NNDialect::SavedShapeAttrHelper::getNameStr();
 constexpr auto kTiedNamesAttr = NNDialect::TiedNamesAttrHelper::getNameStr();
 constexpr auto kFoldedAttr = NNDialect::FoldedAttrHelper::getNameStr();
+constexpr auto kWrittenAttr = NNDialect::WrittenAttrHelper::getNameStr();
 constexpr auto kUnreadAttr = NNDialect::UnreadAttrHelper::getNameStr();
 constexpr auto kPerStepAttr = NNDialect::PerStepAttrHelper::getNameStr();
 constexpr auto kExportedFrozenAttr =

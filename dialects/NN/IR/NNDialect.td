@@ -72,6 +72,9 @@ def NN_Dialect : DialectWith<"nn", [
       "micro-batch is running.">,
   Discardable<"exported_frozen", UnitKind, "variable",
       "It had `requires_grad=False` in PyTorch.">,
+  Discardable<"written", StringKind, "variable",
+      "The model's own code assigns it, once in a step however many "
+      "micro-batches that has. The value is its name in files.">,
   Discardable<"storage", TypeKind, "variable",
       "The element type in which `partita-compress-weights` will store it, or "
       "its scales.">,

@@ -20,5 +20,6 @@ include "NNGroupNormOps.td"
 include "NNRecurrentOps.td"
 include "NNLinearAttentionOps.td"
 include "NNExpertOps.td"
+include "NNStepOps.td"
 
 #endif // PARTITA_DIALECTS_NN_IR_NNOPS_TD

@@ -67,8 +67,9 @@ def NN_AssignOp : NN_Op<"assign", [
     DeclareOpInterfaceMethods<SymbolUserOpInterface>]> {
   let summary = "give a variable a new value";
   let description = [{
-    Used for running statistics; parameters are written by the optimizer
-    operations. Takes effect for reads of the next step.
+    Used for running statistics, and for the tensors that a model writes itself.
+    Takes effect for reads of the next step. The update of an assigned parameter
+    starts from the assigned value.
 
     Constraints: (C1) the symbol names an nn.variable; (C2) the value has the
     variable's element type and rank; (C3) the variable is no constant, buffer
@@ -76,6 +77,10 @@ def NN_AssignOp : NN_Op<"assign", [
   }];
   let arguments = (ins FlatSymbolRefAttr:$variable, NN_Tensor:$value);
   let assemblyFormat = "$variable `,` $value attr-dict `:` type($value)";
+  let extraClassDeclaration = [{
+    /// True for a write of the model's own code, unlike a running statistic's.
+    bool isOfModel();
+  }];
 }
 
 def NN_DequantizeOp : NN_TensorOp<"dequantize", [PartitionableMethods]> {

@@ -221,6 +221,11 @@ llvm::LogicalResult buildCausalConvWithState(NodeContext &c);
 llvm::LogicalResult buildOwnLinearAttention(NodeContext &c);
 llvm::LogicalResult buildOwnCausalConv(NodeContext &c);
 
+// UserStep.cpp.
+llvm::LogicalResult buildIsTraining(NodeContext &c);
+llvm::LogicalResult buildIncomingGradient(NodeContext &c);
+llvm::LogicalResult buildCustomGradient(NodeContext &c);
+
 // Recurrent.cpp.
 llvm::LogicalResult buildRecurrent(NodeContext &c);
 

@@ -76,6 +76,7 @@ partita_add_library(PartitaNNImport
   TorchMetadata.cpp
   Unfold.cpp
   Unpooling.cpp
+  UserStep.cpp
   Windows.cpp
   WireFormat.cpp
   LINK PartitaNN PartitaOnnxProto PartitaRuntimeIO

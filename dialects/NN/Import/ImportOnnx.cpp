@@ -60,15 +60,14 @@ OwningOpRef<ModuleOp> importOnnx(MLIRContext &context, StringRef path,
              chosenRole(options, to) != TensorRole::tied;
     });
   std::string digest = digestOfGraph(*file);
-  cutModelAt(*file->getModel().mutable_graph(),
-             options.trainedOutput.value_or(""));
+  cutModelAt(*file, options.trainedOutput.value_or(""));
   TensorRoles roles(*file, options);
 
   Graph graph(file->getModel(), reporter);
   if (reporter.failed() && graph.getNodes().empty())
     return nullptr;
   OwningOpRef<ModuleOp> module = importNeededOutputs(
-      graph, options, reporter, report,
+      graph, file->restoration, options, reporter, report,
       [&](const Graph &part, Reporter &errors, ImportReport &counts) {
         return importGraph(*file, part, options, errors, counts, {roles});
       });

@@ -80,8 +80,11 @@ std::shared_ptr<OnnxValue> Importer::lookup(StringRef name) {
     value->trainable |= known && known->isLoadable &&
                         !type->getElementType().isUnsignedInteger() &&
                         type->getNumElements() > 0;
+    bool isWritten = file.restoration.isWritten(name);
+    value->trainable |= isWritten;
     value->trainable &= type->getNumElements() > 0;
-    lessons.roles.admit(*value);
+    if (!isWritten)
+      lessons.roles.admit(*value);
   }
   values[name] = value;
   return value;
@@ -94,7 +97,7 @@ void Importer::define(StringRef name, std::shared_ptr<OnnxValue> value) {
 const Constant *Importer::evaluate(OnnxValue &value) {
   if (!value.constant && !value.tensor && value.value)
     lessons.roles.noteNeeded(value.value);
-  if (value.constant || !value.tensor)
+  if (value.constant || !value.tensor || file.restoration.isWritten(value.name))
     return value.constant.get();
   Expected<Constant> constant = file.getConstant(*value.tensor);
   if (!constant) {
@@ -257,7 +260,7 @@ void Importer::demoteUntrained() {
       continue;
     StringRef name = variable.op.getSymName();
     if (reached.contains(reads.lookup(name).getDefiningOp()) ||
-        lessons.roles.isOnTrial(name))
+        lessons.roles.isOnTrial(name) || variable.op->hasAttr(kWrittenAttr))
       continue;
     variable.op.setRole(Role::buffer);
     reporter.finding("weight " + quote(name) +
@@ -290,11 +293,14 @@ void Importer::writeFindings() {
                      "partita_torch.export keeps draws such as stochastic "
                      "depth to training (" +
                      listNames(llvm::to_vector(randomNodes)) + ")");
-  if (std::string losses = file.restoration.describeLosses(); !losses.empty()) {
+  std::vector<std::string> losses = file.restoration.omissions;
+  if (std::string text = file.restoration.describeLosses(); !text.empty())
+    losses.push_back(text);
+  for (const std::string &loss : losses) {
     if (options.strict)
-      reporter.error(losses);
+      reporter.error(loss);
     else
-      emitWarning(reporter.getFileLoc()) << losses;
+      emitWarning(reporter.getFileLoc()) << loss;
   }
   if (data.tracedBatch != 0)
     reporter.finding("the file's fixed batch " + Twine(data.tracedBatch) +

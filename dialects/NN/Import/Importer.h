@@ -61,8 +61,9 @@ struct Lessons {
 /// Identifies operators, connections and scalars, but not weights or metadata.
 std::string digestOfGraph(const ModelFile &file);
 
-/// Makes the tensor or node `name` the only output, unless it is an output.
-void cutModelAt(::onnx::GraphProto &graph, llvm::StringRef name);
+/// Makes the tensor or node `name` the only output beside the written tensors,
+/// unless it is an output.
+void cutModelAt(ModelFile &file, llvm::StringRef name);
 
 /// Reports operators that cannot be imported, each once, and malformed nodes.
 bool checkSupport(const Graph &graph, Reporter &reporter);
@@ -78,12 +79,12 @@ void limitInputs(mlir::func::FuncOp function);
 using ImportGraph = llvm::function_ref<mlir::OwningOpRef<mlir::ModuleOp>(
     const Graph &, Reporter &, ImportReport &)>;
 
-/// Calls `import` for the trained output (ImportOptions::trainedOutput) and
-/// those others that do not stand in the way of training.
+/// Calls `import` for the trained output (ImportOptions::trainedOutput), the
+/// written tensors, and those others that do not stand in the way of training.
 mlir::OwningOpRef<mlir::ModuleOp>
-importNeededOutputs(const Graph &graph, const ImportOptions &options,
-                    Reporter &reporter, ImportReport &report,
-                    ImportGraph import);
+importNeededOutputs(const Graph &graph, const Restoration &restored,
+                    const ImportOptions &options, Reporter &reporter,
+                    ImportReport &report, ImportGraph import);
 
 /// Apply the file's Restoration to a new variable, and to a node's result.
 void restoreVariable(VariableOp variable, const OnnxValue &value,
@@ -172,6 +173,8 @@ private:
   void createFunction();
   void importNode(const GraphNode &node);
   void finishFunction();
+  /// Gives each tensor that the model writes its next value.
+  void assignWrittenTensors();
   void putSamplesFirst(llvm::ArrayRef<const ::onnx::ValueInfoProto *> outputs);
   /// Follows a traced batch to the Reshape nodes, whose targets repeat it.
   void learnTargets();

@@ -122,10 +122,15 @@ void Importer::learnTargets() {
 }
 
 void Importer::finishFunction() {
+  assignWrittenTensors();
+  if (reporter.failed())
+    return;
   SmallVector<Value> results;
   SmallVector<const onnx::ValueInfoProto *> outputs;
   for (const onnx::ValueInfoProto *output : graph.getOutputs()) {
     const std::string &name = output->name();
+    if (file.restoration.writes.count(name))
+      continue;
     if (statisticResults.contains(name)) {
       reporter.finding("output " + quote(name) +
                        " is an updated running statistic; the training step "

@@ -29,17 +29,35 @@ using namespace mlir;
 
 namespace partita::nn::importer {
 
+/// Returns the operations whose results only eval mode chooses.
+static llvm::DenseSet<Operation *> findEvalOnly(Block &forward) {
+  llvm::DenseSet<Operation *> found;
+  auto isOfEval = [&](OpOperand &use) {
+    auto select = dyn_cast<SelectOp>(use.getOwner());
+    return found.contains(use.getOwner()) ||
+           (select && select.getCondition().getDefiningOp<IsTrainingOp>() &&
+            &use == &select.getBMutable());
+  };
+  for (Operation &op : reverse(forward))
+    if (!op.use_empty() && all_of(op.getUses(), isOfEval))
+      found.insert(&op);
+  return found;
+}
+
 /// Returns how often a step updates the running statistics that `read` gives.
-static int64_t countUpdates(Value read) {
-  return !read ? 0 : count_if(read.getUsers(), [](Operation *user) {
+static int64_t countUpdates(Value read,
+                            const llvm::DenseSet<Operation *> &evalOnly) {
+  return !read ? 0 : count_if(read.getUsers(), [&](Operation *user) {
     auto norm = dyn_cast<BatchNormOp>(user);
-    return norm && norm.getMode() != BatchNormMode::frozen;
+    return norm && norm.getMode() != BatchNormMode::frozen &&
+           !evalOnly.contains(user);
   });
 }
 
 void Importer::completeState() {
   OpBuilder::InsertionGuard guard(builder);
   builder.setInsertionPoint(function);
+  llvm::DenseSet<Operation *> evalOnly = findEvalOnly(function.front());
   SmallVector<StringRef> lost(file.restoration.lostBuffers.begin(),
                               file.restoration.lostBuffers.end());
   for (const auto &entry : file.restoration.tensors) {
@@ -83,7 +101,7 @@ void Importer::completeState() {
         !type->getElementType().isInteger(64))
       continue;
     if (int64_t calls =
-            countUpdates(reads.lookup((norm + "running_mean").str())))
+            countUpdates(reads.lookup((norm + "running_mean").str()), evalOnly))
       variable->setAttr(kPerStepAttr, builder.getI64IntegerAttr(calls));
   }
   if (!lost.empty())

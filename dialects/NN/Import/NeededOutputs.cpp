@@ -59,7 +59,8 @@ std::string firstError(const Graph &graph, MLIRContext *context,
 
 } // namespace
 
-void cutModelAt(onnx::GraphProto &graph, StringRef name) {
+void cutModelAt(ModelFile &file, StringRef name) {
+  onnx::GraphProto &graph = *file.getModel().mutable_graph();
   auto isNamed = [&](const auto &each) { return each.name() == name; };
   if (name.empty() || any_of(graph.output(), isNamed))
     return;
@@ -77,13 +78,14 @@ void cutModelAt(onnx::GraphProto &graph, StringRef name) {
   }
   graph.clear_output();
   graph.add_output()->set_name(name.str());
+  for (const std::string &output : make_first_range(file.restoration.writes))
+    graph.add_output()->set_name(output);
 }
 
-OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
-                                          const ImportOptions &options,
-                                          Reporter &reporter,
-                                          ImportReport &report,
-                                          ImportGraph import) {
+OwningOpRef<ModuleOp>
+importNeededOutputs(const Graph &graph, const Restoration &restored,
+                    const ImportOptions &options, Reporter &reporter,
+                    ImportReport &report, ImportGraph import) {
   MLIRContext *context = reporter.getContext();
   const ValueInfoProto *trained =
       options.trainedOutput
@@ -91,8 +93,13 @@ OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
           : nullptr;
   if (!trained || reporter.failed())
     return import(graph, reporter, report);
-  Graph least = graph.restrictedTo(trained);
-  if (graph.getOutputs().size() == 1 ||
+  Outputs needed;
+  copy_if(graph.getOutputs(), std::back_inserter(needed),
+          [&](const ValueInfoProto *output) {
+            return output == trained || restored.writes.count(output->name());
+          });
+  Graph least = graph.restrictedTo(needed);
+  if (graph.getOutputs().size() == needed.size() ||
       !firstError(least, context, import).empty())
     return import(least, reporter, report);
 
@@ -109,9 +116,11 @@ OwningOpRef<ModuleOp> importNeededOutputs(const Graph &graph,
   Outputs kept = graph.getOutputs();
   std::string common = obstacle(kept);
   for (auto [i, output] : llvm::enumerate(graph.getOutputs())) {
-    if (common.empty() || output == trained)
+    if (common.empty() || is_contained(needed, output))
       continue;
-    std::string why = i < kTrialLimit ? obstacle({trained, output}) : common;
+    Outputs tried = needed;
+    tried.push_back(output);
+    std::string why = i < kTrialLimit ? obstacle(tried) : common;
     if (why.empty())
       continue;
     llvm::erase(kept, output);

@@ -37,9 +37,23 @@ static std::vector<std::string> stringsOf(const Json &list) {
   return strings;
 }
 
-static void readPackageMetadata(const ModelProto &model, Restoration &result) {
+/// Reads the metadata that a file of any producer may have.
+static void readStepMetadata(const ModelProto &model, Restoration &result) {
   for (const std::string &name : stringsOf(listOf(model, "partita.frozen")))
     result.untrained.insert(name);
+  result.omissions = stringsOf(listOf(model, "partita.omissions"));
+  StringRef text = metadataOf(model, "partita.writes");
+  Json writes;
+  if (!parseJson(text, writes) && writes.is_object())
+    for (const auto &[output, name] : writes.items())
+      result.writes[output] = stringOrEmpty(name);
+  else if (!text.empty())
+    result.omissions.emplace_back(
+        "no tensor is written, because the metadata partita.writes is no JSON "
+        "object of outputs and their initializers");
+}
+
+static void readPackageMetadata(const ModelProto &model, Restoration &result) {
   for (const std::string &name : stringsOf(listOf(model, "partita.complex")))
     if (auto found = result.tensors.find(name); found != result.tensors.end())
       found->second.isComplex = true;
@@ -64,6 +78,7 @@ void restoreModule(ModelFile &file) {
       });
   result.recordsRoles =
       !signature.empty() || !metadataOf(model, "partita.frozen").empty();
+  readStepMetadata(model, result);
   GraphEditor editor(file, result);
   if (!result.isFromPyTorch)
     return findConverterLosses(file, editor);

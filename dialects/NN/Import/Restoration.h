@@ -69,12 +69,21 @@ struct Restoration {
   llvm::StringSet<> detached;
   /// By the result of a Gather node: the row that gets no gradient from it.
   llvm::StringMap<int64_t> paddingRows;
+  /// These outputs are the next values of the initializers that they map to.
+  std::map<std::string, std::string> writes;
+  /// The Python package has found these parts of the step that no graph keeps.
+  std::vector<std::string> omissions;
   /// What cannot be undone: the names concerned, by what happened to them.
   std::map<std::string, std::vector<std::string>> lost;
 
   const ModuleTensor *find(llvm::StringRef name) const {
     auto found = tensors.find(name.str());
     return found == tensors.end() ? nullptr : &found->second;
+  }
+
+  bool isWritten(llvm::StringRef name) const {
+    return llvm::any_of(
+        writes, [&](const auto &write) { return write.second == name; });
   }
 
   /// One sentence on all that is lost and how to export instead, or "".

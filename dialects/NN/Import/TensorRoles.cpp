@@ -269,7 +269,9 @@ bool TensorRoles::decide(Block &forward, ArrayRef<Variable> variables) {
          !holdsLayers[size_t(Storage::nested)]))
       evidence = Evidence::besideWeights;
     // An initializer stays a variable, so that weights files can replace it.
-    variable.setRole(isWeight(evidence) ? Role::parameter : Role::buffer);
+    Role untrained =
+        variable->hasAttr(kWrittenAttr) ? Role::state : Role::buffer;
+    variable.setRole(isWeight(evidence) ? Role::parameter : untrained);
     if (!isWeight(evidence) && tensor->storage != Storage::initializer)
       mustRepeat |= std::exchange(tensor->isCandidate, false);
   }

@@ -243,6 +243,14 @@ private:
 
   /// Sets the method of a parameter; returns "" or why it cannot have it.
   std::string apply(Parameter &parameter, SyncChoice choice) {
+    // The step writes such a parameter in place, so the ranks that compute must
+    // hold its only value.
+    if (parameter.variable->hasAttr(nn::kWrittenAttr)) {
+      if (choice.method == SyncMethod::zero3)
+        choice.method = SyncMethod::zero2;
+      if (choice.poseidon || choice.method == SyncMethod::parameter_server)
+        choice = SyncChoice();
+    }
     auto sync = parameter.variable->getAttrOfType<SyncAttr>(kSyncAttr);
     if (sync && sync.getAxes().empty() &&
         definitionOf(choice.method).shardsReplicas())

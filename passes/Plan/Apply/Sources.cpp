@@ -37,8 +37,12 @@ Sources::Sources(func::FuncOp function, const SymbolTable &symbols) {
         for (nn::VariableOp variable : variablesOf(producer))
           used.insert(variable);
     }
+    // Only one stage may hold a tensor that the model writes.
+    auto hasOwner = [](nn::VariableOp variable) {
+      return isParameter(variable) || variable->hasAttr(nn::kWrittenAttr);
+    };
     if (readsStaged || isa<nn::AssignOp>(op) ||
-        (readsInput && llvm::any_of(used, isParameter)))
+        (readsInput && llvm::any_of(used, hasOwner)))
       staged.insert(&op);
     else if (readsInput)
       ofInputs.insert(&op);

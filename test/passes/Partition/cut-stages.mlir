@@ -86,7 +86,7 @@ module attributes {dist.grid = #dist.grid<data = 1>, dist.pipeline = #dist.pipel
   func.func @step(%x: tensor<f32>) -> tensor<f32> {
     %mean = nn.read @mean : tensor<f32>
     %h = nn.add %x, %mean {dist.stage = 0} : tensor<f32>, tensor<f32>
-    // expected-error @+1 {{'mean' changes in every micro-batch, but several stages use it}}
+    // expected-error @+1 {{'mean' changes in the forward pass, but several stages use it}}
     nn.assign @mean, %h {dist.stage = 1} : tensor<f32>
     return %h : tensor<f32>
   }

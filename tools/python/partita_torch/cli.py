@@ -17,7 +17,7 @@ from .commands.flags import (
     size,
 )
 from .commands.train_request import SUMMARY
-from .errors import InputError, summary
+from .errors import InputError, RehearsalError, summary
 
 
 def _add_export_flags(parser: argparse.ArgumentParser) -> None:
@@ -94,6 +94,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 0
     except ModuleNotFoundError as error:
         message = f"{error}; install Partita with the extra 'hub'"
+    except RehearsalError as error:
+        message = str(error)
     except (InputError, OSError, UnicodeError, MemoryError) as error:
         message = summary(error)
     except KeyboardInterrupt:

@@ -18,7 +18,7 @@ from typing import Any, NoReturn
 from .errors import InputError
 
 
-def _partita() -> str:
+def find_partita() -> str:
     # A notebook's kernel often lacks its own environment on the PATH.
     folders = [sysconfig.get_path("scripts"), os.environ.get("PATH", "")]
     found = shutil.which("partita", path=os.pathsep.join(folders))
@@ -30,7 +30,7 @@ def _partita() -> str:
 def _command(words: list[Any], options: Mapping[str, Any]) -> list[str]:
     """The options go to the command's input, as a config file."""
     own = ["--config", options["config"]] if "config" in options else []
-    words = [_partita(), *words, *own, "--config", "/dev/stdin"]
+    words = [find_partita(), *words, *own, "--config", "/dev/stdin"]
     return [str(word) for word in words]
 
 
@@ -42,7 +42,7 @@ def _config(options: Mapping[str, Any]) -> str:
     return json.dumps(values, default=plain, ensure_ascii=False, indent=1)
 
 
-def _error_in(output: str) -> str:
+def error_in(output: str) -> str:
     """Returns a message without the command's name, its usage and its config."""
     text = output.partition("error: ")[2] or output.removeprefix("partita: ")
     return re.sub(
@@ -53,7 +53,7 @@ def _error_in(output: str) -> str:
 def list_options() -> dict[str, str]:
     """The flags of `partita train`, each with the name of its value or ""."""
     listing = subprocess.check_output(
-        [_partita(), "train", "--list-options"], text=True
+        [find_partita(), "train", "--list-options"], text=True
     )
     rows = (line.split("\t") for line in listing.splitlines())
     return {row[0]: row[1] for row in rows}
@@ -61,14 +61,14 @@ def list_options() -> dict[str, str]:
 
 def detect_gpus(options: Mapping[str, Any]) -> list[int]:
     """The compute capability of each GPU that a run with these options finds."""
-    words = [_partita(), "machines", "--detect"]
+    words = [find_partita(), "machines", "--detect"]
     for key in ("hosts", "ssh", "remote_dir", "host_timeout"):
         if value := options.get(key):
             text = ",".join(value) if isinstance(value, list) else value
             words.append(f"--{key.replace('_', '-')}={text}")
     result = subprocess.run(words, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise InputError(_error_in(result.stderr))
+        raise InputError(error_in(result.stderr))
     found = re.findall(r"(?m)^# (.*?): .*, sm_(\d+), ", result.stdout)
     hosts = set(re.findall(r"(?m)^# (.*?): \d+ cores", result.stdout))
     # One program runs on all hosts.
@@ -105,7 +105,7 @@ def check_words(words: list[Any], options: Mapping[str, Any]) -> None:
         check=False,
     )
     if missing not in result.stderr:
-        raise InputError(_error_in(result.stderr))
+        raise InputError(error_in(result.stderr))
 
 
 def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
@@ -149,7 +149,7 @@ def run_training(words: list[Any], options: Mapping[str, Any]) -> None:
         raise KeyboardInterrupt
     if process.returncode:
         raise RuntimeError(
-            _error_in(errors)
+            error_in(errors)
             or f"partita train ended with {process.returncode}"
         )
 
@@ -180,10 +180,10 @@ def export_state(model: Path, weights: Path, state: Path) -> None:
         state,
     ]
     result = subprocess.run(
-        [_partita(), *map(str, words)],
+        [find_partita(), *map(str, words)],
         capture_output=True,
         text=True,
         check=False,
     )
     if result.returncode:
-        raise RuntimeError(_error_in(result.stderr))
+        raise RuntimeError(error_in(result.stderr))

@@ -7,6 +7,10 @@ class InputError(ValueError):
     """A model or file cannot be used; the message says why and what to try."""
 
 
+class RehearsalError(InputError):
+    """The compiled step differs from PyTorch's, as several lines explain."""
+
+
 def summary(error: BaseException) -> str:
     """The first line of a library's error, which may run to pages."""
     return str(error).strip().partition("\n")[0] or type(error).__name__

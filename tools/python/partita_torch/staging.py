@@ -17,8 +17,8 @@ def _move_into(scratch: Path, folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def staged(folder: Path) -> Iterator[Path]:
-    """Yields a scratch folder whose files move into `folder` on success."""
+def scratch_in(folder: Path) -> Iterator[Path]:
+    """Yields a temporary folder. A failure also removes those made for it."""
     missing = [each for each in (folder, *folder.parents) if not each.exists()]
     folder.mkdir(parents=True, exist_ok=True)
     try:
@@ -26,9 +26,16 @@ def staged(folder: Path) -> Iterator[Path]:
             dir=folder, prefix=".partita-"
         ) as name:
             yield Path(name)
-            _move_into(Path(name), folder)
     except BaseException:
         with contextlib.suppress(OSError):
             for each in missing:
                 each.rmdir()
         raise
+
+
+@contextlib.contextmanager
+def staged(folder: Path) -> Iterator[Path]:
+    """Yields a scratch folder whose files move into `folder` on success."""
+    with scratch_in(folder) as scratch:
+        yield scratch
+        _move_into(scratch, folder)

@@ -72,6 +72,16 @@ def run(argv: Sequence[str]) -> NoReturn:
     if own.no_dropout and project.has_preferences:
         defaults["no_dropout"] = True
     print("defaults ", _spell(defaults | chosen))
+    checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
+    is_new = given.get("restart") or not any(checkpoints.glob("step-*"))
+    if is_new and own.rehearse is not False:
+        from ..rehearsal.pretrained import rehearse_pretrained
+
+        known = chosen | given
+        model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
+        loss, batch = known.get("loss", ""), int(known["batch"])
+        cache = known.get("cache_dir")
+        print(rehearse_pretrained(own, model, data, loss, batch, cache))
     command.become_training(
         [*words, f"--run-dir={directory}", *request.words], options | chosen
     )

@@ -97,6 +97,11 @@ def _make_parser() -> tuple[
         action=argparse.BooleanOptionalAction,
         help="put several whole samples into a row (default: for causal language models)",
     )
+    add(
+        "--rehearse",
+        action=argparse.BooleanOptionalAction,
+        help="compare two steps with eager PyTorch before a new run (default: if they fit the budget)",
+    )
     add_model_flags(parser.add_argument_group("export"))
     add_data_flags(parser.add_argument_group("tokenize"))
     own = {
@@ -216,10 +221,8 @@ def parse(argv: Sequence[str]) -> TrainRequest:
     if flags.validation_split and flags.eval_data:
         parser.error("--validation-split and --eval-data exclude each other")
     check_data_flags(parser, flags)
-    if "run_dir" in given:
-        given["run_dir"] = flags.config.parent / os.path.expanduser(
-            str(given["run_dir"])
-        )
+    for key in given.keys() & {"run_dir", "cache_dir", "checkpoint"}:
+        given[key] = flags.config.parent / os.path.expanduser(str(given[key]))
     os.environ["PARTITA_CALLER_KEYS"] = ",".join(own)
     given |= {_key_of(name): value or True for name, value in flags.passed}
     words = [

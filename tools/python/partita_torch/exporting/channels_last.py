@@ -17,7 +17,8 @@ _SPLITS = ("Split", "SplitToSequence")
 
 def keep_channels_last(graph: ir.Graph) -> None:
     """Cancels transposes that only splits and elementwise nodes separate."""
-    if not any(node.domain == DOMAIN for node in graph):
+    own = {node.op_type for node in graph if node.domain == DOMAIN}
+    if own <= {"IsTraining", "IncomingGradient", "CustomGradient"}:
         return
     # Each of these values has its transpose in the graph.
     swapped: dict[ir.Value | None, ir.Value | None] = {}

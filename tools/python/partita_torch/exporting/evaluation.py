@@ -1,45 +1,39 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Keeps the random draws that a module makes only in training to training.
+"""Joins the graphs of a module's two modes into one.
 
-The module is exported a second time, with the submodules that draw in eval
-mode. Where a value that such a draw has touched meets the part that the two
-graphs share, a Where node chooses between it and the second graph's value. Its
-condition asks whether Dropout is off, since ONNX has no other training flag.
+Where a value that differs between them meets the part that they share, a Where
+node chooses. Its condition is the operator IsTraining or, after a draw that only
+training makes, whether Dropout is off: `--dropout off` ends such draws too.
 """
 
 import collections
+import functools
 import re
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 
 import onnx_ir as ir
-import torch
 
 from .nodes import STACK_TRACE, constant, fx_target, named_node
+from .operators import DOMAIN
+
+MODE_DROPOUT = "mode_dropout"
 
 
 def is_draw(node: ir.Node) -> bool:
     return node.op_type.startswith(("Random", "Bernoulli", "Multinomial"))
 
 
-def drawing_modules(program: torch.export.ExportedProgram) -> set[str]:
-    """Names the modules that draw, other than by dropout, and their callers."""
-    names = {""}
-    for module in program.graph_module.modules():
-        for node in module.graph.nodes:
-            tags = getattr(node.target, "tags", ())
-            if torch.Tag.nondeterministic_seeded in tags and not re.search(
-                r"aten\.(feature_)?dropout|attention|lstm|gru|rnn",
-                str(node.target),
-            ):
-                stack = node.meta.get("nn_module_stack", {})
-                names |= {name for name, _ in stack.values()}
-    return names
+def add_eval_mode(
+    training: ir.Graph, evaluation: ir.Graph, twins: Mapping[int, int | None]
+) -> list[int]:
+    """Makes `training` compute as `evaluation` does in eval mode.
 
-
-def draws_in_training_only(training: ir.Graph, evaluation: ir.Graph) -> None:
-    """Makes `training` compute as `evaluation` does wherever Dropout is off."""
-    _Merge(training, evaluation).run()
+    `twins` maps outputs of `evaluation` to their places in `training`, or to
+    None if they are to be appended. Returns the places that cannot follow,
+    because their shapes differ.
+    """
+    return _Merge(training, evaluation).run(twins)
 
 
 def _places(graph: ir.Graph) -> dict[ir.Node, Hashable]:
@@ -77,10 +71,11 @@ class _Merge:
         # This holds a value of the training graph for each number so far.
         self._values: dict[int, ir.Value] = {}
         self._noisy: set[ir.Value] = set()
+        self._computed = {*training.inputs, *training.initializers.values()}
         self._flag: ir.Value | None = None
         self._added = 0
 
-    def run(self) -> None:
+    def run(self, output_twins: Mapping[int, int | None]) -> list[int]:
         for graph in (self._other, self._graph):
             for value in (*graph.inputs, *graph.initializers.values()):
                 self._number_source(value)
@@ -99,13 +94,21 @@ class _Merge:
             is_noisy |= not self._noisy.isdisjoint(node.inputs)
             if is_noisy and node.op_type not in ("Shape", "Size"):
                 self._noisy.update(node.outputs)
-        outputs = self._graph.outputs
-        for i, twin_output in enumerate(self._other.outputs):
-            if outputs[i] not in self._noisy:
+            is_computed = not self._computed.isdisjoint(node.inputs)
+            if is_computed and node.op_type not in ("Shape", "Size"):
+                self._computed.update(node.outputs)
+        outputs, unlike = self._graph.outputs, []
+        for index, place in output_twins.items():
+            wanted = self._other.outputs[index]
+            if place is None:
+                outputs.append(self._copy(wanted, None))
+            elif self._numbers[outputs[place]] == self._numbers[wanted]:
                 continue
-            if not _are_alike(outputs[i], twin_output):
-                raise ValueError(f"output {i} has another shape in eval mode")
-            outputs[i] = self._choose(outputs[i], twin_output, None)
+            elif _are_alike(outputs[place], wanted):
+                outputs[place] = self._choose(outputs[place], wanted, None)
+            else:
+                unlike.append(place)
+        return unlike
 
     def _intern(self, formula: Hashable) -> int:
         return self._formulas.setdefault(formula, len(self._formulas))
@@ -129,6 +132,8 @@ class _Merge:
         for i, output in enumerate(node.outputs):
             self._numbers[output] = self._intern((formula, i))
         passes = node.op_type == "Identity" and "detach" not in fx_target(node)
+        # The importer expects a weight to be read as its FX node says.
+        passes &= not any(x and x.is_initializer() for x in node.inputs)
         if (passes or node.op_type == "Dropout") and inputs[0] is not None:
             self._numbers[node.outputs[0]] = inputs[0]
 
@@ -137,27 +142,36 @@ class _Merge:
             self._values.setdefault(self._numbers[output], output)
 
     def _join(self, node: ir.Node, twin: ir.Node) -> None:
-        """Ends the noise before `node` if that makes it equal to its twin."""
-        if len(node.inputs) != len(twin.inputs):
+        """Ends a difference before `node` if that makes it equal to its twin."""
+        if len(node.inputs) != len(twin.inputs) or node.op_type == "Identity":
             return
         choices = []
         for i, (a, b) in enumerate(zip(node.inputs, twin.inputs, strict=True)):
             if a is None or b is None or self._numbers[a] == self._numbers[b]:
                 continue
-            if a not in self._noisy or not _are_alike(a, b):
+            if not self._may_choose(a) or not _are_alike(a, b):
                 return
             choices.append((i, a, b))
         for i, a, b in choices:
             node.replace_input_with(i, self._choose(a, b, node))
 
+    def _may_choose(self, value: ir.Value) -> bool:
+        """Sizes and the settings of operators must stay known constants."""
+        is_float = value.dtype is not None and value.dtype.is_floating_point()
+        return value in self._noisy or (is_float and value in self._computed)
+
     def _choose(
-        self, noisy: ir.Value, plain: ir.Value, user: ir.Node | None
+        self, own: ir.Value, plain: ir.Value, user: ir.Node | None
     ) -> ir.Value:
-        inputs = self._is_evaluating(), self._copy(plain, user), noisy
+        if own in self._noisy:
+            inputs = self._is_dropout_off(), self._copy(plain, user), own
+        else:
+            inputs = self._is_training, own, self._copy(plain, user)
         choice = named_node(self._name("mode"), "Where", *inputs)
         value = self._insert(choice, user).outputs[0]
-        value.type, value.shape = noisy.type, noisy.shape
+        value.type, value.shape = own.type, own.shape
         self._numbers[value] = self._numbers[plain]
+        self._computed.add(value)
         return value
 
     def _copy(self, wanted: ir.Value, user: ir.Node | None) -> ir.Value:
@@ -183,10 +197,15 @@ class _Merge:
                 node.attributes.values(),
                 num_outputs=len(node.outputs),
                 name=self._name(str(node.name)),
-                metadata_props=dict(node.metadata_props),
+                # The importer would take the names of FX nodes for training's.
+                metadata_props={
+                    key: re.sub("%(?![pbc]_)", "%eval_", text)
+                    for key, text in node.metadata_props.items()
+                },
             )
             for old, new in zip(node.outputs, copy.outputs, strict=True):
                 new.name = self._name(str(old.name))
+                new.type, new.shape = old.type, old.shape
                 self._numbers[new] = self._numbers[old]
             self._keep(self._insert(copy, user))
         return self._values[self._numbers[wanted]]
@@ -200,7 +219,13 @@ class _Merge:
         self._numbers[copy] = self._numbers[value]
         self._values[self._numbers[value]] = copy
 
-    def _is_evaluating(self) -> ir.Value:
+    @functools.cached_property
+    def _is_training(self) -> ir.Value:
+        node = named_node("mode_is_training", "IsTraining")
+        node.domain = DOMAIN
+        return self._insert(node, self._graph[0]).outputs[0]
+
+    def _is_dropout_off(self) -> ir.Value:
         if self._flag is None:
             first = self._graph[0]
 
@@ -211,7 +236,7 @@ class _Merge:
             one = add(constant("mode_one", ir.tensor([1.0], f32)))
             ratio = add(constant("mode_ratio", ir.tensor(0.5, f32)))
             on = add(constant("mode_training", ir.tensor(True)))
-            kept = add(named_node("mode_dropout", "Dropout", one, ratio, on))
+            kept = add(named_node(MODE_DROPOUT, "Dropout", one, ratio, on))
             same = add(named_node("mode_is_kept", "Equal", kept, one))
             self._flag = add(named_node("mode_is_eval", "Squeeze", same))
         return self._flag

@@ -14,7 +14,7 @@ from torch._subclasses import FakeTensorMode
 from torch.utils._pytree import tree_map_only
 
 from ..errors import InputError, summary
-from .module_state import keeping_attributes
+from .snapshot import untouched
 
 _LIBRARIES = Path(torch.__file__).parent, Path(__file__).parents[1]
 # These errors say that a tensor has no values, which is no fault of the inputs.
@@ -50,7 +50,7 @@ def explaining_translation(
 
 
 def _refusal(module: torch.nn.Module, cause: str) -> InputError:
-    return InputError(f"PyTorch cannot export {type(module).__name__}: {cause}")
+    return InputError(f"PyTorch cannot export {module._get_name()}: {cause}")
 
 
 def _root(error: BaseException) -> BaseException:
@@ -88,7 +88,7 @@ def _eager_failure(
     state = dict(module.named_parameters()) | dict(module.named_buffers())
     fakes = tree_map_only(torch.Tensor, mode.from_tensor, (state, args, kwargs))
     try:
-        with keeping_attributes(module), torch.no_grad(), mode:
+        with untouched(module), mode:
             torch.func.functional_call(module, *fakes)
     except Exception as error:
         if re.search(_NEEDS_VALUES, repr(_root(error))):

@@ -1,6 +1,6 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Keeps, or reports, what a module says about its backward pass.
+"""Keeps what a module says about its backward pass.
 
 ONNX has no gradient modes, but the exporter records `detach`. So wherever
 autograd would not record an operation, the trace gets a detach.
@@ -8,7 +8,7 @@ autograd would not record an operation, the trace gets a detach.
 
 import contextlib
 import warnings
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
@@ -45,7 +45,7 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             # The tracer would cut the graph here, even inside of autocast.
             with torch._C.DisableTorchFunction():
                 function(*args, **kwargs)
-            self._is_stopped()
+            self.is_stopped()
             return None
         # The tracer loses track of what passes through `data`.
         if function == torch.Tensor.data.__get__:
@@ -55,7 +55,7 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
                 args[0].copy_(args[1])
             return None
         with torch._C.DisableTorchFunction():
-            stopped = self._is_stopped()
+            stopped = self.is_stopped()
             given = [
                 each
                 for each in tree_leaves((args, kwargs))
@@ -66,6 +66,13 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         if hidden is not None:
             with _keeping_gradient(hidden):
                 return function(*args, **kwargs)
+
+        # What is written into a tensor without a gradient must bring it none.
+        if stopped and trained and _is_in_place(function, kwargs):
+            others, kwargs = tree_map_only(
+                torch.Tensor, torch.Tensor.detach, (args[1:], kwargs)
+            )
+            args = *args[:1], *others
 
         def finish(value: torch.Tensor) -> torch.Tensor:
             if any(value is each for each in given):
@@ -80,7 +87,7 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             return result
         return tree_map_only(torch.Tensor, finish, result)
 
-    def _is_stopped(self) -> bool:
+    def is_stopped(self) -> bool:
         if torch.is_inference_mode_enabled():
             return True
         # The forward of an autograd.Function runs with both kinds of gradient
@@ -106,14 +113,18 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         stopped: bool,
     ) -> torch.Tensor | None:
         """The activation that a call overwrites unseen by autograd, if any."""
-        name = getattr(function, "__name__", "")
-        in_place = name.endswith("_") and not name.endswith("__")
-        in_place |= name in _ASSIGNMENTS or bool(kwargs.get("inplace"))
-        if not given or not in_place or name in ("requires_grad_", "detach_"):
+        if not given or not _is_in_place(function, kwargs):
             return None
         if given[0].requires_grad:
             return given[0] if stopped and given[0].grad_fn else None
         return self._aliased.get(_storage(given[0]))
+
+
+def _is_in_place(function: Callable[..., Any], kwargs: dict[str, Any]) -> bool:
+    name = getattr(function, "__name__", "")
+    if name.endswith("_") and not name.endswith("__"):
+        return name not in ("requires_grad_", "detach_")
+    return name in _ASSIGNMENTS or bool(kwargs.get("inplace"))
 
 
 def _may_be_trained(tensor: torch.Tensor) -> bool:
@@ -152,24 +163,3 @@ def plain_checkpoints() -> contextlib.AbstractContextManager[object]:
 
     function = torch.utils.checkpoint.CheckpointFunction
     return mock.patch.object(function, "apply", call)
-
-
-def custom_backwards(outputs: Iterable[torch.Tensor]) -> set[str]:
-    """Names each autograd.Function that `outputs` were computed with."""
-    pending = [output.grad_fn for output in outputs]
-    seen = set()
-    while pending:
-        node = pending.pop()
-        if node is not None and node not in seen:
-            seen.add(node)
-            pending += [source for source, _ in node.next_functions]
-    custom = torch.autograd.function.BackwardCFunction
-    return {
-        type(node).__name__
-        for node in seen
-        if isinstance(node, custom)
-        # Control flow such as torch.cond is the derivative of its forward.
-        and not node._forward_cls.__module__.startswith("torch._higher_order")
-        # The compiler has the gradients of the nodes from operators.py.
-        and "onnx_symbolic" not in type(node).__name__
-    }

@@ -21,6 +21,12 @@ def fx_target(node: ir.Node) -> str:
     return text.partition("target=")[2].partition("]")[0]
 
 
+def scopes_of(node: ir.Node) -> list[str]:
+    """Names the modules whose calls `node` is a part of, the outermost first."""
+    text = node.metadata_props.get("pkg.torch.onnx.name_scopes", "")
+    return text.split("'")[1:-2:2]
+
+
 def named_node(
     name: str,
     op_type: str,

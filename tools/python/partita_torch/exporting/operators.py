@@ -6,7 +6,7 @@ Each is one node of a trace, and otherwise computes its definition. The file
 gets a function of standard operators for each, so that other runtimes run it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import onnx.parser
 import onnx_ir as ir
@@ -37,6 +37,29 @@ def causal_conv(
     if positions is None:
         return _apply("CausalConv", _convolve, x, [x, w])
     return _apply("PackedCausalConv", _convolve, x, [x, w, positions])
+
+
+def incoming_gradient(value: torch.Tensor) -> torch.Tensor:
+    """Stands for the gradient of `value` in the rule of a custom gradient."""
+    return _apply("IncomingGradient", torch.zeros_like, value, [value])
+
+
+def custom_gradient(
+    outputs: list[tuple[torch.Tensor, torch.Tensor]],
+    inputs: list[tuple[torch.Tensor, torch.Tensor]],
+) -> Sequence[torch.Tensor]:
+    """Takes tensors with their gradients, and returns those of `outputs`."""
+    operands = [each for pair in (*outputs, *inputs) for each in pair]
+    if len(outputs) == 1:
+        return [_apply("CustomGradient", lambda y, *_: y, operands[0], operands)]
+    results: Sequence[torch.Tensor] = torch.onnx.ops.symbolic_multi_out(
+        f"{DOMAIN}::CustomGradient",
+        operands,
+        dtypes=[each.dtype for each, _ in outputs],
+        shapes=[each.shape for each, _ in outputs],
+        version=_VERSION,
+    )
+    return results
 
 
 def _apply(
@@ -166,7 +189,22 @@ _PACKED_REACH = """
   reach = Min (place, before)"""
 
 
-def _function_text(name: str) -> str:
+# Other runtimes only infer, so these are the functions' meanings in eval mode.
+_OF_STEPS = {
+    "IsTraining": "() => (y) { y = Constant <value = bool {0}> () }",
+    "IncomingGradient": "(x) => (y) { y = Sub (x, x) }",
+}
+
+
+def _function_text(node: ir.Node) -> str:
+    name = node.op_type
+    if name in _OF_STEPS:
+        return f"{name} {_OF_STEPS[name]}"
+    if name == "CustomGradient":
+        inputs = ", ".join(f"x{i}" for i in range(len(node.inputs)))
+        outputs = {f"y{i}": f"x{2 * i}" for i in range(len(node.outputs))}
+        body = " ".join(f"{y} = Identity ({x})" for y, x in outputs.items())
+        return f"{name} ({inputs}) => ({', '.join(outputs)}) {{ {body} }}"
     if name.endswith("CausalConv"):
         is_packed = name == "PackedCausalConv"
         return _CONVOLUTION.format(
@@ -187,11 +225,16 @@ def _function_text(name: str) -> str:
 
 def add_functions(model: ir.Model) -> None:
     """Defines those of the operators that the model uses."""
-    used = {n.op_type for n in model.graph.all_nodes() if n.domain == DOMAIN}
     opset = model.opset_imports[""]
     header = f'<domain: "{DOMAIN}", opset_import: ["" : {opset}]>'
-    for name in sorted(used):
-        parsed = onnx.parser.parse_function(header + _function_text(name))
+    for node in model.graph.all_nodes():
+        # A function has a fixed number of inputs and outputs.
+        if (node.domain, node.op_type) == (DOMAIN, "CustomGradient"):
+            node.overload = f"{len(node.inputs)}_to_{len(node.outputs)}"
+        if node.domain != DOMAIN or node.op_identifier() in model.functions:
+            continue
+        parsed = onnx.parser.parse_function(header + _function_text(node))
+        parsed.overload = node.overload
         function = ir.serde.deserialize_function(parsed)
         model.functions[function.identifier()] = function
         model.opset_imports[DOMAIN] = _VERSION

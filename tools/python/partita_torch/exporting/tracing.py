@@ -1,138 +1,233 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Traces a module so that the trace means what autograd makes of it."""
+"""Traces a step so that the trace means what eager PyTorch makes of it."""
 
 import contextlib
+import dataclasses
 import io
 import sys
-import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
+from unittest import mock
 
 import torch
 
 from .autocast import annotating_autocast
 from .complex_parts import ComplexParts
-from .draws import respelled
+from .custom_gradients import CustomGradients
+from .dense_experts import routed_experts
+from .experts import static_experts
+from .failures import explaining_trace
+from .formulas import Formulas
 from .gradients import GradientStops, plain_checkpoints
-from .module_state import keeping_attributes
-from .selections import assume_equal_selections, mask_selections
-from .spatial import SPATIAL_SPELLINGS
-from .spectra import SPECTRAL_SPELLINGS
+from .guard import CallGuard, Watch, find_hooks, watching
+from .inner_gradients import InnerGradients
+from .lessons import Lessons
+from .queues import tracing_int
+from .recurrences import fused_recurrences
+from .rope_scaling import rope_scaled_by_sample
+from .selections import mask_selections
+from .snapshot import untouched
+from .spellings import Spellings
+from .writes import StateTracker, named_state
 
-_SPELLINGS = SPATIAL_SPELLINGS | SPECTRAL_SPELLINGS
-
-
-class _Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
-    """Replaces the calls that the ONNX exporter would stumble over."""
-
-    def __torch_function__(
-        self,
-        function: Callable[..., Any],
-        types: object,
-        args: tuple[Any, ...] = (),
-        kwargs: dict[str, Any] | None = None,
-    ) -> Any:
-        kwargs = kwargs or {}
-        if torch.compiler.is_dynamo_compiling():
-            return function(*args, **kwargs)
-        # torch.distributions checks its arguments with this.
-        if function in (torch._is_all_true, torch.Tensor._is_all_true):
-            return args[0].all()
-        if function in _SPELLINGS:
-            return _SPELLINGS[function](function, *args, **kwargs)
-        assume_equal_selections(function, args)
-        result = respelled(function, args, kwargs)
-        if function is torch.arange and not kwargs:
-            _keep_numbers(result, args)
-        if function is torch.nn.functional.scaled_dot_product_attention:
-            mask = args[3] if len(args) > 3 else kwargs.get("attn_mask")
-            # The result's strides depend on whether the mask needs a gradient,
-            # as a position bias does. The exporter's passes disagree on that,
-            # and a later view would fail.
-            if mask is not None and mask.requires_grad:
-                return result.clone(memory_format=torch.contiguous_format)
-        return result
+Tensors = dict[str, torch.Tensor]
+# This takes one step, and returns its outputs, writes and formula.
+_Call = Callable[[], tuple[Tensors, Tensors, object]]
 
 
-def _keep_numbers(tensor: Any, bounds: tuple[Any, ...]) -> None:
-    """Lets `torch.arange(...).tolist()` give numbers, as MONAI's losses need."""
-    if tensor.is_inference() or any(type(each) is not int for each in bounds):
-        return
-    version, traced = tensor._version, tensor.tolist
-    tensor.tolist = lambda: (
-        list(range(*bounds)) if tensor._version == version else traced()
-    )
+class UnownedTensorError(Exception):
+    """The step uses a tensor that has to become part of the traced module."""
+
+    def __init__(self, tensor: torch.Tensor) -> None:
+        super().__init__()
+        self.tensor = tensor
 
 
-def trace(
-    module: torch.nn.Module,
-    args: tuple[torch.Tensor, ...],
-    kwargs: dict[str, torch.Tensor],
-    *,
-    dynamic_batch: bool,
-) -> torch.export.ExportedProgram:
-    """Runs torch.export on `module` in the modes that it is in."""
-    shapes = torch.export.ShapesCollection()
-    for tensor in (*args, *kwargs.values()):
-        shapes[tensor] = {0: torch.export.Dim.DYNAMIC} if dynamic_batch else {}
-    # A failed trace prints its graph, which would bury the error.
-    with (
-        keeping_attributes(module),
-        _intercepting(module),
-        contextlib.redirect_stderr(io.StringIO()) as said,
-        warnings.catch_warnings(),
-    ):
-        # Recurrent layers only refresh their list of parameters.
-        warnings.filterwarnings(
-            "ignore", r"The tensor attributes (\S+_flat_weights\S+ )+were"
-        )
-        program = torch.export.export(
-            module, args, kwargs, dynamic_shapes=shapes, strict=False
-        )
-    sys.stderr.write(said.getvalue())
-    _drop_assertions(program.graph_module)
-    if mask_selections(program.graph):
-        _drop_assertions(program.graph_module, of_sizes=True)
-    return program
+class _EnoughSeenError(Exception):
+    """Ends a trace whose program is not needed."""
+
+
+@dataclasses.dataclass
+class Trace:
+    # Its results are the outputs, and then the written tensors.
+    program: Any = None
+    outputs: list[str] = dataclasses.field(default_factory=list)
+    written: list[str] = dataclasses.field(default_factory=list)
+    formula: object = None
+    omissions: list[str] = dataclasses.field(default_factory=list)
+
+
+@dataclasses.dataclass
+class Tracer:
+    """Runs torch.export on `root`, in the modes that it is in."""
+
+    root: torch.nn.Module
+    args: tuple[torch.Tensor, ...]
+    kwargs: Tensors
+    # This names the tensors to export among what `root` returns.
+    select: Callable[[object], Tensors]
+    dynamic_batch: bool
+    # A use of one of these, which are listed by id, is an UnownedTensorError.
+    unowned: Mapping[int, object]
+    lessons: Lessons = dataclasses.field(default_factory=Lessons)
+
+    def __post_init__(self) -> None:
+        self._omissions: list[str] = []
+        self._met: list[torch.Tensor] = []
+        self._is_training = True
+
+    def trace_training(self) -> Trace:
+        trace, has_changes = Trace(), False
+
+        def record(call: _Call, watch: Watch) -> list[torch.Tensor]:
+            nonlocal has_changes
+            outputs, writes, trace.formula = call()
+            trace.outputs, trace.written = list(outputs), list(writes)
+            has_changes = watch.has_changes()
+            return [*outputs.values(), *writes.values()]
+
+        def judge(call: _Call, watch: Watch) -> None:
+            trace.omissions += watch.judge(lambda: call()[2])
+
+        trace.program = self._run(record)
+        trace.omissions = [*find_hooks(self.root), *self._omissions]
+        if has_changes:
+            self._run(judge)
+        trace.omissions = list(dict.fromkeys(trace.omissions))
+        return trace
+
+    def trace_evaluation(self, training: Trace) -> Trace | None:
+        """Returns None if eval mode computes the same as `training`."""
+        trace = Trace()
+
+        def record(call: _Call, _watch: Watch) -> list[torch.Tensor] | None:
+            outputs, _, formula = call()
+            trace.outputs = list(outputs)
+            return None if formula == training.formula else [*outputs.values()]
+
+        self._is_training = False
+        trace.program = self._run(record)
+        return trace if trace.program else None
+
+    def _run(self, body: Callable[[_Call, Watch], Any]) -> Any:
+        """Traces `body` until there is nothing more to learn about the step."""
+        while True:
+            for name, flag in self.lessons.requires_grad.items():
+                named_state(self.root)[name].requires_grad = flag
+            self.lessons.must_retrace, self._omissions = False, []
+            program = None
+            with explaining_trace(self.root, self.args, self.kwargs):
+                try:
+                    program = self._export(body)
+                except _EnoughSeenError:
+                    pass
+                except Exception:
+                    if not self.lessons.must_retrace:
+                        raise
+            if self._met:
+                raise UnownedTensorError(self._met[0])
+            if not self.lessons.must_retrace:
+                return program
+
+    def _export(self, body: Callable[[_Call, Watch], Any]) -> Any:
+        root, real = self.root, named_state(self.root)
+        shapes = torch.export.ShapesCollection()
+        sizes = {0: torch.export.Dim.DYNAMIC} if self.dynamic_batch else {}
+        for tensor in (*self.args, *self.kwargs.values()):
+            shapes[tensor] = dict(sizes)
+
+        def intercept(*args: Any, **kwargs: Any) -> tuple[Any, ...]:
+            del root._call_impl
+            formulas = Formulas(
+                each
+                for name, each in named_state(root).items()
+                if not each.requires_grad and name not in self.lessons.written
+            )
+
+            def call() -> tuple[Tensors, Tensors, object]:
+                formulas.begin_call()
+                outputs, writes = self._take_step(real, args, kwargs)
+                results = *outputs.values(), *writes.values()
+                return outputs, writes, formulas.end_call(results)
+
+            with watching(root) as watch:
+                results = body(call, watch)
+            if results is None:
+                raise _EnoughSeenError
+            return tuple(results)
+
+        # A failed trace prints its graph, which would bury the error.
+        with untouched(root), contextlib.redirect_stderr(io.StringIO()) as said:
+            # A wrapper module would prefix every parameter's name.
+            root._call_impl, root._compiled_call_impl = intercept, None
+            program = torch.export.export(
+                root, self.args, self.kwargs, dynamic_shapes=shapes, strict=False
+            )
+        sys.stderr.write(said.getvalue())
+        _drop_assertions(program.graph_module)
+        if mask_selections(program.graph):
+            _drop_assertions(program.graph_module, of_sizes=True)
+        return program
+
+    def _take_step(
+        self, real: Tensors, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> tuple[Tensors, Tensors]:
+        """Intercepts the calls of the step, but not those of the tracer."""
+        root, lessons, omissions = self.root, self.lessons, self._omissions
+        state = StateTracker(root, real, self._meet, lessons, omissions)
+        stops = GradientStops()
+        # PyTorch would record assigned buffers too, but only those of the root.
+        hooks = torch.nn.modules.module._global_buffer_registration_hooks
+        # The last of the modes sees a call first.
+        with (
+            mock.patch.dict(hooks, clear=True),
+            tracing_int(lessons),
+            plain_checkpoints(),
+            annotating_autocast(root),
+            CustomGradients(stops, lessons, omissions).tracing(),
+            InnerGradients(lessons).tracing(),
+            stops,
+            Spellings(),
+            ComplexParts(),
+            CallGuard(omissions),
+            state,
+        ):
+            outputs = self.select(root._call_impl(*args, **kwargs))
+        if self._is_training:
+            state.learn_flags()
+        return {n: state.present(x) for n, x in outputs.items()}, state.finish()
+
+    def _meet(self, tensor: torch.Tensor) -> None:
+        if id(tensor) in self.unowned:
+            self._met.append(tensor)
+            self.lessons.retrace()
+
+
+class _ZeroLayerDrop:
+    """A rate of 0 that answers `torch.rand([]) < rate` while being traced."""
+
+    def __gt__(self, draw: object) -> bool:
+        return False
 
 
 @contextlib.contextmanager
-def _intercepting(module: torch.nn.Module) -> Iterator[None]:
-    """Intercepts the calls of `forward`, but not those of the tracer."""
-    calls: list[contextlib.ExitStack] = []
-
-    def begin(*_: object) -> None:
-        calls.append(contextlib.ExitStack())
-        if len(calls) == 1:
-            calls[0].enter_context(_forgetting_caches(module))
-            calls[0].enter_context(plain_checkpoints())
-            calls[0].enter_context(annotating_autocast(module))
-            calls[0].enter_context(GradientStops())
-            calls[0].enter_context(_Spellings())
-            calls[0].enter_context(ComplexParts())
-
-    def end(*_: object) -> None:
-        if calls:
-            calls.pop().close()
-
+def traceable(root: torch.nn.Module) -> Iterator[None]:
+    """Gives the layers of libraries forms with static shapes, for the block."""
     with (
-        module.register_forward_pre_hook(begin, prepend=True),
-        module.register_forward_hook(end, always_call=True),
+        torch.inference_mode(False),
+        torch.enable_grad(),
+        untouched(root),
+        static_experts(root),
+        routed_experts(root),
+        rope_scaled_by_sample(root),
+        fused_recurrences(root),
     ):
+        # transformers branches on a random number even at a rate of 0.
+        for each in root.modules():
+            if vars(each).get("layerdrop") == 0:
+                vars(each)["layerdrop"] = _ZeroLayerDrop()
         yield
-
-
-@contextlib.contextmanager
-def _forgetting_caches(module: torch.nn.Module) -> Iterator[None]:
-    """Deletes the attributes that the block adds, which hold fake tensors."""
-    known = {each: set(vars(each)) for each in module.modules()}
-    try:
-        yield
-    finally:
-        for each, names in known.items():
-            for name in vars(each).keys() - names:
-                del vars(each)[name]
 
 
 def _drop_assertions(root: torch.fx.GraphModule, *, of_sizes: bool = False) -> None:

@@ -2,37 +2,46 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Trains a torch.nn.Module on a Dataset with one call."""
 
+import dataclasses
 import os
 import re
-import sys
-import tempfile
-from collections.abc import Mapping
+import weakref
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import cloudpickle  # type: ignore[import-untyped]
 import safetensors.torch
 import torch
-from torch.utils.data import Subset
 
 from .. import command
+from ..digests import digest_of, digest_of_graph, digest_of_weights
 from ..errors import InputError
-from ..splits import held_out_marks
+from ..exporting.writes import named_state
+from ..rehearsal.eager import EagerStep
+from ..rehearsal.passes import Pass, digest_of_code
+from ..rehearsal.procedure import Rehearsal
+from ..staging import scratch_in
 from ..workers import fields
-from ..workers.loading import check_map_style
-from ..workers.seeding import SeededDataset, keeping_globals
-from . import runs
-from .objective import Loss, export_objective, signature_of
+from . import datasets, step_export
+from .binding import Loss
+from .runs import Run, read_metrics, write_notes
+from .step import Recipe
 
 # A call with other values of these continues an interrupted one all the same.
 _NOT_OF_THE_CALL = ("epochs", "steps", "workers", "quiet")
+# This has the seed of each module's last run.
+_SEEDS: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
 
 
 def train(
     module: torch.nn.Module,
     dataset: Any,
-    loss: Loss = "cross_entropy",
+    loss: Loss | None = None,
     eval_data: Any = None,
+    *,
+    step: Callable[..., Any] | None = None,
+    keep_modes: bool = False,
+    rehearse: bool = True,
     **options: Any,
 ) -> dict[str, Any]:
     """Trains `module` with `partita train`, and loads the result into it.
@@ -46,160 +55,216 @@ def train(
     Args:
         module: It is exported as `export` does it.
         dataset: A map-style data set. A sample is a tuple of the arguments of
-            `forward` and then the target, or a dict of these.
+            `forward` and then the target, or a dict of these. With `step`, it is
+            any nesting of tuples, lists, dicts and dataclasses.
         loss: A name that `--loss` takes, or a function of the module's output and
             the target. It returns the loss, or a dict with "loss" and metrics.
+            Default: "cross_entropy".
         eval_data: A data set like the first.
+        step: In place of `loss`, a function of the module and the batch, or of the
+            batch alone. It returns what a loss function does.
+        keep_modes: True skips `module.train()`.
+        rehearse: False skips the comparison with eager PyTorch before a new run.
         options: The flags of `partita train`, with underscores: `batch=2`,
-            `no_shuffle=True`, `hosts=["a", "b"]`.
+            `no_shuffle=True`, `hosts=["a", "b"]`. `strict=False` only warns of
+            what a graph cannot keep, such as NumPy's draws.
 
     Returns:
         The last value of each metric, such as "loss" and "eval_dice", all lines
         of the metrics file as "history", and the "run_dir".
 
     Raises:
-        InputError: The module, the data or an option cannot be used.
+        InputError: The module, the data or an option cannot be used, or the
+            compiled step is not PyTorch's.
         RuntimeError: The run has failed; the module is unchanged.
     """
-    datasets = {"data": dataset, "eval_data": eval_data}
-    datasets = {key: each for key, each in datasets.items() if each is not None}
+    if step is not None and not callable(step):
+        raise TypeError(f"step={step!r} is no function; did you mean 'steps'?")
+    if step is not None and loss is not None:
+        raise InputError("step and loss exclude each other; the step has a loss")
+    data = {"data": dataset, "eval_data": eval_data}
+    data = {key: each for key, each in data.items() if each is not None}
     options = {key: each for key, each in options.items() if each is not None}
     if share := options.pop("validation_split", None):
         if eval_data is not None:
             raise InputError(
                 "validation_split and eval_data exclude each other"
             )
-        datasets = _split(dataset, float(share))
+        data = datasets.split(dataset, float(share))
+    if loss is None:
+        loss = "output:loss" if step else "cross_entropy"
     options["loss"] = loss if isinstance(loss, str) else "output:loss"
     if "config" not in options:
         options.setdefault("batch", 1)
-    command.check_options(options, evaluates="eval_data" in datasets)
-    sample = _first_sample(datasets)
-    signature = signature_of(module, sample, loss)
-    keys = {"labels": signature.target} | signature.inputs
-    options["array"] = [
-        f"{name}={key}" for name, key in keys.items() if key is not None
-    ]
+    command.check_options(options, evaluates="eval_data" in data)
+    recipe = Recipe(module, datasets.first_sample(data), loss, step)
 
-    name = re.sub(r"\W", "", type(module).__name__)
-    weights = runs.digest_of_weights(module)
     # Files move from here to the run directory, so both are on one file system.
-    beside = Path(options.get("run_dir", "."))
-    beside.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=beside, prefix=".partita-") as folder:
-        scratch = Path(folder)
-        model = scratch / f"{name}.onnx"
-        batch = int(options.get("batch", 1))
-        export_objective(module, sample, signature, loss, batch, model)
-        _pickle(datasets, scratch / "datasets.pkl")
-        graph = runs.digest_of_graph(model, module)
-        call = _digest_of_call(graph, sample, len(datasets["data"]), options)
-        directory = options.pop("run_dir", None)
-        run = (
-            runs.Run(Path(directory))
-            if directory
-            else runs.Run.choose(name, call, weights)
+    with scratch_in(Path(options.get("run_dir", "."))) as scratch:
+        call = _Call(recipe, data, options, keep_modes, scratch)
+        call.export()
+        run = call.find_run()
+        if rehearse and not (run and call.resumes(run)):
+            call.rehearse()
+        run = run or Run.create(call.model.stem)
+        call.train(run)
+    metrics = Path(options.get("metrics", run.directory / "metrics.jsonl"))
+    return read_metrics(metrics) | {"run_dir": os.fspath(run.directory)}
+
+
+@dataclasses.dataclass
+class _Call:
+    recipe: Recipe
+    data: dict[str, Any]
+    options: dict[str, Any]
+    keep_modes: bool
+    scratch: Path
+
+    def __post_init__(self) -> None:
+        name = re.sub(r"\W", "", type(self.recipe.module).__name__)
+        self.model = self.scratch / f"{name}.onnx"
+        self._batch = self._given("batch") or 1
+        self._graph = self._weights = ""
+        self._omissions: list[str] = []
+
+    def export(self) -> None:
+        recipe, options = self.recipe, self.options
+        arguments = recipe, self._batch, self.keep_modes, self.model
+        result = step_export.export_step(*arguments)
+        if step_export.has_soft_targets(recipe, result.model):
+            recipe.loss = step_export.soft_cross_entropy(options)
+            options["loss"] = recipe.loss_flag
+            result = step_export.export_step(*arguments)
+        result.report(strict=options.get("strict", True))
+        step_export.warn_of_unused_fields(recipe, result.model)
+        for line in step_export.describe_step(recipe, result.model):
+            self._say(line)
+        flat, options["array"] = datasets.for_workers(
+            self.data, recipe.sample, recipe.paths
         )
+        datasets.write_pickle(flat, self.scratch / "datasets.pkl")
+        self._omissions = result.omissions
+        self._graph = digest_of_graph(self.model, recipe.root)
+        self._weights = digest_of_weights(recipe.root)
+
+    def find_run(self) -> Run | None:
+        """Returns the run that the call names, or an unfinished one of it."""
+        if "run_dir" in self.options:
+            return Run(Path(self.options["run_dir"]))
+        for run in Run.all_of(self.model.stem):
+            notes, graph, weights = run.notes, self._graph, self._weights
+            # Version 0.2.0 took the tensors of a loss for a part of the graph.
+            if "seed" not in notes and self.recipe.others:
+                graph = notes.get("graph", "")
+                weights = digest_of_weights(self.recipe.module)
+            if (
+                notes.get("call") == self._digest(graph)
+                and weights in (notes.get("start"), notes.get("result"))
+                and not run.is_finished()
+            ):
+                return run
+        return None
+
+    def resumes(self, run: Run) -> bool:
+        is_same = run.notes.get("graph") == self._graph
+        return is_same and not self.options.get("restart")
+
+    def rehearse(self) -> None:
+        recipe, root = self.recipe, self.recipe.root
+        eager = EagerStep(
+            root,
+            lambda x: step_export.select_outputs(root(*map(x.get, recipe.inputs))),
+        )
+        rehearsal = Rehearsal(
+            self.model,
+            recipe.loss_flag,
+            self._batch,
+            datasets.reader(self.data["data"], recipe.paths),
+            lambda: eager,
+            "Pass rehearse=False to train all the same.",
+        )
+        trained = [each.requires_grad for each in root.parameters()]
+        facts = repr([recipe.loss_flag, self._batch, trained, self._omissions])
+        cache = self.options.get("cache_dir")
+        earlier = Pass(cache, self._graph, digest_of_code(root), facts)
+        with step_export.in_training(recipe, self.keep_modes):
+            line = rehearsal.run(earlier)
+        self._say(line)
+
+    def train(self, run: Run) -> None:
+        before, seed = run.notes, self._choose_seed(run)
+        notes = {"call": self._digest(self._graph), "graph": self._graph}
         # A run is known by the weights that it started from, so it keeps its
         # export if the module has nothing newer than the run's own result.
-        keeps_export = (run.notes.get("graph"), run.notes.get("result")) == (
-            graph,
-            weights,
-        )
-        run.inputs.mkdir(parents=True, exist_ok=True)
-        for file in list(scratch.iterdir()):
-            if file.suffix == ".pkl" or not keeps_export:
-                file.replace(run.inputs / file.name)
-        run.note(
-            call=call,
-            graph=graph,
-            **({} if keeps_export else {"start": weights}),
-        )
+        kept = run.folder_of(before.get("model", "")) / self.model.name
+        is_known = self._weights in (before.get("start"), before.get("result"))
+        keeps_export = self.resumes(run) and is_known and kept.exists()
+        if keeps_export:
+            for file in self.scratch.glob(f"{self.model.name}*"):
+                file.unlink()
+        options = {k: x for k, x in self.options.items() if k != "run_dir"}
+        with run.offering(self.scratch) as folder:
+            own = {"model": folder.name, "start": self._weights}
+            noted = (before if keeps_export else own) | notes | {"seed": seed}
+            write_notes(folder, noted)
+            model = kept if keeps_export else folder / self.model.name
+            words = [model, "--run-dir", run.directory, f"--seed={seed}"]
+            for key in self.data:
+                flag = key.replace("_", "-")
+                words.append(f"--{flag}={folder}/datasets.pkl:{key}")
 
-    model = run.inputs / model.name
-    words = [model, "--run-dir", run.directory]
-    for key in datasets:
-        words += [
-            f"--{key.replace('_', '-')}",
-            f"{run.inputs}/datasets.pkl:{key}",
-        ]
-    saved = Path(options.get("save", run.directory / "weights"))
-    try:
-        command.run_training(words, options)
-    except KeyboardInterrupt:
-        if (saved / "parameters.safetensors").exists():
-            _load(module, model, run)
-        raise
-    _load(module, model, run)
-    metrics = Path(options.get("metrics", run.directory / "metrics.jsonl"))
-    return runs.read_metrics(metrics) | {"run_dir": os.fspath(run.directory)}
+            def take_result() -> None:
+                _load(self.recipe, model, run)
+                result = digest_of_weights(self.recipe.root)
+                write_notes(folder, noted | {"result": result})
+                _SEEDS[self.recipe.module] = seed
 
+            saved = Path(options.get("save", run.directory / "weights"))
+            try:
+                command.run_training(words, options)
+            except KeyboardInterrupt:
+                has_saved = (saved / "parameters.safetensors").exists()
+                if has_saved and run.accepted() == folder:
+                    take_result()
+                raise
+            take_result()
 
-def _split(dataset: Any, share: float) -> dict[str, Any]:
-    _first_sample({"data": dataset})
-    marks = held_out_marks(share) if 0 < share < 1 else iter(())
-    indices: dict[str, list[int]] = {"data": [], "eval_data": []}
-    for index, is_held_out in zip(range(len(dataset)), marks, strict=False):
-        indices["eval_data" if is_held_out else "data"].append(index)
-    if not all(indices.values()):
-        raise InputError(
-            f"validation_split={share} does not divide the {len(dataset)} "
-            "samples; give a share between 0 and 1 that leaves both parts some"
-        )
-    return {key: Subset(dataset, each) for key, each in indices.items()}
+    def _choose_seed(self, run: Run) -> int:
+        """A module that is trained again gets another order and other draws."""
+        if (given := self._given("seed")) is not None:
+            return given
+        if run.notes and not self.options.get("restart"):
+            return int(run.notes.get("seed", 0))
+        earlier = [each.notes for each in (run, *Run.all_of(self.model.stem))]
+        seeds = [x.get("seed", 0) for x in earlier if x.get("result") == self._weights]
+        return int(_SEEDS.get(self.recipe.module, max(seeds, default=-1))) + 1
 
+    def _given(self, key: str) -> int | None:
+        """Returns a number from the options, or else from their config file."""
+        if key in self.options:
+            return int(self.options[key])
+        config = Path(self.options.get("config", os.devnull))
+        entry = rf"""(?m)(?:^|[{{,])\s*["']?{key}["']?\s*:\s*["']?(\d+)"""
+        found = re.search(entry, config.read_text("utf-8-sig", "replace"))
+        return int(found[1]) if found else None
 
-def _first_sample(datasets: Mapping[str, Any]) -> Any:
-    for key, dataset in datasets.items():
-        try:
-            check_map_style(dataset)
-        except fields.DatasetError as error:
-            raise InputError(f"the {key.replace('_', ' ')} {error}") from None
-    with keeping_globals():
-        sample = SeededDataset(datasets["data"])[0]
-    return sample[0] if fields.count_patches(sample) else sample
+    def _digest(self, graph: str) -> str:
+        options = (x for x in self.options.items() if x[0] not in _NOT_OF_THE_CALL)
+        arrays = fields.arrays_of(self.recipe.sample).values()
+        facts = graph, repr(sorted(options)), str(len(self.data["data"]))
+        return digest_of([*facts, *(each.tobytes() for each in arrays)])
 
-
-class _MonaiSetUp:
-    """MONAI 1.6 imports only if it finds what PyTorch 2.16 has removed.
-
-    This process has put that back, and a worker does so as it unpickles this.
-    """
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        code = (
-            "import torch; vars(torch.jit).setdefault('interface', lambda x: x)"
-        )
-        return exec, (code, {})
+    def _say(self, line: str) -> None:
+        if not self.options.get("quiet") or line.startswith("note"):
+            print(line, flush=True)
 
 
-def _pickle(datasets: Mapping[str, Any], path: Path) -> None:
-    """Unlike pickle, cloudpickle takes classes that a notebook defines."""
-    set_up = {"set-up": _MonaiSetUp()} if "monai" in sys.modules else {}
-    with path.open("wb") as file:
-        try:
-            cloudpickle.dump({**set_up, **datasets}, file)
-        except (TypeError, cloudpickle.pickle.PicklingError) as error:
-            raise InputError(
-                f"the data set cannot be sent to the workers: {error}; open "
-                "files in __getitem__, and not in __init__"
-            ) from error
-
-
-def _digest_of_call(
-    graph: str, sample: Any, samples: int, options: Mapping[str, Any]
-) -> str:
-    chosen = sorted(x for x in options.items() if x[0] not in _NOT_OF_THE_CALL)
-    arrays = (each.tobytes() for each in fields.arrays_of(sample).values())
-    return runs.digest_of([graph, repr(chosen), str(samples), *arrays])
-
-
-def _load(module: torch.nn.Module, model: Path, run: runs.Run) -> None:
-    with tempfile.TemporaryDirectory(dir=run.directory) as folder:
-        state = Path(folder, "state.safetensors")
-        command.export_state(model, run.directory, state)
-        # A module's extra state, which is no tensor, stays as it is.
-        module.load_state_dict(
-            module.state_dict() | safetensors.torch.load_file(state)
-        )
-    run.note(result=runs.digest_of_weights(module))
+def _load(recipe: Recipe, model: Path, run: Run) -> None:
+    with scratch_in(run.directory) as folder:
+        command.export_state(model, run.directory, folder / "state.safetensors")
+        trained = safetensors.torch.load_file(folder / "state.safetensors")
+        # A state dict would lack the written buffers that are not persistent.
+        with torch.no_grad():
+            for name, each in named_state(recipe.root).items():
+                if name in trained:
+                    each.copy_(trained[name])

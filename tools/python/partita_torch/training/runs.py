@@ -1,103 +1,104 @@
 # Part of the Partita project, under the Apache License v2.0 with LLVM
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
-"""Chooses the run directory of a call of train(), and reads its results."""
+"""Chooses the run directory of a call of train(), and reads its results.
 
-import hashlib
+`partita train` owns the directory. A call adds only a folder of its own inputs,
+and the run's config.yaml names that once the command has accepted the call.
+"""
+
+import contextlib
 import itertools
 import json
-from collections.abc import Iterable
+import re
+import shutil
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import onnx_ir as ir
-import torch
+_PREFIX = "call-"
 
 
-def digest_of(parts: Iterable[Any]) -> str:
-    digest = hashlib.sha256()
-    for part in parts:
-        if isinstance(part, torch.Tensor):
-            part = (
-                part.detach()
-                .cpu()
-                .contiguous()
-                .view(-1)
-                .view(torch.uint8)
-                .numpy()
-            )
-        digest.update(part.encode() if isinstance(part, str) else part)
-    return digest.hexdigest()
-
-
-def digest_of_weights(module: torch.nn.Module) -> str:
-    return digest_of(filter(torch.is_tensor, module.state_dict().values()))
-
-
-def digest_of_graph(model: Path, module: torch.nn.Module) -> str:
-    """Identifies what an export computes, whatever weights the module has."""
-    graph = ir.load(model).graph
-    state = module.state_dict()
-    parts: list[Any] = [str(each.shape) for each in graph.inputs]
-    for node in graph.all_nodes():
-        parts += [
-            node.op_type,
-            str([each and each.name for each in node.inputs]),
-        ]
-        parts += (
-            each.value.tobytes()
-            if each.type == ir.AttributeType.TENSOR
-            else str(each)
-            for each in node.attributes.values()
-        )
-    parts += (
-        each.const_value.tobytes()
-        for name, each in graph.initializers.items()
-        if name not in state and each.const_value is not None
-    )
-    return digest_of(parts)
+def _text_of(path: Path) -> str:
+    try:
+        return path.read_text()
+    except (OSError, ValueError):
+        return ""
 
 
 def _read(path: Path) -> dict[str, Any]:
     try:
-        return dict(json.loads(path.read_text()))
-    except (OSError, ValueError):
+        return dict(json.loads(_text_of(path)))
+    except ValueError:
         return {}
 
 
 class Run:
-    """A run directory, and what train() has noted there."""
+    """A run directory, and what its last accepted call has noted there."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.inputs = directory / "inputs"
-        # It has digests of the call, of the graph, of the module's weights at the
-        # start, and of those that the module got back.
-        self.notes = _read(self.inputs / "call.json")
+        self._inputs = directory / "inputs"
 
-    def note(self, **digests: str) -> None:
-        self.notes |= digests
-        (self.inputs / "call.json").write_text(json.dumps(self.notes))
+    @property
+    def notes(self) -> dict[str, Any]:
+        """They have the seed, the folder of the model, and digests: of the call,
+        the graph, the weights at the start and those that the module got back."""
+        return _read(self.accepted() / "call.json")
 
-    def continues(self, call: str, weights: str) -> bool:
-        """True if this is an unfinished run of the same call on this module."""
-        return (
-            self.notes.get("call") == call
-            and weights in (self.notes.get("start"), self.notes.get("result"))
-            and _read(self.directory / "status.json").get("outcome")
-            != "finished"
-        )
+    def accepted(self) -> Path:
+        """Returns the folder of the last call that the run has accepted."""
+        config = _text_of(self.directory / "config.yaml")
+        if found := re.search(rf"(?m)^data: .*({_PREFIX}\w+)/datasets", config):
+            return self._inputs / found[1]
+        # The config may be the user's own. Version 0.2.0 had no folder per call.
+        calls = self._inputs.glob(f"{_PREFIX}*/call.json")
+        ended = [each for each in calls if "result" in _read(each)]
+        if not ended:
+            return self._inputs
+        return max(ended, key=lambda each: each.stat().st_mtime).parent
+
+    def is_finished(self) -> bool:
+        return _read(self.directory / "status.json").get("outcome") == "finished"
+
+    def folder_of(self, name: str) -> Path:
+        return self._inputs / name
+
+    @contextlib.contextmanager
+    def offering(self, scratch: Path) -> Iterator[Path]:
+        """Moves a call's files into the run, and removes those that it drops."""
+        before = {self.accepted().name, self.notes.get("model", "")}
+        folder = self._inputs / (_PREFIX + scratch.name.rpartition("-")[2])
+        folder.mkdir(parents=True)
+        try:
+            for file in list(scratch.iterdir()):
+                file.replace(folder / file.name)
+            yield folder
+        finally:
+            configs = self.directory.glob("earlier/*/config.yaml")
+            named = "".join(map(_text_of, configs))
+            needed = {self.accepted().name, self.notes.get("model")}
+            for name in {*before, folder.name} - needed:
+                if name.startswith(_PREFIX) and name not in named:
+                    shutil.rmtree(self._inputs / name, ignore_errors=True)
 
     @staticmethod
-    def choose(name: str, call: str, weights: str) -> "Run":
-        """Returns the run that a call continues, or else a new one."""
-        for directory in sorted(Path().glob(f"{name}*.run")):
-            if (run := Run(directory)).continues(call, weights):
-                return run
-        names = itertools.chain(
-            [name], (f"{name}-{i}" for i in itertools.count(2))
-        )
-        folders = (Path(f"{each}.run") for each in names)
-        return Run(next(each for each in folders if not each.exists()))
+    def all_of(name: str) -> list["Run"]:
+        return [Run(each) for each in sorted(Path().glob(f"{name}*.run"))]
+
+    @staticmethod
+    def create(name: str) -> "Run":
+        """Claims a directory, which another process may be doing too."""
+        suffixes = itertools.chain([""], (f"-{i}" for i in itertools.count(2)))
+        while True:
+            directory = Path(f"{name}{next(suffixes)}.run")
+            with contextlib.suppress(FileExistsError):
+                directory.mkdir()
+                return Run(directory)
+
+
+def write_notes(folder: Path, notes: dict[str, Any]) -> None:
+    (folder / "call.new").write_text(json.dumps(notes))
+    (folder / "call.new").replace(folder / "call.json")
 
 
 def read_metrics(path: Path) -> dict[str, Any]:

@@ -1,0 +1,154 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""The export names what a graph cannot keep, and leaves the user's objects alone."""
+
+import random
+import re
+import types
+import warnings
+
+import numpy as np
+import pytest
+import torch
+import transformers
+from harness import run
+from partita_torch import InputError, export
+from partita_torch.exporting.snapshot import Snapshot
+from steps import Layers
+from torch import nn
+
+CALLS = 0
+
+
+def counts(m, x):
+    m.done += 1
+    return m.a(x) if m.done < 1000 else m.b(x)
+
+
+def counts_globally(m, x):
+    global CALLS
+    CALLS += 1
+    return m.a(x) * CALLS
+
+
+def cools(m, x):
+    m.settings.heat *= 0.9
+    return m.a(x) / m.settings.heat
+
+
+def carries(m, x):
+    m.hidden = m.a(x + m.hidden).detach()
+    return m.b(m.hidden)
+
+
+def remembers(m, x):
+    m.bank.append(x)
+    return m.a(torch.cat(m.bank).mean(0) + x)
+
+
+def initialises(m, x):
+    if not m.ready:
+        m.a.bias.data.copy_(-x.mean(0))
+        m.ready = True
+    return m.a(x)
+
+
+def hooks_an_activation(m, x):
+    (y := m.a(x)).register_hook(torch.neg)
+    return y
+
+
+def hooked(register):
+    module = Layers()
+    register(module)
+    return module
+
+
+class ByNumpy(torch.autograd.Function):
+    forward = staticmethod(lambda _, x: x.clone())
+    backward = staticmethod(lambda _, g: torch.tensor(-g.numpy()))
+
+
+class BeyondOnnx(ByNumpy):
+    backward = staticmethod(lambda _, g: g.digamma())
+
+
+OMISSIONS = {
+    "'random' draws @random.random": lambda: Layers(lambda m, x: m.a(x) * random.random()),
+    "'numpy.random' draws @rand": lambda: Layers(lambda m, x: m.a(x) * np.random.rand()),
+    "'rng' draws @rng.random": lambda: Layers(
+        lambda m, x: m.a(x) * m.rng.random(), rng=np.random.default_rng(0)
+    ),
+    "without a seed draws @default_rng": lambda: Layers(
+        lambda m, x: m.a(x) * np.random.default_rng().random()
+    ),
+    "'done' changes @done .= 1": lambda: Layers(counts, done=0),
+    "'CALLS' changes @CALLS .= 1": lambda: Layers(counts_globally),
+    "'settings.heat' changes @0.9": lambda: Layers(cools, settings=types.SimpleNamespace(heat=1)),
+    "'hidden' changes @detach": lambda: Layers(carries, hidden=torch.zeros(4)),
+    "'bank.0.' changes @append": lambda: Layers(remembers, bank=[]),
+    "'ready' changes @True": lambda: Layers(initialises, ready=False),
+    "gradient hook @torch.neg": lambda: Layers(hooks_an_activation),
+    "hook on 'a.bias' @register_hook": lambda: hooked(
+        lambda m: m.a.bias.register_hook(lambda g: -g)
+    ),
+    "hook on 'b' @backward_hook": lambda: hooked(
+        lambda m: m.b.register_full_backward_hook(lambda *_: None)
+    ),
+    "scale_grad_by_freq @argmax": lambda: Layers(
+        lambda m, x: m.a(x.argmax(1)),
+        a=nn.Embedding(4, 4, scale_grad_by_freq=True),
+    ),
+    "custom ByNumpy @numpy": lambda: Layers(lambda m, x: ByNumpy.apply(m.a(x))),
+    "custom BeyondOnnx @digamma": lambda: Layers(lambda m, x: BeyondOnnx.apply(m.a(x))),
+}
+
+
+@pytest.mark.parametrize("words", OMISSIONS)
+def test_an_omission_has_a_name_and_a_line(words):
+    module = OMISSIONS[words]()
+    message = words.replace("@", r".*at test_guard.py:\d+ \(`.*")
+    before = Snapshot({"": module})
+    with pytest.warns(UserWarning, match=message):
+        export(module, torch.randn(2, 4), "model.onnx")
+    assert not Snapshot({"": module}).changes_since(before)
+    said = run("partita lint model.onnx --batch 2 --strict", status=1)
+    assert re.search(message, said)
+
+
+def test_a_strict_export_writes_nothing(tmp_path):
+    module = Layers(counts, done=0)
+    with pytest.raises(InputError, match="register_buffer"):
+        export(module, torch.randn(2, 4), "new/model.onnx", strict=True)
+    assert module.done == 0 and not list(tmp_path.iterdir())
+
+
+def test_caches_and_records_are_no_omissions():
+    features = []
+
+    def forward(m, x):
+        if m.length < x.shape[1]:
+            m.length = x.shape[1]
+            m.register_buffer("angles", torch.zeros(m.length), persistent=False)
+            m.angles[::2] = torch.tensor([1.0, 2.0])
+        m.shape, m.last = x.shape, m.a(x.float())
+        order = np.random.RandomState(0).permutation(4).tolist()
+        return m.b(features[-1])[:, order] + m.angles.to(x)
+
+    module = Layers(forward, length=1, angles=nn.Buffer(torch.zeros(1), persistent=False))
+    module.a.register_forward_hook(lambda _, __, y: features.append(y))
+    with warnings.catch_warnings(action="error", category=UserWarning):
+        export(module, torch.randn(2, 4), "model.onnx")
+    assert not features and not hasattr(module, "last")
+    assert module.length == len(module.angles) == 1
+
+
+def test_hidden_states_survive_an_export():
+    sizes = dict(hidden_size=8, intermediate_size=8, image_size=4, patch_size=2)
+    config = transformers.ViTConfig(num_hidden_layers=2, num_attention_heads=2, **sizes)
+    module = Layers(
+        lambda m, x: m.a(x, output_hidden_states=True).hidden_states,
+        a=transformers.ViTModel(config),
+    )
+    export(module, x := torch.randn(2, 3, 4, 4), "model.onnx", strict=True)
+    assert len(module(x)) == 3

@@ -1,0 +1,299 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Records the Python state that a step can reach, to compare or restore it.
+
+A copy of the module would not do: closures, globals and hooks would go on
+referring to the original.
+"""
+
+import argparse
+import collections
+import contextlib
+import dis
+import functools
+import pickle
+import random
+import sys
+import types
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+import torch
+
+from .source_lines import is_ours, is_users
+
+# Longer containers are data or vocabularies, and are not looked into.
+_MOST_ITEMS = 10_000
+_PLAIN = (int, float, complex, str, bytes, np.generic, type(None))
+_TRACED = (torch.Tensor, torch.SymInt, torch.SymFloat, torch.SymBool)
+_REGISTRIES = ("._modules", "._parameters", "._buffers")
+_ABSENT = object()
+
+Contents = dict[Any, Any]
+
+
+class _Holder(NamedTuple):
+    """Reads and writes what a mutable object holds."""
+
+    read: Callable[[], Contents]
+    write: Callable[[Contents], object]
+    # This formats the holder's path and a key into the path of an entry.
+    form: str = "{0}"
+
+
+def is_plain(value: object) -> bool:
+    return isinstance(value, _PLAIN)
+
+
+def _is_same(a: object, b: object) -> bool:
+    return a is b or (is_plain(a) and is_plain(b) and repr(a) == repr(b))
+
+
+def _dict_holder(table: dict[Any, Any], form: str) -> _Holder:
+    def write(contents: Contents) -> None:
+        table.clear()
+        for key, value in contents.items():
+            table[key] = value
+
+    return _Holder(lambda: dict(table.items()), write, form)
+
+
+def _items_holder(items: Any) -> _Holder:
+    def write(contents: Contents) -> None:
+        items.clear()
+        add = items.update if isinstance(items, set) else items.extend
+        add(contents.values())
+
+    return _Holder(lambda: dict(enumerate(items)), write, "{0}[{1}]")
+
+
+def _class_holder(kind: type) -> _Holder:
+    def write(contents: Contents) -> None:
+        for name in vars(kind).keys() - contents.keys():
+            delattr(kind, name)
+        for name, value in contents.items():
+            if vars(kind).get(name, _ABSENT) is not value:
+                setattr(kind, name, value)
+
+    return _Holder(lambda: dict(vars(kind)), write, "{0}.{1}")
+
+
+def _pickled_holder(
+    get: Callable[[], Any], put: Callable[[Any], object]
+) -> _Holder:
+    return _Holder(
+        lambda: {0: pickle.dumps(get())}, lambda x: put(pickle.loads(x[0]))
+    )
+
+
+def _generator_holder(thing: Any) -> _Holder | None:
+    if isinstance(thing, random.SystemRandom):
+        return None
+    if thing is random or isinstance(thing, random.Random):
+        return _pickled_holder(thing.getstate, thing.setstate)
+    if thing is np.random or isinstance(thing, np.random.RandomState):
+        return _pickled_holder(thing.get_state, thing.set_state)
+    if isinstance(thing, np.random.Generator):
+        bits = thing.bit_generator
+        put = functools.partial(setattr, bits, "state")
+        return _pickled_holder(lambda: bits.state, put)
+    return None
+
+
+@functools.lru_cache(maxsize=4096)
+def _globals_in(code: types.CodeType) -> list[str]:
+    names = [
+        each.argval
+        for each in dis.get_instructions(code)
+        if each.opname.endswith("_GLOBAL")
+    ]
+    inner = (x for x in code.co_consts if isinstance(x, types.CodeType))
+    return sum(map(_globals_in, inner), names)
+
+
+def _variables_holder(function: types.FunctionType) -> _Holder:
+    """Holds the variables of enclosing scopes that a function names."""
+    code, scope = function.__code__, function.__globals__
+    cells = dict(zip(code.co_freevars, function.__closure__ or (), strict=True))
+    names = _globals_in(code) if is_users(code.co_filename) else []
+
+    def read() -> Contents:
+        found = {name: scope.get(name, _ABSENT) for name in names}
+        for name, cell in cells.items():
+            with contextlib.suppress(ValueError):
+                found[name] = cell.cell_contents
+        return found
+
+    def write(contents: Contents) -> None:
+        for name, value in contents.items():
+            if name in cells:
+                cells[name].cell_contents = value
+            elif value is _ABSENT:
+                scope.pop(name, None)
+            else:
+                scope[name] = value
+
+    return _Holder(read, write, "{1}")
+
+
+def _is_users_source(source: object) -> bool:
+    members = getattr(source, "__dict__", {})
+    file = members.get("__file__")
+    return is_users(file) if file else members.get("__name__") == "__main__"
+
+
+def _is_users_class(kind: type) -> bool:
+    return _is_users_source(sys.modules.get(kind.__module__))
+
+
+class Snapshot:
+    """Follows attributes, containers, closures and the user's globals."""
+
+    def __init__(self, roots: Mapping[str, Any]) -> None:
+        # These are by the path that the user would write, the shortest first.
+        self.values: dict[str, Any] = {}
+        self.modules: dict[str, torch.nn.Module] = {}
+        self.generators: set[str] = set()
+        self.code: list[types.CodeType] = []
+        self._entries: dict[str, tuple[_Holder, Any]] = {}
+        self._saved: list[tuple[_Holder, Contents]] = []
+        self._pending = collections.deque(
+            [("random", random), ("numpy.random", np.random), *roots.items()]
+        )
+        seen: dict[int, object] = {}
+        while self._pending:
+            path, thing = self._pending.popleft()
+            if id(thing) not in seen:
+                seen[id(thing)] = thing
+                self._visit(path, thing)
+
+    def tensors(self) -> dict[str, torch.Tensor]:
+        return {
+            path: each
+            for path, each in self.values.items()
+            if torch.is_tensor(each) and not torch.nn.parameter.is_lazy(each)
+        }
+
+    def changes_since(self, earlier: "Snapshot") -> list[str]:
+        return [
+            path
+            for path in self.values | earlier.values
+            if not _is_same(
+                self.values.get(path, _ABSENT),
+                earlier.values.get(path, _ABSENT),
+            )
+        ]
+
+    def watch(self, path: str) -> Callable[[], bool]:
+        """Returns a test of whether an entry has changed from now on."""
+        if path not in self._entries:
+            return lambda: False
+        holder, key = self._entries[path]
+        start = holder.read().get(key)
+        return lambda: not _is_same(holder.read().get(key), start)
+
+    def restore(self) -> None:
+        for holder, contents in self._saved:
+            now = holder.read()
+            if now.keys() != contents.keys() or not all(
+                _is_same(now[key], each) for key, each in contents.items()
+            ):
+                holder.write(contents)
+
+    def _hold(self, path: str, holder: _Holder) -> None:
+        contents = holder.read()
+        self._saved.append((holder, contents))
+        for key, value in contents.items():
+            inner = holder.form.format(path, key).lstrip(".")
+            if not isinstance(value, _PLAIN + _TRACED):
+                self._pending.append((inner, value))
+                continue
+            # Variables of different scopes may have one name.
+            while inner in self.values:
+                inner += " "
+            self.values[inner], self._entries[inner] = value, (holder, key)
+
+    def _visit(self, path: str, thing: Any) -> None:
+        if isinstance(thing, dict | list | tuple | set | collections.deque):
+            if len(thing) <= _MOST_ITEMS:
+                self._visit_container(path, thing)
+        elif generator := _generator_holder(thing):
+            self.generators.add(path)
+            self._hold(path, generator)
+        elif isinstance(thing, np.ndarray):
+            if thing.size <= _MOST_ITEMS and not thing.dtype.hasobject:
+                put = functools.partial(np.copyto, thing)
+                self._hold(path, _pickled_holder(lambda: thing, put))
+        elif isinstance(thing, types.FunctionType):
+            if not is_ours(thing.__code__.co_filename):
+                self.code.append(thing.__code__)
+                self._hold(path, _variables_holder(thing))
+                self._hold(path, _dict_holder(vars(thing), "{0}.{1}"))
+                self._pending.append((path, thing.__defaults__))
+        elif isinstance(thing, types.MethodType):
+            self._pending += [(path, thing.__self__), (path, thing.__func__)]
+        elif isinstance(thing, staticmethod | classmethod):
+            self._pending.append((path, thing.__func__))
+        elif isinstance(thing, functools.partial):
+            self._pending += [(path, thing.func), (path, thing.args)]
+            self._hold(path, _dict_holder(thing.keywords, "{1}"))
+        elif isinstance(thing, type):
+            for kind in filter(_is_users_class, thing.__mro__):
+                self._hold(kind.__name__, _class_holder(kind))
+        elif type(thing).__dictoffset__:
+            self._visit_object(path, thing)
+
+    def _visit_container(self, path: str, thing: Any) -> None:
+        if not isinstance(thing, dict):
+            self._hold(path, _items_holder(thing))
+        elif f".{path}".endswith(_REGISTRIES):
+            self._hold(path.rpartition(".")[0], _dict_holder(thing, "{0}.{1}"))
+        else:
+            self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
+
+    def _visit_object(self, path: str, thing: Any) -> None:
+        members = object.__getattribute__(thing, "__dict__")
+        if isinstance(thing, torch.nn.Module):
+            while path in self.modules:
+                path += "_"
+            self.modules[path] = thing
+        elif not (
+            isinstance(thing, types.SimpleNamespace | argparse.Namespace)
+            or _is_users_class(type(thing))
+            or _is_users_source(thing)
+        ):
+            # A library's object may be a logger or a connection, which must
+            # not be set back. A pipeline's modules are found all the same.
+            self._pending += [
+                (f"{path}.{name}", each)
+                for name, each in list(members.items())
+                if issubclass(type(each), torch.nn.Module)
+            ]
+            return
+        self._hold(path, _dict_holder(members, "{0}.{1}"))
+        self._pending.append((path, type(thing)))
+
+
+@contextlib.contextmanager
+def untouched(root: torch.nn.Module) -> Iterator[Snapshot]:
+    """Undoes what the block does to all that `root` reaches.
+
+    The block may give tensors other data, but must not write their elements.
+    """
+    snapshot = Snapshot({"": root})
+    tensors = [
+        (each, each.data, each.requires_grad, each.grad)
+        for each in snapshot.tensors().values()
+        if each.is_leaf and not each.is_inference()
+    ]
+    try:
+        with torch.random.fork_rng(devices=[]):
+            yield snapshot
+    finally:
+        snapshot.restore()
+        for each, data, requires_grad, gradient in tensors:
+            each.grad = None
+            each.data = data
+            each.requires_grad = requires_grad
+            each.grad = gradient

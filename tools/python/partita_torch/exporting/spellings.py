@@ -1,0 +1,100 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Respells the calls that PyTorch would translate to ONNX wrongly, or not."""
+
+from collections.abc import Callable
+from typing import Any
+
+import torch
+
+from .draws import respelled
+from .selections import assume_equal_selections
+from .spatial import SPATIAL_SPELLINGS
+from .spectra import SPECTRAL_SPELLINGS
+
+
+def _cross_entropy(
+    function: Callable[..., Any],
+    logits: torch.Tensor,
+    target: torch.Tensor,
+    **options: Any,
+) -> Any:
+    """ONNX's operator takes class numbers, and no probabilities."""
+    if not target.is_floating_point() or target.shape != logits.shape:
+        return function(logits, target, **options)
+    axis = min(1, logits.dim() - 1)
+    if smoothing := options["label_smoothing"]:
+        target = target * (1 - smoothing) + smoothing / logits.shape[axis]
+    if options["weight"] is not None:
+        target = target * options["weight"].view(-1, *[1] * (logits.dim() - 2))
+    losses = -(logits.log_softmax(axis) * target).sum(axis)
+    reduction = options["reduction"]
+    if (legacy := (options["size_average"], options["reduce"])) != (None, None):
+        reduction = torch.nn._reduction.legacy_get_string(*legacy)
+    return losses if reduction == "none" else getattr(losses, reduction)()
+
+
+def _as_strided(
+    function: Callable[..., Any],
+    input: torch.Tensor,
+    size: Any,
+    stride: Any,
+    storage_offset: Any = None,
+) -> Any:
+    """Strides count in memory, whose order ONNX takes to be the tensor's."""
+    whole = input if input._base is None else input._base
+    if storage_offset is None:
+        storage_offset = input.storage_offset()
+    order = sorted(range(whole.dim()), key=whole.stride, reverse=True)
+    return function(whole.permute(order), size, stride, storage_offset)
+
+
+_SPELLINGS: dict[Any, Callable[..., Any]] = {
+    **SPATIAL_SPELLINGS,
+    **SPECTRAL_SPELLINGS,
+    torch.nn.functional.cross_entropy: _cross_entropy,
+    torch.as_strided: _as_strided,
+    torch.Tensor.as_strided: _as_strided,
+}
+
+
+class Spellings(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
+    """Replaces the calls that the ONNX exporter would stumble over."""
+
+    def __torch_function__(
+        self,
+        function: Callable[..., Any],
+        types: object,
+        args: tuple[Any, ...] = (),
+        kwargs: dict[str, Any] | None = None,
+    ) -> Any:
+        kwargs = kwargs or {}
+        if torch.compiler.is_dynamo_compiling():
+            return function(*args, **kwargs)
+        # torch.distributions checks its arguments with this.
+        if function in (torch._is_all_true, torch.Tensor._is_all_true):
+            return args[0].all()
+        if function in _SPELLINGS:
+            return _SPELLINGS[function](function, *args, **kwargs)
+        assume_equal_selections(function, args)
+        result = respelled(function, args, kwargs)
+        if function is torch.arange and not kwargs:
+            _keep_numbers(result, args)
+        if function is torch.nn.functional.scaled_dot_product_attention:
+            mask = args[3] if len(args) > 3 else kwargs.get("attn_mask")
+            # The result's strides depend on whether the mask needs a gradient,
+            # as a position bias does. The exporter's passes disagree on that,
+            # and a later view would fail.
+            if mask is not None and mask.requires_grad:
+                return result.clone(memory_format=torch.contiguous_format)
+        return result
+
+
+def _keep_numbers(tensor: Any, bounds: tuple[Any, ...]) -> None:
+    """Lets `torch.arange(...).tolist()` give numbers, as MONAI's losses need."""
+    if tensor.is_inference() or any(type(each) is not int for each in bounds):
+        return
+    version, traced = tensor._version, tensor.tolist
+    tensor.tolist = lambda: (
+        list(range(*bounds)) if tensor._version == version else traced()
+    )

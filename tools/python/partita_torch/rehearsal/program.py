@@ -1,0 +1,111 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Takes the steps of a rehearsal in a compiled program, on this host's CPU."""
+
+import contextlib
+import csv
+import json
+import subprocess
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import onnx_ir as ir
+import torch
+from safetensors.torch import load_file
+
+from .. import command
+from .outcome import STEPS, Outcome, SkippedError, Tensors
+
+_CORE = {"kind": "cpu-core", "nodes": 1, "devices": 1, "memory": "100 TB"}
+
+
+class Program:
+    def __init__(self, model: ir.Model, flags: list[str], folder: Path) -> None:
+        """`folder` is empty, and lies beside the files that `model` refers to."""
+        self._model, self._folder = model, folder.absolute()
+        self._flags = [*flags, "--search=off", "--frozen-type=fp32"]
+        # These are the figures of the last run's evaluation.
+        self.metrics: dict[str, Any] = {}
+
+    def simulate(self, batch: int) -> tuple[float, float]:
+        """Returns the seconds of a step on a nominal core, and its bytes."""
+        machine = self._folder / "machine.yaml"
+        machine.write_text(json.dumps({"groups": [_CORE]}))
+        self._partita("simulate", batch, "--machine", machine, "--csv=cost.csv")
+        lines = (self._folder / "cost.csv").read_text().splitlines()
+        (row,) = csv.DictReader(lines)
+        seconds = float(row["step_seconds_simulated"])
+        return seconds, float(row["memory_bytes_planned"])
+
+    def run(self, batches: Sequence[Tensors], rate: float) -> Outcome:
+        """Compiles the model as it is now, and does what `EagerStep.run` does."""
+        folder = self._folder
+        self._partita("compile", len([*batches[0].values()][0]), "-o", "train")
+        flags = self._write("data", batches[:STEPS])
+        if batches[STEPS:]:
+            flags += ["--eval", *self._write("eval-data", batches[STEPS:])]
+        (folder / "metrics").unlink(missing_ok=True)
+        self._call(
+            folder / "train",
+            *flags,
+            f"--lr={rate!r}",
+            *"--epochs=1 --no-shuffle --allow-non-finite --watchdog=0".split(),
+            *"--metrics=metrics --dump-step=step.safetensors".split(),
+            *"--save=saved --save-frozen=off --snapshots=off".split(),
+        )
+        lines = (folder / "metrics").read_text().splitlines()
+        rows = list(map(json.loads, lines))
+        self.metrics = next((row for row in rows if "eval_loss" in row), {})
+        losses = [x[k] for k in ("loss", "eval_loss") for x in rows if k in x]
+        dumped = load_file(folder / "step.safetensors")
+        return Outcome(
+            [float("nan" if each is None else each) for each in losses],
+            {name.removeprefix("grad:"): x for name, x in dumped.items()},
+            load_file(folder / "saved/parameters.safetensors"),
+        )
+
+    def _write(self, option: str, batches: Sequence[Tensors]) -> list[str]:
+        (self._folder / option).mkdir(exist_ok=True)
+        for name in batches[0]:
+            rows = torch.cat([batch[name].detach().cpu() for batch in batches])
+            rows = rows.float() if rows.is_floating_point() else rows
+            np.save(self._folder / option / f"{name}.npy", rows.numpy())
+        return [f"--{option}={option}"]
+
+    @contextlib.contextmanager
+    def _saved(self) -> Iterator[Path]:
+        file = self._folder.with_name(f"{self._folder.name}.onnx")
+        try:
+            ir.save(self._model, file)
+            yield file
+        finally:
+            file.unlink(missing_ok=True)
+
+    def _partita(self, verb: str, batch: int, *words: object) -> None:
+        with self._saved() as file:
+            own = verb, file, f"--batch={batch}", *self._flags, *words
+            self._call(command.find_partita(), *own)
+
+    def _call(self, *words: object) -> None:
+        done = subprocess.run(
+            list(map(str, words)),
+            cwd=self._folder,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
+        )
+        if not done.returncode:
+            return
+        said = command.error_in(done.stderr).partition("\n")[0]
+        if "finite" in said:
+            raise NotFiniteError(said.partition(";")[0])
+        raise SkippedError(
+            f"its program fails: {said or f'exit code {done.returncode}'}"
+        )
+
+
+class NotFiniteError(Exception):
+    """The program has stopped at a NaN or an infinity."""

@@ -1,0 +1,175 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Joins a function of the batch and all modules that it uses into one module."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import torch
+from torch import nn
+
+from ..errors import InputError
+from ..exporting.snapshot import Snapshot
+from ..workers import fields
+from .batches import FieldPath, children_of, fields_in, rebuild
+from .binding import Binding, Loss, Parameters, bind
+
+
+def _part_of(value: Any, path: FieldPath) -> Any:
+    for key in path:
+        value = (children_of(value, ()) or {})[key]
+    return value
+
+
+class Step(nn.Module):  # type: ignore[misc]
+    """Takes the fields of a batch, and returns the loss or what --loss needs.
+
+    The tensors of the user's module keep their names. Those of other modules have
+    the variable that the step knows them by as a prefix.
+    """
+
+    def __init__(self, recipe: "Recipe") -> None:
+        super().__init__()
+        own = vars(recipe.module)
+        shared = "_parameters", "_buffers", "_non_persistent_buffers_set"
+        vars(self).update({name: own[name] for name in shared})
+        self._modules.update(own["_modules"])
+        # A snapshot finds the user's objects here, and they are no children.
+        vars(self)["_recipe"] = recipe
+        vars(self)["self"] = recipe.module
+        vars(self)["step function"] = recipe.function or recipe.loss
+
+    def _get_name(self) -> str:
+        return type(self._recipe.module).__name__
+
+    def modules(self, *args: Any, **kwargs: Any) -> Iterator[nn.Module]:
+        yield from super().modules(*args, **kwargs)
+        yield self._recipe.module
+
+    def train(self, mode: bool = True) -> "Step":
+        for each in (*self._recipe.others.values(), self._recipe.module):
+            each.train(mode)
+        return self
+
+    def forward(self, *values: torch.Tensor) -> Any:
+        return self._recipe.compute(values)
+
+
+class Recipe:
+    """Says how the loss follows from a sample: by `function`, or else by `loss`."""
+
+    def __init__(
+        self,
+        module: nn.Module,
+        sample: Any,
+        loss: Loss,
+        function: Callable[..., Any] | None,
+    ) -> None:
+        self.module, self.sample = module, sample
+        self.loss, self.function = loss, function
+        self.binding = (
+            Binding({"": ()}, {}, []) if function else bind(module, sample, loss)
+        )
+        # These are the further modules of the step, by their prefixes.
+        self.others: dict[str, nn.Module] = {}
+        self.root = Step(self)
+        self.paths = self._name_fields()
+
+    @property
+    def loss_flag(self) -> str:
+        is_named = isinstance(self.loss, str) and not self.function
+        return str(self.loss) if is_named else "output:loss"
+
+    @property
+    def inputs(self) -> dict[str, FieldPath]:
+        """A built-in loss reads its labels outside of the graph."""
+        is_outside = self.binding.targets and isinstance(self.loss, str)
+        return {
+            name: path
+            for name, path in self.paths.items()
+            if name != "labels" or not is_outside
+        }
+
+    def field(self, name: str) -> Any:
+        return fields.as_array(_part_of(self.sample, self.paths[name]))
+
+    def _name_fields(self) -> dict[str, FieldPath]:
+        paths: dict[str, FieldPath] = {}
+        taken = self.module.state_dict().keys()
+        for stem, part in self.binding.parts().items():
+            found = [x for x, _ in fields_in(_part_of(self.sample, part), part)]
+            if stem == "labels" and isinstance(self.loss, str) and found[1:]:
+                found = [part]
+            for path in found:
+                keys = path[len(part) :] if found[1:] or not stem else ()
+                name = "_".join(map(str, (stem, *keys) if stem else keys))
+                name = re.sub(r"^(?=\d|$)", "input_", re.sub(r"\W", "_", name))
+                while name in paths or name in taken or name == "loss":
+                    name += "_input"
+                paths[name] = path
+        return paths
+
+    def find_unowned(self) -> dict[int, tuple[str, Any]]:
+        """Returns by its id each tensor that the loss or the step may bring in,
+        with the name and the module or parameter to adopt for it."""
+        reached = Snapshot({"loss": self.function or self.loss})
+        # What the module hides from its own parameters() stays a constant.
+        own = {
+            *Snapshot({"": self.module}).tensors().values(),
+            *self.root.parameters(),
+            *self.root.buffers(),
+        }
+        found = {
+            each: (name, each)
+            for name, each in reached.tensors().items()
+            if each.is_leaf and each.requires_grad
+        }
+        for name, module in reversed(reached.modules.items()):
+            for each in (*module.parameters(), *module.buffers()):
+                found[each] = name, module
+        return {id(x): owner for x, owner in found.items() if x not in own}
+
+    def adopt(self, name: str, owner: Any) -> None:
+        if torch.is_tensor(owner):
+            tensor, owner = owner, nn.Module()
+            owner._parameters["value"] = tensor
+        name = re.sub(r"\W+", "_", name).strip("_")
+        while hasattr(self.root, name):
+            name += "_"
+        self.others[name] = self.root._modules[name] = owner
+
+    def compute(self, values: tuple[torch.Tensor, ...]) -> Any:
+        tensors = dict(zip(self.inputs.values(), values, strict=True))
+        batch, binding = rebuild(self.sample, tensors), self.binding
+        if self.function:
+            takes_module = len(Parameters(self.function).required) > 1
+            arguments = (self.module, batch) if takes_module else (batch,)
+            return _named(self.function(*arguments), "loss")
+        output = self.module(
+            *(_part_of(batch, x) for x in binding.positional.values()),
+            **{key: _part_of(batch, x) for key, x in binding.keywords.items()},
+        )
+        if callable(self.loss):
+            targets = (_part_of(batch, x) for x in binding.targets)
+            results = _named(self.loss(output, *targets), "loss")
+            # Evaluation finds a segmentation's Dice from this.
+            if torch.is_tensor(output):
+                results.setdefault("prediction", output)
+            return results
+        if self.loss.startswith("output:"):
+            return _named(output, self.loss.removeprefix("output:"))
+        return output
+
+
+def _named(result: Any, name: str) -> dict[str, Any]:
+    results = dict(result) if isinstance(result, Mapping) else {name: result}
+    if not torch.is_tensor(results.get(name)):
+        raise InputError(
+            f"the loss is {type(result).__name__}, expected a tensor, or a "
+            f"dict with '{name}' and further scalars as metrics"
+        )
+    # An output that is called "logits" would be the only one to be exported.
+    if "logits" in results:
+        results["prediction"] = results.pop("logits")
+    return results

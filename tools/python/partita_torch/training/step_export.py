@@ -1,0 +1,132 @@
+# Part of the Partita project, under the Apache License v2.0 with LLVM
+# Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+"""Exports the step of a call of train(), and tells what it is made of."""
+
+import contextlib
+import functools
+import json
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import onnx_ir as ir
+import torch
+
+from ..errors import InputError
+from ..exporting.interface import example_arguments, named_outputs
+from ..exporting.modes import enter_training
+from ..exporting.snapshot import untouched
+from ..exporting.stored_state import make_writes_persistent, save
+from ..exporting.tracing import Tracer, UnownedTensorError, traceable
+from ..exporting.translation import Translation, translate
+from .batches import as_tensor, fields_in, spell
+from .step import Recipe
+
+select_outputs = functools.partial(named_outputs, names=None)
+
+
+@contextlib.contextmanager
+def in_training(recipe: Recipe, keep_modes: bool) -> Iterator[None]:
+    """Other modules keep their modes, and one in eval mode is not trained."""
+    with untouched(recipe.root):
+        if not keep_modes:
+            enter_training(recipe.module)
+        for each in _idle_parameters(recipe):
+            each.requires_grad = False
+        yield
+
+
+def _idle_parameters(recipe: Recipe) -> set[torch.Tensor]:
+    layers = (x for other in recipe.others.values() for x in other.modules())
+    idle = {
+        each
+        for layer in layers
+        for each in layer.parameters(recurse=False)
+        if each.requires_grad and not layer.training
+    }
+    return idle - set(recipe.module.parameters())
+
+
+def export_step(
+    recipe: Recipe, batch: int, keep_modes: bool, file: Path
+) -> Translation:
+    """Lets `recipe` adopt the further modules that the trace comes across."""
+    device = next(recipe.module.parameters(), torch.empty(0)).device
+    examples = [
+        as_tensor(array.dtype.type(0)).to(device).expand(batch, *array.shape)
+        for array in map(recipe.field, recipe.inputs)
+    ]
+    root, is_dynamic = recipe.root, True
+    while True:
+        unowned = recipe.find_unowned()
+        try:
+            with in_training(recipe, keep_modes), traceable(root):
+                args, _ = example_arguments(root, examples, is_dynamic)
+                tracer = Tracer(root, args, {}, select_outputs, is_dynamic, unowned)
+                result = translate(tracer, list(recipe.inputs))
+                make_writes_persistent(result.model)
+                save(result.model, file)
+                return result
+        except UnownedTensorError as error:
+            recipe.adopt(*unowned[id(error.tensor)])
+        except InputError:
+            # The step may need to know the size of its batch.
+            if not is_dynamic:
+                raise
+            is_dynamic = False
+
+
+def has_soft_targets(recipe: Recipe, model: ir.Model) -> bool:
+    """True if the built-in cross-entropy would be given probabilities."""
+    if recipe.loss_flag != "cross_entropy":
+        return False
+    labels, shape = recipe.field("labels"), model.graph.outputs[0].shape or ()
+    is_float = labels is not None and labels.dtype.kind == "f"
+    return is_float and labels.shape == tuple(shape[1:]) and shape[1:2] != (1,)
+
+
+def soft_cross_entropy(options: dict[str, Any]) -> Any:
+    """Returns that loss as a function, and takes its settings from `options`."""
+    axis = int(options.pop("class_axis", 1))
+    smoothing = float(options.pop("label_smoothing", 0))
+
+    def loss(output: Any, target: torch.Tensor) -> Any:
+        logits = next(iter(select_outputs(output).values())).movedim(axis, 1)
+        return torch.nn.functional.cross_entropy(
+            logits, target.movedim(axis, 1), label_smoothing=smoothing
+        )
+
+    return loss
+
+
+def describe_step(recipe: Recipe, model: ir.Model) -> Iterator[str]:
+    """Yields a line for each choice that the user has not spelled out."""
+    if not recipe.function:
+        yield f"step      {recipe.binding.describe(recipe.module, recipe.loss)}"
+    frozen = set(json.loads(model.metadata_props["partita.frozen"]))
+    idle = _idle_parameters(recipe)
+    for name, other in recipe.others.items():
+        if dict(other.named_parameters(name)).keys() - frozen:
+            yield f"trains    '{name}' too, wherever it gets a gradient"
+        if not idle.isdisjoint(other.parameters()):
+            yield f"note: the layers of '{name}' in eval mode are not trained"
+
+
+def warn_of_unused_fields(recipe: Recipe, model: ir.Model) -> None:
+    """A step function chooses its fields itself, and needs no warning."""
+    unread = {x.name for x in model.graph.inputs if not x.uses()}
+    used = [path for name, path in recipe.paths.items() if name not in unread]
+    if recipe.loss_flag == "causal_lm":
+        used += [("labels",), ("attention_mask",)]
+    unused = [
+        spell(path)
+        for path, _ in fields_in(recipe.sample)
+        if not any(path[: len(each)] == each for each in used)
+    ]
+    if unused and not recipe.function:
+        warnings.warn(
+            f"the step does not use {', '.join(unused[:8])}; pass step=, a "
+            "function of the module and the batch, to say what it should",
+            stacklevel=4,
+        )
