@@ -95,9 +95,15 @@ static void preserve(Value old, nn::AssignOp assign) {
   OpBuilder builder(assign);
   if (llvm::any_of(old.getUses(), isLater))
     old.replaceUsesWithIf(buildCopy(builder, old), isLater);
-  for (Operation *user : llvm::to_vector(old.getUsers()))
+  for (Operation *user : llvm::to_vector(old.getUsers())) {
     if (auto view = dyn_cast<nn::ReshapeOp>(user))
       preserve(view, assign);
+    // A reshard reads the rank's own elements only when its messages are there.
+    if (isa<spmd::ReshardOp>(user)) {
+      builder.setInsertionPoint(user);
+      user->replaceUsesOfWith(old, buildCopy(builder, old));
+    }
+  }
 }
 
 void partita::isolateWrites(func::FuncOp function) {

@@ -9,7 +9,9 @@ from torch import nn
 from torch.nn import functional as F
 from torch.utils.data import DataLoader
 
-OPTIONS = dict(batch=4, lr=0.1, no_shuffle=True, threads=1, workers=1, search="off")
+OPTIONS = dict(
+    batch=4, lr=0.1, no_shuffle=True, threads=1, workers=1, search="off"
+)
 
 
 class Layers(nn.Module):
@@ -17,7 +19,11 @@ class Layers(nn.Module):
 
     def __init__(self, function=lambda m, x: m.b(m.a(x).tanh()), **members):
         super().__init__()
-        self.function, self.a, self.b = function, nn.Linear(4, 4), nn.Linear(4, 4)
+        self.function, self.a, self.b = (
+            function,
+            nn.Linear(4, 4),
+            nn.Linear(4, 4),
+        )
         for name, member in members.items():
             setattr(self, name, member)
 
@@ -38,7 +44,9 @@ def pairs(count=12):
 
 
 def train(*arguments, **options):
-    return partita_torch.train(*arguments, **OPTIONS | dict(cache_dir="cache") | options)
+    return partita_torch.train(
+        *arguments, **OPTIONS | dict(cache_dir="cache") | options
+    )
 
 
 def loop(owner, data, step, batch=4, rate=0.1):
@@ -128,7 +136,9 @@ def teacher_with_statistics(mode=False):
             y2 = m.b(x)
             states = m.a.state_dict().values(), m.b.state_dict().values()
             for new, old in zip(*states, strict=True):
-                old.copy_(old.lerp(new, 0.5) if old.is_floating_point() else new)
+                old.copy_(
+                    old.lerp(new, 0.5) if old.is_floating_point() else new
+                )
         return y + y2
 
     return Layers(forward, a=normed(), b=frozen(normed()))
@@ -192,12 +202,18 @@ def codebook():
         if m.training:
             ones = F.one_hot(codes, 3).float()
             m.sizes.mul_(0.5).add_(ones.sum(0), alpha=0.5)
-            m.book.data.copy_((m.book + ones.T @ y.detach()) / (1 + m.sizes[:, None]))
+            m.book.data.copy_(
+                (m.book + ones.T @ y.detach()) / (1 + m.sizes[:, None])
+            )
             m.seen.logical_or_(ones.sum(0) > 0)
         return m.b(y + (chosen - y).detach())
 
-    buffers = dict(book=torch.randn(3, 4), sizes=torch.ones(3), seen=torch.zeros(3).bool())
-    return Layers(forward, **{name: nn.Buffer(x) for name, x in buffers.items()})
+    buffers = dict(
+        book=torch.randn(3, 4), sizes=torch.ones(3), seen=torch.zeros(3).bool()
+    )
+    return Layers(
+        forward, **{name: nn.Buffer(x) for name, x in buffers.items()}
+    )
 
 
 # These have gradients of their own.
@@ -251,7 +267,9 @@ class Several(torch.autograd.Function):
 
 def custom_functions():
     def forward(m, x):
-        y, z, _, sizes = Several.apply(reverse(m.a(x), 0.7), m.b.weight, m.b.bias)
+        y, z, _, sizes = Several.apply(
+            reverse(m.a(x), 0.7), m.b.weight, m.b.bias
+        )
         return F.linear(y * sizes, Sign.apply(m.a.weight)) + Sign.apply(z)
 
     return Layers(forward)
@@ -269,7 +287,9 @@ def paused_critic():
 
 
 def slope(y, x, create_graph=True):
-    return torch.autograd.grad(y, x, torch.ones_like(y), create_graph=create_graph)[0]
+    return torch.autograd.grad(
+        y, x, torch.ones_like(y), create_graph=create_graph
+    )[0]
 
 
 def second_derivatives():
@@ -293,7 +313,9 @@ def gradient_penalty():
 def adversarial_example():
     def forward(m, x):
         shift = torch.zeros_like(x, requires_grad=True)
-        worst = slope(m.b(reverse(m.a(x + shift).relu(), 2)).log_softmax(1), shift, False)
+        worst = slope(
+            m.b(reverse(m.a(x + shift).relu(), 2)).log_softmax(1), shift, False
+        )
         return m.b(m.a(x + worst))
 
     return Layers(forward)
@@ -341,7 +363,9 @@ def joined_biases():
     def forward(m, x):
         return F.linear(x, m.a.weight, torch.cat([m.q, torch.zeros(1), m.v]))
 
-    return Layers(forward, q=nn.Parameter(torch.ones(2)), v=nn.Parameter(torch.ones(1)))
+    return Layers(
+        forward, q=nn.Parameter(torch.ones(2)), v=nn.Parameter(torch.ones(1))
+    )
 
 
 # Each of these allows micro-batches.

@@ -74,8 +74,12 @@ class BeyondOnnx(ByNumpy):
 
 
 OMISSIONS = {
-    "'random' draws @random.random": lambda: Layers(lambda m, x: m.a(x) * random.random()),
-    "'numpy.random' draws @rand": lambda: Layers(lambda m, x: m.a(x) * np.random.rand()),
+    "'random' draws @random.random": lambda: Layers(
+        lambda m, x: m.a(x) * random.random()
+    ),
+    "'numpy.random' draws @rand": lambda: Layers(
+        lambda m, x: m.a(x) * np.random.rand()
+    ),
     "'rng' draws @rng.random": lambda: Layers(
         lambda m, x: m.a(x) * m.rng.random(), rng=np.random.default_rng(0)
     ),
@@ -84,7 +88,9 @@ OMISSIONS = {
     ),
     "'done' changes @done .= 1": lambda: Layers(counts, done=0),
     "'CALLS' changes @CALLS .= 1": lambda: Layers(counts_globally),
-    "'settings.heat' changes @0.9": lambda: Layers(cools, settings=types.SimpleNamespace(heat=1)),
+    "'settings.heat' changes @0.9": lambda: Layers(
+        cools, settings=types.SimpleNamespace(heat=1)
+    ),
     "'hidden' changes @detach": lambda: Layers(carries, hidden=torch.zeros(4)),
     "'bank.0.' changes @append": lambda: Layers(remembers, bank=[]),
     "'ready' changes @True": lambda: Layers(initialises, ready=False),
@@ -100,7 +106,9 @@ OMISSIONS = {
         a=nn.Embedding(4, 4, scale_grad_by_freq=True),
     ),
     "custom ByNumpy @numpy": lambda: Layers(lambda m, x: ByNumpy.apply(m.a(x))),
-    "custom BeyondOnnx @digamma": lambda: Layers(lambda m, x: BeyondOnnx.apply(m.a(x))),
+    "custom BeyondOnnx @digamma": lambda: Layers(
+        lambda m, x: BeyondOnnx.apply(m.a(x))
+    ),
 }
 
 
@@ -135,7 +143,9 @@ def test_caches_and_records_are_no_omissions():
         order = np.random.RandomState(0).permutation(4).tolist()
         return m.b(features[-1])[:, order] + m.angles.to(x)
 
-    module = Layers(forward, length=1, angles=nn.Buffer(torch.zeros(1), persistent=False))
+    module = Layers(
+        forward, length=1, angles=nn.Buffer(torch.zeros(1), persistent=False)
+    )
     module.a.register_forward_hook(lambda _, __, y: features.append(y))
     with warnings.catch_warnings(action="error", category=UserWarning):
         export(module, torch.randn(2, 4), "model.onnx")
@@ -145,7 +155,9 @@ def test_caches_and_records_are_no_omissions():
 
 def test_hidden_states_survive_an_export():
     sizes = dict(hidden_size=8, intermediate_size=8, image_size=4, patch_size=2)
-    config = transformers.ViTConfig(num_hidden_layers=2, num_attention_heads=2, **sizes)
+    config = transformers.ViTConfig(
+        num_hidden_layers=2, num_attention_heads=2, **sizes
+    )
     module = Layers(
         lambda m, x: m.a(x, output_hidden_states=True).hidden_states,
         a=transformers.ViTModel(config),

@@ -92,7 +92,7 @@ def test_a_project_in_one_command():
     )
     assert "--restart" in tune(*flags, "--lr", 0.3, status=1)
     said = tune(*flags, "--lr", 0.3, "--restart")
-    assert said.count("cached ") == 3
+    assert said.count("cached ") == 3 and "rehearsed before" in said
 
     (data,) = Path("model.run/inputs").glob("data-*")
     held_out = samples_in(data / "val")
@@ -111,7 +111,8 @@ def test_a_project_in_one_command():
     assert total / count == pytest.approx(min(metrics("eval_loss")), rel=1e-4)
 
     write_json_lines("chats.jsonl", chats(41))
-    said = tune(*flags, "--restart")
+    said = tune(*flags, "--restart", "--no-rehearse")
+    assert "rehears" not in said
     assert "cached    model.run/inputs/model" in said and "wrote " in said
 
 

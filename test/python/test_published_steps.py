@@ -25,7 +25,9 @@ STEPS, BATCH = 50, 8
 
 
 def mlp(*widths):
-    layers = [[nn.Linear(*each), nn.Tanh()] for each in itertools.pairwise(widths)]
+    layers = [
+        [nn.Linear(*each), nn.Tanh()] for each in itertools.pairwise(widths)
+    ]
     return nn.Sequential(*sum(layers, [])[:-1])
 
 
@@ -34,7 +36,11 @@ class MoCo(nn.Module):
 
     def __init__(self):
         super().__init__()
-        convolution = nn.Conv2d(1, 4, 3, bias=False), nn.BatchNorm2d(4), nn.GELU()
+        convolution = (
+            nn.Conv2d(1, 4, 3, bias=False),
+            nn.BatchNorm2d(4),
+            nn.GELU(),
+        )
         self.query = nn.Sequential(*convolution, nn.Flatten(), mlp(64, 16, 8))
         self.key = copy.deepcopy(self.query).requires_grad_(False)
         self.queue = nn.Buffer(F.normalize(torch.randn(8, 32), dim=0))
@@ -49,7 +55,9 @@ class MoCo(nn.Module):
         (first, second), _ = batch
         q = F.normalize(self.query(first))
         with torch.no_grad():
-            for k, new in zip(self.key.parameters(), self.query.parameters(), strict=True):
+            for k, new in zip(
+                self.key.parameters(), self.query.parameters(), strict=True
+            ):
                 k.data = 0.9 * k.data + 0.1 * new.data
             order = torch.randperm(len(second))
             k = F.normalize(self.key(second[order]))[order.argsort()]
@@ -57,7 +65,9 @@ class MoCo(nn.Module):
         start = int(self.oldest)
         self.queue[:, start : start + len(k)] = k.T
         self.oldest[0] = (start + len(k)) % self.queue.shape[1]
-        return F.cross_entropy(logits / 0.2, torch.zeros(len(k), dtype=torch.long))
+        return F.cross_entropy(
+            logits / 0.2, torch.zeros(len(k), dtype=torch.long)
+        )
 
 
 class Vae(nn.Module):
@@ -73,7 +83,9 @@ class Vae(nn.Module):
 
     def step(self, x):
         mean, log_variance = self.encoder(x).chunk(2, 1)
-        logits = self.decoder(mean + (log_variance / 2).exp() * torch.randn_like(mean))
+        logits = self.decoder(
+            mean + (log_variance / 2).exp() * torch.randn_like(mean)
+        )
         error = F.binary_cross_entropy_with_logits(logits, x, reduction="none")
         divergence = (mean**2 + log_variance.exp() - 1 - log_variance) / 2
         return (error.sum(1) + divergence.sum(1)).mean()
@@ -149,10 +161,14 @@ def test_fifty_steps_through_a_kill(kind, monkeypatch, capsys):
     with monkeypatch.context() as patch:
         patch.setattr(torch, "randn_like", draws_of_the_program())
         expected = loop(theirs, samples, kind.step, BATCH, rate=0.03)
-    options = dict(step=kind.step, batch=BATCH, lr=0.03, ranks=2, checkpoint_every=20)
+    options = dict(
+        step=kind.step, batch=BATCH, lr=0.03, ranks=2, checkpoint_every=20
+    )
     barrier.touch()
     monkeypatch.setattr(subprocess, "Popen", Recorded)
-    threading.Thread(target=kill_at_a_checkpoint, args=[processes], daemon=True).start()
+    threading.Thread(
+        target=kill_at_a_checkpoint, args=[processes], daemon=True
+    ).start()
     with pytest.raises(RuntimeError, match="ended with -9"):
         train(ours, Data(), **options)
     assert "rehearsed 2 steps" in capsys.readouterr().out
@@ -170,12 +186,17 @@ def test_bert_under_peft_on_sentence_pairs(capsys):
     )
     ours = peft.get_peft_model(bert, peft.LoraConfig(task_type="SEQ_CLS"))
     tokenizer = transformers.AutoTokenizer.from_pretrained(name)
-    things = "a cat,an old dog,rain,the train,a red apple,snow,two birds".split(",")
+    things = "a cat,an old dog,rain,the train,a red apple,snow,two birds".split(
+        ","
+    )
     data = [
         {
             key: torch.tensor(value)
             for key, value in tokenizer(
-                f"We saw {a}.", f"There was {b}.", padding="max_length", max_length=16
+                f"We saw {a}.",
+                f"There was {b}.",
+                padding="max_length",
+                max_length=16,
             ).items()
         }
         | {"labels": int(a <= b)}

@@ -42,7 +42,9 @@ FAULTS = {
         FORWARD.format(2),
     ),
     "an iterator": (
-        lambda: between(lambda m, x: x * next(m.sizes), sizes=itertools.count(1)),
+        lambda: between(
+            lambda m, x: x * next(m.sizes), sizes=itertools.count(1)
+        ),
         FORWARD.format(1),
     ),
     "a carried tensor": (
@@ -54,11 +56,15 @@ FAULTS = {
         FORWARD.format(1),
     ),
     "another noise": (
-        lambda: between(lambda m, x: x + torch.randn_like(x) * (1 + is_exporting())),
+        lambda: between(
+            lambda m, x: x + torch.randn_like(x) * (1 + is_exporting())
+        ),
         FORWARD.format(1),
     ),
     "another eval mode": (
-        lambda: between(lambda m, x: x * (1 if m.training or is_exporting() else -1)),
+        lambda: between(
+            lambda m, x: x * (1 if m.training or is_exporting() else -1)
+        ),
         r"loss in eval mode.* is 'c' ",
     ),
     "a lost write": (
@@ -69,7 +75,10 @@ FAULTS = {
         lambda: between(lambda m, x: x if is_exporting() else x.detach()),
         BACKWARD.format("a"),
     ),
-    "a hook": (lambda: between(test_guard.hooks_an_activation), BACKWARD.format("c.a")),
+    "a hook": (
+        lambda: between(test_guard.hooks_an_activation),
+        BACKWARD.format("c.a"),
+    ),
     "a backward in NumPy": (
         lambda: between(lambda m, x: test_guard.ByNumpy.apply(x)),
         BACKWARD.format("a"),
@@ -95,7 +104,10 @@ def expect_stop(module, message):
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize(
     "fault",
-    [pytest.param(x, marks=[pytest.mark.full] * (x != "a carried tensor")) for x in FAULTS],
+    [
+        pytest.param(x, marks=[pytest.mark.full] * (x != "a carried tensor"))
+        for x in FAULTS
+    ],
 )
 def test_a_fault_is_found_without_the_guard(fault):
     random.seed(0)
@@ -123,7 +135,9 @@ def transformer():
 
 
 def under_autocast():
-    return Layers(torch.autocast("cpu")(lambda m, x: m.b(m.a(x).relu()).float()))
+    return Layers(
+        torch.autocast("cpu")(lambda m, x: m.b(m.a(x).relu()).float())
+    )
 
 
 SOUND = {
@@ -138,11 +152,16 @@ SOUND = {
 
 @pytest.mark.parametrize(
     "make",
-    [pytest.param(x, marks=[pytest.mark.full] * (x is not modules.Noisy)) for x in SOUND],
+    [
+        pytest.param(x, marks=[pytest.mark.full] * (x is not modules.Noisy))
+        for x in SOUND
+    ],
 )
 def test_no_false_alarm(make, capsys):
     export(make(), SOUND[make](), "model.onnx", strict=True, rehearse=True)
-    assert capsys.readouterr().out.startswith("rehearsed 2 steps and an evaluation")
+    assert capsys.readouterr().out.startswith(
+        "rehearsed 2 steps and an evaluation"
+    )
     assert sorted(os.listdir()) == ["model.onnx", "model.onnx.data"]
 
 
@@ -157,4 +176,6 @@ def test_a_pass_is_remembered(capsys):
 def test_a_step_beyond_the_budget_is_skipped(capsys):
     module = nn.Sequential(nn.Upsample(scale_factor=64), nn.Conv2d(1, 64, 301))
     export(module, torch.ones(1, 1, 16, 16), "model.onnx", rehearse=True)
-    assert "skipped, because a step would take one core" in capsys.readouterr().out
+    assert (
+        "skipped, because a step would take one core" in capsys.readouterr().out
+    )

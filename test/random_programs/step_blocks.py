@@ -68,7 +68,9 @@ class StepBlocks(Blocks):
         old = self.state(*self.shape(student))
         new = self.dice.pick(self.blend(old, student), student)
         used = self.dice.pick(old, self.custom(self.write(old, new), []))
-        return self.blend(*(self.binary("MatMul", x, w) for w in (student, used)))
+        return self.blend(
+            *(self.binary("MatMul", x, w) for w in (student, used))
+        )
 
     def masked_weight(self, x):
         old = self.last_weight(x)
@@ -81,11 +83,15 @@ class StepBlocks(Blocks):
         """ZeRO 3 computes this weight again for the backward pass."""
         weight, old = self.last_weight(x), self.state(self.shape(x)[-1], 1)
         new = self.unary("Sigmoid", self.binary("MatMul", weight, old))
-        return self.binary("MatMul", x, self.binary("Mul", weight, self.write(old, new)))
+        return self.binary(
+            "MatMul", x, self.binary("Mul", weight, self.write(old, new))
+        )
 
     def centre(self, x):
         old = self.state(1, *self.shape(x)[1:])
-        new = self.write(old, self.blend(old, self.reduce("ReduceMean", x, [0])))
+        new = self.write(
+            old, self.blend(old, self.reduce("ReduceMean", x, [0]))
+        )
         is_early = self.whole_batch and self.dice.chance(0.5)
         return self.binary(
             self.dice.pick("Sub", "Mul"), x, new if is_early else old
@@ -112,7 +118,10 @@ class StepBlocks(Blocks):
 
     def other_mode(self, x):
         trains = self.op(
-            "IsTraining", [], lambda: torch.tensor(self.training), domain="partita"
+            "IsTraining",
+            [],
+            lambda: torch.tensor(self.training),
+            domain="partita",
         )
         return self.op("Where", [trains, self.unary("Tanh", x), x], torch.where)
 
@@ -128,7 +137,9 @@ class StepBlocks(Blocks):
             return self.custom(
                 value,
                 [value],
-                lambda g: [self.scale(self.unary("Tanh", self.scale(g, 50.0)), 0.02)],
+                lambda g: [
+                    self.scale(self.unary("Tanh", self.scale(g, 50.0)), 0.02)
+                ],
                 lambda g, _: [0.02 * (50 * g).tanh()],
             )
 
@@ -152,7 +163,10 @@ class StepBlocks(Blocks):
             self.binary("MatMul", x, weight),
             [x, weight],
             nodes,
-            lambda g, x, w: [g @ w, x.reshape(-1, size).T @ g.reshape(-1, size)],
+            lambda g, x, w: [
+                g @ w,
+                x.reshape(-1, size).T @ g.reshape(-1, size),
+            ],
         )
         # A plan names the layers of the forward pass only.
         for node in self.nodes[first:]:

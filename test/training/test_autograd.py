@@ -188,7 +188,7 @@ def test_without_dropout(h):
 
 @forms("cpu")
 def test_buffer_updates(h):
-    """Only a buffer whose old value is read loses anything by the export."""
+    """Only a buffer whose old value is read loses by PyTorch's own export."""
 
     def formula(m, x):
         m.scratch.copy_(x.max())
@@ -199,5 +199,7 @@ def test_buffer_updates(h):
     for name in ("scratch", "count"):
         module.register_buffer(name, torch.ones(4), persistent=False)
     partita_torch.export(module, torch.randn(2, 4), "model.onnx")
+    run("partita", "lint", "model.onnx", "--batch", 2, "--strict")
+    torch.onnx.export(module, torch.randn(2, 4), "model.onnx", optimize=False)
     said = run("partita", "lint", "model.onnx", "--batch", 2)
     expect_text(said, "updates of buffers", "('count')")

@@ -125,8 +125,7 @@ void restoreTrainingMode(GraphEditor &editor, const Signature &signature) {
   };
   for (StringRef name : make_filter_range(signature.mutated, matters))
     if (!statistics.contains(name) && !name.ends_with("num_batches_tracked"))
-      editor.lose("removed the updates of buffers, which no export keeps",
-                  name);
+      editor.lose("removed the updates of buffers", name);
   restoreDropout(editor);
   restoreDetach(editor);
 }

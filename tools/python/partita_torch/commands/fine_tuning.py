@@ -2,6 +2,8 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """`partita-torch train`: chooses defaults, and hands over to `partita train`."""
 
+import argparse
+import json
 import os
 import re
 import shlex
@@ -73,18 +75,31 @@ def run(argv: Sequence[str]) -> NoReturn:
         defaults["no_dropout"] = True
     print("defaults ", _spell(defaults | chosen))
     checkpoints = Path(given.get("checkpoint", directory / "checkpoints"))
-    is_new = given.get("restart") or not any(checkpoints.glob("step-*"))
-    if is_new and own.rehearse is not False:
-        from ..rehearsal.pretrained import rehearse_pretrained
-
-        known = chosen | given
+    if given.get("restart") or not any(checkpoints.glob("step-*")):
         model, data = Path(words[0]), Path(words[1].removeprefix("--data="))
-        loss, batch = known.get("loss", ""), int(known["batch"])
-        cache = known.get("cache_dir")
-        print(rehearse_pretrained(own, model, data, loss, batch, cache))
+        _check_step(own, model, data, chosen | given)
     command.become_training(
         [*words, f"--run-dir={directory}", *request.words], options | chosen
     )
+
+
+def _check_step(
+    own: argparse.Namespace, model: Path, data: Path, options: Mapping[str, Any]
+) -> None:
+    """Stops a new run whose graph is not the model's step."""
+    import onnx
+
+    entries = onnx.load(model, load_external_data=False).metadata_props
+    for entry in () if own.no_strict else entries:
+        if entry.key == "partita.omissions":
+            first = json.loads(entry.value)[0]
+            raise InputError(f"{first}; --no-strict trains all the same")
+    if own.rehearse is not False:
+        from ..rehearsal.pretrained import rehearse_pretrained
+
+        loss, batch = options.get("loss", ""), int(options["batch"])
+        cache = options.get("cache_dir")
+        print(rehearse_pretrained(own, model, data, loss, batch, cache))
 
 
 def _devices(given: Mapping[str, Any]) -> dict[str, Any]:

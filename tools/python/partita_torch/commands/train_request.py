@@ -102,6 +102,11 @@ def _make_parser() -> tuple[
         action=argparse.BooleanOptionalAction,
         help="compare two steps with eager PyTorch before a new run (default: if they fit the budget)",
     )
+    add(
+        "--no-strict",
+        action="store_true",
+        help="only warn of what the model does that a graph cannot keep",
+    )
     add_model_flags(parser.add_argument_group("export"))
     add_data_flags(parser.add_argument_group("tokenize"))
     own = {

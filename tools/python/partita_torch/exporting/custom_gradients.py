@@ -24,7 +24,9 @@ from .source_lines import at_definition
 class _Context(torch.autograd.function.FunctionCtx):  # type: ignore[misc]
     """Stands in for the context, which PyTorch completes after `forward`."""
 
-    to_save = non_differentiable = dirty_tensors = ()
+    to_save: tuple[Any, ...] = ()
+    non_differentiable: tuple[Any, ...] = ()
+    dirty_tensors: tuple[Any, ...] = ()
 
     @property
     def saved_tensors(self) -> tuple[Any, ...]:
@@ -41,7 +43,7 @@ def _as_tuple(value: Any) -> tuple[Any, ...]:
     return value if isinstance(value, tuple) else (value,)
 
 
-def _subclasses(kind: type) -> Iterator[type]:
+def _subclasses(kind: Any) -> Iterator[type]:
     for each in kind.__subclasses__():
         yield each
         yield from _subclasses(each)
@@ -132,7 +134,7 @@ class CustomGradients:
         context, real = _Context(), None
         if kind.setup_context is Function.setup_context:
             real, args = args[0], args[1:]
-            vars(context).update(vars(real))
+            context.__dict__.update(vars(real))
             for name in ("to_save", "non_differentiable", "dirty_tensors"):
                 setattr(context, name, getattr(real, name) or ())
         needed = tuple(_is_float(x) and x.requires_grad for x in args)

@@ -51,7 +51,9 @@ class Formulas:
         return *numbers, *effects
 
     def _node_of(self, tensor: torch.Tensor) -> Any:
-        return get_proxy_slot(tensor, self._tracer, None, lambda x: x.proxy.node)
+        return get_proxy_slot(
+            tensor, self._tracer, None, lambda x: x.proxy.node
+        )
 
     def _number(self, node: Node) -> None:
         operator = getattr(node.target, "overloadpacket", None)
@@ -65,7 +67,8 @@ class Formulas:
         if (
             (node.op == "placeholder" and node not in self._constants)
             or not self._varying.isdisjoint(node.all_input_nodes)
-            or torch.Tag.nondeterministic_seeded in getattr(node.target, "tags", ())
+            or torch.Tag.nondeterministic_seeded
+            in getattr(node.target, "tags", ())
         ):
             self._varying.add(node)
         if operator in _DROPOUTS or (

@@ -53,7 +53,12 @@ def _convolution_backward(
     rest = [
         0 if transposed else (size + 2 * p - d * (kernel - 1) - 1) % s
         for size, kernel, s, p, d in zip(
-            x.shape[2:], weight.shape[2:], stride, padding, dilation, strict=True
+            x.shape[2:],
+            weight.shape[2:],
+            stride,
+            padding,
+            dilation,
+            strict=True,
         )
     ]
     options = stride, padding, dilation, not transposed, rest, groups

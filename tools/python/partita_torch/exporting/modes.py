@@ -55,14 +55,19 @@ def enter_evaluation(
 ) -> None:
     """Calls eval(), but spares the layers that the compiler switches itself."""
     dropping = {
-        name for x in training if x.op_type == "Dropout" for name in scopes_of(x)
+        name
+        for x in training
+        if x.op_type == "Dropout"
+        for name in scopes_of(x)
     } - {name for x in training if is_draw(x) for name in scopes_of(x)}
 
     def is_spared(name: str, layer: nn.Module) -> bool:
         if isinstance(layer, nn.modules.batchnorm._BatchNorm):
             return f"{name}.running_mean".lstrip(".") not in written
         is_bare = not (layer._modules or layer._parameters or layer._buffers)
-        return isinstance(layer, _ALIKE_IN_BOTH) or (is_bare and name in dropping)
+        return isinstance(layer, _ALIKE_IN_BOTH) or (
+            is_bare and name in dropping
+        )
 
     layers = root.named_modules(remove_duplicate=False)
     spared = {x: x.training for name, x in layers if is_spared(name, x)}

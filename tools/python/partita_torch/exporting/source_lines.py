@@ -76,7 +76,9 @@ def finding_lines(
 
     def watch(frame: FrameType, event: str, _value: object) -> Any:
         nonlocal last
-        if len(found) == len(tests) or not is_of_model(frame.f_code.co_filename):
+        if len(found) == len(tests) or not is_of_model(
+            frame.f_code.co_filename
+        ):
             return None
         for name in tests.keys() - found.keys():
             if tests[name]():

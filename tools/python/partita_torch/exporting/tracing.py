@@ -162,7 +162,11 @@ class Tracer:
             # A wrapper module would prefix every parameter's name.
             root._call_impl, root._compiled_call_impl = intercept, None
             program = torch.export.export(
-                root, self.args, self.kwargs, dynamic_shapes=shapes, strict=False
+                root,
+                self.args,
+                self.kwargs,
+                dynamic_shapes=shapes,
+                strict=False,
             )
         sys.stderr.write(said.getvalue())
         _drop_assertions(program.graph_module)
@@ -230,7 +234,9 @@ def traceable(root: torch.nn.Module) -> Iterator[None]:
         yield
 
 
-def _drop_assertions(root: torch.fx.GraphModule, *, of_sizes: bool = False) -> None:
+def _drop_assertions(
+    root: torch.fx.GraphModule, *, of_sizes: bool = False
+) -> None:
     """Removes checks of values, which ONNX lacks, and what only they need."""
     aten = torch.ops.aten
     checks = [aten._assert_async.default, aten._assert_async.msg]

@@ -21,7 +21,9 @@ _MEMORY_FACTOR = 4
 
 
 def _free_memory() -> float:
-    found = re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text())
+    found = re.search(
+        r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text()
+    )
     free = 1024 * int(found[1]) if found else 0
     with contextlib.suppress(OSError, ValueError):
         free = min(free, int(Path("/sys/fs/cgroup/memory.max").read_text()))

@@ -22,7 +22,9 @@ class Editor:
         self._numbers = itertools.count()
         self._shared: dict[str, ir.Value] = {}
 
-    def __call__(self, op_type: str, *inputs: Any, **attributes: Any) -> ir.Value:
+    def __call__(
+        self, op_type: str, *inputs: Any, **attributes: Any
+    ) -> ir.Value:
         values = [
             x if isinstance(x, ir.Value) else self.constant(x) for x in inputs
         ]

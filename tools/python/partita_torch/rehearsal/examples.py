@@ -37,7 +37,9 @@ def rehearse_example(
 
     def outputs(batch: Tensors) -> Tensors:
         if by_keyword:
-            return select(module(**dict(zip(inputs, batch.values(), strict=True))))
+            return select(
+                module(**dict(zip(inputs, batch.values(), strict=True)))
+            )
         return select(module(*batch.values()))
 
     with untouched(module):

@@ -70,7 +70,8 @@ def _borders(graph: ir.Graph) -> list[ir.Value]:
     return [
         x
         for x in values
-        if isinstance(x.type, ir.TensorType) and x.type.dtype.is_floating_point()
+        if isinstance(x.type, ir.TensorType)
+        and x.type.dtype.is_floating_point()
     ]
 
 
@@ -93,7 +94,9 @@ class LayerSearch:
             if _is_among(result, found[name]):
                 last = name
                 continue
-            layer = f"'{name}' ({self.eager.root.get_submodule(name)._get_name()})"
+            layer = (
+                f"'{name}' ({self.eager.root.get_submodule(name)._get_name()})"
+            )
             if argument and not _is_among(argument, everywhere):
                 layer += ", whose input differs already"
             return f"The first layer that differs is {layer}."
@@ -137,10 +140,14 @@ class LayerSearch:
         if len(batches) > STEPS:
             names = [add.output(each) for each in sums]
             self.program.run(batches, self.rate)
-            numbers = [self.program.metrics.get(f"eval_{x}") or 0 for x in names]
+            numbers = [
+                self.program.metrics.get(f"eval_{x}") or 0 for x in names
+            ]
         else:
             self._write_to_state(sums)
-            numbers = self.program.run(batches, self.rate).state[_PROBES].tolist()
+            numbers = (
+                self.program.run(batches, self.rate).state[_PROBES].tolist()
+            )
         found: dict[str, list[_Fingerprint]] = {}
         for i, value in enumerate(values):
             node = value.producer()

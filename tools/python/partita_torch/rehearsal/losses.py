@@ -54,7 +54,9 @@ def bounded_in_graph(add: Editor, x: ir.Value) -> ir.Value:
     return add("Where", add("Less", add("Abs", x), _LARGEST), x, 0.0)
 
 
-def choose_loss(name: str, model: ir.Model, add: Editor, sample: Tensors) -> Loss:
+def choose_loss(
+    name: str, model: ir.Model, add: Editor, sample: Tensors
+) -> Loss:
     """Adds the loss to the graph if need be. `sample` is a batch of one."""
     writes = writes_of(model)
     lacking = json.loads(model.metadata_props.get(TRAINING_ONLY, "[]"))
@@ -101,7 +103,9 @@ def _built_in(
         return Loss(
             flags,
             of(_OF_ELEMENTS[name]),
-            lambda batch: {"labels": batch["labels"].reshape(-1, *shape).float()},
+            lambda batch: {
+                "labels": batch["labels"].reshape(-1, *shape).float()
+            },
         )
     axes = [i for i, n in enumerate(shape) if count * n == math.prod(shape)]
     if name != "cross_entropy" or not axes:
@@ -115,7 +119,9 @@ def _built_in(
 
     return Loss(
         [*flags, f"--class-axis={axes[0] + 1}"],
-        of(lambda y, labels: F.cross_entropy(y.movedim(axes[0] + 1, 1), labels)),
+        of(
+            lambda y, labels: F.cross_entropy(y.movedim(axes[0] + 1, 1), labels)
+        ),
         labels_of,
     )
 

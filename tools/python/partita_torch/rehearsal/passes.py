@@ -33,7 +33,9 @@ class Pass:
 
     def __init__(self, cache: Any, *digests: str) -> None:
         """`cache` is the folder of --cache-dir, or None."""
-        home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+        home = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser(
+            "~/.cache"
+        )
         compiler = os.stat(command.find_partita())
         versions = compiler.st_size, compiler.st_mtime_ns, torch.__version__
         folder = Path(cache or Path(home, "partita"), ".rehearsals")

@@ -71,7 +71,9 @@ def rehearse_pretrained(
 
     def load() -> EagerStep:
         keys = "task", "num_labels", "seed", "vocab_size"
-        module = load_pretrained(flags.model, **{k: vars(flags)[k] for k in keys})
+        module = load_pretrained(
+            flags.model, **{k: vars(flags)[k] for k in keys}
+        )
         if flags.pack_samples:
             from ..exporting.packed_model import packed
 
@@ -89,7 +91,11 @@ def rehearse_pretrained(
     # One packed row has several samples already.
     batch = 1 if flags.pack_samples else batch
     # The folder's name is a digest of the checkpoint and the flags.
-    earlier = Pass(cache, file.parent.name, digest_of([file.read_bytes(), loss]))
+    earlier = Pass(
+        cache, file.parent.name, digest_of([file.read_bytes(), loss])
+    )
     override = "Pass --no-rehearse to train all the same."
     with contextlib.ExitStack() as undo:
-        return Rehearsal(file, loss, batch, samples, load, override).run(earlier)
+        return Rehearsal(file, loss, batch, samples, load, override).run(
+            earlier
+        )

@@ -51,7 +51,9 @@ def describe_differences(
         return of_loss(0)
     if gradients:
         return of_tensor(gradients[0], "that differs in the backward pass")
-    lines = of_tensor([*written, *changes][0], "that differs") if changes else []
+    lines = (
+        of_tensor([*written, *changes][0], "that differs") if changes else []
+    )
     if losses and (losses[0] < STEPS or not changes):
         return lines[: bool(written)] + of_loss(losses[0])
     return lines

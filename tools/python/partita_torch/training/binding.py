@@ -103,7 +103,11 @@ def _by_place(
     paths: list[FieldPath] = [(key,) for key in keys]
     inner = _keys_with_numbers(sample[keys[0]], paths[0]) if keys else []
     # The arguments may come together, as in (inputs, target).
-    if inner and isinstance(sample[keys[0]], Mapping) and takes.take_keys(inner):
+    if (
+        inner
+        and isinstance(sample[keys[0]], Mapping)
+        and takes.take_keys(inner)
+    ):
         keywords = _keywords(takes, inner, paths[0])
         return Binding({}, keywords, paths[1 : 1 + targets])
     spread = len(inner) + len(paths) - 1 - targets
@@ -127,7 +131,9 @@ def _keywords(
     }
 
 
-def _by_key(takes: Parameters, keys: list[Any], count: int, loss: Loss) -> Binding:
+def _by_key(
+    takes: Parameters, keys: list[Any], count: int, loss: Loss
+) -> Binding:
     def rank(key: Any) -> tuple[bool, ...]:
         is_argument = key in takes.names and key not in ("label", "labels")
         is_named = (key != name for name in _BEST_TARGETS)
@@ -137,7 +143,9 @@ def _by_key(takes: Parameters, keys: list[Any], count: int, loss: Loss) -> Bindi
     # The loss's own names for its arguments come first.
     named = Parameters(loss).required[1:] if callable(loss) else []
     ranked = iter(sorted((x for x in keys if x not in named), key=rank))
-    chosen = [x if x in keys else next(ranked, None) for x in named or [None] * count]
+    chosen = [
+        x if x in keys else next(ranked, None) for x in named or [""] * count
+    ]
     targets: list[FieldPath] = [(key,) for key in chosen if key is not None]
     is_own = isinstance(loss, str) and loss.startswith("output:")
     others = [
@@ -153,5 +161,7 @@ def _by_key(takes: Parameters, keys: list[Any], count: int, loss: Loss) -> Bindi
     if takes.required == ["batch"] and len(others) > 1:
         return Binding({"": ()}, {}, targets)
     spare = iter(x for x in others if x not in takes.required)
-    filled = (x if x in others else next(spare, None) for x in takes.required or [None])
+    filled = (
+        x if x in others else next(spare, None) for x in takes.required or [""]
+    )
     return Binding({str(x): (x,) for x in filled if x is not None}, {}, targets)

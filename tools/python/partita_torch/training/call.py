@@ -7,6 +7,7 @@ import os
 import re
 import weakref
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -81,7 +82,9 @@ def train(
     if step is not None and not callable(step):
         raise TypeError(f"step={step!r} is no function; did you mean 'steps'?")
     if step is not None and loss is not None:
-        raise InputError("step and loss exclude each other; the step has a loss")
+        raise InputError(
+            "step and loss exclude each other; the step has a loss"
+        )
     data = {"data": dataset, "eval_data": eval_data}
     data = {key: each for key, each in data.items() if each is not None}
     options = {key: each for key, each in options.items() if each is not None}
@@ -106,8 +109,8 @@ def train(
         run = call.find_run()
         if rehearse and not (run and call.resumes(run)):
             call.rehearse()
-        run = run or Run.create(call.model.stem)
-        call.train(run)
+        with nullcontext(run) if run else Run.create(call.model.stem) as run:
+            call.train(run)
     metrics = Path(options.get("metrics", run.directory / "metrics.jsonl"))
     return read_metrics(metrics) | {"run_dir": os.fspath(run.directory)}
 
@@ -173,7 +176,9 @@ class _Call:
         recipe, root = self.recipe, self.recipe.root
         eager = EagerStep(
             root,
-            lambda x: step_export.select_outputs(root(*map(x.get, recipe.inputs))),
+            lambda x: step_export.select_outputs(
+                root(*map(x.get, recipe.inputs))
+            ),
         )
         rehearsal = Rehearsal(
             self.model,
@@ -236,7 +241,11 @@ class _Call:
         if run.notes and not self.options.get("restart"):
             return int(run.notes.get("seed", 0))
         earlier = [each.notes for each in (run, *Run.all_of(self.model.stem))]
-        seeds = [x.get("seed", 0) for x in earlier if x.get("result") == self._weights]
+        seeds = [
+            x.get("seed", 0)
+            for x in earlier
+            if x.get("result") == self._weights
+        ]
         return int(_SEEDS.get(self.recipe.module, max(seeds, default=-1))) + 1
 
     def _given(self, key: str) -> int | None:
@@ -249,7 +258,9 @@ class _Call:
         return int(found[1]) if found else None
 
     def _digest(self, graph: str) -> str:
-        options = (x for x in self.options.items() if x[0] not in _NOT_OF_THE_CALL)
+        options = (
+            x for x in self.options.items() if x[0] not in _NOT_OF_THE_CALL
+        )
         arrays = fields.arrays_of(self.recipe.sample).values()
         facts = graph, repr(sorted(options)), str(len(self.data["data"]))
         return digest_of([*facts, *(each.tobytes() for each in arrays)])

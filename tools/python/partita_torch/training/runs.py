@@ -58,7 +58,9 @@ class Run:
         return max(ended, key=lambda each: each.stat().st_mtime).parent
 
     def is_finished(self) -> bool:
-        return _read(self.directory / "status.json").get("outcome") == "finished"
+        return (
+            _read(self.directory / "status.json").get("outcome") == "finished"
+        )
 
     def folder_of(self, name: str) -> Path:
         return self._inputs / name
@@ -86,14 +88,21 @@ class Run:
         return [Run(each) for each in sorted(Path().glob(f"{name}*.run"))]
 
     @staticmethod
-    def create(name: str) -> "Run":
-        """Claims a directory, which another process may be doing too."""
+    @contextlib.contextmanager
+    def create(name: str) -> Iterator["Run"]:
+        """Claims a new directory, and gives it up if no run has begun there."""
         suffixes = itertools.chain([""], (f"-{i}" for i in itertools.count(2)))
         while True:
             directory = Path(f"{name}{next(suffixes)}.run")
             with contextlib.suppress(FileExistsError):
                 directory.mkdir()
-                return Run(directory)
+                break
+        try:
+            yield Run(directory)
+        finally:
+            signs = "config.yaml", "checkpoints/step-*", "weights/*"
+            if not any(any(directory.glob(each)) for each in signs):
+                shutil.rmtree(directory, ignore_errors=True)
 
 
 def write_notes(folder: Path, notes: dict[str, Any]) -> None:

@@ -33,12 +33,12 @@ class Step(nn.Module):  # type: ignore[misc]
         super().__init__()
         own = vars(recipe.module)
         shared = "_parameters", "_buffers", "_non_persistent_buffers_set"
-        vars(self).update({name: own[name] for name in shared})
+        self.__dict__.update({name: own[name] for name in shared})
         self._modules.update(own["_modules"])
         # A snapshot finds the user's objects here, and they are no children.
-        vars(self)["_recipe"] = recipe
-        vars(self)["self"] = recipe.module
-        vars(self)["step function"] = recipe.function or recipe.loss
+        self.__dict__["_recipe"] = recipe
+        self.__dict__["self"] = recipe.module
+        self.__dict__["step function"] = recipe.function or recipe.loss
 
     def _get_name(self) -> str:
         return type(self._recipe.module).__name__
@@ -69,7 +69,9 @@ class Recipe:
         self.module, self.sample = module, sample
         self.loss, self.function = loss, function
         self.binding = (
-            Binding({"": ()}, {}, []) if function else bind(module, sample, loss)
+            Binding({"": ()}, {}, [])
+            if function
+            else bind(module, sample, loss)
         )
         # These are the further modules of the step, by their prefixes.
         self.others: dict[str, nn.Module] = {}

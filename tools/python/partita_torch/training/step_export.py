@@ -63,7 +63,9 @@ def export_step(
         try:
             with in_training(recipe, keep_modes), traceable(root):
                 args, _ = example_arguments(root, examples, is_dynamic)
-                tracer = Tracer(root, args, {}, select_outputs, is_dynamic, unowned)
+                tracer = Tracer(
+                    root, args, {}, select_outputs, is_dynamic, unowned
+                )
                 result = translate(tracer, list(recipe.inputs))
                 make_writes_persistent(result.model)
                 save(result.model, file)
