@@ -154,9 +154,11 @@ def projected_weights():
         with torch.no_grad():
             m.b.weight.clamp_(-0.3, 0.3)
             m.b.bias *= 0.9
-        return m.b(m.a(x))
+            m.scale.clamp_(0, 1.5)
+        return m.scale * m.b(m.a(x))
 
-    return Layers(forward, mask=nn.Buffer(torch.ones(4, 4).tril()))
+    mask = nn.Buffer(torch.ones(4, 4).tril())
+    return Layers(forward, mask=mask, scale=nn.Parameter(torch.tensor(2.0)))
 
 
 def spectral_norms():
@@ -192,6 +194,13 @@ def queues():
     shapes = dict(columns=(4, 8), rows=(8, 4), last=(6, 4))
     buffers = {name: nn.Buffer(torch.rand(x)) for name, x in shapes.items()}
     return Layers(forward, place=nn.Buffer(torch.tensor([0])), **buffers)
+
+
+def tracked_instances():
+    return Layers(
+        lambda m, x: m.b(m.a(torch.stack([x, x * x], 1))).sum(1),
+        b=nn.InstanceNorm1d(2, track_running_stats=True),
+    )
 
 
 def codebook():
@@ -375,6 +384,7 @@ BY_SAMPLE = (
     projected_weights,
     spectral_norms,
     centre_and_counter,
+    tracked_instances,
     codebook,
     custom_functions,
     paused_critic,

@@ -2,9 +2,11 @@
 # Exceptions. SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
 """Current families train on packed rows as transformers does on the samples."""
 
+import argparse
 import contextlib
 import functools
 import shutil
+from pathlib import Path
 
 import peft
 import pytest
@@ -24,6 +26,7 @@ from harness import (
     train,
     write_tokens,
 )
+from partita_torch.rehearsal.pretrained import rehearse_pretrained
 from quick_build import toolchain_for
 
 # Samples end inside and beyond the first 64 tokens, a chunk of a recurrence.
@@ -162,3 +165,14 @@ def test_named_task_takes_the_text_model_alone():
     expect_first_loss(model)
     model.config.architectures = ["Qwen3_5ForCausalLM"]
     load_like(model, "model.run/model")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [*TEXT, *WITH_VISION])
+def test_rehearsal(prepare, kind):
+    prepare(kind)
+    unset = dict.fromkeys(["task", "num_labels", "vocab_size"])
+    flags = argparse.Namespace(model="hub", seed=0, pack_samples=True, **unset)
+    files = Path("model.onnx"), Path("data")
+    said = rehearse_pretrained(flags, *files, "causal_lm", 2, "cache")
+    assert said.startswith("rehearsed 2 steps and an evaluation"), said

@@ -94,6 +94,9 @@ OMISSIONS = {
     "'hidden' changes @detach": lambda: Layers(carries, hidden=torch.zeros(4)),
     "'bank.0.' changes @append": lambda: Layers(remembers, bank=[]),
     "'ready' changes @True": lambda: Layers(initialises, ready=False),
+    "manual_seed.3. @randn": lambda: Layers(
+        lambda m, x: m.a(x) + torch.randn(4, generator=torch.manual_seed(3))
+    ),
     "gradient hook @torch.neg": lambda: Layers(hooks_an_activation),
     "hook on 'a.bias' @register_hook": lambda: hooked(
         lambda m: m.a.bias.register_hook(lambda g: -g)
@@ -129,6 +132,13 @@ def test_a_strict_export_writes_nothing(tmp_path):
     with pytest.raises(InputError, match="register_buffer"):
         export(module, torch.randn(2, 4), "new/model.onnx", strict=True)
     assert module.done == 0 and not list(tmp_path.iterdir())
+
+
+def test_a_written_tensor_needs_an_owner():
+    module = Layers(lambda m, x: m.a(x) - m.sum.add_(x[0]), sum=torch.zeros(4))
+    with pytest.raises(InputError, match=r"m.sum.add_.*register_buffer"):
+        export(module, torch.ones(2, 4), "model.onnx")
+    assert not module.sum.any()
 
 
 def test_caches_and_records_are_no_omissions():

@@ -13,7 +13,7 @@ import pytest
 import test_guard
 import torch
 from partita_torch import InputError, export
-from steps import Layers, expect_state, pairs, train
+from steps import Layers, expect_state, pairs, slope, train
 from torch import nn
 from torch.compiler import is_exporting
 
@@ -140,7 +140,16 @@ def under_autocast():
     )
 
 
+def penalty_through_norms():
+    def forward(m, x):
+        return slope(m.a(x.requires_grad_()).sigmoid(), x)
+
+    norms = nn.BatchNorm1d(4), nn.Dropout(0.3), nn.GroupNorm(2, 4)
+    return Layers(forward, a=nn.Sequential(nn.Conv1d(4, 4, 1), *norms))
+
+
 SOUND = {
+    penalty_through_norms: lambda: torch.randn(4, 4, 5),
     modules.Noisy: lambda: torch.randn(4, 4),
     modules.Distributions: lambda: torch.randn(4, 4),
     modules.GradientModes: lambda: torch.randn(4, 4),

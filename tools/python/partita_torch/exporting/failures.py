@@ -114,6 +114,11 @@ def _trace_failure(error: BaseException) -> str:
         return (
             f"a branch or a shape depends on a tensor's values{place}; {remedy}"
         )
+    if "TensorWrapper" in text:
+        return (
+            f"torch.func cannot be traced{place}; take the derivative with "
+            "torch.autograd.grad(..., create_graph=True)"
+        )
     if re.search("Constraints violated|specialized|0/1 specializ", text):
         return (
             "forward() works at the example's batch size only, as with len(x) "

@@ -68,7 +68,7 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
                 return function(*args, **kwargs)
 
         # What is written into a tensor without a gradient must bring it none.
-        if stopped and trained and _is_in_place(function, kwargs):
+        if stopped and trained and is_in_place(function, kwargs):
             others, kwargs = tree_map_only(
                 torch.Tensor, torch.Tensor.detach, (args[1:], kwargs)
             )
@@ -113,14 +113,14 @@ class GradientStops(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         stopped: bool,
     ) -> torch.Tensor | None:
         """The activation that a call overwrites unseen by autograd, if any."""
-        if not given or not _is_in_place(function, kwargs):
+        if not given or not is_in_place(function, kwargs):
             return None
         if given[0].requires_grad:
             return given[0] if stopped and given[0].grad_fn else None
         return self._aliased.get(_storage(given[0]))
 
 
-def _is_in_place(function: Callable[..., Any], kwargs: dict[str, Any]) -> bool:
+def is_in_place(function: Callable[..., Any], kwargs: dict[str, Any]) -> bool:
     name = getattr(function, "__name__", "")
     if name.endswith("_") and not name.endswith("__"):
         return name not in ("requires_grad_", "detach_")

@@ -17,6 +17,7 @@ import numpy as np
 import torch
 
 from ..errors import InputError
+from .gradients import is_in_place
 from .snapshot import Snapshot, is_plain
 from .source_lines import at_caller, at_definition, finding_lines
 
@@ -55,11 +56,23 @@ def find_hooks(root: torch.nn.Module) -> Iterator[str]:
 
 
 class CallGuard(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
-    """Notes the calls that change gradients without leaving a node."""
+    """Notes the calls whose effects leave no node."""
 
     def __init__(self, omissions: list[str]) -> None:
         super().__init__()
         self._omissions = omissions
+
+    @contextlib.contextmanager
+    def tracing(self) -> Iterator[None]:
+        def note_seed(seed: int) -> Any:
+            self._omissions.append(
+                f"torch.manual_seed({seed}){at_caller()} is lost, and each step "
+                "would draw other numbers; keep fixed ones in a buffer"
+            )
+            return torch.default_generator
+
+        with mock.patch.object(torch, "manual_seed", note_seed), self:
+            yield
 
     def __torch_function__(
         self,
@@ -77,6 +90,13 @@ class CallGuard(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
                 "instead, since Partita takes the gradients and the optimizer's "
                 "step"
             )
+        if args and is_in_place(function, kwargs):
+            # The tracer has put its own kind in place of all that it follows.
+            if type(args[0]) in (torch.Tensor, torch.nn.Parameter):
+                raise InputError(
+                    f"the step writes a tensor{at_caller()} that is no parameter "
+                    "or buffer of a module; register it with register_buffer"
+                )
         if function is torch.Tensor.register_hook:
             self._omissions.append(
                 f"the gradient hook{at_caller()} {_HOOK_REMEDY}"

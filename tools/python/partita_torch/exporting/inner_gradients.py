@@ -65,6 +65,32 @@ def _convolution_backward(
     return aten.convolution(gradient, weight, None, *options), None, None
 
 
+def _batch_norm_backward(
+    gradient: torch.Tensor, x: torch.Tensor, *others: Any
+) -> Any:
+    """Computes the saved statistics again, which ONNX's operator lacks."""
+    *tensors, _, _, trains, eps, wanted = others
+    axes = [0, *range(2, x.dim())]
+    saved = x.mean(axes), (x.var(axes, correction=0) + eps).rsqrt()
+    return torch._decomp.decompositions.native_batch_norm_backward(
+        gradient, x, *tensors, *saved, trains, eps, wanted
+    )
+
+
+def _dropout(x: torch.Tensor, rate: float, trains: bool) -> torch.Tensor:
+    """Gives the mask a node of its own, which the gradient reads too."""
+    if not trains or rate == 0:
+        return x
+    return x * torch.empty_like(x).bernoulli_(1 - rate).div_(1 - rate)
+
+
+_SPELLINGS: dict[Any, Callable[..., Any]] = {
+    aten.dropout.default: _dropout,
+    aten.convolution_backward.default: _convolution_backward,
+    aten.native_batch_norm_backward.default: _batch_norm_backward,
+}
+
+
 def _identity(tensor: torch.Tensor) -> Hashable:
     layout = tensor.shape, tensor.stride(), tensor.storage_offset()
     return StorageWeakRef(tensor.untyped_storage()), str(layout)
@@ -99,9 +125,7 @@ class InnerGradients(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
     def tracing(self) -> Iterator[None]:
         with contextlib.ExitStack() as undo:
             if self._lessons.calls_autograd:
-                table = _Decompositions(
-                    {aten.convolution_backward.default: _convolution_backward}
-                )
+                table = _Decompositions(_SPELLINGS)
                 undo.enter_context(_decomposing(table))
                 undo.enter_context(sdpa_kernel(SDPBackend.MATH))
                 undo.enter_context(

@@ -3,13 +3,13 @@
 """Switches a module between its modes, as far as its graph has to show that."""
 
 import warnings
-from collections.abc import Collection
 
 import onnx_ir as ir
 import torch
 from torch import nn
 
 from .evaluation import is_draw
+from .lessons import Lessons
 from .nodes import scopes_of
 
 # Apart from dropout, eval mode gives these only other kernels.
@@ -51,7 +51,7 @@ def enter_training(module: nn.Module) -> None:
 
 
 def enter_evaluation(
-    root: nn.Module, training: ir.Graph, written: Collection[str]
+    root: nn.Module, training: ir.Graph, lessons: Lessons
 ) -> None:
     """Calls eval(), but spares the layers that the compiler switches itself."""
     dropping = {
@@ -63,7 +63,9 @@ def enter_evaluation(
 
     def is_spared(name: str, layer: nn.Module) -> bool:
         if isinstance(layer, nn.modules.batchnorm._BatchNorm):
-            return f"{name}.running_mean".lstrip(".") not in written
+            # Its derivative, as the step takes it, depends on the mode too.
+            mean = f"{name}.running_mean".lstrip(".")
+            return mean not in lessons.written and not lessons.calls_autograd
         is_bare = not (layer._modules or layer._parameters or layer._buffers)
         return isinstance(layer, _ALIKE_IN_BOTH) or (
             is_bare and name in dropping

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import torch
+from torch.utils._pytree import tree_map_only
 
 from .draws import respelled
 from .selections import assume_equal_selections
@@ -49,10 +50,20 @@ def _as_strided(
     return function(whole.permute(order), size, stride, storage_offset)
 
 
+def _clamp(function: Callable[..., Any], *args: Any, **bounds: Any) -> Any:
+    """The exporter finds no operator for an integer bound beside a float."""
+    if any(type(each) is float for each in (*args, *bounds.values())):
+        args, bounds = tree_map_only(int, float, (args, bounds))
+    return function(*args, **bounds)
+
+
 _SPELLINGS: dict[Any, Callable[..., Any]] = {
     **SPATIAL_SPELLINGS,
     **SPECTRAL_SPELLINGS,
     torch.nn.functional.cross_entropy: _cross_entropy,
+    torch.clamp: _clamp,
+    torch.Tensor.clamp: _clamp,
+    torch.Tensor.clamp_: _clamp,
     torch.as_strided: _as_strided,
     torch.Tensor.as_strided: _as_strided,
 }

@@ -194,7 +194,7 @@ class Tracer:
             stops,
             Spellings(),
             ComplexParts(),
-            CallGuard(omissions),
+            CallGuard(omissions).tracing(),
             state,
         ):
             outputs = self.select(root._call_impl(*args, **kwargs))

@@ -106,7 +106,7 @@ def _add_evaluation(
     names = training.outputs
     try:
         with untouched(tracer.root):
-            enter_evaluation(tracer.root, graph, training.written)
+            enter_evaluation(tracer.root, graph, tracer.lessons)
             trace = tracer.trace_evaluation(training)
             if trace is None:
                 return []

@@ -88,6 +88,8 @@ class StateTracker(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
             return self._set_data(name, *given)
         if function is F.batch_norm and named.get("training"):
             return self._batch_norm(args, given, named)
+        if function is F.instance_norm and named.get("use_input_stats"):
+            _track_instances(given[0], named)
         if function is torch.Tensor.__int__:
             note_int_call(given[0], self._present.values(), self._lessons)
         if function is torch.Tensor.__setitem__:
@@ -193,6 +195,14 @@ class StateTracker(torch.overrides.TorchFunctionMode):  # type: ignore[misc]
         mean.lerp_(x.detach().mean(axes), named["momentum"])
         variance.lerp_(x.detach().var(axes), named["momentum"])
         return normalize(x, None, None)
+
+
+def _track_instances(x: torch.Tensor, arguments: dict[str, Any]) -> None:
+    """Takes the running statistics from an instance norm, and updates them."""
+    for name in "mean", "var":
+        if (running := arguments.pop(f"running_{name}")) is not None:
+            of_samples = getattr(x.detach().flatten(2), name)(2)
+            running.lerp_(of_samples.mean(0), arguments["momentum"])
 
 
 def _is_traced(tensor: torch.Tensor) -> bool:
