@@ -161,7 +161,8 @@ static llvm::StringMap<KernelDefinition> allKernels() {
   add({"spmd.unpack"}, {memoryBound().flops, memoryFeatures, unpackBytes});
   // Declarations and views.
   auto zero = [](const LaunchShape &) { return 0.0; };
-  add({"nn.read", "nn.reshape", "nn.stop_gradient", "nn.variable", "nn.yield"},
+  add({"nn.custom_gradient", "nn.incoming_gradient", "nn.is_training",
+       "nn.read", "nn.reshape", "nn.stop_gradient", "nn.variable", "nn.yield"},
       {zero, memoryFeatures, zero});
   return all;
 }

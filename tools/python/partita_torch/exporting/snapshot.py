@@ -25,6 +25,8 @@ from .source_lines import is_ours, is_users
 
 # Longer containers are data or vocabularies, and are not looked into.
 _MOST_ITEMS = 10_000
+# Nor are more items than this in all containers together, apart from short ones.
+_MOST_IN_ALL, _SHORT = 100_000, 16
 _PLAIN = (int, float, complex, str, bytes, np.generic, type(None))
 _TRACED = (torch.Tensor, torch.SymInt, torch.SymFloat, torch.SymBool)
 _REGISTRIES = ("._modules", "._parameters", "._buffers")
@@ -161,6 +163,7 @@ class Snapshot:
         self._pending = collections.deque(
             [("random", random), ("numpy.random", np.random), *roots.items()]
         )
+        self._items_left = _MOST_IN_ALL
         seen: dict[int, object] = {}
         while self._pending:
             path, thing = self._pending.popleft()
@@ -216,8 +219,7 @@ class Snapshot:
 
     def _visit(self, path: str, thing: Any) -> None:
         if isinstance(thing, dict | list | tuple | set | collections.deque):
-            if len(thing) <= _MOST_ITEMS:
-                self._visit_container(path, thing)
+            self._visit_container(path, thing)
         elif generator := _generator_holder(thing):
             self.generators.add(path)
             self._hold(path, generator)
@@ -245,12 +247,15 @@ class Snapshot:
             self._visit_object(path, thing)
 
     def _visit_container(self, path: str, thing: Any) -> None:
-        if not isinstance(thing, dict):
-            self._hold(path, _items_holder(thing))
-        elif f".{path}".endswith(_REGISTRIES):
+        is_dict = isinstance(thing, dict)
+        if is_dict and f".{path}".endswith(_REGISTRIES):
             self._hold(path.rpartition(".")[0], _dict_holder(thing, "{0}.{1}"))
-        else:
-            self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
+        elif len(thing) <= max(_SHORT, min(_MOST_ITEMS, self._items_left)):
+            self._items_left -= len(thing) * (len(thing) > _SHORT)
+            if is_dict:
+                self._hold(path, _dict_holder(thing, "{0}[{1!r}]"))
+            else:
+                self._hold(path, _items_holder(thing))
 
     def _visit_object(self, path: str, thing: Any) -> None:
         members = object.__getattribute__(thing, "__dict__")

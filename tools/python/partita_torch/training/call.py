@@ -225,11 +225,11 @@ class _Call:
                 _SEEDS[self.recipe.module] = seed
 
             saved = Path(options.get("save", run.directory / "weights"))
+            saved_before = _time_of_weights(saved)
             try:
                 command.run_training(words, options)
             except KeyboardInterrupt:
-                has_saved = (saved / "parameters.safetensors").exists()
-                if has_saved and run.accepted() == folder:
+                if _time_of_weights(saved) != saved_before:
                     take_result()
                 raise
             take_result()
@@ -266,8 +266,14 @@ class _Call:
         return digest_of([*facts, *(each.tobytes() for each in arrays)])
 
     def _say(self, line: str) -> None:
-        if not self.options.get("quiet") or line.startswith("note"):
+        is_routine = line.startswith(("step", "rehearsed"))
+        if not (is_routine and self.options.get("quiet")):
             print(line, flush=True)
+
+
+def _time_of_weights(folder: Path) -> int | None:
+    file = folder / "parameters.safetensors"
+    return file.stat().st_mtime_ns if file.exists() else None
 
 
 def _load(recipe: Recipe, model: Path, run: Run) -> None:
