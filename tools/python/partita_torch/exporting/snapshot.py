@@ -30,6 +30,7 @@ _MOST_IN_ALL, _SHORT = 100_000, 16
 _PLAIN = (int, float, complex, str, bytes, np.generic, type(None))
 _TRACED = (torch.Tensor, torch.SymInt, torch.SymFloat, torch.SymBool)
 _REGISTRIES = ("._modules", "._parameters", "._buffers")
+_CODE = (types.ModuleType, types.FunctionType, type)
 _ABSENT = object()
 
 Contents = dict[Any, Any]
@@ -204,13 +205,16 @@ class Snapshot:
             ):
                 holder.write(contents)
 
-    def _hold(self, path: str, holder: _Holder) -> None:
+    def _hold(
+        self, path: str, holder: _Holder, skipped: tuple[type, ...] = ()
+    ) -> None:
         contents = holder.read()
         self._saved.append((holder, contents))
         for key, value in contents.items():
             inner = holder.form.format(path, key).lstrip(".")
             if not isinstance(value, _PLAIN + _TRACED):
-                self._pending.append((inner, value))
+                if not isinstance(value, skipped):
+                    self._pending.append((inner, value))
                 continue
             # Variables of different scopes may have one name.
             while inner in self.values:
@@ -276,7 +280,9 @@ class Snapshot:
                 if issubclass(type(each), torch.nn.Module)
             ]
             return
-        self._hold(path, _dict_holder(members, "{0}.{1}"))
+        # A source file's variables count, but not all code that it imports.
+        skipped = _CODE if isinstance(thing, types.ModuleType) else ()
+        self._hold(path, _dict_holder(members, "{0}.{1}"), skipped)
         self._pending.append((path, type(thing)))
 
 

@@ -4,8 +4,8 @@
 
 import contextlib
 import functools
+import importlib
 import linecache
-import re
 import sys
 import sysconfig
 import traceback
@@ -16,6 +16,10 @@ from typing import Any
 
 _PACKAGE = str(Path(__file__).parents[1])
 _STANDARD = sysconfig.get_path("stdlib")
+_OF_TRACER = tuple(
+    f"{importlib.import_module(name).__path__[0]}/"
+    for name in ("torch", "numpy", "sympy", "mpmath")
+)
 
 
 def is_ours(file: str) -> bool:
@@ -27,13 +31,19 @@ def is_of_model(file: str) -> bool:
     """True for the user's files, and for libraries of models such as timm."""
     if is_ours(file) or file.startswith(("<frozen", "<eval_with_key")):
         return False
-    if "-packages/" in file:
-        return not re.search(r"-packages/(torch|numpy|sympy|mpmath)/", file)
-    return not file.startswith(_STANDARD)
+    if file.startswith(_OF_TRACER):
+        return False
+    return "-packages/" in file or not file.startswith(_STANDARD)
 
 
+@functools.cache
 def is_users(file: str) -> bool:
-    return is_of_model(file) and "-packages/" not in file
+    """False for an installed library too, wherever on the path it lies."""
+    folders = [x for x in sys.path if x and file.startswith(f"{x}/")]
+    is_installed = "-packages/" in file or any(
+        any(Path(each).glob("*.dist-info")) for each in sorted(folders)[-1:]
+    )
+    return is_of_model(file) and not is_installed
 
 
 def at_line(file: str, number: int) -> str:

@@ -57,10 +57,24 @@ def _clamp(function: Callable[..., Any], *args: Any, **bounds: Any) -> Any:
     return function(*args, **bounds)
 
 
+def _copy(
+    function: Callable[..., Any],
+    target: Any,
+    source: Any,
+    *args: Any,
+    **more: Any,
+) -> Any:
+    """The exporter's copy does not broadcast its source."""
+    if torch.is_tensor(source) and str(source.shape) != str(target.shape):
+        source = source.expand(target.shape)
+    return function(target, source, *args, **more)
+
+
 _SPELLINGS: dict[Any, Callable[..., Any]] = {
     **SPATIAL_SPELLINGS,
     **SPECTRAL_SPELLINGS,
     torch.nn.functional.cross_entropy: _cross_entropy,
+    torch.Tensor.copy_: _copy,
     torch.clamp: _clamp,
     torch.Tensor.clamp: _clamp,
     torch.Tensor.clamp_: _clamp,

@@ -31,6 +31,10 @@ from .snapshot import untouched
 from .spellings import Spellings
 from .writes import StateTracker, named_state
 
+# By one of these, PyTorch records the buffers that the root alone is assigned.
+# Version 2.11 leaves that hook behind when a trace ends early.
+_BUFFER_HOOKS = torch.nn.modules.module._global_buffer_registration_hooks
+
 Tensors = dict[str, torch.Tensor]
 # This takes one step, and returns its outputs, writes and formula.
 _Call = Callable[[], tuple[Tensors, Tensors, object]]
@@ -158,7 +162,11 @@ class Tracer:
             return tuple(results)
 
         # A failed trace prints its graph, which would bury the error.
-        with untouched(root), contextlib.redirect_stderr(io.StringIO()) as said:
+        with (
+            untouched(root),
+            mock.patch.dict(_BUFFER_HOOKS),
+            contextlib.redirect_stderr(io.StringIO()) as said,
+        ):
             # A wrapper module would prefix every parameter's name.
             root._call_impl, root._compiled_call_impl = intercept, None
             program = torch.export.export(
@@ -181,11 +189,9 @@ class Tracer:
         root, lessons, omissions = self.root, self.lessons, self._omissions
         state = StateTracker(root, real, self._meet, lessons, omissions)
         stops = GradientStops()
-        # PyTorch would record assigned buffers too, but only those of the root.
-        hooks = torch.nn.modules.module._global_buffer_registration_hooks
         # The last of the modes sees a call first.
         with (
-            mock.patch.dict(hooks, clear=True),
+            mock.patch.dict(_BUFFER_HOOKS, clear=True),
             tracing_int(lessons),
             plain_checkpoints(),
             annotating_autocast(root),
