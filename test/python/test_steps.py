@@ -312,10 +312,12 @@ def test_the_checker_follows_written_tensors():
     ):
         certificate = json.loads(Path("right.json").read_text())
         phase = certificates.step_of(certificate["classes"][0])
-        index = [each["name"] for each in phase["buffers"]].index("b.weight_u")
+        names = [each["name"] for each in phase["buffers"]]
         actions = phase["actions"]
         (place,) = (
-            i for i, x in enumerate(actions) if index in x.get("writes", ())
+            i
+            for i, each in enumerate(actions)
+            if "b.weight_u" in (names[x] for x in each.get("writes", ()))
         )
         # The launch after the write is replaced, so that all keep their numbers.
         write = actions[place]

@@ -92,6 +92,8 @@ def test_decoder(h):
 
 @forms("cpu", full="cuda")
 def test_fused_products(h):
+    # With some weights, a finite difference would cross an activation's kink.
+    np.random.seed(0)
     net = Net(x=["N", 2, 3, 3])
     w = net.weight
     y = net.ms_FusedConv(
