@@ -202,7 +202,7 @@ class _Call:
         # A run is known by the weights that it started from, so it keeps its
         # export if the module has nothing newer than the run's own result.
         kept = run.folder_of(before.get("model", "")) / self.model.name
-        is_known = self._weights in (before.get("start"), before.get("result"))
+        is_known = self._weights == before.get("result")
         keeps_export = self.resumes(run) and is_known and kept.exists()
         if keeps_export:
             for file in self.scratch.glob(f"{self.model.name}*"):
