@@ -4,6 +4,7 @@
 
 import functools
 import os
+import random
 import sys
 import warnings
 from unittest import mock
@@ -16,6 +17,9 @@ def working_directory(tmp_path, monkeypatch):
     """Gives each test an empty directory and the same random numbers."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
+    random.seed(0)
+    if numpy := sys.modules.get("numpy"):
+        numpy.random.seed(0)
     if torch := sys.modules.get("torch"):
         torch.manual_seed(0)
         # Some tests turn oneDNN off, and this turns it on again after them.
