@@ -234,6 +234,12 @@ LaunchFacts factsOf(spmd::LaunchOp launch, dist::GridAttr grid,
   // A sum of zeros: all its terms are empty on this class.
   if (facts.isLinear && launch.getInputs().empty())
     facts.neutral = "sum";
+  if (auto axes = launch->getAttrOfType<ArrayAttr>(spmd::kPartialOverAttr)) {
+    facts.partial.resize(launch.getOutputs().size());
+    for (auto &partial : facts.partial)
+      llvm::append_range(partial, axes.getAsRange<StringAttr>());
+    facts.by = "sum";
+  }
   LaunchedOperation operation(launch);
   nn::PartitionableOp op = operation.get();
   if (!op)

@@ -14,5 +14,6 @@ partita_add_passes(Fuse
   RowWise.cpp
   ShareSorts.cpp
   SliceRows.cpp
+  SplitConvEpilogues.cpp
   TokenLayers.cpp
   LINK PartitaNN PartitaNNKernels PartitaSPMD PartitaLayouts PartitaSimplify)

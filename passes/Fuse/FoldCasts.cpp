@@ -22,21 +22,12 @@ namespace {
 
 /// Lets the operation behind `result` write what its only user casts it to.
 void foldIntoProducer(Value result, Type wanted = {}) {
-  // A slice may first drop the rows that a gradient has of its neighbours.
-  auto slice = isa<ConvInputGradOp>(result.getDefiningOp())
-                   ? onlyUser<spmd::SliceOp>(result)
-                   : spmd::SliceOp();
-  Value kept = slice ? Value(slice.getY()) : result;
+  Value kept = withoutHalo(result);
   auto cast = onlyUser<CastOp>(kept);
   if (!cast || !hasHalves(cast) || hasHalves(result) ||
       (wanted && wanted != cast.getType().getElementType()))
     return;
-  result.getDefiningOp()->removeAttr("wide");
-  Type element = cast.getType().getElementType();
-  result.setType(tensorType(result).clone(element));
-  kept.setType(cast.getType());
-  if (slice)
-    slice.setGlobal(llvm::cast<ShapedType>(slice.getGlobal()).clone(element));
+  narrowResult(result, cast.getType().getElementType());
   cast.replaceAllUsesWith(kept);
 }
 

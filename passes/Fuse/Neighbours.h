@@ -39,6 +39,26 @@ inline mlir::Value beforeUpcast(mlir::Value value) {
              : value;
 }
 
+/// Returns `result`, or the slice that drops from a convolution's gradient the
+/// rows of its neighbours.
+inline mlir::Value withoutHalo(mlir::Value result) {
+  auto slice = onlyUser<spmd::SliceOp>(result);
+  return slice && result.getDefiningOp<nn::ConvInputGradOp>()
+             ? mlir::Value(slice.getY())
+             : result;
+}
+
+/// Lets the operation behind `result`, and that slice, give 16-bit elements.
+inline void narrowResult(mlir::Value result, mlir::Type element) {
+  result.getDefiningOp()->removeAttr("wide");
+  mlir::Value kept = withoutHalo(result);
+  for (mlir::Value value : {result, kept})
+    value.setType(nn::tensorType(value).clone(element));
+  if (auto slice = kept.getDefiningOp<spmd::SliceOp>())
+    slice.setGlobal(
+        llvm::cast<mlir::ShapedType>(slice.getGlobal()).clone(element));
+}
+
 /// The uses of `value` and of its reshapes and 16-bit copies.
 inline void collectUses(mlir::Value value,
                         llvm::SmallVectorImpl<mlir::OpOperand *> &uses) {

@@ -81,7 +81,7 @@ def PropagateLayouts : Pass<"partita-propagate-layouts", "::mlir::ModuleOp"> {
   let summary = "keep images channels last between convolutions";
   let description = [{
     What: convolutions with 32 or more input and output channels together get
-    `channels_last`.
+    `channels_last`; for GPUs, those get it that run on tensor cores.
     Pools, point-wise operations, reductions, slices and concats around them
     follow, so that images are transposed only where they enter or leave such
     layers, or are resharded.
@@ -101,6 +101,37 @@ def PropagateLayouts : Pass<"partita-propagate-layouts", "::mlir::ModuleOp"> {
     }
     ```
     becomes a transpose, the three operations on [2, 5, 5, 16], and a transpose.
+
+    Refuses: nothing.
+  }];
+  let options = [
+    Option<"gpus", "gpus", "bool", "false", "choose the layouts of cuDNN">
+  ];
+  let dependentDialects = ["::partita::nn::NNDialect"];
+}
+
+def SplitConvEpilogues
+    : Pass<"partita-split-conv-epilogues", "::mlir::ModuleOp"> {
+  let summary = "leave a convolution's bias and upcast to the next loop";
+  let description = [{
+    What: cuDNN adds no bias, and its result has the type of its factors. So for
+    GPUs both become point-wise operations, which fuse with those that follow.
+    A bias of b - b is dropped.
+
+    Needs: nn operations on tensors.
+
+    Holds afterwards: no nn.conv has a bias, and no convolution gives an image
+    in f32 from 16 bits unless it is rounded at once.
+
+    Example:
+
+    ```mlir
+    func.func @predict(%x: tensor<2x4x5xbf16>, %w: tensor<8x4x1xbf16>, %b: tensor<8xf32>) -> tensor<2x8x5xf32> {
+      %y = nn.conv %x, %w bias %b {strides = array<i64: 1>, dilations = array<i64: 1>, pads = array<i64: 0, 0>, wide} : tensor<2x4x5xbf16>, tensor<8x4x1xbf16>, tensor<8xf32>
+      return %y : tensor<2x8x5xf32>
+    }
+    ```
+    becomes a convolution in bf16, a cast and a sum.
 
     Refuses: nothing.
   }];

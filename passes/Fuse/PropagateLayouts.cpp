@@ -63,10 +63,13 @@ Value filterOf(Operation *op) {
   return isa<ConvOp, ConvInputGradOp>(op) ? op->getOperand(1) : Value();
 }
 
-bool wantsChannelsLast(Operation *op) {
+bool wantsChannelsLast(Operation *op, bool forGpus) {
   Value filter = filterOf(op);
   if (!filter || op->hasAttr("channels_last"))
     return false;
+  // Tensor cores read channels last, and cuDNN's other engines channels first.
+  if (forGpus)
+    return hasHalves(op->getOperand(0)) || op->hasAttr("tf32");
   auto groups = op->getAttrOfType<IntegerAttr>("groups");
   int64_t inputs = shapeOf(filter)[1] * (groups ? groups.getInt() : 1);
   return inputs + shapeOf(filter)[0] >= 2 * kFewestChannelsLast;
@@ -74,7 +77,7 @@ bool wantsChannelsLast(Operation *op) {
 
 /// True if the result of a halo exchange or slice is better off channels last.
 /// Convolutions decide, so that no transpose comes between the two.
-bool reshardWantsChannelsLast(Operation *reshard) {
+bool reshardWantsChannelsLast(Operation *reshard, bool forGpus) {
   bool isConvolved = false;
   for (OpOperand &use : reshard->getUses()) {
     if (!filterOf(use.getOwner()))
@@ -82,7 +85,7 @@ bool reshardWantsChannelsLast(Operation *reshard) {
     if (use.getOperandNumber() >=
         (isa<ConvFilterGradOp>(use.getOwner()) ? 2 : 1))
       return false;
-    if (wantsChannelsLast(use.getOwner()))
+    if (wantsChannelsLast(use.getOwner(), forGpus))
       return true;
     isConvolved = true;
   }
@@ -95,10 +98,10 @@ class LayoutChange {
 public:
   explicit LayoutChange(Operation *op) : op(op), builder(op) {}
 
-  void run() {
-    if (wantsChannelsLast(op))
+  void run(bool forGpus) {
+    if (wantsChannelsLast(op, forGpus))
       return convertLayer();
-    if (isa<spmd::SliceOp>(op) && reshardWantsChannelsLast(op))
+    if (isa<spmd::SliceOp>(op) && reshardWantsChannelsLast(op, forGpus))
       return convertReshard();
     if (llvm::none_of(op->getOperands(), wasChannelsLast) ||
         op->hasAttr(spmd::kStandsForAttr) || op->hasAttr("channels_last"))
@@ -281,13 +284,14 @@ private:
 
 /// The classes that run `functions` exchange halos with each other, and must
 /// send them in one layout. So all are converted up to their next exchange.
-void propagateTogether(ArrayRef<func::FuncOp> functions) {
+void propagateTogether(ArrayRef<func::FuncOp> functions, bool forGpus) {
   std::vector<std::deque<Operation *>> pending;
   bool isWanted = false;
   for (func::FuncOp function : functions) {
     auto ops = llvm::make_pointer_range(function.front());
     pending.emplace_back(ops.begin(), ops.end());
-    isWanted |= llvm::any_of(ops, wantsChannelsLast);
+    isWanted |= llvm::any_of(
+        ops, [&](Operation *op) { return wantsChannelsLast(op, forGpus); });
   }
   if (!isWanted)
     return;
@@ -302,9 +306,11 @@ void propagateTogether(ArrayRef<func::FuncOp> functions) {
           exchanges.push_back(op);
           break;
         }
-        LayoutChange(op).run();
+        LayoutChange(op).run(forGpus);
       }
-    if (llvm::any_of(exchanges, reshardWantsChannelsLast))
+    if (llvm::any_of(exchanges, [&](Operation *exchange) {
+          return reshardWantsChannelsLast(exchange, forGpus);
+        }))
       for (Operation *exchange : exchanges)
         LayoutChange(exchange).convertReshard();
   } while (!exchanges.empty());
@@ -314,14 +320,16 @@ void propagateTogether(ArrayRef<func::FuncOp> functions) {
 
 struct PropagateLayoutsPass
     : partita::impl::PropagateLayoutsBase<PropagateLayoutsPass> {
+  using PropagateLayoutsBase::PropagateLayoutsBase;
+
   void runOnOperation() override {
     if (failed(verifyFunctions(getOperation())))
       return signalPassFailure();
     for (auto &[phase, functions] : spmd::functionsByPhase(getOperation()))
-      propagateTogether(functions);
+      propagateTogether(functions, gpus);
     for (auto function : getOperation().getOps<func::FuncOp>())
       if (spmd::phaseNameOf(function).empty())
-        propagateTogether(function);
+        propagateTogether(function, gpus);
   }
 };
 

@@ -258,6 +258,13 @@ void addPartition(OpPassManager &manager) {
 // Schedule
 //===----------------------------------------------------------------------===//
 
+/// Commands that only simulate know their devices from the machine alone.
+bool plansForGpus(const PipelineOptions &options) {
+  return options.forGpus ||
+         (options.machine &&
+          options.machine->slowest().kind.type == cost::DeviceType::cuda);
+}
+
 void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // After the partition has been verified as that of one exact step.
   manager.addPass(createLowerTransfers());
@@ -265,17 +272,20 @@ void addSchedule(OpPassManager &manager, const PipelineOptions &options) {
   // While casts are operations of their own, which fusion then takes in.
   manager.addPass(createHoistWeightCasts());
   manager.addPass(createDowncastCollectives());
+  manager.addPass(createJoinMoments());
   manager.addPass(createAlignBatchNorms());
   if (options.overlap)
     manager.addPass(createGroupStatistics());
   // Before fusion, which then joins them with what stands around them.
   manager.addPass(createLowerNormalize());
   // On shards, so that plans need not know layouts.
-  manager.addPass(createPropagateLayouts());
+  manager.addPass(createPropagateLayouts({plansForGpus(options)}));
   // Channel vectors are computed several times until here.
   manager.addPass(createCrossPassCSE());
   // Before loops take in what a product does on the way.
   manager.addPass(createFuseEpilogues());
+  if (plansForGpus(options))
+    manager.addPass(createSplitConvEpilogues());
   // Now that it is known between which operations nothing is resharded.
   manager.addPass(createFoldViews());
   manager.addPass(createFuseResiduals());

@@ -24,9 +24,12 @@ constexpr size_t kMostHoisted = 16;
 /// Statistics that are looked at behind each; keeps the pass linear.
 constexpr size_t kLookAhead = 64;
 
-enum class Statistic { none, mean, variance, gradientSums };
+enum class Statistic { none, mean, variance, moments, gradientSums };
 
 Statistic statisticOf(spmd::AllReduceOp reduce) {
+  if (Operation *source = reduce.getX().getDefiningOp();
+      source && source->hasAttr(spmd::kPartialOverAttr))
+    return Statistic::moments;
   for (Operation *user : reduce.getY().getUsers()) {
     if (auto normalize = dyn_cast<nn::NormalizeOp>(user))
       return normalize.getMean() == reduce.getY() ? Statistic::mean

@@ -15,6 +15,7 @@ partita_add_passes(Schedule
   GroupStatistics.cpp
   InPlaceSums.cpp
   HoistWeightCasts.cpp
+  JoinMoments.cpp
   LocalizeReplicas.cpp
   LoopOverlap.cpp
   LowerSmallState.cpp

@@ -247,7 +247,10 @@ private:
     params.erase(nn::kRecomputedAttr);
     params.erase(nn::kPassAttr);
     Attribute split = params.erase(spmd::kSplitAttr);
-    Attribute windows = params.erase(spmd::kWindowsAttr);
+    NamedAttrList marks;
+    for (StringRef name : {spmd::kWindowsAttr, spmd::kPartialOverAttr})
+      if (Attribute mark = params.erase(name))
+        marks.append(name, mark);
     markSharedBias(op, params.erase(spmd::kWholeAttr), params);
     params.erase(spmd::kStandsForAttr);
     if (auto terms = memory.getInPlaceSums().termsOf(op); !terms.empty())
@@ -259,8 +262,8 @@ private:
       return;
     if (split)
       launched->setAttr(dist::kSplitAttr, split);
-    if (windows)
-      launched->setAttr(spmd::kWindowsAttr, windows);
+    for (NamedAttribute mark : marks)
+      launched->setAttr(mark.getName(), mark.getValue());
     if (auto fused = dyn_cast<nn::FusedOp>(op))
       copyBody(fused, launched);
   }

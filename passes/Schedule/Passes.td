@@ -101,6 +101,43 @@ def LocalizeReplicas : Pass<"partita-localize-replicas", "::mlir::ModuleOp"> {
   }];
 }
 
+def JoinMoments : Pass<"partita-join-moments", "::mlir::ModuleOp"> {
+  let summary = "reduce a norm's mean and variance in one message";
+  let description = [{
+    What: a batch norm or group norm across ranks would wait for its mean, and
+    then for the variance around it. Instead each rank takes the mean m and the
+    variance v of its own share w of the elements, and the ranks sum w m and
+    w (v + m^2) in f64, where subtracting the square of the mean loses nothing.
+
+    Needs: local tensors.
+
+    Holds afterwards: the same values up to rounding; all classes issue the same
+    collectives in the same order.
+
+    Example:
+
+    ```mlir
+    module attributes {dist.grid = #dist.grid<data = 2>} {
+      spmd.class @c0 ranks [0, 1]
+      func.func @step_c0(%x: tensor<4x3xf32>) -> tensor<3xf32>
+          attributes {spmd.class = @c0, spmd.phase = #spmd.phase<step>} {
+        %p = nn.reduce sum %x {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>
+        %m = spmd.all_reduce sum %p over ["data"] : tensor<3xf32>
+        %q = nn.variance %x, %m {axes = array<i64: 0>, scale = 0.125} : tensor<4x3xf32>, tensor<3xf32>
+        %v = spmd.all_reduce sum %q over ["data"] : tensor<3xf32>
+        return %v : tensor<3xf32>
+      }
+    }
+    ```
+    becomes both statistics with a scale of 0.25, a loop that weighs them, and
+    two adjacent all_reduce operations, which are scheduled as one call.
+
+    Refuses: nothing.
+  }];
+  let dependentDialects = ["::partita::nn::NNDialect",
+                           "::mlir::arith::ArithDialect"];
+}
+
 def AlignBatchNorms : Pass<"partita-align-batch-norms", "::mlir::ModuleOp"> {
   let summary = "reduce the statistics of independent batch norms together";
   let description = [{

@@ -112,12 +112,29 @@ Value normalize(OpBuilder &builder, BatchNormOp op, Value mean,
       op.getBeta(), builder.getI64IntegerAttr(1), op.getEpsAttr());
 }
 
+/// A norm that subtracts each channel's own mean from `x` also subtracts the
+/// bias of the convolution before it. So that gets the bias less its own value,
+/// which has the same gradient and which a GPU need not add. Returns the bias
+/// or null.
+Value cancelBias(Value x) {
+  auto conv = x.getDefiningOp<ConvOp>();
+  Value bias = conv && conv->hasOneUse() ? Value(conv.getBias()) : Value();
+  if (!bias)
+    return {};
+  OpBuilder builder(conv);
+  Value value = builder.create<StopGradientOp>(conv.getLoc(), bias);
+  conv.getBiasMutable().assign(
+      builder.create<SubOp>(conv.getLoc(), bias, value));
+  return bias;
+}
+
 Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training,
                       RunningStatistics &running) {
   if (!training || op.getMode() == BatchNormMode::frozen)
     return normalize(builder, op, op.getMean(), op.getVariance());
   Location loc = op.getLoc();
   bool local = op.getMode() == BatchNormMode::local;
+  Value bias = cancelBias(op.getX());
   Statistics used = buildStatistics(builder, loc, op.getX(), local);
   // Running statistics are always those of the global batch, so that they stay
   // equal on all ranks.
@@ -125,6 +142,8 @@ Value expandBatchNorm(OpBuilder &builder, BatchNormOp op, bool training,
                                             /*local=*/false)
                           : used;
   Value y = normalize(builder, op, used.mean, used.variance);
+  if (bias)
+    kept.mean = builder.create<AddOp>(loc, kept.mean, bias);
   double momentum = op.getMomentum().convertToDouble();
   running.update(builder, loc, op.getMean(), kept.mean, momentum);
   auto count = static_cast<double>(
@@ -199,6 +218,9 @@ struct ExpandTrainingPass
           replacement = expandBatchNorm(builder, norm, training, running);
         else if (auto dropout = dyn_cast<DropoutOp>(op))
           replacement = expandDropout(builder, dropout, training);
+        else if (auto groups = dyn_cast<GroupNormOp>(op);
+                 groups && groups.getGroupSize() == 1)
+          cancelBias(groups.getX());
         if (auto attention = dyn_cast<AttentionOp>(op);
             attention && !training) {
           attention.removeRatioAttr();

@@ -155,14 +155,16 @@ void addBiasesFirst(func::FuncOp step) {
   }
 }
 
-/// True if `op` only moves whole heads, or runs of their features.
+/// True if `op` only moves whole heads, runs of their features, or the channels
+/// of images.
 bool movesFeatures(Operation *op) {
   if (auto transpose = dyn_cast_or_null<TransposeOp>(op))
     return transpose.getPermutation().size() > 2 &&
            transpose.getPermutation().back() + 1 ==
                transpose.getType().getRank();
   if (auto concat = dyn_cast_or_null<ConcatOp>(op))
-    return concat.getAxis() + 1 == shapeOf(concat).size();
+    return concat.getAxis() + 1 == shapeOf(concat).size() ||
+           (concat.getAxis() == 1 && shapeOf(concat).size() > 3);
   return isa_and_nonnull<ReshapeOp, RemapOp, RotaryOp>(op);
 }
 

@@ -408,7 +408,8 @@ def ExpandTraining : Pass<"partita-expand-training", "::mlir::ModuleOp"> {
     nn.dropout_mask. In `@eval` and `@predict` the first normalises with the
     running statistics and the second passes through. A select on whether the
     dropout of 1 equals 1, by which a model asks for the mode, becomes one of
-    its operands.
+    its operands. A convolution's bias b becomes b - stop_gradient(b) before a
+    batch norm in training or an instance norm, which would subtract it again.
 
     Needs: `@step`, `@eval`, `@predict`.
 

@@ -6,6 +6,7 @@
 //===----------------------------------------------------------------------===//
 
 #include "ModelCommand.h"
+#include "tools/lib/Sweep/KernelPrices.h"
 #include "tools/lib/Sweep/StepReport.h"
 #include "tools/lib/Sweep/Sweep.h"
 #include "tools/lib/Sweep/WaitingAdvice.h"
@@ -29,7 +30,7 @@ struct SimulateCommand : ModelCommand {
 
   sweep::Sweep queries;
   bool compares = false, timings = false;
-  std::string trace, csv, html;
+  std::string trace, kernels, csv, html;
   report::Printer out{llvm::outs()};
 };
 
@@ -69,6 +70,9 @@ SimulateCommand::SimulateCommand()
          timings);
   text("--trace", "FILE", "write the step as a Chrome trace", trace,
        Path::outputFile);
+  text("--kernels", "FILE",
+       "write each launch of rank 0 with its bytes and time, as JSON lines",
+       kernels, Path::outputFile);
   text("--csv", "FILE", "write the results as CSV, in seconds and bytes", csv,
        Path::outputFile);
   text("--html", "FILE",
@@ -88,6 +92,8 @@ std::string SimulateCommand::enumerate() {
            "machines explains such files";
   if (isSweep() && !trace.empty())
     return "--trace shows one step; leave out --sweep, or use --html";
+  if (isSweep() && !kernels.empty())
+    return "--kernels lists one step; leave out --sweep";
   if (isSweep() && compares)
     return "--compare compares plans on one machine; a sweep does so with "
            "--sweep grid=...";
@@ -113,6 +119,11 @@ int SimulateCommand::runOne(sweep::StepSimulator &simulator) {
   }
   point.result = step;
   printStep(out, step, queries.samples);
+  if (!writeOutput("kernels", kernels, [&](auto &os) {
+        sweep::printKernelPrices(os, simulator.schedule(point.options),
+                                 step.machine);
+      }))
+    return kFailure;
   std::vector<sweep::Variant> plans;
   if (compares) {
     plans = simulateBaselines(simulator, point);

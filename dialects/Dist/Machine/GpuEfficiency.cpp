@@ -47,12 +47,11 @@ constexpr GpuEfficiency kT4 =
      {0.47, 17, 429}, {0.65, 55, 669}};
 constexpr GpuEfficiency kA100 =
     {80, 108, 0.88, {0.94, 95, 243}, {0.81, 40, 336},
-     {0.77, 15, 1013}, {0.81, 54, 1033}, kAmpereAttention, 1.36};
+     {0.77, 15, 1013}, {0.81, 54, 1033}, kAmpereAttention};
 // clang-format on
 
 /// Completes a GPU without published convolutions: they relate to its matmuls
-/// as on the V100 and are no faster than these, but for the A100's gain from
-/// Winograd's algorithm.
+/// as on the V100 and are no faster than these.
 constexpr GpuEfficiency fromMatmuls(int capability, int multiprocessors,
                                     double streaming, ProductCurve matmul,
                                     ProductCurve tensorMatmul,
@@ -60,8 +59,8 @@ constexpr GpuEfficiency fromMatmuls(int capability, int multiprocessors,
   ProductCurve conv = kV100.conv, tensorConv = kV100.tensorConv;
   conv.rate *= matmul.rate / kV100.matmul.rate;
   tensorConv.rate = tensorMatmul.rate;
-  return {capability, multiprocessors, streaming, matmul,        tensorMatmul,
-          conv,       tensorConv,      attention, kA100.winograd};
+  return {capability, multiprocessors, streaming, matmul, tensorMatmul,
+          conv,       tensorConv,      attention};
 }
 
 /// The same if attention is not published either: it relates to the matmuls as

@@ -52,9 +52,6 @@ struct GpuEfficiency {
   /// In fp32, and on tensor cores.
   ProductCurve matmul, tensorMatmul, conv, tensorConv;
   AttentionCurves attention = {};
-  /// How much faster fp32 convolutions are with 3 x 3 filters and stride 1.
-  /// Winograd's F(2 x 2, 3 x 3) has 16 multiplications in place of 36.
-  double winograd = 36.0 / 16;
 };
 
 /// Returns the curves of a GPU preset, whichever of its figures are overridden,

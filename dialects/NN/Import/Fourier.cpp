@@ -32,6 +32,10 @@ static Expr transform(Expr x, int64_t axis, int64_t n, bool inverse,
     x = withLength(x, last, 2);
   Shape order = llvm::to_vector(llvm::seq(x.rank()));
   std::swap(order[axis], order[last - 1]);
+  // The spectrum of a real signal is scaled, because it is often trimmed to a
+  // few bins.
+  if (inverse && onesided)
+    x = x * (1.0 / double(n));
   x = x.transpose(order);
   Shape shape(x.shape());
   shape[last - 1] = inverse ? n : bins;
@@ -39,7 +43,7 @@ static Expr transform(Expr x, int64_t axis, int64_t n, bool inverse,
   Expr y =
       x.make<DftOp>(RankedTensorType::get(shape, x.type()), x.value(), inverse)
           .transpose(order);
-  return inverse ? y * (1.0 / double(n)) : y;
+  return inverse && !onesided ? y * (1.0 / double(n)) : y;
 }
 
 static LogicalResult requireSignal(NodeContext &c) {

@@ -88,6 +88,9 @@ LogicalResult buildConv(NodeContext &c) {
     bias = c.operand(2, Purpose::shift);
   if (!x || !w || c.hasFailed())
     return failure();
+  // PyTorch exports a layer without a bias with a constant one of zeros.
+  if (bias && splatValue(bias) == 0.0)
+    bias = {};
   c.set(0, c.create<ConvOp>(x, w, bias, window->strides, window->dilations,
                             window->pads(), groups));
   return success();
@@ -162,7 +165,8 @@ LogicalResult buildConvTranspose(NodeContext &c) {
     shape[0] = outputs;
     if (!bias)
       return failure();
-    y = c.create<AddOp>(y, c.reshape(bias, shape));
+    if (splatValue(bias) != 0.0)
+      y = c.create<AddOp>(y, c.reshape(bias, shape));
   }
   c.set(0, y);
   return success();

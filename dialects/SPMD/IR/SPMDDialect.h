@@ -52,6 +52,8 @@ constexpr auto kAloneAttr = SPMDDialect::AloneAttrHelper::getNameStr();
 constexpr auto kImmediateAttr = SPMDDialect::ImmediateAttrHelper::getNameStr();
 constexpr auto kLateAttr = SPMDDialect::LateAttrHelper::getNameStr();
 constexpr auto kAtOnceAttr = SPMDDialect::AtOnceAttrHelper::getNameStr();
+constexpr auto kPartialOverAttr =
+    SPMDDialect::PartialOverAttrHelper::getNameStr();
 constexpr auto kStripsAttr = SPMDDialect::StripsAttrHelper::getNameStr();
 constexpr auto kWindowsAttr = SPMDDialect::WindowsAttrHelper::getNameStr();
 constexpr auto kTripsAttr = SPMDDialect::TripsAttrHelper::getNameStr();

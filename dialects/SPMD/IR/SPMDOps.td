@@ -50,6 +50,8 @@ def SPMD_Dialect : DialectWith<"spmd", [
       "not go before it.">,
   Discardable<"at_once", UnitKind, "reshard",
       "It is waited for where it stands.">,
+  Discardable<"partial_over", ListKind, "nn.fused, launch",
+      "Its results are this rank's terms of sums over these axes.">,
   Discardable<"strips", UnitKind, "halo exchange, exchange",
       "Only nn.slice operations read its result. These are unpacked one by "
       "one, and the result itself takes no memory.">,

@@ -10,4 +10,5 @@ partita_add_library(PartitaCost
   OpCost.cpp
   PlannedCudnn.cpp
   RoutedCost.cpp
+  StagedCopies.cpp
   LINK PartitaNNKernels PartitaMachine PartitaSPMD)

@@ -51,6 +51,49 @@ bool isDepthwise(const LaunchShape &shape) {
   return shape.number("groups", 1) > 1 && filterOf(shape).dim(1) == 1;
 }
 
+/// Returns how many kernels the runtime launches for an operation of its own.
+double launchesOf(const LaunchShape &shape) {
+  StringRef kernel = shape.kernel;
+  if (kernel == "nn.max_pool_grad" || kernel == "nn.causal_conv_filter_grad")
+    return 2;
+  if (kernel == "nn.layer_norm_grad")
+    return llvm::any_of(
+               shape.outputs,
+               [](const TensorShape &each) { return each.dims.size() == 1; })
+               ? 2
+               : 1;
+  if (!llvm::is_contained({"nn.reduce", "nn.variance", "nn.normalize_sums",
+                           "nn.group_mean", "nn.group_norm_sums"},
+                          kernel))
+    return 1;
+  // Long sums with few results are cut into parts, which a second kernel adds
+  // up. This follows runtime/kernels/cuda/Reduction.cpp roughly.
+  constexpr double kOutputsOfBlock = 128, kTermsOfTwoParts = 32768,
+                   kMostOutputs = 4096;
+  const double outputs = shape.operand(kResult).elements();
+  const bool hasParts =
+      outputs <= kMostOutputs &&
+      shape.operand(0).elements() * std::min(1.0, kOutputsOfBlock / outputs) >=
+          kTermsOfTwoParts;
+  return (hasParts ? 2 : 1) + (kernel == "nn.group_norm_sums"   ? 2
+                               : shape.number("group_size") > 1 ? 1
+                                                                : 0);
+}
+
+/// Returns the instructions of a pool, which outlast its bytes where windows
+/// overlap. tools/bench instructions has counted them for a tap of 3 x 3.
+double poolInstructions(const LaunchShape &shape) {
+  StringRef kernel = shape.kernel;
+  if (!kernel.contains("_pool"))
+    return 0;
+  const auto [windows, ofTap] = kernel == "nn.max_pool_grad" ? std::pair(1, 28)
+                                : kernel == "nn.avg_pool_grad"
+                                    ? std::pair(0, 14)
+                                    : std::pair(kResult, 10);
+  return ofTap * shape.operand(windows).elements() *
+         nn::volumeOf(shape.param("kernel"));
+}
+
 } // namespace
 
 double GpuCost::streamSeconds(double bytes) const {
@@ -90,11 +133,6 @@ ProductCurve GpuCost::convCurve(const LaunchShape &shape) const {
   ProductCurve curve =
       speedup > 1 && gpu.tensorConv.rate > 0 ? gpu.tensorConv : gpu.conv;
   curve.rate *= speedup * device.flops;
-  const TensorShape &filter = filterOf(shape);
-  if (speedup == 1 && filter.dims.size() == 4 && filter.dim(2) == 3 &&
-      filter.dim(3) == 3 && nn::volumeOf(shape.param("strides")) == 1 &&
-      nn::volumeOf(shape.param("dilations")) == 1)
-    curve.rate *= gpu.winograd;
   return curve;
 }
 
@@ -182,6 +220,14 @@ double GpuCost::recurrentSeconds(const LaunchShape &shape) const {
 //===----------------------------------------------------------------------===//
 
 double GpuCost::seconds(const LaunchShape &shape) const {
+  return kernelSeconds(shape) + seconds(stagedCopiesOf(shape));
+}
+
+double GpuCost::seconds(const StagedCopies &copies) const {
+  return copies.launches * kLaunch + streamSeconds(copies.bytes);
+}
+
+double GpuCost::kernelSeconds(const LaunchShape &shape) const {
   StringRef kernel = shape.kernel;
   if (shape.operations > 0) {
     if (kernel == "nn.matmul")
@@ -202,10 +248,14 @@ double GpuCost::seconds(const LaunchShape &shape) const {
   // A shape without results stands for a part of a launch, such as the update
   // of one parameter in a bucket.
   bool isLaunch = shape.bytes > 0 && !shape.outputs.empty();
-  return (isLaunch ? kLaunch : 0) +
-         std::max(shape.operations / (gpu.matmul.rate * device.flops),
-                  reducesRows(kernel) ? rowSeconds(shape.bytes)
-                                      : streamSeconds(shape.bytes));
+  // The bytes of a Fourier transform include its copies on any device.
+  double bytes = shape.bytes - stagedCopiesOf(shape).bytes;
+  // The peak counts two operations for each instruction.
+  return (isLaunch ? launchesOf(shape) * kLaunch : 0) +
+         std::max(
+             {shape.operations / (gpu.matmul.rate * device.flops),
+              2 * poolInstructions(shape) / device.flops,
+              reducesRows(kernel) ? rowSeconds(bytes) : streamSeconds(bytes)});
 }
 
 double GpuCost::leastSeconds(const LaunchShape &shape) const {

@@ -9,7 +9,7 @@
 #define PARTITA_PASSES_ANALYSIS_COST_GPUCOST_H
 
 #include "dialects/Dist/Machine/GpuEfficiency.h"
-#include "passes/Analysis/Cost/LaunchShape.h"
+#include "passes/Analysis/Cost/StagedCopies.h"
 #include <cmath>
 
 namespace partita::cost {
@@ -24,6 +24,8 @@ public:
       : device(device), gpu(gpu) {}
 
   double seconds(const LaunchShape &shape) const;
+  /// That is the time of the kernel or library itself, and of these copies.
+  double seconds(const StagedCopies &copies) const;
   /// A lower bound of the seconds of all shards of a contraction together.
   double leastSeconds(const LaunchShape &shape) const;
 
@@ -43,6 +45,7 @@ private:
   ProductCurve matmulCurve(const LaunchShape &shape) const;
   ProductCurve convCurve(const LaunchShape &shape) const;
 
+  double kernelSeconds(const LaunchShape &shape) const;
   double matmulSeconds(const LaunchShape &shape) const;
   double routedSeconds(const LaunchShape &shape) const;
   double convSeconds(const LaunchShape &shape) const;

@@ -2,6 +2,7 @@
 partita_add_library(PartitaSweep
   DeviceReport.cpp
   DeviceUse.cpp
+  KernelPrices.cpp
   OtherMachines.cpp
   PipelineReport.cpp
   PipelineUse.cpp

@@ -1,0 +1,61 @@
+//===- KernelPrices.cpp - launches with their prices ----------------------===//
+//
+// Part of the Partita project, under the Apache License v2.0 with LLVM Exceptions.
+// SPDX-License-Identifier: Apache-2.0 WITH LLVM-exception
+//
+//===----------------------------------------------------------------------===//
+
+#include "tools/lib/Sweep/KernelPrices.h"
+
+#include "dialects/Dist/Machine/RankDevices.h"
+#include "passes/Analysis/Calibration/Calibration.h"
+#include "passes/Analysis/Cost/GpuCost.h"
+#include "passes/Analysis/Simulator/ProgramCost.h"
+#include "llvm/Support/JSON.h"
+
+using namespace mlir;
+
+namespace partita::sweep {
+
+/// Returns the shapes and their counts, by their descriptions.
+static auto countLaunches(ModuleOp module) {
+  std::map<std::string, std::pair<cost::LaunchShape, int64_t>> counts;
+  for (auto classOp : module.getOps<spmd::ClassOp>()) {
+    if (!llvm::is_contained(classOp.getRanks(), 0))
+      continue;
+    for (const spmd::FragmentRun &run :
+         cost::firstRunsOf(classOp.getFunction(spmd::Phase::step), 1))
+      for (Operation *action : run.actions)
+        if (auto launch = dyn_cast<spmd::LaunchOp>(action)) {
+          cost::LaunchShape shape = cost::launchShapeOf(launch);
+          auto &entry = counts[cost::describeLaunch(shape)];
+          entry = {shape, entry.second + run.times};
+        }
+  }
+  return counts;
+}
+
+void printKernelPrices(llvm::raw_ostream &os, ModuleOp module,
+                       const cost::Machine &machine) {
+  cost::DevicesInUse used(module, machine);
+  const int64_t first = used.ofRanks.empty() ? 0 : used.ofRanks.front();
+  const cost::DeviceKind &device =
+      used.machine.groups[cost::placeOf(used.machine, first).group].kind;
+  for (const auto &[description, entry] : countLaunches(module)) {
+    const auto &[shape, count] = entry;
+    llvm::json::Object line{
+        {"launch", llvm::cantFail(llvm::json::parse(description))},
+        {"count", count},
+        {"bytes", shape.bytes},
+        {"seconds", cost::launchSeconds(shape, device)}};
+    const cost::StagedCopies copies = cost::stagedCopiesOf(shape);
+    if (const cost::GpuEfficiency *gpu = cost::efficiencyOf(device);
+        gpu && copies.launches > 0) {
+      line["staged_bytes"] = copies.bytes;
+      line["staged_seconds"] = cost::GpuCost(device, *gpu).seconds(copies);
+    }
+    os << llvm::json::Value(std::move(line)) << '\n';
+  }
+}
+
+} // namespace partita::sweep
